@@ -10,6 +10,8 @@ use towpath_postgres_wire::{Connection, Tuple, quote_identifier};
 
 use crate::settings::Settings;
 
+pub(crate) const UNDEFINED_TABLE: &str = "42P01";
+
 pub(crate) struct Database {
     pub(crate) connection: Connection,
     pub(crate) catalog: Catalog,

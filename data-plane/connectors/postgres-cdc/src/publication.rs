@@ -11,7 +11,8 @@ use crate::database::{Database, is_true, joined, parsed, quoted};
 use crate::settings::{Creation, ReplicaIdentity};
 
 /// Must run before the slot is created: the server cannot decode changes that are older than the publication.
-pub(crate) async fn prepare(database: &mut Database) -> Result<()> {
+/// Returns whether the publication was created.
+pub(crate) async fn prepare(database: &mut Database) -> Result<bool> {
     let settings = database.settings.clone();
     let (publication, name) = (&settings.publication, &settings.publication.name);
     let tables = database.captured_tables().await?;
@@ -57,12 +58,12 @@ pub(crate) async fn prepare(database: &mut Database) -> Result<()> {
                     )));
                 }
                 None => create(&format!(" FOR TABLE {list}")),
-                Some(oid) => return update(database, oid, &tables).await,
+                Some(oid) => return update(database, oid, &tables).await.map(|()| false),
             }
         }
-        (Some(_), _) => return Ok(()),
+        (Some(_), _) => return Ok(false),
     };
-    run(database, &statement).await
+    run(database, &statement).await.map(|()| true)
 }
 
 /// Removes unlogged tables, which a publication cannot contain.

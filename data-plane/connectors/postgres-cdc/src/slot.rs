@@ -31,9 +31,12 @@ pub(crate) struct Created {
 pub(crate) async fn find(database: &mut Database) -> Result<Option<Slot>> {
     let settings = database.settings.clone();
     let name = &settings.slot.name;
+    // A slot keeps `restart_lsn` if it is invalidated for another reason than removed WAL, such as a conflict on a standby.
+    let restart =
+        "CASE WHEN pg_catalog.to_jsonb(s) ->> 'wal_status' IS DISTINCT FROM 'lost' THEN restart_lsn END";
     let sql = format!(
-        "SELECT plugin, database, confirmed_flush_lsn, restart_lsn, {WAL_END}, pg_catalog.pg_is_in_recovery(), \
-         database = pg_catalog.current_database() FROM pg_catalog.pg_replication_slots WHERE slot_name = {}",
+        "SELECT plugin, database, confirmed_flush_lsn, {restart}, {WAL_END}, pg_catalog.pg_is_in_recovery(), \
+         database = pg_catalog.current_database() FROM pg_catalog.pg_replication_slots s WHERE slot_name = {}",
         quote_literal(name)
     );
     let rows = database.connection.query(&sql).await?;
@@ -93,6 +96,24 @@ pub(crate) async fn create(settings: &Settings) -> Result<Created> {
         snapshot,
         connection,
     })
+}
+
+/// Advances the slot, if it exists, over the changes that are older than a new publication. The server would fail on them.
+pub(crate) async fn skip_to_end(database: &mut Database) -> Result<()> {
+    if find(database).await?.is_none_or(|slot| slot.restart.is_none()) {
+        return Ok(());
+    }
+    let name = &database.settings.slot.name;
+    info!(
+        slot = name,
+        "the slot is older than the publication; the snapshot replaces its changes"
+    );
+    let sql = format!(
+        "SELECT pg_catalog.pg_replication_slot_advance({}, {WAL_END})",
+        quote_literal(name)
+    );
+    database.connection.query_without_timeout(&sql).await?;
+    Ok(())
 }
 
 /// Drops the slot, as soon as its reader has disconnected.

@@ -22,7 +22,7 @@ use self::plan::TableRead;
 pub(crate) use self::plan::row_filters;
 pub(crate) use self::progress::Progress;
 use self::progress::Range;
-use crate::database::{Database, joined, quoted};
+use crate::database::{Database, UNDEFINED_TABLE, joined, quoted};
 use crate::records::Records;
 use crate::settings::Settings;
 
@@ -65,10 +65,11 @@ impl Snapshot {
             .query(&exported.map_or(format!("{BEGIN}; {NO_JIT}"), import))
             .await?;
         let tables = plan::initial_tables(&mut database, progress).await?;
+        let timeout = settings.common.snapshot.lock_timeout.as_millis();
+        let limit_lock_waits = format!("SET LOCAL lock_timeout = {timeout}");
         if settings.locks_tables && !tables.is_empty() {
-            let timeout = settings.common.snapshot.lock_timeout.as_millis();
             let names = joined(tables.iter().map(|table| quoted(&table.id)));
-            let sql = format!("SET LOCAL lock_timeout = {timeout}; LOCK TABLE {names} IN ACCESS SHARE MODE");
+            let sql = format!("{limit_lock_waits}; LOCK TABLE {names} IN ACCESS SHARE MODE");
             database.connection.query(&sql).await?;
         }
         let parts = Parts::new(
@@ -86,13 +87,17 @@ impl Snapshot {
         let count = settings.common.snapshot.connections.min(parts.len());
         let mut connections = Vec::new();
         if count > 1 {
+            // One connection can queue behind DDL that waits for another one. The server cannot detect that deadlock.
+            database.connection.query(&limit_lock_waits).await?;
             let name: String = database
                 .value("SELECT pg_catalog.pg_export_snapshot()")
                 .await?
                 .unwrap_or_default();
             for _ in 1..count {
                 let mut connection = Connection::open(&settings.connection).await?;
-                connection.query(&import(&name)).await?;
+                connection
+                    .query(&format!("{}; {limit_lock_waits}", import(&name)))
+                    .await?;
                 connections.push(connection);
             }
         }
@@ -196,10 +201,14 @@ impl Reader {
     async fn begin(&mut self, table: &TableRead, range: &Range) -> Result<()> {
         let name = &table.captured.layout.name;
         if let Some(check) = table.rewrite_check() {
-            let rewritten = self.connection.query(&check).await;
-            if !rewritten.map_err(|error| unreadable(name, error))?.is_empty() {
+            let has_changed = match self.connection.query(&check).await {
+                Ok(rows) => !rows.is_empty(),
+                Err(error) if error.code() == Some(UNDEFINED_TABLE) => true,
+                Err(error) => return Err(unreadable(name, error)),
+            };
+            if has_changed {
                 return Err(ConnectorError::retriable(format!(
-                    "the table {name} was rewritten during the snapshot; resuming with its current state"
+                    "the table {name} was rewritten, replaced or dropped during the snapshot; resuming with the current state"
                 )));
             }
         }

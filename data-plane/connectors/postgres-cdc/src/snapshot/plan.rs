@@ -66,15 +66,16 @@ impl RangeKey {
 }
 
 impl TableRead {
-    /// Locks the table, and returns a row if `ALTER TABLE` or `TRUNCATE` has replaced its storage since the snapshot began.
-    /// The table would then appear empty.
+    /// Locks the table, and returns a row if `ALTER TABLE` or `TRUNCATE` has replaced its storage since the snapshot began,
+    /// or if another table has taken its name. The table would then appear empty.
     pub(super) fn rewrite_check(&self) -> Option<String> {
         let (oid, table) = (self.oid, quoted(&self.captured.table.id));
         self.custom_statement.is_none().then(|| {
             format!(
                 "SELECT FROM {table} LIMIT 0; SELECT oid FROM pg_catalog.pg_class WHERE oid IN (SELECT {oid}::oid UNION \
                  SELECT relid FROM pg_catalog.pg_partition_tree({oid})) AND relfilenode <> 0 \
-                 AND relfilenode <> pg_catalog.pg_relation_filenode(oid)"
+                 AND relfilenode <> pg_catalog.pg_relation_filenode(oid); SELECT 1 WHERE {}::regclass::oid <> {oid}::oid",
+                quote_literal(&table)
             )
         })
     }

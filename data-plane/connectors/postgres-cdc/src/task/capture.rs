@@ -11,7 +11,7 @@ use towpath_connect::{ConnectorError, ErrorKind, OffsetMap, Result};
 use towpath_postgres_wire::Lsn;
 use tracing::{info, warn};
 
-use crate::database::Database;
+use crate::database::{Database, UNDEFINED_TABLE};
 use crate::on_demand::{OnDemand, blocking};
 use crate::position::Position;
 use crate::publication;
@@ -125,11 +125,21 @@ impl Capture {
         }
         let mut database = Database::open(&self.settings).await?;
         let created = if streams {
-            publication::prepare(&mut database).await?;
+            let is_new = publication::prepare(&mut database).await?;
+            if is_new && !self.has_position && self.snapshot.is_some() {
+                slot::skip_to_end(&mut database).await?;
+            }
             self.prepare_slot(&mut database).await?
         } else {
-            let wal_end = database.value(&format!("SELECT {}", slot::WAL_END)).await?;
-            self.start_at(wal_end.unwrap_or_default());
+            // A resumed snapshot keeps its position, from which another `snapshot.mode` can stream later.
+            if self
+                .snapshot
+                .as_ref()
+                .is_none_or(|progress| *progress == Progress::default())
+            {
+                let wal_end = database.value(&format!("SELECT {}", slot::WAL_END)).await?;
+                self.start_at(wal_end.unwrap_or_default());
+            }
             None
         };
         self.phase = if Instant::now() < self.delayed_until {
@@ -323,7 +333,6 @@ impl Capture {
 }
 
 async fn run_heartbeat_query(database: &mut Database) -> Result<()> {
-    const UNDEFINED_TABLE: &str = "42P01";
     let Some(query) = &database.settings.common.heartbeat_query else {
         return Ok(());
     };

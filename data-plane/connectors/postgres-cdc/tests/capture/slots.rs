@@ -19,7 +19,7 @@ async fn the_slot_advances_only_to_stored_offsets() {
     let stored = offset_after(&records[..2]).unwrap();
     task.commit(&stored).await;
     task.stop().await;
-    database.wait_for_release().await;
+    assert_eq!(database.slot("active").await, "f");
     assert_eq!(database.confirmed().await, resume_position(&stored));
     let mut task = database.start(Some(stored)).await;
     assert_eq!(lines(&database.catch_up(&mut task).await), lines(&records[2..]));
@@ -111,4 +111,51 @@ async fn a_filtered_publication_follows_the_filters_and_identities_are_set() {
     }
     let identities = "SELECT relreplident FROM pg_class WHERE relname IN ('other', 't') ORDER BY relname";
     assert_eq!(database.sql(identities).await, ["f", "d"]);
+}
+
+#[tokio::test]
+async fn a_slot_that_is_older_than_the_publication_is_used_or_explained() {
+    let mut database = Database::create(TABLES).await;
+    let create = format!(
+        "SELECT pg_create_logical_replication_slot('{}', 'pgoutput')",
+        database.name
+    );
+    database.sql(&create).await;
+    database.sql("INSERT INTO t VALUES (1, 0)").await;
+    let mut task = database.start(None).await;
+    database.sql("INSERT INTO t VALUES (2, 0)").await;
+    assert_eq!(
+        lines(&database.catch_up(&mut task).await),
+        [r#"t r {"id":1,"v":0}"#, r#"t c {"id":2,"v":0}"#]
+    );
+    let offset = task.offset.clone();
+    task.stop().await;
+    // PostgreSQL 18 skips a missing publication with a warning.
+    if database
+        .sql("SELECT current_setting('server_version_num')::int < 180000")
+        .await
+        == ["t"]
+    {
+        database.sql("INSERT INTO t VALUES (3, 0)").await;
+        database.set(&[("publication.name", "renamed")]);
+        let (_, error) = database.start(offset).await.until_error().await;
+        assert!(error.message().contains("`publication.name`"), "{error}");
+    }
+    database.drop_slot().await;
+}
+
+#[tokio::test]
+async fn heartbeats_that_are_always_due_do_not_stop_the_stream() {
+    let mut database = Database::create(TABLES).await;
+    database.set(&[
+        ("heartbeat.interval.ms", "1"),
+        ("heartbeat.action.query", "SELECT pg_sleep(0.01)"),
+    ]);
+    let mut task = database.start(None).await;
+    task.take(3).await;
+    database.sql("INSERT INTO t VALUES (1, 0)").await;
+    let records = database.catch_up(&mut task).await;
+    assert!(lines(&records).contains(&r#"t c {"id":1,"v":0}"#.to_owned()));
+    task.stop().await;
+    database.drop_slot().await;
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use rand::{Rng, SeedableRng};
 use towpath_connect::SourceRecord;
 
-use crate::support::{Database, lines, offset_after, to_json};
+use crate::support::{DEADLINE, Database, connect, lines, offset_after, resume_position, to_json};
 
 const ROWS: usize = 3000;
 
@@ -165,4 +165,62 @@ async fn a_table_that_is_rewritten_before_its_turn_is_not_read_as_empty() {
     assert_eq!(lines(&task.take(1).await), [r#"t r {"id":1,"v":7}"#]);
     task.stop().await;
     database.drop_slot().await;
+}
+
+#[tokio::test]
+async fn a_table_that_is_replaced_or_dropped_before_its_turn_neither_appears_empty_nor_fails_the_task() {
+    for change in ["ALTER TABLE t RENAME TO old", "DROP TABLE t", "DROP TABLE a, t"] {
+        let mut database = Database::create(
+            "CREATE TABLE a (id int); CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 7)",
+        )
+        .await;
+        database.set(&[
+            ("snapshot.mode", "initial_only"),
+            ("table.include.list", "public.a,public.t"),
+        ]);
+        let mut task = database.start(None).await;
+        database
+            .sql(&format!(
+                "CREATE TABLE copy AS TABLE t; {change}; ALTER TABLE copy RENAME TO t"
+            ))
+            .await;
+        assert_eq!(lines(&task.take(1).await), [r#"t r {"id":1,"v":7}"#]);
+    }
+}
+
+#[tokio::test]
+async fn ddl_that_waits_for_one_connection_does_not_block_the_others() {
+    let mut database = large_table().await;
+    database.set(&[
+        ("snapshot.mode", "initial_only"),
+        ("snapshot.lock.timeout.ms", "200"),
+    ]);
+    // The connection that has sampled the table holds a lock on it.
+    let mut task = database.start(None).await;
+    let mut migration = connect(&database.config).await;
+    migration
+        .start_query("ALTER TABLE t ADD extra int")
+        .await
+        .unwrap();
+    let waiting = "SELECT 1 FROM pg_locks WHERE relation = 't'::regclass AND NOT granted \
+         AND database = (SELECT oid FROM pg_database WHERE datname = current_database())";
+    let read = async {
+        while database.sql(waiting).await.is_empty() {
+            tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+        }
+        task.take(ROWS).await
+    };
+    let records = tokio::time::timeout(DEADLINE, read).await.unwrap();
+    database.assert_folds_to_table(&records).await;
+}
+
+#[tokio::test]
+async fn a_resumed_snapshot_without_a_stream_keeps_its_position() {
+    let mut database =
+        Database::create("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1), (2), (3)").await;
+    database.set(&[("snapshot.mode", "initial_only"), ("max.batch.size", "1")]);
+    let first = offset_after(&database.start(None).await.take(1).await).unwrap();
+    database.sql("DELETE FROM t WHERE id = 1").await;
+    let second = offset_after(&database.start(Some(first.clone())).await.take(1).await).unwrap();
+    assert_eq!(resume_position(&second), resume_position(&first));
 }
