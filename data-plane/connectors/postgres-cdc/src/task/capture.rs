@@ -101,7 +101,8 @@ impl Capture {
             has_position: position.is_some(),
             snapshot,
             heartbeats: Heartbeats::new(&settings.common)?,
-            durable: position.map(|position| position.resume),
+            // The stored offset may not have reached the offsets topic yet, so only a commit advances the slot.
+            durable: None,
             phase: Phase::Disconnected,
             delayed_until: Instant::now() + delay,
             settings,

@@ -47,7 +47,6 @@ async fn a_restart_after_any_record_delivers_exactly_the_rest() {
         drop(task);
         let rows = lines(&all).into_iter().filter(|line| line.starts_with("t "));
         assert_eq!(rows.count(), 12, "{:#?}", lines(&all));
-        // The slot advances at each start, so the offsets must be tried in order.
         for acknowledged in 0..=all.len() {
             let stored = all[..acknowledged]
                 .iter()
