@@ -1,5 +1,8 @@
 //! Reads a table in chunks, in key order.
 
+use std::time::Duration;
+
+use tokio::time::Instant;
 use towpath_cdc::java_key::JavaType;
 use towpath_cdc::requests::{Collection, Cursor};
 use towpath_cdc::{Column, Table};
@@ -17,6 +20,7 @@ use crate::snapshot::row_filters;
 const BEGIN: &str =
     "BEGIN ISOLATION LEVEL READ COMMITTED READ ONLY; SET LOCAL lock_timeout = 200; SET LOCAL jit = off";
 const LOCK_NOT_AVAILABLE: &str = "55P03";
+const QUERY_CANCELED: &str = "57014";
 
 pub(super) struct Reader {
     pub(super) oid: u32,
@@ -150,9 +154,20 @@ impl Reader {
     }
 
     pub(super) async fn read(&mut self, database: &mut Database, cursor: &mut Cursor) -> Result<Chunk> {
+        let (began, limit) = (Instant::now(), statement_timeout(&database.settings));
+        let has_timed_out = |error: &Error| {
+            error.code() == Some(QUERY_CANCELED) && !limit.is_zero() && began.elapsed() >= limit
+        };
         match self.try_read(database, cursor).await {
             Ok(outcome) => outcome,
             Err(error) if error.code() == Some(LOCK_NOT_AVAILABLE) => Ok(Chunk::Locked),
+            // A retry would time out again, and the stream would never advance.
+            Err(error) if has_timed_out(&error) => Err(ConnectorError::config(format!(
+                "a query of the table {} did not finish within {} ms; create an index for its key and the \
+                 condition, or raise `database.query.timeout.ms`",
+                self.captured.table.id,
+                limit.as_millis()
+            ))),
             Err(error) if error.is_transient() => Err(error.into()),
             Err(error) => {
                 let current: Option<String> = database
@@ -251,14 +266,22 @@ impl Reader {
     }
 }
 
+/// The server cancels a slow statement before the client's timeout, which could also mean a lost connection.
+fn statement_timeout(settings: &Settings) -> Duration {
+    settings.query_timeout / 5 * 4
+}
+
 /// Runs statements in a read-only transaction.
 async fn query(database: &mut Database, sql: &str) -> Result<Vec<Tuple>, Error> {
+    let limit = statement_timeout(&database.settings).as_millis();
     let outcome = database
         .connection
-        .query(&format!("{BEGIN}; {sql}; COMMIT"))
+        .query(&format!(
+            "{BEGIN}; SET LOCAL statement_timeout = {limit}; {sql}; COMMIT"
+        ))
         .await;
     if let Err(error) = &outcome
-        && (!error.is_transient() || error.code() == Some(LOCK_NOT_AVAILABLE))
+        && (!error.is_transient() || matches!(error.code(), Some(LOCK_NOT_AVAILABLE | QUERY_CANCELED)))
     {
         database.connection.query("ROLLBACK").await?;
     }

@@ -172,6 +172,20 @@ async fn the_position_is_exchanged_with_debezium_or_else_the_table_starts_again(
     database.drop_slot().await;
 }
 
+#[tokio::test]
+async fn a_table_whose_query_times_out_is_skipped() {
+    let mut database = Database::create(TABLE).await;
+    let task = start(&mut database, &[("database.query.timeout.ms", "5000")]).await;
+    let data = json!({"tables": ["public.t"], "condition": "pg_sleep(60) IS NULL"});
+    let offset = with_backfill(task, data).await;
+    database.sql("INSERT INTO t VALUES (21, 0)").await;
+    let mut task = database.start(Some(offset)).await;
+    let records = finish(&mut database, &mut task).await;
+    assert_eq!(lines(&records), [r#"t c {"id":21,"v":0}"#]);
+    task.stop().await;
+    database.drop_slot().await;
+}
+
 async fn wait_for(database: &mut Database, sql: &str) {
     let deadline = Instant::now() + DEADLINE;
     while database.sql(sql).await.is_empty() {
