@@ -139,7 +139,9 @@ impl Stream {
                         self.describe(relation, records).await?;
                     }
                     if reselects {
-                        Box::pin(self.decoder.relations.reselect(&mut message, &mut self.database)).await?;
+                        let xid = records.position.xid.and_then(|xid| u32::try_from(xid).ok());
+                        let relations = &self.decoder.relations;
+                        Box::pin(relations.reselect(&mut message, xid, &mut self.database)).await?;
                     }
                     self.decoder.process(lsn, message, records, batch)?;
                 }

@@ -8,7 +8,7 @@ use towpath_postgres_wire::{Lsn, Tuple};
 use crate::database::{Database, joined, parsed};
 
 /// The two columns from which a [`Horizon`] is read.
-pub(super) const HORIZON: &str = "pg_catalog.txid_current_snapshot(), CASE WHEN pg_catalog.pg_is_in_recovery() \
+pub(crate) const HORIZON: &str = "pg_catalog.txid_current_snapshot(), CASE WHEN pg_catalog.pg_is_in_recovery() \
      THEN pg_catalog.pg_last_wal_replay_lsn() ELSE pg_catalog.pg_current_wal_flush_lsn() END";
 
 /// The pauses while the stream stands still for a commit to become visible. They cover a synchronous standby's reply.
@@ -24,7 +24,7 @@ pub(crate) struct Horizon {
 }
 
 impl Horizon {
-    pub(super) fn parse(row: Option<&Tuple>) -> Result<Self> {
+    pub(crate) fn parse(row: Option<&Tuple>) -> Result<Self> {
         // The stream's ids have no epoch.
         let xid = |text: &str| u32::try_from(text.parse::<u64>().ok()? & u64::from(u32::MAX)).ok();
         let horizon = row.and_then(|row| {
@@ -49,7 +49,7 @@ impl Horizon {
         self.end.0.trailing_zeros() >= SMALLEST_PAGE.trailing_zeros()
     }
 
-    fn sees(&self, xid: u32) -> bool {
+    pub(crate) fn sees(&self, xid: u32) -> bool {
         xid.wrapping_sub(self.xmax).cast_signed() < 0 && !self.running.contains(&xid)
     }
 }

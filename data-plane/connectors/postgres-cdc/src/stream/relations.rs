@@ -55,8 +55,13 @@ impl Relations {
         }
     }
 
-    /// Applies `post.processors` to the new row of a change.
-    pub(super) async fn reselect(&self, message: &mut Message, database: &mut Database) -> Result<()> {
+    /// Applies `post.processors` to the new row of a change in the transaction `xid`.
+    pub(super) async fn reselect(
+        &self,
+        message: &mut Message,
+        xid: Option<u32>,
+        database: &mut Database,
+    ) -> Result<()> {
         let (oid, rows) = match message {
             Message::Insert { relation, new } => (*relation, (None, new)),
             Message::Update {
@@ -66,7 +71,7 @@ impl Relations {
         };
         match self.0.get(&oid) {
             Some(Some((_, captured, Some(reselection)))) => {
-                reselection.complete(&captured.table, rows, database).await
+                reselection.complete(&captured.table, rows, xid, database).await
             }
             _ => Ok(()),
         }

@@ -1,10 +1,16 @@
 //! Reads the values that a change lacks from the table's current row (`ReselectColumnsPostProcessor`).
 
+use std::time::Duration;
+
 use towpath_cdc::{CommonSettings, Table};
 use towpath_connect::{ConnectorError, Result};
 use towpath_postgres_wire::{Cell, Tuple, quote_identifier, quote_literal};
 
 use crate::database::{Database, joined, quoted};
+use crate::on_demand::visibility::{HORIZON, Horizon};
+
+/// The pauses while a streamed commit is not visible to queries. After the last one, the task reconnects and tries again.
+const PAUSES_MS: [u64; 6] = [1, 4, 15, 80, 400, 1500];
 
 /// How the rows of one table are read again.
 pub(super) struct Reselection {
@@ -39,11 +45,13 @@ impl Reselection {
         })
     }
 
-    /// Fills in the missing values of `new`. A value that `old` has is not missing.
+    /// Fills in the missing values of `new`. A value that `old` has is not missing. The row is read only when the
+    /// change's transaction `xid` is visible: the server logs a commit first, and until then a query gets the old row.
     pub(super) async fn complete(
         &self,
         table: &Table,
         (old, new): (Option<&Tuple>, &mut Tuple),
+        xid: Option<u32>,
         database: &mut Database,
     ) -> Result<()> {
         let mut cells: Vec<_> = new.cells().collect();
@@ -71,16 +79,33 @@ impl Reselection {
             _ => format!("{} IS NULL", name(index)),
         };
         let sql = format!(
-            "SELECT {} FROM {} WHERE {} LIMIT 1",
+            "SELECT {HORIZON}; SELECT {} FROM {} WHERE {} LIMIT 1",
             joined(missing.iter().map(name)),
             quoted(&table.id),
             self.key.iter().map(condition).collect::<Vec<_>>().join(" AND ")
         );
-        let row = match database.connection.query(&sql).await.map(|mut rows| rows.pop()) {
-            Ok(Some(row)) => row,
-            Ok(None) => return self.tolerate(table, "the row no longer exists"),
-            Err(error) if error.is_transient() => return Err(error.into()),
-            Err(error) => return self.tolerate(table, &error.to_string()),
+        let mut pauses = PAUSES_MS.into_iter();
+        let row = loop {
+            let mut rows = match database.connection.query(&sql).await {
+                Ok(rows) => rows.into_iter(),
+                Err(error) if error.is_transient() => return Err(error.into()),
+                Err(error) => return self.tolerate(table, &error.to_string()),
+            };
+            let horizon = Horizon::parse(rows.next().as_ref())?;
+            if xid.is_none_or(|xid| horizon.sees(xid)) {
+                break rows.next();
+            }
+            let Some(pause) = pauses.next() else {
+                return Err(ConnectorError::retriable(format!(
+                    "cannot reselect columns of the table {} yet: the commit is not visible to queries; check the \
+                     server's synchronous standbys",
+                    table.id
+                )));
+            };
+            tokio::time::sleep(Duration::from_millis(pause)).await;
+        };
+        let Some(row) = row else {
+            return self.tolerate(table, "the row no longer exists");
         };
         for (index, cell) in missing.into_iter().zip(row.cells()) {
             cells[index] = cell;

@@ -3,6 +3,7 @@
 use serde_json::{Value as Json, json};
 use tokio::time::Instant;
 use towpath_connect::{ErrorKind, OffsetMap, SourceRecord, Value};
+use towpath_postgres_wire::Connection;
 use towpath_testkit::{Service, Services};
 
 use crate::support::{DEADLINE, Database, Task, connect, connector, lines, offset_after, to_json};
@@ -194,9 +195,10 @@ async fn wait_for(database: &mut Database, sql: &str) {
     }
 }
 
-#[tokio::test]
-async fn a_commit_that_is_logged_but_not_visible_wins_over_the_chunk() {
-    const HELD: &str = "FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
+const HELD: &str = "FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
+
+/// Returns a database, and a connection whose commits are logged but stay invisible until they are canceled.
+async fn with_missing_standby() -> (Database, Connection) {
     let mut database = Database::on(Services::private(&[Service::Postgres]).await.unwrap(), TABLE).await;
     database.sql("ALTER SYSTEM SET synchronous_commit = local").await;
     database
@@ -212,6 +214,40 @@ async fn a_commit_that_is_logged_but_not_visible_wins_over_the_chunk() {
     database.sql("CHECKPOINT").await;
     let mut writer = connect(&database.config).await;
     writer.query("SET synchronous_commit = on").await.unwrap();
+    (database, writer)
+}
+
+#[tokio::test]
+async fn a_commit_that_is_logged_but_not_visible_is_not_reselected_from_the_old_row() {
+    let (mut database, mut writer) = with_missing_standby().await;
+    let settings = [
+        ("post.processors", "again"),
+        (
+            "post.processors.again.type",
+            "io.debezium.processors.reselect.ReselectColumnsPostProcessor",
+        ),
+    ];
+    let mut task = start(&mut database, &settings).await;
+    writer
+        .start_query("UPDATE t SET v = NULL WHERE id = 1")
+        .await
+        .unwrap();
+    wait_for(&mut database, &format!("SELECT 1 {HELD}")).await;
+    let (records, error) = task.until_error().await;
+    assert!(
+        records.is_empty() && error.kind() == ErrorKind::Retriable,
+        "{error}"
+    );
+    database
+        .sql(&format!("SELECT pg_cancel_backend(pid) {HELD}"))
+        .await;
+    assert_eq!(lines(&task.take(1).await), [r#"t u {"id":1,"v":null}"#]);
+    task.stop().await;
+}
+
+#[tokio::test]
+async fn a_commit_that_is_logged_but_not_visible_wins_over_the_chunk() {
+    let (mut database, mut writer) = with_missing_standby().await;
     let mut task = start(&mut database, &[("max.batch.size", "4")]).await;
     for is_streamed_by_earlier_task in [true, false] {
         let (update, mut records) = ("UPDATE t SET v = v + 1 WHERE id = 19", Vec::new());
