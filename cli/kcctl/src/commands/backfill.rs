@@ -49,6 +49,15 @@ pub(super) async fn run(session: &Session<'_>, args: &BackfillArgs) -> Result<()
             "it is not a native CDC connector; if it is Debezium running in Java, send it an `execute-snapshot` signal",
         ));
     }
+    if config
+        .get("slot.drop.on.stop")
+        .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+    {
+        return Err(refusal(
+            args,
+            "stopping it drops its slot and loses changes, because `slot.drop.on.stop` is true; send it an `execute-snapshot` signal",
+        ));
+    }
     let restore = match status.connector.state.as_str() {
         "STOPPED" => None,
         "PAUSED" => Some((Change::Pause, "pause")),
@@ -97,8 +106,8 @@ async fn request(
 ) -> Result<(), CommandError> {
     await_stopped(session, &args.name).await?;
     let mut offsets = session.cluster.offsets(&args.name).await?.offsets;
-    // An earlier `topic.prefix` can have left an offset behind.
-    if offsets.len() > 1 {
+    // An earlier `topic.prefix` can have left an offset behind. Only the worker can resolve a `${...}` reference.
+    if offsets.len() > 1 || prefix.is_some_and(|prefix| !prefix.contains("${")) {
         offsets.retain(|entry| entry.partition["server"].as_str() == prefix.map(str::trim));
     }
     let Some(offset) = offsets.first_mut().and_then(|entry| entry.offset.as_object_mut()) else {

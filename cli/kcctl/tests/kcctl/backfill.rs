@@ -8,12 +8,21 @@ use crate::rest_server::RestServer;
 const ARGS: [&str; 5] = ["backfill", "a", "public.t", "--where", "id > 5"];
 
 fn server(state: &str, implementation: &str, patch: (u16, &str)) -> RestServer {
+    server_with(state, implementation, patch, ("topic.prefix", "db"))
+}
+
+fn server_with(
+    state: &str,
+    implementation: &str,
+    patch: (u16, &str),
+    (key, value): (&str, &str),
+) -> RestServer {
     let server = RestServer::start();
     let get = |path: &str, body: Value| {
         server.answer(&format!("GET {path}"), 200, &body.to_string());
     };
     get("/", json!({"version": "4.3.1"}));
-    let config = json!({"connector.class": "io.debezium.connector.postgresql.PostgresConnector"});
+    let config = json!({"connector.class": "io.debezium.connector.postgresql.PostgresConnector", key: value});
     get("/connectors/a", json!({"name": "a", "config": config}));
     for state in [state, "STOPPED"] {
         let status = json!({"name": "a", "connector": {"state": state}, "implementation": implementation});
@@ -68,6 +77,36 @@ fn a_refused_request_resumes_the_connector() {
         "{output:?}"
     );
     assert_eq!(server.changes().last().unwrap(), "PUT /connectors/a/resume");
+}
+
+#[test]
+fn a_connector_that_would_drop_its_slot_is_not_stopped() {
+    let server = server_with(
+        "RUNNING",
+        "native",
+        (200, "altered"),
+        ("slot.drop.on.stop", "true"),
+    );
+    let output = Kcctl::for_server(&server).run(&ARGS);
+    assert!(
+        output.code == 1 && output.stderr.contains("`slot.drop.on.stop`"),
+        "{output:?}"
+    );
+    assert!(server.changes().is_empty());
+}
+
+#[test]
+fn the_offset_of_an_earlier_prefix_is_not_used() {
+    let server = server_with("RUNNING", "native", (200, "altered"), ("topic.prefix", "new"));
+    let output = Kcctl::for_server(&server).run(&ARGS);
+    assert!(
+        output.code == 1 && output.stderr.contains("no offset yet"),
+        "{output:?}"
+    );
+    assert_eq!(
+        server.changes(),
+        ["PUT /connectors/a/stop", "PUT /connectors/a/resume"]
+    );
 }
 
 #[test]
