@@ -202,7 +202,7 @@ impl Reader {
         }
         self.is_checked = true;
         if cursor.maximum.is_none() {
-            let (key, order) = (self.key_list(""), self.key_list(" DESC"));
+            let (key, order) = (self.key_list(""), self.key_list(" USING >"));
             let sql = format!(
                 "SELECT {key} FROM {table} WHERE {filter} AND ({key}) IS NOT NULL ORDER BY {order} LIMIT 1"
             );
@@ -257,7 +257,8 @@ impl Reader {
                 sql = format!("{sql} AND ({key}) {operator} ({values})");
             }
         }
-        format!("{sql} ORDER BY {key}")
+        // The default order differs from `>` if the type's operators are outside `search_path`, and rows would be skipped.
+        format!("{sql} ORDER BY {}", self.key_list(" USING <"))
     }
 
     fn failure(&self, error: Error) -> ConnectorError {

@@ -487,3 +487,20 @@ async fn unsupported_channels_and_too_many_tables_are_refused() {
         );
     }
 }
+
+#[tokio::test]
+async fn a_key_whose_operators_are_outside_the_search_path_skips_no_row() {
+    let mut database = Database::create(
+        "CREATE SCHEMA hidden; CREATE EXTENSION citext SCHEMA hidden; CREATE TABLE t (k hidden.citext PRIMARY KEY, id int); \
+         INSERT INTO t SELECT k, id FROM unnest('{a,B,c,d,E,F,g,H,i,J}'::text[]) WITH ORDINALITY u (k, id)",
+    )
+    .await;
+    let task = start(&mut database, &[]).await;
+    let offset = with_backfill(task, json!({"tables": ["public.t"]})).await;
+    let mut task = database.start(Some(offset)).await;
+    let mut ids = read_ids(&finish(&mut database, &mut task).await);
+    ids.sort_unstable();
+    assert_eq!(ids, Vec::from_iter(1..=10));
+    task.stop().await;
+    database.drop_slot().await;
+}
