@@ -23,21 +23,11 @@ pub(crate) async fn compare(
     registry: &str,
     (seed, count): (u64, usize),
 ) -> Outcome<Summary> {
-    let config: BTreeMap<String, String> = [
-        ("value.converter", CONVERTER),
-        ("value.converter.apicurio.registry.url", registry),
-        ("value.converter.apicurio.registry.auto-register", "true"),
-        ("value.converter.apicurio.registry.schema-resolver", RESOLVER),
-        // Under load, the registry occasionally fails to respond.
-        ("value.converter.http.connect.timeout.ms", "2000"),
-        ("value.converter.http.read.timeout.ms", "3000"),
-        (
-            "key.converter",
-            "org.apache.kafka.connect.storage.StringConverter",
-        ),
-    ]
-    .map(|(key, text)| (key.to_owned(), text.to_owned()))
-    .into();
+    let mut config = converter_settings("value", registry);
+    config.insert(
+        "key.converter".into(),
+        "org.apache.kafka.connect.storage.StringConverter".into(),
+    );
     let cases = generate::structured(seed, count / 2, &config);
     let mut schemas = Schemas::new(registry);
     let mut mismatches = Vec::new();
@@ -72,6 +62,21 @@ pub(crate) async fn compare(
     };
     show(&mismatches)?;
     Ok(summary)
+}
+
+/// The settings that select the converter for a `role`, which is `key` or `value`.
+pub(crate) fn converter_settings(role: &str, registry: &str) -> BTreeMap<String, String> {
+    [
+        ("", CONVERTER),
+        (".apicurio.registry.url", registry),
+        (".apicurio.registry.auto-register", "true"),
+        (".apicurio.registry.schema-resolver", RESOLVER),
+        // Under load, the registry occasionally fails to respond.
+        (".http.connect.timeout.ms", "2000"),
+        (".http.read.timeout.ms", "3000"),
+    ]
+    .map(|(key, text)| (format!("{role}.converter{key}"), text.to_owned()))
+    .into()
 }
 
 fn note(case: &Case, outcomes: &[CaseOutcome; 2], mismatches: &mut Vec<Mismatch>) {

@@ -1,6 +1,7 @@
 //! Towpath's versions of the two test connectors in `java/`: a source that sends the records in a file, and a sink that
-//! logs each record that it receives.
+//! logs each record that it receives. The test transform `Funnel` is here too.
 
+mod funnel;
 mod journal;
 mod sink;
 mod source;
@@ -9,11 +10,18 @@ use towpath_connect::{ConfigDef, ConfigKey, Plugin, PluginFactory};
 
 use self::sink::RecordSink;
 use self::source::RecordSource;
-use crate::keys::{INPUT, JOURNAL, SINK, SOURCE, TOPIC_PREFIX};
+use crate::keys::{FUNNEL, INPUT, JOURNAL, SINK, SOURCE, TOPIC_PREFIX};
 
 /// The connectors as plugins of a worker.
 pub(crate) fn plugins() -> Vec<Plugin> {
     vec![
+        Plugin {
+            class: FUNNEL,
+            aliases: &[],
+            version: "1",
+            config_def: funnel::config_def,
+            factory: PluginFactory::Transform(funnel::create),
+        },
         Plugin {
             class: SINK,
             aliases: &[],

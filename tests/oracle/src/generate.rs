@@ -118,7 +118,7 @@ fn is_json(converter: &str) -> bool {
     converter == CONVERTERS[0]
 }
 
-fn pick<T: Copy>(rng: &mut StdRng, from: &[T]) -> T {
+pub(crate) fn pick<T: Copy>(rng: &mut StdRng, from: &[T]) -> T {
     *from.choose(rng).expect("a table that is picked from has entries")
 }
 

@@ -10,3 +10,7 @@ pub(crate) const INPUT: &str = "oracle.input";
 pub(crate) const JOURNAL: &str = "oracle.journal";
 /// The key for the prefix that a source adds to each record's topic.
 pub(crate) const TOPIC_PREFIX: &str = "oracle.topic.prefix";
+/// The class of the transform that sends all records to one topic.
+pub(crate) const FUNNEL: &str = "towpath.oracle.Funnel";
+/// The header in which that transform stores a record's topic, partition and timestamp, separated by spaces.
+pub(crate) const ORIGIN: &str = "oracle.origin";

@@ -3,6 +3,7 @@
 mod answers;
 mod areas;
 mod avro;
+mod cdc;
 mod differences;
 mod generate;
 mod keys;
@@ -23,7 +24,7 @@ use clap::{Parser, ValueEnum};
 
 use crate::areas::Summary;
 use crate::records::Runner;
-use crate::systems::{Place, Systems};
+use crate::systems::{Jars, Place, Systems};
 
 type Outcome<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
@@ -37,6 +38,12 @@ struct Args {
     /// How many records go through generated configurations
     #[arg(long, default_value_t = 1000)]
     cases: usize,
+    /// How many generated tables the area `cdc-postgres` captures
+    #[arg(long, default_value_t = 40)]
+    cdc_cases: usize,
+    /// Do not shrink the first mismatch of `cdc-postgres`, which takes a minute or more
+    #[arg(long)]
+    no_shrink: bool,
     /// Compare only these areas
     #[arg(long, value_enum)]
     area: Vec<Area>,
@@ -60,6 +67,7 @@ struct Args {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Area {
     Avro,
+    CdcPostgres,
     Plugins,
     Records,
     Rest,
@@ -105,6 +113,10 @@ async fn compare(args: Args) -> Outcome<bool> {
         folder,
         run: rand::random(),
         jars: None,
+        debezium: match wanted(Area::CdcPostgres) {
+            true => Some(Jars::fetch(&["debezium-postgres"]).await?.connectors),
+            false => None,
+        },
     };
     let mut summaries = Vec::new();
     if only != [Area::Plugins] {
@@ -121,6 +133,9 @@ async fn compare(args: Args) -> Outcome<bool> {
         }
         if let Some(registry) = &systems.place.registry {
             summaries.push(avro::compare(&mut runner, registry, (seed, args.cases / 5)).await?);
+        }
+        if wanted(Area::CdcPostgres) {
+            summaries.push(cdc::compare(&systems, seed, args.cdc_cases, !args.no_shrink).await?);
         }
     }
     if wanted(Area::Plugins) {

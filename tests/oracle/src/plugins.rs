@@ -31,6 +31,7 @@ pub(crate) async fn compare(place: Place) -> Outcome<Summary> {
         folder: place.folder.join("with-jars"),
         jars: Some(Jars::fetch(&CONNECTORS).await?),
         registry: None,
+        debezium: None,
         run: place.run.wrapping_add(1),
         ..place
     };

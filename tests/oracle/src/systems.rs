@@ -56,6 +56,8 @@ pub(crate) struct Place {
     pub(crate) run: u16,
     /// The Java plugins that both systems load, if any.
     pub(crate) jars: Option<Jars>,
+    /// The directory of Debezium's PostgreSQL connector, which only Kafka Connect loads, if CDC is to be compared.
+    pub(crate) debezium: Option<String>,
 }
 
 impl Place {
@@ -66,8 +68,9 @@ impl Place {
 
     fn plugin_path(&self) -> String {
         let own = self.own_plugins().display().to_string();
-        match &self.jars {
-            Some(jars) => format!("{own},{}", jars.connectors),
+        let shared = self.jars.as_ref().map(|jars| &jars.connectors);
+        match shared.or(self.debezium.as_ref()) {
+            Some(connectors) => format!("{own},{connectors}"),
             None => own,
         }
     }
@@ -76,7 +79,7 @@ impl Place {
 /// The directories of the real Java connectors, of Towpath's plugin host, and of the JDK.
 #[derive(Clone, Debug)]
 pub(crate) struct Jars {
-    connectors: String,
+    pub(crate) connectors: String,
     host: String,
     java_home: String,
 }

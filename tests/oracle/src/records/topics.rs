@@ -12,7 +12,8 @@ use tokio::time::{Instant, timeout};
 use towpath_connect::{ConfigMap, TopicPartitionOffsets};
 use towpath_kafka::RdKafkaClients;
 use towpath_kafka_api::{
-    ClientOwner, ConsumedRecord, ConsumerEvent, KafkaClients, OutgoingRecord, RawHeader, Subscription,
+    ClientOwner, ConsumedRecord, ConsumerEvent, GroupConsumer, KafkaClients, OutgoingRecord, RawHeader,
+    Subscription,
 };
 
 use crate::Outcome;
@@ -24,12 +25,12 @@ const READ_WAIT: Duration = Duration::from_millis(500);
 const END: &[u8] = b"the end of the oracle's batch";
 
 /// Clients of one broker.
-pub(super) struct Topics {
+pub(crate) struct Topics {
     clients: RdKafkaClients,
 }
 
 impl Topics {
-    pub(super) fn new(kafka: &str) -> Self {
+    pub(crate) fn new(kafka: &str) -> Self {
         let config = [("bootstrap.servers", kafka)].into_iter().collect();
         Self {
             clients: RdKafkaClients::new(Arc::new(config)),
@@ -81,6 +82,14 @@ impl Topics {
         let mut records = timeout(TIMEOUT, records).await??;
         records.sort_by(|a, b| (&a.topic, a.partition, a.offset).cmp(&(&b.topic, b.partition, b.offset)));
         Ok(records)
+    }
+
+    /// Creates a topic by writing a record without headers, and returns a consumer of it.
+    pub(crate) async fn follow(&self, topic: &str) -> Outcome<Box<dyn GroupConsumer>> {
+        self.write(&[outgoing(topic, (None, None), (None, Vec::new()))])
+            .await?;
+        let subscription = Subscription::Topics(vec![topic.to_owned()]);
+        Ok(self.clients.consumer(&owner(topic), &subscription).await?)
     }
 
     async fn read_to(

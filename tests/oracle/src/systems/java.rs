@@ -107,7 +107,7 @@ pub(super) fn start(place: &Place) -> Outcome<Started> {
     std::fs::create_dir_all(&folder)?;
     let sources = repository_root().join("tests/oracle/java");
     jvm.compile(&sources, &folder, &folder.join("connectors.jar"))?;
-    if place.registry.is_some() {
+    if place.registry.is_some() || place.debezium.is_some() {
         install_avro(&jvm, &plugins)?;
     }
     let port = free_port()?;

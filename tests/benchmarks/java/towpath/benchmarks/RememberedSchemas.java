@@ -47,7 +47,7 @@ public final class RememberedSchemas<S, D> implements SchemaResolver<S, D> {
         Object schema = ((GenericContainer) data.payload()).getSchema();
         SchemaLookupResult<S> known = bySchema.get(schema);
         if (known == null) {
-            ParsedSchema<S> parsed = parser.getSchemaFromData(data);
+            ParsedSchema<S> parsed = parser.getSchemaFromData(data, true);
             String topic = ((SerdeRecord<D>) data).metadata().getTopic();
             String text = new String(parsed.getRawSchema(), StandardCharsets.UTF_8);
             String body = json.createObjectNode().put("schema", text).toString();

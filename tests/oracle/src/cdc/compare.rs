@@ -1,0 +1,267 @@
+//! Compares the records of the two connectors, case by case.
+
+use std::collections::{BTreeMap, HashMap};
+use std::fmt;
+
+use serde_json::Value as Json;
+
+use super::case::tagged;
+use super::run::Output;
+
+/// The fields that hold the time at which an event was processed or, in a snapshot's `source`, was read.
+const TIMES: [&str; 3] = ["ts_ms", "ts_us", "ts_ns"];
+/// The positions in a snapshot's `source`, which depend on when the connector started.
+const POSITIONS: [&str; 3] = ["sequence", "txId", "lsn"];
+const MASK: &str = "masked";
+/// Longer values are truncated when a difference is printed.
+const MOST_CHARACTERS: usize = 400;
+
+#[derive(Clone, Debug)]
+pub(super) struct Difference {
+    /// Describes the record.
+    record: String,
+    /// The path within the record, such as `value.payload.after.id`.
+    pub(super) path: String,
+    java: Json,
+    towpath: Json,
+}
+
+impl fmt::Display for Difference {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (java, towpath) = (self.java.to_string(), self.towpath.to_string());
+        writeln!(f, "{}: {}", self.record, self.path)?;
+        write!(
+            f,
+            "  Debezium: {java:.MOST_CHARACTERS$}\n  Towpath:  {towpath:.MOST_CHARACTERS$}"
+        )
+    }
+}
+
+/// Returns the differences by the position of their case. Those under `None` belong to the whole group.
+pub(super) fn differences(outputs: &[Output; 2]) -> BTreeMap<Option<usize>, Vec<Difference>> {
+    let whole = |path: &str, [java, towpath]: [Json; 2]| {
+        let (record, path) = ("the connector".to_owned(), path.to_owned());
+        BTreeMap::from([(
+            None,
+            vec![Difference {
+                record,
+                path,
+                java,
+                towpath,
+            }],
+        )])
+    };
+    if outputs.iter().any(|output| output.failure.is_some()) {
+        return whole(
+            "failure",
+            outputs.each_ref().map(|output| output.failure.clone().into()),
+        );
+    }
+    let mut found = BTreeMap::new();
+    for (case, [java, towpath]) in by_case(outputs) {
+        let differences = in_records(normalize(java), normalize(towpath));
+        if !differences.is_empty() {
+            found.insert(case, differences);
+        }
+    }
+    let [java, towpath] = outputs.each_ref().map(|output| &output.records);
+    let mut topics = java
+        .iter()
+        .zip(towpath)
+        .map(|(java, towpath)| [&java["topic"], &towpath["topic"]]);
+    match topics.find(|[java, towpath]| java != towpath) {
+        Some(topics) if found.is_empty() && java.len() == towpath.len() => {
+            whole("order of topics", topics.map(Json::clone))
+        }
+        _ => found,
+    }
+}
+
+/// Assigns records to cases by the tag in their topic or message prefix, or else by their transaction.
+fn by_case(outputs: &[Output; 2]) -> BTreeMap<Option<usize>, [Vec<Json>; 2]> {
+    let own_case = |record: &Json| {
+        let names = [&record["topic"], &record["key"]["payload"]["prefix"]];
+        names.into_iter().find_map(|name| tagged(name.as_str()?))
+    };
+    let records = outputs.iter().flat_map(|output| &output.records);
+    let transactions: HashMap<String, usize> = records
+        .filter_map(|record| Some((source(record)["txId"].to_string(), own_case(record)?)))
+        .collect();
+    let mut cases: BTreeMap<_, [Vec<Json>; 2]> = BTreeMap::new();
+    for (side, output) in outputs.iter().enumerate() {
+        for record in &output.records {
+            let case = own_case(record).or_else(|| {
+                let (transaction, _) = record["key"]["payload"]["id"].as_str()?.split_once(':')?;
+                transactions.get(transaction).copied()
+            });
+            cases.entry(case).or_default()[side].push(record.clone());
+        }
+    }
+    cases
+}
+
+fn source(record: &Json) -> &Json {
+    &record["value"]["payload"]["source"]
+}
+
+fn operation(record: &Json) -> &str {
+    let payload = &record["value"]["payload"];
+    payload["op"]
+        .as_str()
+        .or(payload["status"].as_str())
+        .unwrap_or("tombstone")
+}
+
+/// Masks what legitimately differs, and sorts each table's snapshot rows, leaving the `snapshot` markers in place.
+fn normalize(mut records: Vec<Json>) -> Vec<Json> {
+    for record in &mut records {
+        let has_no_transaction = source(record)["txId"].is_null();
+        let is_snapshot = operation(record) == "r";
+        if !source(record).is_null() {
+            mask(record, "/value/payload", &TIMES);
+        }
+        if is_snapshot || has_no_transaction {
+            mask(record, "/value/payload/source", &TIMES);
+        }
+        if is_snapshot {
+            mask(record, "/value/payload/source", &POSITIONS);
+        }
+        mask(record, "/headers", &["__debezium.context.runId"]);
+        mask_message_counts(record);
+    }
+    let is_same_snapshot = |a: &Json, b: &Json| a["topic"] == b["topic"] && [a, b].map(operation) == ["r"; 2];
+    for rows in records
+        .chunk_by_mut(is_same_snapshot)
+        .filter(|rows| rows.len() > 1)
+    {
+        let markers: Vec<Json> = rows.iter().map(|row| source(row)["snapshot"].clone()).collect();
+        rows.sort_by_cached_key(|row| row["value"]["payload"]["after"].to_string());
+        for (row, marker) in rows.iter_mut().zip(markers) {
+            row["value"]["payload"]["source"]["snapshot"] = marker;
+        }
+    }
+    records
+}
+
+/// Debezium counts each logical message as a table of its own, which is named after a Java object's address.
+fn mask_message_counts(record: &mut Json) {
+    if operation(record) == "m" {
+        mask(record, "/value/payload/transaction", &["data_collection_order"]);
+    }
+    if let Some(Json::Array(counts)) = record.pointer_mut("/value/payload/data_collections") {
+        counts.retain(|count| {
+            let name = count["data_collection"].as_str().unwrap_or_default();
+            name != "LOGICAL_DECODING_MESSAGE" && !name.contains("LogicalDecodingMessageId@")
+        });
+    }
+}
+
+/// Replaces the fields' values, unless they are null.
+fn mask(record: &mut Json, pointer: &str, fields: &[&str]) {
+    for field in fields {
+        let value = record.pointer_mut(&format!("{pointer}/{field}"));
+        if let Some(value) = value.filter(|value| !value.is_null()) {
+            *value = MASK.into();
+        }
+    }
+}
+
+/// Returns the first difference at each path.
+fn in_records(java: Vec<Json>, towpath: Vec<Json>) -> Vec<Difference> {
+    let operations =
+        [&java, &towpath].map(|records| records.iter().map(operation).collect::<Vec<_>>().join(" "));
+    let mut found = Vec::new();
+    if operations[0] == operations[1] {
+        for (java, towpath) in java.iter().zip(&towpath) {
+            let record = format!("{} in {}", operation(java), java["topic"]);
+            in_values(&record, "", [java, towpath], &mut found);
+        }
+    } else {
+        let [java, towpath] = operations.map(Json::from);
+        in_values("all records", "operations", [&java, &towpath], &mut found);
+    }
+    found
+}
+
+fn in_values(record: &str, path: &str, [java, towpath]: [&Json; 2], found: &mut Vec<Difference>) {
+    let below = |name: &str| format!("{path}{}{name}", if path.is_empty() { "" } else { "." });
+    match (java, towpath) {
+        (Json::Object(java), Json::Object(towpath)) if java.keys().eq(towpath.keys()) => {
+            for ((name, java), towpath) in java.iter().zip(towpath.values()) {
+                in_values(record, &below(name), [java, towpath], found);
+            }
+        }
+        (Json::Array(java), Json::Array(towpath)) if java.len() == towpath.len() => {
+            for (java, towpath) in java.iter().zip(towpath) {
+                let name = field_name(java).unwrap_or("[]");
+                in_values(record, &below(name), [java, towpath], found);
+            }
+        }
+        // Objects with the same members in another order are equal as values.
+        _ if java == towpath && !java.is_object() => {}
+        _ => {
+            let names = |value: &Json| {
+                let names = value.as_array()?.iter().map(field_name);
+                names.collect::<Option<Json>>()
+            };
+            let difference = Difference {
+                record: record.to_owned(),
+                path: path.to_owned(),
+                java: names(java).unwrap_or_else(|| java.clone()),
+                towpath: names(towpath).unwrap_or_else(|| towpath.clone()),
+            };
+            if found.iter().all(|other| other.path != path) {
+                found.push(difference);
+            }
+        }
+    }
+}
+
+/// The name of a field in a Connect or Avro schema.
+fn field_name(field: &Json) -> Option<&str> {
+    field["field"].as_str().or(field["name"].as_str())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn output(events: &[(&str, i32, &str, i32)]) -> Output {
+        let record = |&(op, id, snapshot, lsn): &(&str, i32, &str, i32)| {
+            let source = json!({ "snapshot": snapshot, "txId": 1, "lsn": lsn });
+            let payload = json!({ "after": { "id": id }, "source": source, "op": op, "ts_ms": lsn });
+            json!({ "topic": "shop.public.orders_case3_", "value": { "payload": payload } })
+        };
+        Output {
+            records: events.iter().map(record).collect(),
+            failure: None,
+        }
+    }
+
+    fn paths(java: Output, towpath: Output) -> Vec<String> {
+        let found = differences(&[java, towpath]).remove(&Some(3)).unwrap_or_default();
+        found.into_iter().map(|difference| difference.path).collect()
+    }
+
+    #[test]
+    fn snapshot_rows_may_be_reordered_but_their_markers_may_not() {
+        let java = || output(&[("r", 2, "first", 5), ("r", 1, "last", 5)]);
+        assert!(paths(java(), output(&[("r", 1, "first", 7), ("r", 2, "last", 7)])).is_empty());
+        assert_eq!(
+            paths(java(), output(&[("r", 1, "last", 5), ("r", 2, "first", 5)])),
+            ["value.payload.source.snapshot"]
+        );
+    }
+
+    #[test]
+    fn streamed_positions_and_missing_records_are_differences() {
+        let java = || output(&[("c", 1, "false", 5)]);
+        assert_eq!(
+            paths(java(), output(&[("c", 1, "false", 7)])),
+            ["value.payload.source.lsn"]
+        );
+        assert_eq!(paths(java(), output(&[])), ["operations"]);
+    }
+}

@@ -1,0 +1,50 @@
+//! Generates the connector configuration of a group of cases from `cases/cdc-settings.jsonl`.
+
+use std::collections::BTreeMap;
+
+use rand::Rng;
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use serde::Deserialize;
+
+/// The settings that differ from the defaults. The runner adds the connection, the names and the converters.
+pub(super) type Settings = BTreeMap<String, String>;
+
+/// A line of the table. Its patterns refer to the names in `tables.rs`, and never exclude the marker table.
+#[derive(Debug, Deserialize)]
+pub(super) struct Entry {
+    probability: f64,
+    /// Each is `key=value`.
+    choices: Vec<String>,
+    /// The line is skipped if an earlier choice starts with one of these.
+    #[serde(default)]
+    not_with: Vec<String>,
+}
+
+pub(super) fn generate(rng: &mut StdRng, entries: &[Entry], is_avro: bool) -> Settings {
+    let mut settings = Settings::new();
+    for entry in entries {
+        if rng.random_bool(entry.probability) && !has_any(&settings, &entry.not_with) {
+            let choice = entry
+                .choices
+                .choose(rng)
+                .and_then(|choice| choice.split_once('='));
+            settings.extend(choice.map(|(key, value)| (key.to_owned(), value.to_owned())));
+        }
+    }
+    if is_avro {
+        settings.remove("value.converter.replace.null.with.default");
+        for key in ["schema.name.adjustment.mode", "field.name.adjustment.mode"] {
+            settings
+                .entry(key.to_owned())
+                .or_insert_with(|| "avro".to_owned());
+        }
+    }
+    settings
+}
+
+/// Whether a setting, written as `key=value`, starts with one of the prefixes.
+pub(super) fn has_any(settings: &Settings, prefixes: &[String]) -> bool {
+    let mut lines = settings.iter().map(|(key, value)| format!("{key}={value}"));
+    lines.any(|line| prefixes.iter().any(|prefix| line.starts_with(prefix.as_str())))
+}
