@@ -144,14 +144,14 @@ impl Emitter {
             Change::Update {
                 before: Some(before),
                 after,
-            } if self.skips_unchanged && before.value == after.value => {
+            } if self.skips_unchanged && is_same(&before.value, &after.value) => {
                 self.counts.unchanged += 1;
                 return Ok(());
             }
             Change::Update {
                 before: Some(before),
                 after,
-            } if before.key != after.key => {
+            } if !is_same(&before.key, &after.key) => {
                 let old_key = before.key.clone();
                 let delete = Event {
                     other_key: Some(("__debezium.newkey", after.key.clone())),
@@ -253,5 +253,18 @@ impl Emitter {
             headers.add(header.key.clone(), header.schema.clone(), header.value.clone());
         }
         headers
+    }
+}
+
+/// Compares floats by their bits, as Java does: NaN equals itself, and 0 differs from -0.
+fn is_same(a: &Value, b: &Value) -> bool {
+    let are_same =
+        |a: &[Value], b: &[Value]| a.len() == b.len() && a.iter().zip(b).all(|(a, b)| is_same(a, b));
+    match (a, b) {
+        (Value::Float32(a), Value::Float32(b)) => a.to_bits() == b.to_bits(),
+        (Value::Float64(a), Value::Float64(b)) => a.to_bits() == b.to_bits(),
+        (Value::Struct(a), Value::Struct(b)) => are_same(a.values(), b.values()),
+        (Value::Array(a), Value::Array(b)) => are_same(a, b),
+        _ => a == b,
     }
 }

@@ -149,3 +149,23 @@ async fn structs_fit_their_fields_when_source_types_are_propagated() {
     task.stop().await;
     database.drop_slot().await;
 }
+
+#[tokio::test]
+async fn nan_is_no_change_but_the_sign_of_zero_is() {
+    let mut database = Database::create(
+        "CREATE TABLE t (id real PRIMARY KEY, v float8); ALTER TABLE t REPLICA IDENTITY FULL; \
+         INSERT INTO t VALUES ('NaN', 0)",
+    )
+    .await;
+    database.set(&[("skip.messages.without.change", "true")]);
+    let mut task = database.start(None).await;
+    task.take(1).await;
+    database.sql("UPDATE t SET v = v; UPDATE t SET v = '-0'").await;
+    let lines = lines(&database.catch_up(&mut task).await);
+    assert!(
+        matches!(&lines[..], [only] if only.starts_with("t u ")),
+        "{lines:?}"
+    );
+    task.stop().await;
+    database.drop_slot().await;
+}
