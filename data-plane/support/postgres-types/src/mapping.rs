@@ -120,7 +120,11 @@ impl Kind {
                     allows_null,
                 })
             }
-            // A domain gets here only as the element of an array, where Debezium does not resolve it.
+            // A domain gets here only as the element of an array, where Debezium does not resolve it. If it is
+            // based on an enum, it becomes an enum without labels.
+            Class::Domain { .. } if matches!(pg_type.root().class, Class::Enum(_)) => {
+                Some(Self::Enum(Vec::new()))
+            }
             Class::Domain { .. } | Class::Other => unknown(),
         }
     }
