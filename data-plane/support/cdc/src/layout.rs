@@ -78,7 +78,7 @@ impl Layout {
             };
             let (schema, mask) = match settings.rules.find(&table.id, column) {
                 Some(rule) => {
-                    let (schema, mask) = rule.apply(column, SchemaBuilder::like(schema), schema.doc());
+                    let (schema, mask) = rule.apply(column, SchemaBuilder::like(schema));
                     let schema = schema.build()?;
                     let for_struct = (schema.kind() == Type::Struct).then(|| Mask::Schema(schema.clone()));
                     (schema, for_struct.or(mask))

@@ -109,12 +109,7 @@ impl Rule {
     }
 
     /// Adds the rule's parameters to a column's schema, and returns what happens to its values.
-    pub(crate) fn apply(
-        &self,
-        column: &Column,
-        schema: SchemaBuilder,
-        comment: Option<&str>,
-    ) -> (SchemaBuilder, Option<Mask>) {
+    pub(crate) fn apply(&self, column: &Column, schema: SchemaBuilder) -> (SchemaBuilder, Option<Mask>) {
         let length = column.length.and_then(|length| usize::try_from(length).ok());
         let masked = |schema: SchemaBuilder, mask| {
             (
@@ -138,10 +133,6 @@ impl Rule {
                     ("type", Some(column.type_name.to_uppercase())),
                     ("length", column.length.map(|length| length.to_string())),
                     ("scale", column.scale.map(|scale| scale.to_string())),
-                    (
-                        "comment",
-                        comment.filter(|text| !text.is_empty()).map(str::to_owned),
-                    ),
                     ("name", Some(column.name.clone())),
                 ];
                 let present = parameters
