@@ -158,7 +158,8 @@ impl Parts {
         let table = &mut self.tables[part.table];
         let marker = match end {
             Some(Marker::Last) => Marker::Last,
-            _ if !self.has_emitted => Marker::First,
+            // As in Debezium, no row is the first if the first table is empty.
+            _ if !self.has_emitted && self.open[0] > 0 => Marker::First,
             Some(end) => end,
             None if !table.has_started => Marker::FirstInTable,
             None => Marker::Snapshot,

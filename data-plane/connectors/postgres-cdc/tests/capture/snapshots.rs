@@ -31,7 +31,7 @@ fn markers(records: &[SourceRecord]) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn the_first_and_last_rows_are_marked_although_tables_are_empty() {
+async fn an_empty_first_table_leaves_no_first_row_but_the_last_row_is_marked() {
     let mut database = Database::create(
         "CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b AS SELECT generate_series(1, 3) id; \
          CREATE TABLE c AS SELECT generate_series(1, 2) id; CREATE TABLE d (id int)",
@@ -42,7 +42,7 @@ async fn the_first_and_last_rows_are_marked_although_tables_are_empty() {
     assert_eq!(
         markers(&records),
         [
-            "first",
+            "first_in_data_collection",
             "true",
             "last_in_data_collection",
             "first_in_data_collection",
