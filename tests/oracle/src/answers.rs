@@ -124,11 +124,11 @@ fn shared<K: PartialEq>(one: &[Json], other: &[Json], key: impl Fn(&Json) -> K) 
     (only(one, other), only(other, one))
 }
 
-/// Whether the Java worker has the plugin only for the Avro or CDC comparison.
+/// Whether the plugin is Apicurio's converter, which the Java worker has only for the Avro comparison.
 fn is_of_tests(plugin: &Json) -> bool {
     plugin["class"]
         .as_str()
-        .is_some_and(|class| class.starts_with("io.apicurio.") || class.starts_with("io.debezium."))
+        .is_some_and(|class| class.starts_with("io.apicurio."))
 }
 
 fn in_items(path: &str, java: &[Json], towpath: &[Json]) -> Option<String> {

@@ -28,7 +28,7 @@ use self::registry::Registry;
 use self::run::Runner;
 use self::settings::Settings;
 use crate::areas::{Summary, table};
-use crate::systems::{Side, Systems};
+use crate::systems::{Jars, Place, Side, Systems};
 use crate::{Outcome, say};
 
 const CASES_PER_GROUP: usize = 20;
@@ -51,6 +51,17 @@ struct Group {
 struct Mismatch {
     group: Group,
     differences: Vec<Difference>,
+}
+
+/// The area has its own instances, because Debezium's jars would change the plugin lists that other areas compare.
+pub(crate) async fn place(common: &Place) -> Outcome<Place> {
+    Ok(Place {
+        folder: common.folder.join("cdc"),
+        registry: None,
+        debezium: Some(Jars::fetch(&["debezium-postgres"]).await?.connectors),
+        run: common.run.wrapping_add(2),
+        ..common.clone()
+    })
 }
 
 /// Compares `count` generated cases. The first mismatch is shrunk if `shrinks` is set.

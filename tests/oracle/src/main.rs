@@ -24,7 +24,7 @@ use clap::{Parser, ValueEnum};
 
 use crate::areas::Summary;
 use crate::records::Runner;
-use crate::systems::{Jars, Place, Systems};
+use crate::systems::{Place, Systems};
 
 type Outcome<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
@@ -41,6 +41,9 @@ struct Args {
     /// How many generated tables the area `cdc-postgres` captures
     #[arg(long, default_value_t = 40)]
     cdc_cases: usize,
+    /// Seed for the area `cdc-postgres`, instead of `--seed`
+    #[arg(long)]
+    cdc_seed: Option<u64>,
     /// Do not shrink the first mismatch of `cdc-postgres`, which takes a minute or more
     #[arg(long)]
     no_shrink: bool,
@@ -113,13 +116,13 @@ async fn compare(args: Args) -> Outcome<bool> {
         folder,
         run: rand::random(),
         jars: None,
-        debezium: match wanted(Area::CdcPostgres) {
-            true => Some(Jars::fetch(&["debezium-postgres"]).await?.connectors),
-            false => None,
-        },
+        debezium: None,
     };
     let mut summaries = Vec::new();
-    if only != [Area::Plugins] {
+    if [Area::Rest, Area::Validate, Area::Records, Area::Avro]
+        .into_iter()
+        .any(wanted)
+    {
         let systems = Systems::start(place.clone()).await?;
         let mut runner = Runner::new(&systems)?;
         if wanted(Area::Rest) {
@@ -134,9 +137,11 @@ async fn compare(args: Args) -> Outcome<bool> {
         if let Some(registry) = &systems.place.registry {
             summaries.push(avro::compare(&mut runner, registry, (seed, args.cases / 5)).await?);
         }
-        if wanted(Area::CdcPostgres) {
-            summaries.push(cdc::compare(&systems, seed, args.cdc_cases, !args.no_shrink).await?);
-        }
+    }
+    if wanted(Area::CdcPostgres) {
+        let systems = Systems::start(cdc::place(&place).await?).await?;
+        let seed = args.cdc_seed.unwrap_or(seed);
+        summaries.push(cdc::compare(&systems, seed, args.cdc_cases, !args.no_shrink).await?);
     }
     if wanted(Area::Plugins) {
         summaries.push(plugins::compare(place).await?);

@@ -107,8 +107,11 @@ fn requests(closed_port: u16) -> Outcome<Vec<Script>> {
     let lines = include_str!("../cases/plugin-validations.jsonl").replace(CLOSED, &closed_port.to_string());
     let validations: Vec<Validation> = table(&lines)?;
     let classes: BTreeSet<&str> = validations.iter().map(|case| case.plugin.as_str()).collect();
+    // A class that is also native lists the native connector's keys.
+    let native = towpath_worker::plugins();
     let keys = classes
         .iter()
+        .filter(|class| native.iter().all(|plugin| plugin.class != **class))
         .map(|class| Request::new("GET", &format!("/connector-plugins/{class}/config"), None));
     let of_mongodb = validations
         .iter()
