@@ -214,3 +214,21 @@ async fn a_record_without_an_offset_does_not_delete_the_stored_one() {
     harness.stop().await;
     assert_eq!(harness.kafka.values("offsets"), [Some(r#"{"n":8}"#.into())]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_stop_that_aborts_the_transaction_reports_none_of_its_records_as_written() {
+    let mut harness = Harness::exactly_once("alone-aborted");
+    harness
+        .script
+        .with(|s| (s.numbers, s.passed_over, s.follows) = (5, Some(0), true));
+    harness.start_source(&[("transaction.boundary", "interval"), (INTERVAL, "20000")]);
+    harness
+        .until("a batch is sent", |h| h.script.with(|s| s.polls) > 1)
+        .await;
+    harness.kafka.hold_sends(true);
+    harness.script.with(|s| s.numbers = 10);
+    sleep(Duration::from_secs(30)).await;
+    harness.stop().await;
+    assert_eq!(harness.script.with(|s| s.ended.clone()), []);
+    assert!(written(&harness).is_empty());
+}

@@ -317,6 +317,10 @@ impl ExactlyOnceLoop {
 
     /// Commits the sent records together with their source offsets.
     async fn commit(&mut self, stop: &CancellationToken) -> Result<(), Ended> {
+        // The source must not be told that the records of an aborted transaction were written.
+        if self.transaction.is_abandoned() {
+            return Ok(());
+        }
         let began = self.traces.as_ref().map(|_| now());
         let durable = self
             .transaction
@@ -360,7 +364,6 @@ impl ExactlyOnceLoop {
                 self.transaction.abandon().await;
                 Ok(())
             }
-            Ok(()) if self.transaction.is_abandoned() => Ok(()),
             Ok(()) => self.commit(&stop).await,
             Err(Ended::Failed(error)) => {
                 self.transaction.abandon().await;
