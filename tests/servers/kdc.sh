@@ -10,7 +10,10 @@ unpack_packages() { # FOLDER
     local package download=(apt-get install -y -q --download-only --no-install-recommends -o Debug::NoLocking=1
         -o "Dir::Cache::archives=$1/packages" krb5-kdc krb5-admin-server krb5-user)
     mkdir -p "$1/packages/partial"
-    "${download[@]}" || { apt-get update -q && "${download[@]}"; } || return
+    (
+        flock 7 # other servers may be installing packages
+        "${download[@]}" || { apt-get update -q && "${download[@]}"; }
+    ) 7>>"$TOWPATH_CACHE/apt.lock" || return
     for package in "$1"/packages/*.deb; do
         if [[ -e $package ]]; then dpkg-deb --extract "$package" "$1" || return; fi
     done
