@@ -1,3 +1,5 @@
+//! Tests converters without a server.
+
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
 use proptest::test_runner::RngSeed;
