@@ -358,14 +358,8 @@ impl GroupConsumer for TaskConsumer {
     }
 
     async fn seek(&mut self, offsets: &TopicPartitionOffsets) -> Result<(), ClientError> {
-        for (partition, &offset) in offsets {
-            let consumer = self.consumer()?;
-            let sought = consumer.seek(&to_rdkafka_partition(partition), offset).await;
-            if let Err(error) = sought {
-                return Err(self.cause_of(error));
-            }
-        }
-        Ok(())
+        let sought = self.consumer()?.seek(&to_rdkafka_offsets(offsets)).await;
+        sought.map_err(|error| self.cause_of(error))
     }
 
     async fn commit(&mut self, offsets: &TopicPartitionOffsets) -> Result<(), ClientError> {

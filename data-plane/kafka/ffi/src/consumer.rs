@@ -21,6 +21,7 @@ mod partitions;
 mod prefetch;
 mod queries;
 mod queue_depth;
+mod seek;
 mod turns;
 
 use std::any::Any;
@@ -55,11 +56,6 @@ pub use group_view::{GroupMetadata, GroupView};
 use leave::Membership;
 use partitions::{list_of, list_with_offsets, offsets_of};
 use prefetch::Prefetch;
-
-/// The timeout for a seek, which is a round trip to librdkafka's main thread.
-const SEEK_TIMEOUT: Duration = Duration::from_secs(10);
-/// The backoff between seek attempts. A newly assigned partition cannot seek until librdkafka has started to fetch it.
-const SEEK_RETRY: Duration = Duration::from_millis(10);
 
 /// A partition of a topic.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -300,34 +296,6 @@ impl BatchConsumer {
     pub fn resume(&self, partitions: &[TopicPartition]) -> Result<(), ConsumerError> {
         let resumed = list_of(partitions).and_then(|list| self.inner.resume(&list));
         resumed.map_err(|source| pause_resume("resume", partitions, source))
-    }
-
-    /// Sets the next offset to read from a partition. Prefetched records are dropped.
-    pub async fn seek(&self, partition: &TopicPartition, offset: i64) -> Result<(), ConsumerError> {
-        let (topic, number) = (Arc::clone(&partition.topic), partition.partition);
-        let failed = |source| ConsumerError::Seek {
-            topic: Arc::clone(&topic),
-            partition: number,
-            offset,
-            source,
-        };
-        let deadline = tokio::time::Instant::now() + SEEK_TIMEOUT;
-        loop {
-            let list = list_with_offsets(&[(partition.clone(), offset)]).map_err(failed)?;
-            let inner = Arc::clone(&self.inner);
-            let sought = blocking(move || inner.seek_partitions(list, SEEK_TIMEOUT)).await?;
-            let outcome =
-                sought.and_then(|list| list.elements().into_iter().try_for_each(|entry| entry.error()));
-            match outcome {
-                Err(KafkaError::OffsetFetch(
-                    crate::ErrorCode::State | crate::ErrorCode::PreviousInProgress,
-                )) if tokio::time::Instant::now() < deadline => {
-                    tokio::time::sleep(SEEK_RETRY).await;
-                }
-                Ok(()) => return Ok(()),
-                Err(source) => return Err(failed(source)),
-            }
-        }
     }
 
     /// Returns the offset after the last consumed record, for each assigned partition that has one.

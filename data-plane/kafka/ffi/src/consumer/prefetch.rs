@@ -89,6 +89,12 @@ impl Prefetch {
         self.assignment.starts.extend(starts);
     }
 
+    /// Whether librdkafka has to look up the offset at which this partition starts.
+    pub(super) fn starts_with_lookup(&self, partition: &TopicPartition) -> bool {
+        let start = self.assignment.starts.get(partition);
+        matches!(start, Some(Offset::Beginning | Offset::End))
+    }
+
     /// Must be called before librdkafka stops fetching the partitions for which `is_revoked` is true.
     pub(super) fn remove(&mut self, data: &DataQueue, is_revoked: impl Fn(&TopicPartition) -> bool) {
         let turn = self.turns.reset(Instant::now());

@@ -1,6 +1,7 @@
 //! Tests for group consumers, against real Kafka.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -204,6 +205,17 @@ async fn a_start_offset_given_with_the_assignment_wins_over_the_committed_one() 
     assert!(numbers(&read(&mut reader, 10, 100).await).into_iter().eq(90..100));
 }
 
+async fn assert_reads(reader: &mut BatchConsumer, expected: Range<u64>) {
+    let got = numbers(&read(reader, expected.clone().count(), 500).await);
+    let jumps: Vec<_> = got.windows(2).filter(|pair| pair[1] != pair[0] + 1).collect();
+    assert!(
+        got.iter().copied().eq(expected.clone()),
+        "expected {expected:?}, read {} from {} with the jumps {jumps:?}",
+        got.len(),
+        got[0]
+    );
+}
+
 #[tokio::test]
 async fn a_seek_drops_what_was_fetched_and_goes_on_elsewhere() {
     let kafka = kafka().await;
@@ -216,25 +228,15 @@ async fn a_seek_drops_what_was_fetched_and_goes_on_elsewhere() {
     let mut reader = consumer(&kafka, &unique("seek"));
     join(&mut reader, &[&topic]).await;
     // Seek immediately, while the start offset is still being looked up.
-    reader.seek(&partition(&topic, 0), 10_000).await.unwrap();
-    assert!(
-        numbers(&read(&mut reader, 3000, 500).await)
-            .into_iter()
-            .eq(10_000..13_000)
-    );
+    reader.seek(&[(partition(&topic, 0), 10_000)]).await.unwrap();
+    assert_reads(&mut reader, 10_000..13_000).await;
     for start in [40_000, 100, 0] {
-        reader
-            .seek(&partition(&topic, 0), i64::try_from(start).unwrap())
-            .await
-            .unwrap();
-        assert!(
-            numbers(&read(&mut reader, 2000, 500).await)
-                .into_iter()
-                .eq(start..start + 2000)
-        );
+        let offsets = [(partition(&topic, 0), i64::try_from(start).unwrap())];
+        reader.seek(&offsets).await.unwrap();
+        assert_reads(&mut reader, start..start + 2000).await;
     }
     let elsewhere = reader
-        .seek(&partition(&topic, 7), 0)
+        .seek(&[(partition(&topic, 7), 0)])
         .await
         .unwrap_err()
         .to_string();

@@ -1,16 +1,16 @@
-//! Tests producers whose broker responds late. Requests and wakeups are counted; no test measures speed.
+//! Tests clients whose broker responds late. Requests and wakeups are counted; no test measures speed.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use rdkafka::ClientConfig;
-use towpath_librdkafka::{BatchProducer, ErrorCode, Lane, MockBroker, Stop};
+use towpath_librdkafka::{BatchProducer, ErrorCode, GroupEvent, Lane, MockBroker, Stop};
 use towpath_testkit::wait_until;
 
 use crate::support::{
-    BUFFER, DEADLINE, Latest, Record, collect_deliveries, consumer, deliver, deliveries, join, numbered,
-    producer_config, read, unique,
+    BUFFER, DEADLINE, Latest, Record, collect_deliveries, consumer, deliver, deliveries, event, join,
+    numbered, numbers, partition, producer_config, read, unique,
 };
 
 struct Setup {
@@ -174,4 +174,43 @@ async fn held_records_time_out_with_the_batch_before_them() {
         .iter()
         .find(|delivery| delivery.result != Err(ErrorCode::MessageTimedOut));
     assert_eq!(other, None);
+}
+
+#[tokio::test]
+async fn a_seek_is_not_undone_by_the_lookup_of_the_start_offset() {
+    // librdkafka repeats a lookup that a seek has overtaken after this time.
+    const BACKOFF: Duration = Duration::from_millis(500);
+    let seek_during_lookup = async |round_trip: Duration| {
+        let mut setup = Setup::start(1, Duration::ZERO, |_| {}).await;
+        deliver(&mut setup.lane, &numbered(&setup.topic, 1..10)).await;
+        let mut reader = consumer(&setup.broker.bootstrap_servers(), &unique("overtaken"));
+        reader.subscribe([&*setup.topic]).unwrap();
+        assert!(matches!(event(&mut reader).await, GroupEvent::Assigned(_)));
+        let offsets = [(partition(&setup.topic, 0), 7)];
+        reader
+            .offsets_since(&[offsets[0].0.clone()], 0, DEADLINE)
+            .await
+            .unwrap();
+        setup
+            .broker
+            .cluster()
+            .broker_round_trip_time(1, round_trip)
+            .unwrap();
+        reader.take_over(&[]).unwrap();
+        tokio::time::sleep(round_trip / 3).await;
+
+        reader.seek(&offsets).await.unwrap();
+
+        tokio::time::sleep(BACKOFF + round_trip * 3).await;
+        deliver(&mut setup.lane, &numbered(&setup.topic, 10..11)).await;
+        assert_eq!(
+            numbers(&read(&mut reader, 4, 100).await),
+            [7, 8, 9, 10],
+            "{round_trip:?}"
+        );
+    };
+    tokio::join!(
+        seek_during_lookup(BACKOFF / 2),
+        seek_during_lookup(BACKOFF * 3 / 2)
+    );
 }

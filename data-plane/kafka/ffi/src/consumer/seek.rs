@@ -1,0 +1,94 @@
+//! Moves the position of assigned partitions.
+//!
+//! A partition without a committed offset starts with a lookup of its first or end offset. If a seek overtakes that
+//! lookup, librdkafka discards the response, repeats the lookup after [`LOOKUP_RETRY`], and then moves to its result,
+//! which undoes the seek. A second seek cancels that retry, once the discarded response has arrived.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use rdkafka::consumer::Consumer as _;
+use rdkafka::error::KafkaError;
+use tokio::time::Instant;
+
+use super::partitions::{ends, list_with_offsets};
+use super::{BatchConsumer, TopicPartition, blocking};
+use crate::ErrorCode;
+use crate::error::ConsumerError;
+
+/// The timeout for a seek, which is a round trip to librdkafka's main thread.
+const SEEK_TIMEOUT: Duration = Duration::from_secs(10);
+/// The backoff between seek attempts. A newly assigned partition cannot seek until librdkafka has started to fetch it.
+const SEEK_RETRY: Duration = Duration::from_millis(10);
+/// librdkafka's fixed backoff before it repeats an offset lookup.
+const LOOKUP_RETRY: Duration = Duration::from_millis(500);
+/// Allows for the delay of librdkafka's main thread.
+const MARGIN: Duration = Duration::from_millis(100);
+
+impl BatchConsumer {
+    /// Sets the next offset to read from each of these partitions. Their prefetched records are dropped.
+    pub async fn seek(&mut self, offsets: &[(TopicPartition, i64)]) -> Result<(), ConsumerError> {
+        let has_read = self.position()?;
+        let mut starting = offsets.to_vec();
+        starting.retain(|(partition, _)| {
+            self.prefetch.starts_with_lookup(partition) && has_read.iter().all(|(read, _)| read != partition)
+        });
+        let began = Instant::now();
+        self.seek_each(offsets).await?;
+        if !starting.is_empty() {
+            self.await_lookups(&starting).await?;
+            if began.elapsed() + MARGIN >= LOOKUP_RETRY {
+                // It is too late to cancel the retry, so it must complete first.
+                tokio::time::sleep(LOOKUP_RETRY + MARGIN).await;
+                self.await_lookups(&starting).await?;
+            }
+            self.seek_each(&starting).await?;
+        }
+        let starts = offsets.iter().cloned();
+        self.prefetch
+            .add(starts.map(|(partition, offset)| (partition, rdkafka::Offset::Offset(offset))));
+        Ok(())
+    }
+
+    /// Waits for the lookups in flight by sending another one, because a broker responds in order.
+    async fn await_lookups(&self, offsets: &[(TopicPartition, i64)]) -> Result<(), ConsumerError> {
+        let partitions: Vec<_> = offsets.iter().map(|(partition, _)| partition.clone()).collect();
+        let inner = Arc::clone(&self.inner);
+        // An unavailable leader must not fail the seek. Its lookup is waiting for a retry, which the next seek cancels.
+        let _unused = blocking(move || ends(&inner, &partitions, SEEK_TIMEOUT)).await?;
+        Ok(())
+    }
+
+    async fn seek_each(&self, offsets: &[(TopicPartition, i64)]) -> Result<(), ConsumerError> {
+        for (partition, offset) in offsets {
+            self.seek_one(partition, *offset).await?;
+        }
+        Ok(())
+    }
+
+    async fn seek_one(&self, partition: &TopicPartition, offset: i64) -> Result<(), ConsumerError> {
+        let failed = |source| ConsumerError::Seek {
+            topic: Arc::clone(&partition.topic),
+            partition: partition.partition,
+            offset,
+            source,
+        };
+        let deadline = Instant::now() + SEEK_TIMEOUT;
+        loop {
+            let list = list_with_offsets(&[(partition.clone(), offset)]).map_err(failed)?;
+            let inner = Arc::clone(&self.inner);
+            let sought = blocking(move || inner.seek_partitions(list, SEEK_TIMEOUT)).await?;
+            let outcome =
+                sought.and_then(|list| list.elements().into_iter().try_for_each(|entry| entry.error()));
+            match outcome {
+                Err(KafkaError::OffsetFetch(ErrorCode::State | ErrorCode::PreviousInProgress))
+                    if Instant::now() < deadline =>
+                {
+                    tokio::time::sleep(SEEK_RETRY).await;
+                }
+                Ok(()) => return Ok(()),
+                Err(source) => return Err(failed(source)),
+            }
+        }
+    }
+}
