@@ -44,12 +44,19 @@ impl Captured {
         self.row_of(&mut tuple.cells().map(|cell| (cell, tuple.buffer())))
     }
 
-    /// Converts the new row of an update. An unchanged TOAST value is taken from the old row if that has it.
+    /// Converts the new row of an update.
     pub(crate) fn updated_row(&self, old: &Tuple, new: &Tuple) -> Result<Row> {
-        self.row_of(&mut new.cells().zip(old.cells()).map(|cells| match cells {
-            (Cell::Unchanged, kept @ Cell::Text(_)) => (kept, old.buffer()),
-            (cell, _) => (cell, new.buffer()),
-        }))
+        self.row_of(&mut updated_cells(old, new))
+    }
+
+    /// For an update whose new row cannot be converted, returns the old row and the new key if these can be.
+    #[cold]
+    pub(crate) fn old_row_and_new_key(&self, old: &Tuple, new: &Tuple) -> Option<(Row, Value)> {
+        let cells = self.converters.iter().zip(updated_cells(old, new));
+        let values =
+            cells.map(|(converter, (cell, buffer))| converter.convert(cell, buffer).unwrap_or_default());
+        let new_key = self.layout.row(values.collect()).ok()?.key;
+        Some((self.row(old).ok()?, new_key))
     }
 
     /// Converts one cell for each column. Each comes with the buffer that owns it.
@@ -89,4 +96,12 @@ impl Captured {
         }
         Ok(Value::Null)
     }
+}
+
+/// The cells of an update's new row. An unchanged TOAST value is taken from the old row if that has it.
+fn updated_cells<'a>(old: &'a Tuple, new: &'a Tuple) -> impl Iterator<Item = (Cell<'a>, &'a Bytes)> {
+    new.cells().zip(old.cells()).map(|cells| match cells {
+        (Cell::Unchanged, kept @ Cell::Text(_)) => (kept, old.buffer()),
+        (cell, _) => (cell, new.buffer()),
+    })
 }

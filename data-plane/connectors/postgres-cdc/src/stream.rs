@@ -72,6 +72,7 @@ impl Stream {
             .status_interval
             .min(settings.replication_timeout.min(server_timeout) / 3);
         let wal_end = database.value(&format!("SELECT {WAL_END}")).await?;
+        database.catalog.preload_types(&mut database.connection).await?;
         let (reader, writer) = connection.start_replication(&sql).await?;
         tracing::info!(slot, %start, "streaming changes");
         Ok(Self {
@@ -135,6 +136,9 @@ impl Stream {
                         self.held = Some(Received::Data { lsn, message });
                         break;
                     }
+                    if let Message::Type { oid, schema, name } = &message {
+                        self.database.catalog.announce_type(*oid, schema, name);
+                    }
                     if let Some(relation) = self.decoder.needed_relation(&message) {
                         self.describe(relation, records).await?;
                     }
@@ -179,7 +183,7 @@ impl Stream {
         {
             // A firewall or the server may have closed the connection, which can be idle for days.
             Err(error) if error.kind() == ErrorKind::Retriable => {
-                self.database = Database::open(&self.database.settings).await?;
+                self.database.connection = Connection::open(&self.database.settings.connection).await?;
                 relations.announce(relation, &mut self.database, source).await
             }
             outcome => outcome,

@@ -66,6 +66,14 @@ struct Event {
 }
 
 impl Event {
+    /// The delete with which a key change begins.
+    fn of_old_key(before: Row, new_key: Value, source: Value) -> Self {
+        Self {
+            other_key: Some(("__debezium.newkey", new_key)),
+            ..Self::of_row(Operation::Delete, before, source)
+        }
+    }
+
     #[inline]
     fn of_row(operation: Operation, row: Row, source: Value) -> Self {
         let (before, after) = match operation {
@@ -153,10 +161,7 @@ impl Emitter {
                 after,
             } if !is_same(&before.key, &after.key) => {
                 let old_key = before.key.clone();
-                let delete = Event {
-                    other_key: Some(("__debezium.newkey", after.key.clone())),
-                    ..Event::of_row(Operation::Delete, before, source.clone())
-                };
+                let delete = Event::of_old_key(before, after.key.clone(), source.clone());
                 self.push(layout, delete, batch)?;
                 Event {
                     other_key: Some(("__debezium.oldkey", old_key)),
@@ -169,6 +174,23 @@ impl Emitter {
             },
         };
         self.push(layout, event, batch)
+    }
+
+    /// Handles an update whose new row cannot be written. If it changes the key, the old key is still deleted.
+    ///
+    /// # Errors
+    /// The same as [`Self::emit`].
+    pub fn emit_without_new_row(
+        &mut self,
+        layout: &Layout,
+        (before, new_key): (Row, Value),
+        source: Value,
+        batch: &mut Batch,
+    ) -> Result<()> {
+        if is_same(&before.key, &new_key) {
+            return Ok(());
+        }
+        self.push(layout, Event::of_old_key(before, new_key, source), batch)
     }
 
     #[inline]

@@ -111,6 +111,8 @@ impl Rule {
     /// Adds the rule's parameters to a column's schema, and returns what happens to its values.
     pub(crate) fn apply(&self, column: &Column, schema: SchemaBuilder) -> (SchemaBuilder, Option<Mask>) {
         let length = column.length.and_then(|length| usize::try_from(length).ok());
+        let is_bits =
+            column.schema.as_ref().and_then(|schema| schema.name()) == Some("io.debezium.data.Bits");
         let masked = |schema: SchemaBuilder, mask| {
             (
                 schema.parameter("masked", "true"),
@@ -121,7 +123,8 @@ impl Rule {
             Self::Truncate(limit) if length.is_some_and(|length| length <= *limit) => (schema, None),
             Self::Truncate(limit) => (
                 schema.parameter("truncateLength", limit.to_string()),
-                Some(Mask::Truncate(*limit)),
+                // As in Debezium, a bit string gets the parameter but stays whole.
+                (!is_bits).then_some(Mask::Truncate(*limit)),
             ),
             Self::Asterisks(count) => masked(schema, Mask::Replace(Value::string("*".repeat(*count)))),
             Self::Hash(hash) => {

@@ -31,6 +31,20 @@ impl Catalog {
         }
     }
 
+    /// Loads the types that are in use. A stream can describe a change only after its commit, and the same transaction
+    /// may have dropped the column's type, as the usual way to remove an enum's label does.
+    ///
+    /// # Errors
+    /// If a query fails.
+    pub async fn preload_types(&mut self, connection: &mut Connection) -> Result<(), ConnectorError> {
+        Ok(self.types.preload(connection, self.options.is_since_3(6)).await?)
+    }
+
+    /// Takes the content of a Type message, which is all that is known of a type that was dropped earlier.
+    pub fn announce_type(&mut self, oid: u32, schema: &str, name: &str) {
+        self.types.announce(oid, schema, name);
+    }
+
     /// Describes tables as Debezium's snapshot does, in the given order. Omits tables that no longer exist.
     ///
     /// # Errors
@@ -113,9 +127,20 @@ fn merge(relation: &Relation, current: &[Attribute]) -> Vec<Attribute> {
         || current
             .iter()
             .any(|column| column.key_position.is_some() && !is_in_message(&column.name));
-    // If the table or a key column was dropped or renamed later, the replica identity still shows the key at the time
-    // of the change. With FULL it consists of all columns, and so says nothing.
-    let uses_identity = is_key_lost && matches!(relation.replica_identity, b'd' | b'i');
+    // The replica identity shows the key at the time of the change, which matters if the key or the table has changed
+    // since. The default identity is the primary key. With FULL it consists of all columns, and so says nothing.
+    let is_in_key = |name: &str| {
+        current
+            .iter()
+            .any(|column| column.name == name && column.key_position.is_some())
+    };
+    let is_key_replaced = relation.replica_identity == b'd'
+        && relation.columns.iter().any(|column| column.is_identity)
+        && relation
+            .columns
+            .iter()
+            .any(|column| column.is_identity != is_in_key(&column.name));
+    let uses_identity = is_key_replaced || is_key_lost && matches!(relation.replica_identity, b'd' | b'i');
     let mut merged = Vec::with_capacity(relation.columns.len());
     for (position, column) in (0..).zip(&relation.columns) {
         let known = current.iter().find(|known| known.name == column.name);

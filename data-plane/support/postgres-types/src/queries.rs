@@ -1,6 +1,6 @@
 //! The queries of PostgreSQL's system catalogs.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::str::FromStr;
 
 use towpath_cdc::TableId;
@@ -158,6 +158,17 @@ pub(crate) async fn types(connection: &mut Connection, oids: &[u32]) -> Result<V
         (number(row, 0), type_row)
     };
     Ok(connection.query(&sql).await?.iter().map(entry).collect())
+}
+
+/// Lists the types, from the OID `first` on, that the columns of tables have.
+pub(crate) async fn column_types(connection: &mut Connection, first: u32) -> Result<BTreeSet<u32>, Error> {
+    let sql = format!("SELECT DISTINCT atttypid FROM pg_catalog.pg_attribute WHERE atttypid >= {first}");
+    Ok(connection
+        .query(&sql)
+        .await?
+        .iter()
+        .map(|row| number(row, 0))
+        .collect())
 }
 
 /// Reads the labels of enums, in their sort order or else in the order in which they are stored.

@@ -32,7 +32,7 @@ pub(crate) enum Class {
         delimiter: u8,
     },
     Enum(Vec<String>),
-    /// A composite type, a user's range type, or a type that was dropped.
+    /// A composite type, a user's range type, or a dropped type that has no substitute.
     Other,
 }
 
@@ -77,9 +77,31 @@ impl PgType {
 pub(crate) struct TypeCache {
     rows: HashMap<u32, TypeRow>,
     labels: HashMap<u32, Vec<String>>,
+    /// The base types that stand in for types which were dropped before they could be loaded.
+    substitutes: HashMap<u32, String>,
 }
 
 impl TypeCache {
+    /// Loads the user-defined types of all columns, so that they stay known if they are dropped later.
+    pub(crate) async fn preload(
+        &mut self,
+        connection: &mut Connection,
+        sorts_labels: bool,
+    ) -> Result<(), Error> {
+        let used = queries::column_types(connection, FIRST_USER_OID).await?;
+        self.load(connection, used, sorts_labels).await
+    }
+
+    /// Notes what a stream says about a type. Unless it is based on a built-in type, its values are kept as text.
+    pub(crate) fn announce(&mut self, oid: u32, schema: &str, name: &str) {
+        let substitute = match schema {
+            "" => name,
+            _ if name.starts_with('_') => "_text",
+            _ => "text",
+        };
+        self.substitutes.insert(oid, substitute.to_owned());
+    }
+
     /// Loads these types and the types that they are built from. The labels of enums are always reloaded.
     pub(crate) async fn load(
         &mut self,
@@ -113,7 +135,11 @@ impl TypeCache {
 
     fn resolve_at(&self, oid: u32, depth: u32) -> PgType {
         let Some(row) = self.rows.get(&oid).filter(|_| depth < MAX_DEPTH) else {
-            return PgType::new("unknown", Class::Other);
+            let substitute = self.substitutes.get(&oid);
+            return substitute.map_or_else(
+                || PgType::new("unknown", Class::Other),
+                |name| PgType::from_name(name),
+            );
         };
         let part = |oid| Box::new(self.resolve_at(oid, depth + 1));
         let class = match row.kind {

@@ -30,9 +30,12 @@ pub enum Message {
     },
     /// Precedes the first change of a table in a session, and the first after its definition may have changed.
     Relation(Relation),
-    /// Precedes a relation that has a column of this user-defined type.
+    /// Precedes a relation that has a column of this user-defined type. For a domain, the names are those of its base
+    /// type. The schema `pg_catalog` is sent as an empty string.
     Type {
         oid: u32,
+        schema: String,
+        name: String,
     },
     Insert {
         relation: u32,
@@ -158,10 +161,11 @@ fn infrequent(kind: u8, cursor: &mut Cursor<'_>, buffer: &Bytes) -> Result<Messa
             name: cursor.str()?.to_owned(),
         },
         b'R' => Message::Relation(relation(cursor)?),
-        b'Y' => {
-            let (oid, _schema, _name) = (cursor.u32()?, cursor.terminated()?, cursor.terminated()?);
-            Message::Type { oid }
-        }
+        b'Y' => Message::Type {
+            oid: cursor.u32()?,
+            schema: String::from_utf8_lossy(cursor.terminated()?).into_owned(),
+            name: String::from_utf8_lossy(cursor.terminated()?).into_owned(),
+        },
         b'T' => {
             let (count, _options) = (cursor.u32()?, cursor.u8()?);
             let mut relations = Vec::new();

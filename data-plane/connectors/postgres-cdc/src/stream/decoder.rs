@@ -83,13 +83,16 @@ impl Decoder {
                 relation, old, new, ..
             } => {
                 batch.add_bytes(new.byte_len() + old.as_ref().map_or(0, Tuple::byte_len));
-                self.change((Kind::Update, lsn, relation), records, batch, &|table| {
+                let is_tolerated = self.change((Kind::Update, lsn, relation), records, batch, &|table| {
                     let (before, after) = match &old {
                         Some(old) => (Some(table.row(old)?), table.updated_row(old, &new)?),
                         None => (None, table.row(&new)?),
                     };
                     Ok(Change::Update { before, after })
                 })?;
+                if is_tolerated && let Some(old) = &old {
+                    self.delete_old_key(relation, (old, &new), records, batch)?;
+                }
             }
             Message::Delete { relation, old } => {
                 batch.add_bytes(old.byte_len());
@@ -167,45 +170,68 @@ impl Decoder {
         self.repeated.is_none().then_some(count)
     }
 
+    /// Emits a row change. Returns whether it was skipped because it cannot be converted.
     fn change(
         &mut self,
         (kind, lsn, relation): (Kind, Lsn, u32),
         records: &mut Records,
         batch: &mut Batch,
         convert: &dyn Fn(&Captured) -> Result<Change>,
-    ) -> Result<()> {
+    ) -> Result<bool> {
         if !self.is_in_transaction {
             return Err(ConnectorError::external(format!(
                 "the server sent a change at {lsn} outside a transaction"
             )));
         }
         let Some(count) = self.admit(lsn, false) else {
-            return Ok(());
+            return Ok(false);
+        };
+        let Some(table) = self.relations.get(relation)? else {
+            records.emitter.counts.filtered += 1;
+            records.position.change(kind, lsn, count);
+            return Ok(false);
         };
         // Convert first: the position must not pass a change that fails the task.
-        let change = match self.relations.get(relation)?.map(|table| (table, convert(table))) {
-            Some((table, Ok(change))) => Some((table, change)),
-            Some((_, Err(error))) => {
+        let change = match convert(table) {
+            Ok(change) => change,
+            Err(error) => {
                 records.tolerate(error, Some(lsn))?;
                 records.emitter.counts.erroneous += 1;
-                None
-            }
-            None => {
-                records.emitter.counts.filtered += 1;
-                None
+                records.position.change(kind, lsn, count);
+                return Ok(true);
             }
         };
         records.position.change(kind, lsn, count);
-        let Some((table, change)) = change else {
-            return Ok(());
-        };
         if table.has_signals
             && let Change::Create(row) = &change
         {
             records.requests.receive(Vec::from_iter(Signal::from_row(row)));
         }
         records.label_transaction();
-        records.emit(table, change, Marker::Streamed, batch)
+        records.emit(table, change, Marker::Streamed, batch)?;
+        Ok(false)
+    }
+
+    /// Emits the delete of a skipped update that changed the key, so that consumers do not keep the old row.
+    #[cold]
+    fn delete_old_key(
+        &self,
+        relation: u32,
+        (old, new): (&Tuple, &Tuple),
+        records: &mut Records,
+        batch: &mut Batch,
+    ) -> Result<()> {
+        let Some(table) = self.relations.get(relation)? else {
+            return Ok(());
+        };
+        let Some(rows) = table.old_row_and_new_key(old, new) else {
+            return Ok(());
+        };
+        records.label_transaction();
+        let source = records.source_block(&table.names, Marker::Streamed)?;
+        records
+            .emitter
+            .emit_without_new_row(&table.layout, rows, source, batch)
     }
 
     fn message(

@@ -169,3 +169,92 @@ async fn nan_is_no_change_but_the_sign_of_zero_is() {
     task.stop().await;
     database.drop_slot().await;
 }
+
+#[tokio::test]
+async fn a_skipped_key_change_still_deletes_the_old_key() {
+    let table =
+        "CREATE TABLE t (id int PRIMARY KEY, v numeric(4) NOT NULL); INSERT INTO t VALUES (1, 1), (2, 1)";
+    let mut database = Database::create(table).await;
+    database.set(&[("event.processing.failure.handling.mode", "warn")]);
+    let mut task = database.start(None).await;
+    task.take(2).await;
+    database
+        .sql("UPDATE t SET id = 3, v = 'NaN' WHERE id = 1; UPDATE t SET v = 'NaN' WHERE id = 2")
+        .await;
+    let records = database.catch_up(&mut task).await;
+    assert_eq!(lines(&records), [r#"t d {"id":1}"#, r#"t tombstone {"id":1}"#]);
+    task.stop().await;
+    database.drop_slot().await;
+}
+
+#[tokio::test]
+async fn a_change_keeps_values_whose_types_were_dropped() {
+    let mut database = Database::create(
+        "CREATE TYPE mood AS ENUM ('a', 'b'); CREATE DOMAIN amount AS int; \
+         CREATE TABLE t (id int PRIMARY KEY, m mood NOT NULL, n amount); INSERT INTO t VALUES (1, 'b', 5)",
+    )
+    .await;
+    let migration = |id| {
+        format!(
+            "BEGIN; INSERT INTO t VALUES ({id}, 'a', 7); \
+             ALTER TYPE mood RENAME TO old_mood; ALTER DOMAIN amount RENAME TO old_amount; \
+             CREATE TYPE mood AS ENUM ('b', 'a'); CREATE DOMAIN amount AS int; \
+             ALTER TABLE t ALTER m TYPE mood USING m::text::mood, ALTER n TYPE amount; \
+             DROP TYPE old_mood; DROP DOMAIN old_amount; COMMIT"
+        )
+    };
+    let mut task = database.start(None).await;
+    database.sql("CREATE TABLE idle ()").await;
+    database.catch_up(&mut task).await;
+    database.sql(&migration(2)).await;
+    let records = database.catch_up(&mut task).await;
+    assert_eq!(lines(&records), [r#"t c {"id":2,"m":"a","n":7}"#]);
+    let row = records[0]
+        .record
+        .value_schema
+        .as_ref()
+        .unwrap()
+        .field("after")
+        .unwrap();
+    assert_eq!(
+        row.schema.field("m").unwrap().schema.name(),
+        Some("io.debezium.data.Enum")
+    );
+
+    let offset = task.offset.clone();
+    task.stop().await;
+    database.wait_for_release().await;
+    database.sql(&migration(3)).await;
+    let mut task = database.start(offset).await;
+    assert_eq!(
+        lines(&database.catch_up(&mut task).await),
+        [r#"t c {"id":3,"m":"a","n":7}"#]
+    );
+    task.stop().await;
+    database.drop_slot().await;
+}
+
+#[tokio::test]
+async fn a_delete_has_the_primary_key_of_its_time() {
+    let table =
+        "CREATE TABLE t (id int PRIMARY KEY, next int NOT NULL); INSERT INTO t VALUES (1, 10), (2, 0)";
+    let mut database = Database::create(table).await;
+    let mut task = database.start(None).await;
+    task.take(2).await;
+    let replace_key = "ALTER TABLE t DROP CONSTRAINT t_pkey, ADD PRIMARY KEY (next)";
+    database
+        .sql(&format!(
+            "DELETE FROM t WHERE id = 1; {replace_key}; DELETE FROM t"
+        ))
+        .await;
+    let records = database.catch_up(&mut task).await;
+    let expected = [
+        r#"t d {"id":1}"#,
+        r#"t tombstone {"id":1}"#,
+        r#"t d {"next":0}"#,
+        r#"t tombstone {"next":0}"#,
+    ];
+    assert_eq!(lines(&records), expected);
+    task.stop().await;
+    database.drop_slot().await;
+}

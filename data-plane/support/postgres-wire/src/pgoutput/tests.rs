@@ -71,9 +71,10 @@ fn put_message(out: &mut Vec<u8>, message: &Message) {
             put_name(out, name);
         }
         Message::Relation(relation) => put_relation(out, relation),
-        Message::Type { oid } => {
+        Message::Type { oid, schema, name } => {
             put_header(out, b'Y', *oid);
-            out.put_slice(b"public\0mood\0");
+            put_name(out, schema);
+            put_name(out, name);
         }
         Message::Insert { relation, new } => {
             put_header(out, b'I', *relation);
@@ -172,7 +173,11 @@ fn messages() -> impl Strategy<Value = Message> {
                 replica_identity: b'd',
                 columns,
             }),
-            4 => Message::Type { oid },
+            4 => Message::Type {
+                oid,
+                schema: String::new(),
+                name: format!("type{oid}"),
+            },
             5 => Message::Insert { relation: oid, new },
             6 => Message::Update {
                 relation: oid,
