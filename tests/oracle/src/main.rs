@@ -41,9 +41,6 @@ struct Args {
     /// How many generated tables the area `cdc-postgres` captures
     #[arg(long, default_value_t = 40)]
     cdc_cases: usize,
-    /// Seed for the area `cdc-postgres`, instead of `--seed`
-    #[arg(long)]
-    cdc_seed: Option<u64>,
     /// Do not shrink the first mismatch of `cdc-postgres`, which takes a minute or more
     #[arg(long)]
     no_shrink: bool,
@@ -140,7 +137,6 @@ async fn compare(args: Args) -> Outcome<bool> {
     }
     if wanted(Area::CdcPostgres) {
         let systems = Systems::start(cdc::place(&place).await?).await?;
-        let seed = args.cdc_seed.unwrap_or(seed);
         summaries.push(cdc::compare(&systems, seed, args.cdc_cases, !args.no_shrink).await?);
     }
     if wanted(Area::Plugins) {

@@ -73,16 +73,22 @@ struct Generator<'r> {
     /// Whether the table has a replica identity, without which the server rejects updates and deletes.
     has_identity: bool,
     is_partitioned: bool,
+    has_generated_column: bool,
 }
 
 pub(super) fn case(rng: &mut StdRng, types: &[Type<'_>], number: usize) -> Case {
     let mut unused_names = COLUMNS.to_vec();
     unused_names.shuffle(rng);
+    // With a domain over an enum, Debezium streams a generated column as null, or drops the table's changes.
+    let has_generated_column = rng.random_bool(0.05);
+    let mut types = types.to_vec();
+    types.retain(|kind| !has_generated_column || kind.name() != "feeling");
     let mut generator = Generator {
+        has_generated_column,
         table: format!("\"{}\".\"{}{TAG}\"", pick(rng, &SCHEMAS), pick(rng, &TABLES)),
         is_partitioned: rng.random_bool(0.1),
         rng,
-        types,
+        types: &types,
         statements: Vec::new(),
         round: 0,
         columns: Vec::new(),
@@ -102,9 +108,23 @@ impl Generator<'_> {
     fn generate(&mut self) {
         self.round = usize::from(self.rng.random_bool(0.1));
         self.create_table();
-        for _ in 0..self.rng.random_range(0..4) {
+        let has_composite_key = self.columns.iter().any(|column| column.is_key);
+        // A partitioned table cannot be clustered in a transaction.
+        let most_rows = if has_composite_key && self.is_partitioned {
+            1
+        } else {
+            3
+        };
+        for _ in 0..self.rng.random_range(0..=most_rows) {
             let insert = self.insert();
             self.push(insert, false);
+        }
+        if has_composite_key && !self.is_partitioned {
+            // A skipped row takes its `snapshot` marker with it, so both connectors must read the rows in the same order.
+            self.push(
+                Sql::new(format!("CLUSTER {} USING \"key{TAG}\"", self.table)),
+                false,
+            );
         }
         for round in 1..ROUNDS {
             self.round = round;
@@ -177,7 +197,7 @@ impl Generator<'_> {
             let (index, definition) = self.add_column(true);
             sql = sql.and_for(index, format!(", {definition}"));
         }
-        if self.rng.random_bool(0.05) {
+        if self.has_generated_column {
             sql = sql.and_for(
                 COLUMNS.len(),
                 ", doubled bigint GENERATED ALWAYS AS (id * 2) STORED",
