@@ -190,6 +190,7 @@ impl OnDemand {
             }
             Chunk::Empty => self.finish_table("EMPTY", records),
             Chunk::Altered => self.reader = None,
+            Chunk::TooLarge => {}
             Chunk::Locked => self.retry_at = Some(Instant::now() + RETRY_DELAY * 10),
         }
         Ok(())

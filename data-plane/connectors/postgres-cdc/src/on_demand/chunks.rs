@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use towpath_cdc::java_key::JavaType;
 use towpath_cdc::requests::{Collection, Cursor};
 use towpath_cdc::{Column, Table};
 use towpath_connect::{ConnectorError, Result, SchemaRef};
-use towpath_postgres_wire::{Error, Tuple, quote_identifier, quote_literal};
+use towpath_postgres_wire::{Connection, Error, Fetched, Tuple, quote_identifier, quote_literal};
 
 use super::visibility::{HORIZON, Horizon};
 use crate::captured::Captured;
@@ -21,6 +21,8 @@ const BEGIN: &str =
     "BEGIN ISOLATION LEVEL READ COMMITTED READ ONLY; SET LOCAL lock_timeout = 200; SET LOCAL jit = off";
 const LOCK_NOT_AVAILABLE: &str = "55P03";
 const QUERY_CANCELED: &str = "57014";
+/// A chunk ends with the row that reaches this size. Queries aim for half of it, so that few have to be abandoned.
+const MAX_CHUNK_BYTES: usize = 16 << 20;
 
 pub(super) struct Reader {
     pub(super) oid: u32,
@@ -34,6 +36,8 @@ pub(super) struct Reader {
     definition: Option<String>,
     /// Whether the key is known to have no nulls.
     is_checked: bool,
+    /// The number of rows that the next query asks for.
+    size: usize,
 }
 
 pub(super) enum Chunk {
@@ -46,6 +50,8 @@ pub(super) enum Chunk {
     Empty,
     /// The table must be described again.
     Altered,
+    /// The rows took too much memory, and the next query asks for fewer.
+    TooLarge,
     /// Another session holds an exclusive lock.
     Locked,
 }
@@ -112,6 +118,7 @@ impl Reader {
             key,
             definition,
             is_checked: false,
+            size: settings.common.signals.chunk_size,
         })
     }
 
@@ -211,7 +218,7 @@ impl Reader {
             };
             cursor.maximum = (0..row.len()).map(|index| parsed(&row, index)).collect();
         }
-        let size = database.settings.common.signals.chunk_size;
+        let size = self.size;
         let has_ties = self.key != self.captured.table.key && database.connection.server_version() >= 130_000;
         // The first statement takes the lock, so that the table cannot change after its definition is read.
         let sql = format!(
@@ -220,13 +227,33 @@ impl Reader {
             self.select(cursor),
             if has_ties { "WITH TIES" } else { "ONLY" }
         );
-        let mut rows = query(database, &sql).await?.into_iter();
+        let Received { rows, bytes, is_cut } = match query_chunk(database, &sql).await? {
+            Ok(received) => received,
+            Err(error) => return Ok(Err(error)),
+        };
+        let mut rows = rows.into_iter();
         let header = rows.next();
         if header.as_ref().and_then(|row| row.text(2)) != self.definition.as_deref() {
             return Ok(Ok(Chunk::Altered));
         }
+        let fitting = rows.len().saturating_mul(MAX_CHUNK_BYTES / 2) / bytes.max(1);
+        self.size = fitting.min(database.settings.common.signals.chunk_size).max(1);
+        // Only the server can tell where the rows that share a key end.
+        if is_cut && has_ties {
+            self.size = self.size.min(size / 2).max(1);
+            return Ok(if size > 1 {
+                Ok(Chunk::TooLarge)
+            } else {
+                Err(ConnectorError::config(format!(
+                    "the rows of the table {id} that share a value of the key ({}) exceed {} MiB; name a unique column \
+                     as `surrogate-key`, or request a blocking snapshot",
+                    self.key_list(""),
+                    MAX_CHUNK_BYTES >> 20
+                )))
+            });
+        }
         Ok(Horizon::parse(header.as_ref()).map(|horizon| Chunk::Rows {
-            is_last: rows.len() < size,
+            is_last: !is_cut && rows.len() < size,
             rows: rows.collect(),
             horizon,
         }))
@@ -272,21 +299,76 @@ fn statement_timeout(settings: &Settings) -> Duration {
     settings.query_timeout / 5 * 4
 }
 
-/// Runs statements in a read-only transaction.
-async fn query(database: &mut Database, sql: &str) -> Result<Vec<Tuple>, Error> {
-    let limit = statement_timeout(&database.settings).as_millis();
-    let outcome = database
-        .connection
-        .query(&format!(
-            "{BEGIN}; SET LOCAL statement_timeout = {limit}; {sql}; COMMIT"
-        ))
-        .await;
-    if let Err(error) = &outcome
+fn transaction(settings: &Settings, sql: &str) -> String {
+    let limit = statement_timeout(settings).as_millis();
+    format!("{BEGIN}; SET LOCAL statement_timeout = {limit}; {sql}; COMMIT")
+}
+
+async fn roll_back_if_failed(database: &mut Database, error: Option<&Error>) -> Result<(), Error> {
+    if let Some(error) = error
         && (!error.is_transient() || matches!(error.code(), Some(LOCK_NOT_AVAILABLE | QUERY_CANCELED)))
     {
         database.connection.query("ROLLBACK").await?;
     }
+    Ok(())
+}
+
+/// Runs statements in a read-only transaction.
+async fn query(database: &mut Database, sql: &str) -> Result<Vec<Tuple>, Error> {
+    let outcome = database
+        .connection
+        .query(&transaction(&database.settings, sql))
+        .await;
+    roll_back_if_failed(database, outcome.as_ref().err()).await?;
     outcome
+}
+
+#[derive(Default)]
+struct Received {
+    rows: Vec<Tuple>,
+    bytes: usize,
+    /// Whether the result had more rows.
+    is_cut: bool,
+}
+
+/// Like [`query`], but abandons the result at [`MAX_CHUNK_BYTES`]. The outer error is that of a statement.
+async fn query_chunk(database: &mut Database, sql: &str) -> Result<Result<Received>, Error> {
+    let (sql, limit) = (
+        transaction(&database.settings, sql),
+        database.settings.query_timeout,
+    );
+    let limit = if limit.is_zero() { Duration::MAX } else { limit };
+    let Ok(outcome) = timeout(limit, receive(&mut database.connection, &sql)).await else {
+        return Ok(Err(ConnectorError::retriable(format!(
+            "the server {} did not send a chunk within `database.query.timeout.ms` ({} ms); reconnecting",
+            database.settings.connection,
+            limit.as_millis()
+        ))));
+    };
+    roll_back_if_failed(database, outcome.as_ref().err()).await?;
+    let received = outcome?;
+    if received.is_cut {
+        let fresh = Connection::open(&database.settings.connection).await?;
+        std::mem::replace(&mut database.connection, fresh).close().await;
+    }
+    Ok(Ok(received))
+}
+
+async fn receive(connection: &mut Connection, sql: &str) -> Result<Received, Error> {
+    connection.start_query(sql).await?;
+    let mut received = Received::default();
+    while !received.is_cut {
+        match connection.try_next_row()? {
+            Fetched::Row(_) if received.bytes >= MAX_CHUNK_BYTES => received.is_cut = true,
+            Fetched::Row(row) => {
+                received.bytes += row.byte_len() + size_of::<Tuple>();
+                received.rows.push(row);
+            }
+            Fetched::Pending => connection.fill().await?,
+            Fetched::End => break,
+        }
+    }
+    Ok(received)
 }
 
 /// An expression whose value changes with the table's name and columns.

@@ -5,6 +5,7 @@
 mod failover;
 mod metrics;
 mod records;
+mod request_limits;
 mod requests;
 mod restarts;
 mod slots;

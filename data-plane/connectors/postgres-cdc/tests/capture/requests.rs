@@ -8,16 +8,17 @@ use towpath_testkit::{Service, Services};
 
 use crate::support::{DEADLINE, Database, Task, connect, connector, lines, offset_after, to_json};
 
-const TABLE: &str =
+pub(crate) const TABLE: &str =
     "CREATE TABLE t (id bigint PRIMARY KEY, v int); INSERT INTO t SELECT n, 0 FROM generate_series(1, 20) n";
-const SIGNAL_TABLE: &str = "CREATE TABLE signals (id text PRIMARY KEY, type text NOT NULL, data text)";
+pub(crate) const SIGNAL_TABLE: &str =
+    "CREATE TABLE signals (id text PRIMARY KEY, type text NOT NULL, data text)";
 /// Java's serialization of an array with one `Long`, without the number.
 const JAVA_LONG: &str = "aced0005757200135b4c6a6176612e6c616e672e4f626a6563743b90ce589f1073296c0200007870000000017372000e\
     6a6176612e6c616e672e4c6f6e673b8be490cc8f23df0200014a000576616c7565787200106a6176612e6c616e672e4e756d62657286ac951d0b94\
     e08b0200007870";
 
 /// Starts a task that has not read the existing rows.
-async fn start(database: &mut Database, settings: &[(&str, &str)]) -> Task {
+pub(crate) async fn start(database: &mut Database, settings: &[(&str, &str)]) -> Task {
     database.set(&[
         ("snapshot.mode", "no_data"),
         ("incremental.snapshot.chunk.size", "4"),
@@ -29,20 +30,20 @@ async fn start(database: &mut Database, settings: &[(&str, &str)]) -> Task {
 }
 
 /// Stops the task, and returns its offset with the request that `kcctl backfill` adds.
-async fn with_backfill(task: Task, data: Json) -> OffsetMap {
+pub(crate) async fn with_backfill(task: Task, data: Json) -> OffsetMap {
     let offset = task.offset.clone().unwrap();
     task.stop().await;
     let signals = json!([{"id": "b", "type": "backfill", "data": data}]);
     offset.with("towpath_signals", signals.to_string().as_str())
 }
 
-async fn signal(database: &mut Database, kind: &str, data: Json) {
+pub(crate) async fn signal(database: &mut Database, kind: &str, data: Json) {
     let sql = format!("INSERT INTO signals SELECT 's' || count(*), '{kind}', $j${data}$j$ FROM signals");
     database.sql(&sql).await;
 }
 
 /// Returns the records up to the end of all requests that have been made.
-async fn finish(database: &mut Database, task: &mut Task) -> Vec<SourceRecord> {
+pub(crate) async fn finish(database: &mut Database, task: &mut Task) -> Vec<SourceRecord> {
     let (mut records, deadline) = (database.catch_up(task).await, Instant::now() + DEADLINE);
     let is_request = |key: &str| key.starts_with("towpath_") || key.starts_with("incremental_");
     while task
@@ -59,7 +60,7 @@ async fn finish(database: &mut Database, task: &mut Task) -> Vec<SourceRecord> {
     records
 }
 
-fn of_t(records: &[SourceRecord]) -> Vec<SourceRecord> {
+pub(crate) fn of_t(records: &[SourceRecord]) -> Vec<SourceRecord> {
     let records = records
         .iter()
         .filter(|record| record.record.topic.ends_with(".t"));
@@ -67,7 +68,7 @@ fn of_t(records: &[SourceRecord]) -> Vec<SourceRecord> {
 }
 
 /// The `id` of each row that a snapshot read.
-fn read_ids(records: &[SourceRecord]) -> Vec<i64> {
+pub(crate) fn read_ids(records: &[SourceRecord]) -> Vec<i64> {
     let values = records.iter().map(|record| to_json(&record.record.value));
     let reads = values.filter(|value| value["op"] == "r");
     reads
@@ -76,7 +77,7 @@ fn read_ids(records: &[SourceRecord]) -> Vec<i64> {
 }
 
 /// The type of each notification, with its status and number of rows if it has them.
-fn notifications(records: &[SourceRecord]) -> Vec<String> {
+pub(crate) fn notifications(records: &[SourceRecord]) -> Vec<String> {
     let line = |record: &SourceRecord| {
         let Value::Struct(value) = &record.record.value else {
             return None;

@@ -1,0 +1,44 @@
+//! Tests how requested snapshots are limited, refused and canceled.
+
+use serde_json::{Value as Json, json};
+use towpath_connect::OffsetMap;
+
+use crate::requests::{
+    SIGNAL_TABLE, TABLE, finish, notifications, of_t, read_ids, signal, start, with_backfill,
+};
+use crate::support::{Database, connector, lines, offset_after};
+
+const SIGNALS_AND_NOTIFICATIONS: [(&str, &str); 3] = [
+    ("signal.data.collection", "public.signals"),
+    ("notification.enabled.channels", "sink"),
+    ("notification.sink.topic.name", "notes"),
+];
+
+#[tokio::test]
+async fn large_rows_make_chunks_smaller() {
+    let large = "ALTER TABLE t ADD large text, ADD part int; UPDATE t SET large = repeat('x', 1 << 20), part = id / 3";
+    let mut database = Database::create(&format!("{TABLE}; {SIGNAL_TABLE}; {large}")).await;
+    database.set(&SIGNALS_AND_NOTIFICATIONS);
+    let mut task = start(&mut database, &[("incremental.snapshot.chunk.size", "1024")]).await;
+    // The key is unique, shared by three rows, and shared by all rows.
+    for (key, count, status) in [
+        ("id", 20, "SUCCEEDED 20"),
+        ("part", 20, "SUCCEEDED 20"),
+        ("v", 0, "SQL_EXCEPTION 0"),
+    ] {
+        let data = json!({"data-collections": ["public.t"], "surrogate-key": key});
+        signal(&mut database, "execute-snapshot", data).await;
+        let records = finish(&mut database, &mut task).await;
+        let (mut ids, notes) = (read_ids(&records), notifications(&records));
+        ids.sort_unstable();
+        assert_eq!(ids, Vec::from_iter(1..=count), "{key}");
+        assert!(
+            notes.contains(&format!("TABLE_SCAN_COMPLETED {status}")),
+            "{notes:?}"
+        );
+        let chunks = notes.iter().filter(|note| *note == "IN_PROGRESS").count();
+        assert_eq!(chunks > 1, count > 0, "{notes:?}");
+    }
+    task.stop().await;
+    database.drop_slot().await;
+}
