@@ -70,6 +70,9 @@ pub struct Blocking {
     pub statements: BTreeMap<String, String>,
     /// The connector's own record of what has been read.
     pub progress: serde_json::Value,
+    /// The attempts that have failed since `progress` last changed.
+    #[serde(default)]
+    pub failures: u32,
 }
 
 impl Cursor {

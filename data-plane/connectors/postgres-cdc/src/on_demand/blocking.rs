@@ -13,6 +13,9 @@ use crate::records::Records;
 use crate::settings::Settings;
 use crate::snapshot::{Progress, Snapshot};
 
+/// The most attempts without progress. No change is streamed between them, not even a signal.
+const MAX_ATTEMPTS: u32 = 3;
+
 /// Starts or resumes the first request.
 pub(crate) async fn start(settings: &Settings, records: &mut Records, metrics: &Metrics) -> Result<Snapshot> {
     let Some(request) = records.requests.blocking.first() else {
@@ -34,19 +37,31 @@ pub(crate) async fn start(settings: &Settings, records: &mut Records, metrics: &
 
 pub(crate) fn save(snapshot: &Snapshot, records: &mut Records) {
     if let Some(request) = records.requests.blocking.first_mut() {
-        request.progress = serde_json::to_value(snapshot.progress()).unwrap_or_default();
-        records.requests.refresh();
+        let progress = serde_json::to_value(snapshot.progress()).unwrap_or_default();
+        if progress != request.progress {
+            (request.progress, request.failures) = (progress, 0);
+            records.requests.refresh();
+        }
     }
 }
 
-/// Ends the first request, unless it failed for a transient reason. A faulty request must not stop the stream.
+/// Ends the first request, unless it failed for a transient reason and has attempts left. A faulty request must not stop the stream.
 pub(crate) fn end(outcome: Result<()>, records: &mut Records) -> Result<()> {
+    if outcome
+        .as_ref()
+        .is_err_and(|error| error.kind() == ErrorKind::Retriable)
+        && let Some(request) = records.requests.blocking.first_mut()
+        && request.failures < MAX_ATTEMPTS - 1
+    {
+        request.failures += 1;
+        records.requests.refresh();
+        return outcome;
+    }
     records
         .notifier
         .snapshot(if outcome.is_ok() { "COMPLETED" } else { "ABORTED" });
     match outcome {
         Ok(()) => tracing::info!("the blocking snapshot is complete"),
-        Err(error) if error.kind() == ErrorKind::Retriable => return Err(error),
         Err(error) => {
             let cause = std::error::Error::source(&error).map(ToString::to_string);
             tracing::error!(%error, cause, "the blocking snapshot failed; streaming continues");

@@ -50,6 +50,7 @@ pub(super) async fn carry_out(database: &mut Database, records: &mut Records) ->
                     .extend((!tables.is_empty()).then(|| Blocking {
                         statements: scope.filters(&tables),
                         progress: serde_json::Value::Null,
+                        failures: 0,
                         tables,
                     }));
             }

@@ -42,3 +42,21 @@ async fn large_rows_make_chunks_smaller() {
     task.stop().await;
     database.drop_slot().await;
 }
+
+#[tokio::test]
+async fn a_blocking_snapshot_that_keeps_failing_gives_way_to_the_stream() {
+    let mut database = Database::create(&format!("{TABLE}; {SIGNAL_TABLE}")).await;
+    let mut task = start(&mut database, &SIGNALS_AND_NOTIFICATIONS[..1]).await;
+    // A canceled statement is a transient error.
+    let filter = "SELECT * FROM t WHERE pg_cancel_backend(pg_backend_pid()) AND pg_sleep(60) IS NULL";
+    let conditions = json!([{"data-collection": "public.t", "filter": filter}]);
+    let data =
+        json!({"type": "blocking", "data-collections": ["public.t"], "additional-conditions": conditions});
+    signal(&mut database, "execute-snapshot", data).await;
+    database.sql("INSERT INTO t VALUES (21, 0)").await;
+    let mut records = task.take(2).await;
+    records.extend(finish(&mut database, &mut task).await);
+    assert_eq!(lines(&of_t(&records)), [r#"t c {"id":21,"v":0}"#]);
+    task.stop().await;
+    database.drop_slot().await;
+}
