@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use towpath_connect::{ConnectorError, OffsetMap, OffsetValue, Result};
 
 use crate::java_key::{self, JavaType};
@@ -38,7 +38,11 @@ pub struct Requests {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Collection {
-    #[serde(rename = "incremental_snapshot_collections_id")]
+    #[serde(
+        rename = "incremental_snapshot_collections_id",
+        serialize_with = "quote_name",
+        deserialize_with = "unquote_name"
+    )]
     pub name: String,
     #[serde(rename = "incremental_snapshot_collections_additional_condition")]
     pub condition: Option<String>,
@@ -46,6 +50,34 @@ pub struct Collection {
     pub surrogate_key: Option<String>,
     #[serde(rename = "incremental_snapshot_collections_correlation_id")]
     pub correlation_id: Option<String>,
+    /// Whether `name` is an entry of a signal that matched no table. Such an entry is only reported. It is not stored,
+    /// because Debezium fails on an offset with a name that it cannot parse.
+    #[serde(skip)]
+    pub is_unmatched: bool,
+}
+
+/// Debezium parses a stored name as SQL, so a space or a second dot needs quotes.
+fn quote_name<S: Serializer>(name: &str, serializer: S) -> Result<S::Ok, S::Error> {
+    let is_plain = |part: &str| {
+        part.chars()
+            .all(|letter| letter.is_alphanumeric() || letter == '_')
+    };
+    match name.split_once('.') {
+        Some((namespace, table)) if !is_plain(namespace) || !is_plain(table) => {
+            let [namespace, table] = [namespace, table].map(|part| part.replace('"', "\"\""));
+            serializer.serialize_str(&format!("\"{namespace}\".\"{table}\""))
+        }
+        _ => serializer.serialize_str(name),
+    }
+}
+
+fn unquote_name<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
+    let name = String::deserialize(deserializer)?;
+    let inner = name.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
+    Ok(match inner.and_then(|inner| inner.split_once("\".\"")) {
+        Some((namespace, table)) => format!("{namespace}.{table}").replace("\"\"", "\""),
+        None => name,
+    })
 }
 
 /// The position in the table that is being read. Keys are the text of their columns.
@@ -161,12 +193,13 @@ impl Requests {
     /// Serializes the offset's fields, so that [`Self::store`] only has to share them.
     pub fn refresh(&mut self) {
         let mut fields = Vec::new();
-        if !self.queue.is_empty() {
+        let tables: Vec<_> = self.queue.iter().filter(|table| !table.is_unmatched).collect();
+        if !tables.is_empty() {
             let keys = self.cursor.serialized.as_ref();
             let [after, maximum] =
                 keys.map_or([java_key::NULL; 2], |keys| keys.each_ref().map(String::as_str));
             fields.extend([
-                (COLLECTIONS, json(&self.queue)),
+                (COLLECTIONS, json(&tables)),
                 (LAST_KEY, after.into()),
                 (MAXIMUM_KEY, maximum.into()),
                 (

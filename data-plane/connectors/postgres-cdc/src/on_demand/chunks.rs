@@ -88,7 +88,7 @@ impl Reader {
         };
         let mut tables = database.captured_tables().await?.into_iter();
         let listed = tables
-            .find(|table| table.id.to_string() == *name)
+            .find(|table| !request.is_unmatched && table.id.to_string() == *name)
             .ok_or_else(unknown)?;
         let (oid, id) = (listed.oid, listed.id.clone());
         let definition = database.value(&format!("SELECT {}", definition(oid))).await?;

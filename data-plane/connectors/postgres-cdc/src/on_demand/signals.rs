@@ -31,6 +31,7 @@ pub(super) async fn carry_out(database: &mut Database, records: &mut Records) ->
                     condition: filters.remove(&name),
                     surrogate_key: scope.surrogate_key.clone(),
                     correlation_id: Some(id.to_owned()),
+                    is_unmatched: !captured.contains(&name),
                     name,
                 };
                 enqueue(id, names.into_iter().map(collection).collect(), records);
@@ -74,6 +75,7 @@ fn collections(id: &str, backfill: Backfill) -> Vec<Collection> {
         name,
         condition: backfill.condition.clone(),
         surrogate_key: None,
+        is_unmatched: false,
         correlation_id: Some(id.to_owned()),
     };
     backfill.tables.into_iter().map(collection).collect()
