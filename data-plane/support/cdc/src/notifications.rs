@@ -8,6 +8,8 @@ use towpath_connector_kit::{SettingError, Values};
 use crate::signals::channels;
 use crate::{Batch, CommonSettings};
 
+const RESOLVED: &str = "DATA_COLLECTIONS_RESOLVED";
+
 #[derive(Clone, Debug)]
 pub(crate) struct NotificationSettings {
     topic: Option<Topic>,
@@ -45,6 +47,8 @@ pub enum Scan {
 pub struct Notifier {
     settings: NotificationSettings,
     connector_name: String,
+    /// Whether the imitated release has the type `DATA_COLLECTIONS_RESOLVED`.
+    reports_resolved: bool,
     key_schema: SchemaRef,
     value_schema: SchemaRef,
     /// The key and the value's fields of each record that has not been added to a batch.
@@ -65,6 +69,7 @@ impl Notifier {
         Ok(Self {
             settings: settings.notifications.clone(),
             connector_name: settings.naming.prefix.clone(),
+            reports_resolved: settings.modes.release.is_at_least(3, 7),
             key_schema: named("NotificationKey").build()?,
             value_schema: named("Notification")
                 .field("type", text())
@@ -92,8 +97,15 @@ impl Notifier {
 
     /// Reports the tables of that snapshot whose state has changed since the last call.
     pub fn tables(&mut self, tables: &[(&str, Scan)]) {
-        self.scans.resize(tables.len(), Scan::Waiting);
         let names = || tables.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(",");
+        if self.reports_resolved && self.scans.is_empty() && !tables.is_empty() {
+            self.send(
+                None,
+                ["Initial Snapshot", RESOLVED],
+                &[("data_collections", &names())],
+            );
+        }
+        self.scans.resize(tables.len(), Scan::Waiting);
         for (index, &(name, scan)) in tables.iter().enumerate() {
             let reported = std::mem::replace(&mut self.scans[index], scan);
             if reported == Scan::Waiting && scan > reported {
@@ -120,6 +132,9 @@ impl Notifier {
     /// Reports on the incremental snapshot that the signal `id` requested.
     pub fn incremental(&mut self, id: Option<&str>, kind: &str, data: &[(&str, &str)]) {
         self.send(id, ["Incremental Snapshot", kind], data);
+        if self.reports_resolved && kind == "STARTED" {
+            self.send(id, ["Incremental Snapshot", RESOLVED], data);
+        }
     }
 
     fn send(&mut self, id: Option<&str>, [aggregate, kind]: [&str; 2], data: &[(&str, &str)]) {

@@ -340,21 +340,35 @@ async fn signals_start_pause_resume_and_stop_snapshots_with_notifications() {
     ];
     assert_eq!(
         notifications(&records),
-        [&["STARTED"], &scans[..], &["COMPLETED"]].concat()
+        [
+            &["STARTED", "DATA_COLLECTIONS_RESOLVED"],
+            &scans[..],
+            &["COMPLETED"]
+        ]
+        .concat()
     );
 
     let conditions = json!([{"data-collection": "public.t", "filter": "id > 17"}]);
-    let data = json!({"data-collections": ["public.*", "public.gone"], "additional-conditions": conditions});
+    let data = json!({"data-collections": ["public.*"], "additional-conditions": conditions});
     database.sql("BEGIN").await;
     signal(&mut database, "unknown", json!(1)).await;
     signal(&mut database, "execute-snapshot", data).await;
     signal(&mut database, "pause-snapshot", Json::Null).await;
     database.sql("COMMIT").await;
-    let records = task.take(5).await;
-    assert_eq!(notifications(&records), ["STARTED", "PAUSED"]);
+    let records = task.take(6).await;
+    assert_eq!(
+        notifications(&records),
+        ["STARTED", "DATA_COLLECTIONS_RESOLVED", "PAUSED"]
+    );
     task.stop().await;
     let mut task = database.start(offset_after(&records)).await;
     assert_eq!(notifications(&task.poll().await.unwrap()), ["SKIPPED"]);
+    signal(
+        &mut database,
+        "execute-snapshot",
+        json!({"data-collections": ["public.gone"]}),
+    )
+    .await;
     signal(
         &mut database,
         "stop-snapshot",
