@@ -1,4 +1,4 @@
-//! `backfill`: requests an incremental snapshot by adding a signal to the connector's offset.
+//! `backfill`: requests or cancels an incremental snapshot by adding a signal to the connector's offset.
 
 use clap::Args;
 use serde_json::{Value, json};
@@ -21,11 +21,14 @@ pub(crate) struct BackfillArgs {
     #[arg(value_name = "CONNECTOR NAME")]
     name: String,
     /// Captured tables, each as `schema.table`
-    #[arg(value_name = "TABLE", required = true)]
+    #[arg(value_name = "TABLE", required_unless_present = "cancel")]
     tables: Vec<String>,
     /// An SQL condition that selects the rows of each table
     #[arg(long = "where", value_name = "CONDITION")]
     condition: Option<String>,
+    /// Cancel the unfinished backfills of the tables, or of all tables if none is named
+    #[arg(long, conflicts_with = "condition")]
+    cancel: bool,
     #[command(flatten)]
     output: OutputArgs,
 }
@@ -79,20 +82,35 @@ pub(super) async fn run(session: &Session<'_>, args: &BackfillArgs) -> Result<()
         } else {
             "may not have been"
         };
+        let what = if args.cancel { "cancellation" } else { "backfill" };
         session.printer.warning(&format!(
-            "the backfill {outcome} requested, and the connector is still stopped; run `kcctl {verb} connector {name}`"
+            "the {what} {outcome} requested, and the connector is still stopped; run `kcctl {verb} connector {name}`"
         ));
         return requested.and(Err(error.into()));
     }
     requested?;
-    let next = match restore {
-        Some((Change::Resume, _)) => format!("`kcctl logs {name}` shows when each table is complete"),
-        _ => "it starts when the connector is resumed".to_owned(),
+    let tables = if args.tables.is_empty() {
+        "all tables".to_owned()
+    } else {
+        args.tables.join(", ")
+    };
+    let (action, message) = match restore {
+        _ if args.cancel => ("canceled", format!("Canceled the backfill of {tables}")),
+        Some((Change::Resume, _)) => (
+            "requested",
+            format!(
+                "Requested a backfill of {tables}; `kcctl logs {name}` shows when each table is complete"
+            ),
+        ),
+        _ => (
+            "requested",
+            format!("Requested a backfill of {tables}; it starts when the connector is resumed"),
+        ),
     };
     let mut outcomes = Outcomes::new(session.printer, args.output.format());
     outcomes.add(
-        &format!("Requested a backfill of {}; {next}", args.tables.join(", ")),
-        json!({"name": name, "action": "requested", "tables": args.tables}),
+        &message,
+        json!({"name": name, "action": action, "tables": args.tables}),
     );
     outcomes.finish();
     Ok(())
@@ -120,9 +138,16 @@ async fn request(
             "`towpath_signals` in its offset is invalid; remove it with `kcctl patch offsets`",
         )
     })?;
+    let kind = if args.cancel {
+        "cancel-backfill"
+    } else {
+        "backfill"
+    };
     let data = json!({"tables": args.tables, "condition": args.condition});
-    if !signals.iter().any(|signal| signal["data"] == data) {
-        signals.push(json!({"id": "backfill", "type": "backfill", "data": data}));
+    let signal = json!({"id": "backfill", "type": kind, "data": data});
+    // An interrupted command is repeated, and may already have stored its signal.
+    if signals.last() != Some(&signal) {
+        signals.push(signal);
     }
     offset.insert(SIGNALS.to_owned(), Value::from(signals).to_string().into());
     session

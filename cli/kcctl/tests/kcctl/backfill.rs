@@ -41,6 +41,18 @@ fn server_with(
     server
 }
 
+/// The signals in the offset that kcctl stored, which must have kept its position.
+fn stored_signals(server: &RestServer) -> Value {
+    let patch = server
+        .asked()
+        .into_iter()
+        .find(|asked| asked.request == "PATCH /connectors/a/offsets");
+    let body: Value = serde_json::from_str(&patch.unwrap().body).unwrap();
+    let offset = &body["offsets"][0]["offset"];
+    assert_eq!(offset["lsn"], 7);
+    serde_json::from_str(offset["towpath_signals"].as_str().unwrap()).unwrap()
+}
+
 #[test]
 fn the_request_is_added_to_the_offset_and_the_state_is_restored() {
     let server = server("PAUSED", "native", (200, "altered"));
@@ -53,17 +65,9 @@ fn the_request_is_added_to_the_offset_and_the_state_is_restored() {
         "PUT /connectors/a/pause",
     ];
     assert_eq!(server.changes(), changes);
-    let patch = server
-        .asked()
-        .into_iter()
-        .find(|asked| asked.request == changes[1]);
-    let body: Value = serde_json::from_str(&patch.unwrap().body).unwrap();
-    let offset = &body["offsets"][0]["offset"];
-    assert_eq!(offset["lsn"], 7);
-    let signals: Value = serde_json::from_str(offset["towpath_signals"].as_str().unwrap()).unwrap();
     let data = json!({"tables": ["public.t"], "condition": "id > 5"});
     assert_eq!(
-        signals,
+        stored_signals(&server),
         json!([{"id": "backfill", "type": "backfill", "data": data}])
     );
 }
@@ -118,4 +122,19 @@ fn a_java_connector_is_not_touched() {
         "{output:?}"
     );
     assert!(server.changes().is_empty());
+}
+
+#[test]
+fn a_cancellation_needs_no_table() {
+    let server = server("RUNNING", "native", (200, "altered"));
+    let output = Kcctl::for_server(&server).run(&["backfill", "a", "--cancel"]);
+    assert!(
+        output.code == 0 && output.stdout.contains("Canceled the backfill of all tables"),
+        "{output:?}"
+    );
+    let data = json!({"tables": [], "condition": null});
+    assert_eq!(
+        stored_signals(&server),
+        json!([{"id": "backfill", "type": "cancel-backfill", "data": data}])
+    );
 }

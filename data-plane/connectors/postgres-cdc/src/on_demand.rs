@@ -5,6 +5,7 @@
 //! is written to the database. The server logs a commit before queries can see it, so a chunk is read only when every
 //! transaction that was already streamed is visible.
 
+mod backfills;
 pub(crate) mod blocking;
 mod chunks;
 mod signals;
@@ -19,8 +20,8 @@ use towpath_connect::{ErrorKind, Result};
 use towpath_postgres_wire::{Lsn, Tuple};
 use tracing::{info, warn};
 
+pub(crate) use self::backfills::check_backfills;
 use self::chunks::{Chunk, Reader, Unreadable};
-pub(crate) use self::signals::check_backfills;
 use self::visibility::Until;
 use crate::records::Records;
 use crate::settings::Settings;
@@ -113,6 +114,8 @@ impl OnDemand {
         let (database, gate) = (&mut stream.database, stream.gate.get_or_insert_default());
         if !records.requests.signals.is_empty() {
             signals::carry_out(database, records).await?;
+            // A cancellation can put another blocking snapshot first.
+            self.is_blocking_prepared = false;
             if records.requests.cursor.signature.is_none() {
                 self.reader = None;
             }

@@ -108,6 +108,8 @@ pub enum Action {
     Blocking(Scope),
     /// The request of `kcctl backfill`, which names tables instead of matching them.
     Backfill(Backfill),
+    /// The request of `kcctl backfill --cancel`.
+    Cancel(Cancellation),
     /// Without tables, it applies to all.
     Stop(Scope),
     Pause,
@@ -119,6 +121,18 @@ pub enum Action {
 pub struct Backfill {
     pub tables: Vec<String>,
     pub condition: Option<String>,
+}
+
+#[derive(Debug, Deserialize)]
+pub struct Cancellation {
+    /// Empty for all tables.
+    pub tables: Vec<String>,
+}
+
+impl Cancellation {
+    pub fn covers(&self, table: &str) -> bool {
+        self.tables.is_empty() || self.tables.iter().any(|name| name == table)
+    }
 }
 
 /// The tables of a snapshot signal, and how they are read.
@@ -191,6 +205,7 @@ impl Signal {
                 }
             }
             "backfill" => Action::Backfill(Backfill::deserialize(&self.data).map_err(invalid)?),
+            "cancel-backfill" => Action::Cancel(Cancellation::deserialize(&self.data).map_err(invalid)?),
             "stop-snapshot" => Action::Stop(scope()?),
             "pause-snapshot" => Action::Pause,
             "resume-snapshot" => Action::Resume,

@@ -1,18 +1,14 @@
-//! Carries out signals, and checks the requests of `kcctl backfill` before they are stored.
+//! Carries out signals.
 
 use std::mem;
-use std::sync::Arc;
 
-use towpath_cdc::requests::{Blocking, Collection, Cursor, Requests};
-use towpath_cdc::signals::{Action, Backfill, Scope};
-use towpath_connect::{ConfigMap, ConnectorError, OffsetMap, Result};
+use towpath_cdc::requests::{Blocking, Collection, Cursor};
+use towpath_cdc::signals::{Action, Backfill, Cancellation, Scope};
+use towpath_connect::Result;
 use tracing::{info, warn};
 
-use super::chunks::Reader;
 use crate::database::Database;
-use crate::position::Position;
 use crate::records::Records;
-use crate::settings::Settings;
 
 pub(super) async fn carry_out(database: &mut Database, records: &mut Records) -> Result<()> {
     let (tables, signals) = (
@@ -55,6 +51,7 @@ pub(super) async fn carry_out(database: &mut Database, records: &mut Records) ->
                         tables,
                     }));
             }
+            Ok(Action::Cancel(cancellation)) => cancel(&cancellation, records),
             Ok(Action::Stop(scope)) => stop(&scope, records),
             Ok(Action::Pause) => set_paused(true, records),
             Ok(Action::Resume) => set_paused(false, records),
@@ -70,7 +67,7 @@ pub(super) async fn carry_out(database: &mut Database, records: &mut Records) ->
     Ok(())
 }
 
-fn collections(id: &str, backfill: Backfill) -> Vec<Collection> {
+pub(super) fn collections(id: &str, backfill: Backfill) -> Vec<Collection> {
     let collection = |name| Collection {
         name,
         condition: backfill.condition.clone(),
@@ -93,8 +90,7 @@ fn enqueue(id: &str, collections: Vec<Collection>, records: &mut Records) {
 }
 
 fn stop(scope: &Scope, records: &mut Records) {
-    let requests = &mut records.requests;
-    let mut stopped = requests.names();
+    let mut stopped = records.requests.names();
     if !scope.is_empty() {
         let selected = scope.select(&stopped);
         stopped.retain(|name| selected.contains(name));
@@ -103,6 +99,28 @@ fn stop(scope: &Scope, records: &mut Records) {
         warn!("skipped a `stop-snapshot` signal: no incremental snapshot of its tables is running");
         return;
     }
+    dequeue(&stopped, records);
+}
+
+/// Unlike a `stop-snapshot` signal, this also applies to blocking snapshots.
+fn cancel(cancellation: &Cancellation, records: &mut Records) {
+    let mut stopped = records.requests.names();
+    stopped.retain(|name| cancellation.covers(name));
+    if !stopped.is_empty() {
+        dequeue(&stopped, records);
+    }
+    records.requests.blocking.retain_mut(|request| {
+        request.tables.retain(|name| !cancellation.covers(name));
+        if request.tables.is_empty() {
+            info!("canceled a blocking snapshot");
+            records.notifier.snapshot("ABORTED");
+        }
+        !request.tables.is_empty()
+    });
+}
+
+fn dequeue(stopped: &[String], records: &mut Records) {
+    let requests = &mut records.requests;
     if requests
         .queue
         .first()
@@ -115,7 +133,7 @@ fn stop(scope: &Scope, records: &mut Records) {
         .retain(|collection| !stopped.contains(&collection.name));
     requests.is_paused &= !requests.queue.is_empty();
     info!(tables = ?stopped, "stopped the incremental snapshot");
-    notify("ABORTED", &stopped, records);
+    notify("ABORTED", stopped, records);
 }
 
 fn set_paused(is_paused: bool, records: &mut Records) {
@@ -136,34 +154,4 @@ fn notify(kind: &str, tables: &[String], records: &mut Records) {
     records
         .notifier
         .incremental(id, kind, &[("data_collections", &tables.join(","))]);
-}
-
-/// Fails if an offset is malformed, or requests a backfill that the task would have to skip.
-pub(crate) async fn check_backfills(config: &ConfigMap, offset: &OffsetMap) -> Result<()> {
-    let mut wanted = Vec::new();
-    for signal in Requests::from_offset(offset)?.signals {
-        if let Ok(Action::Backfill(backfill)) = signal.action() {
-            wanted.extend(collections(&signal.id, backfill));
-        }
-    }
-    if wanted.is_empty() {
-        return Ok(());
-    }
-    let settings = Arc::new(Settings::parse(config)?);
-    if !settings.common.snapshot.mode.streams {
-        return Err(ConnectorError::config(
-            "a backfill needs a connector that streams changes; choose another `snapshot.mode`",
-        ));
-    }
-    let records = Records::new(&settings, Position::from_offset(offset)?)?;
-    let mut database = Database::open(&settings).await?;
-    for collection in &wanted {
-        let reader = Reader::open(&mut database, collection, records.source.schema()).await;
-        reader
-            .map_err(|unreadable| unreadable.error)?
-            .probe(&mut database)
-            .await?;
-    }
-    database.connection.close().await;
-    Ok(())
 }

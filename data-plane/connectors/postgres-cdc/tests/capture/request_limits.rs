@@ -85,3 +85,88 @@ async fn the_offset_has_only_names_that_debezium_can_parse() {
     task.stop().await;
     database.drop_slot().await;
 }
+
+/// Returns the reason why the connector refuses the offset, or nothing if it accepts it.
+async fn refusal(database: &Database, offset: &OffsetMap) -> String {
+    let change = [(Some(OffsetMap::new().with("server", "db")), Some(offset.clone()))];
+    let outcome = connector().alter_offsets(&database.config, &change).await;
+    outcome
+        .err()
+        .map(|error| error.message().to_owned())
+        .unwrap_or_default()
+}
+
+fn with_signals(offset: &OffsetMap, signals: &[(&str, &[&str])]) -> OffsetMap {
+    let signals = signals
+        .iter()
+        .map(|(kind, tables)| json!({"id": "b", "type": kind, "data": {"tables": tables}}));
+    offset
+        .clone()
+        .with("towpath_signals", signals.collect::<Json>().to_string().as_str())
+}
+
+#[tokio::test]
+async fn a_backfill_of_a_table_that_is_not_published_is_refused() {
+    let mut database = Database::create(&format!(
+        "{TABLE}; CREATE UNLOGGED TABLE unlogged (id int PRIMARY KEY); \
+         CREATE TABLE root (id int PRIMARY KEY) PARTITION BY LIST (id); CREATE TABLE leaf PARTITION OF root DEFAULT; \
+         CREATE PUBLICATION dbz_publication FOR TABLE root"
+    ))
+    .await;
+    let offset = OffsetMap::new().with("lsn", 1_i64);
+    for (mode, table, fix) in [
+        ("disabled", "public.t", Some(r#"ADD TABLE "public"."t";"#)),
+        ("disabled", "public.root", None),
+        ("disabled", "public.leaf", None),
+        ("filtered", "public.t", None),
+        ("filtered", "public.unlogged", Some("SET LOGGED")),
+    ] {
+        database.set(&[("publication.autocreate.mode", mode)]);
+        let reason = refusal(&database, &with_signals(&offset, &[("backfill", &[table])])).await;
+        assert!(
+            fix.map_or(reason.is_empty(), |fix| reason.contains(fix)),
+            "{mode}, {table}: {reason}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_backfill_or_a_blocking_snapshot_can_be_canceled() {
+    let other = "CREATE TABLE u (id int PRIMARY KEY); INSERT INTO u VALUES (21)";
+    let mut database = Database::create(&format!("{TABLE}; {other}")).await;
+    let task = start(&mut database, &[("max.batch.size", "4")]).await;
+    let idle = task.offset.clone().unwrap();
+    let offset = with_backfill(task, json!({"tables": ["public.t", "public.u"]})).await;
+    let mut task = database.start(Some(offset)).await;
+    let running = offset_after(&task.take(4).await).unwrap();
+    task.stop().await;
+    for (offset, tables) in [(&idle, &[][..]), (&running, &["public.typo"][..])] {
+        let reason = refusal(&database, &with_signals(offset, &[("cancel-backfill", tables)])).await;
+        assert!(reason.contains("no unfinished backfill"), "{reason}");
+    }
+    let blocking = json!([{"tables": ["public.t", "public.u"], "statements": {}, "progress": null}]);
+    let blocking = idle
+        .clone()
+        .with("towpath_blocking_snapshots", blocking.to_string().as_str());
+    // A request for a table that has since been dropped must not prevent its own cancellation.
+    let dropped = with_signals(&idle, &[("backfill", &["public.gone"]), ("cancel-backfill", &[])]);
+    for (offset, expected) in [
+        (
+            with_signals(&running, &[("cancel-backfill", &["public.t"])]),
+            &[21][..],
+        ),
+        (with_signals(&running, &[("cancel-backfill", &[])]), &[]),
+        (
+            with_signals(&blocking, &[("cancel-backfill", &["public.t"])]),
+            &[21],
+        ),
+        (with_signals(&blocking, &[("cancel-backfill", &[])]), &[]),
+        (dropped, &[]),
+    ] {
+        assert_eq!(refusal(&database, &offset).await, "");
+        let mut task = database.start(Some(offset)).await;
+        assert_eq!(read_ids(&finish(&mut database, &mut task).await), expected);
+        task.stop().await;
+    }
+    database.drop_slot().await;
+}

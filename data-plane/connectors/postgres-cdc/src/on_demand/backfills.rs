@@ -1,0 +1,111 @@
+//! Checks the requests of `kcctl backfill` before they are stored.
+
+use std::sync::Arc;
+
+use towpath_cdc::requests::{Collection, Requests};
+use towpath_cdc::signals::Action;
+use towpath_connect::{ConfigMap, ConnectorError, OffsetMap, Result};
+use towpath_postgres_wire::{quote_identifier, quote_literal};
+
+use super::chunks::Reader;
+use super::signals::collections;
+use crate::database::{Database, is_true, quoted};
+use crate::position::Position;
+use crate::records::Records;
+use crate::settings::{Creation, Settings};
+
+/// Fails if an offset is malformed, requests a backfill that the task would have to skip, or cancels nothing.
+pub(crate) async fn check_backfills(config: &ConfigMap, offset: &OffsetMap) -> Result<()> {
+    let wanted = wanted_tables(&Requests::from_offset(offset)?)?;
+    if wanted.is_empty() {
+        return Ok(());
+    }
+    let settings = Arc::new(Settings::parse(config)?);
+    if !settings.common.snapshot.mode.streams {
+        return Err(ConnectorError::config(
+            "a backfill needs a connector that streams changes; choose another `snapshot.mode`",
+        ));
+    }
+    let records = Records::new(&settings, Position::from_offset(offset)?)?;
+    let mut database = Database::open(&settings).await?;
+    for collection in &wanted {
+        let reader = Reader::open(&mut database, collection, records.source.schema()).await;
+        let reader = reader.map_err(|unreadable| unreadable.error)?;
+        check_published(&mut database, &reader).await?;
+        reader.probe(&mut database).await?;
+    }
+    database.connection.close().await;
+    Ok(())
+}
+
+/// The tables of the backfills that have not started and are not canceled.
+fn wanted_tables(requests: &Requests) -> Result<Vec<Collection>> {
+    let (mut wanted, mut unfinished) = (Vec::new(), requests.names());
+    unfinished.extend(
+        requests
+            .blocking
+            .iter()
+            .flat_map(|request| request.tables.clone()),
+    );
+    for signal in &requests.signals {
+        match signal.action() {
+            Ok(Action::Backfill(backfill)) => {
+                unfinished.extend(backfill.tables.clone());
+                wanted.extend(collections(&signal.id, backfill));
+            }
+            Ok(Action::Incremental(scope) | Action::Blocking(scope)) => unfinished.extend(scope.select(&[])),
+            Ok(Action::Cancel(cancellation)) => {
+                if unfinished.is_empty() {
+                    return Err(ConnectorError::config(
+                        "there is no unfinished backfill to cancel",
+                    ));
+                }
+                if let Some(name) = cancellation.tables.iter().find(|name| !unfinished.contains(name)) {
+                    return Err(ConnectorError::config(format!(
+                        "the table {name} has no unfinished backfill to cancel; these tables have one: {}",
+                        unfinished.join(", ")
+                    )));
+                }
+                unfinished.retain(|name| !cancellation.covers(name));
+                wanted.retain(|collection| !cancellation.covers(&collection.name));
+            }
+            _ => {}
+        }
+    }
+    Ok(wanted)
+}
+
+/// The backfilled rows of a table that is not published would never be updated or deleted.
+async fn check_published(database: &mut Database, reader: &Reader) -> Result<()> {
+    let (publication, oid, id) = (
+        &database.settings.publication,
+        reader.oid,
+        &reader.captured.table.id,
+    );
+    // The changes of a partitioned table are published under the name of its root or of its partitions.
+    let sql = format!(
+        "SELECT relpersistence = 'u', EXISTS (SELECT FROM pg_catalog.pg_publication_tables t \
+         JOIN pg_catalog.pg_namespace n ON n.nspname = t.schemaname \
+         JOIN pg_catalog.pg_class c ON c.relnamespace = n.oid AND c.relname = t.tablename \
+         WHERE t.pubname = {} AND c.oid IN (SELECT {oid}::oid UNION SELECT relid FROM pg_catalog.pg_partition_tree({oid}::oid) \
+         UNION SELECT relid FROM pg_catalog.pg_partition_ancestors({oid}::oid))) FROM pg_catalog.pg_class WHERE oid = {oid}",
+        quote_literal(&publication.name)
+    );
+    let rows = database.connection.query(&sql).await?;
+    let is_set = |index| rows.first().is_some_and(|row| is_true(row, index));
+    let fix = if is_set(0) {
+        format!("ALTER TABLE {} SET LOGGED", quoted(id))
+    } else if is_set(1) || matches!(publication.creation, Creation::Filtered) {
+        // The task adds the captured tables to a `filtered` publication when it starts.
+        return Ok(());
+    } else {
+        format!(
+            "ALTER PUBLICATION {} ADD TABLE {}",
+            quote_identifier(&publication.name),
+            quoted(id)
+        )
+    };
+    Err(ConnectorError::config(format!(
+        "the table {id} is not published, so its later changes would not be captured; run `{fix};`"
+    )))
+}
