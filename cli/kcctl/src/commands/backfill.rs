@@ -2,6 +2,7 @@
 
 use clap::Args;
 use serde_json::{Value, json};
+use towpath_types::TargetState;
 
 use super::lifecycle::await_stopped;
 use crate::api::{Change, Offsets};
@@ -61,10 +62,13 @@ pub(super) async fn run(session: &Session<'_>, args: &BackfillArgs) -> Result<()
             "stopping it drops its slot and loses changes, because `slot.drop.on.stop` is true; send it an `execute-snapshot` signal",
         ));
     }
-    let restore = match status.connector.state.as_str() {
-        "STOPPED" => None,
-        "PAUSED" => Some((Change::Pause, "pause")),
-        _ => Some((Change::Resume, "resume")),
+    // The status does not show that a failed or unassigned connector is paused, and it lags behind a recent change.
+    let stored = cluster.stored(true).await?.remove(name);
+    let restore = match stored.and_then(|connector| connector.state) {
+        Some(TargetState::Stopped) => None,
+        Some(TargetState::Paused) => Some((Change::Pause, "pause")),
+        Some(TargetState::Running) => Some((Change::Resume, "resume")),
+        None => return Err(refusal(args, "the cluster does not report its target state")),
     };
     if let Some((_, verb)) = restore {
         session.printer.warning(&format!(

@@ -7,12 +7,12 @@ use crate::rest_server::RestServer;
 
 const ARGS: [&str; 5] = ["backfill", "a", "public.t", "--where", "id > 5"];
 
-fn server(state: &str, implementation: &str, patch: (u16, &str)) -> RestServer {
-    server_with(state, implementation, patch, ("topic.prefix", "db"))
+fn server(target: &str, implementation: &str, patch: (u16, &str)) -> RestServer {
+    server_with(target, implementation, patch, ("topic.prefix", "db"))
 }
 
 fn server_with(
-    state: &str,
+    target: &str,
     implementation: &str,
     patch: (u16, &str),
     (key, value): (&str, &str),
@@ -24,7 +24,10 @@ fn server_with(
     get("/", json!({"version": "4.3.1"}));
     let config = json!({"connector.class": "io.debezium.connector.postgresql.PostgresConnector", key: value});
     get("/connectors/a", json!({"name": "a", "config": config}));
-    for state in [state, "STOPPED"] {
+    let listed = json!({"a": {"info": {"name": "a", "config": config}, "target_state": target}});
+    get("/connectors?expand=info&expand=target_state", listed);
+    // The status never shows the target state, as if no worker had been running the connector.
+    for state in ["UNASSIGNED", "STOPPED"] {
         let status = json!({"name": "a", "connector": {"state": state}, "implementation": implementation});
         get("/connectors/a/status", status);
     }
@@ -54,7 +57,7 @@ fn stored_signals(server: &RestServer) -> Value {
 }
 
 #[test]
-fn the_request_is_added_to_the_offset_and_the_state_is_restored() {
+fn the_request_is_added_to_the_offset_and_the_target_state_is_restored() {
     let server = server("PAUSED", "native", (200, "altered"));
     let output = Kcctl::for_server(&server).run(&ARGS);
     assert_eq!(output.code, 0, "{output:?}");
