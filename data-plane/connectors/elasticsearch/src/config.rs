@@ -126,6 +126,8 @@ pub(crate) struct Documents {
     pub(crate) keeps_timestamp: bool,
     /// How many times the search engine retries an update that conflicts with a concurrent one.
     pub(crate) retry_on_conflict: u8,
+    /// The value of the fields that an upsert omits.
+    pub(crate) placeholder: Option<String>,
 }
 
 #[derive(Clone, Debug)]

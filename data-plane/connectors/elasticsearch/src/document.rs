@@ -298,7 +298,11 @@ impl Writer {
     fn document(&self, out: &mut Text, record: &SinkRecord, target: &Target) -> Result<()> {
         let schema = record.record.value_schema.as_deref();
         let format = self.format(record);
-        let value = &record.record.value;
+        let reduced = match &self.rules.placeholder {
+            Some(placeholder) => payload::without_placeholders(&record.record.value, placeholder)?,
+            None => None,
+        };
+        let value = reduced.as_ref().unwrap_or(&record.record.value);
         out.push_byte(b'{');
         let start = out.as_bytes().len();
         if !target.is_data_stream {

@@ -1,8 +1,8 @@
 //! Serializes documents as JSON, like JsonConverter with schemas disabled. Unless schemas are ignored, values are adapted
 //! to the mapping that is derived from the schema.
 
-use towpath_connect::Result;
 use towpath_connect::data::{Schema, Value};
+use towpath_connect::{Result, SchemaBuilder, Struct};
 use towpath_json::{DecimalFormat, Format, MapFormat, Nulls, Text};
 
 /// The format for records whose schema is ignored.
@@ -37,6 +37,39 @@ pub(crate) fn write_time(
         ..format
     };
     format.write(out, schema, value)
+}
+
+/// Returns the struct or map without its members that are `placeholder`, or `None` if it has no such member.
+pub(crate) fn without_placeholders(value: &Value, placeholder: &str) -> Result<Option<Value>> {
+    let is_kept = |member: &Value| !is_placeholder(member, placeholder);
+    Ok(match value {
+        Value::Struct(row) if !row.values().iter().all(is_kept) => {
+            let (mut schema, mut values) = (SchemaBuilder::new_struct(), Vec::new());
+            for (field, member) in row.schema().fields().iter().zip(row.values()) {
+                if is_kept(member) {
+                    schema = schema.field(field.name.clone(), field.schema.clone());
+                    values.push(member.clone());
+                }
+            }
+            Some(Value::Struct(Struct::of(schema.build()?, values)?))
+        }
+        Value::Map(row) if !row.iter().all(|(_, member)| is_kept(member)) => {
+            let kept = row.iter().filter(|(_, member)| is_kept(member));
+            Some(Value::Map(
+                kept.map(|(key, member)| (key.clone(), member.clone())).collect(),
+            ))
+        }
+        _ => None,
+    })
+}
+
+fn is_placeholder(value: &Value, placeholder: &str) -> bool {
+    match value {
+        Value::String(text) => **text == *placeholder,
+        Value::Bytes(bytes) => **bytes == *placeholder.as_bytes(),
+        Value::Array(elements) => matches!(&elements[..], [only] if is_placeholder(only, placeholder)),
+        _ => false,
+    }
 }
 
 #[cfg(test)]

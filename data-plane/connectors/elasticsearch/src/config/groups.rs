@@ -120,6 +120,10 @@ pub(super) fn conversion(def: ConfigDef, null_values: &str) -> ConfigDef {
             .doc(
                 "How to handle a record with a null value: ignore it, delete the document, or fail the task.",
             ),
+        text("unavailable.value.placeholder", "").low().doc(
+            "An upsert omits the fields with this value, so the document keeps them. Debezium sends \
+             `__debezium_unavailable_value` for a large value that an update did not change.",
+        ),
     ])
 }
 

@@ -102,6 +102,7 @@ pub(super) fn documents(flavour: Flavour, parsed: &ParsedConfig) -> Documents {
         _ => ignored(parsed, "key.ignore", "topic.key.ignore"),
     };
     let header = parsed.string("external.version.header");
+    let placeholder = parsed.string("unavailable.value.placeholder");
     Documents {
         key_ignored,
         id_without_key,
@@ -132,6 +133,7 @@ pub(super) fn documents(flavour: Flavour, parsed: &ParsedConfig) -> Documents {
         keeps_timestamp: flavour == Flavour::OpenSearch,
         retry_on_conflict: u8::try_from(parsed.count("max.in.flight.requests"))
             .map_or(5, |count| count.min(5)),
+        placeholder: (!placeholder.is_empty()).then(|| placeholder.to_owned()),
     }
 }
 

@@ -235,6 +235,57 @@ async fn upserts_merge_documents_in_the_order_of_the_records() {
 }
 
 #[tokio::test]
+async fn an_update_beside_a_large_value_keeps_that_value() {
+    const PLACEHOLDER: &str = "__debezium_unavailable_value";
+    let text = || Schema::optional(Type::String);
+    let schema = SchemaBuilder::new_struct()
+        .field("title", text())
+        .field("body", text())
+        .field("image", Schema::optional(Type::Bytes))
+        .field("tags", SchemaBuilder::array(text()).build().unwrap())
+        .build()
+        .unwrap();
+    for (has_schema, placeholder, kept) in [
+        (true, PLACEHOLDER, true),
+        (false, PLACEHOLDER, true),
+        (true, "", false),
+    ] {
+        let search = Search::shared("toast").await;
+        let row = |offset: i64, title: Value, large: &'static str| {
+            let members = [
+                ("title", title),
+                ("body", large.into()),
+                ("image", Value::Bytes(large.as_bytes().into())),
+                ("tags", Value::Array(vec![large.into()])),
+            ];
+            let mut row = record(&search.index, offset, "k".into(), object(&members));
+            if has_schema {
+                let values = members.into_iter().map(|(_, value)| value).collect();
+                row.record.value = Value::Struct(Struct::of(schema.clone(), values).unwrap());
+                row.record.value_schema = Some(schema.clone());
+            }
+            row
+        };
+        let config = search.config(&[
+            ("write.method", "upsert"),
+            ("unavailable.value.placeholder", placeholder),
+            ("schema.ignore", if has_schema { "false" } else { "true" }),
+        ]);
+        let mut sink = Sink::start(&config).await;
+        let rows = [row(0, "old".into(), "long"), row(1, Value::Null, PLACEHOLDER)];
+        sink.put(&rows).await.unwrap();
+        sink.finish().await.unwrap();
+        let document = search.document("k").await;
+        if kept {
+            let expected = json!({"title": null, "body": "long", "image": "bG9uZw==", "tags": ["long"]});
+            assert_eq!(document, expected);
+        } else {
+            assert_eq!(document["body"], PLACEHOLDER);
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_data_stream_takes_records_once_however_often_they_come() {
     let search = Search::shared("stream").await;
     let stream = format!("logs-{}-orders", search.index.replace('-', ""));
