@@ -93,14 +93,20 @@ pub(super) async fn run(session: &Session<'_>, args: &BackfillArgs) -> Result<()
         return requested.and(Err(error.into()));
     }
     requested?;
+    report(session, args, restore.map(|(change, _)| change));
+    Ok(())
+}
+
+fn report(session: &Session<'_>, args: &BackfillArgs, restored: Option<Change>) {
+    let name = &args.name;
     let tables = if args.tables.is_empty() {
         "all tables".to_owned()
     } else {
         args.tables.join(", ")
     };
-    let (action, message) = match restore {
+    let (action, message) = match restored {
         _ if args.cancel => ("canceled", format!("Canceled the backfill of {tables}")),
-        Some((Change::Resume, _)) => (
+        Some(Change::Resume) => (
             "requested",
             format!(
                 "Requested a backfill of {tables}; `kcctl logs {name}` shows when each table is complete"
@@ -117,7 +123,6 @@ pub(super) async fn run(session: &Session<'_>, args: &BackfillArgs) -> Result<()
         json!({"name": name, "action": action, "tables": args.tables}),
     );
     outcomes.finish();
-    Ok(())
 }
 
 /// The connector checks the tables and the condition before the offset is stored.

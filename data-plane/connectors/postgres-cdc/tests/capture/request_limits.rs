@@ -170,3 +170,17 @@ async fn a_backfill_or_a_blocking_snapshot_can_be_canceled() {
     }
     database.drop_slot().await;
 }
+
+#[tokio::test]
+async fn more_rows_than_the_chunk_size_can_share_a_key() {
+    let keyless = "CREATE TABLE keyless AS SELECT n::int8 AS id, n / 6 AS part FROM generate_series(1, 12) n";
+    let mut database = Database::create(&format!("{SIGNAL_TABLE}; {keyless}")).await;
+    let mut task = start(&mut database, &SIGNALS_AND_NOTIFICATIONS[..1]).await;
+    let data = json!({"data-collections": ["public.keyless"], "surrogate-key": "part"});
+    signal(&mut database, "execute-snapshot", data).await;
+    let mut ids = read_ids(&finish(&mut database, &mut task).await);
+    ids.sort_unstable();
+    assert_eq!(ids, Vec::from_iter(1..=12));
+    task.stop().await;
+    database.drop_slot().await;
+}

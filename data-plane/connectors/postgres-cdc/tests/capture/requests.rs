@@ -387,13 +387,6 @@ async fn signals_start_pause_resume_and_stop_snapshots_with_notifications() {
         notifications(&records),
         [&["ABORTED", "RESUMED"], &scans[..], &["COMPLETED"]].concat()
     );
-
-    // More rows share this key than a chunk holds.
-    let data = json!({"data-collections": ["public.keyless"], "surrogate-key": "part"});
-    signal(&mut database, "execute-snapshot", data).await;
-    let mut ids = read_ids(&finish(&mut database, &mut task).await);
-    ids.sort_unstable();
-    assert_eq!(ids, Vec::from_iter(1..=12));
     task.stop().await;
     database.drop_slot().await;
 }
