@@ -1,7 +1,7 @@
 //! Tests how requested snapshots are limited, refused and canceled.
 
 use serde_json::{Value as Json, json};
-use towpath_connect::OffsetMap;
+use towpath_connect::{ErrorKind, OffsetMap, SourceRecord};
 
 use crate::requests::{
     SIGNAL_TABLE, TABLE, finish, notifications, of_t, read_ids, signal, start, with_backfill,
@@ -45,17 +45,24 @@ async fn large_rows_make_chunks_smaller() {
 
 #[tokio::test]
 async fn a_blocking_snapshot_that_keeps_failing_gives_way_to_the_stream() {
-    let mut database = Database::create(&format!("{TABLE}; {SIGNAL_TABLE}")).await;
-    let mut task = start(&mut database, &SIGNALS_AND_NOTIFICATIONS[..1]).await;
-    // A canceled statement is a transient error.
-    let filter = "SELECT * FROM t WHERE pg_cancel_backend(pg_backend_pid()) AND pg_sleep(60) IS NULL";
-    let conditions = json!([{"data-collection": "public.t", "filter": filter}]);
+    let locked =
+        "CREATE FUNCTION locked() RETURNS bool LANGUAGE plpgsql AS 'BEGIN RAISE lock_not_available; END'";
+    let mut database = Database::create(&format!("{TABLE}; {SIGNAL_TABLE}; {locked}")).await;
+    let mut task = start(&mut database, &SIGNALS_AND_NOTIFICATIONS).await;
+    let conditions = json!([{"data-collection": "public.t", "filter": "SELECT * FROM t WHERE locked()"}]);
     let data =
         json!({"type": "blocking", "data-collections": ["public.t"], "additional-conditions": conditions});
     signal(&mut database, "execute-snapshot", data).await;
+    let (mut records, error) = task.until_error().await;
+    assert_eq!(error.kind(), ErrorKind::Retriable, "{error}");
     database.sql("INSERT INTO t VALUES (21, 0)").await;
-    let mut records = task.take(2).await;
-    records.extend(finish(&mut database, &mut task).await);
+    let count = |records: &[SourceRecord], kind: &str| {
+        notifications(records).iter().filter(|note| *note == kind).count()
+    };
+    while of_t(&records).is_empty() && count(&records, "STARTED") <= 3 {
+        records.extend(task.take(1).await);
+    }
+    assert_eq!((count(&records, "STARTED"), count(&records, "ABORTED")), (3, 1));
     assert_eq!(lines(&of_t(&records)), [r#"t c {"id":21,"v":0}"#]);
     task.stop().await;
     database.drop_slot().await;
