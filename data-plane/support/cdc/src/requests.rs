@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 use towpath_connect::{ConnectorError, OffsetMap, OffsetValue, Result};
 
 use crate::java_key::{self, JavaType};
@@ -15,6 +15,8 @@ const COLLECTIONS: &str = "incremental_snapshot_collections";
 const LAST_KEY: &str = "incremental_snapshot_primary_key";
 const MAXIMUM_KEY: &str = "incremental_snapshot_maximum_key";
 const CORRELATION_ID: &str = "incremental_snapshot_correlation_id";
+/// Replaces `COLLECTIONS` and the two keys while Debezium's task would fail on one of the names.
+const OWN_COLLECTIONS: &str = "towpath_incremental_collections";
 const CURSOR: &str = "towpath_incremental_cursor";
 const PAUSED: &str = "towpath_incremental_paused";
 const BLOCKING: &str = "towpath_blocking_snapshots";
@@ -38,11 +40,7 @@ pub struct Requests {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Collection {
-    #[serde(
-        rename = "incremental_snapshot_collections_id",
-        serialize_with = "quote_name",
-        deserialize_with = "unquote_name"
-    )]
+    #[serde(rename = "incremental_snapshot_collections_id")]
     pub name: String,
     #[serde(rename = "incremental_snapshot_collections_additional_condition")]
     pub condition: Option<String>,
@@ -56,28 +54,14 @@ pub struct Collection {
     pub is_unmatched: bool,
 }
 
-/// Debezium parses a stored name as SQL, so a space or a second dot needs quotes.
-fn quote_name<S: Serializer>(name: &str, serializer: S) -> Result<S::Ok, S::Error> {
-    let is_plain = |part: &str| {
-        part.chars()
-            .all(|letter| letter.is_alphanumeric() || letter == '_')
-    };
-    match name.split_once('.') {
-        Some((namespace, table)) if !is_plain(namespace) || !is_plain(table) => {
-            let [namespace, table] = [namespace, table].map(|part| part.replace('"', "\"\""));
-            serializer.serialize_str(&format!("\"{namespace}\".\"{table}\""))
-        }
-        _ => serializer.serialize_str(name),
+impl Collection {
+    /// Quoting the name would not help, because Debezium stores it again without quotes.
+    fn has_name_that_debezium_parses(&self) -> bool {
+        let is_special = |letter: char| letter.is_whitespace() || "\"'`".contains(letter);
+        self.name
+            .split('.')
+            .all(|part| !part.is_empty() && !part.contains(is_special))
     }
-}
-
-fn unquote_name<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
-    let name = String::deserialize(deserializer)?;
-    let inner = name.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
-    Ok(match inner.and_then(|inner| inner.split_once("\".\"")) {
-        Some((namespace, table)) => format!("{namespace}.{table}").replace("\"\"", "\""),
-        None => name,
-    })
 }
 
 /// The position in the table that is being read. Keys are the text of their columns.
@@ -153,7 +137,9 @@ impl Requests {
             ..Cursor::default()
         });
         cursor.serialized = Some([LAST_KEY, MAXIMUM_KEY].map(|name| key(name).to_owned()));
-        let queue: Vec<Collection> = parsed(offset, COLLECTIONS)?.unwrap_or_default();
+        let queue: Vec<Collection> = parsed(offset, COLLECTIONS)?
+            .or(parsed(offset, OWN_COLLECTIONS)?)
+            .unwrap_or_default();
         let mut requests = Self {
             signals: parsed(offset, SIGNALS)?.unwrap_or_default(),
             cursor: if queue.is_empty() {
@@ -195,13 +181,19 @@ impl Requests {
         let mut fields = Vec::new();
         let tables: Vec<_> = self.queue.iter().filter(|table| !table.is_unmatched).collect();
         if !tables.is_empty() {
-            let keys = self.cursor.serialized.as_ref();
-            let [after, maximum] =
-                keys.map_or([java_key::NULL; 2], |keys| keys.each_ref().map(String::as_str));
+            if tables.iter().all(|table| table.has_name_that_debezium_parses()) {
+                let keys = self.cursor.serialized.as_ref();
+                let [after, maximum] =
+                    keys.map_or([java_key::NULL; 2], |keys| keys.each_ref().map(String::as_str));
+                fields.extend([
+                    (COLLECTIONS, json(&tables)),
+                    (LAST_KEY, after.into()),
+                    (MAXIMUM_KEY, maximum.into()),
+                ]);
+            } else {
+                fields.push((OWN_COLLECTIONS, json(&tables)));
+            }
             fields.extend([
-                (COLLECTIONS, json(&tables)),
-                (LAST_KEY, after.into()),
-                (MAXIMUM_KEY, maximum.into()),
                 (
                     CORRELATION_ID,
                     self.correlation_id

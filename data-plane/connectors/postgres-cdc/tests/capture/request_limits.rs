@@ -69,26 +69,34 @@ async fn a_blocking_snapshot_that_keeps_failing_gives_way_to_the_stream() {
 }
 
 #[tokio::test]
-async fn the_offset_has_only_names_that_debezium_can_parse() {
-    let odd = r#"CREATE TABLE "a ""b"".c" (id int PRIMARY KEY); INSERT INTO "a ""b"".c" VALUES (21)"#;
-    let mut database = Database::create(&format!("{TABLE}; {SIGNAL_TABLE}; {odd}")).await;
+async fn debezium_finds_no_name_in_the_offset_that_it_cannot_parse() {
+    let spaced = r#"CREATE TABLE "a b" (LIKE t INCLUDING ALL); INSERT INTO "a b" SELECT * FROM t"#;
+    let mut database = Database::create(&format!("{TABLE}; {SIGNAL_TABLE}; {spaced}")).await;
     database.set(&SIGNALS_AND_NOTIFICATIONS[..1]);
     let mut task = start(&mut database, &[("max.batch.size", "4")]).await;
-    let data = json!({"data-collections": ["public.t", ".*nothing", "public.a.*"]});
-    signal(&mut database, "execute-snapshot", data).await;
-    let mut records = task.take(2).await;
-    task.stop().await;
-    let offset = offset_after(&records);
-    let stored = json!(offset)["incremental_snapshot_collections"].take();
-    let stored: Vec<Json> = serde_json::from_str(stored.as_str().unwrap()).unwrap();
-    let names: Vec<_> = stored
-        .iter()
-        .map(|table| table["incremental_snapshot_collections_id"].as_str().unwrap())
-        .collect();
-    assert_eq!(names, ["public.t", r#""public"."a ""b"".c""#]);
-    let mut task = database.start(offset).await;
-    records.extend(finish(&mut database, &mut task).await);
-    assert_eq!(read_ids(&records), Vec::from_iter(1..=21));
+    for (table, is_shared) in [("public.t", true), ("public.a b", false)] {
+        signal(
+            &mut database,
+            "execute-snapshot",
+            json!({"data-collections": [table, ".*nothing"]}),
+        )
+        .await;
+        let mut records = task.take(2).await;
+        task.stop().await;
+        let offset = offset_after(&records);
+        let stored = json!(offset);
+        assert!(!stored.to_string().contains("nothing"), "{stored}");
+        for field in ["collections", "primary_key", "maximum_key"] {
+            assert_eq!(
+                stored.get(format!("incremental_snapshot_{field}")).is_some(),
+                is_shared,
+                "{stored}"
+            );
+        }
+        task = database.start(offset).await;
+        records.extend(finish(&mut database, &mut task).await);
+        assert_eq!(read_ids(&records), Vec::from_iter(1..=20));
+    }
     task.stop().await;
     database.drop_slot().await;
 }
