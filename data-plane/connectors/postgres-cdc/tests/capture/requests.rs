@@ -363,18 +363,9 @@ async fn signals_start_pause_resume_and_stop_snapshots_with_notifications() {
     task.stop().await;
     let mut task = database.start(offset_after(&records)).await;
     assert_eq!(notifications(&task.poll().await.unwrap()), ["SKIPPED"]);
-    signal(
-        &mut database,
-        "execute-snapshot",
-        json!({"data-collections": ["public.gone"]}),
-    )
-    .await;
-    signal(
-        &mut database,
-        "stop-snapshot",
-        json!({"data-collections": ["public.gone"]}),
-    )
-    .await;
+    let gone = json!({"data-collections": ["public.gone"]});
+    signal(&mut database, "execute-snapshot", gone.clone()).await;
+    signal(&mut database, "stop-snapshot", gone).await;
     signal(&mut database, "resume-snapshot", Json::Null).await;
     let records = finish(&mut database, &mut task).await;
     assert_eq!(read_ids(&records), [18, 19, 20]);
