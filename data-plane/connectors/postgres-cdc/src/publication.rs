@@ -9,10 +9,10 @@ use tracing::{info, warn};
 
 use crate::database::{Database, is_true, joined, parsed, quoted};
 use crate::settings::{Creation, ReplicaIdentity};
+use crate::slot;
 
 /// Must run before the slot is created: the server cannot decode changes that are older than the publication.
-/// Returns whether the publication was created.
-pub(crate) async fn prepare(database: &mut Database) -> Result<bool> {
+pub(crate) async fn prepare(database: &mut Database, has_position: bool) -> Result<()> {
     let settings = database.settings.clone();
     let (publication, name) = (&settings.publication, &settings.publication.name);
     let tables = database.captured_tables().await?;
@@ -49,7 +49,7 @@ pub(crate) async fn prepare(database: &mut Database) -> Result<bool> {
         }
         (existing, Creation::Filtered) => {
             let tables = loggable(database, tables).await?;
-            let list = joined(tables.iter().map(|table| quoted(&table.id)));
+            let list = joined(tables.iter().map(|table| format!("ONLY {}", quoted(&table.id))));
             match existing.and_then(|row| parsed(row, 1)) {
                 None if tables.is_empty() => {
                     return Err(ConnectorError::config(format!(
@@ -58,12 +58,16 @@ pub(crate) async fn prepare(database: &mut Database) -> Result<bool> {
                     )));
                 }
                 None => create(&format!(" FOR TABLE {list}")),
-                Some(oid) => return update(database, oid, &tables).await.map(|()| false),
+                Some(oid) => return update(database, oid, &tables).await,
             }
         }
-        (Some(_), _) => return Ok(false),
+        (Some(_), _) => return Ok(()),
     };
-    run(database, &statement).await.map(|()| true)
+    // The check comes first, so that a restart of the failed task finds the same state.
+    if !has_position {
+        slot::refuse_existing(database).await?;
+    }
+    run(database, &statement).await
 }
 
 /// Removes unlogged tables, which a publication cannot contain.
@@ -79,6 +83,10 @@ async fn loggable(database: &mut Database, mut tables: Vec<ListedTable>) -> Resu
 
 /// Adds and drops single tables, so that the others keep their row filters and column lists.
 async fn update(database: &mut Database, publication: u32, wanted: &[ListedTable]) -> Result<()> {
+    // Filters that match nothing are more likely a mistake than a wish to empty the publication.
+    if wanted.is_empty() {
+        return Ok(());
+    }
     let sql = format!(
         "SELECT c.oid, pg_catalog.format('%I.%I', n.nspname, c.relname) FROM pg_catalog.pg_publication_rel r \
          JOIN pg_catalog.pg_class c ON c.oid = r.prrelid JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
@@ -94,11 +102,26 @@ async fn update(database: &mut Database, publication: u32, wanted: &[ListedTable
     let name = quote_identifier(&database.settings.publication.name);
     let added = joined(missing.map(|table| format!("ONLY {}", quoted(&table.id))));
     let dropped = joined(surplus.filter_map(|row| Some(format!("ONLY {}", row.text(1)?))));
-    for (verb, list) in [("ADD", added), ("DROP", dropped)] {
-        // Filters that match nothing are more likely a mistake than a wish to empty the publication.
-        if !list.is_empty() && !wanted.is_empty() {
-            run(database, &format!("ALTER PUBLICATION {name} {verb} TABLE {list}")).await?;
-        }
+    if !added.is_empty() {
+        run(database, &format!("ALTER PUBLICATION {name} ADD TABLE {added}")).await?;
+        info!(
+            publication = name,
+            "added tables to the publication; unless a snapshot follows, read their existing rows with \
+             `kcctl backfill CONNECTOR TABLE`"
+        );
+    }
+    if !dropped.is_empty() {
+        warn!(
+            publication = name,
+            tables = dropped,
+            "dropping tables that the filters do not match from the publication; any other connector with the same \
+             `publication.name` loses their changes"
+        );
+        run(
+            database,
+            &format!("ALTER PUBLICATION {name} DROP TABLE {dropped}"),
+        )
+        .await?;
     }
     Ok(())
 }

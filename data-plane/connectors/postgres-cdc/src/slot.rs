@@ -1,7 +1,10 @@
 //! The replication slot: its state, its creation, and whether it still holds the changes after an offset.
 
+use std::time::Duration;
+
+use tokio::time::{Instant, timeout_at};
 use towpath_connect::{ConnectorError, Result};
-use towpath_postgres_wire::{Connection, Lsn, quote_identifier, quote_literal};
+use towpath_postgres_wire::{Connection, Fetched, Lsn, Tuple, quote_identifier, quote_literal};
 use tracing::{info, warn};
 
 use crate::database::{Database, is_true, parsed};
@@ -11,6 +14,11 @@ use crate::settings::{Settings, WhenAhead};
 /// The end of the log, on a primary or on a standby.
 pub(crate) const WAL_END: &str = "CASE WHEN pg_catalog.pg_is_in_recovery() THEN pg_catalog.pg_last_wal_replay_lsn() \
      ELSE pg_catalog.pg_current_wal_insert_lsn() END";
+
+/// How long the creation of a slot may take before the task reports that it is waiting.
+const CREATION_WAIT: Duration = Duration::from_secs(10);
+/// How long each later attempt waits for the same creation.
+const CREATION_RETRY_WAIT: Duration = Duration::from_secs(1);
 
 pub(crate) struct Slot {
     /// The server sends the transactions that commit at or after this position.
@@ -50,9 +58,7 @@ pub(crate) async fn find(database: &mut Database) -> Result<Option<Slot>> {
         )));
     }
     let Some(confirmed) = parsed(row, 2) else {
-        return Err(ConnectorError::retriable(format!(
-            "the slot `{name}` is still being created: the server waits for open transactions to end"
-        )));
+        return Err(waiting_error(database).await);
     };
     Ok(Some(Slot {
         confirmed,
@@ -62,58 +68,106 @@ pub(crate) async fn find(database: &mut Database) -> Result<Option<Slot>> {
     }))
 }
 
-/// Creates the slot. The server first waits for all open transactions that have written anything.
-pub(crate) async fn create(settings: &Settings) -> Result<Created> {
-    let mut connection = Connection::open_replication(&settings.connection).await?;
-    let options = match (settings.slot.is_failover, connection.server_version() >= 170_000) {
-        (true, true) => "(SNAPSHOT 'export', FAILOVER)",
-        (true, false) => {
-            warn!("`slot.failover` has no effect, because it needs PostgreSQL 17 or later");
-            "EXPORT_SNAPSHOT"
-        }
-        (false, _) => "EXPORT_SNAPSHOT",
-    };
-    let name = &settings.slot.name;
-    info!(
-        slot = name,
-        "creating the replication slot; this waits for open transactions to end"
-    );
-    let sql = format!(
-        "CREATE_REPLICATION_SLOT {} LOGICAL pgoutput {options}",
-        quote_identifier(name)
-    );
-    let rows = connection.query_without_timeout(&sql).await?;
-    let created = rows
-        .first()
-        .and_then(|row| Some((parsed(row, 1)?, parsed(row, 2)?)));
-    let (start, snapshot) = created.ok_or_else(|| {
-        ConnectorError::external(format!(
-            "the server created the slot `{name}` but returned no position or snapshot"
-        ))
-    })?;
-    Ok(Created {
-        start,
-        snapshot,
-        connection,
-    })
+/// A slot that the server is creating. The server first waits for all open transactions that have written anything.
+/// The request is never cancelled and repeated, because it would then have to wait for newer transactions too.
+pub(crate) struct PendingSlot {
+    connection: Connection,
+    row: Option<Tuple>,
+    requested_at: Instant,
 }
 
-/// Advances the slot, if it exists, over the changes that are older than a new publication. The server would fail on them.
-pub(crate) async fn skip_to_end(database: &mut Database) -> Result<()> {
+impl PendingSlot {
+    pub(crate) async fn request(settings: &Settings) -> Result<Self> {
+        let mut connection = Connection::open_replication(&settings.connection).await?;
+        let options = match (settings.slot.is_failover, connection.server_version() >= 170_000) {
+            (true, true) => "(SNAPSHOT 'export', FAILOVER)",
+            (true, false) => {
+                warn!("`slot.failover` has no effect, because it needs PostgreSQL 17 or later");
+                "EXPORT_SNAPSHOT"
+            }
+            (false, _) => "EXPORT_SNAPSHOT",
+        };
+        let name = &settings.slot.name;
+        info!(
+            slot = name,
+            "creating the replication slot; this waits for open transactions to end"
+        );
+        let sql = format!(
+            "CREATE_REPLICATION_SLOT {} LOGICAL pgoutput {options}",
+            quote_identifier(name)
+        );
+        connection.start_query(&sql).await?;
+        Ok(Self {
+            connection,
+            row: None,
+            requested_at: Instant::now(),
+        })
+    }
+
+    /// Waits for a limited time, and returns whether the slot has been created.
+    pub(crate) async fn wait(&mut self) -> Result<bool> {
+        let deadline = (self.requested_at + CREATION_WAIT).max(Instant::now() + CREATION_RETRY_WAIT);
+        loop {
+            match self.connection.try_next_row()? {
+                Fetched::Row(row) => self.row = Some(row),
+                Fetched::End => return Ok(true),
+                Fetched::Pending => match timeout_at(deadline, self.connection.fill()).await {
+                    Ok(filled) => filled?,
+                    Err(_elapsed) => return Ok(false),
+                },
+            }
+        }
+    }
+
+    pub(crate) fn into_created(self) -> Result<Created> {
+        let created = self
+            .row
+            .and_then(|row| Some((parsed(&row, 1)?, parsed(&row, 2)?)));
+        let (start, snapshot) = created.ok_or_else(|| {
+            ConnectorError::external("the server created the slot but returned no position or snapshot")
+        })?;
+        Ok(Created {
+            start,
+            snapshot,
+            connection: self.connection,
+        })
+    }
+
+    pub(crate) async fn cancel(self) {
+        self.connection.close().await;
+    }
+}
+
+/// Returns a retriable error that names the sessions that block the creation of the slot.
+pub(crate) async fn waiting_error(database: &mut Database) -> ConnectorError {
+    let name = database.settings.slot.name.clone();
+    let sql = format!(
+        "SELECT NULLIF(pg_catalog.array_to_string(pg_catalog.pg_blocking_pids(active_pid), ', '), '') \
+         FROM pg_catalog.pg_replication_slots WHERE slot_name = {}",
+        quote_literal(&name)
+    );
+    let blocker = match database.value::<String>(&sql).await {
+        Ok(Some(pid)) if pid == "0" => "a prepared transaction (see `pg_prepared_xacts`)".to_owned(),
+        Ok(Some(pids)) => format!("the open transaction of PID {pids} (see `pg_stat_activity`)"),
+        Ok(None) | Err(_) => "open transactions".to_owned(),
+    };
+    ConnectorError::retriable(format!(
+        "the slot `{name}` is still being created, so no changes are captured yet: the server waits for {blocker} to end"
+    ))
+}
+
+/// Fails if a connector that has neither an offset nor a publication finds a usable slot. The connector creates its
+/// publication first, so that slot is not from an earlier attempt, and its changes may belong to another connector.
+pub(crate) async fn refuse_existing(database: &mut Database) -> Result<()> {
     if find(database).await?.is_none_or(|slot| slot.restart.is_none()) {
         return Ok(());
     }
-    let name = &database.settings.slot.name;
-    info!(
-        slot = name,
-        "the slot is older than the publication; the snapshot replaces its changes"
-    );
-    let sql = format!(
-        "SELECT pg_catalog.pg_replication_slot_advance({}, {WAL_END})",
-        quote_literal(name)
-    );
-    database.connection.query_without_timeout(&sql).await?;
-    Ok(())
+    let (name, publication) = (&database.settings.slot.name, &database.settings.publication.name);
+    Err(ConnectorError::config(format!(
+        "the slot `{name}` already exists, but the publication `{publication}` does not, so the slot may belong to \
+         another connector, whose changes would be lost; set another `slot.name`, or run \
+         `SELECT pg_drop_replication_slot('{name}');` if nothing else needs the slot"
+    )))
 }
 
 /// Drops the slot, as soon as its reader has disconnected.
@@ -172,18 +226,19 @@ pub(crate) fn find_gap(
     };
     if is_gap {
         return Ok(Some(format!(
-            "starts at {confirmed}, so it was recreated or advanced"
+            "starts at {confirmed}, so it was recreated, or advanced by another client, such as a connector with \
+             the same `slot.name`"
         )));
     }
-    warn!(slot = settings.slot.name, offset = %resume, %confirmed, "the slot is ahead of the stored offset; continuing from the slot");
+    warn!(slot = settings.slot.name, offset = %resume, %confirmed, "the slot is ahead of the stored offset, so the changes in between may be lost; continuing from the slot. Check that no other connector has the same `slot.name`");
     Ok(None)
 }
 
 pub(crate) fn gap_error(reason: &str, position: &Position, settings: &Settings) -> ConnectorError {
     ConnectorError::external(format!(
-        "the changes after the stored offset {} are not available: the slot `{}` {reason}. Check `slot.name` and \
-         `database.hostname`. To start over with a new snapshot, set `snapshot.mode=when_needed`, or stop the connector \
-         and reset its offsets",
+        "the changes after the stored offset {} are not available: the slot `{}` {reason}. Check \
+         `database.hostname`, and that no other connector has the same `slot.name`. To start over with a new snapshot, \
+         set `snapshot.mode=when_needed`, or stop the connector and reset its offsets",
         position.resume, settings.slot.name
     ))
 }

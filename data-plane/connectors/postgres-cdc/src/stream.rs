@@ -257,15 +257,22 @@ async fn limit_server_timeout(connection: &mut Connection, client_timeout: Durat
         .map_or(Duration::MAX, Duration::from_millis))
 }
 
-/// Adds advice to the server's error for a change that is older than the publication.
+/// Adds advice to the server's errors for a change that it cannot decode.
 #[cold]
 fn explain(error: Error) -> ConnectorError {
     const UNDEFINED_OBJECT: &str = "42704";
-    if error.code() != Some(UNDEFINED_OBJECT) {
-        return error.into();
-    }
-    ConnectorError::external(format!(
-        "{error}; the slot has changes from a time when the publication did not exist. Restore the previous \
-         `publication.name`, or stop the connector, drop the slot and reset the offsets"
-    ))
+    const INVALID_BYTE_SEQUENCE: &str = "22021";
+    let advice = match error.code() {
+        Some(UNDEFINED_OBJECT) => {
+            "the slot has changes from a time when the publication did not exist. Restore the previous \
+             `publication.name`, or stop the connector, drop the slot and reset the offsets"
+        }
+        Some(INVALID_BYTE_SEQUENCE) => {
+            "a change to a published table has text that is not UTF-8, which a SQL_ASCII database allows, and the slot \
+             cannot get past it. Correct the value, or remove its table from the \
+             publication; then stop the connector, drop the slot and reset the offsets"
+        }
+        _ => return error.into(),
+    };
+    ConnectorError::external(format!("{error}; {advice}"))
 }

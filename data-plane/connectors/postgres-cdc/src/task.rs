@@ -36,13 +36,14 @@ struct Running {
     offered: Option<OffsetMap>,
     /// An error that occurred after the last poll had read records. The next poll returns it.
     failure: Option<ConnectorError>,
-    /// Measures the slot's lag until it is dropped.
+    /// Measures the slot's lag and checks the publication until it is dropped.
     _backlog: JoinSet<()>,
 }
 
 #[async_trait]
 impl SourceTask for PostgresTask {
     /// Connects, so that the slot exists, and captures every later change, once the task is reported as running.
+    /// If open transactions block the creation of the slot, the task starts anyway, and its polls report the wait.
     async fn start(&mut self, context: SourceTaskContext, config: &ConfigMap) -> Result<()> {
         let settings = Arc::new(Settings::parse(config)?);
         validation::log_findings(&settings, config).await;
@@ -50,7 +51,10 @@ impl SourceTask for PostgresTask {
         let stored = context.offset(&partition).await?;
         let max_batch_size = settings.common.max_batch_size;
         let mut capture = Capture::new(Arc::clone(&settings), stored.as_ref())?;
-        capture.connect().await?;
+        match capture.connect().await {
+            Err(error) if capture.is_creating_slot() => tracing::warn!("{}", error.message()),
+            outcome => outcome?,
+        }
         self.running = Some(Running {
             _backlog: backlog::watch(settings, Arc::clone(&capture.metrics)),
             capture,

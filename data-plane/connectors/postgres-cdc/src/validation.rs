@@ -4,10 +4,12 @@
 //! that works in Debezium, or belongs to a running connector, stays acceptable.
 
 mod identity;
+mod patterns;
 mod publication;
 mod server;
 mod tables;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use towpath_connect::ConfigMap;
@@ -95,8 +97,32 @@ pub(crate) async fn log_findings(settings: &Settings, config: &ConfigMap) {
         .into_iter()
         .map(|warning| (warning.key, warning.message));
     for (key, message) in errors.chain(warnings) {
+        // The key of a hash mask ends with its salt.
+        let key = key.split(".with.salt.").next();
         warn!(key, "{message}");
     }
+}
+
+/// Returns the OIDs of the captured tables that the publication lacks now, and a warning that names them.
+pub(crate) async fn unpublished_tables(
+    connection: &mut Connection,
+    settings: &Settings,
+) -> Result<(BTreeSet<u32>, String), Error> {
+    let tables = Tables::read(connection, settings).await?;
+    let publication = publication::Publication::read(connection, settings, &tables).await?;
+    let lacking = publication.lacking(&|table| publication.publishes(table));
+    let message = format!(
+        "{} and then `kcctl backfill CONNECTOR TABLE` to read the rows that were missed",
+        publication.describe_lacking(&lacking)
+    );
+    Ok((lacking.iter().map(|table| table.oid).collect(), message))
+}
+
+/// An SQL comment with which a running task marks its queries. Validation is not told whether a connector is new, so
+/// this is how it recognizes that the reader of an active slot is the connector itself.
+pub(crate) fn session_tag(settings: &Settings) -> String {
+    let prefix = settings.common.naming.prefix.as_str().replace('*', "");
+    format!("/* slot.name={} topic.prefix={prefix} */", settings.slot.name)
 }
 
 /// Warns about driver properties that have no effect. Needs no connection.
@@ -141,12 +167,14 @@ async fn check_connected(
         server.check_replication(settings, findings).await;
     }
     let tables = Tables::read(connection, settings).await?;
-    tables.check_filters(config, findings);
+    server.check_encoding(findings);
+    patterns::check(connection, &tables, config, findings).await?;
     tables
         .check_snapshot(connection, &server, settings, findings)
         .await?;
     if streams {
         let publication = publication::Publication::read(connection, settings, &tables).await?;
+        tables.check_streaming(findings);
         publication.check(&server, findings);
         identity::check(connection, &publication, findings).await?;
     }

@@ -36,7 +36,7 @@ pub struct CommonSettings {
     pub(crate) rules: Rules,
     /// The value of `source.version`.
     pub(crate) version: String,
-    pub(crate) skipped_operations: Vec<Operation>,
+    pub skipped_operations: Vec<Operation>,
     pub(crate) has_tombstones: bool,
     pub(crate) has_transaction_metadata: bool,
     pub(crate) has_context_headers: bool,

@@ -17,7 +17,7 @@ use crate::position::Position;
 use crate::publication;
 use crate::records::Records;
 use crate::settings::Settings;
-use crate::slot::{self, Created};
+use crate::slot::{self, Created, PendingSlot};
 use crate::snapshot::{Progress, Snapshot};
 use crate::stream::Stream;
 
@@ -33,6 +33,8 @@ pub(super) struct Capture {
     /// The position of the newest offset that is durably stored.
     durable: Option<Lsn>,
     phase: Phase,
+    /// Set while open transactions block the creation of the slot.
+    pending_slot: Option<PendingSlot>,
     /// Nothing is read before this time (`snapshot.delay.ms` and `streaming.delay.ms`).
     delayed_until: Instant,
 }
@@ -104,6 +106,7 @@ impl Capture {
             // The stored offset may not have reached the offsets topic yet, so only a commit advances the slot.
             durable: None,
             phase: Phase::Disconnected,
+            pending_slot: None,
             delayed_until: Instant::now() + delay,
             settings,
         })
@@ -126,10 +129,7 @@ impl Capture {
         }
         let mut database = Database::open(&self.settings).await?;
         let created = if streams {
-            let is_new = publication::prepare(&mut database).await?;
-            if is_new && !self.has_position && self.snapshot.is_some() {
-                slot::skip_to_end(&mut database).await?;
-            }
+            publication::prepare(&mut database, self.has_position).await?;
             self.prepare_slot(&mut database).await?
         } else {
             // A resumed snapshot keeps its position, from which another `snapshot.mode` can stream later.
@@ -170,12 +170,19 @@ impl Capture {
         Ok(())
     }
 
+    pub(super) fn is_creating_slot(&self) -> bool {
+        self.pending_slot.is_some()
+    }
+
     fn start_at(&mut self, lsn: Lsn) {
         (self.records.position, self.has_position, self.durable) = (Position::at(lsn), true, None);
     }
 
     /// Makes sure that the slot holds every change after the position. Returns the slot if it had to be created.
     async fn prepare_slot(&mut self, database: &mut Database) -> Result<Option<Created>> {
+        if let Some(pending) = self.pending_slot.take() {
+            return self.wait_for_slot(pending, database).await.map(Some);
+        }
         let settings = Arc::clone(&self.settings);
         let (found, position) = (slot::find(database).await?, &self.records.position);
         let usable = found
@@ -213,13 +220,26 @@ impl Capture {
         if found.is_some() {
             slot::drop_slot(&settings).await?;
         }
-        let created = slot::create(&settings).await?;
+        let pending = PendingSlot::request(&settings).await?;
+        self.wait_for_slot(pending, database).await.map(Some)
+    }
+
+    async fn wait_for_slot(&mut self, mut pending: PendingSlot, database: &mut Database) -> Result<Created> {
+        if !pending.wait().await? {
+            self.pending_slot = Some(pending);
+            return Err(slot::waiting_error(database).await);
+        }
+        let created = pending.into_created()?;
         self.start_at(created.start);
-        Ok(Some(created))
+        Ok(created)
     }
 
     /// Adds records to the batch. They are valid even if an error is returned.
     pub(super) async fn read(&mut self, batch: &mut Batch, deadline: Instant) -> Result<()> {
+        // Without a position there is no valid offset, so not even a notification may be emitted.
+        if !self.has_position {
+            Box::pin(self.connect()).await?;
+        }
         let outcome = self.read_phase(batch, deadline).await;
         if outcome
             .as_ref()
@@ -324,6 +344,9 @@ impl Capture {
 
     pub(super) async fn stop(self) {
         self.phase.close().await;
+        if let Some(pending) = self.pending_slot {
+            pending.cancel().await;
+        }
         if self.settings.slot.is_dropped_on_stop
             && self.settings.common.snapshot.mode.streams
             && let Err(error) = slot::drop_slot(&self.settings).await

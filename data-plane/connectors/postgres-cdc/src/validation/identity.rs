@@ -17,6 +17,9 @@ const IDENTITIES: &str = "SELECT c.oid, c.relreplident, bool_or(i.indisprimary),
     FROM pg_catalog.pg_class c LEFT JOIN pg_catalog.pg_index i ON i.indrelid = c.oid AND i.indisvalid AND i.indimmediate \
     WHERE c.relkind = 'r' GROUP BY 1, 2";
 
+const DEFERRABLE_KEYS: &str =
+    "SELECT indrelid FROM pg_catalog.pg_index WHERE indisprimary AND NOT indimmediate";
+
 /// The tables whose identity index lacks a column of the primary key.
 const PARTIAL_KEYS: &str = "SELECT p.indrelid FROM pg_catalog.pg_index p JOIN pg_catalog.pg_index r ON r.indrelid = p.indrelid \
     WHERE p.indisprimary AND r.indisreplident \
@@ -59,27 +62,9 @@ pub(super) async fn check(
     let rows = by_oid(connection.query(IDENTITIES).await?);
     let identity = |table: &Table| Some(identity(table, rows.get(&table.oid)?, publication.settings));
     let published = publication.tables_needing_identity();
-    let keyless = published
-        .iter()
-        .copied()
-        .filter(|table| identity(table) == Some(Identity::Missing));
-    let (captured, uncaptured): (Vec<_>, Vec<_>) = keyless.partition(|table| table.is_captured);
-    let narrow =
-        ", or use a publication with only the captured tables (`publication.autocreate.mode=filtered`)";
-    for (tables, kind, alternative) in [
-        (captured, "tables", ""),
-        (uncaptured, "uncaptured tables", narrow),
-    ] {
-        if !tables.is_empty() {
-            let message = format!(
-                "the publication makes the server refuse UPDATE and DELETE on these {kind}, which have no primary key \
-                 or replica identity: {}; add a primary key, or run `{}`{alternative}",
-                names(&tables),
-                alter_each(&tables, "REPLICA IDENTITY FULL")
-            );
-            findings.warning(KEY, message);
-        }
-    }
+    let mut keyless = published.clone();
+    keyless.retain(|table| identity(table) == Some(Identity::Missing));
+    check_keyless(connection, keyless, findings).await?;
     let partial = by_oid(connection.query(PARTIAL_KEYS).await?);
     let lacks_key = |table: &&Table| {
         table.is_captured && partial.contains_key(&table.oid) && identity(table) == Some(Identity::Index)
@@ -119,6 +104,44 @@ pub(super) async fn check(
             publication.quoted
         );
         findings.warning(KEY, message);
+    }
+    Ok(())
+}
+
+async fn check_keyless(
+    connection: &mut Connection,
+    keyless: Vec<&Table>,
+    findings: &mut Findings,
+) -> Result<(), Error> {
+    let keys = by_oid(connection.query(DEFERRABLE_KEYS).await?);
+    let (deferrable, keyless): (Vec<_>, Vec<_>) = keyless
+        .into_iter()
+        .partition(|table| keys.contains_key(&table.oid));
+    if !deferrable.is_empty() {
+        let message = format!(
+            "the publication makes the server refuse UPDATE and DELETE on these tables, because a deferrable primary \
+             key cannot be a replica identity: {}; run `{}`, or recreate the key as NOT DEFERRABLE",
+            names(&deferrable),
+            alter_each(&deferrable, "REPLICA IDENTITY FULL")
+        );
+        findings.warning(KEY, message);
+    }
+    let (captured, uncaptured): (Vec<_>, Vec<_>) = keyless.into_iter().partition(|table| table.is_captured);
+    let narrow =
+        ", or use a publication with only the captured tables (`publication.autocreate.mode=filtered`)";
+    for (tables, kind, alternative) in [
+        (captured, "tables", ""),
+        (uncaptured, "uncaptured tables", narrow),
+    ] {
+        if !tables.is_empty() {
+            let message = format!(
+                "the publication makes the server refuse UPDATE and DELETE on these {kind}, which have no primary key \
+                 or replica identity: {}; add a primary key, or run `{}`{alternative}",
+                names(&tables),
+                alter_each(&tables, "REPLICA IDENTITY FULL")
+            );
+            findings.warning(KEY, message);
+        }
     }
     Ok(())
 }

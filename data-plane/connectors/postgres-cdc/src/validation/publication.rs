@@ -2,16 +2,24 @@
 
 use std::collections::BTreeSet;
 
+use towpath_cdc::Operation;
 use towpath_postgres_wire::{Connection, Error, quote_identifier, quote_literal};
 
 use super::server::{Hosting, Server};
 use super::tables::{Table, Tables};
 use super::{Findings, USER, alter_each, names, sql_list};
-use crate::database::{is_true, parsed};
+use crate::database::{is_true, joined, parsed};
 use crate::settings::{Creation, Settings};
 
 const NAME: &str = "publication.name";
 const MODE: &str = "publication.autocreate.mode";
+/// The operations and their names in a publication's `publish` option.
+const OPERATIONS: [(Operation, &str); 4] = [
+    (Operation::Create, "insert"),
+    (Operation::Update, "update"),
+    (Operation::Delete, "delete"),
+    (Operation::Truncate, "truncate"),
+];
 
 pub(super) struct Publication<'a> {
     pub(super) settings: &'a Settings,
@@ -25,6 +33,8 @@ struct Existing {
     is_owned: bool,
     is_via_root: bool,
     has_updates_or_deletes: bool,
+    /// Whether each of [`OPERATIONS`] is published.
+    operations: [bool; 4],
     /// The tables that were added by name.
     listed: BTreeSet<u32>,
     /// The tables under whose names changes are sent.
@@ -43,7 +53,8 @@ impl<'a> Publication<'a> {
              (SELECT string_agg(prrelid::text, ',') FROM pg_catalog.pg_publication_rel WHERE prpubid = p.oid), \
              (SELECT string_agg(c.oid::text, ',') FROM pg_catalog.pg_publication_tables t \
                JOIN pg_catalog.pg_namespace n ON n.nspname = t.schemaname \
-               JOIN pg_catalog.pg_class c ON c.relnamespace = n.oid AND c.relname = t.tablename WHERE t.pubname = {name}) \
+               JOIN pg_catalog.pg_class c ON c.relnamespace = n.oid AND c.relname = t.tablename WHERE t.pubname = {name}), \
+             pubinsert, pubupdate, pubdelete, (to_jsonb(p) ->> 'pubtruncate')::bool \
              FROM pg_catalog.pg_publication p WHERE pubname = {name}"
         );
         let existing = connection.query(&sql).await?.first().map(|row| {
@@ -56,6 +67,7 @@ impl<'a> Publication<'a> {
                 is_owned: is_true(row, 1),
                 is_via_root: is_true(row, 2),
                 has_updates_or_deletes: is_true(row, 3),
+                operations: [6, 7, 8, 9].map(|index| is_true(row, index)),
                 listed: oids(4),
                 published: oids(5),
             }
@@ -78,9 +90,34 @@ impl<'a> Publication<'a> {
         table.is_logged
             && match (&self.existing, self.creation()) {
                 (_, Creation::Filtered) => lineage.any(|table| table.is_captured),
-                (Some(existing), _) => lineage.any(|table| existing.published.contains(&table.oid)),
+                (Some(_), _) => self.publishes(table),
                 (None, creation) => creation == Creation::AllTables,
             }
+    }
+
+    /// Whether the table's changes are published now.
+    pub(super) fn publishes(&self, table: &Table) -> bool {
+        let mut lineage = self.tables.with_ancestors(table);
+        self.existing
+            .as_ref()
+            .is_some_and(|existing| lineage.any(|table| existing.published.contains(&table.oid)))
+    }
+
+    /// The captured tables and partitions for which `is_published` is false.
+    pub(super) fn lacking(&self, is_published: &dyn Fn(&Table) -> bool) -> Vec<&'a Table> {
+        self.tables.matching(&|table| {
+            let is_wanted = self.tables.with_ancestors(table).any(|table| table.is_captured);
+            is_wanted && table.is_logged && !table.is_partitioned && !is_published(table)
+        })
+    }
+
+    pub(super) fn describe_lacking(&self, lacking: &[&Table]) -> String {
+        format!(
+            "the publication lacks {}, so their changes are not captured; run `ALTER PUBLICATION {} ADD TABLE {};`",
+            names(lacking),
+            self.quoted,
+            sql_list(lacking)
+        )
     }
 
     /// The tables that need a replica identity, because their updates or deletes will be published.
@@ -104,6 +141,43 @@ impl<'a> Publication<'a> {
         }
         if self.existing.is_some() || self.creation() != Creation::Disabled {
             self.check_coverage(findings);
+        }
+        match &self.existing {
+            Some(existing) => self.check_operations(existing, findings),
+            None if server.has_usable_slot() => {
+                let slot = &self.settings.slot.name;
+                let message = format!(
+                    "the slot `{slot}` exists, but the publication {} does not, so the slot may belong to another \
+                     connector, and a new connector fails; set another `slot.name`, or run \
+                     `SELECT pg_drop_replication_slot('{slot}');` if nothing else needs the slot",
+                    self.quoted
+                );
+                findings.warning("slot.name", message);
+            }
+            None => {}
+        }
+    }
+
+    fn check_operations(&self, existing: &Existing, findings: &mut Findings) {
+        let (mut omitted, mut wanted) = (Vec::new(), Vec::new());
+        for ((operation, word), is_published) in OPERATIONS.into_iter().zip(existing.operations) {
+            if !is_published {
+                if self.settings.common.skipped_operations.contains(&operation) {
+                    continue;
+                }
+                omitted.push(word);
+            }
+            wanted.push(word);
+        }
+        if !omitted.is_empty() {
+            let message = format!(
+                "the publication omits {}, so those changes are not captured; run `ALTER PUBLICATION {} SET \
+                 (publish = '{}');`, or list them in `skipped.operations`",
+                joined(omitted.into_iter().map(str::to_uppercase)),
+                self.quoted,
+                wanted.join(", ")
+            );
+            findings.warning(NAME, message);
         }
     }
 
@@ -180,6 +254,17 @@ impl<'a> Publication<'a> {
             );
             return findings.error(MODE, message);
         }
+        let dropped = self
+            .tables
+            .matching(&|table| existing.listed.contains(&table.oid) && !wanted.contains(&table.oid));
+        if !dropped.is_empty() {
+            let message = format!(
+                "the task will drop {} from the publication {name}, because the filters do not match them; if another \
+                 connector uses this publication, it loses their changes, so set another `{NAME}`",
+                names(&dropped)
+            );
+            findings.warning(NAME, message);
+        }
         if !existing.is_owned {
             let message = format!(
                 "the publication {name} differs from the captured tables, and only its owner can change it; run \
@@ -197,17 +282,9 @@ impl<'a> Publication<'a> {
     /// Warns about captured tables whose changes would never arrive.
     fn check_coverage(&self, findings: &mut Findings) {
         let (name, tables) = (&self.quoted, self.tables);
-        let lacking = tables.matching(&|table| {
-            let is_wanted = tables.with_ancestors(table).any(|table| table.is_captured);
-            is_wanted && table.is_logged && !table.is_partitioned && !self.will_publish(table)
-        });
+        let lacking = self.lacking(&|table| self.will_publish(table));
         if !lacking.is_empty() {
-            let message = format!(
-                "the publication lacks {}, so their changes are not captured; run `ALTER PUBLICATION {name} ADD TABLE {};`",
-                names(&lacking),
-                sql_list(&lacking)
-            );
-            findings.warning(NAME, message);
+            findings.warning(NAME, self.describe_lacking(&lacking));
         }
         let is_via_root = self
             .existing

@@ -2,7 +2,7 @@
 
 use towpath_postgres_wire::{Connection, Error, Tuple, quote_literal};
 
-use super::{Findings, HOSTNAME, USER};
+use super::{Findings, HOSTNAME, USER, session_tag};
 use crate::database::{is_true, parsed};
 use crate::settings::Settings;
 
@@ -78,6 +78,7 @@ pub(super) struct Server {
     max_slots: u32,
     used_slots: u32,
     has_standby_slots: bool,
+    encoding: String,
     pub(super) slot: Option<Slot>,
 }
 
@@ -89,6 +90,8 @@ pub(super) struct Slot {
     is_active: bool,
     is_invalidated: bool,
     is_failover: bool,
+    /// The PID of the slot's reader, unless this connector is running.
+    other_reader: Option<u32>,
 }
 
 impl Slot {
@@ -100,6 +103,7 @@ impl Slot {
             is_active: is_true(row, 3),
             is_invalidated: is_true(row, 4),
             is_failover: is_true(row, 5),
+            other_reader: parsed(row, 6),
         }
     }
 }
@@ -134,10 +138,14 @@ impl Server {
                OR (rolname IN ('rds_replication', 'rds_superuser') AND pg_has_role(session_user, oid, 'MEMBER'))), \
              current_setting('wal_level'), current_setting('max_wal_senders'), current_setting('max_replication_slots'), \
              (SELECT count(*) FROM pg_catalog.pg_replication_slots), \
-             current_setting('synchronized_standby_slots', true) <> ''; \
+             current_setting('synchronized_standby_slots', true) <> '', current_setting('server_encoding'); \
              SELECT plugin, database, database = current_database(), active, \
              (restart_lsn IS NULL AND NOT active) OR to_jsonb(s) ->> 'wal_status' = 'lost', \
-             (to_jsonb(s) ->> 'failover')::bool FROM pg_catalog.pg_replication_slots s WHERE slot_name = {}",
+             (to_jsonb(s) ->> 'failover')::bool, \
+             CASE WHEN NOT EXISTS (SELECT FROM pg_catalog.pg_stat_activity WHERE strpos(query, {}) = 1) \
+               THEN active_pid END \
+             FROM pg_catalog.pg_replication_slots s WHERE slot_name = {}",
+            quote_literal(&session_tag(settings)),
             quote_literal(&settings.slot.name)
         );
         let rows = connection.query(&sql).await?;
@@ -158,7 +166,23 @@ impl Server {
             max_slots: number(10),
             used_slots: number(11),
             has_standby_slots: text(12) == "t",
+            encoding: text(13).to_owned(),
             slot: rows.get(1).map(Slot::from_row),
+        })
+    }
+
+    pub(super) fn check_encoding(&self, findings: &mut Findings) {
+        if self.encoding == "SQL_ASCII" {
+            let message = "the database's encoding is SQL_ASCII, so one value that is not valid UTF-8 in any published \
+                           table fails the task; publish only the captured tables, or convert the database to UTF8";
+            findings.warning("database.dbname", message.to_owned());
+        }
+    }
+
+    /// Whether the slot exists and has no problem that is reported separately.
+    pub(super) fn has_usable_slot(&self) -> bool {
+        self.slot.as_ref().is_some_and(|slot| {
+            slot.plugin.as_deref() == Some("pgoutput") && slot.is_in_this_database && !slot.is_invalidated
         })
     }
 
@@ -249,6 +273,16 @@ impl Server {
                 let message = format!(
                     "the server has invalidated the slot `{name}`, so its changes are lost; start over with \
                      `snapshot.mode=when_needed`, and consider raising `max_slot_wal_keep_size`"
+                );
+                findings.warning(KEY, message);
+            }
+            Some(Slot {
+                other_reader: Some(pid),
+                ..
+            }) => {
+                let message = format!(
+                    "the slot `{name}` is in use by PID {pid}; unless that is this connector, set another `slot.name`, \
+                     because connectors that share a slot lose changes"
                 );
                 findings.warning(KEY, message);
             }

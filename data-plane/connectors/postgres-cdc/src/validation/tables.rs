@@ -1,21 +1,20 @@
-//! Lists the database's tables, and checks the filters and the snapshot's access to the captured tables.
+//! Lists the database's tables, and checks that the captured ones can be streamed and read by a snapshot.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use towpath_cdc::filter::Patterns;
 use towpath_cdc::{SnapshotWhen, TableId};
-use towpath_connect::ConfigMap;
 use towpath_postgres_wire::{Connection, Error, Tuple};
 
 use super::server::Server;
-use super::{Findings, USER, names, sql_list};
+use super::{Findings, USER, alter_each, names, sql_list};
 use crate::database::{is_true, joined, parsed};
 use crate::settings::Settings;
 
 const TABLES: &str = "SELECT c.oid, n.nspname, c.relname, format('%I.%I', n.nspname, c.relname), quote_ident(n.nspname), \
     (SELECT inhparent FROM pg_catalog.pg_inherits WHERE inhrelid = c.oid AND c.relispartition), \
     c.relkind = 'p', c.relpersistence = 'p', pg_has_role(c.relowner, 'USAGE'), has_schema_privilege(n.oid, 'USAGE'), \
-    has_table_privilege(c.oid, 'SELECT'), row_security_active(c.oid) \
+    has_table_privilege(c.oid, 'SELECT'), row_security_active(c.oid), \
+    (SELECT string_agg(inhparent::text, ',') FROM pg_catalog.pg_inherits WHERE inhrelid = c.oid AND NOT c.relispartition) \
     FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
     WHERE c.relkind IN ('r', 'p') AND n.nspname !~ '^pg_' AND n.nspname <> 'information_schema' ORDER BY 2, 3";
 
@@ -27,6 +26,8 @@ pub(super) struct Table {
     quoted_schema: String,
     /// The partitioned table of which this is a partition.
     parent: Option<u32>,
+    /// The tables in its `INHERITS` clause.
+    inherits: Vec<u32>,
     pub(super) is_partitioned: bool,
     /// Whether changes are written to the WAL. No other table can be published.
     pub(super) is_logged: bool,
@@ -48,6 +49,12 @@ impl Table {
             quoted: parsed(row, 3)?,
             quoted_schema: parsed(row, 4)?,
             parent: parsed(row, 5),
+            inherits: row
+                .text(12)
+                .unwrap_or_default()
+                .split(',')
+                .filter_map(|oid| oid.parse().ok())
+                .collect(),
             is_partitioned: is_true(row, 6),
             is_logged: is_true(row, 7),
             is_owned: is_true(row, 8),
@@ -83,45 +90,38 @@ impl Tables {
 
     /// The table, followed by the partitioned tables that contain it.
     pub(super) fn with_ancestors<'a>(&'a self, table: &'a Table) -> impl Iterator<Item = &'a Table> {
-        std::iter::successors(Some(table), |table| {
-            self.all.get(*self.index_by_oid.get(&table.parent?)?)
-        })
+        std::iter::successors(Some(table), |table| self.get(table.parent?))
     }
 
-    pub(super) fn check_filters(&self, config: &ConfigMap, findings: &mut Findings) {
-        const TABLE_LIST: &str = "table.include.list";
-        let captured = self.matching(&|table| table.is_captured);
-        if captured.is_empty() {
-            let keys = [
-                TABLE_LIST,
-                "schema.include.list",
-                "table.exclude.list",
-                "schema.exclude.list",
-            ];
-            let key = keys
-                .into_iter()
-                .find(|key| config.get(key).is_some_and(|list| !list.trim().is_empty()));
-            let message = "no table is captured; each expression in `table.include.list` must match a whole \
-                           `schema.table` name in `database.dbname`";
-            return findings.warning(key.unwrap_or("database.dbname"), message.to_owned());
-        }
-        let qualified: Vec<String> = captured.iter().map(|table| table.id.to_string()).collect();
-        // A comma after a backslash is part of the expression.
-        let mut previous = ' ';
-        let is_separator =
-            |character| std::mem::replace(&mut previous, character) != '\\' && character == ',';
-        let entries = config.get(TABLE_LIST).unwrap_or_default().split(is_separator);
-        let unmatched = entries.filter(|entry| {
-            Patterns::parse(TABLE_LIST, entry).is_ok_and(|pattern| {
-                !pattern.is_empty() && !qualified.iter().any(|name| pattern.matches(name))
-            })
+    fn get(&self, oid: u32) -> Option<&Table> {
+        self.all.get(*self.index_by_oid.get(&oid)?)
+    }
+
+    /// Warns about rows that a snapshot reads, but whose changes are never streamed.
+    pub(super) fn check_streaming(&self, findings: &mut Findings) {
+        const KEY: &str = "table.include.list";
+        let unlogged = self.matching(&|table| {
+            !table.is_logged
+                && !table.is_partitioned
+                && self.with_ancestors(table).any(|table| table.is_captured)
         });
-        let unmatched = joined(unmatched.map(|entry| format!("`{}`", entry.trim())));
-        if !unmatched.is_empty() {
+        if !unlogged.is_empty() {
             let message = format!(
-                "no captured table matches {unmatched}; an expression must match a whole `schema.table` name"
+                "the changes of unlogged tables cannot be captured: {}; run `{}`, or exclude the tables",
+                names(&unlogged),
+                alter_each(&unlogged, "SET LOGGED")
             );
-            findings.warning(TABLE_LIST, message);
+            findings.warning(KEY, message);
+        }
+        let is_captured = |oid: &u32| self.get(*oid).is_some_and(|table| table.is_captured);
+        let children = self.matching(&|table| !table.is_captured && table.inherits.iter().any(is_captured));
+        if !children.is_empty() {
+            let message = format!(
+                "these tables inherit from a captured table, but their changes are sent under their own names, which \
+                 the filters do not match: {}; add them to the filters",
+                names(&children)
+            );
+            findings.warning(KEY, message);
         }
     }
 

@@ -12,3 +12,4 @@ mod slots;
 mod snapshots;
 mod support;
 mod validation;
+mod warnings;

@@ -114,7 +114,7 @@ async fn a_filtered_publication_follows_the_filters_and_identities_are_set() {
 }
 
 #[tokio::test]
-async fn a_slot_that_is_older_than_the_publication_is_used_or_explained() {
+async fn a_slot_that_is_older_than_the_publication_is_refused_or_explained() {
     let mut database = Database::create(TABLES).await;
     let create = format!(
         "SELECT pg_create_logical_replication_slot('{}', 'pgoutput')",
@@ -122,6 +122,14 @@ async fn a_slot_that_is_older_than_the_publication_is_used_or_explained() {
     );
     database.sql(&create).await;
     database.sql("INSERT INTO t VALUES (1, 0)").await;
+    let confirmed = database.confirmed().await;
+    // A restart of the failed task must not get past the check.
+    for _ in 0..2 {
+        let error = database.try_start(None).await.err().unwrap();
+        assert!(error.message().contains("set another `slot.name`"), "{error}");
+    }
+    assert_eq!(database.confirmed().await, confirmed);
+    database.drop_slot().await;
     let mut task = database.start(None).await;
     database.sql("INSERT INTO t VALUES (2, 0)").await;
     assert_eq!(

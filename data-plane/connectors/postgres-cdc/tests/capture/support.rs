@@ -24,6 +24,37 @@ pub(crate) struct Database {
     pub(crate) name: String,
     pub(crate) config: ConfigMap,
     connection: Connection,
+    /// The configuration for the `postgres` database on the original server.
+    admin: ConfigMap,
+}
+
+/// Drops the database, and with it its slots. Errors are ignored, because some tests stop their server.
+impl Drop for Database {
+    fn drop(&mut self) {
+        let (name, settings) = (&self.name, Settings::from_config(&self.admin).unwrap());
+        let remove = async {
+            let mut connection = Connection::open(&settings).await?;
+            let terminate =
+                format!("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = '{name}'");
+            // The server refuses to drop the database while one of its slots is active.
+            while !connection.query(&terminate).await?.is_empty() {
+                tokio::time::sleep(POLL).await;
+            }
+            connection
+                .query(&format!("DROP DATABASE {name} WITH (FORCE)"))
+                .await
+        };
+        // The test's own runtime cannot be blocked on.
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                let runtime = tokio::runtime::Builder::new_current_thread()
+                    .enable_all()
+                    .build()
+                    .unwrap();
+                drop(runtime.block_on(async { tokio::time::timeout(Duration::from_secs(10), remove).await }));
+            });
+        });
+    }
 }
 
 impl Database {
@@ -57,6 +88,7 @@ impl Database {
             .query(&format!("CREATE DATABASE {name}"))
             .await
             .unwrap();
+        let admin = config.clone();
         config.insert("database.dbname", &name);
         let connection = connect(&config).await;
         let mut database = Self {
@@ -64,6 +96,7 @@ impl Database {
             name,
             config,
             connection,
+            admin,
         };
         database.sql(sql).await;
         database
@@ -121,6 +154,17 @@ impl Database {
 
     pub(crate) async fn try_start(&mut self, offset: Option<OffsetMap>) -> Result<Task> {
         self.wait_for_release().await;
+        let task = self.start_without_waiting(offset).await?;
+        // An open transaction of another test can delay the creation of the slot beyond the start.
+        let deadline = Instant::now() + DEADLINE;
+        while self.slot("confirmed_flush_lsn IS NULL").await == "t" {
+            assert!(Instant::now() < deadline, "the slot was not created");
+            tokio::time::sleep(POLL).await;
+        }
+        Ok(task)
+    }
+
+    pub(crate) async fn start_without_waiting(&mut self, offset: Option<OffsetMap>) -> Result<Task> {
         let mut task = connector().new_task();
         // Stored offsets are JSON.
         let stored = offset

@@ -251,7 +251,22 @@ async fn the_named_tables_are_exactly_those_whose_updates_the_server_refuses() {
     let predicted = db.validate(&[]).await;
     db.run("CREATE PUBLICATION dbz_publication FOR ALL TABLES").await;
     assert_eq!(db.validate(&[]).await, predicted);
-    let text = predicted.warnings.concat().replace([',', ';'], " ");
+    let about = |words| {
+        predicted
+            .warnings
+            .iter()
+            .find(|warning| warning.contains(words))
+            .unwrap()
+    };
+    assert!(about("public.scratch").contains("SET LOGGED"));
+    assert!(
+        about("public.late").contains("deferrable") && !about("public.late").contains("add a primary key")
+    );
+    let refusals = predicted
+        .warnings
+        .iter()
+        .filter(|warning| warning.starts_with(PUBLICATION));
+    let text = refusals.cloned().collect::<String>().replace([',', ';'], " ");
     for table in
         "keyed keyless scratch late unique_only indexed without part computed derived_key derived_value"
             .split(' ')
@@ -272,9 +287,13 @@ async fn the_named_tables_are_exactly_those_whose_updates_the_server_refuses() {
         .await;
     assert!(text.contains("public.keyless") && !autoset.warnings.concat().contains("public.keyless"));
 
-    db.run("CREATE PUBLICATION inserts FOR ALL TABLES WITH (publish = 'insert')")
+    db.run("CREATE PUBLICATION inserts FOR ALL TABLES WITH (publish = 'insert'); DROP TABLE scratch")
         .await;
-    let only_parent = [(PUBLICATION, "inserts"), (TABLES, "public.parent")];
+    let only_parent = [
+        (PUBLICATION, "inserts"),
+        (TABLES, "public.parent"),
+        ("skipped.operations", "u,d,t"),
+    ];
     assert_findings(
         &db.validate(&only_parent).await.warnings,
         &[("publish.via.partition.root", "public.part ")],
@@ -302,6 +321,25 @@ async fn mistakes_in_filters_logins_and_slots_are_reported_on_their_keys() {
                 "synchronized_standby_slots"
             },
         ),
+        (
+            "snapshot.include.collection.list",
+            "public.aa,aa",
+            "matches `aa`;",
+        ),
+        ("column.include.list", "public.aa.id,aa.id", "matches `aa.id`;"),
+        ("column.exclude.list", "aa.id", "matches `aa.id`;"),
+        ("column.mask.with.3.chars", "aa.id", "matches `aa.id`;"),
+        (
+            "column.mask.hash.SHA-256.with.salt.x",
+            "aa.id",
+            "matches `aa.id`;",
+        ),
+        ("column.truncate.to.3.chars", "aa.id", "matches `aa.id`;"),
+        (
+            "message.key.columns",
+            "public.aa:id,typo; aa:id",
+            "matches `public.aa.typo`, `aa.id`;",
+        ),
         ("database.socketFactory", "com.example.Factory", "no effect"),
     ] {
         let outcome = db.validate(&[(key, value)]).await;
@@ -316,6 +354,10 @@ async fn mistakes_in_filters_logins_and_slots_are_reported_on_their_keys() {
         assert_findings(&db.validate(&[(key, "wrong")]).await.errors, &[(key, words)]);
     }
     db.run(CREATE_SLOT).await;
+    assert_findings(
+        &db.validate(&[]).await.warnings,
+        &[("slot.name", "may belong to another connector")],
+    );
     let elsewhere = db.validate(&[("database.dbname", "postgres")]).await;
     assert_findings(&elsewhere.errors, &[("slot.name", "belongs to the database")]);
     db.run("SELECT pg_drop_replication_slot('@'); SELECT pg_create_logical_replication_slot('@', 'test_decoding')").await;
@@ -380,4 +422,31 @@ async fn an_identity_index_without_the_primary_key_gives_a_warning() {
     assert_findings(&warnings, &[(PUBLICATION, "columns: public.partial; run")]);
     fixture.follow_advice(&[]).await;
     fixture.remove().await;
+}
+
+#[tokio::test]
+async fn changes_that_would_be_lost_give_warnings() {
+    let mut db = Fixture::new("losses").await;
+    db.run(
+        "ALTER ROLE @ SUPERUSER; CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY); \
+         CREATE TABLE child (PRIMARY KEY (id)) INHERITS (b); \
+         CREATE PUBLICATION dbz_publication FOR TABLE a WITH (publish = 'insert, update')",
+    )
+    .await;
+    let only_a = [(TABLES, "public.a")];
+    assert_findings(
+        &db.validate(&only_a).await.warnings,
+        &[(PUBLICATION, "omits DELETE,")],
+    );
+    db.follow_advice(&only_a).await;
+    assert_findings(
+        &db.validate(&[(TABLES, "public.b"), (MODE, "filtered")])
+            .await
+            .warnings,
+        &[
+            (PUBLICATION, "will drop public.a from"),
+            (TABLES, "do not match: public.child;"),
+        ],
+    );
+    db.remove().await;
 }

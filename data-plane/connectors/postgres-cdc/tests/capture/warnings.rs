@@ -1,0 +1,115 @@
+//! Tests what the connector reports when the server's state keeps changes from being captured.
+
+use std::time::Duration;
+
+use tempfile::NamedTempFile;
+use tokio::time::{Instant, sleep};
+use towpath_connect::{ConfigMap, ErrorKind};
+use towpath_testkit::{Service, Services};
+
+use crate::support::{DEADLINE, Database, connect, connector, lines};
+
+const TABLES: &str = "CREATE TABLE t (id int PRIMARY KEY, v text); CREATE TABLE other (id int PRIMARY KEY)";
+
+async fn warnings(config: &ConfigMap) -> String {
+    let mut results = (towpath_postgres_cdc::plugins()[0].config_def)().validate(config);
+    let warnings = connector().validate_with_warnings(config, &mut results).await;
+    warnings.into_iter().map(|warning| warning.message).collect()
+}
+
+#[tokio::test]
+async fn changes_to_the_published_tables_are_logged() {
+    // Register a second subscriber. With only one, `tracing` lets other tests' threads disable call sites globally.
+    let _second = tracing::Dispatch::new(tracing_subscriber::registry());
+    let file = NamedTempFile::new().unwrap();
+    let subscriber = tracing_subscriber::fmt().with_writer(file.reopen().unwrap());
+    let _guard = tracing::subscriber::set_default(subscriber.finish());
+    let log = || std::fs::read_to_string(file.path()).unwrap();
+
+    let mut database = Database::create(TABLES).await;
+    database
+        .sql("CREATE PUBLICATION dbz_publication FOR TABLE other")
+        .await;
+    database.set(&[
+        ("table.include.list", "public.t"),
+        ("publication.autocreate.mode", "filtered"),
+    ]);
+    let task = database.start(None).await;
+    assert!(
+        log().contains("dropping tables") && log().contains("kcctl backfill"),
+        "{}",
+        log()
+    );
+    let deadline = Instant::now() + DEADLINE;
+    while task.metrics().progress().lag_bytes.is_none() {
+        assert!(Instant::now() < deadline, "the first check did not finish");
+        sleep(Duration::from_millis(5)).await;
+    }
+    assert!(!log().contains("lacks"), "{}", log());
+    database
+        .sql("CREATE TABLE copy (LIKE t INCLUDING ALL); DROP TABLE t; ALTER TABLE copy RENAME TO t")
+        .await;
+    while !log().contains("the publication lacks public.t,") {
+        assert!(Instant::now() < deadline, "{}", log());
+        sleep(Duration::from_millis(100)).await;
+    }
+    task.stop().await;
+}
+
+#[tokio::test]
+async fn an_active_slot_gives_a_warning_only_for_another_connector() {
+    let mut database = Database::create(TABLES).await;
+    let mut task = database.start(None).await;
+    database.catch_up(&mut task).await;
+    let deadline = Instant::now() + DEADLINE;
+    while task.metrics().progress().lag_bytes.is_none() || database.slot("active").await != "t" {
+        assert!(Instant::now() < deadline, "the task does not read the slot");
+        task.poll().await.unwrap();
+    }
+    assert_eq!(warnings(&database.config).await, "");
+    database.set(&[("topic.prefix", "second")]);
+    let expected = format!("in use by PID {};", database.slot("active_pid").await);
+    let found = warnings(&database.config).await;
+    assert!(found.contains(&expected), "{found}");
+    task.stop().await;
+}
+
+#[tokio::test]
+async fn a_task_starts_and_names_the_transaction_that_blocks_its_slot() {
+    // An open transaction blocks the creation of every slot on its server.
+    let services = Services::private(&[Service::Postgres]).await.unwrap();
+    let mut database = Database::on(services, TABLES).await;
+    database.set(&[
+        ("notification.enabled.channels", "sink"),
+        ("notification.sink.topic.name", "notes"),
+    ]);
+    let mut blocker = connect(&database.config).await;
+    let sql = "BEGIN; INSERT INTO t VALUES (1, 'a'); SELECT pg_backend_pid()";
+    let rows = blocker.query(sql).await.unwrap();
+    let mut task = database.start_without_waiting(None).await.unwrap();
+    let error = task.poll().await.err().unwrap();
+    let pid = format!("PID {} ", rows[0].text(0).unwrap());
+    assert!(
+        error.kind() == ErrorKind::Retriable && error.message().contains(&pid),
+        "{error}"
+    );
+    blocker.query("COMMIT").await.unwrap();
+    let mut records = task.take(1).await;
+    records.extend(database.catch_up(&mut task).await);
+    assert!(lines(&records).contains(&r#"t r {"id":1,"v":"a"}"#.to_owned()));
+    task.stop().await;
+}
+
+#[tokio::test]
+async fn text_that_is_not_utf8_is_explained() {
+    let mut database = Database::create(TABLES).await;
+    database
+        .sql("UPDATE pg_database SET encoding = pg_char_to_encoding('SQL_ASCII') WHERE datname = current_database()")
+        .await;
+    database.reconnect().await;
+    assert!(warnings(&database.config).await.contains("SQL_ASCII"));
+    let mut task = database.start(None).await;
+    database.sql(r"INSERT INTO t VALUES (1, E'\377')").await;
+    let (_, error) = task.until_error().await;
+    assert!(error.message().contains("SQL_ASCII"), "{error}");
+}
