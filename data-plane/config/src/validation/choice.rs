@@ -36,9 +36,18 @@ pub(super) async fn validate(context: Context<'_>) -> Result<Validation, Validat
             native if native.infos.error_count == 0 => Ok(native),
             // The host is not in `connector.allowed.hosts`. Do not fall back to Java, which would connect anyway.
             native if native.infos.errors().any(|error| error.contains(ALLOWED_HOSTS)) => Ok(native),
+            // The JAR would accept the configuration, fail when it starts, and stay the implementation afterwards.
+            native if is_debezium(context.plugin) && lacks_privileges(&native.infos) => Ok(native),
             _refused => java.validate().await,
         },
     }
+}
+
+/// Whether a native Debezium connector refuses a key at which it reports missing privileges or publications.
+fn lacks_privileges(infos: &ConfigInfos) -> bool {
+    const KEYS: [&str; 3] = ["database.user", "publication.name", "publication.autocreate.mode"];
+    let mut values = infos.configs.iter().filter_map(|config| config.value.as_ref());
+    values.any(|value| !value.errors.is_empty() && KEYS.contains(&value.name.as_str()))
 }
 
 /// Rejects `java.host=none` for a connector that has no native implementation.

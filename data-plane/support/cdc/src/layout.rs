@@ -73,7 +73,7 @@ impl Layout {
             }
             let Some(schema) = &column.schema else {
                 tracing::warn!(table = %table.id, column = column.name, r#type = column.type_name,
-                    "the column's type is not supported, so it is left out; set `include.unknown.datatypes=true` to get its bytes");
+                    "the column's type is not supported, so it is omitted; set `include.unknown.datatypes=true` to get its bytes");
                 continue;
             };
             let (schema, mask) = match settings.rules.find(&table.id, column) {
