@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use indexmap::IndexMap;
 
@@ -94,7 +94,11 @@ pub struct Schema {
     index_by_name: HashMap<Arc<str>, usize>,
     key_schema: Option<SchemaRef>,
     value_schema: Option<SchemaRef>,
+    json_names: OnceLock<Box<[JsonName]>>,
 }
+
+/// A field's name as the JSON writer has prepared it.
+type JsonName = [u8; 32];
 
 impl Schema {
     /// The type of the values.
@@ -150,6 +154,14 @@ impl Schema {
         self.index_by_name.get(name).map(|&index| &self.fields[index])
     }
 
+    /// Returns what `prepare` gave for each field on the first call. Only for Towpath's JSON writer.
+    #[doc(hidden)]
+    #[inline]
+    pub fn json_names(&self, prepare: fn(&Field) -> JsonName) -> &[JsonName] {
+        self.json_names
+            .get_or_init(|| self.fields.iter().map(prepare).collect())
+    }
+
     /// The key schema of a map.
     pub fn key_schema(&self) -> Option<&SchemaRef> {
         self.key_schema.as_ref()
@@ -187,7 +199,6 @@ impl Schema {
 
 /// Returns the process-wide singleton for a schema without attributes, so that comparisons only compare pointers.
 fn plain(kind: Type, optional: bool) -> SchemaRef {
-    use std::sync::OnceLock;
     const KINDS: [Type; 9] = [
         Type::Int8,
         Type::Int16,

@@ -9,7 +9,7 @@ use crate::text::Text;
 pub(crate) fn append_string(out: &mut Text, text: &str, ends: Ends) {
     out.push_byte(b'"');
     if is_one_run(text.as_bytes(), ends) {
-        out.push(text.as_bytes());
+        out.push_short(text.as_bytes());
     } else {
         append_escaped(out, text, ends);
     }

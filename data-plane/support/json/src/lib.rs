@@ -5,6 +5,7 @@ mod base64_text;
 mod cursor;
 mod escape;
 mod kind;
+mod member_name;
 mod number;
 mod scalar;
 mod scan;

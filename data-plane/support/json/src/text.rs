@@ -29,6 +29,29 @@ impl Text {
         self.bytes.extend_from_slice(bytes);
     }
 
+    /// Like [`Self::push`], but faster for a few bytes: copies of a fixed size need no call to `memcpy`.
+    #[inline(always)]
+    pub(crate) fn push_short(&mut self, bytes: &[u8]) {
+        if bytes.len() > 32 {
+            self.push(bytes);
+        } else if !(self.push_ends::<16>(bytes) || self.push_ends::<8>(bytes) || self.push_ends::<4>(bytes)) {
+            bytes.iter().for_each(|byte| self.bytes.push(*byte));
+        }
+    }
+
+    /// Appends `N` to `2 * N` bytes as two pieces that may overlap. Returns false if there are fewer.
+    #[inline(always)]
+    fn push_ends<const N: usize>(&mut self, bytes: &[u8]) -> bool {
+        let (Some(first), Some(last)) = (bytes.first_chunk::<N>(), bytes.last_chunk::<N>()) else {
+            return false;
+        };
+        let start = self.bytes.len();
+        self.bytes.extend_from_slice(first);
+        self.bytes.truncate(start + bytes.len() - N);
+        self.bytes.extend_from_slice(last);
+        true
+    }
+
     /// Appends a byte without escaping.
     #[inline]
     pub fn push_byte(&mut self, byte: u8) {

@@ -7,6 +7,7 @@ use towpath_connect::data::logical;
 use towpath_connect::{ConnectorError, Decimal, Map, Result, Schema, SchemaRef, Struct, Type, Value};
 
 use crate::escape::append_string;
+use crate::member_name;
 use crate::scan::Ends;
 use crate::text::Text;
 use crate::write::DecimalFormat;
@@ -314,12 +315,21 @@ impl Writer<'_> {
     }
 
     fn fields(&mut self, value: &Struct, skip: Option<&str>) -> Result<()> {
-        let fields = value.schema().fields().iter().zip(value.values());
-        let kept = fields.filter(|(field, _)| skip != Some(&*field.name));
-        for (index, (field, value)) in kept.enumerate() {
-            self.comma(index);
-            self.string(&field.name);
-            self.out.push_byte(b':');
+        let schema = value.schema();
+        let fields = schema
+            .fields()
+            .iter()
+            .zip(schema.json_names(member_name::prepare));
+        let kept = fields
+            .zip(value.values())
+            .filter(|((field, _), _)| skip != Some(&*field.name));
+        for (index, ((field, name), value)) in kept.enumerate() {
+            // A prepared name has the comma of its position among all fields.
+            if skip.is_some() || !member_name::append(self.out, name) {
+                self.comma(index);
+                self.string(&field.name);
+                self.out.push_byte(b':');
+            }
             let value = match (value, self.format.nulls) {
                 (Value::Null, Nulls::Allowed { use_default })
                     if use_default || !field.schema.is_optional() =>
@@ -338,6 +348,9 @@ impl Writer<'_> {
                 (Value::String(text), Type::String, None, Notation::Jackson) => self.out.string(text),
                 (Value::Int32(n), Type::Int32, None, _) => self.out.integer(i64::from(*n)),
                 (Value::Int64(n), Type::Int64, None, _) => self.out.integer(*n),
+                (Value::Null, ..) if field.schema.is_optional() && field.schema.default_value().is_none() => {
+                    self.out.push(b"null");
+                }
                 _ => self.value(Some(&field.schema), value)?,
             }
         }

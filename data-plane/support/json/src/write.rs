@@ -28,7 +28,7 @@ impl Text {
 
     /// Appends an integer.
     pub fn integer(&mut self, number: i64) {
-        self.push(itoa::Buffer::new().format(number).as_bytes());
+        self.push_short(itoa::Buffer::new().format(number).as_bytes());
     }
 
     /// Appends a decimal number as Java's `BigDecimal` writes it.

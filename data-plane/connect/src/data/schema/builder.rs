@@ -1,7 +1,7 @@
 //! The schema builder.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use indexmap::IndexMap;
 
@@ -33,6 +33,7 @@ impl SchemaBuilder {
             index_by_name: HashMap::new(),
             key_schema: None,
             value_schema: None,
+            json_names: OnceLock::new(),
         };
         Self {
             schema,
