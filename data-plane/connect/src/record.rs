@@ -21,20 +21,27 @@ pub struct Header {
 }
 
 /// The headers of a record, as an ordered multimap.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default)]
 pub struct Headers {
-    headers: Vec<Header>,
+    /// Copied on write, because a source often gives all of its records the same headers.
+    headers: Option<Arc<Vec<Header>>>,
+}
+
+impl PartialEq for Headers {
+    fn eq(&self, other: &Self) -> bool {
+        self.iter().eq(other.iter())
+    }
 }
 
 impl Headers {
     /// Creates an empty collection without allocating.
     pub const fn new() -> Self {
-        Self { headers: Vec::new() }
+        Self { headers: None }
     }
 
     /// Appends a header. Existing headers with the same key are kept.
     pub fn add(&mut self, key: impl Into<Arc<str>>, schema: Option<SchemaRef>, value: Value) {
-        self.headers.push(Header {
+        Arc::make_mut(self.headers.get_or_insert_default()).push(Header {
             key: key.into(),
             schema,
             value,
@@ -71,25 +78,25 @@ impl Headers {
 
     /// Returns the last header with this key.
     pub fn last_with_name(&self, key: &str) -> Option<&Header> {
-        self.headers
-            .iter()
-            .rev()
-            .find(|header| header.key.as_ref() == key)
+        self.iter().rev().find(|header| header.key.as_ref() == key)
     }
 
     /// Removes every header with this key.
     pub fn remove(&mut self, key: &str) {
-        self.headers.retain(|header| header.key.as_ref() != key);
+        if let Some(headers) = &mut self.headers {
+            Arc::make_mut(headers).retain(|header| header.key.as_ref() != key);
+        }
     }
 
     /// The headers in order.
+    #[inline]
     pub fn iter(&self) -> std::slice::Iter<'_, Header> {
-        self.headers.iter()
+        self.headers.as_deref().map_or(&[][..], Vec::as_slice).iter()
     }
 
     /// Whether there are no headers.
     pub fn is_empty(&self) -> bool {
-        self.headers.is_empty()
+        self.iter().len() == 0
     }
 }
 

@@ -66,3 +66,14 @@ fn a_sink_record_remembers_where_it_was_read() {
         (None, None, true)
     );
 }
+
+#[test]
+fn changing_cloned_headers_leaves_the_original_as_it_was() {
+    let mut original = Headers::new();
+    original.add("a", None, Value::Null);
+    let (mut longer, mut emptied) = (original.clone(), original.clone());
+    longer.add("b", None, Value::Null);
+    emptied.remove("a");
+    assert_eq!([&original, &longer].map(|headers| headers.iter().len()), [1, 2]);
+    assert_eq!(emptied, Headers::new());
+}

@@ -21,8 +21,7 @@ use towpath_librdkafka::{
 };
 
 use self::convert::{
-    record, to_rdkafka_offsets, to_rdkafka_partitions, to_runtime_offsets,
-    to_runtime_partitions,
+    record, to_rdkafka_offsets, to_rdkafka_partitions, to_runtime_offsets, to_runtime_partitions,
 };
 use self::group::TaskGroup;
 use self::paused::Paused;

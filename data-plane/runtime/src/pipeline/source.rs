@@ -267,15 +267,15 @@ impl SourcePipeline {
 
     fn headers(&mut self, topic: &str, headers: &Headers) -> Result<Vec<RawHeader>, Failure> {
         let class = self.classes.header;
-        let mut convert = |header: &towpath_connect::Header| {
-            let bytes =
-                self.header
-                    .from_connect_header(topic, &header.key, header.schema.as_ref(), &header.value);
-            bytes
-                .map(|bytes| (Arc::clone(&header.key), bytes))
-                .map_err(|error| Failure::new(Stage::HeaderConverter, class, error))
-        };
-        headers.iter().map(&mut convert).collect()
+        let mut converted = Vec::with_capacity(headers.iter().len());
+        for header in headers.iter() {
+            let bytes = self
+                .header
+                .from_connect_header(topic, &header.key, header.schema.as_ref(), &header.value)
+                .map_err(|error| Failure::new(Stage::HeaderConverter, class, error))?;
+            converted.push((Arc::clone(&header.key), bytes));
+        }
+        Ok(converted)
     }
 }
 

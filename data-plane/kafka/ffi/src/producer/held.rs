@@ -28,6 +28,8 @@ struct Segment {
     /// How much of `data` belongs to entries that have been removed.
     start: usize,
     entries: VecDeque<Entry>,
+    /// Consecutive entries with equal headers share one copy.
+    headers: Vec<Box<[Header]>>,
 }
 
 #[derive(Debug)]
@@ -36,7 +38,8 @@ struct Entry {
     key_len: Option<usize>,
     value_len: Option<usize>,
     timestamp: Option<i64>,
-    headers: Box<[Header]>,
+    /// An index into the headers of the segment.
+    headers: usize,
 }
 
 impl Held {
@@ -57,12 +60,19 @@ impl Held {
             data.extend_from_slice(part);
             part.len()
         };
+        let mut headers: Vec<Box<[Header]>> = Vec::new();
+        let mut share = |own: &[Header]| {
+            if headers.last().is_none_or(|last| **last != *own) {
+                headers.push(own.into());
+            }
+            headers.len() - 1
+        };
         let entries = records.iter().map(|record| Entry {
             opaque: record.opaque,
             key_len: record.key.map(&mut copy),
             value_len: record.value.map(&mut copy),
             timestamp: record.timestamp,
-            headers: record.headers.into(),
+            headers: share(record.headers),
         });
         let entries = entries.collect();
         self.records += records.len();
@@ -72,6 +82,7 @@ impl Held {
             data,
             start: 0,
             entries,
+            headers,
         });
     }
 
@@ -97,7 +108,7 @@ impl Held {
                 key: entry.key_len.map(&mut next),
                 value: entry.value_len.map(&mut next),
                 timestamp: entry.timestamp.or(stamp),
-                headers: &entry.headers,
+                headers: &segment.headers[entry.headers],
             }));
         }
         front
