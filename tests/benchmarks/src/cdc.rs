@@ -28,7 +28,7 @@ pub(crate) struct Args {
     /// Measure only these systems
     #[arg(long, value_enum, value_delimiter = ',')]
     systems: Vec<Side>,
-    /// Rows in the snapshot and in the backlog. The cases with schemas, and Kafka Connect's warm-up, use a fifth
+    /// Rows in the snapshot and in the backlog. The cases with schemas, and the warm-up, use a fifth
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(5..))]
     records: u32,
     /// Rows in the large transaction
@@ -97,7 +97,8 @@ pub(crate) async fn run(args: &Args) -> Outcome<()> {
     for case in cases {
         for &system in sides.iter().filter(|side| case.applies_to(**side)) {
             let label = format!("{}, {}", name(&case), name(&system));
-            if system == Side::KafkaConnect && case != Case::Latency {
+            // The broker needs the warm-up too, whichever system runs first.
+            if system != Side::Server && case != Case::Latency {
                 note(&format!("{label}: warming up"));
                 bench
                     .measure(case, system, args.table(Case::BacklogSchemas))
