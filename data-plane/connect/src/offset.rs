@@ -2,6 +2,7 @@
 //! inline, so a source can attach an offset to every record without allocating.
 
 use std::fmt;
+use std::ops::Deref;
 use std::sync::Arc;
 
 use serde::de::{Error as _, MapAccess, Visitor};
@@ -30,7 +31,39 @@ pub enum OffsetValue {
 /// Equality ignores the order of the keys.
 #[derive(Clone, Debug, Default)]
 pub struct OffsetMap {
-    entries: SmallVec<[(Key, OffsetValue); 2]>,
+    entries: Entries,
+}
+
+#[derive(Clone)]
+enum Entries {
+    Owned(SmallVec<[(Key, OffsetValue); 2]>),
+    /// Copied on write.
+    Shared(Arc<[(Key, OffsetValue)]>),
+}
+
+impl Default for Entries {
+    #[inline]
+    fn default() -> Self {
+        Self::Owned(SmallVec::new())
+    }
+}
+
+impl Deref for Entries {
+    type Target = [(Key, OffsetValue)];
+
+    #[inline]
+    fn deref(&self) -> &Self::Target {
+        match self {
+            Self::Owned(entries) => entries,
+            Self::Shared(entries) => entries,
+        }
+    }
+}
+
+impl fmt::Debug for Entries {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(&**self, f)
+    }
 }
 
 #[derive(Clone)]
@@ -62,18 +95,37 @@ impl OffsetMap {
         Self::default()
     }
 
-    /// An empty map with room for `entries` entries.
-    pub fn with_capacity(entries: usize) -> Self {
-        Self {
-            entries: SmallVec::with_capacity(entries),
-        }
-    }
-
     /// Creates a map with one entry, without allocating.
     pub fn single(key: Arc<str>, value: OffsetValue) -> Self {
         let mut entries = SmallVec::new();
         entries.push((Key::Shared(key), value));
-        Self { entries }
+        Self {
+            entries: Entries::Owned(entries),
+        }
+    }
+
+    /// Creates a map from constant keys, which must be distinct, and omits those without a value. This is faster than
+    /// inserting them one by one.
+    #[inline]
+    pub fn of_distinct<const N: usize>(all: [(&'static str, Option<OffsetValue>); N]) -> Self {
+        let mut entries: Vec<(Key, OffsetValue)> = Vec::with_capacity(N);
+        for (key, value) in all {
+            debug_assert!(
+                entries.iter().all(|(other, _)| other.as_str() != key),
+                "{key} is repeated"
+            );
+            entries.extend(value.map(|value| (Key::Static(key), value)));
+        }
+        Self {
+            entries: Entries::Owned(entries.into()),
+        }
+    }
+
+    /// Returns an equal map that can be cloned without allocating, for an offset that many records have.
+    pub fn to_shared(&self) -> Self {
+        Self {
+            entries: Entries::Shared(Arc::from(&*self.entries)),
+        }
     }
 
     /// Adds or replaces an entry and returns the map, for chaining.
@@ -95,9 +147,14 @@ impl OffsetMap {
 
     #[inline]
     fn set(&mut self, key: Key, value: OffsetValue) {
-        match self.entries.iter_mut().find(|(k, _)| k.as_str() == key.as_str()) {
-            Some((_, old)) => *old = value,
-            None => self.entries.push((key, value)),
+        if let Entries::Shared(shared) = &self.entries {
+            self.entries = Entries::Owned(SmallVec::from(&**shared));
+        }
+        if let Entries::Owned(entries) = &mut self.entries {
+            match entries.iter_mut().find(|(k, _)| k.as_str() == key.as_str()) {
+                Some((_, old)) => *old = value,
+                None => entries.push((key, value)),
+            }
         }
     }
 
@@ -177,8 +234,8 @@ impl Serialize for OffsetMap {
 
 impl<'de> Deserialize<'de> for OffsetMap {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Entries;
-        impl<'de> Visitor<'de> for Entries {
+        struct Members;
+        impl<'de> Visitor<'de> for Members {
             type Value = OffsetMap;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -193,7 +250,7 @@ impl<'de> Deserialize<'de> for OffsetMap {
                 Ok(map)
             }
         }
-        deserializer.deserialize_map(Entries)
+        deserializer.deserialize_map(Members)
     }
 }
 

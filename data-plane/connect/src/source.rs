@@ -227,6 +227,7 @@ pub struct SourceTaskContext {
     task: u32,
     offsets: Arc<dyn OffsetReader>,
     transactions: Option<TransactionContext>,
+    is_exactly_once: bool,
 }
 
 impl std::fmt::Debug for SourceTaskContext {
@@ -246,7 +247,20 @@ impl SourceTaskContext {
             task,
             offsets,
             transactions: None,
+            is_exactly_once: false,
         }
+    }
+
+    /// Marks the task's records as written in Kafka transactions.
+    pub fn with_exactly_once(mut self) -> Self {
+        self.is_exactly_once = true;
+        self
+    }
+
+    /// Whether records are written in Kafka transactions. By default each poll is then a transaction, so small polls
+    /// are expensive.
+    pub fn is_exactly_once(&self) -> bool {
+        self.is_exactly_once
     }
 
     /// Lets the task define its own transaction boundaries.

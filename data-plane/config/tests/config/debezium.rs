@@ -39,7 +39,11 @@ impl Worker {
                 .unsupported(UnsupportedKey::ignored("max.queue.size", "there is no queue"))
                 .unsupported(UnsupportedKey::blocking("post.processors", "it needs Java"))
                 .define(release)
-                .define(ConfigKey::string("database.user").default("cdc").valid(Validator::OneOf(&["cdc"])))
+                .define(
+                    ConfigKey::string("database.user")
+                        .default("cdc")
+                        .valid(Validator::OneOf(&["cdc"])),
+                )
                 .define(plugin.valid(Validator::OneOf(&["pgoutput"])))
         };
         let java = || {
@@ -118,7 +122,10 @@ async fn a_new_connector_is_native_unless_that_would_change_the_format_or_a_sett
 async fn a_refused_user_does_not_move_a_new_connector_to_the_jar() {
     let refused = with_jar(NEW).validate(json!({"database.user": "reader"})).await;
     let errors: Vec<_> = refused.infos.errors().collect();
-    assert!(matches!(errors[..], [error] if error.contains("database.user")), "{errors:?}");
+    assert!(
+        matches!(errors[..], [error] if error.contains("database.user")),
+        "{errors:?}"
+    );
 }
 
 #[tokio::test]

@@ -98,3 +98,20 @@ proptest! {
         prop_assert_eq!(read(&written(&map)), map);
     }
 }
+
+#[test]
+fn changing_a_clone_of_a_shared_map_leaves_the_others_as_they_were() {
+    let original = OffsetMap::of_distinct([
+        ("lsn", Some(7.into())),
+        ("xmin", None),
+        ("kind", Some("a".into())),
+    ]);
+    let shared = original.to_shared();
+    let changed = shared.clone().with("lsn", 8).with("xmin", 1);
+    assert_eq!(serde_json::to_string(&shared).unwrap(), r#"{"lsn":7,"kind":"a"}"#);
+    assert_eq!(
+        serde_json::to_string(&changed).unwrap(),
+        r#"{"lsn":8,"kind":"a","xmin":1}"#
+    );
+    assert_eq!(shared, original);
+}

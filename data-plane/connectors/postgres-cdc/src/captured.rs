@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use bytestring::ByteString;
 use towpath_cdc::modes::FailureMode;
-use towpath_cdc::{CommonSettings, Layout, Row, Table};
+use towpath_cdc::{CommonSettings, Layout, Row, Table, intern};
 use towpath_connect::{ConnectorError, Result, SchemaRef, Value};
 use towpath_postgres_types::{Converter, Described, ValueError};
 use towpath_postgres_wire::{Cell, Tuple};
@@ -25,7 +25,7 @@ impl Captured {
         let Described { table, converters } = described;
         Ok(Self {
             layout: Layout::new(&table, settings, source)?,
-            names: [table.id.namespace.as_str().into(), table.id.name.as_str().into()],
+            names: [intern(&table.id.namespace), intern(&table.id.name)],
             has_signals: settings.signals.listens_to(&table.id),
             has_enums: converters.iter().any(Converter::is_enum),
             converters,

@@ -108,27 +108,21 @@ impl Position {
     }
 
     pub(crate) fn to_offset(&self) -> OffsetMap {
-        let mut offset = OffsetMap::with_capacity(8);
-        offset.insert_static("lsn", signed(self.lsn));
-        offset.insert_static("ts_usec", self.time);
-        if let Some(xid) = self.xid {
-            offset.insert_static("txId", xid);
-        }
-        if let Some(xmin) = self.xmin {
-            offset.insert_static("xmin", xmin);
-        }
-        if let Some(kind) = self.kind {
-            offset.insert_static("lsn_proc", signed(self.processed));
-            offset.insert_static("lsn_commit", signed(self.resume));
-            offset.insert_static(
-                "messageType",
-                OffsetValue::String(Arc::clone(&KIND_NAMES[kind as usize])),
-            );
-        }
-        if self.changes_at_lsn > 0 {
-            offset.insert_static("lsn_events_processed", self.changes_at_lsn);
-        }
-        offset
+        let streamed = |lsn| self.kind.map(|_| signed(lsn).into());
+        let name = |kind: Kind| OffsetValue::String(Arc::clone(&KIND_NAMES[kind as usize]));
+        OffsetMap::of_distinct([
+            ("lsn", Some(signed(self.lsn).into())),
+            ("ts_usec", Some(self.time.into())),
+            ("txId", self.xid.map(OffsetValue::Long)),
+            ("xmin", self.xmin.map(OffsetValue::Long)),
+            ("lsn_proc", streamed(self.processed)),
+            ("lsn_commit", streamed(self.resume)),
+            ("messageType", self.kind.map(name)),
+            (
+                "lsn_events_processed",
+                (self.changes_at_lsn > 0).then(|| self.changes_at_lsn.into()),
+            ),
+        ])
     }
 
     /// Whether the stream has delivered anything since the slot or the snapshot started.

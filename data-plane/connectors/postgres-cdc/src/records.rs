@@ -3,7 +3,7 @@
 use bytestring::ByteString;
 use towpath_cdc::modes::FailureMode;
 use towpath_cdc::requests::Requests;
-use towpath_cdc::{Batch, Change, Emitter, Marker, Notifier, SourceBlock};
+use towpath_cdc::{Batch, Change, Emitter, Marker, Notifier, SourceBlock, intern};
 use towpath_connect::{ConnectorError, ErrorKind, OffsetMap, Result, Schema, Type, Value};
 use towpath_postgres_wire::Lsn;
 
@@ -51,7 +51,7 @@ impl Records {
             requests: Requests::default(),
             notifier: Notifier::new(&settings.common)?,
             origin: None,
-            database: settings.connection.database().into(),
+            database: intern(settings.connection.database()),
             has_origin_fields,
             on_failure: settings.common.on_event_failure,
             sequence: (None, Lsn(0), sequence(None, Lsn(0))),
@@ -107,8 +107,14 @@ impl Records {
                 .filter(|_| marker != Marker::Incremental)
                 .map_or(Value::Null, Value::Int64)
         };
-        values.extend(names.clone().map(Value::String));
-        values.extend([position.xid, Some(signed(position.lsn)), position.xmin].map(number));
+        let [schema, table] = names;
+        values.extend([
+            Value::String(schema.clone()),
+            Value::String(table.clone()),
+            number(position.xid),
+            number(Some(signed(position.lsn))),
+            number(position.xmin),
+        ]);
         if self.has_origin_fields {
             values.extend(match &self.origin {
                 Some((name, lsn)) => [Value::String(name.clone()), Value::Int64(signed(*lsn))],

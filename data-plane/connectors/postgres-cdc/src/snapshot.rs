@@ -135,7 +135,7 @@ impl Snapshot {
         let mut output = Output {
             records,
             batch,
-            offset,
+            offset: &offset.to_shared(),
         };
         // Start with another connection each time, so that a fast one cannot starve the others.
         self.readers.rotate_left(1);

@@ -49,7 +49,7 @@ impl SourceTask for PostgresTask {
         validation::log_findings(&settings, config).await;
         let partition = OffsetMap::new().with(PARTITION_KEY, settings.common.naming.prefix.as_str());
         let stored = context.offset(&partition).await?;
-        let max_batch_size = settings.common.max_batch_size;
+        let max_batch_size = Batch::size_for(settings.common.max_batch_size, &context);
         let mut capture = Capture::new(Arc::clone(&settings), stored.as_ref())?;
         match capture.connect().await {
             Err(error) if capture.is_creating_slot() => tracing::warn!("{}", error.message()),

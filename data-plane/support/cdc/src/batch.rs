@@ -2,10 +2,13 @@
 
 use std::sync::Arc;
 
-use towpath_connect::{ConnectRecord, OffsetMap, SourceRecord};
+use towpath_connect::{ConnectRecord, OffsetMap, SourceRecord, SourceTaskContext};
 
 /// The most input that one batch takes, so that wide rows do not multiply the memory use by `max.batch.size`.
 const MAX_BYTES: usize = 2 << 20;
+
+/// The most records that stay in the CPU's cache until they are serialized.
+const CACHED_RECORDS: usize = 256;
 
 #[derive(Debug)]
 pub struct Batch {
@@ -16,6 +19,16 @@ pub struct Batch {
 }
 
 impl Batch {
+    /// The number of records for each poll, up to `max.batch.size`. Smaller polls are faster, unless each is a Kafka
+    /// transaction.
+    pub fn size_for(max_batch_size: usize, context: &SourceTaskContext) -> usize {
+        if context.is_exactly_once() {
+            max_batch_size
+        } else {
+            max_batch_size.min(CACHED_RECORDS)
+        }
+    }
+
     pub fn new(partition: Arc<OffsetMap>, max_records: usize) -> Self {
         Self {
             records: Vec::new(),

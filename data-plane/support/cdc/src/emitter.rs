@@ -5,7 +5,7 @@ use std::time::UNIX_EPOCH;
 use bytestring::ByteString;
 use towpath_connect::{ConnectRecord, Headers, Result, Schema, Struct, Type, Value};
 
-use crate::{Batch, CommonSettings, EventCounts, Layout, Row, SourceBlock, Transactions};
+use crate::{Batch, CommonSettings, EventCounts, Layout, Row, SourceBlock, Transactions, intern};
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Change {
@@ -97,12 +97,11 @@ impl Emitter {
     pub fn new(settings: &CommonSettings, source: &SourceBlock) -> Result<Self> {
         let mut context_headers = Headers::new();
         if settings.has_context_headers {
-            let run = uuid::Uuid::new_v4().to_string();
             let all = [
-                ("connectorLogicalName", settings.naming.prefix.as_str()),
-                ("taskId", "0"),
-                ("connectorName", source.connector()),
-                ("runId", &run),
+                ("connectorLogicalName", intern(&settings.naming.prefix)),
+                ("taskId", intern("0")),
+                ("connectorName", intern(source.connector())),
+                ("runId", uuid::Uuid::new_v4().to_string().into()),
             ];
             let count = if settings.modes.release.is_at_least(3, 4) {
                 4
@@ -111,7 +110,7 @@ impl Emitter {
             };
             for (name, value) in all.into_iter().take(count) {
                 let schema = Some(Schema::required(Type::String));
-                context_headers.add(format!("__debezium.context.{name}"), schema, value.into());
+                context_headers.add(format!("__debezium.context.{name}"), schema, Value::String(value));
             }
         }
         Ok(Self {

@@ -3,7 +3,7 @@
 use bytestring::ByteString;
 use towpath_connect::{Result, Schema, SchemaBuilder, SchemaRef, Struct, Type, Value};
 
-use crate::CommonSettings;
+use crate::{CommonSettings, intern};
 
 /// The value of `source.snapshot`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,9 +82,9 @@ impl SourceBlock {
         }
         Ok(Self {
             schema: schema.build()?,
-            version: settings.version.as_str().into(),
+            version: intern(&settings.version),
             connector,
-            name: settings.naming.prefix.as_str().into(),
+            name: intern(&settings.naming.prefix),
         })
     }
 

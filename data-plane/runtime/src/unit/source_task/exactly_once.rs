@@ -96,7 +96,8 @@ async fn run_once(context: &UnitContext, version: &'static str, new: NewSource) 
         Arc::clone(&start.connector),
         start.number,
         Arc::clone(&stored) as _,
-    );
+    )
+    .with_exactly_once();
     if let Boundary::Connector(transactions) = &boundary {
         requests = requests.with_transactions(transactions.clone());
     }
