@@ -152,6 +152,10 @@ fn mark(text: &str) -> u64 {
 
 /// Returns, for each entry, the index of the first entry with the same key.
 fn first_indexes(entries: &[(Value, Value)]) -> Vec<usize> {
+    #[expect(
+        clippy::mutable_key_type,
+        reason = "a schema caches names, which do not affect its hash or equality"
+    )]
     let mut by_key: HashMap<Key<'_>, usize> = HashMap::with_capacity(entries.len());
     let places = entries.iter().enumerate();
     places

@@ -42,7 +42,7 @@ mod tests {
     fn names_and_strings_of_every_length_match_another_writer() {
         for tail in ["", "\"", "\n", "ü"] {
             let names: Vec<String> = (1..40)
-                .map(|length| "abcdefg".repeat(6)[..length].to_owned() + tail)
+                .map(|length| "abcdefg".chars().cycle().take(length).collect::<String>() + tail)
                 .collect();
             let add = |schema: SchemaBuilder, name: &String| {
                 schema.field(name.as_str(), Schema::required(Type::String))
