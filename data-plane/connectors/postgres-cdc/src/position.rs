@@ -160,6 +160,13 @@ impl Position {
         }
     }
 
+    /// The position to which the slot may advance once this offset is stored. The slot's `restart_lsn` can reach it, and
+    /// Debezium refuses an offset whose `lsn_proc` is behind that, so an idle position is confirmed one byte early.
+    pub(crate) fn confirmable(&self) -> Lsn {
+        let is_idle = self.processed.0.checked_add(1) == Some(self.resume.0);
+        if is_idle { self.processed } else { self.resume }
+    }
+
     /// The part of a transaction that a new stream repeats, if the position is inside one.
     pub(crate) fn repeated(&self) -> Option<Repeated> {
         let kind = self

@@ -100,7 +100,9 @@ impl SourceTask for PostgresTask {
 
     async fn commit(&mut self, durable: &[(Arc<OffsetMap>, OffsetMap)]) -> Result<()> {
         if let (Some(running), Some((_, offset))) = (&mut self.running, durable.last()) {
-            running.capture.confirm(Position::from_offset(offset)?.resume);
+            running
+                .capture
+                .confirm(Position::from_offset(offset)?.confirmable());
         }
         Ok(())
     }

@@ -122,7 +122,7 @@ async fn no_change_is_lost_in_switches_from_debezium_and_back() {
                 .await;
             let end = ledger.value("pg_current_wal_flush_lsn()").await;
             ledger
-                .wait_for_slot(&format!("confirmed_flush_lsn >= '{end}'"))
+                .wait_for_slot(&format!("confirmed_flush_lsn - '{end}' >= -1"))
                 .await;
             capture.switch("shared").await;
             load = capture.ledger.start_load().await;

@@ -2,6 +2,7 @@
 
 use tokio::time::Instant;
 use towpath_connect::ErrorKind;
+use towpath_postgres_wire::Lsn;
 
 use crate::support::{DEADLINE, Database, lines, offset_after, resume_position};
 
@@ -38,20 +39,21 @@ async fn the_slot_follows_writes_that_are_not_captured_without_heartbeats() {
     database
         .sql("INSERT INTO other SELECT generate_series(1, 1000)")
         .await;
-    let written = database.sql("SELECT pg_current_wal_flush_lsn()").await[0]
+    let written: Lsn = database.sql("SELECT pg_current_wal_flush_lsn()").await[0]
         .parse()
         .unwrap();
     assert!(database.catch_up(&mut task).await.is_empty());
     let offset = task.offset.clone().unwrap();
     task.commit(&offset).await;
     let deadline = Instant::now() + DEADLINE;
-    while database.confirmed().await < written {
+    // An idle position is confirmed one byte early.
+    while database.confirmed().await < Lsn(written.0 - 1) {
         assert!(Instant::now() < deadline, "the slot did not advance");
         task.poll().await.unwrap();
     }
-    // Debezium refuses an offset that fails this check.
-    let restart: i64 = database.slot("restart_lsn - '0/0'").await.parse().unwrap();
-    assert!(restart <= offset.get_long("lsn_proc").unwrap());
+    // Debezium refuses an offset that is behind `restart_lsn`, which can advance up to the confirmed position.
+    let confirmed = database.confirmed().await.0.cast_signed();
+    assert!(confirmed <= offset.get_long("lsn_proc").unwrap());
     task.stop().await;
     database.drop_slot().await;
 }
