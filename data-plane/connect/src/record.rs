@@ -1,6 +1,7 @@
 //! Source and sink records. Each holds a [`ConnectRecord`], which transforms may change, and its source position or
 //! Kafka position, which transforms cannot change.
 
+use std::fmt;
 use std::sync::Arc;
 
 use crate::data::{SchemaRef, Value, java_text, validate};
@@ -21,10 +22,18 @@ pub struct Header {
 }
 
 /// The headers of a record, as an ordered multimap.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub struct Headers {
     /// Copied on write, because a source often gives all of its records the same headers.
     headers: Option<Arc<Vec<Header>>>,
+}
+
+impl fmt::Debug for Headers {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Headers")
+            .field("headers", &self.iter().as_slice())
+            .finish()
+    }
 }
 
 impl PartialEq for Headers {

@@ -37,7 +37,10 @@ pub(super) async fn validate(context: Context<'_>) -> Result<Validation, Validat
             // The host is not in `connector.allowed.hosts`. Do not fall back to Java, which would connect anyway.
             native if native.infos.errors().any(|error| error.contains(ALLOWED_HOSTS)) => Ok(native),
             // The JAR would accept the configuration, fail when it starts, and stay the implementation afterwards.
-            native if is_debezium(context.plugin) && lacks_privileges(&native.infos) => Ok(native),
+            mut native if is_debezium(context.plugin) && lacks_privileges(&native.infos) => {
+                suggest_java(&mut native.infos, context.plugin);
+                Ok(native)
+            }
             _refused => java.validate().await,
         },
     }

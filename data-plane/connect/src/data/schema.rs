@@ -81,7 +81,6 @@ pub struct Field {
 /// Describes a value: its type, whether it is optional, its default, and the name of its logical type, if any.
 ///
 /// A schema is built with [`SchemaBuilder`] and is then immutable and shared.
-#[derive(Debug)]
 pub struct Schema {
     kind: Type,
     optional: bool,
@@ -236,6 +235,25 @@ impl PartialEq for Schema {
             && self.key_schema == other.key_schema
             && self.value_schema == other.value_schema
             && self.parameters == other.parameters
+    }
+}
+
+#[expect(clippy::missing_fields_in_debug, reason = "`json_names` is only a cache")]
+impl fmt::Debug for Schema {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Schema")
+            .field("kind", &self.kind)
+            .field("optional", &self.optional)
+            .field("default", &self.default)
+            .field("name", &self.name)
+            .field("version", &self.version)
+            .field("doc", &self.doc)
+            .field("parameters", &self.parameters)
+            .field("fields", &self.fields)
+            .field("index_by_name", &self.index_by_name)
+            .field("key_schema", &self.key_schema)
+            .field("value_schema", &self.value_schema)
+            .finish()
     }
 }
 

@@ -56,6 +56,9 @@ impl Captured {
         let values =
             cells.map(|(converter, (cell, buffer))| converter.convert(cell, buffer).unwrap_or_default());
         let new_key = self.layout.row(values.collect()).ok()?.key;
+        if let Value::Struct(key) = &new_key {
+            key.validate().ok()?;
+        }
         Some((self.row(old).ok()?, new_key))
     }
 

@@ -94,11 +94,7 @@ impl TypeCache {
 
     /// Notes what a stream says about a type. Unless it is based on a built-in type, its values are kept as text.
     pub(crate) fn announce(&mut self, oid: u32, schema: &str, name: &str) {
-        let substitute = match schema {
-            "" => name,
-            _ if name.starts_with('_') => "_text",
-            _ => "text",
-        };
+        let substitute = if schema.is_empty() { name } else { "text" };
         self.substitutes.insert(oid, substitute.to_owned());
     }
 

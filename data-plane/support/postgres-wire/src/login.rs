@@ -222,7 +222,7 @@ fn no_channel_binding() -> Error {
 
 fn unsupported_method() -> Error {
     Error::setting(
-        "database.user",
+        "database.password",
         "the server requires Kerberos (GSSAPI), SSPI or OAuth authentication, which is not supported; configure \
          `scram-sha-256` for this user in `pg_hba.conf`",
     )

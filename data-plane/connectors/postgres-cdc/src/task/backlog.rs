@@ -83,11 +83,12 @@ impl Coverage {
         let mut connection = take_or_open(kept, settings).await?;
         // Listing a publication can wait for DDL. Without the lock timeout, each attempt would leave a session behind.
         let sql = format!(
-            "SET lock_timeout = '1s'; SELECT concat( \
+            "{} SET lock_timeout = '1s'; SELECT concat( \
              (SELECT sum(hashtext(concat(oid, ' ', relnamespace, ' ', relname))) FROM pg_catalog.pg_class \
                WHERE relkind = 'r' AND relpersistence = 'p'), ' ', \
              (SELECT sum(hashoid(prrelid)) FROM pg_catalog.pg_publication_rel WHERE prpubid = p.oid)) \
              FROM pg_catalog.pg_publication p WHERE pubname = {} AND NOT puballtables",
+            validation::session_tag(settings),
             quote_literal(&settings.publication.name)
         );
         let checksum = connection

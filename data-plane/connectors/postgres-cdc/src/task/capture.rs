@@ -180,8 +180,8 @@ impl Capture {
 
     /// Makes sure that the slot holds every change after the position. Returns the slot if it had to be created.
     async fn prepare_slot(&mut self, database: &mut Database) -> Result<Option<Created>> {
-        if let Some(pending) = self.pending_slot.take() {
-            return self.wait_for_slot(pending, database).await.map(Some);
+        if self.is_creating_slot() {
+            return self.wait_for_slot(database).await.map(Some);
         }
         let settings = Arc::clone(&self.settings);
         let (found, position) = (slot::find(database).await?, &self.records.position);
@@ -220,15 +220,20 @@ impl Capture {
         if found.is_some() {
             slot::drop_slot(&settings).await?;
         }
-        let pending = PendingSlot::request(&settings).await?;
-        self.wait_for_slot(pending, database).await.map(Some)
+        self.pending_slot = Some(PendingSlot::request(&settings).await?);
+        self.wait_for_slot(database).await.map(Some)
     }
 
-    async fn wait_for_slot(&mut self, mut pending: PendingSlot, database: &mut Database) -> Result<Created> {
-        if !pending.wait().await? {
-            self.pending_slot = Some(pending);
+    /// Cancel-safe: the request stays in `pending_slot`, where [`Self::stop`] cancels it.
+    async fn wait_for_slot(&mut self, database: &mut Database) -> Result<Created> {
+        let is_created = match &mut self.pending_slot {
+            Some(pending) => pending.wait().await,
+            None => Ok(false),
+        };
+        let Some(pending) = self.pending_slot.take_if(|_| !matches!(is_created, Ok(false))) else {
             return Err(slot::waiting_error(database).await);
-        }
+        };
+        is_created?;
         let created = pending.into_created()?;
         self.start_at(created.start);
         Ok(created)

@@ -188,6 +188,18 @@ async fn a_skipped_key_change_still_deletes_the_old_key() {
 }
 
 #[tokio::test]
+async fn a_key_change_to_an_invalid_key_is_skipped_as_a_whole() {
+    let mut database =
+        Database::create("CREATE TABLE t (id numeric(4) PRIMARY KEY); INSERT INTO t VALUES (1)").await;
+    database.set(&[("event.processing.failure.handling.mode", "warn")]);
+    let mut task = database.start(None).await;
+    task.take(1).await;
+    database.sql("UPDATE t SET id = 'NaN'").await;
+    assert_eq!(lines(&database.catch_up(&mut task).await), [""; 0]);
+    task.stop().await;
+}
+
+#[tokio::test]
 async fn a_change_keeps_values_whose_types_were_dropped() {
     let mut database = Database::create(
         "CREATE TYPE mood AS ENUM ('a', 'b'); CREATE DOMAIN amount AS int; \

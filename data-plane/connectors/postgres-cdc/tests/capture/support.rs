@@ -28,7 +28,8 @@ pub(crate) struct Database {
     admin: ConfigMap,
 }
 
-/// Drops the database, and with it its slots. Errors are ignored, because some tests stop their server.
+/// Drops the database's slots. `DROP DATABASE` would wait for other tests' sessions, and block the creation of slots
+/// meanwhile. Errors are ignored, because some tests stop their server.
 impl Drop for Database {
     fn drop(&mut self) {
         let (name, settings) = (&self.name, Settings::from_config(&self.admin).unwrap());
@@ -36,12 +37,13 @@ impl Drop for Database {
             let mut connection = Connection::open(&settings).await?;
             let terminate =
                 format!("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = '{name}'");
-            // The server refuses to drop the database while one of its slots is active.
+            // The server refuses to drop a slot that is active.
             while !connection.query(&terminate).await?.is_empty() {
                 tokio::time::sleep(POLL).await;
             }
+            let slots = format!("FROM pg_replication_slots WHERE database = '{name}'");
             connection
-                .query(&format!("DROP DATABASE {name} WITH (FORCE)"))
+                .query(&format!("SELECT pg_drop_replication_slot(slot_name) {slots}"))
                 .await
         };
         // The test's own runtime cannot be blocked on.

@@ -22,6 +22,8 @@ const SEEK_TIMEOUT: Duration = Duration::from_secs(10);
 const SEEK_RETRY: Duration = Duration::from_millis(10);
 /// librdkafka's fixed backoff before it repeats an offset lookup.
 const LOOKUP_RETRY: Duration = Duration::from_millis(500);
+/// How long to wait for a lookup in flight.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Allows for the delay of librdkafka's main thread.
 const MARGIN: Duration = Duration::from_millis(100);
 
@@ -37,12 +39,14 @@ impl BatchConsumer {
         self.seek_each(offsets).await?;
         if !starting.is_empty() {
             self.await_lookups(&starting).await?;
+            self.seek_each(&starting).await?;
             if began.elapsed() + MARGIN >= LOOKUP_RETRY {
-                // It is too late to cancel the retry, so it must complete first.
+                // The second seek may have overtaken the retry too, so let the next one complete.
+                self.await_lookups(&starting).await?;
                 tokio::time::sleep(LOOKUP_RETRY + MARGIN).await;
                 self.await_lookups(&starting).await?;
+                self.seek_each(&starting).await?;
             }
-            self.seek_each(&starting).await?;
         }
         let starts = offsets.iter().cloned();
         self.prefetch
@@ -55,7 +59,7 @@ impl BatchConsumer {
         let partitions: Vec<_> = offsets.iter().map(|(partition, _)| partition.clone()).collect();
         let inner = Arc::clone(&self.inner);
         // An unavailable leader must not fail the seek. Its lookup is waiting for a retry, which the next seek cancels.
-        let _unused = blocking(move || ends(&inner, &partitions, SEEK_TIMEOUT)).await?;
+        let _unused = blocking(move || ends(&inner, &partitions, LOOKUP_TIMEOUT)).await?;
         Ok(())
     }
 
