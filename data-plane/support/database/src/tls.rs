@@ -3,6 +3,7 @@
 //! without a subject alternative name. The default root certificates are trusted unless a CA is configured.
 
 use std::path::Path;
+use std::sync::OnceLock;
 
 use openssl::error::ErrorStack;
 use openssl::pkcs12::Pkcs12;
@@ -235,8 +236,19 @@ impl Material {
 /// Reads the files that the settings name and builds a client. The caller turns host name verification on or off for
 /// each connection.
 pub async fn connector(settings: &TlsSettings) -> Result<SslConnector, PropertyError> {
+    // Building a client parses the system's CA bundle, although it is then replaced, and that costs far more than a login.
+    static ANONYMOUS: OnceLock<SslConnector> = OnceLock::new();
     let material = material(settings).await?;
-    ssl_connector(settings.mode, material).map_err(unusable("the certificates or the key"))
+    let is_anonymous = !settings.mode.verifies() && material.roots.is_empty() && material.identity.is_none();
+    if is_anonymous && let Some(shared) = ANONYMOUS.get() {
+        return Ok(shared.clone());
+    }
+    let built = ssl_connector(settings.mode, material).map_err(unusable("the certificates or the key"))?;
+    Ok(if is_anonymous {
+        ANONYMOUS.get_or_init(|| built).clone()
+    } else {
+        built
+    })
 }
 
 fn ssl_connector(mode: TlsMode, material: Material) -> Result<SslConnector, ErrorStack> {
