@@ -52,13 +52,15 @@ impl Captured {
     /// For an update whose new row cannot be converted, returns the old row and the new key if these can be.
     #[cold]
     pub(crate) fn old_row_and_new_key(&self, old: &Tuple, new: &Tuple) -> Option<(Row, Value)> {
-        let cells = self.converters.iter().zip(updated_cells(old, new));
-        let values =
-            cells.map(|(converter, (cell, buffer))| converter.convert(cell, buffer).unwrap_or_default());
-        let new_key = self.layout.row(values.collect()).ok()?.key;
-        if let Value::Struct(key) = &new_key {
-            key.validate().ok()?;
+        let mut values = Vec::with_capacity(self.converters.len());
+        for (converter, (cell, buffer)) in self.converters.iter().zip(updated_cells(old, new)) {
+            values.push(if self.layout.is_key_column(values.len()) {
+                converter.convert(cell, buffer).ok()?
+            } else {
+                Value::Null
+            });
         }
+        let new_key = self.layout.row(values).ok()?.key;
         Some((self.row(old).ok()?, new_key))
     }
 
@@ -88,7 +90,8 @@ impl Captured {
         let schema = column.schema.as_ref();
         let may_be_null =
             schema.is_none_or(|schema| schema.is_optional() || schema.default_value().is_some());
-        if self.on_failure == FailureMode::Fail || !may_be_null {
+        // A null or a default in the key would make the record replace another row.
+        if self.on_failure == FailureMode::Fail || !may_be_null || self.layout.is_key_column(index) {
             return Err(ConnectorError::data(format!(
                 "a value of the column {table}.{name} ({kind}) cannot be converted: {error}; choose another handling \
                  mode for the type, exclude the column, or skip such rows with `event.processing.failure.handling.mode=warn`"

@@ -108,6 +108,10 @@ impl Layout {
         &self.is_used
     }
 
+    pub fn is_key_column(&self, index: usize) -> bool {
+        self.key_columns.contains(&index)
+    }
+
     /// Builds a row from one value for each of the table's columns.
     ///
     /// # Errors

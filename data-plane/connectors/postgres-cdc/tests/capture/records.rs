@@ -188,9 +188,10 @@ async fn a_skipped_key_change_still_deletes_the_old_key() {
 }
 
 #[tokio::test]
-async fn a_key_change_to_an_invalid_key_is_skipped_as_a_whole() {
+async fn a_key_that_cannot_be_converted_does_not_become_its_default() {
     let mut database =
-        Database::create("CREATE TABLE t (id numeric(4) PRIMARY KEY); INSERT INTO t VALUES (1)").await;
+        Database::create("CREATE TABLE t (id numeric(4) PRIMARY KEY DEFAULT 7); INSERT INTO t VALUES (1)")
+            .await;
     database.set(&[("event.processing.failure.handling.mode", "warn")]);
     let mut task = database.start(None).await;
     task.take(1).await;
