@@ -24,6 +24,7 @@ const CONNECTORS: [&str; 6] = [
 ];
 /// A placeholder for a local port on which nothing listens.
 const CLOSED: &str = "{closed}";
+const DEBEZIUM_VERSION: &str = "?version=3.7.1.Final";
 const LIST: &str = "/connector-plugins?connectorsOnly=false";
 
 pub(crate) async fn compare(place: Place) -> Outcome<Summary> {
@@ -105,14 +106,17 @@ async fn lists(systems: &Systems) -> Outcome<Summary> {
 /// created, which gets as far as their attempt to reach the server.
 fn requests(closed_port: u16) -> Outcome<Vec<Script>> {
     let lines = include_str!("../cases/plugin-validations.jsonl").replace(CLOSED, &closed_port.to_string());
-    let validations: Vec<Validation> = table(&lines)?;
+    let mut validations: Vec<Validation> = table(&lines)?;
+    // This area compares the jars, so a class that is also native is asked for its Java implementation.
+    let is_native = |class: &str| class.starts_with("io.debezium.") && !class.contains(".jdbc.");
+    for case in validations.iter_mut().filter(|case| is_native(&case.plugin)) {
+        case.config.insert("java.host".to_owned(), "shared".into());
+    }
     let classes: BTreeSet<&str> = validations.iter().map(|case| case.plugin.as_str()).collect();
-    // A class that is also native lists the native connector's keys.
-    let native = towpath_worker::plugins();
-    let keys = classes
-        .iter()
-        .filter(|class| native.iter().all(|plugin| plugin.class != **class))
-        .map(|class| Request::new("GET", &format!("/connector-plugins/{class}/config"), None));
+    let keys = classes.iter().map(|class| {
+        let query = if is_native(class) { DEBEZIUM_VERSION } else { "" };
+        Request::new("GET", &format!("/connector-plugins/{class}/config{query}"), None)
+    });
     let of_mongodb = validations
         .iter()
         .filter(|case| case.plugin.starts_with("com.mongodb."));
