@@ -21,6 +21,7 @@ pub mod record;
 pub mod report;
 pub mod sink;
 pub mod source;
+pub mod topic_log;
 pub mod transaction;
 pub mod transform;
 

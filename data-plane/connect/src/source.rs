@@ -12,6 +12,7 @@ use crate::error::Result;
 use crate::metrics::SourceMetrics;
 use crate::offset::OffsetMap;
 use crate::record::{SourceRecord, Topic};
+use crate::topic_log::TopicLogs;
 use crate::transaction::TransactionContext;
 
 /// Whether a source connector supports exactly-once semantics (EOS).
@@ -228,6 +229,7 @@ pub struct SourceTaskContext {
     offsets: Arc<dyn OffsetReader>,
     transactions: Option<TransactionContext>,
     is_exactly_once: bool,
+    topic_logs: Option<Arc<dyn TopicLogs>>,
 }
 
 impl std::fmt::Debug for SourceTaskContext {
@@ -248,6 +250,7 @@ impl SourceTaskContext {
             offsets,
             transactions: None,
             is_exactly_once: false,
+            topic_logs: None,
         }
     }
 
@@ -261,6 +264,17 @@ impl SourceTaskContext {
     /// are expensive.
     pub fn is_exactly_once(&self) -> bool {
         self.is_exactly_once
+    }
+
+    /// Lets the task keep state in topics of its own.
+    pub fn with_topic_logs(mut self, topic_logs: Arc<dyn TopicLogs>) -> Self {
+        self.topic_logs = Some(topic_logs);
+        self
+    }
+
+    /// Opens topics in which the task keeps state. `None` if the task runs without Kafka.
+    pub fn topic_logs(&self) -> Option<&Arc<dyn TopicLogs>> {
+        self.topic_logs.as_ref()
     }
 
     /// Lets the task define its own transaction boundaries.
