@@ -1,0 +1,1 @@
+//! Maps the columns of MySQL and MariaDB tables to Debezium's schemas and values.

@@ -1,0 +1,1 @@
+//! A MySQL and MariaDB client for text queries and replication, with a binlog decoder.
