@@ -25,7 +25,7 @@ build_java_host() { PATH="$JAVA_HOME/bin:$PATH" "$java_host_source/build" "$1"; 
 fetch_connectors() { # FOLDER
     local name
     cp "$files/java-plugins/pom.xml" "$1/pom.xml"
-    for name in file mirror debezium-postgres debezium-mariadb debezium-jdbc mongodb iceberg; do
+    for name in file mirror debezium-postgres debezium-mysql debezium-mariadb debezium-jdbc mongodb iceberg; do
         MAVEN_OPTS="${MAVEN_OPTS:-} -XX:TieredStopAtLevel=1" mvn -q -B -f "$1/pom.xml" -P "$name" \
             dependency:copy-dependencies -DincludeScope=runtime "-DoutputDirectory=$1/$name" || return
     done

@@ -1,8 +1,12 @@
 # shellcheck shell=bash
 # MariaDB from Debian's packages, with a row-based binary log. Users: root and app may do everything, cdc may replicate.
 # What is committed is handed to the kernel, not forced to disk: it survives a kill of the server, not of the machine.
+# TOWPATH_MYSQL_OPTIONS holds further options, separated by spaces, which override the ones here.
 
 about="MariaDB, root or app/secret"
+
+server_id=1
+read -r -a further_options <<<"${TOWPATH_MYSQL_OPTIONS:-}"
 
 fetch() {
     need_command mariadbd mariadb-server-core
@@ -20,10 +24,10 @@ launch() {
         "${unprivileged[@]}" "$(command -v mariadbd)" --no-defaults --datadir="$data/db"
         --socket=socket --pid-file="$data/pid" --port="$(port main)" --bind-address=127.0.0.1 --skip-name-resolve
         --character-set-server=utf8mb4
-        --server-id=1 --log-bin=binlog --binlog-format=ROW --binlog-row-image=FULL --binlog-row-metadata=FULL
-        --gtid-strict-mode=ON
+        --server-id="$server_id" --log-bin=binlog --binlog-format=ROW --binlog-row-image=FULL --binlog-row-metadata=FULL
+        --gtid-strict-mode=ON --log-slave-updates --relay-log=relay
         --innodb-buffer-pool-size=64M --innodb-log-file-size=16M --innodb-flush-log-at-trx-commit=2 --sync-binlog=0
-        --skip-innodb-doublewrite
+        --skip-innodb-doublewrite "${further_options[@]}"
     )
 }
 
@@ -43,13 +47,6 @@ populate() {
             ON *.* TO 'cdc'@'%'"
 }
 
-addresses() {
-    cat <<END
-MARIADB_HOST=127.0.0.1
-MARIADB_PORT=$(port main)
-MARIADB_USER=app
-MARIADB_PASSWORD=secret
-END
-}
+addresses() { database_addresses MARIADB; }
 
 tool() { sql "$@"; } # CLIENT_ARG...

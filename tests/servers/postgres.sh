@@ -76,13 +76,8 @@ populate() {
 }
 
 postgres_addresses() { # PREFIX
-    cat <<END
-$1_HOST=127.0.0.1
-$1_PORT=$(port main)
-$1_USER=app
-$1_PASSWORD=secret
-$1_DATABASE=app
-END
+    database_addresses "$1"
+    echo "$1_DATABASE=app"
 }
 
 addresses() { postgres_addresses POSTGRES; }

@@ -29,6 +29,12 @@
       </dependencies>
     </profile>
     <profile>
+      <id>debezium-mysql</id>
+      <dependencies>
+        <dependency><groupId>io.debezium</groupId><artifactId>debezium-connector-mysql</artifactId><version>3.7.1.Final</version></dependency>
+      </dependencies>
+    </profile>
+    <profile>
       <id>debezium-mariadb</id>
       <dependencies>
         <dependency><groupId>io.debezium</groupId><artifactId>debezium-connector-mariadb</artifactId><version>3.7.1.Final</version></dependency>

@@ -5,6 +5,7 @@
 #   needs=()          services that must be ready before it starts
 #   ports=(main)      labels of the ports it listens on
 #   stop_signal       what asks it to end (TERM)
+#   discard_signal    what ends it before its data is deleted (the same)
 #   start_deadline_s  how long it may take to be ready (180)
 #   fetch             gets packages, jars and tools; quick when they are there
 #   prepare           makes what a first start needs in $data
@@ -24,12 +25,22 @@ load() { # NAME
     dir="$TOWPATH_SERVICES_DIR/$service"
     data="$dir/data"
     log="$dir/log"
-    about="" needs=() ports=(main) stop_signal=TERM start_deadline_s=180
+    about="" needs=() ports=(main) stop_signal=TERM discard_signal="" start_deadline_s=180
     prepare() { :; }
     populate() { :; }
     tool() { die "has no command-line client here"; }
     # shellcheck source=/dev/null
     source "$files/$service.sh"
+}
+
+# What `addresses` prints for a database server with the user app.
+database_addresses() { # PREFIX
+    cat <<END
+$1_HOST=127.0.0.1
+$1_PORT=$(port main)
+$1_USER=app
+$1_PASSWORD=secret
+END
 }
 
 lock() {
@@ -102,6 +113,7 @@ restart() {
 
 # Stops the service and forgets it: its data, its ports, its log.
 discard() {
+    stop_signal=${discard_signal:-$stop_signal}
     stop
     release_ports
     rm -rf "$dir"

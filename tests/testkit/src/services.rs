@@ -19,6 +19,8 @@ pub use addresses::{Collector, Database, SecureKafka, SecureSearch};
 /// The timeout for a `tests/services` command. It is long because the first start of a server downloads it.
 const COMMAND_DEADLINE: Duration = Duration::from_secs(15 * 60);
 
+const MYSQL_OPTIONS: &str = "TOWPATH_MYSQL_OPTIONS";
+
 /// A server that `tests/services` knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Service {
@@ -30,6 +32,12 @@ pub enum Service {
     /// The Java Kafka Connect runtime.
     Connect,
     MariaDb,
+    /// A replica of `MariaDb`, which it starts too. For [private](Services::private) servers.
+    MariaDbReplica,
+    /// MySQL 8.4 with GTIDs. It is optional.
+    MySql,
+    /// A replica of `MySql`, which it starts too. For [private](Services::private) servers.
+    MySqlReplica,
     Postgres,
     /// The primary of `PostgresStandby`.
     PostgresPrimary,
@@ -63,6 +71,9 @@ impl Service {
             Self::Kdc => "kdc",
             Self::Connect => "connect",
             Self::MariaDb => "mariadb",
+            Self::MariaDbReplica => "mariadb-replica",
+            Self::MySql => "mysql",
+            Self::MySqlReplica => "mysql-replica",
             Self::Postgres => "postgres",
             Self::PostgresPrimary => "postgres-primary",
             Self::PostgresStandby => "postgres-standby",
@@ -114,8 +125,8 @@ pub struct Services {
     folder: PathBuf,
     addresses: BTreeMap<String, String>,
     private: Option<TempDir>,
-    /// Additional lines for the broker's configuration.
-    kafka_configuration: Option<String>,
+    /// An environment variable that configures the servers, and its value.
+    configuration: Option<(&'static str, String)>,
 }
 
 impl Services {
@@ -128,7 +139,7 @@ impl Services {
             folder: shared_folder(),
             addresses: addresses::of_environment(),
             private: None,
-            kafka_configuration: None,
+            configuration: None,
         };
         if !needed
             .iter()
@@ -148,7 +159,7 @@ impl Services {
             folder: shared_folder(),
             addresses: BTreeMap::new(),
             private: None,
-            kafka_configuration: None,
+            configuration: None,
         };
         match shared.run(&arguments).await {
             Ok(_) => Ok(true),
@@ -164,12 +175,24 @@ impl Services {
 
     /// A [private](Self::private) Kafka with additional lines in its configuration.
     pub async fn private_kafka(configuration: &str) -> Result<Self, ServicesError> {
-        Self::start_private(&[Service::Kafka], Some(configuration.to_owned())).await
+        let configuration = ("TOWPATH_KAFKA_CONFIGURATION", configuration.to_owned());
+        Self::start_private(&[Service::Kafka], Some(configuration)).await
+    }
+
+    /// [Private](Self::private) servers, where MySQL, MariaDB and their replicas get additional command-line options,
+    /// separated by spaces.
+    pub async fn private_mysql(needed: &[Service], options: &str) -> Result<Self, ServicesError> {
+        Self::start_private(needed, Some((MYSQL_OPTIONS, options.to_owned()))).await
+    }
+
+    /// Replaces the options of [`Self::private_mysql`] for later starts and restarts.
+    pub fn set_mysql_options(&mut self, options: &str) {
+        self.configuration = Some((MYSQL_OPTIONS, options.to_owned()));
     }
 
     async fn start_private(
         needed: &[Service],
-        kafka_configuration: Option<String>,
+        configuration: Option<(&'static str, String)>,
     ) -> Result<Self, ServicesError> {
         let shared = shared_folder();
         let made = std::fs::create_dir_all(&shared)
@@ -182,7 +205,7 @@ impl Services {
             folder: folder.path().to_owned(),
             addresses: BTreeMap::new(),
             private: Some(folder),
-            kafka_configuration,
+            configuration,
         };
         services.up(needed).await?;
         Ok(services)
@@ -230,8 +253,8 @@ impl Services {
             .args(arguments)
             .env("TOWPATH_SERVICES_DIR", &self.folder)
             .kill_on_drop(true);
-        if let Some(configuration) = &self.kafka_configuration {
-            command.env("TOWPATH_KAFKA_CONFIGURATION", configuration);
+        if let Some((variable, value)) = &self.configuration {
+            command.env(variable, value);
         }
         if self.private.is_some() {
             for variable in fixed_ports() {

@@ -81,6 +81,18 @@ impl Services {
         self.database("MARIADB")
     }
 
+    pub fn mariadb_replica(&self) -> Database {
+        self.database("MARIADB_REPLICA")
+    }
+
+    pub fn mysql(&self) -> Database {
+        self.database("MYSQL")
+    }
+
+    pub fn mysql_replica(&self) -> Database {
+        self.database("MYSQL_REPLICA")
+    }
+
     /// The PostgreSQL server. Its user owns the database `app` and may create others.
     pub fn postgres(&self) -> Database {
         self.database("POSTGRES")
@@ -165,6 +177,9 @@ fn variables(service: Service) -> &'static [&'static str] {
         Service::Kdc => &["KDC_FOLDER"],
         Service::Connect => &["CONNECT_URL"],
         Service::MariaDb => &["MARIADB_HOST", "MARIADB_PORT", "MARIADB_USER", "MARIADB_PASSWORD"],
+        Service::MariaDbReplica => &["MARIADB_REPLICA_PORT"],
+        Service::MySql => &["MYSQL_HOST", "MYSQL_PORT", "MYSQL_USER", "MYSQL_PASSWORD"],
+        Service::MySqlReplica => &["MYSQL_REPLICA_PORT"],
         Service::Postgres => &[
             "POSTGRES_HOST",
             "POSTGRES_PORT",
