@@ -17,10 +17,13 @@ mod notifications;
 mod release;
 pub mod requests;
 mod reselect;
+pub mod schemas;
 mod settings;
 pub mod signals;
 mod source;
 mod table;
+pub mod temporal;
+pub mod text;
 mod transactions;
 
 pub use batch::Batch;

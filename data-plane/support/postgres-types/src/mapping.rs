@@ -1,6 +1,7 @@
 //! Chooses the representation of a type's values, from the type and the settings.
 
-use towpath_cdc::modes::{BinaryMode, DecimalMode, TimeMode};
+use towpath_cdc::modes::{BinaryMode, DecimalMode};
+use towpath_cdc::temporal::Unit;
 
 use crate::TypeOptions;
 use crate::size::{ANY_NUMERIC, Size};
@@ -58,17 +59,6 @@ pub(crate) enum Kind {
         delimiter: u8,
         allows_null: bool,
     },
-}
-
-/// How a date or time is represented. Dates count days in all of `Millis`, `Micros` and `Nanos`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Unit {
-    Millis,
-    Micros,
-    Nanos,
-    /// Kafka Connect's own logical types.
-    Connect,
-    Iso,
 }
 
 /// The finite dates and timestamps that stand for the infinite ones.
@@ -143,7 +133,6 @@ impl Kind {
 
     fn of_base(name: &str, size: Size, options: &TypeOptions) -> Option<Self> {
         let modes = &options.modes;
-        let as_micros = modes.time == TimeMode::AdaptiveTimeMicroseconds;
         let scale = u16::try_from(size.scale).unwrap_or_default();
         let infinities = if options.is_since_3(7) {
             Infinities::Current
@@ -176,10 +165,9 @@ impl Kind {
                 modes.decimal,
                 i16::try_from(options.money_scale).unwrap_or(i16::MAX),
             ),
-            "date" => Self::Date(unit(modes.time, 0), infinities),
-            "time" if as_micros => Self::Time(Unit::Micros),
-            "time" => Self::Time(unit(modes.time, scale)),
-            "timestamp" => Self::Timestamp(unit(modes.time, scale), infinities),
+            "date" => Self::Date(Unit::new(modes.time, 0), infinities),
+            "time" => Self::Time(Unit::for_time(modes.time, scale)),
+            "timestamp" => Self::Timestamp(Unit::new(modes.time, scale), infinities),
             "timetz" => Self::ZonedTime,
             "timestamptz" => Self::ZonedTimestamp {
                 digits: usize::from(scale),
@@ -209,15 +197,5 @@ impl Kind {
             "line" => Self::Shape(Shape::Line),
             _ => return None,
         })
-    }
-}
-
-fn unit(mode: TimeMode, digits: u16) -> Unit {
-    match mode {
-        TimeMode::Adaptive | TimeMode::AdaptiveTimeMicroseconds if digits <= 3 => Unit::Millis,
-        TimeMode::Adaptive | TimeMode::AdaptiveTimeMicroseconds | TimeMode::Microseconds => Unit::Micros,
-        TimeMode::Nanoseconds => Unit::Nanos,
-        TimeMode::Connect => Unit::Connect,
-        TimeMode::IsoString => Unit::Iso,
     }
 }

@@ -13,6 +13,7 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 use bytestring::ByteString;
+use towpath_cdc::text::share;
 use towpath_connect::{SchemaRef, Struct, Value};
 
 use crate::ValueError;
@@ -59,16 +60,6 @@ pub(crate) fn value(kind: &Kind, schema: &SchemaRef, text: &[u8], buffer: &Bytes
         Kind::Array {
             element, delimiter, ..
         } => array::parse(element, *delimiter, schema, text, buffer),
-    }
-}
-
-/// Returns `text` as a slice of `buffer` if it lies in it, and as a copy otherwise.
-#[inline]
-fn share(text: &[u8], buffer: &Bytes) -> Bytes {
-    let start = text.as_ptr().addr().wrapping_sub(buffer.as_ptr().addr());
-    match start.checked_add(text.len()) {
-        Some(end) if end <= buffer.len() => buffer.slice(start..end),
-        _ => Bytes::copy_from_slice(text),
     }
 }
 

@@ -3,10 +3,11 @@
 use bytes::Bytes;
 use md5::{Digest, Md5};
 use towpath_cdc::modes::DecimalMode;
+use towpath_cdc::temporal::Unit;
 use towpath_connect::{Map, Schema, SchemaRef, Type, Value};
 
 use crate::ValueError;
-use crate::mapping::{Kind, Shape, Unit};
+use crate::mapping::{Kind, Shape};
 use crate::parse::{self, geometry, hstore};
 
 /// The value for an unchanged TOAST value, or `None` if the schema cannot hold a placeholder.

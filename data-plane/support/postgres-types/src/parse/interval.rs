@@ -1,10 +1,11 @@
 //! Parses intervals in the `postgres` style, such as `1 year -2 mons +3 days 04:05:06.7`.
 
+use towpath_cdc::temporal::Reader;
+use towpath_cdc::text::split_sign;
 use towpath_connect::Value;
 
 use super::Parsed;
-use super::number::{integer, split_sign};
-use super::temporal::Reader;
+use super::number::integer;
 use crate::ValueError;
 
 const DAYS_PER_MONTH: f64 = 365.25 / 12.0;
