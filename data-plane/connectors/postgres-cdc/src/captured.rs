@@ -4,8 +4,8 @@ use bytes::Bytes;
 use bytestring::ByteString;
 use towpath_cdc::modes::FailureMode;
 use towpath_cdc::{CommonSettings, Layout, Row, Table, intern};
-use towpath_connect::{ConnectorError, Result, SchemaRef, Value};
-use towpath_postgres_types::{Converter, Described, ValueError};
+use towpath_connect::{Result, SchemaRef, Value};
+use towpath_postgres_types::{Converter, Described};
 use towpath_postgres_wire::{Cell, Tuple};
 
 pub(crate) struct Captured {
@@ -76,31 +76,13 @@ impl Captured {
             };
             values.push(match converted {
                 Ok(value) => value,
-                Err(error) => self.replace(values.len(), &error)?,
+                Err(error) => {
+                    self.on_failure
+                        .replace_value(&self.table, &self.layout, values.len(), &error)?
+                }
             });
         }
         self.layout.row(values)
-    }
-
-    /// Applies `event.converting.failure.handling.mode` to a value that could not be converted.
-    #[cold]
-    fn replace(&self, index: usize, error: &ValueError) -> Result<Value> {
-        let (table, column) = (&self.table.id, &self.table.columns[index]);
-        let (name, kind) = (&column.name, &column.type_name);
-        let schema = column.schema.as_ref();
-        let may_be_null =
-            schema.is_none_or(|schema| schema.is_optional() || schema.default_value().is_some());
-        // A null or a default in the key would make the record replace another row.
-        if self.on_failure == FailureMode::Fail || !may_be_null || self.layout.is_key_column(index) {
-            return Err(ConnectorError::data(format!(
-                "a value of the column {table}.{name} ({kind}) cannot be converted: {error}; choose another handling \
-                 mode for the type, exclude the column, or skip such rows with `event.processing.failure.handling.mode=warn`"
-            )));
-        }
-        if self.on_failure == FailureMode::Warn {
-            tracing::warn!(%table, column = name, %error, "a value cannot be converted, so it becomes null");
-        }
-        Ok(Value::Null)
     }
 }
 

@@ -6,25 +6,22 @@
 //! transaction that was already streamed is visible.
 
 mod backfills;
-pub(crate) mod blocking;
 mod chunks;
-mod signals;
 pub(crate) mod visibility;
 
 use std::time::Duration;
 
 use tokio::time::Instant;
-use towpath_cdc::requests::Cursor;
+use towpath_cdc::requests::Unreadable;
 use towpath_cdc::{Batch, Change, Marker};
 use towpath_connect::{ErrorKind, Result};
 use towpath_postgres_wire::{Lsn, Tuple};
-use tracing::{info, warn};
+use tracing::warn;
 
 pub(crate) use self::backfills::check_backfills;
-use self::chunks::{Chunk, Reader, Unreadable};
+use self::chunks::{Chunk, Reader};
 use self::visibility::Until;
 use crate::records::Records;
-use crate::settings::Settings;
 use crate::stream::Stream;
 
 /// How long the stream runs before a chunk that could not be read is tried again.
@@ -44,7 +41,6 @@ pub(crate) struct OnDemand {
     is_blocking_prepared: bool,
     retry_at: Option<Instant>,
     waiting_since: Option<Instant>,
-    file_read_at: Option<Instant>,
 }
 
 /// A chunk that waits for its place in the stream, or is being emitted.
@@ -66,7 +62,10 @@ impl OnDemand {
         batch: &mut Batch,
         deadline: Instant,
     ) -> Result<bool> {
-        self.read_file(&stream.database.settings, records).await;
+        records
+            .requests
+            .poll_file(&stream.database.settings.common.signals)
+            .await;
         while records.requests.has_work() {
             if self.window.is_some() {
                 if !self.is_window_due(stream, records, batch, deadline).await?
@@ -97,23 +96,20 @@ impl OnDemand {
         stream.read(records, batch, deadline).await.map(|()| false)
     }
 
-    async fn read_file(&mut self, settings: &Settings, records: &mut Records) {
-        let signals = &settings.common.signals;
-        if signals.file.is_some()
-            && self
-                .file_read_at
-                .is_none_or(|at| at.elapsed() >= signals.poll_interval)
-        {
-            self.file_read_at = Some(Instant::now());
-            records.requests.receive(signals.take_from_file().await);
-        }
-    }
-
     /// Does the next piece of work between two transactions. Returns whether a blocking snapshot can start now.
     async fn step(&mut self, stream: &mut Stream, records: &mut Records) -> Result<bool> {
         let (database, gate) = (&mut stream.database, stream.gate.get_or_insert_default());
         if !records.requests.signals.is_empty() {
-            signals::carry_out(database, records).await?;
+            let (tables, signals) = (
+                database.captured_tables().await?,
+                &database.settings.common.signals,
+            );
+            let tables = tables.iter().filter(|table| !signals.is_table(&table.id));
+            let captured: Vec<_> = tables.map(|table| table.id.to_string()).collect();
+            let position = records.position.lsn.to_string();
+            records
+                .requests
+                .carry_out(&captured, &position, &mut records.notifier);
             // A cancellation can put another blocking snapshot first.
             self.is_blocking_prepared = false;
             if records.requests.cursor.signature.is_none() {
@@ -245,7 +241,9 @@ impl OnDemand {
             records.requests.refresh();
             batch.set_offset(records.offset());
             if is_done {
-                report_chunk(&reader.captured.layout.name, records);
+                records
+                    .requests
+                    .report_chunk(&reader.captured.layout.name, &mut records.notifier);
             }
         }
         if is_done && self.window.take().is_some_and(|window| window.is_last) {
@@ -255,39 +253,7 @@ impl OnDemand {
     }
 
     fn finish_table(&mut self, status: &str, records: &mut Records) {
-        let (requests, notifier) = (&mut records.requests, &mut records.notifier);
-        let (names, rows) = (requests.names(), requests.cursor.rows);
-        let Some(table) = names.first() else { return };
-        info!(
-            table,
-            rows, status, "the incremental snapshot of the table has ended"
-        );
-        let data = [
-            ("scanned_collection", table.as_str()),
-            ("data_collections", &names.join(",")),
-            ("total_rows_scanned", &rows.to_string()),
-            ("status", status),
-        ];
-        notifier.incremental(requests.correlation_id.as_deref(), "TABLE_SCAN_COMPLETED", &data);
-        requests.queue.remove(0);
-        if requests.queue.is_empty() {
-            notifier.incremental(requests.correlation_id.take().as_deref(), "COMPLETED", &[]);
-        }
-        (self.reader, requests.cursor) = (None, Cursor::default());
-        requests.refresh();
+        records.requests.finish_table(status, &mut records.notifier);
+        self.reader = None;
     }
-}
-
-fn report_chunk(table: &str, records: &mut Records) {
-    let requests = &records.requests;
-    let key = |key: &Option<Vec<String>>| key.as_deref().unwrap_or_default().join(",");
-    let data = [
-        ("current_collection_in_progress", table),
-        ("data_collections", &requests.names().join(",")),
-        ("maximum_key", &key(&requests.cursor.maximum)),
-        ("last_processed_key", &key(&requests.cursor.after)),
-    ];
-    records
-        .notifier
-        .incremental(requests.correlation_id.as_deref(), "IN_PROGRESS", &data);
 }

@@ -4,7 +4,7 @@ use bytestring::ByteString;
 use towpath_cdc::modes::FailureMode;
 use towpath_cdc::requests::Requests;
 use towpath_cdc::{Batch, Change, Emitter, Marker, Notifier, SourceBlock, intern};
-use towpath_connect::{ConnectorError, ErrorKind, OffsetMap, Result, Schema, Type, Value};
+use towpath_connect::{ConnectorError, OffsetMap, Result, Schema, Type, Value};
 use towpath_postgres_wire::Lsn;
 
 use crate::captured::Captured;
@@ -131,15 +131,7 @@ impl Records {
         let place = lsn.map_or("a row of the snapshot".to_owned(), |lsn| {
             format!("the change at {lsn}")
         });
-        if error.kind() != ErrorKind::Data || self.on_failure == FailureMode::Fail {
-            return Err(
-                ConnectorError::new(error.kind(), format!("failed to process {place}")).with_source(error),
-            );
-        }
-        if self.on_failure == FailureMode::Warn {
-            tracing::warn!(%error, "skipped {place}");
-        }
-        Ok(())
+        self.on_failure.tolerate(error, &place)
     }
 }
 

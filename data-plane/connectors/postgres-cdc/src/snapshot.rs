@@ -3,9 +3,7 @@
 //! A snapshot that resumes sees a newer state than the one it began with. The stream still starts at the original
 //! position, so it repeats the changes in between, and the last record of each key is correct.
 
-mod parts;
 mod plan;
-mod progress;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,15 +11,13 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::select_all;
 use tokio::time::{Instant, timeout_at};
-use towpath_cdc::{Batch, Metrics, Notifier};
+use towpath_cdc::snapshot::{Parts, Progress, Range, RowSink};
+use towpath_cdc::{Batch, Change, Marker, Metrics, Notifier};
 use towpath_connect::{ConnectorError, OffsetMap, Result};
-use towpath_postgres_wire::{Connection, Error, Fetched, quote_literal};
+use towpath_postgres_wire::{Connection, Error, Fetched, Tuple, quote_literal};
 
-use self::parts::{Output, Parts};
 use self::plan::TableRead;
 pub(crate) use self::plan::row_filters;
-pub(crate) use self::progress::Progress;
-use self::progress::Range;
 use crate::database::{Database, UNDEFINED_TABLE, joined, quoted};
 use crate::records::Records;
 use crate::settings::Settings;
@@ -32,7 +28,8 @@ const NO_JIT: &str = "SET LOCAL jit = off";
 
 pub(crate) struct Snapshot {
     settings: Arc<Settings>,
-    parts: Parts,
+    tables: Vec<TableRead>,
+    parts: Parts<Tuple>,
     readers: Vec<Reader>,
     /// How long the task has waited since a connection last delivered anything.
     silence: Duration,
@@ -42,6 +39,35 @@ struct Reader {
     connection: Connection,
     /// The part that the connection is reading.
     part: Option<usize>,
+}
+
+/// Where a snapshot's records go.
+struct Output<'a> {
+    tables: &'a mut [TableRead],
+    records: &'a mut Records,
+    batch: &'a mut Batch,
+    /// The offset at the start of the batch, which is safe for each of its records.
+    offset: &'a OffsetMap,
+}
+
+impl RowSink<Tuple> for Output<'_> {
+    #[inline]
+    fn emit(&mut self, table: usize, row: &Tuple, marker: Marker) -> Result<()> {
+        let table = &self.tables[table];
+        match table.convert(row) {
+            Ok(converted) => {
+                self.records
+                    .emit(&table.captured, Change::Read(converted), marker, self.batch)?;
+                self.batch.set_offset(self.offset.clone());
+            }
+            Err(error) => {
+                self.records.tolerate(error, None)?;
+                self.records.emitter.counts.erroneous_rows += 1;
+            }
+        }
+        self.batch.add_bytes(row.byte_len());
+        Ok(())
+    }
 }
 
 impl Snapshot {
@@ -72,19 +98,14 @@ impl Snapshot {
             let sql = format!("{limit_lock_waits}; LOCK TABLE {names} IN ACCESS SHARE MODE");
             database.connection.query(&sql).await?;
         }
-        let parts = Parts::new(
-            plan::plan(&mut database, &tables, progress, records.source.schema()).await?,
-            progress,
-        );
+        let planned = plan::plan(&mut database, &tables, progress, records.source.schema()).await?;
+        let (plans, reads) = planned.into_iter().unzip();
+        let parts = Parts::new(plans, progress);
         let estimates = tables
             .iter()
             .map(|table| u64::try_from(table.estimated_rows).unwrap_or_default());
-        metrics.start_snapshot(
-            parts.table_names(),
-            progress.done.len(),
-            estimates.fold(0, u64::saturating_add),
-        );
-        let count = settings.common.snapshot.connections.min(parts.len());
+        parts.report_start(metrics, estimates.fold(0, u64::saturating_add));
+        let count = settings.common.snapshot.connections.min(parts.count());
         let mut connections = Vec::new();
         if count > 1 {
             // One connection can queue behind DDL that waits for another one. The server cannot detect that deadlock.
@@ -111,6 +132,7 @@ impl Snapshot {
         );
         Ok(Self {
             settings,
+            tables: reads,
             parts,
             readers: connections
                 .into_iter()
@@ -133,6 +155,7 @@ impl Snapshot {
         deadline: Instant,
     ) -> Result<bool> {
         let mut output = Output {
+            tables: &mut self.tables,
             records,
             batch,
             offset: &offset.to_shared(),
@@ -180,14 +203,12 @@ impl Snapshot {
     }
 
     pub(crate) fn progress(&self) -> Progress {
-        self.parts.progress()
+        self.parts
+            .progress(&|table, row| self.tables[table].key.as_ref()?.of(row))
     }
 
     pub(crate) fn report(&self, metrics: &Metrics, notifier: &mut Notifier) {
-        self.parts.report(metrics);
-        if notifier.is_enabled() {
-            notifier.tables(&self.parts.scans());
-        }
+        self.parts.report(metrics, notifier);
     }
 
     pub(crate) async fn close(self) {
@@ -216,22 +237,26 @@ impl Reader {
     }
 
     /// Emits the rows that have been received, and starts further parts, until the batch is full.
-    async fn drain(&mut self, parts: &mut Parts, output: &mut Output<'_>) -> Result<()> {
+    async fn drain(&mut self, parts: &mut Parts<Tuple>, output: &mut Output<'_>) -> Result<()> {
         while !output.batch.is_full() {
             let Some(part) = self.part else {
                 let Some((part, table, range)) = parts.start_next() else {
                     break;
                 };
-                self.begin(table, range).await?;
+                self.begin(&output.tables[table], range).await?;
                 self.part = Some(part);
                 continue;
             };
+            let table = &mut output.tables[parts.table_of(part)];
             match self
                 .connection
                 .try_next_row()
-                .map_err(|error| unreadable(parts.table_name(part), error))?
+                .map_err(|error| unreadable(&table.captured.layout.name, error))?
             {
-                Fetched::Row(row) => parts.row(part, row, self.connection.column_names(), output)?,
+                Fetched::Row(row) => {
+                    table.match_columns(self.connection.column_names());
+                    parts.row(part, row, output)?;
+                }
                 Fetched::Pending => break,
                 Fetched::End => {
                     self.part = None;

@@ -3,6 +3,7 @@
 
 mod batch;
 mod emitter;
+mod failures;
 pub mod filter;
 mod heartbeat;
 mod intern;
@@ -20,6 +21,7 @@ mod reselect;
 pub mod schemas;
 mod settings;
 pub mod signals;
+pub mod snapshot;
 mod source;
 mod table;
 pub mod temporal;

@@ -2,14 +2,20 @@
 //!
 //! A signal is part of every offset from its arrival until it has been carried out, so a restart cannot lose it.
 
+mod actions;
+mod blocking;
+mod incremental;
+
 use std::collections::BTreeMap;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 use towpath_connect::{ConnectorError, OffsetMap, OffsetValue, Result};
 
+pub use self::incremental::{MAX_CHUNK_BYTES, Unreadable};
 use crate::java_key::{self, JavaType};
-use crate::signals::Signal;
+use crate::signals::{Signal, SignalSettings};
 
 const COLLECTIONS: &str = "incremental_snapshot_collections";
 const LAST_KEY: &str = "incremental_snapshot_primary_key";
@@ -36,6 +42,7 @@ pub struct Requests {
     pub correlation_id: Option<String>,
     pub blocking: Vec<Blocking>,
     fields: Vec<(&'static str, OffsetValue)>,
+    file_read_at: Option<Instant>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -152,6 +159,7 @@ impl Requests {
             correlation_id: text(offset, CORRELATION_ID).map(str::to_owned),
             blocking: parsed(offset, BLOCKING)?.unwrap_or_default(),
             fields: Vec::new(),
+            file_read_at: None,
         };
         requests.refresh();
         Ok(requests)
@@ -165,6 +173,18 @@ impl Requests {
         if !signals.is_empty() {
             self.signals.extend(signals);
             self.refresh();
+        }
+    }
+
+    /// Receives the signals in `signal.file`, unless it was read within `signal.poll.interval.ms`.
+    pub async fn poll_file(&mut self, settings: &SignalSettings) {
+        if settings.file.is_some()
+            && self
+                .file_read_at
+                .is_none_or(|at| at.elapsed() >= settings.poll_interval)
+        {
+            self.file_read_at = Some(Instant::now());
+            self.receive(settings.take_from_file().await);
         }
     }
 

@@ -26,6 +26,14 @@ pub struct Table {
     pub key: Vec<usize>,
 }
 
+impl Table {
+    /// For each column, its index among the names of a query's result.
+    pub fn positions_in(&self, names: &[String]) -> Vec<Option<usize>> {
+        let position = |column: &Column| names.iter().position(|name| *name == column.name);
+        self.columns.iter().map(position).collect()
+    }
+}
+
 #[derive(Clone, Debug, PartialEq)]
 pub struct Column {
     pub name: String,

@@ -2,13 +2,11 @@
 
 use std::sync::Arc;
 
-use towpath_cdc::requests::{Collection, Requests};
-use towpath_cdc::signals::Action;
+use towpath_cdc::requests::Requests;
 use towpath_connect::{ConfigMap, ConnectorError, OffsetMap, Result};
 use towpath_postgres_wire::{quote_identifier, quote_literal};
 
 use super::chunks::Reader;
-use super::signals::collections;
 use crate::database::{Database, is_true, quoted};
 use crate::position::Position;
 use crate::records::Records;
@@ -16,7 +14,7 @@ use crate::settings::{Creation, Settings};
 
 /// Fails if an offset is malformed, requests a backfill that the task would have to skip, or cancels nothing.
 pub(crate) async fn check_backfills(config: &ConfigMap, offset: &OffsetMap) -> Result<()> {
-    let wanted = wanted_tables(&Requests::from_offset(offset)?)?;
+    let wanted = Requests::from_offset(offset)?.pending_backfills()?;
     if wanted.is_empty() {
         return Ok(());
     }
@@ -36,43 +34,6 @@ pub(crate) async fn check_backfills(config: &ConfigMap, offset: &OffsetMap) -> R
     }
     database.connection.close().await;
     Ok(())
-}
-
-/// The tables of the backfills that have not started and are not canceled.
-fn wanted_tables(requests: &Requests) -> Result<Vec<Collection>> {
-    let (mut wanted, mut unfinished) = (Vec::new(), requests.names());
-    unfinished.extend(
-        requests
-            .blocking
-            .iter()
-            .flat_map(|request| request.tables.clone()),
-    );
-    for signal in &requests.signals {
-        match signal.action() {
-            Ok(Action::Backfill(backfill)) => {
-                unfinished.extend(backfill.tables.clone());
-                wanted.extend(collections(&signal.id, backfill));
-            }
-            Ok(Action::Incremental(scope) | Action::Blocking(scope)) => unfinished.extend(scope.select(&[])),
-            Ok(Action::Cancel(cancellation)) => {
-                if unfinished.is_empty() {
-                    return Err(ConnectorError::config(
-                        "there is no unfinished backfill to cancel",
-                    ));
-                }
-                if let Some(name) = cancellation.tables.iter().find(|name| !unfinished.contains(name)) {
-                    return Err(ConnectorError::config(format!(
-                        "the table {name} has no unfinished backfill to cancel; these tables have one: {}",
-                        unfinished.join(", ")
-                    )));
-                }
-                unfinished.retain(|name| !cancellation.covers(name));
-                wanted.retain(|collection| !cancellation.covers(&collection.name));
-            }
-            _ => {}
-        }
-    }
-    Ok(wanted)
 }
 
 /// The backfilled rows of a table that is not published would never be updated or deleted.

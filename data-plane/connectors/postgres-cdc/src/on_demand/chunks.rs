@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
+use towpath_cdc::Column;
 use towpath_cdc::java_key::JavaType;
-use towpath_cdc::requests::{Collection, Cursor};
-use towpath_cdc::{Column, Table};
+use towpath_cdc::requests::{Collection, Cursor, MAX_CHUNK_BYTES, Unreadable};
 use towpath_connect::{ConnectorError, Result, SchemaRef};
 use towpath_postgres_wire::{Connection, Error, Fetched, Tuple, quote_identifier, quote_literal};
 
@@ -21,8 +21,6 @@ const BEGIN: &str =
     "BEGIN ISOLATION LEVEL READ COMMITTED READ ONLY; SET LOCAL lock_timeout = 200; SET LOCAL jit = off";
 const LOCK_NOT_AVAILABLE: &str = "55P03";
 const QUERY_CANCELED: &str = "57014";
-/// A chunk ends with the row that reaches this size. Queries aim for half of it, so that few have to be abandoned.
-const MAX_CHUNK_BYTES: usize = 16 << 20;
 
 pub(super) struct Reader {
     pub(super) oid: u32,
@@ -56,22 +54,6 @@ pub(super) enum Chunk {
     Locked,
 }
 
-/// Why a table cannot be read.
-pub(super) struct Unreadable {
-    /// The `status` of the notification.
-    pub(super) status: &'static str,
-    pub(super) error: ConnectorError,
-}
-
-impl From<ConnectorError> for Unreadable {
-    fn from(error: ConnectorError) -> Self {
-        Self {
-            status: "SQL_EXCEPTION",
-            error,
-        }
-    }
-}
-
 impl Reader {
     pub(super) async fn open(
         database: &mut Database,
@@ -97,7 +79,7 @@ impl Reader {
             .describe_tables(&mut database.connection, &[listed])
             .await?;
         let captured = Captured::new(described.pop().ok_or_else(unknown)?, &settings.common, source)?;
-        let key = key_of(&captured.table, request, &settings)?;
+        let key = request.key_of(&captured.table, &settings.common.filters)?;
         let filters = [
             request.condition.clone(),
             row_filters(database).await?.remove(&id),
@@ -377,38 +359,6 @@ fn definition(oid: u32) -> String {
         "(SELECT {oid}::regclass::text || pg_catalog.string_agg(pg_catalog.concat_ws(' ', attname, atttypid, atttypmod, attnotnull), \
          ',' ORDER BY attnum) FROM pg_catalog.pg_attribute WHERE attrelid = {oid} AND attnum > 0)"
     )
-}
-
-/// The columns by which Debezium orders the table.
-fn key_of(table: &Table, request: &Collection, settings: &Settings) -> Result<Vec<usize>, Unreadable> {
-    let id = &table.id;
-    if let Some(name) = request
-        .surrogate_key
-        .as_deref()
-        .filter(|name| !name.trim().is_empty())
-    {
-        let find = |is_wanted: &dyn Fn(&str) -> bool| {
-            table.columns.iter().position(|column| is_wanted(&column.name))
-        };
-        let index =
-            find(&|column| column == name).or_else(|| find(&|column| column.eq_ignore_ascii_case(name)));
-        let missing = || {
-            ConnectorError::config(format!(
-                "the table {id} has no column `{name}` for `surrogate-key`"
-            ))
-        };
-        return Ok(vec![index.ok_or_else(missing)?]);
-    }
-    let key = settings.common.filters.key_of(table);
-    if key.is_empty() {
-        return Err(Unreadable {
-            status: "NO_PRIMARY_KEY",
-            error: ConnectorError::config(format!(
-                "the table {id} has no key; add a primary key, or name its key in `message.key.columns`"
-            )),
-        });
-    }
-    Ok(key)
 }
 
 /// The class of the JDBC driver's values.

@@ -1,14 +1,13 @@
 //! Decides which tables a snapshot reads, in which order and with which statements.
 
-use std::cmp::Reverse;
 use std::collections::HashMap;
 
-use towpath_cdc::{TableId, TableOrder};
+use towpath_cdc::snapshot::{Progress, Range, TablePlan, select_tables};
+use towpath_cdc::{Row, TableId};
 use towpath_connect::{ConnectorError, Result, SchemaRef};
 use towpath_postgres_types::ListedTable;
-use towpath_postgres_wire::{Tuple, quote_identifier, quote_literal};
+use towpath_postgres_wire::{Cell, Tuple, quote_identifier, quote_literal};
 
-use super::progress::{Progress, Range};
 use crate::captured::Captured;
 use crate::database::{Database, joined, parsed, quoted};
 
@@ -30,23 +29,21 @@ const RANGE_KEYS: &str = "SELECT i.indrelid, a.attname, pg_catalog.format('%s:%s
 
 /// How one table is read.
 pub(super) struct TableRead {
-    pub(super) oid: u32,
+    oid: u32,
     pub(super) captured: Captured,
-    /// The ranges that are left.
-    pub(super) ranges: Vec<Range>,
-    /// Whether a row has been emitted, before or after a restart.
-    pub(super) has_started: bool,
     /// `None` if the table is read as a whole.
     pub(super) key: Option<RangeKey>,
     /// The statement of `snapshot.select.statement.overrides`, whose columns are matched by name.
-    pub(super) custom_statement: Option<String>,
+    custom_statement: Option<String>,
+    /// For a custom statement, the index in its result of each of the table's columns.
+    cells: Option<Vec<Option<usize>>>,
     row_filter: Option<String>,
 }
 
 #[derive(Default)]
 pub(super) struct RangeKey {
     /// The names and types of the columns.
-    pub(super) signature: String,
+    signature: String,
     names: Vec<String>,
     /// The columns' indexes in a row.
     indexes: Vec<usize>,
@@ -66,6 +63,29 @@ impl RangeKey {
 }
 
 impl TableRead {
+    /// Notes the names in the statement's result.
+    #[inline]
+    pub(super) fn match_columns(&mut self, names: &[String]) {
+        if self.cells.is_none() && self.custom_statement.is_some() {
+            self.cells = Some(self.captured.table.positions_in(names));
+        }
+    }
+
+    #[inline]
+    pub(super) fn convert(&self, row: &Tuple) -> Result<Row> {
+        let Some(indexes) = &self.cells else {
+            return self.captured.row(row);
+        };
+        let cells: Vec<_> = row.cells().collect();
+        let cell = |index: &Option<usize>| {
+            index
+                .and_then(|index| cells.get(index).copied())
+                .unwrap_or(Cell::Null)
+        };
+        self.captured
+            .row_of(&mut indexes.iter().map(|index| (cell(index), row.buffer())))
+    }
+
     /// Locks the table, and returns a row if `ALTER TABLE` or `TRUNCATE` has replaced its storage since the snapshot began,
     /// or if another table has taken its name. The table would then appear empty.
     pub(super) fn rewrite_check(&self) -> Option<String> {
@@ -122,19 +142,10 @@ impl TableRead {
 /// The captured tables that the initial snapshot still has to read, in order.
 pub(crate) async fn initial_tables(database: &mut Database, progress: &Progress) -> Result<Vec<ListedTable>> {
     let mut tables = database.captured_tables().await?;
-    let common = &database.settings.common;
-    let wanted = &common.snapshot.tables;
-    tables.retain(|table| !common.signals.is_table(&table.id));
-    tables.retain(|table| {
-        !progress.done.contains(&table.oid) && (wanted.is_empty() || wanted.matches(&table.id.to_string()))
+    tables.retain(|table| !progress.is_done(table.oid.into()));
+    select_tables(&mut tables, &database.settings.common, |table| {
+        (&table.id, table.estimated_rows)
     });
-    match common.snapshot.order {
-        TableOrder::Listed => {
-            tables.sort_by_cached_key(|table| common.filters.tables.included.position(&table.id.to_string()));
-        }
-        TableOrder::Ascending => tables.sort_by_key(|table| table.estimated_rows),
-        TableOrder::Descending => tables.sort_by_key(|table| Reverse(table.estimated_rows)),
-    }
     Ok(tables)
 }
 
@@ -143,7 +154,7 @@ pub(super) async fn plan(
     tables: &[ListedTable],
     progress: &Progress,
     source: &SchemaRef,
-) -> Result<Vec<TableRead>> {
+) -> Result<Vec<(TablePlan, TableRead)>> {
     let settings = database.settings.clone();
     let snapshot = &settings.common.snapshot;
     let described = database
@@ -182,25 +193,32 @@ pub(super) async fn plan(
                 key.indexes = key.names.iter().map(index).collect::<Option<_>>()?;
                 Some(key)
             });
-        let left = progress.left.get(&listed.oid);
-        let left = left.filter(|left| key.as_ref().is_some_and(|key| key.signature == left.key));
+        let signature = key.as_ref().map(|key| key.signature.clone());
+        let left = signature
+            .as_ref()
+            .and_then(|key| progress.ranges_left(listed.oid.into(), key));
         let ranges = match (left, &key) {
-            (Some(left), _) => left.ranges.clone(),
+            (Some(left), _) => left.to_vec(),
             (None, Some(key)) if snapshot.connections > 1 && listed.bytes >= MIN_SPLIT_BYTES => {
                 split(database, listed, key).await?
             }
             _ => vec![Range::default()],
         };
-        reads.push(TableRead {
+        let plan = TablePlan {
+            id: listed.oid.into(),
+            name: captured.layout.name.clone(),
+            key: signature,
+            ranges,
+        };
+        let read = TableRead {
             oid: listed.oid,
-            has_started: left
-                .is_some_and(|left| left.ranges.first().is_some_and(|range| range.after.is_some())),
             row_filter: row_filters.remove(&listed.id),
             captured,
-            ranges,
             key,
             custom_statement,
-        });
+            cells: None,
+        };
+        reads.push((plan, read));
     }
     Ok(reads)
 }
@@ -265,14 +283,5 @@ async fn split(database: &mut Database, table: &ListedTable, key: &RangeKey) -> 
             .map(|index| parsed(row, index))
             .collect::<Option<Vec<String>>>()
     };
-    let mut bounds: Vec<_> = (1..count).filter_map(bound).collect();
-    bounds.dedup();
-    let mut after = None;
-    let ends = bounds.into_iter().map(Some).chain([None]);
-    Ok(ends
-        .map(|through| Range {
-            after: std::mem::replace(&mut after, through.clone()),
-            through,
-        })
-        .collect())
+    Ok(Range::between((1..count).filter_map(bound).collect()))
 }

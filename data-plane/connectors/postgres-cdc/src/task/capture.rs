@@ -6,19 +6,20 @@ use std::sync::Arc;
 
 use tokio::time::{Instant, sleep_until};
 use towpath_cdc::requests::Requests;
+use towpath_cdc::snapshot::Progress;
 use towpath_cdc::{Batch, Heartbeats, Metrics, SnapshotWhen};
 use towpath_connect::{ConnectorError, ErrorKind, OffsetMap, Result};
 use towpath_postgres_wire::Lsn;
 use tracing::{info, warn};
 
 use crate::database::{Database, UNDEFINED_TABLE};
-use crate::on_demand::{OnDemand, blocking};
+use crate::on_demand::OnDemand;
 use crate::position::Position;
 use crate::publication;
 use crate::records::Records;
 use crate::settings::Settings;
 use crate::slot::{self, Created, PendingSlot};
-use crate::snapshot::{Progress, Snapshot};
+use crate::snapshot::Snapshot;
 use crate::stream::Stream;
 
 pub(super) struct Capture {
@@ -70,21 +71,7 @@ impl Capture {
             transactions.restore(stored);
         }
         records.requests = stored.map(Requests::from_offset).transpose()?.unwrap_or_default();
-        let snapshot = match (
-            settings.common.snapshot.mode.when,
-            stored.and_then(Progress::from_offset),
-        ) {
-            (SnapshotWhen::Never, Some(_)) => {
-                warn!(
-                    "the snapshot was not completed, and `snapshot.mode` now skips it; the remaining rows are not read"
-                );
-                None
-            }
-            (_, Some(progress)) => Some(progress),
-            (SnapshotWhen::Always, None) => Some(Progress::default()),
-            (SnapshotWhen::Initially, None) => stored.is_none().then(Progress::default),
-            (SnapshotWhen::Never, None) => None,
-        };
+        let snapshot = Progress::at_start(settings.common.snapshot.mode.when, stored);
         records
             .notifier
             .snapshot(if snapshot.is_some() { "STARTED" } else { "SKIPPED" });
@@ -116,7 +103,8 @@ impl Capture {
     pub(super) fn offset(&self) -> OffsetMap {
         let mut offset = self.records.offset();
         if let Some(progress) = &self.snapshot {
-            progress.store(self.settings.common.modes.release, &mut offset);
+            let flags = ["snapshot_completed", "last_snapshot_record"];
+            progress.store(self.settings.common.modes.release, &flags, &mut offset);
         }
         offset
     }
@@ -284,10 +272,10 @@ impl Capture {
             }
             Phase::Blocking(snapshot) => {
                 let outcome = snapshot.read(&mut self.records, batch, &offset, deadline).await;
-                blocking::save(snapshot, &mut self.records);
+                self.records.requests.save_blocking(&snapshot.progress());
                 snapshot.report(&self.metrics, &mut self.records.notifier);
                 if !matches!(outcome, Ok(false)) {
-                    blocking::end(outcome.map(drop), &mut self.records)?;
+                    self.end_blocking(outcome.map(drop))?;
                     self.metrics.complete_snapshot();
                     mem::replace(&mut self.phase, Phase::Disconnected).close().await;
                 }
@@ -312,14 +300,31 @@ impl Capture {
                 }
                 if is_blocking_due {
                     mem::replace(&mut self.phase, Phase::Disconnected).close().await;
-                    match Box::pin(blocking::start(&self.settings, &mut self.records, &self.metrics)).await {
+                    match Box::pin(self.start_blocking()).await {
                         Ok(snapshot) => self.phase = Phase::Blocking(Box::new(snapshot)),
-                        Err(error) => blocking::end(Err(error), &mut self.records)?,
+                        Err(error) => self.end_blocking(Err(error))?,
                     }
                 }
             }
         }
         Ok(())
+    }
+
+    /// Starts or resumes the first blocking snapshot.
+    async fn start_blocking(&mut self) -> Result<Snapshot> {
+        let (mut settings, records) = (Settings::clone(&self.settings), &mut self.records);
+        let progress = records
+            .requests
+            .start_blocking(&mut settings.common.snapshot, &mut records.notifier)?;
+        (records.position.time, records.origin) = (towpath_clock::now_ms().saturating_mul(1000), None);
+        let database = Database::open(&Arc::new(settings)).await?;
+        Snapshot::start(database, None, &progress, records, &self.metrics).await
+    }
+
+    fn end_blocking(&mut self, outcome: Result<()>) -> Result<()> {
+        self.records
+            .requests
+            .end_blocking(outcome, &mut self.records.notifier)
     }
 
     async fn finish_snapshot(&mut self, batch: &mut Batch) -> Result<()> {

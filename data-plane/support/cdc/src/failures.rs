@@ -1,0 +1,58 @@
+//! Handles values and rows that cannot be converted.
+
+use std::fmt::Display;
+
+use towpath_connect::{ConnectorError, ErrorKind, Result, Value};
+
+use crate::modes::FailureMode;
+use crate::{Layout, Table};
+
+impl FailureMode {
+    /// Applies `event.converting.failure.handling.mode` to a value that could not be converted.
+    ///
+    /// # Errors
+    /// `Data` if the value may not be replaced by null.
+    #[cold]
+    pub fn replace_value(
+        self,
+        table: &Table,
+        layout: &Layout,
+        index: usize,
+        error: &dyn Display,
+    ) -> Result<Value> {
+        let (table, column) = (&table.id, &table.columns[index]);
+        let (name, kind) = (&column.name, &column.type_name);
+        let schema = column.schema.as_ref();
+        let may_be_null =
+            schema.is_none_or(|schema| schema.is_optional() || schema.default_value().is_some());
+        // A null or a default in the key would make the record replace another row.
+        if self == Self::Fail || !may_be_null || layout.is_key_column(index) {
+            return Err(ConnectorError::data(format!(
+                "a value of the column {table}.{name} ({kind}) cannot be converted: {error}; choose another handling \
+                 mode for the type, exclude the column, or skip such rows with `event.processing.failure.handling.mode=warn`"
+            )));
+        }
+        if self == Self::Warn {
+            tracing::warn!(%table, column = name, %error, "a value cannot be converted, so it becomes null");
+        }
+        Ok(Value::Null)
+    }
+
+    /// Applies `event.processing.failure.handling.mode` to a row that could not be converted. `place` names the row, as
+    /// in `a row of the snapshot`.
+    ///
+    /// # Errors
+    /// If the row may not be skipped.
+    #[cold]
+    pub fn tolerate(self, error: ConnectorError, place: &str) -> Result<()> {
+        if error.kind() != ErrorKind::Data || self == Self::Fail {
+            return Err(
+                ConnectorError::new(error.kind(), format!("failed to process {place}")).with_source(error),
+            );
+        }
+        if self == Self::Warn {
+            tracing::warn!(%error, "skipped {place}");
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,73 @@
+//! Blocking snapshots. The stream is closed between two transactions, and later continues at the same position, whether
+//! the snapshot completes, fails or is interrupted.
+
+use serde::Deserialize;
+use towpath_connect::{ConnectorError, ErrorKind, Result};
+
+use super::Requests;
+use crate::filter::Patterns;
+use crate::snapshot::Progress;
+use crate::{Notifier, SnapshotSettings};
+
+/// The most attempts without progress. No change is streamed between them, not even a signal.
+const MAX_ATTEMPTS: u32 = 3;
+
+impl Requests {
+    /// Limits the settings to the tables and statements of the first request, and returns its progress.
+    ///
+    /// # Errors
+    /// If there is no request, or a name is too long.
+    pub fn start_blocking(
+        &self,
+        settings: &mut SnapshotSettings,
+        notifier: &mut Notifier,
+    ) -> Result<Progress> {
+        let Some(request) = self.blocking.first() else {
+            return Err(ConnectorError::bug("no blocking snapshot was requested"));
+        };
+        settings.tables = Patterns::of_names(&request.tables)?;
+        settings.overrides.extend(request.statements.clone());
+        notifier.snapshot("STARTED");
+        Ok(Progress::deserialize(&request.progress).unwrap_or_default())
+    }
+
+    pub fn save_blocking(&mut self, progress: &Progress) {
+        if let Some(request) = self.blocking.first_mut() {
+            let progress = serde_json::to_value(progress).unwrap_or_default();
+            if progress != request.progress {
+                (request.progress, request.failures) = (progress, 0);
+                self.refresh();
+            }
+        }
+    }
+
+    /// Ends the first request, unless it failed for a transient reason and has attempts left. A faulty request must not stop the stream.
+    ///
+    /// # Errors
+    /// The error of `outcome`, if the request is tried again.
+    pub fn end_blocking(&mut self, outcome: Result<()>, notifier: &mut Notifier) -> Result<()> {
+        if outcome
+            .as_ref()
+            .is_err_and(|error| error.kind() == ErrorKind::Retriable)
+            && let Some(request) = self.blocking.first_mut()
+            && request.failures < MAX_ATTEMPTS - 1
+        {
+            request.failures += 1;
+            self.refresh();
+            return outcome;
+        }
+        notifier.snapshot(if outcome.is_ok() { "COMPLETED" } else { "ABORTED" });
+        match outcome {
+            Ok(()) => tracing::info!("the blocking snapshot is complete"),
+            Err(error) => {
+                let cause = std::error::Error::source(&error).map(ToString::to_string);
+                tracing::error!(%error, cause, "the blocking snapshot failed; streaming continues");
+            }
+        }
+        if !self.blocking.is_empty() {
+            self.blocking.remove(0);
+        }
+        self.refresh();
+        Ok(())
+    }
+}

@@ -1,0 +1,233 @@
+//! The key ranges of a snapshot: emits their rows with Debezium's markers, and tracks what is left.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use towpath_connect::Result;
+
+use super::progress::{Progress, Range};
+use crate::{Marker, Metrics, Notifier, Scan};
+
+/// Converts and emits the rows of a snapshot.
+pub trait RowSink<R> {
+    /// `table` is an index in the tables of [`Parts::new`].
+    ///
+    /// # Errors
+    /// If the row cannot be converted and may not be skipped.
+    fn emit(&mut self, table: usize, row: &R, marker: Marker) -> Result<()>;
+}
+
+/// What is left to read of one table.
+#[derive(Debug)]
+pub struct TablePlan {
+    /// Identifies the table in the [`Progress`].
+    pub id: u64,
+    pub name: Arc<str>,
+    /// The names and types of the key columns. `None` if the table is read as a whole.
+    pub key: Option<String>,
+    pub ranges: Vec<Range>,
+}
+
+#[derive(Debug)]
+struct Part<R> {
+    table: usize,
+    range: Range,
+    /// The last row that was emitted.
+    last: Option<R>,
+    /// The row after `last`. It is held back until it is known whether it is the last of its table or of the snapshot.
+    next: Option<R>,
+    is_done: bool,
+}
+
+/// `R` is a row as the database sends it.
+#[derive(Debug)]
+pub struct Parts<R> {
+    tables: Vec<TablePlan>,
+    parts: Vec<Part<R>>,
+    /// For each table, whether a row has been emitted, before or after a restart.
+    has_started: Vec<bool>,
+    /// For each table, the number of its parts that are not done.
+    open: Vec<usize>,
+    /// For each table, the number of rows that have been read.
+    rows: Vec<u64>,
+    /// The number of parts that have been handed out.
+    started: usize,
+    /// A part whose rows have all arrived, but whose last row is still held back.
+    ended: Option<usize>,
+    done: BTreeSet<u64>,
+    has_emitted: bool,
+}
+
+impl<R> Parts<R> {
+    pub fn new(mut tables: Vec<TablePlan>, progress: &Progress) -> Self {
+        let open = tables.iter().map(|table| table.ranges.len()).collect();
+        let is_resumed = |table: &TablePlan| table.ranges.first().is_some_and(|range| range.after.is_some());
+        let has_started: Vec<_> = tables.iter().map(is_resumed).collect();
+        let mut parts = Vec::new();
+        for (table, read) in tables.iter_mut().enumerate() {
+            parts.extend(read.ranges.drain(..).map(|range| Part {
+                table,
+                range,
+                last: None,
+                next: None,
+                is_done: false,
+            }));
+        }
+        Self {
+            has_emitted: !progress.done.is_empty() || has_started.contains(&true),
+            has_started,
+            rows: vec![0; tables.len()],
+            tables,
+            parts,
+            open,
+            started: 0,
+            ended: None,
+            done: progress.done.clone(),
+        }
+    }
+
+    pub fn count(&self) -> usize {
+        self.parts.len()
+    }
+
+    /// Hands out the next part, with the index of its table and its range.
+    pub fn start_next(&mut self) -> Option<(usize, usize, &Range)> {
+        let part = self.parts.get(self.started)?;
+        self.started += 1;
+        Some((self.started - 1, part.table, &part.range))
+    }
+
+    /// The index of a part's table.
+    pub fn table_of(&self, part: usize) -> usize {
+        self.parts[part].table
+    }
+
+    /// Takes the next row of a part.
+    ///
+    /// # Errors
+    /// Those of `output`.
+    pub fn row(&mut self, index: usize, row: R, output: &mut impl RowSink<R>) -> Result<()> {
+        self.release_ended(false, output)?;
+        match self.parts[index].next.replace(row) {
+            Some(previous) => self.emit(index, previous, None, output),
+            None => Ok(()),
+        }
+    }
+
+    /// Notes that a part has no more rows.
+    ///
+    /// # Errors
+    /// Those of `output`.
+    pub fn end(&mut self, index: usize, output: &mut impl RowSink<R>) -> Result<()> {
+        if self.parts[index].next.is_none() {
+            self.close(index);
+            return Ok(());
+        }
+        self.release_ended(false, output)?;
+        self.ended = Some(index);
+        Ok(())
+    }
+
+    /// Emits the row that an ended part holds back. `is_last` says that the snapshot has no other row.
+    ///
+    /// # Errors
+    /// Those of `output`.
+    pub fn release_ended(&mut self, is_last: bool, output: &mut impl RowSink<R>) -> Result<()> {
+        let Some(index) = self.ended.take() else {
+            return Ok(());
+        };
+        let part = &mut self.parts[index];
+        let end = if is_last {
+            Some(Marker::Last)
+        } else {
+            (self.open[part.table] == 1).then_some(Marker::LastInTable)
+        };
+        if let Some(row) = part.next.take() {
+            self.emit(index, row, end, output)?;
+        }
+        self.close(index);
+        Ok(())
+    }
+
+    fn close(&mut self, index: usize) {
+        let part = &mut self.parts[index];
+        (part.is_done, part.last) = (true, None);
+        self.open[part.table] -= 1;
+        if self.open[part.table] == 0 {
+            let table = &self.tables[part.table];
+            tracing::info!(table = &*table.name, "the snapshot of the table is complete");
+            self.done.insert(table.id);
+        }
+    }
+
+    fn emit(
+        &mut self,
+        index: usize,
+        row: R,
+        end: Option<Marker>,
+        output: &mut impl RowSink<R>,
+    ) -> Result<()> {
+        let part = &mut self.parts[index];
+        let has_started = &mut self.has_started[part.table];
+        let marker = match end {
+            Some(Marker::Last) => Marker::Last,
+            // As in Debezium, no row is the first if the first table is empty.
+            _ if !self.has_emitted && self.open[0] > 0 => Marker::First,
+            Some(end) => end,
+            None if !*has_started => Marker::FirstInTable,
+            None => Marker::Snapshot,
+        };
+        output.emit(part.table, &row, marker)?;
+        self.rows[part.table] += 1;
+        (self.has_emitted, *has_started, part.last) = (true, true, Some(row));
+        Ok(())
+    }
+
+    /// Publishes that the snapshot starts or resumes.
+    pub fn report_start(&self, metrics: &Metrics, estimated_rows: u64) {
+        let names = self.tables.iter().map(|table| table.name.to_string());
+        metrics.start_snapshot(names.collect(), self.done.len(), estimated_rows);
+    }
+
+    pub fn report(&self, metrics: &Metrics, notifier: &mut Notifier) {
+        metrics.advance_snapshot(self.done.len(), &self.rows);
+        if !notifier.is_enabled() {
+            return;
+        }
+        let scan = |index: usize| match (self.open[index], self.rows[index]) {
+            (0, rows) => Scan::Completed(rows),
+            (_, 0) => Scan::Waiting,
+            _ => Scan::Started,
+        };
+        let tables = self.tables.iter().enumerate();
+        notifier.tables(&Vec::from_iter(
+            tables.map(|(index, table)| (&*table.name, scan(index))),
+        ));
+    }
+
+    /// What has been emitted so far. `key_of` returns the key of a row of the table with that index.
+    pub fn progress(&self, key_of: &dyn Fn(usize, &R) -> Option<Vec<String>>) -> Progress {
+        let mut progress = Progress {
+            done: self.done.clone(),
+            ..Progress::default()
+        };
+        for part in self.parts.iter().filter(|part| !part.is_done) {
+            let table = &self.tables[part.table];
+            let Some(key) = &table.key else { continue };
+            let range = Range {
+                after: part
+                    .last
+                    .as_ref()
+                    .and_then(|row| key_of(part.table, row))
+                    .or_else(|| part.range.after.clone()),
+                through: part.range.through.clone(),
+            };
+            if range != Range::default() {
+                let left = progress.left.entry(table.id).or_default();
+                left.key.clone_from(key);
+                left.ranges.push(range);
+            }
+        }
+        progress
+    }
+}
