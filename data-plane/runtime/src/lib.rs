@@ -8,6 +8,7 @@ pub mod meter;
 pub mod offsets;
 pub mod pipeline;
 mod topic_creation;
+pub mod topic_logs;
 pub mod traces;
 pub mod tracker;
 pub mod unit;

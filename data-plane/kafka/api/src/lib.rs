@@ -417,6 +417,12 @@ pub trait KafkaClients: Send + Sync {
         None
     }
 
+    /// Returns a factory whose clients inherit nothing from the worker configuration, so that they can connect to any
+    /// cluster. Their owner's overrides must include `bootstrap.servers`. `None` if there is no such factory.
+    fn isolated_clients(&self) -> Option<Arc<dyn KafkaClients>> {
+        None
+    }
+
     /// Returns the latest statistics of each live client, in no particular order. New clients may not have reported
     /// yet.
     fn statistics(&self) -> Vec<Arc<ClientStatistics>> {

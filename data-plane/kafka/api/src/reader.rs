@@ -1,4 +1,4 @@
-//! Reads ranges of topics so that users can inspect records. Tasks do not use this.
+//! Reads ranges of topics without a consumer group, for users who inspect records and for tasks that keep state in a topic.
 
 use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};

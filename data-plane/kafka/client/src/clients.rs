@@ -18,6 +18,7 @@ use crate::batches::BatchSizes;
 use crate::compacted;
 use crate::config::{self, Layer, Translated, Warning};
 use crate::consumer::TaskConsumer;
+use crate::isolation::Isolation;
 use crate::membership::InstanceIds;
 use crate::outage::Outages;
 use crate::pool::ProducerPool;
@@ -59,6 +60,8 @@ pub struct RdKafkaClients {
     probe: Probe,
     /// Whether this factory serves the worker itself, using its unprefixed settings, rather than tasks.
     is_workers_own: bool,
+    /// Set if this factory inherits no settings from the worker.
+    isolation: Option<Isolation>,
     instance_ids: Arc<InstanceIds>,
     outages: Arc<Outages>,
     statistics: Arc<Statistics>,
@@ -86,6 +89,7 @@ impl RdKafkaClients {
             busy_tasks: Arc::default(),
             probe: Probe::default(),
             is_workers_own: false,
+            isolation: None,
             instance_ids: Arc::new(InstanceIds::from_worker_config(&worker)),
             outages: Arc::new(Outages::new(&bootstrap_servers)),
             worker,
@@ -219,6 +223,9 @@ impl RdKafkaClients {
         defaults: &[(&str, &str)],
         layers: &[Layer<'_>],
     ) -> Result<Translated, ClientError> {
+        if let Some(isolation) = &self.isolation {
+            isolation.check(layers)?;
+        }
         let mut all = vec![("bootstrap.servers", self.bootstrap_servers.as_str()), NO_PUSH];
         all.extend(defaults);
         config::translate(client, &all, layers).map_err(|error| ClientError::Config(error.to_string()))
@@ -436,6 +443,14 @@ impl KafkaClients for RdKafkaClients {
             .worker_clients
             .get_or_init(|| Arc::new(self.with_own_settings()));
         Some(Arc::clone(own) as _)
+    }
+
+    fn isolated_clients(&self) -> Option<Arc<dyn KafkaClients>> {
+        Some(Arc::new(Self {
+            isolation: Some(Isolation::new(&self.bootstrap_servers)),
+            shares_producers: false,
+            ..Self::new(Arc::default())
+        }))
     }
 
     fn statistics(&self) -> Vec<Arc<ClientStatistics>> {

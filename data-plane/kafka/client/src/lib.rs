@@ -11,6 +11,7 @@ pub mod config;
 mod consumer;
 mod coverage;
 mod errors;
+mod isolation;
 mod kerberos;
 mod membership;
 mod outage;

@@ -38,6 +38,16 @@ use self::traced::SourceTraces;
 use super::rerun::{Ended, run_with_restarts};
 use super::supervise::UnitContext;
 use super::task_start::{Activity, TaskStart, start_step};
+use crate::topic_logs::TaskTopicLogs;
+
+fn topic_logs(context: &UnitContext, start: &TaskStart) -> Arc<TaskTopicLogs> {
+    let clients = Arc::clone(&context.environment.clients);
+    Arc::new(TaskTopicLogs::new(
+        clients,
+        Arc::clone(&start.connector),
+        start.number,
+    ))
+}
 
 struct SourceLoop {
     context: UnitContext,
@@ -85,7 +95,8 @@ async fn run_once(
         Arc::clone(&start.connector),
         start.number,
         Arc::clone(&offsets) as _,
-    );
+    )
+    .with_topic_logs(topic_logs(context, &start));
     if start_step(task.start(requests, &start.task_config), &context.stop)
         .await?
         .is_none()

@@ -31,4 +31,6 @@ mod support;
 #[cfg(test)]
 mod token_logins;
 #[cfg(test)]
+mod topic_logs;
+#[cfg(test)]
 mod transactions;

@@ -97,6 +97,7 @@ async fn run_once(context: &UnitContext, version: &'static str, new: NewSource) 
         start.number,
         Arc::clone(&stored) as _,
     )
+    .with_topic_logs(super::topic_logs(context, &start))
     .with_exactly_once();
     if let Boundary::Connector(transactions) = &boundary {
         requests = requests.with_transactions(transactions.clone());

@@ -1,0 +1,76 @@
+//! Tests the topics in which source tasks keep their own state.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use towpath_connect::topic_log::{TopicLog, TopicLogSettings, TopicLogs};
+use towpath_connect::{ConnectorError, ErrorKind, Result};
+use towpath_runtime::topic_logs::TaskTopicLogs;
+
+use crate::support::{clients, create_with, kafka, map, unique};
+
+/// Opens a log on a worker whose own settings would make every client fail.
+async fn open(bootstrap: &str, topic: &str, consumer: &[(&str, &str)]) -> Result<Box<dyn TopicLog>> {
+    let unusable =
+        ["", "producer.", "consumer.", "admin."].map(|prefix| format!("{prefix}security.protocol"));
+    let worker = clients(
+        bootstrap,
+        &unusable.each_ref().map(|key| (key.as_str(), "SASL_SSL")),
+    );
+    let brokers = [("bootstrap.servers", bootstrap)];
+    let settings = TopicLogSettings {
+        topic: topic.to_owned(),
+        producer: map(&brokers),
+        consumer: map(&[&brokers, consumer].concat()),
+    };
+    let logs = TaskTopicLogs::new(Arc::new(worker), "logs".into(), 0);
+    logs.open(&settings).await
+}
+
+async fn read(log: &mut dyn TopicLog) -> Vec<Bytes> {
+    let mut values = Vec::new();
+    let mut take = |value| {
+        values.push(value);
+        Ok(())
+    };
+    log.read(&mut take).await.unwrap();
+    values
+}
+
+#[tokio::test]
+async fn a_log_returns_what_was_appended_and_inherits_no_setting_from_the_worker() {
+    let (bootstrap, topic) = (kafka().await, unique("log"));
+    let mut log = open(&bootstrap, &topic, &[]).await.unwrap();
+    assert!(read(&mut *log).await.is_empty());
+    assert!(log.create().await.unwrap(), "reading must not create the topic");
+    assert!(!log.create().await.unwrap());
+    assert!(read(&mut *log).await.is_empty());
+    let admin = clients(&bootstrap, &[]).admin(&map(&[])).unwrap();
+    assert_eq!(admin.topics().await.unwrap()[&*topic], 1);
+
+    let values: Vec<Bytes> = (0..3001).map(|number| format!("{number:01000}").into()).collect();
+    log.append(values[..3000].to_vec()).await.unwrap();
+    log.append(values[3000..].to_vec()).await.unwrap();
+    let mut log = open(&bootstrap, &topic, &[]).await.unwrap();
+    let error = log.read(&mut |_| Err(ConnectorError::data("enough"))).await;
+    assert_eq!(error.unwrap_err().message(), "enough");
+    assert!(read(&mut *log).await == values);
+}
+
+#[tokio::test]
+async fn an_invalid_setting_and_a_compacted_topic_are_permanent_errors() {
+    let (bootstrap, topic) = (kafka().await, unique("compacted-log"));
+    let invalid = open(&bootstrap, &topic, &[("security.protocol", "none")]).await;
+    let error = invalid.err().unwrap();
+    assert_eq!(error.kind(), ErrorKind::Config);
+    assert!(
+        error.message().contains("`consumer.security.protocol`"),
+        "{error}"
+    );
+
+    create_with(&bootstrap, &topic, 1, &[("cleanup.policy", "compact")]).await;
+    let mut log = open(&bootstrap, &topic, &[]).await.unwrap();
+    let error = log.append(vec!["a".into()]).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::External);
+    assert!(error.message().contains("`cleanup.policy=delete`"), "{error}");
+}
