@@ -24,7 +24,7 @@ const CONNECTORS: [&str; 6] = [
 ];
 /// A placeholder for a local port on which nothing listens.
 const CLOSED: &str = "{closed}";
-const DEBEZIUM_VERSION: &str = "?version=3.7.1.Final";
+const DEBEZIUM_VERSION: &str = "3.7.1.Final";
 const LIST: &str = "/connector-plugins?connectorsOnly=false";
 
 pub(crate) async fn compare(place: Place) -> Outcome<Summary> {
@@ -107,15 +107,21 @@ async fn lists(systems: &Systems) -> Outcome<Summary> {
 fn requests(closed_port: u16) -> Outcome<Vec<Script>> {
     let lines = include_str!("../cases/plugin-validations.jsonl").replace(CLOSED, &closed_port.to_string());
     let mut validations: Vec<Validation> = table(&lines)?;
-    // This area compares the jars, so a class that is also native is asked for its Java implementation.
+    // This area compares the jars, so a class that is also native is asked for by the jar's version.
     let is_native = |class: &str| class.starts_with("io.debezium.") && !class.contains(".jdbc.");
     for case in validations.iter_mut().filter(|case| is_native(&case.plugin)) {
-        case.config.insert("java.host".to_owned(), "shared".into());
+        let key = "connector.plugin.version".to_owned();
+        case.config.insert(key, DEBEZIUM_VERSION.into());
     }
     let classes: BTreeSet<&str> = validations.iter().map(|case| case.plugin.as_str()).collect();
     let keys = classes.iter().map(|class| {
-        let query = if is_native(class) { DEBEZIUM_VERSION } else { "" };
-        Request::new("GET", &format!("/connector-plugins/{class}/config{query}"), None)
+        let version = if is_native(class) {
+            DEBEZIUM_VERSION
+        } else {
+            "latest"
+        };
+        let path = format!("/connector-plugins/{class}/config?version={version}");
+        Request::new("GET", &path, None)
     });
     let of_mongodb = validations
         .iter()

@@ -29,7 +29,7 @@ pub(super) fn operations() -> Vec<Operation> {
             .grpc("Plugins/Describe")
             .rest("GET /connector-plugins/{name}/config", "getPluginConfig", keys)
             .summary("List the configuration keys of a plugin")
-            .query::<String>("version", "An installed version.")
+            .query::<String>("version", "An installed version, or `latest`.")
             .returns::<Vec<ConfigKeyInfo>>(200, "The keys.")
             .error(400, "The version is not installed.")
             .error(404, "The plugin does not exist.")

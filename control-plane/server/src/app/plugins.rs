@@ -48,7 +48,7 @@ impl App {
         let first = *named
             .first()
             .ok_or_else(|| ApiError::UnknownPlugin(name.to_owned()))?;
-        let Some(wanted) = version else {
+        let Some(wanted) = version.filter(|version| *version != "latest") else {
             return Ok(Arc::clone(&first.keys));
         };
         let found = named
