@@ -1,16 +1,16 @@
 //! The connector, which has one task because a slot has one reader.
 
 use async_trait::async_trait;
+use towpath_cdc::Polls;
 use towpath_connect::config_def::{ConfigWarning, KeyResult};
 use towpath_connect::{
-    ConfigMap, ConnectorContext, ConnectorError, ExactlyOnceSupport, OffsetMap, OffsetValue, Result,
-    SourceConnector, SourceTask,
+    ConfigMap, ConnectorContext, ExactlyOnceSupport, OffsetMap, Result, SourceConnector, SourceTask,
 };
 
 use crate::on_demand::check_backfills;
 use crate::position::Position;
 use crate::settings::Settings;
-use crate::task::{PARTITION_KEY, PostgresTask};
+use crate::task::PostgresTask;
 use crate::validation;
 
 #[derive(Default)]
@@ -53,14 +53,7 @@ impl SourceConnector for PostgresConnector {
     ) -> Result<bool> {
         for (partition, offset) in offsets {
             let Some(offset) = offset else { continue };
-            let server = partition
-                .as_ref()
-                .and_then(|partition| partition.get(PARTITION_KEY));
-            if !matches!(server, Some(OffsetValue::String(_))) {
-                return Err(ConnectorError::config(
-                    "the partition must have `server`, with the value of `topic.prefix`",
-                ));
-            }
+            Polls::check_partition(partition.as_ref())?;
             Position::from_offset(offset)?;
             check_backfills(config, offset).await?;
         }

@@ -16,7 +16,7 @@ impl ConnectorClass for Postgres {
 }
 
 pub(crate) fn definition() -> ConfigDef {
-    let definition = towpath_cdc::keys::define(ConfigDef::new().define_all(connection()))
+    let definition = towpath_cdc::keys::define(ConfigDef::new().define_all(connection()), "adaptive")
         .define_all(replication())
         .define_all(content())
         .pass_through("database.")
@@ -157,6 +157,7 @@ fn unsupported() -> Vec<UnsupportedKey> {
     let flush = "the position is reported in the background, and a silent connection ends after `replication.timeout.ms`";
     let history = "the PostgreSQL connector has no schema history";
     vec![
+        java("converters"),
         java("topic.naming.strategy").unless(&["io.debezium.schema.SchemaTopicNamingStrategy"]),
         java("sourceinfo.struct.maker")
             .unless(&["io.debezium.connector.postgresql.PostgresSourceInfoStructMaker"]),
@@ -170,6 +171,11 @@ fn unsupported() -> Vec<UnsupportedKey> {
         )
         .unless(&["serializable", "repeatable_read"]),
         ignored("schema.refresh.mode", "`pgoutput` announces every schema change").unless(&["columns_diff"]),
+        ignored(
+            "include.schema.comments",
+            "the records' schemas have no comments, as in Debezium",
+        )
+        .unless(&["false"]),
         ignored("include.schema.changes", history).unless(&["false"]),
         ignored("schema.history.internal*", history),
         ignored("database.history*", history),

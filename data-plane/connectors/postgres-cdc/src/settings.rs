@@ -83,6 +83,11 @@ impl Settings {
         if !values.is("plugin.name", "pgoutput") {
             return Err(SettingError::unknown_value("plugin.name", "`pgoutput`"));
         }
+        if values.word("snapshot.mode").ends_with("recovery") {
+            let advice =
+                "restores a schema history, which the PostgreSQL connector does not have; use `no_data`";
+            return Err(SettingError::new("snapshot.mode", advice));
+        }
         let common = CommonSettings::read(values, "schema")?;
         Ok(Self {
             connection: towpath_postgres_wire::Settings::from_config(values.given)?,

@@ -9,7 +9,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
-use towpath_cdc::Batch;
+use towpath_cdc::Polls;
 use towpath_connect::metrics::SourceMetrics;
 use towpath_connect::{
     ConfigMap, ConnectorError, OffsetMap, Result, SourceRecord, SourceTask, SourceTaskContext,
@@ -20,9 +20,6 @@ use crate::position::Position;
 use crate::settings::Settings;
 use crate::validation;
 
-/// The only key of the source partition. Its value is `topic.prefix`.
-pub(crate) const PARTITION_KEY: &str = "server";
-
 #[derive(Default)]
 pub(crate) struct PostgresTask {
     running: Option<Running>,
@@ -30,12 +27,7 @@ pub(crate) struct PostgresTask {
 
 struct Running {
     capture: Capture,
-    partition: Arc<OffsetMap>,
-    max_batch_size: usize,
-    /// The newest offset that the runtime has been given.
-    offered: Option<OffsetMap>,
-    /// An error that occurred after the last poll had read records. The next poll returns it.
-    failure: Option<ConnectorError>,
+    polls: Polls,
     /// Measures the slot's lag and checks the publication until it is dropped.
     _backlog: JoinSet<()>,
 }
@@ -47,9 +39,7 @@ impl SourceTask for PostgresTask {
     async fn start(&mut self, context: SourceTaskContext, config: &ConfigMap) -> Result<()> {
         let settings = Arc::new(Settings::parse(config)?);
         validation::log_findings(&settings, config).await;
-        let partition = OffsetMap::new().with(PARTITION_KEY, settings.common.naming.prefix.as_str());
-        let stored = context.offset(&partition).await?;
-        let max_batch_size = Batch::size_for(settings.common.max_batch_size, &context);
+        let (polls, stored) = Polls::start(&settings.common, &context).await?;
         let mut capture = Capture::new(Arc::clone(&settings), stored.as_ref())?;
         match capture.connect().await {
             Err(error) if capture.is_creating_slot() => tracing::warn!("{}", error.message()),
@@ -58,10 +48,7 @@ impl SourceTask for PostgresTask {
         self.running = Some(Running {
             _backlog: backlog::watch(settings, Arc::clone(&capture.metrics)),
             capture,
-            partition: Arc::new(partition),
-            max_batch_size,
-            offered: stored,
-            failure: None,
+            polls,
         });
         Ok(())
     }
@@ -70,32 +57,14 @@ impl SourceTask for PostgresTask {
         let Some(running) = &mut self.running else {
             return Err(ConnectorError::bug("the task was polled before it was started"));
         };
-        if let Some(error) = running.failure.take() {
-            return Err(error);
-        }
-        let mut batch = Batch::new(Arc::clone(&running.partition), running.max_batch_size);
-        if let Err(error) = running.capture.read(&mut batch, Instant::now() + max_wait).await {
-            if batch.is_empty() {
-                return Err(error);
-            }
-            // The position has already passed these records, so they must not be dropped.
-            running.failure = Some(error);
-        }
-        if !batch.is_empty() {
-            let offset = running.capture.offset();
-            batch.set_offset(offset);
-        }
-        Ok(batch.into_records())
+        let mut batch = running.polls.begin()?;
+        let outcome = running.capture.read(&mut batch, Instant::now() + max_wait).await;
+        running.polls.finish(batch, outcome, &|| running.capture.offset())
     }
 
     fn take_offset(&mut self) -> Option<(Arc<OffsetMap>, OffsetMap)> {
         let running = self.running.as_mut()?;
-        let offset = running.capture.offset();
-        if running.offered.as_ref() == Some(&offset) {
-            return None;
-        }
-        running.offered = Some(offset.clone());
-        Some((Arc::clone(&running.partition), offset))
+        running.polls.offer(running.capture.offset())
     }
 
     async fn commit(&mut self, durable: &[(Arc<OffsetMap>, OffsetMap)]) -> Result<()> {

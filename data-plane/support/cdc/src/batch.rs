@@ -21,7 +21,7 @@ pub struct Batch {
 impl Batch {
     /// The number of records for each poll, up to `max.batch.size`. Smaller polls are faster, unless each is a Kafka
     /// transaction.
-    pub fn size_for(max_batch_size: usize, context: &SourceTaskContext) -> usize {
+    pub(crate) fn size_for(max_batch_size: usize, context: &SourceTaskContext) -> usize {
         if context.is_exactly_once() {
             max_batch_size
         } else {

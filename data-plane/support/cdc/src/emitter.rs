@@ -126,6 +126,14 @@ impl Emitter {
         })
     }
 
+    /// Gives a record that is not a row change the `__debezium.context.*` headers.
+    pub fn with_context_headers(&self, record: ConnectRecord) -> ConnectRecord {
+        ConnectRecord {
+            headers: self.context_headers.clone(),
+            ..record
+        }
+    }
+
     pub fn skips(&self, operation: Operation) -> bool {
         self.skipped.contains(&operation)
     }

@@ -3,11 +3,20 @@
 use std::fmt::Display;
 
 use towpath_connect::{ConnectorError, ErrorKind, Result, Value};
+use towpath_connector_kit::Values;
 
 use crate::modes::FailureMode;
 use crate::{Layout, Table};
 
 impl FailureMode {
+    pub fn read<F>(values: &Values<'_, F>, key: &str) -> Self {
+        match values.word(key).as_str() {
+            "warn" => Self::Warn,
+            "skip" | "ignore" => Self::Skip,
+            _ => Self::Fail,
+        }
+    }
+
     /// Applies `event.converting.failure.handling.mode` to a value that could not be converted.
     ///
     /// # Errors

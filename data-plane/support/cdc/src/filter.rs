@@ -131,6 +131,10 @@ impl Filters {
         self.namespaces.admits(&id.namespace) && self.tables.admits(&id.to_string())
     }
 
+    pub fn admits_namespace(&self, name: &str) -> bool {
+        self.namespaces.admits(name)
+    }
+
     pub fn admits_column(&self, id: &TableId, column: &str) -> bool {
         self.columns.admits(&format!("{id}.{column}"))
     }

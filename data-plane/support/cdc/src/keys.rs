@@ -9,12 +9,12 @@ use crate::RELEASE_KEY;
 /// The advice for a key that only Debezium itself supports.
 pub const NEEDS_JAVA: &str = "it needs Debezium's jars on `plugin.path`";
 
-/// Adds the common keys to a connector's definition.
-pub fn define(definition: ConfigDef) -> ConfigDef {
+/// Adds the common keys to a connector's definition. `time_mode` is its default for `time.precision.mode`.
+pub fn define(definition: ConfigDef, time_mode: &str) -> ConfigDef {
     let definition = definition
         .define_all(selection())
         .define_all(records())
-        .define_all(values())
+        .define_all(values(time_mode))
         .define_all(snapshots())
         .define_all(signals())
         .pass_through("post.processors.")
@@ -69,10 +69,10 @@ fn records() -> Vec<ConfigKey> {
     ]
 }
 
-fn values() -> Vec<ConfigKey> {
+fn values(time_mode: &str) -> Vec<ConfigKey> {
     vec![
         choice("decimal.handling.mode", &["precise", "double", "string"]).doc("How decimal numbers are represented."),
-        text("time.precision.mode", "adaptive").doc(
+        text("time.precision.mode", time_mode).doc(
             "How dates and times are represented: `adaptive`, `adaptive_time_microseconds`, `connect`, `isostring`, \
              `microseconds` or `nanoseconds`.",
         ),
@@ -156,7 +156,6 @@ fn signals() -> Vec<ConfigKey> {
 fn unsupported() -> Vec<UnsupportedKey> {
     let java = |name| UnsupportedKey::blocking(name, NEEDS_JAVA);
     let mut keys = vec![
-        java("converters"),
         java("openlineage.integration.enabled").unless(&["false"]),
         java("snapshot.query.mode").unless(&["select_all"]),
         java("transaction.metadata.factory")
@@ -208,11 +207,6 @@ fn without_effect() -> Vec<UnsupportedKey> {
             "signal.emit.failure.*",
             "an incremental snapshot writes no watermarks",
         ),
-        ignored(
-            "include.schema.comments",
-            "the records' schemas have no comments, as in Debezium",
-        )
-        .unless(&["false"]),
         ignored("topic.cache.size", "every table's topic name is kept"),
         ignored("heartbeat.topics.prefix", "use `topic.heartbeat.prefix`").unless(&["__debezium-heartbeat"]),
         ignored("database.server.name", "use `topic.prefix`"),

@@ -103,7 +103,7 @@ impl CommonSettings {
             heartbeat_query: values.optional("heartbeat.action.query").map(str::to_owned),
             max_batch_size: values.count("max.batch.size"),
             metric_tags: parse_tags(values.optional(TAGS_KEY).unwrap_or_default())?,
-            on_event_failure: failure_mode(values, "event.processing.failure.handling.mode"),
+            on_event_failure: FailureMode::read(values, "event.processing.failure.handling.mode"),
             signals: SignalSettings::read(values)?,
             reselect: Reselect::read(values)?,
             notifications: NotificationSettings::read(values)?,
@@ -172,7 +172,7 @@ fn value_modes<F>(values: &Values<'_, F>, release: Release) -> Result<ValueModes
             _ => BinaryMode::Bytes,
         },
         placeholder: placeholder(values)?,
-        on_conversion_failure: failure_mode(values, "event.converting.failure.handling.mode"),
+        on_conversion_failure: FailureMode::read(values, "event.converting.failure.handling.mode"),
     })
 }
 
@@ -185,14 +185,6 @@ fn placeholder<F>(values: &Values<'_, F>) -> Result<Bytes, SettingError> {
     let byte = |index: usize| u8::from_str_radix(digits.get(index..index + 2)?, 16).ok();
     let bytes: Option<Bytes> = (0..digits.len()).step_by(2).map(byte).collect();
     bytes.ok_or_else(|| SettingError::new(KEY, "must have pairs of hexadecimal digits after `hex:`"))
-}
-
-fn failure_mode<F>(values: &Values<'_, F>, key: &str) -> FailureMode {
-    match values.word(key).as_str() {
-        "warn" => FailureMode::Warn,
-        "skip" | "ignore" => FailureMode::Skip,
-        _ => FailureMode::Fail,
-    }
 }
 
 fn skipped_operations<F>(values: &Values<'_, F>) -> Result<Vec<Operation>, SettingError> {
@@ -244,7 +236,9 @@ fn snapshot_mode<F>(values: &Values<'_, F>) -> Result<SnapshotMode, SettingError
         "when_needed" => (SnapshotWhen::Initially, true, true),
         "initial_only" => (SnapshotWhen::Initially, false, false),
         "always" => (SnapshotWhen::Always, true, false),
-        "no_data" | "never" | "schema_only" => (SnapshotWhen::Never, true, false),
+        "no_data" | "never" | "schema_only" | "recovery" | "schema_only_recovery" => {
+            (SnapshotWhen::Never, true, false)
+        }
         "configuration_based" => (
             if flag("snapshot.data") {
                 SnapshotWhen::Always
