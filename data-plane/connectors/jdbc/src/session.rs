@@ -99,7 +99,7 @@ pub(crate) fn check_properties(connection: &Connection) -> Result<(), DbError> {
 /// Returns the names of unknown driver properties.
 pub(crate) fn unknown_properties(connection: &Connection) -> Vec<String> {
     let known: [&[&str]; 2] = match connection.url.database {
-        Database::MySql => mysql::options::KNOWN,
+        Database::MySql => towpath_database::mysql::options::KNOWN,
         Database::Postgres => pgjdbc::KNOWN,
         Database::Sqlite => sqlite::KNOWN,
     };

@@ -1,7 +1,10 @@
-//! What the JDBC and CDC connectors share to connect to a database: the properties of the Java drivers, TLS, and the
-//! classification of connection errors. This is not a stable API.
+//! What the JDBC and CDC connectors share to connect to a database: the properties of the Java drivers, sockets, TLS,
+//! and the classification of connection errors. This is not a stable API.
 
+pub mod debezium;
 pub mod lookup;
+pub mod mysql;
 pub mod postgres;
 pub mod properties;
+pub mod socket;
 pub mod tls;

@@ -284,6 +284,17 @@ pub fn is_certificate_error(error: &(dyn std::error::Error + 'static)) -> bool {
     })
 }
 
+/// The reason, if a read or write failed because the server rejected the client certificate.
+pub fn certificate_rejection(error: &std::io::Error) -> Option<String> {
+    openssl_error(error)?.errors().iter().find_map(|error| {
+        let reason = error.reason()?;
+        let is_about_certificate = ["certificate", "unknown ca"]
+            .iter()
+            .any(|word| reason.contains(word));
+        (reason.contains("alert") && is_about_certificate).then(|| reason.to_owned())
+    })
+}
+
 /// Returns the OpenSSL error in the source chain, if any.
 pub fn openssl_error<'e>(error: &'e (dyn std::error::Error + 'static)) -> Option<&'e ErrorStack> {
     let mut causes = std::iter::successors(Some(error), |error| error.source());

@@ -86,17 +86,7 @@ impl Error {
     /// Classifies a failed read or write. With TLS 1.3, that is where a rejected client certificate shows.
     #[cold]
     pub(crate) fn from_io(error: &io::Error) -> Self {
-        let mut errors = tls::openssl_error(error)
-            .into_iter()
-            .flat_map(openssl::error::ErrorStack::errors);
-        let rejection = errors.find_map(|error| {
-            let reason = error.reason()?;
-            let is_about_certificate = ["certificate", "unknown ca"]
-                .iter()
-                .any(|word| reason.contains(word));
-            (reason.contains("alert") && is_about_certificate).then(|| reason.to_owned())
-        });
-        match rejection {
+        match tls::certificate_rejection(error) {
             Some(reason) => Self::setting(
                 "database.sslcert",
                 format!(

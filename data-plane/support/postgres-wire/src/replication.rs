@@ -6,6 +6,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use postgres_protocol::message::frontend;
 use tokio::io::{ReadHalf, WriteHalf};
 use tokio::time::timeout;
+use towpath_database::socket::Stream;
 
 use crate::connection::CLOSE_TIMEOUT;
 use crate::cursor::{Cursor, DecodeError};
@@ -13,7 +14,7 @@ use crate::error::{Error, Report};
 use crate::inbox::{Frame, Inbox};
 use crate::lsn::Lsn;
 use crate::pgoutput::{self, Message, POSTGRES_EPOCH_MICROS};
-use crate::transport::{self, Stream, Transport};
+use crate::transport::{self, Transport};
 
 /// The length field of a status update: itself, a type byte, three positions, a time and a flag.
 const STATUS_LENGTH: u32 = 4 + 1 + 3 * 8 + 8 + 1;

@@ -7,14 +7,12 @@ use towpath_connect::config::Password;
 use towpath_connect::config_def::ConfigWarning;
 use towpath_connect::{ConfigMap, hosts};
 use towpath_connector_kit::SettingError;
+use towpath_database::debezium::{key_of, properties, query_timeout, required, split_statements};
 use towpath_database::postgres::options::{self as pgjdbc, ChannelBinding, ServerKind};
 use towpath_database::properties::{Properties, PropertyError};
 use towpath_database::tls::{TlsMode, TlsSettings};
 
-/// Later prefixes take precedence.
-const PREFIXES: [&str; 2] = ["database.", "driver."];
 const DEFAULT_PORT: u16 = 5432;
-const DEFAULT_QUERY_TIMEOUT_MS: u64 = 600_000;
 
 /// Debezium's own keys under `database.`, which are not driver properties.
 const CONNECTOR_KEYS: [&str; 8] = [
@@ -126,36 +124,6 @@ impl fmt::Display for Host {
     }
 }
 
-/// Collects the properties. An empty value counts as unset.
-fn properties(config: &ConfigMap) -> Properties {
-    let mut properties = Properties::default();
-    for prefix in PREFIXES {
-        for (key, value) in config.iter() {
-            if let (Some(name), Some(value)) =
-                (key.strip_prefix(prefix), value.filter(|value| !value.is_empty()))
-            {
-                properties.set(name, value);
-            }
-        }
-    }
-    properties
-}
-
-/// The configuration key that sets a property.
-fn key_of(config: &ConfigMap, property: &str) -> String {
-    let driver_key = format!("driver.{property}");
-    if config.contains_key(&driver_key) {
-        driver_key
-    } else {
-        format!("database.{property}")
-    }
-}
-
-fn required<'a>(properties: &'a Properties, name: &str) -> Result<&'a str, SettingError> {
-    let value = properties.get(name).filter(|value| !value.is_empty());
-    value.ok_or_else(|| SettingError::new(&format!("database.{name}"), "is required"))
-}
-
 /// Debezium inserts the host name and port into a JDBC URL. So `a:5433,b` is a list of hosts, and `database.port`
 /// applies to the last one.
 fn parse_hosts(properties: &Properties) -> Result<Vec<Host>, SettingError> {
@@ -189,36 +157,6 @@ fn parse_hosts(properties: &Properties) -> Result<Vec<Host>, SettingError> {
         });
     }
     Ok(parsed)
-}
-
-fn query_timeout(properties: &Properties) -> Result<Option<Duration>, SettingError> {
-    let millis = properties
-        .get("query.timeout.ms")
-        .map_or(Ok(DEFAULT_QUERY_TIMEOUT_MS), str::parse);
-    let millis = millis.map_err(|_| {
-        SettingError::new(
-            "database.query.timeout.ms",
-            "must be a number of milliseconds, or 0 for no limit",
-        )
-    })?;
-    Ok((millis > 0).then(|| Duration::from_millis(millis)))
-}
-
-/// Splits at semicolons. A doubled semicolon is a literal one.
-fn split_statements(text: &str) -> Vec<String> {
-    let mut statements = vec![String::new()];
-    for (index, run) in text.split(";;").enumerate() {
-        let mut parts = run.split(';');
-        if let Some(current) = statements.last_mut() {
-            current.extend((index > 0).then_some(";").into_iter().chain(parts.next()));
-        }
-        statements.extend(parts.map(str::to_owned));
-    }
-    let trimmed = statements.iter().map(|statement| statement.trim());
-    trimmed
-        .filter(|statement| !statement.is_empty())
-        .map(str::to_owned)
-        .collect()
 }
 
 fn has_factory(properties: &Properties, classes: &[&str]) -> bool {

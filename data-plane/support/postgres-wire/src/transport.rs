@@ -2,33 +2,21 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::pin::Pin;
-use std::time::Duration;
 
 use bytes::BytesMut;
 use openssl::hash::MessageDigest;
 use openssl::nid::Nid;
 use openssl::ssl::{SslConnector, SslRef};
-use openssl::x509::X509VerifyResult;
 use postgres_protocol::message::frontend;
-use socket2::{SockRef, TcpKeepalive};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio_openssl::SslStream;
 use towpath_database::lookup::is_unknown_host;
-use towpath_database::postgres::options::TCP_KEEPALIVE;
-use towpath_database::tls::{self, TlsMode};
+use towpath_database::socket::{self, HandshakeError, Stream};
+use towpath_database::tls::TlsMode;
 
 use crate::error::Error;
-use crate::inbox::{Frame, Inbox, READ_BYTES};
+use crate::inbox::{Frame, Inbox};
 use crate::settings::{Host, Settings};
-
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
-const KEEPALIVE_PROBES: u32 = 3;
-
-pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
-
-impl<S: AsyncRead + AsyncWrite + Send + Sync + Unpin> Stream for S {}
 
 /// Everything that is needed to reach one server. A cancel request takes the same route as its session.
 #[derive(Clone)]
@@ -80,7 +68,8 @@ pub(crate) fn not_postgres() -> Error {
 
 impl Transport {
     pub(crate) async fn open(route: &Route) -> Result<Self, Error> {
-        let mut socket = connect(route).await.map_err(|error| unreachable_server(&error))?;
+        let socket = socket::connect(route.address, route.has_keepalive).await;
+        let mut socket = socket.map_err(|error| unreachable_server(&error))?;
         let Some(connector) = &route.tls else {
             return Ok(Self::new(Box::new(socket)));
         };
@@ -89,7 +78,8 @@ impl Transport {
             .map_err(|error| Error::from_io(&error))?
         {
             b'S' => {
-                let stream = handshake(socket, connector, route).await?;
+                let stream = socket::handshake(socket, connector, route.tls_mode, &route.host_name).await;
+                let stream = stream.map_err(handshake_error)?;
                 Ok(Self {
                     is_encrypted: true,
                     certificate_hash: certificate_hash(stream.ssl()),
@@ -147,19 +137,6 @@ pub(crate) async fn flush(
     stream.flush().await.map_err(failed)
 }
 
-async fn connect(route: &Route) -> io::Result<TcpStream> {
-    let socket = TcpStream::connect(route.address).await?;
-    socket.set_nodelay(true)?;
-    if route.has_keepalive {
-        let keepalive = TcpKeepalive::new()
-            .with_time(TCP_KEEPALIVE)
-            .with_interval(KEEPALIVE_INTERVAL)
-            .with_retries(KEEPALIVE_PROBES);
-        SockRef::from(&socket).set_tcp_keepalive(&keepalive)?;
-    }
-    Ok(socket)
-}
-
 /// Returns the server's answer. Exactly one byte is read, so no unencrypted data can be mistaken for encrypted data.
 async fn request_tls(socket: &mut TcpStream) -> io::Result<u8> {
     let mut request = BytesMut::new();
@@ -168,46 +145,21 @@ async fn request_tls(socket: &mut TcpStream) -> io::Result<u8> {
     socket.read_u8().await
 }
 
-async fn handshake(
-    socket: TcpStream,
-    connector: &SslConnector,
-    route: &Route,
-) -> Result<SslStream<BufReader<TcpStream>>, Error> {
-    let failed = |error: &dyn std::fmt::Display| {
-        Error::setting(
-            "database.sslmode",
-            format!("the TLS handshake failed: {error}; check the TLS settings of the server"),
-        )
-    };
-    let session = connector.configure().and_then(|configuration| {
-        configuration
-            .verify_hostname(route.tls_mode == TlsMode::VerifyHost)
-            .into_ssl(&route.host_name)
-    });
-    // Without the buffer, OpenSSL makes two system calls for each record.
-    let socket = BufReader::with_capacity(READ_BYTES, socket);
-    let mut stream = session
-        .and_then(|session| SslStream::new(session, socket))
-        .map_err(|error| failed(&error))?;
-    let Err(error) = Pin::new(&mut stream).connect().await else {
-        return Ok(stream);
-    };
-    let verdict = stream.ssl().verify_result();
-    if tls::is_certificate_error(&error) && verdict != X509VerifyResult::OK {
-        return Err(Error::setting(
+fn handshake_error(error: HandshakeError) -> Error {
+    match error {
+        HandshakeError::Untrusted(_) => Error::setting(
             "database.sslrootcert",
             format!(
-                "the server's certificate is not trusted ({verdict}); set `database.sslrootcert` to the CA that signed \
-                 it, and with `verify-full` set `database.hostname` to a name in the certificate"
+                "{error}; set `database.sslrootcert` to the CA that signed it, and with `verify-full` set \
+                 `database.hostname` to a name in the certificate"
             ),
-        ));
+        ),
+        HandshakeError::Failed(_) => Error::setting(
+            "database.sslmode",
+            format!("{error}; check the TLS settings of the server"),
+        ),
+        HandshakeError::Lost(_) => Error::transient(error.to_string()),
     }
-    if error.ssl_error().is_some() && !error.to_string().contains("unexpected eof") {
-        return Err(failed(&error));
-    }
-    Err(Error::transient(format!(
-        "lost the connection during the TLS handshake: {error}"
-    )))
 }
 
 /// Hashes the server's certificate as RFC 5929 specifies. `None` if its signature algorithm names no hash function.

@@ -1,98 +1,14 @@
-//! TLS for MySQL and MariaDB: interprets the Java drivers' many TLS properties and builds the client's TLS options.
+//! TLS for MySQL and MariaDB: builds the client's TLS options from the Java drivers' properties.
 
 use mysql_async::{ClientIdentity, SslOpts};
-use towpath_database::properties::Properties;
+use towpath_database::mysql::options;
 use towpath_database::tls::{self, TlsMode, TlsSettings};
 
 use crate::error::DbError;
 use crate::settings::Connection;
 
-/// The property names for a CA location, each paired with the property for its store password. They come from the
-/// MariaDB driver, the MySQL driver and the JVM.
-const AUTHORITIES: [(&str, &str); 5] = [
-    ("serverSslCert", ""),
-    ("sslrootcert", ""),
-    ("trustStore", "trustStorePassword"),
-    ("trustCertificateKeyStoreUrl", "trustCertificateKeyStorePassword"),
-    ("javax.net.ssl.trustStore", "javax.net.ssl.trustStorePassword"),
-];
-const KEYS: [(&str, &str); 4] = [
-    ("sslkey", "keyPassword"),
-    ("keyStore", "keyStorePassword"),
-    (
-        "clientCertificateKeyStoreUrl",
-        "clientCertificateKeyStorePassword",
-    ),
-    ("javax.net.ssl.keyStore", "javax.net.ssl.keyStorePassword"),
-];
-
 pub(super) fn settings(connection: &Connection) -> Result<TlsSettings, DbError> {
-    let properties = &connection.properties;
-    let authority = tls::store(properties, &AUTHORITIES);
-    // A truststore alone does not make the drivers verify the server's certificate.
-    let names_certificate = tls::store(properties, &AUTHORITIES[..2]).is_some();
-    let mode = match properties.get("sslMode") {
-        Some(word) => mode_of(word)?,
-        None if connection.url.is_mariadb => mode_of_mariadb(properties, names_certificate),
-        None => mode_of_mysql(properties, names_certificate),
-    };
-    Ok(TlsSettings {
-        mode,
-        authority,
-        certificate: tls::store(properties, &[("sslcert", "")]),
-        key: tls::store(properties, &KEYS),
-    })
-}
-
-/// Interprets the MySQL driver's legacy TLS flags. Only `useSSL=false` (or `ssl=false`) turns TLS off.
-fn mode_of_mysql(properties: &Properties, names_certificate: bool) -> TlsMode {
-    let trusts = properties.flag("trustServerCertificate");
-    let verifies = properties
-        .flag("verifyServerCertificate")
-        .or(trusts.map(|trusts| !trusts));
-    let is_required = properties.flag("requireSSL") == Some(true);
-    match properties.any_flag(&["useSSL", "ssl"]) {
-        Some(false) => TlsMode::Off,
-        _ if verifies.unwrap_or(names_certificate) => TlsMode::VerifyAuthority,
-        Some(true) => TlsMode::Require,
-        None if is_required => TlsMode::Require,
-        None => TlsMode::Prefer,
-    }
-}
-
-/// Interprets the MariaDB driver's legacy TLS flags. That driver does full verification by default.
-fn mode_of_mariadb(properties: &Properties, names_certificate: bool) -> TlsMode {
-    let is_on = |name| properties.flag(name) == Some(true);
-    let switch = properties.any_flag(&["useSSL", "ssl"]);
-    let is_wanted = names_certificate || is_on("requireSSL") || is_on("verifyServerCertificate");
-    if !switch.unwrap_or(is_wanted) {
-        return TlsMode::Off;
-    }
-    let trusts_all =
-        is_on("trustServerCertificate") || properties.flag("verifyServerCertificate") == Some(false);
-    if trusts_all {
-        TlsMode::Require
-    } else if is_on("disableSslHostnameVerification") || switch.is_none() {
-        TlsMode::VerifyAuthority
-    } else {
-        TlsMode::VerifyHost
-    }
-}
-
-fn mode_of(word: &str) -> Result<TlsMode, DbError> {
-    Ok(match word.to_ascii_uppercase().replace('-', "_").as_str() {
-        "DISABLED" | "DISABLE" => TlsMode::Off,
-        "PREFERRED" => TlsMode::Prefer,
-        "REQUIRED" | "TRUST" => TlsMode::Require,
-        "VERIFY_CA" => TlsMode::VerifyAuthority,
-        "VERIFY_IDENTITY" | "VERIFY_FULL" => TlsMode::VerifyHost,
-        _ => {
-            return Err(DbError::Setting(format!(
-                "the connection property `sslMode` is `{word}`; use `DISABLED`, `PREFERRED`, `REQUIRED`, `VERIFY_CA` or \
-                 `VERIFY_IDENTITY`"
-            )));
-        }
-    })
+    Ok(options::tls(&connection.properties, connection.url.is_mariadb)?)
 }
 
 pub(super) async fn opts(tls: &TlsSettings) -> Result<SslOpts, DbError> {

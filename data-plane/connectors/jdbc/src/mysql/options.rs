@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use mysql_async::{Compression, Opts, OptsBuilder};
+use towpath_database::mysql::options::session_variables;
 use towpath_database::tls::TlsMode;
 use towpath_java_time::zone::Zone;
 
@@ -17,89 +18,6 @@ const TCP_KEEPALIVE: Duration = Duration::from_secs(30);
 /// The size of the prepared statement cache. Without a cache, the client would never close statements. Cached
 /// statements stay valid after a schema change, because the server detects it.
 const PREPARED_STATEMENTS: usize = 32;
-
-/// The known properties: first the supported ones, then those that only tune a Java driver and are silently ignored.
-pub(crate) const KNOWN: [&[&str]; 2] = [
-    &[
-        "sslMode",
-        "useSSL",
-        "ssl",
-        "requireSSL",
-        "verifyServerCertificate",
-        "trustServerCertificate",
-        "disableSslHostnameVerification",
-        "serverSslCert",
-        "sslrootcert",
-        "trustStore",
-        "trustStorePassword",
-        "trustStoreType",
-        "trustCertificateKeyStoreUrl",
-        "trustCertificateKeyStorePassword",
-        "trustCertificateKeyStoreType",
-        "javax.net.ssl.trustStore",
-        "javax.net.ssl.trustStorePassword",
-        "javax.net.ssl.trustStoreType",
-        "sslcert",
-        "sslkey",
-        "keyPassword",
-        "keyStore",
-        "keyStorePassword",
-        "keyStoreType",
-        "clientCertificateKeyStoreUrl",
-        "clientCertificateKeyStorePassword",
-        "clientCertificateKeyStoreType",
-        "javax.net.ssl.keyStore",
-        "javax.net.ssl.keyStorePassword",
-        "javax.net.ssl.keyStoreType",
-        "tinyInt1isBit",
-        "transformedBitIsBoolean",
-        "yearIsDateType",
-        "zeroDateTimeBehavior",
-        "sessionVariables",
-        "connectionTimeZone",
-        "serverTimezone",
-        "forceConnectionTimeZoneToSession",
-        "timezone",
-        "connectTimeout",
-        "socketTimeout",
-        "useCompression",
-        "nullDatabaseMeansCurrent",
-        "nullCatalogMeansCurrent",
-        "preserveInstants",
-        "jdbcCompliantTruncation",
-    ],
-    &[
-        "useCursorFetch",
-        "defaultFetchSize",
-        "useUnicode",
-        "characterEncoding",
-        "connectionCollation",
-        "allowPublicKeyRetrieval",
-        "autoReconnect",
-        "failOverReadOnly",
-        "maxReconnects",
-        "tcpKeepAlive",
-        "netTimeoutForStreamingResults",
-        "useServerPrepStmts",
-        "cachePrepStmts",
-        "prepStmtCacheSize",
-        "prepStmtCacheSqlLimit",
-        "rewriteBatchedStatements",
-        "useLegacyDatetimeCode",
-        "sendFractionalSeconds",
-        "noDatetimeStringSync",
-        "useInformationSchema",
-        "cacheServerConfiguration",
-        "useLocalSessionState",
-        "elideSetAutoCommits",
-        "maintainTimeStats",
-        "permitMysqlScheme",
-        "allowMultiQueries",
-        "allowLoadLocalInfile",
-        "treatUtilDateAsTimestamp",
-        "paranoid",
-    ],
-];
 
 /// How to handle the zero date `0000-00-00`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -204,12 +122,7 @@ fn millis(connection: &Connection, name: &str) -> Option<Duration> {
 
 /// Builds the statements that initialize a session: `sessionVariables`, and the time zone if one is forced.
 fn session_statements(connection: &Connection) -> Result<Vec<String>, DbError> {
-    let mut statements = Vec::new();
-    let variables = connection.properties.get("sessionVariables").unwrap_or_default();
-    for variable in split_outside_quotes(variables) {
-        let variable = variable.trim_start_matches("@@").trim_start_matches("session.");
-        statements.push(format!("SET SESSION {variable}"));
-    }
+    let mut statements = session_variables(&connection.properties);
     let Some((property, zone)) = forced_zone(connection) else {
         return Ok(statements);
     };
@@ -265,24 +178,6 @@ pub(crate) fn property_warning(connection: &Connection, db_timezone: Zone) -> Op
         "the connection property `{property}` (`{zone}`) does not change how times are read; use `db.timezone` to set \
          the database's time zone"
     ))
-}
-
-/// Splits at commas and semicolons outside quotes.
-fn split_outside_quotes(text: &str) -> impl Iterator<Item = &str> {
-    let mut quote = None;
-    let parts = text.split(move |c: char| match (quote, c) {
-        (None, '\'' | '"') => {
-            quote = Some(c);
-            false
-        }
-        (None, ',' | ';') => true,
-        (Some(open), c) if open == c => {
-            quote = None;
-            false
-        }
-        _ => false,
-    });
-    parts.map(str::trim).filter(|part| !part.is_empty())
 }
 
 #[cfg(test)]

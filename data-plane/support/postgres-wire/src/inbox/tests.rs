@@ -1,6 +1,7 @@
 //! Tests the framing of messages across reads and buffers.
 
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use towpath_database::socket::READ_BYTES;
 
 use super::*;
 

@@ -1,0 +1,4 @@
+//! The parts that are specific to MySQL and MariaDB, and independent of the client library.
+
+pub mod codes;
+pub mod options;
