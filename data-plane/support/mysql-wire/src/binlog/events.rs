@@ -1,0 +1,176 @@
+//! Parses the bodies of the events other than table maps and rows.
+
+use std::borrow::Cow;
+
+use super::compression::inflate;
+use super::{Body, HEADER_BYTES};
+use crate::charset::Charset;
+use crate::cursor::{Cursor, DecodeError, text};
+use crate::gtid::{Gtid, Identifier, Last, MAX_NUMBER, Origin, Uuid, parse_tag};
+
+/// Reads from a format description whether it and the following events have checksums.
+pub(super) fn announces_checksums(body: &[u8]) -> Result<bool, DecodeError> {
+    let mut cursor = Cursor(body);
+    let version = cursor.u16()?;
+    let _server_version_and_creation_time = cursor.array::<54>()?;
+    if version != 4 || usize::from(cursor.u8()?) != HEADER_BYTES {
+        return Err(DecodeError::Unknown("binlog version", version.into()));
+    }
+    // The room for a checksum is always there.
+    match cursor.0 {
+        [.., 0, _, _, _, _] => Ok(false),
+        [.., 1, _, _, _, _] => Ok(true),
+        [.., algorithm, _, _, _, _] => Err(DecodeError::Unknown("checksum algorithm", (*algorithm).into())),
+        _ => Err(DecodeError::Truncated),
+    }
+}
+
+pub(super) fn rotate(body: &[u8]) -> Result<(String, u64), DecodeError> {
+    let mut cursor = Cursor(body);
+    let position = cursor.u64()?;
+    Ok((text(cursor.0), position))
+}
+
+/// Returns the file and the position in a heartbeat of version 2.
+pub(super) fn heartbeat(body: &[u8]) -> Result<(&[u8], u64), DecodeError> {
+    let (mut cursor, mut file, mut position) = (Cursor(body), &[][..], 0);
+    while !cursor.0.is_empty() {
+        match cursor.packed()? {
+            0 => break,
+            1 => file = cursor.packed_bytes()?,
+            2 => position = Cursor(cursor.packed_bytes()?).packed()?,
+            _ => {
+                cursor.packed_bytes()?;
+            }
+        }
+    }
+    Ok((file, position))
+}
+
+pub(super) fn incident(body: &[u8]) -> Result<Body, DecodeError> {
+    let mut cursor = Cursor(body);
+    let number = cursor.u16()?;
+    Ok(Body::Incident(match cursor.prefixed(1) {
+        Ok(message) if !message.is_empty() => text(message),
+        _ if number == 1 => "events were lost".to_owned(),
+        _ => format!("incident {number}"),
+    }))
+}
+
+/// Parses a statement. Its fixed fields are followed by `extra_bytes` more.
+pub(super) fn query(body: &[u8], extra_bytes: u64, is_compressed: bool) -> Result<Body, DecodeError> {
+    let mut cursor = Cursor(body);
+    let (thread, _duration) = (cursor.u32()?, cursor.u32()?);
+    let (database_bytes, _error_code, status_bytes) = (cursor.u8()?, cursor.u16()?, cursor.u16()?);
+    cursor.bytes(extra_bytes)?;
+    let mut status = Cursor(cursor.bytes(status_bytes.into())?);
+    let database = text(cursor.bytes(database_bytes.into())?);
+    let _terminator = cursor.u8()?;
+    let (mut sql_mode, mut client_collation, mut server_collation) = (0, None, None);
+    // The variables have no lengths, but both servers write these before any other.
+    while let Ok(variable) = status.u8() {
+        match variable {
+            0 | 3 => {
+                let _flags_or_auto_increment = status.u32()?;
+            }
+            1 => sql_mode = status.u64()?,
+            4 => {
+                let (client, _connection, server) = (status.u16()?, status.u16()?, status.u16()?);
+                (client_collation, server_collation) = (Some(client), Some(server));
+            }
+            5 | 6 => {
+                let _time_zone_or_catalog = status.prefixed(1)?;
+            }
+            _ => break,
+        }
+    }
+    let bytes = if is_compressed {
+        Cow::Owned(inflate(cursor.0, true)?)
+    } else {
+        Cow::Borrowed(cursor.0)
+    };
+    // Every transaction of MySQL has this statement.
+    let charset = client_collation
+        .filter(|_| *bytes != *b"BEGIN")
+        .and_then(Charset::from_collation);
+    let decoded = charset.and_then(|charset| charset.decode(&bytes).ok());
+    Ok(Body::Query {
+        thread,
+        database,
+        sql: decoded.map_or_else(|| text(&bytes), Cow::into_owned),
+        sql_mode,
+        server_collation,
+    })
+}
+
+pub(super) fn gtid(body: &[u8], is_anonymous: bool) -> Result<Body, DecodeError> {
+    const HAS_ORIGINAL_TIME: u64 = 1 << 55;
+    let mut cursor = Cursor(body);
+    let (_flags, uuid, number) = (cursor.u8()?, Uuid(cursor.array()?), cursor.u64()?);
+    // The logical clock was added in 5.7, and the commit times in 8.0.
+    let time = match cursor.bytes(17).and_then(|_| cursor.uint(7)) {
+        Ok(immediate) if immediate & HAS_ORIGINAL_TIME != 0 => cursor.uint(7)?,
+        immediate => immediate.unwrap_or_default(),
+    };
+    let origin = Origin {
+        uuid,
+        tag: String::new(),
+    };
+    mysql_gtid((!is_anonymous).then_some(origin), number, time)
+}
+
+/// Parses a sequence of field numbers and values, in the serialization format of MySQL 8.3.
+pub(super) fn tagged_gtid(body: &[u8]) -> Result<Body, DecodeError> {
+    let mut cursor = Cursor(body);
+    let (version, _size, _last_required_field) = (cursor.varint()?, cursor.varint()?, cursor.varint()?);
+    if version != 1 {
+        return Err(DecodeError::Unknown("serialization format", version));
+    }
+    let (mut uuid, mut tag, mut number, mut time) = (None, String::new(), 0, 0);
+    while !cursor.0.is_empty() {
+        match cursor.varint()? {
+            0 | 4 | 5 => {
+                let _flags_or_logical_clock = cursor.varint()?;
+            }
+            1 => {
+                for byte in &mut uuid.insert(Uuid([0; 16])).0 {
+                    *byte = u8::try_from(cursor.varint()?).map_err(|_| DecodeError::Invalid("GTID"))?;
+                }
+            }
+            // The lowest bit is the sign, which the rotation turns into an invalid number.
+            2 => number = cursor.varint()?.rotate_right(1),
+            3 => {
+                let length = cursor.varint()?;
+                tag = parse_tag(&text(cursor.bytes(length)?)).ok_or(DecodeError::Invalid("GTID"))?;
+            }
+            // The immediate commit time, and then the original one if it differs.
+            6 | 7 => time = cursor.varint()?,
+            _ => break,
+        }
+    }
+    let uuid = uuid.ok_or(DecodeError::Invalid("GTID"))?;
+    mysql_gtid(Some(Origin { uuid, tag }), number, time)
+}
+
+fn mysql_gtid(origin: Option<Origin>, number: u64, time: u64) -> Result<Body, DecodeError> {
+    if origin.is_some() && !(1..=MAX_NUMBER).contains(&number) {
+        return Err(DecodeError::Invalid("GTID"));
+    }
+    Ok(Body::Gtid {
+        gtid: origin.map(|origin| Gtid(Identifier::MySql { origin, number })),
+        commit_time_us: i64::try_from(time).ok().filter(|time| *time != 0),
+        opens_transaction: false,
+    })
+}
+
+pub(super) fn mariadb_gtid(body: &[u8], server: u32) -> Result<Body, DecodeError> {
+    const STANDALONE: u8 = 1;
+    let mut cursor = Cursor(body);
+    let (sequence, domain, flags) = (cursor.u64()?, cursor.u32()?, cursor.u8()?);
+    let last = Last { server, sequence };
+    Ok(Body::Gtid {
+        gtid: Some(Gtid(Identifier::MariaDb { domain, last })),
+        commit_time_us: None,
+        opens_transaction: flags & STANDALONE == 0,
+    })
+}

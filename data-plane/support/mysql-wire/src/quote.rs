@@ -1,0 +1,19 @@
+//! Quotes names and values for SQL, in ways that are valid in every `sql_mode`.
+
+/// Quotes a database, table or column name.
+pub fn quote_identifier(name: &str) -> String {
+    format!("`{}`", name.replace('`', "``"))
+}
+
+/// Quotes a string for use in an expression. The meaning of a backslash and of an empty string depends on `sql_mode`,
+/// so such a value is written in hexadecimal, which `SHOW ... LIKE` does not accept.
+pub fn quote_literal(text: &str) -> String {
+    if !text.is_empty() && !text.contains(['\\', '\0']) {
+        return format!("'{}'", text.replace('\'', "''"));
+    }
+    let digits = text.bytes().flat_map(|byte| [byte >> 4, byte & 15]);
+    let hex: String = digits
+        .filter_map(|digit| char::from_digit(digit.into(), 16))
+        .collect();
+    format!("_utf8mb4 X'{hex}'")
+}
