@@ -1,0 +1,313 @@
+//! Applies an alteration to a table.
+//!
+//! The order and the names of columns follow the server: every clause names a column of the old definition, while
+//! `AFTER` and new indexes name columns of the new one. Attributes and the choice of the key follow Debezium, which
+//! applies one clause after another.
+
+use std::collections::HashMap;
+
+use crate::clause::{Action, Alteration, Clause, Place};
+use crate::column::Column;
+use crate::default_value::DefaultValue;
+use crate::dialect::Dialect;
+use crate::element::KeyParts;
+use crate::{ColumnDef, TableDef};
+
+/// The servers' limit. It bounds the cost of moving a column.
+const MAX_COLUMNS: usize = 4096;
+
+/// Indexes of slots, by column name in lower case.
+type Names = HashMap<String, usize>;
+
+/// A column of the old or the new table.
+struct Slot {
+    /// The name after the statement.
+    name: String,
+    /// The definition after the clauses that were applied so far. `None` until the column is added.
+    definition: Option<ColumnDef>,
+    /// Whether a clause drops, replaces or renames the column. Only one may.
+    is_claimed: bool,
+    is_dropped: bool,
+}
+
+struct Editor {
+    slots: Vec<Slot>,
+    old_names: Names,
+    added_names: Names,
+    new_names: Names,
+    order: Vec<usize>,
+    key: Vec<usize>,
+}
+
+impl Editor {
+    fn new(table: &TableDef) -> Self {
+        let slot = |column: &ColumnDef| Slot {
+            name: column.name.clone(),
+            definition: Some(column.clone()),
+            is_claimed: false,
+            is_dropped: false,
+        };
+        let old_names: Names = table
+            .columns
+            .iter()
+            .map(|column| column.name.to_lowercase())
+            .zip(0..)
+            .collect();
+        Self {
+            slots: table.columns.iter().map(slot).collect(),
+            key: table
+                .primary_key
+                .iter()
+                .filter_map(|name| find(&old_names, name))
+                .collect(),
+            order: (0..table.columns.len()).collect(),
+            old_names,
+            added_names: Names::new(),
+            new_names: Names::new(),
+        }
+    }
+
+    /// Finds or creates the slot that a clause is about. The inner `None` means that the server skips the clause.
+    fn bind(&mut self, name: &str, action: &Action, is_conditional: bool) -> Option<Option<usize>> {
+        let (old, added) = (find(&self.old_names, name), find(&self.added_names, name));
+        if let Action::Add(..) = action {
+            if is_conditional && old.or(added).is_some() {
+                return Some(None);
+            }
+            let index = self.slots.len();
+            (index < 2 * MAX_COLUMNS).then_some(())?;
+            self.slots.push(Slot {
+                name: name.to_owned(),
+                definition: None,
+                is_claimed: false,
+                is_dropped: false,
+            });
+            self.added_names.insert(name.to_lowercase(), index);
+            return Some(Some(index));
+        }
+        if is_conditional && old.is_none() {
+            return Some(None);
+        }
+        let is_dropped = |index: &usize| self.slots.get(*index).is_some_and(|slot| slot.is_dropped);
+        let index = match action {
+            Action::Drop if is_conditional && old.as_ref().is_some_and(is_dropped) => return Some(None),
+            Action::Drop | Action::Rename(_) => old?,
+            // MariaDB lets these clauses name a column that the statement adds.
+            _ => old.filter(|index| !is_dropped(index)).or(added)?,
+        };
+        let slot = self.slots.get_mut(index)?;
+        match action {
+            Action::Add(..) | Action::SetDefault(_) => return Some(Some(index)),
+            _ if slot.is_claimed => return None,
+            Action::Drop => slot.is_dropped = true,
+            Action::Rename(name) => slot.name.clone_from(name),
+            Action::Replace { column, .. } => slot.name.clone_from(&column.definition.name),
+        }
+        slot.is_claimed = true;
+        Some(Some(index))
+    }
+
+    /// Puts the column of a clause in its place.
+    fn arrange(&mut self, index: usize, action: &Action) -> Option<()> {
+        let place = match action {
+            Action::Replace { place: None, .. } if index < self.old_names.len() => return Some(()),
+            Action::Add(_, place) | Action::Replace { place, .. } => place,
+            _ => return Some(()),
+        };
+        if !matches!(action, Action::Add(..)) {
+            self.order.retain(|other| *other != index);
+        }
+        let position = match place {
+            None => self.order.len(),
+            Some(Place::First) => 0,
+            Some(Place::After(name)) => {
+                let previous = find(&self.new_names, name)?;
+                self.order.iter().position(|other| *other == previous)? + 1
+            }
+        };
+        self.order.insert(position, index);
+        Some(())
+    }
+
+    /// Decides the names and the order of the new columns. Returns the slot of each clause.
+    fn lay_out(&mut self, clauses: &[Clause]) -> Option<Vec<Option<usize>>> {
+        let mut bound = Vec::with_capacity(clauses.len());
+        for clause in clauses {
+            bound.push(match clause {
+                Clause::Column {
+                    name,
+                    action,
+                    is_conditional,
+                } => self.bind(name, action, *is_conditional)?,
+                _ => None,
+            });
+        }
+        for (index, slot) in self.slots.iter().enumerate() {
+            if !slot.is_dropped && self.new_names.insert(slot.name.to_lowercase(), index).is_some() {
+                return None;
+            }
+        }
+        (1..=MAX_COLUMNS).contains(&self.new_names.len()).then_some(())?;
+        let is_kept = |index: &usize| self.slots.get(*index).is_some_and(|slot| !slot.is_dropped);
+        self.order.retain(is_kept);
+        for (clause, index) in clauses.iter().zip(&bound) {
+            if let (Clause::Column { action, .. }, Some(index)) = (clause, index) {
+                self.arrange(*index, action)?;
+            }
+        }
+        Some(bound)
+    }
+
+    fn define(&mut self, index: usize, column: Column, keeps_attributes: bool) -> Option<()> {
+        let slot = self.slots.get_mut(index)?;
+        let mut new = column.definition;
+        if let Some(old) = slot.definition.take().filter(|_| keeps_attributes) {
+            new.is_auto_incremented |= old.is_auto_incremented;
+            new.is_generated |= old.is_generated;
+            new.comment = new.comment.or(old.comment);
+            if new.enum_values.is_empty() {
+                new.enum_values = old.enum_values;
+            }
+        }
+        slot.definition = Some(new);
+        if column.is_primary_key || (column.is_unique && self.key.is_empty()) {
+            self.key = vec![index];
+        }
+        Some(())
+    }
+
+    fn edit(&mut self, index: usize, action: Action) -> Option<()> {
+        match action {
+            Action::Add(column, _) => self.define(index, *column, false)?,
+            Action::Replace {
+                column,
+                keeps_attributes,
+                ..
+            } => self.define(index, *column, keeps_attributes)?,
+            Action::Drop => self.key.retain(|other| *other != index),
+            Action::Rename(_) => {}
+            Action::SetDefault(value) => {
+                let column = self.slots.get_mut(index)?.definition.as_mut()?;
+                column.has_default = !matches!(value, None | Some(DefaultValue::Ignored));
+                column.default_expression = value.and_then(DefaultValue::into_expression);
+            }
+        }
+        Some(())
+    }
+
+    /// The slots of an index's columns, without its expressions.
+    fn key_slots(&self, parts: &KeyParts) -> Option<Vec<usize>> {
+        parts
+            .iter()
+            .flatten()
+            .map(|name| find(&self.new_names, name))
+            .collect()
+    }
+
+    fn set_primary_key(&mut self, parts: &KeyParts) -> Option<()> {
+        self.key = self.key_slots(parts)?;
+        for index in &self.key {
+            if let Some(column) = self
+                .slots
+                .get_mut(*index)?
+                .definition
+                .as_mut()
+                .filter(|column| column.is_optional)
+            {
+                column.is_optional = false;
+                column.has_default = column.default_expression.is_some();
+            }
+        }
+        // Without its period, the key would not identify a row.
+        if self.key.len() < parts.len() {
+            self.key.clear();
+        }
+        Some(())
+    }
+
+    fn offer_unique(&mut self, parts: &KeyParts) {
+        let is_required = |index: &usize| {
+            let definition = self.slots.get(*index).and_then(|slot| slot.definition.as_ref());
+            definition.is_some_and(|column| !column.is_optional)
+        };
+        let key = self.key_slots(parts).unwrap_or_default();
+        if self.key.is_empty() && key.len() == parts.len() && key.iter().all(is_required) {
+            self.key = key;
+        }
+    }
+
+    fn apply(&mut self, clauses: Vec<Clause>) -> Option<()> {
+        let bound = self.lay_out(&clauses)?;
+        let old_key = self.key.clone();
+        for (clause, index) in clauses.into_iter().zip(bound) {
+            match (clause, index) {
+                (Clause::Column { action, .. }, Some(index)) => self.edit(index, action)?,
+                (Clause::PrimaryKey { parts, if_not_exists }, _) if !if_not_exists || self.key.is_empty() => {
+                    self.set_primary_key(&parts)?;
+                }
+                (Clause::Unique(parts), _) => self.offer_unique(&parts),
+                // The clause drops the old key, even if it follows the clause that adds a new one.
+                (Clause::DropPrimaryKey, _) if self.key.iter().all(|index| old_key.contains(index)) => {
+                    self.key.clear();
+                }
+                _ => {}
+            }
+        }
+        Some(())
+    }
+}
+
+fn find(names: &Names, name: &str) -> Option<usize> {
+    names.get(&name.to_lowercase()).copied()
+}
+
+/// Applies `CONVERT TO CHARACTER SET`, which leaves binary strings alone. MariaDB stores `JSON` as text.
+fn convert(column: &mut ColumnDef, charset: Option<&str>, dialect: Dialect) {
+    let is_utf8 = charset.is_some_and(|name| name.to_ascii_lowercase().starts_with("utf8"));
+    let is_recoded_json = dialect.is_mariadb && column.type_name == "JSON" && !is_utf8;
+    if (column.is_text() || column.charset.is_some() || is_recoded_json) && !column.has_binary_charset() {
+        column.charset = charset.map(str::to_owned);
+    }
+}
+
+/// Returns the altered table, or `None` if the server could not have applied the alteration to this definition.
+pub(crate) fn apply(
+    table: &TableDef,
+    alteration: Alteration,
+    database_charset: Option<&str>,
+    dialect: Dialect,
+) -> Option<TableDef> {
+    let Alteration {
+        clauses,
+        options,
+        conversion,
+    } = alteration;
+    let mut editor = Editor::new(table);
+    editor.apply(clauses)?;
+    let conversion = conversion.map(|charset| charset.resolve(database_charset));
+    let declared = options.charset.map(|charset| charset.resolve(database_charset));
+    let charset = declared
+        .or_else(|| conversion.clone())
+        .unwrap_or_else(|| table.charset.clone());
+    let mut columns = Vec::with_capacity(editor.order.len());
+    for index in &editor.order {
+        let slot = editor.slots.get_mut(*index)?;
+        let mut column = slot.definition.take()?;
+        column.name.clone_from(&slot.name);
+        column.has_default |= column.is_optional;
+        if let Some(charset) = &conversion {
+            convert(&mut column, charset.as_deref(), dialect);
+        } else if column.is_text() && column.charset.is_none() {
+            column.charset.clone_from(&charset);
+        }
+        columns.push(column);
+    }
+    let key_slots = editor.key.iter().filter_map(|index| editor.slots.get(*index));
+    Some(TableDef {
+        id: table.id.clone(),
+        charset,
+        columns,
+        primary_key: key_slots.map(|slot| slot.name.clone()).collect(),
+        comment: options.comment.or_else(|| table.comment.clone()),
+    })
+}

@@ -1,0 +1,193 @@
+//! The definition of a column: its type and its attributes.
+
+use crate::cursor::Cursor;
+use crate::default_value::{self, DefaultValue};
+use crate::dialect::collation_prefix;
+use crate::lexer::Kind;
+use crate::{ColumnDef, data_type, text};
+
+const TIME_FUNCTIONS: [&str; 4] = ["CURRENT_TIMESTAMP", "NOW", "LOCALTIME", "LOCALTIMESTAMP"];
+
+/// A column as a statement declares it.
+#[derive(Clone, Debug)]
+pub(crate) struct Column {
+    pub(crate) definition: ColumnDef,
+    pub(crate) is_primary_key: bool,
+    pub(crate) is_unique: bool,
+    /// The last `NULL` or `NOT NULL`.
+    pub(crate) declared_optional: Option<bool>,
+    /// Whether the type is `SERIAL`.
+    pub(crate) is_serial: bool,
+}
+
+impl Column {
+    fn set_auto_increment(&mut self) {
+        self.definition.is_auto_incremented = true;
+        self.definition.is_generated = true;
+    }
+
+    fn set_serial(&mut self) {
+        self.set_auto_increment();
+        self.is_unique = true;
+        self.definition.is_optional = self.declared_optional == Some(true);
+    }
+
+    fn set_optional(&mut self, is_optional: bool) {
+        self.declared_optional = Some(is_optional);
+        self.definition.is_optional = is_optional;
+    }
+
+    fn read_default(&mut self, cursor: &mut Cursor<'_>) -> Option<()> {
+        let is_time = cursor.is_at_any(&TIME_FUNCTIONS);
+        let value = default_value::parse(cursor)?;
+        if !matches!(value, DefaultValue::Null | DefaultValue::Ignored) {
+            self.definition.has_default = true;
+            self.definition.default_expression = value.into_expression();
+        }
+        // The legacy parser takes this for a part of the default, and so does not mark the column as generated.
+        if is_time && cursor.dialect.is_legacy && cursor.eat("ON UPDATE") {
+            default_value::parse(cursor)?;
+        }
+        Some(())
+    }
+
+    /// Debezium's parsers name the same character set differently, depending on where `COLLATE` stands.
+    fn read_collation(&mut self, cursor: &mut Cursor<'_>, follows_type: bool) -> Option<()> {
+        cursor.eat("=");
+        let collation = cursor.name_or_string()?;
+        let column = &mut self.definition;
+        let declared = column.charset.take();
+        column.charset = if !cursor.dialect.is_legacy {
+            declared.or_else(|| collation_prefix(&collation).map(str::to_owned))
+        } else if follows_type && declared.is_some() && column.enum_values.is_empty() {
+            declared
+        } else {
+            cursor.dialect.charset_of_collation(&collation).or(declared)
+        };
+        Some(())
+    }
+
+    /// Reads an attribute that the model has. Returns whether there was one.
+    fn read_attribute(&mut self, cursor: &mut Cursor<'_>, follows_type: bool) -> Option<bool> {
+        if cursor.eat("NOT NULL") {
+            cursor.eat("ENABLE");
+            self.set_optional(false);
+        } else if cursor.eat("NULL") {
+            self.set_optional(true);
+        } else if cursor.eat("DEFAULT") {
+            self.read_default(cursor)?;
+        } else if cursor.eat("COLLATE") {
+            self.read_collation(cursor, follows_type)?;
+        } else if cursor.eat("COMMENT") {
+            let token = cursor.take(&[Kind::String, Kind::NationalString])?;
+            self.definition.comment = text::comment(token, cursor.dialect);
+        } else if cursor.eat("AUTO_INCREMENT") {
+            self.set_auto_increment();
+        } else if cursor.eat("ON UPDATE") {
+            default_value::parse(cursor)?;
+            self.set_auto_increment();
+        } else if cursor.eat("SERIAL DEFAULT VALUE") {
+            self.set_serial();
+        } else if cursor.eat_any(&["PRIMARY KEY", "KEY"]) {
+            self.is_primary_key = true;
+            self.definition.is_optional = false;
+        } else if cursor.eat_any(&["UNIQUE KEY", "UNIQUE"]) {
+            self.is_unique = true;
+        } else {
+            return Some(false);
+        }
+        Some(true)
+    }
+}
+
+/// Skips what follows `REFERENCES`.
+pub(crate) fn skip_reference(cursor: &mut Cursor<'_>) -> Option<()> {
+    cursor.table()?;
+    if cursor.is_at("(") {
+        cursor.skip_parentheses()?;
+    }
+    cursor.eat_any(&["MATCH FULL", "MATCH PARTIAL", "MATCH SIMPLE"]);
+    while cursor.eat_any(&["ON DELETE", "ON UPDATE"]) {
+        cursor
+            .eat_any(&["RESTRICT", "CASCADE", "SET NULL", "SET DEFAULT", "NO ACTION"])
+            .then_some(())?;
+    }
+    Some(())
+}
+
+/// Skips an attribute that the model does not have. Returns whether there was one.
+fn skip_attribute(cursor: &mut Cursor<'_>) -> Option<bool> {
+    const FLAGS: [&str; 11] = [
+        "VISIBLE",
+        "INVISIBLE",
+        "VIRTUAL",
+        "STORED",
+        "PERSISTENT",
+        "ENFORCED",
+        "NOT ENFORCED",
+        "NOT SECONDARY",
+        "WITH SYSTEM VERSIONING",
+        "WITHOUT SYSTEM VERSIONING",
+        "COLUMN_FORMAT COMPRESSED",
+    ];
+    const OPTIONS: [&str; 6] = [
+        "COLUMN_FORMAT",
+        "STORAGE",
+        "SRID",
+        "ENGINE_ATTRIBUTE",
+        "SECONDARY_ENGINE_ATTRIBUTE",
+        "WITH COMPRESSION_DICTIONARY",
+    ];
+    if cursor.eat_any(&["GENERATED ALWAYS AS", "AS"]) {
+        if !cursor.eat_any(&["ROW START", "ROW END"]) {
+            cursor.skip_parentheses()?;
+        }
+    } else if cursor.eat("CONSTRAINT") {
+        if !cursor.is_at_any(&["CHECK", "REFERENCES"]) {
+            cursor.name()?;
+        }
+        cursor.is_at_any(&["CHECK", "REFERENCES"]).then_some(())?;
+    } else if cursor.eat("CHECK") {
+        cursor.skip_parentheses()?;
+    } else if cursor.eat("REFERENCES") {
+        skip_reference(cursor)?;
+    } else if cursor.eat_any(&FLAGS) || data_type::eat_compression(cursor) {
+        return Some(true);
+    } else if cursor.eat_any(&OPTIONS) {
+        cursor.skip_value()?;
+    } else {
+        return Some(!cursor.is_at("CHARSET") && cursor.eat_assignment());
+    }
+    Some(true)
+}
+
+/// Reads a column's name and definition, up to the first token that is not an attribute.
+pub(crate) fn parse(cursor: &mut Cursor<'_>) -> Option<Column> {
+    let name = cursor.column_name()?;
+    let definition = ColumnDef {
+        name,
+        is_optional: true,
+        ..data_type::parse(cursor)?
+    };
+    let is_serial = definition.type_name == "SERIAL";
+    let mut column = Column {
+        definition,
+        is_primary_key: false,
+        is_unique: false,
+        declared_optional: None,
+        is_serial,
+    };
+    if is_serial {
+        column.definition.type_name = "BIGINT UNSIGNED".to_owned();
+        column.set_serial();
+    }
+    column
+        .definition
+        .type_expression
+        .clone_from(&column.definition.type_name);
+    let mut follows_type = true;
+    while column.read_attribute(cursor, follows_type)? || skip_attribute(cursor)? {
+        follows_type = false;
+    }
+    Some(column)
+}

@@ -1,0 +1,230 @@
+//! The parts that `CREATE TABLE` and `ALTER TABLE` share: columns, indexes, table options and partitioning.
+
+use crate::column::{self, Column};
+use crate::cursor::Cursor;
+use crate::lexer::Kind;
+use crate::text::{self, is_listed};
+
+/// Table options that the model does not have. MariaDB's engines define more, which always have a `=`.
+const OTHER_OPTIONS: &str = "AUTOEXTEND_SIZE AUTO_INCREMENT AVG_ROW_LENGTH CHECKSUM COMPRESSION CONNECTION \
+    DELAY_KEY_WRITE ENCRYPTION ENGINE ENGINE_ATTRIBUTE INSERT_METHOD KEY_BLOCK_SIZE MAX_ROWS MIN_ROWS PACK_KEYS \
+    PAGE_CHECKSUM PASSWORD ROW_FORMAT SECONDARY_ENGINE SECONDARY_ENGINE_ATTRIBUTE SEQUENCE STATS_AUTO_RECALC \
+    STATS_PERSISTENT STATS_SAMPLE_PAGES STORAGE TABLESPACE TABLE_CHECKSUM TRANSACTIONAL";
+
+/// The columns of an index. `None` stands for an expression or a period.
+pub(crate) type KeyParts = Vec<Option<String>>;
+
+#[derive(Clone, Debug)]
+pub(crate) enum Element {
+    Column(Box<Column>),
+    PrimaryKey {
+        parts: KeyParts,
+        if_not_exists: bool,
+    },
+    Unique(KeyParts),
+    /// Another index, a constraint or a period.
+    Other,
+}
+
+pub(crate) fn key_parts(cursor: &mut Cursor<'_>) -> Option<KeyParts> {
+    let mut parts = Vec::new();
+    cursor.expect("(")?;
+    loop {
+        let name = cursor.name();
+        if name.is_none() || cursor.is_at("(") {
+            cursor.skip_parentheses()?;
+        }
+        let is_period = cursor.eat("WITHOUT OVERLAPS");
+        parts.push(name.filter(|_| !is_period));
+        cursor.eat_any(&["ASC", "DESC"]);
+        if !cursor.eat(",") {
+            cursor.expect(")")?;
+            return Some(parts);
+        }
+    }
+}
+
+/// Reads an index from its optional name to its last option.
+fn index(cursor: &mut Cursor<'_>) -> Option<KeyParts> {
+    cursor.eat("IF NOT EXISTS");
+    if !cursor.is_at("USING") {
+        cursor.name();
+    }
+    if cursor.eat_any(&["USING", "TYPE"]) {
+        cursor.name()?;
+    }
+    let parts = key_parts(cursor)?;
+    let options = [
+        "USING",
+        "TYPE",
+        "COMMENT",
+        "KEY_BLOCK_SIZE",
+        "WITH PARSER",
+        "ENGINE_ATTRIBUTE",
+        "SECONDARY_ENGINE_ATTRIBUTE",
+    ];
+    loop {
+        if cursor.eat_any(&options) {
+            cursor.skip_value()?;
+        } else if !cursor.eat_any(&["VISIBLE", "INVISIBLE", "IGNORED", "NOT IGNORED"])
+            && !cursor.eat_assignment()
+        {
+            return Some(parts);
+        }
+    }
+}
+
+/// Whether an index, a constraint or a period is next. `VECTOR` and `PERIOD` can also be the names of columns.
+pub(crate) fn is_at_constraint(cursor: &Cursor<'_>) -> bool {
+    cursor.is_at_any(&[
+        "CONSTRAINT",
+        "PRIMARY",
+        "UNIQUE",
+        "FOREIGN",
+        "CHECK",
+        "KEY",
+        "INDEX",
+        "FULLTEXT",
+        "SPATIAL",
+        "VECTOR KEY",
+        "VECTOR INDEX",
+        "VECTOR (",
+        "PERIOD FOR",
+        "PERIOD IF",
+    ])
+}
+
+pub(crate) fn parse(cursor: &mut Cursor<'_>) -> Option<Element> {
+    if !is_at_constraint(cursor) {
+        return Some(Element::Column(Box::new(column::parse(cursor)?)));
+    }
+    if cursor.eat("CONSTRAINT") {
+        cursor.eat("IF NOT EXISTS");
+        if !cursor.is_at_any(&["PRIMARY", "UNIQUE", "FOREIGN", "CHECK"]) {
+            cursor.name()?;
+        }
+    }
+    if cursor.eat("PRIMARY KEY") {
+        let if_not_exists = cursor.is_at("IF NOT EXISTS");
+        return Some(Element::PrimaryKey {
+            parts: index(cursor)?,
+            if_not_exists,
+        });
+    } else if cursor.eat_any(&["UNIQUE KEY", "UNIQUE INDEX", "UNIQUE"]) {
+        return Some(Element::Unique(index(cursor)?));
+    } else if cursor.eat("FOREIGN KEY") {
+        index(cursor)?;
+        cursor.expect("REFERENCES")?;
+        column::skip_reference(cursor)?;
+    } else if cursor.eat("CHECK") {
+        cursor.skip_parentheses()?;
+        cursor.eat_any(&["ENFORCED", "NOT ENFORCED"]);
+    } else if cursor.eat_any(&["PERIOD FOR", "PERIOD IF NOT EXISTS FOR"]) {
+        cursor.name()?;
+        cursor.skip_parentheses()?;
+    } else {
+        let is_special = cursor.eat_any(&["FULLTEXT", "SPATIAL", "VECTOR"]);
+        (cursor.eat_any(&["KEY", "INDEX"]) || is_special).then_some(())?;
+        index(cursor)?;
+    }
+    Some(Element::Other)
+}
+
+/// Reads elements in parentheses.
+pub(crate) fn parse_list(cursor: &mut Cursor<'_>) -> Option<Vec<Element>> {
+    cursor.expect("(")?;
+    let mut elements = vec![parse(cursor)?];
+    while cursor.eat(",") {
+        elements.push(parse(cursor)?);
+    }
+    cursor.expect(")")?;
+    Some(elements)
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum Charset {
+    Named(String),
+    /// `DEFAULT`: that of the database.
+    Inherited,
+}
+
+impl Charset {
+    pub(crate) fn parse(cursor: &mut Cursor<'_>) -> Option<Self> {
+        cursor.eat("=");
+        Some(if cursor.eat("DEFAULT") {
+            Self::Inherited
+        } else {
+            Self::Named(cursor.name_or_string()?)
+        })
+    }
+
+    pub(crate) fn resolve(&self, inherited: Option<&str>) -> Option<String> {
+        match self {
+            Self::Named(name) => Some(name.clone()),
+            Self::Inherited => inherited.map(str::to_owned),
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct TableOptions {
+    pub(crate) charset: Option<Charset>,
+    pub(crate) comment: Option<String>,
+}
+
+impl TableOptions {
+    /// Reads one option. Returns whether there was one.
+    pub(crate) fn read(&mut self, cursor: &mut Cursor<'_>) -> Option<bool> {
+        let has_default = cursor.eat("DEFAULT");
+        if cursor.eat_charset_keyword() {
+            self.charset = Some(Charset::parse(cursor)?);
+        } else if cursor.eat("COLLATE") {
+            cursor.eat("=");
+            if let Some(charset) = cursor.dialect.charset_of_collation(&cursor.name_or_string()?) {
+                self.charset = Some(Charset::Named(charset));
+            }
+        } else if has_default {
+            return None;
+        } else if cursor.eat("COMMENT") {
+            cursor.eat("=");
+            self.comment = text::comment(cursor.take(&[Kind::String])?, cursor.dialect);
+        } else if cursor.eat("UNION") {
+            cursor.eat("=");
+            cursor.skip_parentheses()?;
+        } else if cursor.eat_any(&["DATA DIRECTORY", "INDEX DIRECTORY"]) {
+            cursor.skip_value()?;
+        } else if cursor
+            .peek()
+            .is_some_and(|token| is_listed(OTHER_OPTIONS, token.text))
+        {
+            cursor.advance();
+            cursor.skip_value()?;
+        } else {
+            return Some(
+                cursor.eat_any(&["WITH SYSTEM VERSIONING", "START TRANSACTION"]) || cursor.eat_assignment(),
+            );
+        }
+        Some(true)
+    }
+}
+
+/// Skips the rest of the statement, which is about partitions. Fails if that has a query, or a clause that could change
+/// columns.
+pub(crate) fn skip_partitioning(cursor: &mut Cursor<'_>) -> Option<()> {
+    const FOREIGN_WORDS: &str = "ADD ALTER AS CHANGE CONVERT DROP MODIFY RENAME TABLE VALUES";
+    cursor
+        .rest()
+        .iter()
+        .all(|token| !token.is("SELECT") && token.kind != Kind::Unclosed)
+        .then_some(())?;
+    while let Some(token) = cursor.peek() {
+        if token.is("(") {
+            cursor.skip_parentheses()?;
+        } else if is_listed(FOREIGN_WORDS, token.text) {
+            return None;
+        } else {
+            cursor.advance();
+        }
+    }
+    Some(())
+}
