@@ -99,7 +99,7 @@ pub(crate) enum Command {
     Tap(TapArgs),
     /// Resends a sink's dead letters to their original topics, where every consumer sees them (Towpath only)
     Replay(ReplayArgs),
-    /// Sends the existing rows of tables through a PostgreSQL CDC connector while it streams (Towpath only)
+    /// Sends the existing rows of tables through a native CDC connector while it streams (Towpath only)
     ///
     /// The connector is stopped for a moment, so that the request can be added to its offset.
     Backfill(BackfillArgs),

@@ -29,6 +29,10 @@ const MODULES: &[&str] = &[
     "towpath_kafka",
     "towpath_key_stores",
     "towpath_librdkafka",
+    "towpath_mysql_cdc",
+    "towpath_mysql_history",
+    "towpath_mysql_types",
+    "towpath_mysql_wire",
     "towpath_postgres_cdc",
     "towpath_postgres_types",
     "towpath_postgres_wire",
@@ -37,6 +41,13 @@ const MODULES: &[&str] = &[
     "towpath_schema_registry",
     "towpath_transforms",
     "towpath_worker",
+];
+
+const MYSQL_CDC: &[&str] = &[
+    "towpath_mysql_cdc",
+    "towpath_mysql_history",
+    "towpath_mysql_types",
+    "towpath_mysql_wire",
 ];
 
 /// Maps Kafka Connect's Java packages to the equivalent modules, for scripts that use the Java names.
@@ -61,6 +72,9 @@ const JAVA_PACKAGES: &[(&str, &[&str])] = &[
     ("io.confluent.connect.protobuf", &["towpath_protobuf"]),
     ("io.confluent.connect.transforms", &["towpath_transforms"]),
     ("io.confluent.kafka.schemaregistry", &["towpath_schema_registry"]),
+    ("io.debezium.connector.binlog", MYSQL_CDC),
+    ("io.debezium.connector.mariadb", MYSQL_CDC),
+    ("io.debezium.connector.mysql", MYSQL_CDC),
     (
         "io.debezium.connector.postgresql",
         &[
@@ -70,6 +84,7 @@ const JAVA_PACKAGES: &[(&str, &[&str])] = &[
         ],
     ),
     ("io.debezium.pipeline", &["towpath_cdc"]),
+    ("io.debezium.relational.history", &["towpath_mysql_history"]),
     ("io.debezium.transforms", &["towpath_transforms"]),
 ];
 

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use towpath_types::TargetState;
 
 use super::lifecycle::await_stopped;
+use super::migrate::debezium::native_connector;
 use crate::api::{Change, Offsets};
 use crate::args::OutputArgs;
 use crate::failure::CommandError;
@@ -21,7 +22,7 @@ pub(crate) struct BackfillArgs {
     /// Name of the connector
     #[arg(value_name = "CONNECTOR NAME")]
     name: String,
-    /// Captured tables, each as `schema.table`
+    /// Captured tables, each as `schema.table`, or as `database.table` for MySQL and MariaDB
     #[arg(value_name = "TABLE", required_unless_present = "cancel")]
     tables: Vec<String>,
     /// An SQL condition that selects the rows of each table
@@ -39,7 +40,7 @@ pub(super) async fn run(session: &Session<'_>, args: &BackfillArgs) -> Result<()
     let (status, config) = (cluster.status(name).await?, cluster.connector(name).await?.config);
     let class = config.get("connector.class").unwrap_or_default();
     let is_native = match &status.implementation {
-        Some(chosen) => chosen.eq_ignore_ascii_case("native") && class.ends_with("PostgresConnector"),
+        Some(chosen) => chosen.eq_ignore_ascii_case("native") && native_connector(class).is_some(),
         // The class has only one implementation.
         None => {
             let keys = cluster.plugin_keys(class).await?;

@@ -128,6 +128,20 @@ fn a_java_connector_is_not_touched() {
 }
 
 #[test]
+fn every_native_cdc_class_is_accepted_and_no_other() {
+    for (class, code) in [
+        ("io.debezium.connector.mysql.MySqlConnector", 0),
+        ("MariaDbConnector", 0),
+        ("MySql", 0),
+        ("io.confluent.connect.jdbc.JdbcSourceConnector", 1),
+    ] {
+        let server = server_with("RUNNING", "native", (200, "altered"), ("connector.class", class));
+        let output = Kcctl::for_server(&server).run(&["backfill", "a", "shop.t"]);
+        assert_eq!(output.code, code, "{class}: {output:?}");
+    }
+}
+
+#[test]
 fn a_cancellation_needs_no_table() {
     let server = server("RUNNING", "native", (200, "altered"));
     let output = Kcctl::for_server(&server).run(&["backfill", "a", "--cancel"]);

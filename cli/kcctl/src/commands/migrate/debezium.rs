@@ -9,10 +9,20 @@ use crate::failure::{CommandError, MigrateError};
 pub(super) const DEBEZIUM_VERSION: &str = "debezium.version";
 const PACKAGE: &str = "io.debezium.";
 /// The Debezium connectors that Towpath has natively.
-const NATIVE_CONNECTORS: [&str; 2] = [
+const NATIVE_CONNECTORS: [&str; 3] = [
+    "io.debezium.connector.mariadb.MariaDbConnector",
+    "io.debezium.connector.mysql.MySqlConnector",
     "io.debezium.connector.postgresql.PostgresConnector",
-    "PostgresConnector",
 ];
+
+/// Returns the full name of a native Debezium connector that `class` names, in full or by one of Kafka Connect's aliases.
+pub(crate) fn native_connector(class: &str) -> Option<&'static str> {
+    let class = class.trim();
+    NATIVE_CONNECTORS.into_iter().find(|full| {
+        let simple = full.rsplit('.').next().unwrap_or_default();
+        [*full, simple, simple.trim_end_matches("Connector")].contains(&class)
+    })
+}
 
 /// Returns the configuration that Towpath gets for a connector of Kafka Connect.
 pub(super) async fn with_version(
@@ -22,7 +32,8 @@ pub(super) async fn with_version(
 ) -> Result<ConnectorConfig, CommandError> {
     let mut config = config.clone();
     let class = config.get("connector.class").unwrap_or_default().trim();
-    let is_native = NATIVE_CONNECTORS.contains(&class);
+    let native = native_connector(class);
+    let (class, is_native) = (native.unwrap_or(class), native.is_some());
     let transform = debezium_transform(&config);
     if config.contains_key(DEBEZIUM_VERSION) || (!is_native && transform.is_none()) {
         return Ok(config);

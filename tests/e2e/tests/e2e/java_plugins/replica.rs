@@ -16,6 +16,7 @@ fn source(services: &Services, kafka: &str, name: &str) -> Value {
     let mariadb = services.mariadb();
     json!({
         "connector.class": "io.debezium.connector.mariadb.MariaDbConnector",
+        "java.host": "shared",
         "database.hostname": mariadb.host,
         "database.port": mariadb.port.to_string(),
         "database.user": "cdc",
