@@ -10,13 +10,12 @@ mod server;
 mod tables;
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
+use towpath_cdc::validation::{Findings, MAX_LISTED, START_CHECK_TIMEOUT};
 use towpath_connect::ConfigMap;
-use towpath_connect::config_def::{ConfigValue, ConfigWarning, KeyResult};
-use towpath_connector_kit::{SettingError, Values};
+use towpath_connect::config_def::{ConfigWarning, KeyResult};
+use towpath_connector_kit::Values;
 use towpath_postgres_wire::{Connection, Error};
-use tracing::warn;
 
 use self::server::Server;
 use self::tables::{Table, Tables};
@@ -26,37 +25,6 @@ use crate::settings::Settings;
 
 const HOSTNAME: &str = "database.hostname";
 const USER: &str = "database.user";
-/// How many tables one message names.
-const MAX_LISTED: usize = 20;
-/// How long the checks may delay the start of a task.
-const START_CHECK_TIMEOUT: Duration = Duration::from_secs(10);
-
-#[derive(Default)]
-struct Findings {
-    errors: Vec<SettingError>,
-    warnings: Vec<ConfigWarning>,
-}
-
-impl Findings {
-    fn error(&mut self, key: &str, message: String) {
-        self.errors.push(SettingError {
-            key: key.to_owned(),
-            message,
-        });
-    }
-
-    fn warning(&mut self, key: &str, message: String) {
-        self.warnings.push(ConfigWarning::new(key, message));
-    }
-
-    fn error_if(&mut self, is_certain: bool, key: &str, message: String) {
-        if is_certain {
-            self.error(key, message);
-        } else {
-            self.warning(key, message);
-        }
-    }
-}
 
 /// Adds the errors to `results`, and returns the warnings.
 pub(crate) async fn validate(config: &ConfigMap, results: &mut Vec<KeyResult>) -> Vec<ConfigWarning> {
@@ -67,20 +35,9 @@ pub(crate) async fn validate(config: &ConfigMap, results: &mut Vec<KeyResult>) -
     let settings = Settings::read(&Values::from_results(Postgres, config, results));
     match settings {
         Ok(settings) => check(&settings, config, &mut findings).await,
-        Err(error) => findings.errors.push(error),
+        Err(error) => findings.error(&error.key, error.message),
     }
-    for SettingError { key, .. } in &findings.errors {
-        // The keys of masks and driver properties are not in the definition.
-        if !results.iter().any(|result| result.name == *key) {
-            results.push(KeyResult {
-                name: key.clone(),
-                value: ConfigValue::Null,
-                errors: Vec::new(),
-            });
-        }
-    }
-    SettingError::add_to_results(findings.errors, results);
-    findings.warnings
+    findings.report(results)
 }
 
 /// Logs the findings when a task starts, because the server may have changed since the validation.
@@ -88,19 +45,7 @@ pub(crate) async fn log_findings(settings: &Settings, config: &ConfigMap) {
     let mut findings = Findings::default();
     // After a timeout, the findings up to that point are logged.
     drop(tokio::time::timeout(START_CHECK_TIMEOUT, check(settings, config, &mut findings)).await);
-    let errors = findings
-        .errors
-        .into_iter()
-        .map(|error| (error.key, error.message));
-    let warnings = findings
-        .warnings
-        .into_iter()
-        .map(|warning| (warning.key, warning.message));
-    for (key, message) in errors.chain(warnings) {
-        // The key of a hash mask ends with its salt.
-        let key = key.split(".with.salt.").next();
-        warn!(key, "{message}");
-    }
+    findings.log();
 }
 
 /// Returns the OIDs of the captured tables that the publication lacks now, and a warning that names them.
@@ -188,10 +133,8 @@ fn sql_list(tables: &[&Table]) -> String {
 
 /// The names of the first tables, and how many others there are.
 fn names(tables: &[&Table]) -> String {
-    match tables.len().saturating_sub(MAX_LISTED) {
-        0 => sql_list(tables),
-        others => format!("{} and {others} more", sql_list(tables)),
-    }
+    let names: Vec<_> = tables.iter().map(|table| table.quoted.clone()).collect();
+    towpath_cdc::validation::listed(&names)
 }
 
 /// One `ALTER TABLE` statement for each of the first tables.

@@ -139,6 +139,12 @@ impl Filters {
         self.columns.admits(&format!("{id}.{column}"))
     }
 
+    /// Whether `message.key.columns` names the column.
+    pub fn has_key_column(&self, id: &TableId, column: &str) -> bool {
+        let name = format!("{id}.{column}");
+        self.key_columns.iter().any(|patterns| patterns.matches(&name))
+    }
+
     /// The indexes of the columns that form the record key.
     pub fn key_of(&self, table: &Table) -> Vec<usize> {
         let mut key = Vec::new();

@@ -28,6 +28,7 @@ mod table;
 pub mod temporal;
 pub mod text;
 mod transactions;
+pub mod validation;
 
 pub use batch::Batch;
 pub use emitter::{Change, Emitter, Operation};

@@ -349,10 +349,9 @@ mod tests {
         ] {
             let mut findings = Findings::default();
             let continues = check_version(version, &mut findings);
-            assert_eq!(
-                (continues, findings.errors.len(), findings.warnings.len()),
-                expected
-            );
+            let mut errors = Vec::new();
+            let warnings = findings.report(&mut errors);
+            assert_eq!((continues, errors.len(), warnings.len()), expected);
         }
     }
 }

@@ -1,0 +1,84 @@
+//! What the checks of a configuration against a database have in common.
+
+mod expressions;
+
+use std::time::Duration;
+
+use towpath_connect::config_def::{ConfigValue, ConfigWarning, KeyResult};
+use towpath_connector_kit::SettingError;
+
+pub use self::expressions::Expressions;
+
+/// How many tables one message names.
+pub const MAX_LISTED: usize = 20;
+/// How long the checks may delay the start of a task.
+pub const START_CHECK_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The errors and warnings of a validation, each with the key at which it is reported.
+#[derive(Debug, Default)]
+pub struct Findings {
+    errors: Vec<SettingError>,
+    warnings: Vec<ConfigWarning>,
+}
+
+impl Findings {
+    pub fn error(&mut self, key: &str, message: String) {
+        self.errors.push(SettingError {
+            key: key.to_owned(),
+            message,
+        });
+    }
+
+    pub fn warning(&mut self, key: &str, message: String) {
+        self.warnings.push(ConfigWarning::new(key, message));
+    }
+
+    /// Adds an error if the task is certain to fail, and otherwise a warning.
+    pub fn error_if(&mut self, is_certain: bool, key: &str, message: String) {
+        if is_certain {
+            self.error(key, message);
+        } else {
+            self.warning(key, message);
+        }
+    }
+
+    /// Adds the errors to `results`, and returns the warnings.
+    pub fn report(self, results: &mut Vec<KeyResult>) -> Vec<ConfigWarning> {
+        for SettingError { key, .. } in &self.errors {
+            // The keys of masks and driver properties are not in the definition.
+            if !results.iter().any(|result| result.name == *key) {
+                results.push(KeyResult {
+                    name: key.clone(),
+                    value: ConfigValue::Null,
+                    errors: Vec::new(),
+                });
+            }
+        }
+        SettingError::add_to_results(self.errors, results);
+        self.warnings
+    }
+
+    /// Logs the errors and the warnings, all as warnings.
+    pub fn log(self) {
+        let errors = self.errors.into_iter().map(|error| (error.key, error.message));
+        let warnings = self
+            .warnings
+            .into_iter()
+            .map(|warning| (warning.key, warning.message));
+        for (key, message) in errors.chain(warnings) {
+            // The key of a hash mask ends with its salt.
+            let key = key.split(".with.salt.").next();
+            tracing::warn!(key, "{message}");
+        }
+    }
+}
+
+/// The first names, and how many others there are.
+pub fn listed(names: &[String]) -> String {
+    match names.split_at_checked(MAX_LISTED) {
+        Some((first, others)) if !others.is_empty() => {
+            format!("{} and {} more", first.join(", "), others.len())
+        }
+        _ => names.join(", "),
+    }
+}
