@@ -53,7 +53,12 @@ fn migrate(connect: &RestServer, towpath: &RestServer, args: &[&str]) -> Output 
 fn plugins() -> String {
     let plugin = |class, version| json!({"class": class, "type": "source", "version": version});
     let mysql = plugin("io.debezium.connector.mysql.MySqlConnector", "3.2.7.Final");
-    json!([plugin(SOURCE, "3.0.8.Final"), mysql, plugin(UNWRAP, "2.5.4.Final")]).to_string()
+    json!([
+        plugin(SOURCE, "3.0.8.Final"),
+        mysql,
+        plugin(UNWRAP, "2.5.4.Final")
+    ])
+    .to_string()
 }
 
 #[test]
@@ -63,8 +68,16 @@ fn the_plan_shows_the_version_of_the_connector_or_else_of_its_transform() {
     for (config, running, expected) in [
         (&source, json!("3.1.3.Final"), Some("3.1.3.Final")),
         (&source, Value::Null, Some("3.0.8.Final")),
-        (&json!({"connector.class": "MySql"}), Value::Null, Some("3.2.7.Final")),
-        (&json!({"connector.class": "MariaDbConnector"}), json!("3.1.3.Final"), Some("3.1.3.Final")),
+        (
+            &json!({"connector.class": "MySql"}),
+            Value::Null,
+            Some("3.2.7.Final"),
+        ),
+        (
+            &json!({"connector.class": "MariaDbConnector"}),
+            json!("3.1.3.Final"),
+            Some("3.1.3.Final"),
+        ),
         (&sink, json!("10.0"), Some("2.5.4.Final")),
         (
             &json!({"connector.class": SOURCE, "debezium.version": "3.2"}),
