@@ -136,6 +136,7 @@ impl Rule {
                     ("type", Some(column.type_name.to_uppercase())),
                     ("length", column.length.map(|length| length.to_string())),
                     ("scale", column.scale.map(|scale| scale.to_string())),
+                    ("comment", column.comment.clone().filter(|text| !text.is_empty())),
                     ("name", Some(column.name.clone())),
                 ];
                 let present = parameters

@@ -45,6 +45,8 @@ pub struct Column {
     /// The length or precision that Debezium assumes for the column.
     pub length: Option<i32>,
     pub scale: Option<i32>,
+    /// The column's comment, if the connector reads comments.
+    pub comment: Option<String>,
     /// Whether the JDBC type is a character type. Masks apply only to those.
     pub is_character: bool,
 }

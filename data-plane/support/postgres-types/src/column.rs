@@ -55,6 +55,7 @@ pub(crate) fn describe(
         type_name: type_name(attribute, pg_type, origin, options),
         length,
         scale,
+        comment: None,
         is_character: matches!(root.class, Class::Enum(_))
             || matches!(root.base_name(), "bpchar" | "char" | "name" | "text" | "varchar"),
     };
