@@ -1,1 +1,50 @@
-//! Maps the columns of MySQL and MariaDB tables to Debezium's schemas and values.
+//! Describes MySQL and MariaDB tables with the schemas that Debezium gives them, and converts values from the binlog
+//! and from the text protocol. `docs/mysql-cdc-types.md` lists the mapping.
+
+mod binary;
+mod column;
+mod converter;
+mod defaults;
+mod error;
+mod json;
+mod mapping;
+mod number;
+mod storage;
+mod string;
+mod temporal;
+
+pub use column::{Described, describe};
+pub use converter::Converter;
+pub use error::ValueError;
+
+use towpath_cdc::filter::Patterns;
+use towpath_cdc::modes::ValueModes;
+use towpath_connect::Value;
+use towpath_java_time::zone::Zone;
+
+type Parsed<T = Value> = Result<T, ValueError>;
+
+/// The settings that decide the schemas and values of columns.
+#[derive(Clone, Debug)]
+pub struct TypeOptions {
+    pub modes: ValueModes,
+    pub is_mariadb: bool,
+    /// Whether `bigint.unsigned.handling.mode` is `precise`.
+    pub bigint_unsigned_is_precise: bool,
+    /// The value of `enable.time.adjuster`.
+    pub adjusts_years: bool,
+    /// The value of `include.unknown.datatypes`.
+    pub includes_unknown: bool,
+    /// The `selector` of Debezium's `TinyIntOneToBooleanConverter`, if that is configured. An empty one selects every
+    /// `TINYINT(1)` column.
+    pub tiny_int_one_is_boolean: Option<Patterns>,
+    /// The time zone in which the default of a `TIMESTAMP` column is read. Debezium uses the JVM's.
+    pub zone: Zone,
+}
+
+impl TypeOptions {
+    /// Whether the imitated Debezium release is `3.minor` or later.
+    fn is_since_3(&self, minor: u8) -> bool {
+        self.modes.release.is_at_least(3, minor)
+    }
+}

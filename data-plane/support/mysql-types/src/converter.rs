@@ -1,0 +1,248 @@
+//! Converts the cells of one column to Connect values.
+
+use bytes::Bytes;
+use towpath_cdc::modes::hex;
+use towpath_cdc::text::Digits;
+use towpath_connect::{Schema, SchemaRef, Type, Value};
+use towpath_mysql_ddl::ColumnDef;
+use towpath_mysql_wire::column_type::{BLOB_COMPRESSED, JSON, VARCHAR_COMPRESSED};
+use towpath_mysql_wire::{Cell, LoggedColumn, decompress_column, quote_literal};
+
+use crate::mapping::{Kind, split_name};
+use crate::storage::Storage;
+use crate::temporal::{self, Civil};
+use crate::{Parsed, TypeOptions, ValueError, binary, defaults, json, number, string};
+
+/// Converts the cells of one column. The values are valid for the column's schema.
+///
+/// NULL or a zero date in a required column becomes the column's default, or else the type's zero value. A column
+/// without a schema yields null. Strings and bytes are slices of `buffer` where the cell lies in it.
+#[derive(Clone, Debug)]
+pub struct Converter {
+    kind: Kind,
+    storage: Storage,
+    schema: SchemaRef,
+    /// The value for NULL and for zero dates.
+    null: Value,
+    /// The value for a cell that the row image omits.
+    absent: Value,
+    adjusts_years: bool,
+    /// Whether the type is a `TEXT` or a `BLOB`.
+    is_large: bool,
+}
+
+impl Converter {
+    pub(crate) fn new(
+        (kind, storage): (Kind, Storage),
+        schema: Option<SchemaRef>,
+        column: &ColumnDef,
+        options: &TypeOptions,
+    ) -> Self {
+        let schema = schema.unwrap_or_else(|| Schema::optional(Type::String));
+        let null = match schema.default_value() {
+            _ if column.is_optional => Value::Null,
+            Some(default) => default.clone(),
+            None => defaults::zero(&kind, &schema).unwrap_or_default(),
+        };
+        let name = column.type_name.to_ascii_uppercase();
+        let (base, _) = split_name(&name);
+        let is_large = base == "LONG" || base.ends_with("TEXT") || base.ends_with("BLOB");
+        let placeholder = &options.modes.placeholder;
+        let absent = match kind {
+            Kind::Binary { mode, .. } if is_large => mode.encode(placeholder.clone()),
+            Kind::Text(_) if is_large => string::utf8(placeholder, placeholder),
+            Kind::Json => string::utf8(placeholder, placeholder),
+            _ => null.clone(),
+        };
+        Self {
+            kind,
+            storage,
+            schema,
+            null,
+            absent,
+            adjusts_years: options.adjusts_years,
+            is_large,
+        }
+    }
+
+    /// The schema that the values are valid for.
+    pub fn schema(&self) -> &SchemaRef {
+        &self.schema
+    }
+
+    /// Whether a table map's column can be this one.
+    pub fn fits(&self, logged: LoggedColumn) -> bool {
+        self.storage.fits(logged)
+    }
+
+    /// Converts a cell of a row image. An omitted `TEXT`, `BLOB` or `JSON` becomes `unavailable.value.placeholder`, and
+    /// any other omitted cell is treated as NULL.
+    ///
+    /// # Errors
+    /// If the column's schema cannot represent the value, and for a [`Cell::JsonDiff`], which needs
+    /// [`from_json_diff`](Self::from_json_diff). Converting `Cell::Null` or `Cell::Absent` does not fail.
+    #[inline]
+    pub fn from_log(
+        &self,
+        logged: LoggedColumn,
+        cell: Cell<'_>,
+        buffer: &Bytes,
+    ) -> Result<Value, ValueError> {
+        match cell {
+            Cell::Value(bytes) if matches!(logged.kind, BLOB_COMPRESSED | VARCHAR_COMPRESSED) => {
+                let plain = decompress_column(bytes).map_err(|_| ValueError::Malformed)?;
+                self.logged_value(logged.kind, &plain, buffer)
+            }
+            Cell::Value(bytes) => self.logged_value(logged.kind, bytes, buffer),
+            Cell::Null => Ok(self.null.clone()),
+            Cell::Absent => Ok(self.absent.clone()),
+            Cell::JsonDiff(_) => Err(ValueError::JsonDiff),
+        }
+    }
+
+    fn logged_value(&self, logged: u8, bytes: &[u8], buffer: &Bytes) -> Parsed {
+        let null = || self.null.clone();
+        match &self.kind {
+            Kind::Integer { target, is_unsigned } => {
+                number::integer(*target, number::logged_integer(bytes, *is_unsigned)?)
+            }
+            Kind::Text(encoding) => encoding.decode(bytes, buffer),
+            Kind::Decimal(format) => number::logged_decimal(*format, bytes),
+            Kind::Float32 => number::logged_float(bytes).map(number::float32),
+            Kind::Float64 => number::logged_float(bytes).map(Value::Float64),
+            Kind::Year => temporal::logged_year(bytes),
+            Kind::Date(_) | Kind::DateTime(_) => {
+                let civil = Civil::from_log(logged, bytes)?;
+                // Only in the log does Debezium take every date in the year 0 for a zero date.
+                if civil.year == 0 {
+                    Ok(null())
+                } else {
+                    self.civil(civil)
+                }
+            }
+            Kind::Time(unit) => temporal::time(*unit, temporal::logged_time(logged, bytes)?),
+            Kind::Timestamp {
+                digits,
+                zero_is_epoch,
+            } => Ok(match temporal::logged_timestamp(logged, bytes)? {
+                0 if !zero_is_epoch => null(),
+                micros => temporal::zoned(micros, *digits),
+            }),
+            Kind::Json if bytes.is_empty() => Ok(if self.null.is_null() {
+                Value::Null
+            } else {
+                "{}".into()
+            }),
+            Kind::Json if logged == JSON => json::to_text(bytes),
+            Kind::Json => Ok(string::utf8(bytes, buffer)),
+            Kind::Enum(labels) => string::enum_label(labels, bytes),
+            Kind::Set(labels) => string::set_labels(labels, bytes),
+            Kind::Uuid => string::uuid(bytes),
+            Kind::Inet4 => string::inet4(bytes),
+            Kind::Inet6 => string::inet6(bytes),
+            _ => self.binary_value(bytes, buffer),
+        }
+    }
+
+    /// Converts the kinds that have the same bytes in the log and in the text protocol.
+    fn binary_value(&self, bytes: &[u8], buffer: &Bytes) -> Parsed {
+        match self.kind {
+            Kind::Binary { mode, width } => Ok(mode.encode(binary::padded(bytes, width, buffer))),
+            Kind::Bit => Ok(Value::Boolean(bytes.last().is_some_and(|byte| byte & 1 == 1))),
+            Kind::Bits { length } => Ok(binary::bits(bytes, length)),
+            Kind::Point => binary::point(&self.schema, bytes, buffer),
+            Kind::Geometry => binary::geometry(&self.schema, bytes, buffer),
+            Kind::Vector => binary::vector(bytes),
+            _ => Ok(Value::Null),
+        }
+    }
+
+    #[inline]
+    fn civil(&self, civil: Civil) -> Parsed {
+        match civil.days(self.adjusts_years)? {
+            Some(days) => temporal::on_day(&self.kind, days, civil.micros),
+            None => Ok(self.null.clone()),
+        }
+    }
+
+    /// Applies a partial update, the content of a [`Cell::JsonDiff`], to the column's cell in the old row.
+    ///
+    /// # Errors
+    /// If either is malformed, or the update does not apply to `old`.
+    pub fn from_json_diff(&self, old: &[u8], diff: &[u8]) -> Result<Value, ValueError> {
+        match self.kind {
+            Kind::Json => json::patched_text(old, diff),
+            _ => Err(ValueError::JsonDiff),
+        }
+    }
+
+    /// The expression with which a query reads the column without loss.
+    pub fn select(&self, quoted_name: &str) -> String {
+        match self.storage {
+            // The server rounds a FLOAT to six digits, but not a DOUBLE.
+            Storage::Float | Storage::Real => format!("{quoted_name} * 1e0"),
+            _ => quoted_name.to_owned(),
+        }
+    }
+
+    /// Converts a cell of the text protocol, from a session that has `utf8mb4` and the time zone UTC.
+    ///
+    /// # Errors
+    /// If the column's schema cannot represent the value. Converting NULL does not fail.
+    pub fn from_text(&self, cell: Option<&[u8]>, buffer: &Bytes) -> Result<Value, ValueError> {
+        let Some(text) = cell else {
+            return Ok(self.null.clone());
+        };
+        match &self.kind {
+            Kind::Integer { target, .. } => number::integer(*target, number::parse_integer(text)?),
+            Kind::Text(string::Encoding::Binary) => string::Encoding::Binary.decode(text, buffer),
+            Kind::Text(_)
+            | Kind::Json
+            | Kind::Enum(_)
+            | Kind::Set(_)
+            | Kind::Uuid
+            | Kind::Inet4
+            | Kind::Inet6 => Ok(string::utf8(text, buffer)),
+            Kind::Decimal(format) => number::parse_decimal(*format, text, buffer),
+            Kind::Float32 => number::parse_float(text).map(number::float32),
+            Kind::Float64 => number::parse_float(text).map(Value::Float64),
+            Kind::Year => temporal::parse_year(text),
+            Kind::Date(_) | Kind::DateTime(_) | Kind::Timestamp { .. } => {
+                self.civil(Civil::parse(text).ok_or(ValueError::Malformed)?)
+            }
+            Kind::Time(unit) => {
+                temporal::time(*unit, temporal::parse_time(text).ok_or(ValueError::Malformed)?)
+            }
+            _ => self.binary_value(text, buffer),
+        }
+    }
+
+    /// Whether comparing the column with [`key_literal`](Self::key_literal) agrees with `ORDER BY`.
+    pub fn can_be_range_key(&self) -> bool {
+        match &self.kind {
+            Kind::Integer { .. } | Kind::Decimal(_) | Kind::Year | Kind::Uuid | Kind::Inet4 | Kind::Inet6 => {
+                true
+            }
+            Kind::Date(_) | Kind::Time(_) | Kind::DateTime(_) | Kind::Timestamp { .. } => true,
+            // The server sorts large values by their first bytes only.
+            Kind::Text(encoding) => !self.is_large && encoding.is_reversible(),
+            Kind::Binary { .. } => !self.is_large && self.storage == Storage::String,
+            _ => false,
+        }
+    }
+
+    /// The SQL for a cell of the text protocol in `column > literal`. Returns `None` if the column cannot be a range
+    /// key, or the cell is malformed.
+    pub fn key_literal(&self, cell: &[u8]) -> Option<String> {
+        let text = str::from_utf8(cell).ok();
+        match self.kind {
+            _ if !self.can_be_range_key() => None,
+            Kind::Binary { .. } => Some(format!("X'{}'", hex(cell))),
+            Kind::Integer { .. } | Kind::Decimal(_) | Kind::Year => {
+                let digits = number::normalized(Digits::parse(cell)?);
+                String::from_utf8(digits.to_text(digits.fraction.len())).ok()
+            }
+            _ => text.map(quote_literal),
+        }
+    }
+}
