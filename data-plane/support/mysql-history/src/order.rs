@@ -1,0 +1,131 @@
+//! Orders the records of a history relative to an offset.
+
+use std::cmp::Ordering;
+
+use towpath_connect::{OffsetMap, OffsetValue};
+use towpath_mysql_wire::GtidSet;
+
+use crate::Scope;
+
+/// Marks a position that already includes its statement. Debezium's `gtids` are those before the statement.
+const COMPLETED: &str = "towpath_completed";
+const SNAPSHOT: &str = "snapshot";
+
+/// Where a record is, relative to an offset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Place {
+    Before,
+    /// The statement belongs to the transaction at which the stream resumes, so the stream may deliver it again.
+    AtOffset,
+    After,
+}
+
+pub(crate) struct Position<'a> {
+    fields: &'a OffsetMap,
+    /// Only the sources that the connector admits.
+    gtids: Option<GtidSet>,
+}
+
+impl<'a> Position<'a> {
+    pub(crate) fn new(fields: &'a OffsetMap, scope: &Scope) -> Self {
+        let gtids = text(fields, "gtids").filter(|text| !text.trim().is_empty());
+        let mut gtids = gtids.and_then(|text| GtidSet::parse(scope.flavor, text).ok());
+        if let Some(gtids) = &mut gtids {
+            gtids.retain_sources(&*scope.admits_gtid_source);
+        }
+        Self { fields, gtids }
+    }
+
+    /// The place of a record with this position.
+    pub(crate) fn place(&self, offset: &Position<'_>) -> Place {
+        let (record, by_file) = (self.fields, compare_files(self.fields, offset.fields));
+        let is_settled = is_snapshot(record) || record.get(COMPLETED).is_some();
+        let same_transaction = if is_settled {
+            Place::Before
+        } else {
+            Place::AtOffset
+        };
+        let before_if = |is_before| if is_before { Place::Before } else { Place::After };
+        match (&self.gtids, &offset.gtids) {
+            (Some(recorded), Some(reached)) if !recorded.is_subset_of(reached) => Place::After,
+            (Some(recorded), Some(reached)) if !reached.is_subset_of(recorded) => Place::Before,
+            (Some(_), Some(_)) if is_settled => Place::Before,
+            // Debezium ignores the file here, and so applies later statements if its GTID set has stopped advancing.
+            (Some(_), Some(_)) if is_snapshot(offset.fields) || by_file == Some(Ordering::Greater) => {
+                Place::After
+            }
+            (Some(_), Some(_)) => Place::AtOffset,
+            // GTIDs were enabled after the record was written.
+            (None, Some(_)) => Place::Before,
+            (recorded, None) => {
+                let servers = [record, offset.fields].map(|fields| number(fields, "server_id"));
+                match (servers, by_file) {
+                    (_, Some(Ordering::Equal)) => same_transaction,
+                    ([Some(first), Some(second)], _) if first != second => {
+                        before_if(number(record, "ts_sec") <= number(offset.fields, "ts_sec"))
+                    }
+                    (_, Some(order)) => before_if(order.is_lt()),
+                    // The binlog was renamed. A record without GTIDs is assumed to be from the earlier binlog.
+                    (_, None) => before_if(recorded.is_none()),
+                }
+            }
+        }
+    }
+}
+
+pub(crate) fn is_snapshot(position: &OffsetMap) -> bool {
+    !matches!(
+        position.get(SNAPSHOT),
+        None | Some(OffsetValue::Null | OffsetValue::Boolean(false))
+    )
+}
+
+/// Compares by file and byte position. Returns `None` if the files have different base names.
+pub(crate) fn compare_files(first: &OffsetMap, second: &OffsetMap) -> Option<Ordering> {
+    let positions = number(first, "pos").cmp(&number(second, "pos"));
+    Some(compare_file_names(text(first, "file")?, text(second, "file")?)?.then(positions))
+}
+
+/// Compares the numbers, which can have more digits in a later file.
+pub(crate) fn compare_file_names(first: &str, second: &str) -> Option<Ordering> {
+    let (first, second) = (first.rsplit_once('.')?, second.rsplit_once('.')?);
+    let order = first.1.parse::<u64>().ok()?.cmp(&second.1.parse().ok()?);
+    (first.0 == second.0).then_some(order)
+}
+
+/// The position to store for a statement of the binlog. The progress of snapshots and transactions is omitted.
+pub(crate) fn of_statement(offset: &OffsetMap) -> OffsetMap {
+    select(
+        offset,
+        &["ts_sec", "file", "pos", "gtids", "server_id", "event", COMPLETED],
+    )
+}
+
+/// The position to store for definitions that were read from the server, and are valid from the start of the offset's
+/// transaction.
+pub(crate) fn of_definitions(offset: &OffsetMap) -> OffsetMap {
+    select(offset, &["ts_sec", "file", "pos", "gtids", "server_id"]).with(SNAPSHOT, "INITIAL")
+}
+
+fn select(offset: &OffsetMap, keys: &[&'static str]) -> OffsetMap {
+    let mut selected = OffsetMap::new();
+    for &key in keys {
+        if let Some(value) = offset.get(key) {
+            selected.insert_static(key, value.clone());
+        }
+    }
+    selected
+}
+
+pub(crate) fn text<'a>(position: &'a OffsetMap, key: &str) -> Option<&'a str> {
+    match position.get(key)? {
+        OffsetValue::String(text) => Some(text),
+        _ => None,
+    }
+}
+
+fn number(position: &OffsetMap, key: &str) -> Option<i64> {
+    position
+        .get_long(key)
+        .or_else(|| text(position, key)?.parse().ok())
+}

@@ -1,0 +1,155 @@
+//! Builds the catalog at an offset from the records of a history.
+
+use std::cmp::Ordering;
+
+use towpath_connect::OffsetMap;
+use towpath_mysql_ddl::{Catalog, Session};
+use tracing::warn;
+
+use crate::Scope;
+use crate::format::{Record, SNAPSHOT_START};
+use crate::order::{self, Place, Position};
+
+pub(crate) struct Recovery<'a> {
+    scope: &'a Scope,
+    offset: Position<'a>,
+    catalog: Catalog,
+    /// The records at the offset. They are applied last, so that they can be undone.
+    at_offset: Vec<Record>,
+    /// The position of the previous record, which all records of a snapshot share, and its place.
+    previous: Option<(OffsetMap, Place)>,
+    /// The number of records that the last snapshot still lacks. `None` until a snapshot starts.
+    missing: Option<usize>,
+    /// Why a record after the last snapshot could not be read.
+    damage: Option<String>,
+    has_records: bool,
+}
+
+impl<'a> Recovery<'a> {
+    pub(crate) fn new(scope: &'a Scope, offset: &'a OffsetMap) -> Self {
+        Self {
+            scope,
+            offset: Position::new(offset, scope),
+            catalog: Catalog::new(scope.options.clone()),
+            at_offset: Vec::new(),
+            previous: None,
+            missing: None,
+            damage: None,
+            has_records: false,
+        }
+    }
+
+    pub(crate) fn take(&mut self, json: &[u8]) {
+        // Tools sometimes write to the wrong topic. Debezium skips such records too.
+        if !json.trim_ascii_start().starts_with(b"{") {
+            return;
+        }
+        let record: Record = match serde_json::from_slice(json) {
+            Ok(record) => record,
+            Err(error) => {
+                self.damage = Some(error.to_string());
+                return;
+            }
+        };
+        if order::text(&record.source, "server") != Some(&self.scope.common.naming.prefix) {
+            return;
+        }
+        self.has_records = true;
+        match self.place(&record.position) {
+            Place::After => {}
+            Place::AtOffset => self.at_offset.push(record),
+            Place::Before => {
+                if record.database().is_empty() && record.ddl().starts_with(SNAPSHOT_START) {
+                    self.catalog = Catalog::new(self.scope.options.clone());
+                    self.at_offset.clear();
+                    self.missing = Some(record.towpath_following.unwrap_or_default());
+                    self.damage = None;
+                } else if order::is_snapshot(&record.position) {
+                    self.missing = self.missing.map(|count| count.saturating_sub(1));
+                }
+                apply(&record, &mut self.catalog);
+            }
+        }
+    }
+
+    fn place(&mut self, position: &OffsetMap) -> Place {
+        if let Some((_, place)) = self
+            .previous
+            .as_ref()
+            .filter(|(previous, _)| previous == position)
+        {
+            return *place;
+        }
+        let place = Position::new(position, self.scope).place(&self.offset);
+        self.previous = Some((position.clone(), place));
+        place
+    }
+
+    /// Returns `None` unless the history has a whole snapshot and everything after it. Retention and compaction remove
+    /// the oldest records first, and therefore the start of the snapshot.
+    pub(crate) fn finish(mut self) -> Option<(Catalog, Option<Replay>)> {
+        let reason = match (self.damage, self.missing) {
+            (Some(error), _) => format!("a record is damaged ({error})"),
+            (None, None) if !self.has_records => return None,
+            (None, None) => {
+                "it has no snapshot at or before the offset; its topic needs unlimited retention and \
+                             `cleanup.policy=delete`"
+                    .to_owned()
+            }
+            (None, Some(1..)) => "its last snapshot was not written completely".to_owned(),
+            (None, Some(0)) if self.at_offset.is_empty() => return Some((self.catalog, None)),
+            (None, Some(0)) => {
+                let before = self.catalog.clone();
+                for record in &self.at_offset {
+                    apply(record, &mut self.catalog);
+                }
+                let records = self.at_offset;
+                return Some((self.catalog, Some(Replay { before, records })));
+            }
+        };
+        warn!("the schema history cannot be used, because {reason}");
+        None
+    }
+}
+
+/// The records whose statement the stream may deliver again. Applying `RENAME TABLE` twice could swap two tables back.
+pub(crate) struct Replay {
+    before: Catalog,
+    records: Vec<Record>,
+}
+
+impl Replay {
+    /// Returns the catalog without this statement, or `None` if none of the records is for it.
+    pub(crate) fn undo(&self, sql: &str, position: &OffsetMap) -> Option<Catalog> {
+        let is_repeated = |record: &&Record| {
+            // With GTIDs, the position differs between servers. A record has only one clause of `RENAME TABLE`.
+            let clause = record
+                .ddl()
+                .splitn(3, char::is_whitespace)
+                .last()
+                .unwrap_or_default();
+            order::compare_files(&record.position, position) == Some(Ordering::Equal)
+                || (record.position.get("gtids").is_some() && sql.contains(clause.trim()))
+        };
+        self.records.iter().find(is_repeated)?;
+        let mut catalog = self.before.clone();
+        for record in self.records.iter().filter(|record| !is_repeated(record)) {
+            apply(record, &mut catalog);
+        }
+        Some(catalog)
+    }
+}
+
+fn apply(record: &Record, catalog: &mut Catalog) {
+    let changes = record.table_changes.as_deref().unwrap_or_default();
+    if changes.is_empty() && record.towpath_tables.is_empty() {
+        let session = Session {
+            database: record.database(),
+            ..Session::default()
+        };
+        catalog.apply(record.ddl(), session);
+    }
+    for change in changes.iter().chain(&record.towpath_tables) {
+        change.apply(catalog);
+    }
+}

@@ -1,0 +1,330 @@
+//! Keeps the catalog and its history in step.
+
+use std::fmt;
+use std::sync::Arc;
+
+use towpath_cdc::{CommonSettings, TableId};
+use towpath_connect::topic_log::TopicLogs;
+use towpath_connect::{ConnectRecord, ConnectorError, OffsetMap, Result, SchemaRef, Value};
+use towpath_mysql_ddl::{Catalog, Effect, Known, Options, Session, TableDef};
+use towpath_mysql_wire::{Connection, Flavor, Settings, Start};
+use tracing::{info, warn};
+
+use crate::changes::{Entry, Outcome, Policy, Statement};
+use crate::event::Events;
+use crate::format::Record;
+use crate::recovery::{Recovery, Replay};
+use crate::server::{self, Definition};
+use crate::store::Store;
+use crate::{HistorySettings, SchemaChange, order, scan};
+
+/// The number of records that are encoded and appended at once.
+const APPEND_BATCH: usize = 1024;
+
+/// The connector that a history belongs to.
+#[derive(Clone)]
+pub struct Scope {
+    /// The dialect of GTIDs.
+    pub flavor: Flavor,
+    pub common: CommonSettings,
+    pub options: Options,
+    pub source_schema: SchemaRef,
+    pub captures: Arc<dyn Fn(&TableId) -> bool + Send + Sync>,
+    pub captures_database: Arc<dyn Fn(&str) -> bool + Send + Sync>,
+    pub admits_gtid_source: Arc<dyn Fn(&str) -> bool + Send + Sync>,
+}
+
+impl fmt::Debug for Scope {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Scope")
+            .field("options", &self.options)
+            .finish_non_exhaustive()
+    }
+}
+
+/// The result of a statement.
+#[derive(Debug, Default)]
+pub struct Applied {
+    /// The events that Debezium publishes.
+    pub changes: Vec<SchemaChange>,
+    /// The captured tables that were truncated.
+    pub truncated: Vec<TableId>,
+    pub has_changed_tables: bool,
+}
+
+/// The catalog at the connector's position, and its history.
+pub struct Schemas {
+    settings: HistorySettings,
+    scope: Scope,
+    store: Store,
+    events: Events,
+    catalog: Catalog,
+    /// Set from a recovery until the next statement.
+    replay: Option<Replay>,
+}
+
+impl fmt::Debug for Schemas {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Schemas")
+            .field("history", &self.settings.location)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Schemas {
+    /// Opens the history, and creates its topic or file if necessary. The catalog is empty.
+    ///
+    /// # Errors
+    /// If the store is unusable.
+    pub async fn open(
+        settings: &HistorySettings,
+        mut scope: Scope,
+        logs: Option<&Arc<dyn TopicLogs>>,
+    ) -> Result<Self> {
+        if scope.options.is_mariadb {
+            // Debezium's MariaDB connector reads this key instead of `include.schema.comments`.
+            scope.options.keeps_comments = settings.publishes_changes;
+        }
+        Ok(Self {
+            store: Store::open(&settings.location, logs).await?,
+            events: Events::new(&scope)?,
+            catalog: Catalog::new(scope.options.clone()),
+            replay: None,
+            settings: settings.clone(),
+            scope,
+        })
+    }
+
+    /// Replaces the catalog with the history up to the offset. Returns `false`, and changes nothing, if the history is
+    /// missing or incomplete.
+    ///
+    /// # Errors
+    /// If the store cannot be read to its end.
+    pub async fn recover(&mut self, offset: &OffsetMap) -> Result<bool> {
+        let mut recovery = Recovery::new(&self.scope, offset);
+        self.store.read(&mut |json| recovery.take(json)).await?;
+        let Some((mut catalog, replay)) = recovery.finish() else {
+            return Ok(false);
+        };
+        // The history has not followed these tables since they were last captured.
+        let stale = catalog
+            .tables()
+            .map(|(id, _)| id)
+            .filter(|id| !self.policy().keeps_table(id));
+        for id in stale.cloned().collect::<Vec<_>>() {
+            catalog.remove(&id);
+        }
+        info!(tables = catalog.tables().count(), "recovered the schema history");
+        (self.catalog, self.replay) = (catalog, replay);
+        Ok(true)
+    }
+
+    /// A snapshot's schema step: replaces the catalog with the server's definitions, stores them at `position`, and
+    /// returns Debezium's events.
+    ///
+    /// # Errors
+    /// If a captured table cannot be read, or the history cannot be stored.
+    pub async fn read_server(
+        &mut self,
+        connection: &mut Connection,
+        position: &OffsetMap,
+    ) -> Result<Vec<SchemaChange>> {
+        let definitions = server::read_all(connection, self.policy()).await?;
+        let (catalog, outcome) = self.parse(&definitions);
+        self.replace(catalog, &outcome.stored, position).await?;
+        Ok(outcome.published)
+    }
+
+    /// Replaces a lost history with the server's definitions. Every table that a statement after `start` mentions
+    /// becomes unknown. The binlog is read with `server_id`.
+    ///
+    /// # Errors
+    /// If the definitions or the binlog cannot be read, or the history cannot be stored.
+    pub async fn rebuild(
+        &mut self,
+        server: &Settings,
+        server_id: u32,
+        start: Start,
+        offset: &OffsetMap,
+    ) -> Result<()> {
+        let mut connection = Connection::open(server).await?;
+        let definitions = server::read_all(&mut connection, self.policy()).await?;
+        let changed = scan::changed_tables(connection, server_id, start).await?;
+        let (mut catalog, mut outcome) = self.parse(&definitions);
+        for (id, reason) in changed {
+            catalog.lose(id.clone(), &reason);
+            outcome
+                .stored
+                .extend(self.policy().keeps_table(&id).then(|| Entry::unknown(&id)));
+        }
+        self.replace(catalog, &outcome.stored, offset).await
+    }
+
+    /// Takes a missing or unknown definition from the server, and stores it. The binlog is read with `server_id`.
+    ///
+    /// # Errors
+    /// `External` if the table was changed or dropped after `start`. Otherwise as [`Self::rebuild`].
+    pub async fn adopt(
+        &mut self,
+        server: &Settings,
+        server_id: u32,
+        start: Start,
+        (offset, id): (&OffsetMap, &TableId),
+    ) -> Result<Arc<TableDef>> {
+        let mut connection = Connection::open(server).await?;
+        let shown = server::show_tables(&mut connection, std::slice::from_ref(id), &|_| true).await?;
+        let changed = scan::changed_tables(connection, server_id, start).await?;
+        let key = |id: &TableId| {
+            let name = server::qualified(id);
+            if self.scope.options.ignores_case {
+                name.to_lowercase()
+            } else {
+                name
+            }
+        };
+        let change = changed.iter().find(|(changed, _)| key(changed) == key(id));
+        let definition = match (change, shown.into_iter().flatten().next()) {
+            (Some((_, reason)), _) => return Err(self.unknown_table(id, reason)),
+            (None, None) => return Err(self.unknown_table(id, "the table no longer exists")),
+            (None, Some(definition)) => definition,
+        };
+        let table = definition.parse(&self.scope.options, id)?;
+        let mut catalog = self.catalog.clone();
+        catalog.insert(TableDef::clone(&table));
+        let entry = Entry::created(&table, &definition.sql);
+        self.append(&[entry], &catalog, &order::of_definitions(offset), None)
+            .await?;
+        info!(table = %id, "read a table's definition from the server");
+        (self.catalog, self.replay) = (catalog, None);
+        Ok(table)
+    }
+
+    /// Applies a statement of the binlog, and returns when the history is stored.
+    ///
+    /// # Errors
+    /// If the history cannot be stored. The catalog is then unchanged.
+    pub async fn apply(&mut self, sql: &str, session: Session<'_>, position: &OffsetMap) -> Result<Applied> {
+        let sql = sql.trim();
+        if self.settings.filter.ignores(sql) {
+            return Ok(Applied::default());
+        }
+        let undone = self.replay.as_ref().and_then(|replay| replay.undo(sql, position));
+        let mut applied = Applied {
+            has_changed_tables: undone.is_some(),
+            ..Applied::default()
+        };
+        let mut catalog = undone.unwrap_or_else(|| self.catalog.clone());
+        let events = catalog.apply_with_text(sql, session);
+        let statement = Statement {
+            sql,
+            database: session.database,
+            events: &events,
+            catalog: &catalog,
+        };
+        let mut outcome = Outcome::default();
+        self.policy().add(&statement, &mut outcome);
+        self.append(&outcome.stored, &catalog, &order::of_statement(position), None)
+            .await?;
+        (self.catalog, self.replay, applied.changes) = (catalog, None, outcome.published);
+        for event in events {
+            match event.effect {
+                Effect::Truncated(id) => applied.truncated.extend((self.scope.captures)(&id).then_some(id)),
+                Effect::Used(_) | Effect::Set => {}
+                Effect::Lost { table, reason } if (self.scope.captures)(&table) => {
+                    warn!(%table, %reason, "a table's definition is unknown, and will be read from the server");
+                    applied.has_changed_tables = true;
+                }
+                _ => applied.has_changed_tables = true,
+            }
+        }
+        Ok(applied)
+    }
+
+    pub fn get(&self, id: &TableId) -> Option<&Known> {
+        self.catalog.get(id)
+    }
+
+    pub fn catalog(&self) -> &Catalog {
+        &self.catalog
+    }
+
+    /// Returns the event's record, without headers, or `None` if `include.schema.changes` is off.
+    ///
+    /// # Errors
+    /// `Bug` if a value does not fit its schema.
+    pub fn record(&self, change: &SchemaChange, source: Value) -> Result<Option<ConnectRecord>> {
+        self.settings
+            .publishes_changes
+            .then(|| self.events.record(change, source))
+            .transpose()
+    }
+
+    fn policy(&self) -> Policy<'_> {
+        Policy {
+            settings: &self.settings,
+            scope: &self.scope,
+        }
+    }
+
+    fn parse(&self, definitions: &[Definition]) -> (Catalog, Outcome) {
+        let mut catalog = Catalog::new(self.scope.options.clone());
+        let mut outcome = Outcome::default();
+        for definition in definitions {
+            let events = catalog.apply_with_text(&definition.sql, definition.session());
+            let statement = Statement {
+                sql: &definition.sql,
+                database: &definition.database,
+                events: &events,
+                catalog: &catalog,
+            };
+            self.policy().add(&statement, &mut outcome);
+        }
+        (catalog, outcome)
+    }
+
+    async fn replace(&mut self, catalog: Catalog, entries: &[Entry], offset: &OffsetMap) -> Result<()> {
+        let following = entries.len().checked_sub(1);
+        self.append(entries, &catalog, &order::of_definitions(offset), following)
+            .await?;
+        (self.catalog, self.replay) = (catalog, None);
+        Ok(())
+    }
+
+    /// `following` is written into the first record.
+    async fn append(
+        &mut self,
+        entries: &[Entry],
+        catalog: &Catalog,
+        position: &OffsetMap,
+        mut following: Option<usize>,
+    ) -> Result<()> {
+        let source = OffsetMap::new().with("server", self.scope.common.naming.prefix.as_str());
+        for batch in entries.chunks(APPEND_BATCH) {
+            let encode = |entry: &Entry| {
+                let record = Record {
+                    source: source.clone(),
+                    position: position.clone(),
+                    time_ms: towpath_clock::now_ms(),
+                    towpath_following: following.take(),
+                    ..entry.to_record(catalog)
+                };
+                record.to_bytes()
+            };
+            let values = batch.iter().map(encode).collect::<Result<_>>()?;
+            self.store.append(values).await?;
+        }
+        Ok(())
+    }
+
+    fn unknown_table(&self, id: &TableId, later: &str) -> ConnectorError {
+        let cause = match self.catalog.get(id) {
+            Some(Known::Unknown(reason)) if **reason != *later => format!("{reason}, and {later}"),
+            _ => format!("the schema history does not have it, and {later}"),
+        };
+        ConnectorError::external(format!(
+            "the definition of the table {id} at the connector's position is unknown: {cause}; set \
+             `inconsistent.schema.handling.mode=warn` to skip these changes and then backfill the table, or reset the \
+             connector's offsets for a new snapshot"
+        ))
+    }
+}

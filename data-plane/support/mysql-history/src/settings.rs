@@ -1,0 +1,174 @@
+//! The keys of the schema history and of schema change events.
+
+use std::path::PathBuf;
+
+use towpath_cdc::CommonSettings;
+use towpath_cdc::keys::NEEDS_JAVA;
+use towpath_connect::topic_log::TopicLogSettings;
+use towpath_connect::{ConfigDef, ConfigKey, UnsupportedKey};
+use towpath_connector_kit::key::{DefineAll, flag, optional, text};
+use towpath_connector_kit::{SettingError, Values};
+
+use crate::filter::{DDL_FILTER, DdlFilter};
+
+const CLASS: &str = "schema.history.internal";
+const NAME: &str = "schema.history.internal.name";
+const TOPIC: &str = "schema.history.internal.kafka.topic";
+const BROKERS: &str = "schema.history.internal.kafka.bootstrap.servers";
+const PRODUCER: &str = "schema.history.internal.producer.";
+const CONSUMER: &str = "schema.history.internal.consumer.";
+const FILE: &str = "schema.history.internal.file.filename";
+const ONLY_TABLES: &str = "schema.history.internal.store.only.captured.tables.ddl";
+const ONLY_DATABASES: &str = "schema.history.internal.store.only.captured.databases.ddl";
+const CHANGES: &str = "include.schema.changes";
+
+const KAFKA_CLASS: &str = "io.debezium.storage.kafka.history.KafkaSchemaHistory";
+const FILE_CLASS: &str = "io.debezium.storage.file.history.FileSchemaHistory";
+const MEMORY_CLASS: &str = "io.debezium.relational.history.MemorySchemaHistory";
+
+/// Adds the keys of the schema history and of schema change events to a connector's definition.
+pub fn define_keys(definition: ConfigDef) -> ConfigDef {
+    let definition = definition
+        .define_all(keys())
+        .pass_through(PRODUCER)
+        .pass_through(CONSUMER);
+    unsupported().into_iter().fold(definition, ConfigDef::unsupported)
+}
+
+fn keys() -> Vec<ConfigKey> {
+    vec![
+        text(CLASS, KAFKA_CLASS).low().doc(format!(
+            "Where the schema history is stored: in Kafka (the default), `{FILE_CLASS}` or `{MEMORY_CLASS}`."
+        )),
+        optional(BROKERS).high().doc(
+            "The brokers of the schema history. Its clients inherit nothing from the worker: set their login with \
+             `schema.history.internal.producer.*` and `schema.history.internal.consumer.*`.",
+        ),
+        optional(TOPIC).high().doc("The topic of the schema history. It is created with unlimited retention."),
+        optional(FILE).low().doc("The file of `FileSchemaHistory`."),
+        optional(NAME).low().doc("The default `client.id` and `group.id` of the history's clients."),
+        flag(ONLY_TABLES, false).doc("Whether only the definitions of captured tables are stored and published."),
+        flag(ONLY_DATABASES, false).doc("Whether only the definitions in captured databases are stored and published."),
+        flag("schema.history.internal.skip.unparseable.ddl", false).low().doc(
+            "Both values are equivalent: after a statement that is not understood, the table's definition is read from \
+             the server.",
+        ),
+        optional(DDL_FILTER).low().doc("Regular expressions for the statements to ignore, instead of Debezium's default."),
+        flag(CHANGES, true).doc("Whether schema changes are published to the topic that `topic.prefix` names."),
+        flag("include.schema.comments", false).low().doc(
+            "Whether definitions include comments. As in Debezium, the MariaDB class uses `include.schema.changes` instead.",
+        ),
+    ]
+}
+
+fn unsupported() -> Vec<UnsupportedKey> {
+    let ignored = |name: &str, advice: &str| UnsupportedKey::ignored(format!("{CLASS}.{name}"), advice);
+    let recovery = "the history is always read to its end";
+    let timeout = "use `schema.history.internal.producer.default.api.timeout.ms`";
+    let legacy = "replace `database.history` with `schema.history.internal`";
+    vec![
+        UnsupportedKey::blocking(CLASS, NEEDS_JAVA).unless(&[KAFKA_CLASS, FILE_CLASS, MEMORY_CLASS]),
+        ignored("kafka.recovery.poll.interval.ms", recovery).unless(&["100"]),
+        ignored("kafka.recovery.attempts", recovery).unless(&["100"]),
+        ignored("kafka.query.timeout.ms", timeout).unless(&["3000"]),
+        ignored("kafka.create.timeout.ms", timeout).unless(&["30000"]),
+        ignored(
+            "kafka.buffer.batch.size",
+            "a snapshot's records are always written in batches",
+        )
+        .unless(&["1024"]),
+        ignored("memory.optimization", "each table has its own definition").unless(&["off"]),
+        ignored("prefer.ddl", "stored definitions take precedence over statements").unless(&["false"]),
+        ignored("connector.*", "Debezium sets it internally"),
+        ignored(
+            "ddl.filter",
+            &format!("as in Debezium, the key is `{DDL_FILTER}`"),
+        ),
+        UnsupportedKey::ignored("database.history", legacy),
+        UnsupportedKey::ignored("database.history.*", legacy),
+    ]
+}
+
+#[derive(Clone)]
+pub(crate) enum Location {
+    Kafka(TopicLogSettings),
+    File(PathBuf),
+    Memory,
+}
+
+/// Omits the client settings, which may contain passwords.
+impl std::fmt::Debug for Location {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Kafka(settings) => write!(f, "topic {}", settings.topic),
+            Self::File(path) => write!(f, "file {}", path.display()),
+            Self::Memory => f.write_str("memory"),
+        }
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct HistorySettings {
+    pub(crate) location: Location,
+    pub(crate) filter: DdlFilter,
+    pub(crate) only_captured_tables: bool,
+    pub(crate) only_captured_databases: bool,
+    pub(crate) publishes_changes: bool,
+    pub(crate) ignores_builtin: bool,
+    /// Whether `snapshot.locking.mode` is `none`, with which Debezium's snapshot orders tables differently.
+    pub(crate) is_lock_free: bool,
+}
+
+impl HistorySettings {
+    /// # Errors
+    /// If a value is missing or invalid, or needs the Java connector.
+    pub fn read<F>(values: &Values<'_, F>, common: &CommonSettings) -> Result<Self, SettingError> {
+        let release = common.modes.release;
+        // The default was `true` before Debezium 3.0.
+        let is_old_default = !release.is_at_least(3, 0) && values.given.get(ONLY_DATABASES).is_none();
+        Ok(Self {
+            location: location(values, &common.naming.prefix)?,
+            filter: DdlFilter::new(values.untrimmed(DDL_FILTER), release)?,
+            only_captured_tables: values.flag(ONLY_TABLES),
+            only_captured_databases: values.flag(ONLY_DATABASES) || is_old_default,
+            publishes_changes: values.flag(CHANGES),
+            ignores_builtin: values.flag("table.ignore.builtin"),
+            is_lock_free: values.is("snapshot.locking.mode", "none"),
+        })
+    }
+}
+
+fn location<F>(values: &Values<'_, F>, prefix: &str) -> Result<Location, SettingError> {
+    let required = |key, what| {
+        let value = values.optional(key);
+        value
+            .ok_or_else(|| SettingError::new(key, format!("must be set to the {what} of the schema history")))
+    };
+    match values.text(CLASS) {
+        KAFKA_CLASS => {}
+        FILE_CLASS => return Ok(Location::File(required(FILE, "file")?.into())),
+        MEMORY_CLASS => return Ok(Location::Memory),
+        _ => {
+            let known = format!("`{KAFKA_CLASS}`, `{FILE_CLASS}` or `{MEMORY_CLASS}`");
+            return Err(SettingError::unknown_class(CLASS, &known));
+        }
+    }
+    let (topic, brokers) = (required(TOPIC, "topic")?, required(BROKERS, "brokers")?);
+    let name = values
+        .optional(NAME)
+        .map_or_else(|| format!("{prefix}-schemahistory"), str::to_owned);
+    let client = |prefix, name_key| {
+        let mut settings = values.given.with_prefix(prefix);
+        for (key, default) in [("bootstrap.servers", brokers), (name_key, name.as_str())] {
+            if settings.get(key).is_none() {
+                settings.insert(key, default);
+            }
+        }
+        settings
+    };
+    Ok(Location::Kafka(TopicLogSettings {
+        topic: topic.to_owned(),
+        producer: client(PRODUCER, "client.id"),
+        consumer: client(CONSUMER, "group.id"),
+    }))
+}

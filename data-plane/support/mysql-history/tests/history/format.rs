@@ -1,0 +1,177 @@
+//! Tests what is stored and published for a statement.
+
+use serde_json::{Value as Json, json};
+use towpath_connect::Value;
+use towpath_connector_kit::ConnectorClass;
+use towpath_mysql_history::Schemas;
+use towpath_mysql_wire::Flavor;
+
+use crate::support::{Class, History, ONLY_TABLES, apply, at, record, snapshot_start};
+
+async fn started(settings: &[(&str, &str)]) -> (History, Schemas) {
+    let history = History::new(Flavor::MySql, settings);
+    history.write(&[snapshot_start(at(4))]);
+    let schemas = history.recover(&at(4)).await.unwrap();
+    (history, schemas)
+}
+
+fn last_record(history: &History) -> Json {
+    serde_json::from_str(history.lines().last().unwrap()).unwrap()
+}
+
+#[tokio::test]
+async fn a_record_has_debeziums_fields_and_restores_the_definition_without_its_statement() {
+    const SQL: &str = "CREATE TABLE `t\"1` (id INT PRIMARY KEY, e ENUM('a','b') DEFAULT 'a')";
+    let (history, mut schemas) = started(&[]).await;
+    apply(
+        &mut schemas,
+        SQL,
+        &json!({"file": "log.000001", "pos": 50, "towpath_step": 1}),
+    )
+    .await;
+    let mut stored = last_record(&history);
+    assert!(stored["ts_ms"].take().is_i64());
+    let expected = json!({
+        "source": {"server": "db"}, "position": at(50), "ts_ms": null, "databaseName": "shop", "ddl": SQL,
+        "tableChanges": [{"type": "CREATE", "id": r#""shop"."t""1""#, "table": {
+            "defaultCharsetName": "latin1", "primaryKeyColumnNames": ["id"], "columns": [
+                {"name": "id", "jdbcType": 4, "typeName": "INT", "typeExpression": "INT", "charsetName": null,
+                 "position": 1, "optional": false, "autoIncremented": false, "generated": false, "comment": null,
+                 "hasDefaultValue": false, "enumValues": []},
+                {"name": "e", "jdbcType": 1, "typeName": "ENUM", "typeExpression": "ENUM", "charsetName": "latin1",
+                 "length": 1, "position": 2, "optional": true, "autoIncremented": false, "generated": false,
+                 "comment": null, "hasDefaultValue": true, "defaultValueExpression": "a", "enumValues": ["'a'", "'b'"]},
+            ], "attributes": []}, "comment": null}],
+    });
+    assert_eq!(stored.to_string(), expected.to_string());
+
+    stored["ddl"] = "CREATE TABLE other (a INT)".into();
+    history.write(&[snapshot_start(at(4)), stored]);
+    let recovered = history.recover(&at(60)).await.unwrap();
+    assert_eq!(history.summary(&recovered), "t\"1(id,e)");
+    assert_eq!(
+        recovered.get(&history.id("t\"1")),
+        schemas.get(&history.id("t\"1"))
+    );
+}
+
+#[tokio::test]
+async fn every_state_of_a_captured_table_survives_a_recovery() {
+    for settings in [&[][..], &[ONLY_TABLES]] {
+        let (history, mut schemas) = started(settings).await;
+        let steps = [
+            ("CREATE TABLE a (x INT)", "a(x)"),
+            ("ALTER TABLE a RENAME TO b", "b(x)"),
+            ("ALTER TABLE b FROBNICATE", "b?"),
+            ("RENAME TABLE b TO c", "c?"),
+            ("CREATE TABLE _new (y INT NOT NULL)", "c?"),
+            ("RENAME TABLE c TO _old, _new TO c", "c(y)"),
+            ("CREATE UNIQUE INDEX i ON c (y)", "c(y)"),
+            ("RENAME TABLE c TO _gone", ""),
+            ("CREATE TABLE d (z INT)", "d(z)"),
+            ("DROP DATABASE shop", ""),
+        ];
+        for ((sql, expected), step) in steps.into_iter().zip(1..) {
+            assert!(
+                apply(&mut schemas, sql, &at(step * 100)).await.has_changed_tables,
+                "{sql}"
+            );
+            let recovered = history.recover(&at(step * 100 + 1)).await.unwrap();
+            let summary = history.summary(&recovered);
+            let captured: Vec<_> = summary
+                .split(' ')
+                .filter(|table| !table.starts_with('_'))
+                .collect();
+            assert_eq!(captured.join(" "), expected, "{sql} with {settings:?}");
+            assert_eq!(
+                recovered.get(&history.id("c")),
+                schemas.get(&history.id("c")),
+                "{sql}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_settings_select_the_published_statements() {
+    let only_databases = (
+        "schema.history.internal.store.only.captured.databases.ddl",
+        "true",
+    );
+    for (settings, expected) in [
+        (&[][..], "shop:t shop:_u other:v shop: other:"),
+        (&[only_databases], "shop:t shop:_u shop:"),
+        (&[ONLY_TABLES], "shop:t"),
+    ] {
+        let (history, mut schemas) = started(settings).await;
+        let mut published = Vec::new();
+        for sql in [
+            "CREATE TABLE t (a INT)",
+            "CREATE TABLE _u (a INT)",
+            "CREATE TABLE other.v (a INT)",
+            "CREATE INDEX i ON t (a)",
+            "DROP DATABASE other",
+            "GRANT ALL ON *.* TO a",
+        ] {
+            for change in apply(&mut schemas, sql, &at(100)).await.changes {
+                let table = change.tables.first().map_or("", |id| &id.name);
+                published.push(format!("{}:{table}", change.database));
+            }
+        }
+        assert_eq!(published.join(" "), expected);
+        let applied = apply(&mut schemas, "TRUNCATE TABLE t", &at(200)).await;
+        assert_eq!(
+            (applied.truncated, applied.changes.len()),
+            (vec![history.id("t")], 0)
+        );
+        assert_eq!(history.lines().len(), 1 + published.len());
+    }
+}
+
+#[tokio::test]
+async fn an_event_has_debeziums_topic_and_schemas() {
+    let (_history, mut schemas) = started(&[]).await;
+    let change = &apply(&mut schemas, "CREATE TABLE t (a INT)", &at(100))
+        .await
+        .changes[0];
+    let event = schemas.record(change, Value::Null).unwrap().unwrap();
+    assert_eq!((&*event.topic, event.partition), ("db", Some(0)));
+    assert_eq!(
+        event.key_schema.unwrap().name(),
+        Some("io.debezium.connector.mysql.SchemaChangeKey")
+    );
+    let Value::Struct(value) = event.value else {
+        panic!("not a struct")
+    };
+    assert_eq!(
+        value.values()[2..5],
+        ["shop".into(), Value::Null, "CREATE TABLE t (a INT)".into()]
+    );
+    let (_history, silent) = started(&[("include.schema.changes", "false")]).await;
+    assert!(silent.record(change, Value::Null).unwrap().is_none());
+}
+
+#[tokio::test]
+async fn a_database_keeps_its_character_set_across_a_recovery() {
+    let history = History::new(Flavor::MySql, &[]);
+    history.write(&[
+        snapshot_start(at(4)),
+        record(&at(50), "CREATE DATABASE shop CHARSET koi8r"),
+    ]);
+    let mut schemas = history.recover(&at(60)).await.unwrap();
+    apply(&mut schemas, "CREATE TABLE t (a TEXT)", &at(100)).await;
+    assert_eq!(
+        last_record(&history)["tableChanges"][0]["table"]["defaultCharsetName"],
+        "koi8r"
+    );
+}
+
+#[test]
+fn another_store_needs_the_jars() {
+    let config = [(
+        "schema.history.internal",
+        "io.debezium.storage.redis.history.RedisSchemaHistory",
+    )];
+    let warnings = Class.keys().warnings(&config.into_iter().collect());
+    assert!(warnings.len() == 1 && warnings[0].is_blocking, "{warnings:?}");
+}

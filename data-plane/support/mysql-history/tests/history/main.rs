@@ -1,0 +1,10 @@
+//! Tests the schema history through files, and against a real MariaDB.
+
+#[cfg(test)]
+mod format;
+#[cfg(test)]
+mod ordering;
+#[cfg(test)]
+mod server;
+#[cfg(test)]
+mod support;
