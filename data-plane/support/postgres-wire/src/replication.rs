@@ -59,6 +59,9 @@ impl Received {
     }
 }
 
+/// The type, two positions and the time with which each data message begins.
+const DATA_HEADER_BYTES: usize = 25;
+
 #[cold]
 fn undecodable(lsn: Lsn, error: DecodeError) -> Error {
     Error::permanent(format!(
@@ -105,6 +108,8 @@ impl ReplicationReader {
                 return Err(error.clone());
             }
             match self.inbox.try_next()? {
+                // PostgreSQL 13 sends a message without content if it cannot find a transaction's origin.
+                Some(Frame { tag: b'd', body }) if body.len() == DATA_HEADER_BYTES && body[0] == b'w' => {}
                 Some(Frame { tag: b'd', body }) => match Received::decode(body) {
                     Ok(received) => return Ok(Some(received)),
                     Err(error) => self.failure = Some(error),

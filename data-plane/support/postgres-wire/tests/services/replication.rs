@@ -82,6 +82,10 @@ async fn read_changes(reader: &mut ReplicationReader) -> (Vec<String>, Lsn) {
             continue;
         };
         let text = summary(&message);
+        // Servers before 15 also send the transactions that change no published table.
+        if text == "commit" && seen.pop_if(|last| *last == "begin").is_some() {
+            continue;
+        }
         if !matches!(message, Message::Relation(_) | Message::Type { .. }) || !seen.contains(&text) {
             seen.push(text);
         }
