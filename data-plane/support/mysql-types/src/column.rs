@@ -88,7 +88,7 @@ fn builder(kind: &Kind, column: &ColumnDef, options: &TypeOptions) -> Result<Opt
             Target::Int64 => plain(Type::Int64),
             Target::Decimal => decimal(20, 0),
         },
-        Kind::Year => time(Type::Int32, "Year"),
+        Kind::Year { .. } => time(Type::Int32, "Year"),
         Kind::Float32 => plain(Type::Float32),
         Kind::Float64 => plain(Type::Float64),
         Kind::Decimal(format) => match format.mode {

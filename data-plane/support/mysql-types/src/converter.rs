@@ -110,7 +110,7 @@ impl Converter {
             Kind::Decimal(format) => number::logged_decimal(*format, bytes),
             Kind::Float32 => number::logged_float(bytes).map(number::float32),
             Kind::Float64 => number::logged_float(bytes).map(Value::Float64),
-            Kind::Year => temporal::logged_year(bytes),
+            Kind::Year { .. } => temporal::logged_year(bytes),
             Kind::Date(_) | Kind::DateTime(_) => {
                 let civil = Civil::from_log(logged, bytes)?;
                 // Only in the log does Debezium take every date in the year 0 for a zero date.
@@ -206,7 +206,7 @@ impl Converter {
             Kind::Decimal(format) => number::parse_decimal(*format, text, buffer),
             Kind::Float32 => number::parse_float(text).map(number::float32),
             Kind::Float64 => number::parse_float(text).map(Value::Float64),
-            Kind::Year => temporal::parse_year(text),
+            Kind::Year { .. } => temporal::parse_year(text),
             Kind::Date(_) | Kind::DateTime(_) | Kind::Timestamp { .. } => {
                 self.civil(Civil::parse(text).ok_or(ValueError::Malformed)?)
             }
@@ -220,10 +220,10 @@ impl Converter {
     /// Whether comparing the column with [`key_literal`](Self::key_literal) agrees with `ORDER BY`.
     pub fn can_be_range_key(&self) -> bool {
         match &self.kind {
-            Kind::Integer { .. } | Kind::Decimal(_) | Kind::Year | Kind::Uuid | Kind::Inet4 | Kind::Inet6 => {
-                true
-            }
+            Kind::Integer { .. } | Kind::Decimal(_) | Kind::Uuid | Kind::Inet4 | Kind::Inet6 => true,
             Kind::Date(_) | Kind::Time(_) | Kind::DateTime(_) | Kind::Timestamp { .. } => true,
+            // The server sorts a `YEAR(2)` with its century, but compares it without.
+            Kind::Year { is_short } => !is_short,
             // The server sorts large values by their first bytes only.
             Kind::Text(encoding) => !self.is_large && encoding.is_reversible(),
             Kind::Binary { .. } => !self.is_large && self.storage == Storage::String,
@@ -238,9 +238,12 @@ impl Converter {
         match self.kind {
             _ if !self.can_be_range_key() => None,
             Kind::Binary { .. } => Some(format!("X'{}'", hex(cell))),
-            Kind::Integer { .. } | Kind::Decimal(_) | Kind::Year => {
+            Kind::Integer { .. } | Kind::Decimal(_) | Kind::Year { .. } => {
                 let digits = number::normalized(Digits::parse(cell)?);
                 String::from_utf8(digits.to_text(digits.fraction.len())).ok()
+            }
+            Kind::Date(_) | Kind::DateTime(_) | Kind::Timestamp { .. } if temporal::needs_number(cell) => {
+                Some(text?.replace(['-', ' ', ':'], ""))
             }
             _ => text.map(quote_literal),
         }

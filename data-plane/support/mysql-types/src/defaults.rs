@@ -41,7 +41,7 @@ pub(crate) fn parse(kind: &Kind, column: &ColumnDef, options: &TypeOptions) -> O
         } => Some(Value::Decimal(Decimal::new(rounded(number, 0)?, 0))),
         // Debezium reads the number as a double, so that one beyond 2^53 is rounded.
         Kind::Integer { target, .. } => number::integer(*target, round_half_up(parse_float64(number)?)).ok(),
-        Kind::Year => temporal::year(temporal::four_digit_year(number.parse().ok()?)).ok(),
+        Kind::Year { .. } => temporal::year(temporal::four_digit_year(number.parse().ok()?)).ok(),
         Kind::Float32 => parse_float64(number).map(number::float32),
         Kind::Float64 => parse_float64(number).map(Value::Float64),
         Kind::Decimal(format) => {
@@ -162,7 +162,7 @@ pub(crate) fn zero(kind: &Kind, schema: &SchemaRef) -> Parsed {
     let empty = Bytes::new();
     match kind {
         Kind::Integer { target, .. } => number::integer(*target, 0),
-        Kind::Year => Ok(Value::Int32(0)),
+        Kind::Year { .. } => Ok(Value::Int32(0)),
         Kind::Float32 => Ok(Value::Float32(0.0)),
         Kind::Float64 => Ok(Value::Float64(0.0)),
         Kind::Decimal(format) => number::parse_decimal(*format, b"0", &empty),

@@ -16,7 +16,10 @@ pub(crate) enum Kind {
         target: Target,
         is_unsigned: bool,
     },
-    Year,
+    Year {
+        /// Whether it is MariaDB's `YEAR(2)`.
+        is_short: bool,
+    },
     Float32,
     Float64,
     Decimal(DecimalFormat),
@@ -165,7 +168,12 @@ fn temporal(base: &str, column: &ColumnDef, options: &TypeOptions) -> Option<(Ki
     let (mode, digits) = (options.modes.time, small(column.length).unwrap_or(0));
     let unit = Unit::new(mode, digits.into());
     Some(match base {
-        "YEAR" => (Kind::Year, Storage::Year),
+        "YEAR" => (
+            Kind::Year {
+                is_short: digits == 2,
+            },
+            Storage::Year,
+        ),
         "DATE" => (Kind::Date(unit), Storage::Date),
         "TIME" => (
             Kind::Time(Unit::for_time(mode, digits.into())),

@@ -212,6 +212,15 @@ pub(crate) fn on_day(kind: &Kind, days: i64, micros: i64) -> Parsed {
     }
 }
 
+/// Whether SQL must have a date as the number `YYYYMMDD[hhmmss]`. In its default `sql_mode`, MySQL refuses to compare
+/// with the text of a date that does not exist. A number with a year below 1000 could be read as `YYMMDD`.
+pub(crate) fn needs_number(text: &[u8]) -> bool {
+    Civil::parse(text).is_some_and(|civil| {
+        let is_zero = civil.year + civil.month + civil.day + civil.micros == 0;
+        is_zero || civil.year >= 1000 && !matches!(civil.days(false), Ok(Some(_)))
+    })
+}
+
 pub(crate) fn year(year: i64) -> Parsed {
     i32::try_from(year)
         .map(Value::Int32)

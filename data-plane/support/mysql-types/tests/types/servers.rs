@@ -281,3 +281,44 @@ async fn partial_json_updates_give_the_documents_that_mysql_stores() {
     }
     assert!(partial > ROWS / 2, "only {partial} updates are partial");
 }
+
+#[tokio::test]
+async fn dates_that_do_not_exist_are_range_keys_in_the_default_sql_mode() {
+    for service in [Service::MariaDb, Service::MySql] {
+        if !Services::available("mysql-types: range keys", &[service])
+            .await
+            .unwrap()
+        {
+            continue;
+        }
+        let ddl = "CREATE TABLE t (d DATE PRIMARY KEY, t DATETIME(6) UNIQUE)";
+        let mut database = Database::create(service, "dates").await;
+        database.run(ddl).await;
+        database.run("SET sql_mode = 'ALLOW_INVALID_DATES'").await;
+        for date in [
+            "0000-00-00",
+            "2020-00-01 01:02:03.5",
+            "2020-01-00",
+            "2020-02-31",
+            "2020-03-01",
+        ] {
+            database
+                .run(&format!("INSERT INTO t VALUES ('{date:.10}', '{date}')"))
+                .await;
+        }
+        database.run("SET sql_mode = DEFAULT").await;
+        for (converter, column) in described(ddl, "").converters.iter().zip(["d", "t"]) {
+            let sorted = database
+                .run(&format!("SELECT {column} FROM t ORDER BY {column} DESC"))
+                .await;
+            for (index, row) in sorted.iter().enumerate() {
+                let literal = converter.key_literal(row.text(0).unwrap().as_bytes()).unwrap();
+                let after = database
+                    .run(&format!("SELECT 1 FROM t WHERE {column} > {literal}"))
+                    .await;
+                assert_eq!(after.len(), index, "{service:?}: {column} > {literal}");
+            }
+        }
+        database.run(&format!("DROP DATABASE {}", database.name)).await;
+    }
+}
