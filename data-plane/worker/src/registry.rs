@@ -30,6 +30,8 @@ pub fn plugins() -> Vec<Plugin> {
     all.extend(towpath_json_schema::plugins());
     #[cfg(feature = "object-storage")]
     all.extend(towpath_object_storage::plugins());
+    #[cfg(feature = "mysql-cdc")]
+    all.extend(towpath_mysql_cdc::plugins());
     #[cfg(feature = "postgres-cdc")]
     all.extend(towpath_postgres_cdc::plugins());
     #[cfg(feature = "protobuf")]

@@ -1,0 +1,125 @@
+//! A captured table: converts the cells of its rows to record values.
+
+use std::sync::Arc;
+
+use bytestring::ByteString;
+use towpath_cdc::modes::FailureMode;
+use towpath_cdc::{Layout, Row, Table, intern};
+use towpath_connect::{ConnectorError, Result, SchemaRef, Value};
+use towpath_mysql_ddl::TableDef;
+use towpath_mysql_types::{Converter, Described, describe};
+use towpath_mysql_wire::{Cell, Image, LoggedColumn, TableMap};
+
+use crate::settings::Settings;
+
+/// The logged types that `binlog_row_image=NOBLOB` leaves out: JSON, BLOB (which includes TEXT) and GEOMETRY.
+const LARGE_TYPES: [u8; 3] = [245, 252, 255];
+
+pub(crate) struct Captured {
+    pub(crate) definition: Arc<TableDef>,
+    pub(crate) table: Table,
+    pub(crate) layout: Layout,
+    /// The values of `source.db` and `source.table`.
+    pub(crate) names: [ByteString; 2],
+    /// Whether its inserted rows are signals.
+    pub(crate) has_signals: bool,
+    pub(crate) converters: Vec<Converter>,
+    on_failure: FailureMode,
+}
+
+impl Captured {
+    pub(crate) fn new(definition: Arc<TableDef>, settings: &Settings, source: &SchemaRef) -> Result<Self> {
+        let Described { table, converters } = describe(&definition, &settings.types)?;
+        let common = &settings.common;
+        Ok(Self {
+            definition,
+            layout: Layout::new(&table, common, source)?,
+            names: [intern(&table.id.namespace), intern(&table.id.name)],
+            has_signals: common.signals.listens_to(&table.id),
+            converters,
+            table,
+            on_failure: common.modes.on_conversion_failure,
+        })
+    }
+
+    /// Describes the first difference between a table map and the definition.
+    pub(crate) fn difference(&self, map: &TableMap) -> Option<String> {
+        let names = map.names.as_deref().unwrap_or_default();
+        // MariaDB logs a hidden column for each unique index on a long value.
+        let is_hidden = |name: &&String| name.starts_with("DB_ROW_HASH_");
+        let hidden = names.iter().skip(self.converters.len()).filter(is_hidden).count();
+        let (logged, known) = (map.columns.len().saturating_sub(hidden), self.converters.len());
+        if logged != known {
+            return Some(format!(
+                "the binlog has {logged} columns, and the definition {known}"
+            ));
+        }
+        self.table.columns.iter().enumerate().find_map(|(index, column)| {
+            let (name, kind) = (&column.name, &column.type_name);
+            match names.get(index) {
+                Some(logged) if logged.to_lowercase() != name.to_lowercase() => Some(format!(
+                    "the binlog has the column `{logged}` in place of `{name}`"
+                )),
+                _ if self.converters[index].fits(map.columns[index]) => None,
+                _ => Some(format!(
+                    "the binlog has another type than {kind} for the column `{name}`"
+                )),
+            }
+        })
+    }
+
+    /// Converts a row image. For the new row of an update, `old` supplies what the image leaves out.
+    pub(crate) fn row(&self, logged: &[LoggedColumn], image: &Image, old: Option<&Image>) -> Result<Row> {
+        let mut values = Vec::with_capacity(self.converters.len());
+        let columns = self.converters.iter().zip(self.layout.used_columns()).zip(logged);
+        for (((converter, &is_used), &logged), cell) in columns.zip(image.cells()) {
+            let index = values.len();
+            values.push(match cell {
+                _ if !is_used => Value::Null,
+                Cell::Absent | Cell::JsonDiff(_) => self.complete(index, logged, cell, (image, old))?,
+                _ => match converter.from_log(logged, cell, image.buffer()) {
+                    Ok(value) => value,
+                    Err(error) => self.replace(index, &error)?,
+                },
+            });
+        }
+        self.layout.row(values)
+    }
+
+    /// Converts a cell that does not hold its whole value.
+    #[cold]
+    fn complete(
+        &self,
+        index: usize,
+        logged: LoggedColumn,
+        cell: Cell<'_>,
+        (image, old): (&Image, Option<&Image>),
+    ) -> Result<Value> {
+        let converter = &self.converters[index];
+        let old = old.and_then(|old| Some((old.cells().nth(index)?, old.buffer())));
+        let converted = match (cell, old) {
+            (Cell::JsonDiff(diff), Some((Cell::Value(old), _))) => converter.from_json_diff(old, diff),
+            (Cell::Absent, Some((kept @ (Cell::Null | Cell::Value(_)), buffer))) => {
+                converter.from_log(logged, kept, buffer)
+            }
+            (Cell::Absent, _) if LARGE_TYPES.contains(&logged.kind) && !self.layout.is_key_column(index) => {
+                converter.from_log(logged, cell, image.buffer())
+            }
+            _ => {
+                return Err(ConnectorError::data(format!(
+                    "the binlog lacks the value of the column {}.{}; set `binlog_row_image=FULL` for every session, and \
+                     skip the incomplete rows with `event.processing.failure.handling.mode=warn`",
+                    self.table.id, self.table.columns[index].name
+                )));
+            }
+        };
+        converted.or_else(|error| self.replace(index, &error))
+    }
+
+    /// Applies `event.converting.failure.handling.mode` to a value that could not be converted.
+    #[cold]
+    pub(crate) fn replace(&self, index: usize, error: &dyn std::error::Error) -> Result<Value> {
+        self.on_failure
+            .replace_value(&self.table, &self.layout, index, &error)
+    }
+}

@@ -1,0 +1,69 @@
+//! The connector, which has one task because the binlog is one ordered stream.
+
+use async_trait::async_trait;
+use towpath_cdc::Polls;
+use towpath_connect::{
+    ConfigMap, ConnectorContext, ExactlyOnceSupport, OffsetMap, Result, SourceConnector, SourceTask,
+};
+
+use crate::keys::Class;
+use crate::position::Position;
+use crate::settings::Settings;
+use crate::task::BinlogTask;
+
+pub(crate) struct BinlogConnector {
+    class: Class,
+    config: ConfigMap,
+}
+
+impl BinlogConnector {
+    pub(crate) fn new(class: Class) -> Self {
+        Self {
+            class,
+            config: ConfigMap::default(),
+        }
+    }
+}
+
+#[async_trait]
+impl SourceConnector for BinlogConnector {
+    async fn start(&mut self, _context: ConnectorContext, config: &ConfigMap) -> Result<()> {
+        Settings::parse(self.class, config)?;
+        self.config = config.clone();
+        Ok(())
+    }
+
+    async fn task_configs(&mut self, _max_tasks: usize) -> Result<Vec<ConfigMap>> {
+        Ok(vec![self.config.clone()])
+    }
+
+    fn exactly_once_support(&self, _config: &ConfigMap) -> Result<Option<ExactlyOnceSupport>> {
+        Ok(Some(ExactlyOnceSupport::Supported))
+    }
+
+    async fn alter_offsets(
+        &mut self,
+        _config: &ConfigMap,
+        offsets: &[(Option<OffsetMap>, Option<OffsetMap>)],
+    ) -> Result<bool> {
+        for (partition, offset) in offsets {
+            let Some(offset) = offset else { continue };
+            Polls::check_partition(partition.as_ref())?;
+            Position::from_offset(self.class.flavor(), offset)?;
+        }
+        Ok(true)
+    }
+
+    async fn stop(&mut self) {}
+
+    fn new_task(&self) -> Box<dyn SourceTask> {
+        Box::new(BinlogTask::new(self.class))
+    }
+
+    fn task_class(&self) -> &'static str {
+        match self.class {
+            Class::MySql => "io.debezium.connector.mysql.MySqlConnectorTask",
+            Class::MariaDb => "io.debezium.connector.mariadb.MariaDbConnectorTask",
+        }
+    }
+}

@@ -1,0 +1,82 @@
+//! A connection for queries, and the server's settings that capture depends on.
+
+use std::sync::Arc;
+
+use towpath_connect::{ConnectorError, Result};
+use towpath_mysql_ddl::Options;
+use towpath_mysql_wire::{Connection, Flavor, LogPosition};
+
+use crate::keys::Class;
+use crate::settings::Settings;
+
+pub(crate) struct Database {
+    pub(crate) settings: Arc<Settings>,
+    pub(crate) connection: Connection,
+}
+
+impl Database {
+    pub(crate) async fn open(settings: &Arc<Settings>) -> Result<Self> {
+        let connection = Connection::open(&settings.connection).await?;
+        if settings.class == Class::MariaDb && connection.flavor() == Flavor::MySql {
+            return Err(ConnectorError::config(format!(
+                "the server {} is MySQL; set `connector.class=io.debezium.connector.mysql.MySqlConnector`",
+                settings.connection
+            )));
+        }
+        Ok(Self {
+            settings: Arc::clone(settings),
+            connection,
+        })
+    }
+
+    /// The value of a global variable. Empty if it is null.
+    pub(crate) async fn variable(&mut self, name: &str) -> Result<String> {
+        let rows = self.connection.query(&format!("SELECT @@GLOBAL.{name}")).await?;
+        Ok(rows
+            .first()
+            .and_then(|row| row.text(0))
+            .unwrap_or_default()
+            .to_owned())
+    }
+
+    pub(crate) async fn ddl_options(&mut self) -> Result<Options> {
+        Ok(Options {
+            ignores_case: self.variable("lower_case_table_names").await? != "0",
+            is_mariadb: self.settings.class == Class::MariaDb,
+            release: self.settings.common.modes.release,
+            keeps_comments: self.settings.keeps_comments,
+        })
+    }
+
+    /// The end of the binlog. As in Debezium, the MySQL class uses no GTIDs on a MariaDB server.
+    pub(crate) async fn log_position(&mut self) -> Result<LogPosition> {
+        let Some(mut position) = self.connection.log_position().await? else {
+            return Err(ConnectorError::config(format!(
+                "the server {} has no binlog; start it with `log_bin` and `binlog_format=ROW`",
+                self.settings.connection
+            )));
+        };
+        position
+            .gtids
+            .take_if(|_| self.connection.flavor() != self.settings.class.flavor());
+        Ok(position)
+    }
+
+    /// Fails if the server does not log whole rows.
+    pub(crate) async fn check_row_logging(&mut self) -> Result<()> {
+        for (name, accepted) in [
+            ("binlog_format", &["ROW"][..]),
+            ("binlog_row_image", &["FULL", "NOBLOB"]),
+        ] {
+            let value = self.variable(name).await?;
+            if !accepted.iter().any(|word| word.eq_ignore_ascii_case(&value)) {
+                return Err(ConnectorError::config(format!(
+                    "the server's `{name}` is {value}, so its binlog lacks the rows' values; run \
+                     `SET GLOBAL {name} = '{}';`, also in the server's configuration file, and reconnect the applications",
+                    accepted[0]
+                )));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,180 @@
+//! The configuration keys of the two connector classes.
+
+use towpath_cdc::keys::NEEDS_JAVA;
+use towpath_connect::config_def::Validator;
+use towpath_connect::{ConfigDef, ConfigKey, UnsupportedKey};
+use towpath_connector_kit::ConnectorClass;
+use towpath_connector_kit::key::{DefineAll, choice, flag, int, list, long, optional, secret, text};
+use towpath_mysql_wire::Flavor;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Class {
+    MySql,
+    MariaDb,
+}
+
+impl Class {
+    /// The server that the class is meant for, which also decides the form of its GTIDs.
+    pub(crate) fn flavor(self) -> Flavor {
+        match self {
+            Self::MySql => Flavor::MySql,
+            Self::MariaDb => Flavor::MariaDb,
+        }
+    }
+
+    /// Debezium's name for the connector, in schemas, headers and metrics.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::MySql => "mysql",
+            Self::MariaDb => "mariadb",
+        }
+    }
+}
+
+impl ConnectorClass for Class {
+    fn keys(self) -> ConfigDef {
+        let definition = towpath_cdc::keys::define(
+            ConfigDef::new().define_all(connection(self)),
+            "adaptive_time_microseconds",
+        );
+        let definition = towpath_mysql_history::define_keys(definition)
+            .define_all(replication())
+            .define_all(content())
+            .pass_through("database.")
+            .pass_through("driver.");
+        unsupported().into_iter().fold(definition, ConfigDef::unsupported)
+    }
+}
+
+fn connection(class: Class) -> Vec<ConfigKey> {
+    let required = |name| ConfigKey::string(name).valid(Validator::NonEmptyString).high();
+    let tls_modes: &[&str] = match class {
+        Class::MySql => &[
+            "preferred",
+            "disabled",
+            "required",
+            "verify_ca",
+            "verify_identity",
+        ],
+        Class::MariaDb => &["disable", "trust", "verify-ca", "verify-full"],
+    };
+    vec![
+        required("database.hostname").doc("The server's host name or address."),
+        int("database.port", 3306)
+            .valid(Validator::Between(1, 65535))
+            .high()
+            .doc("The server's port."),
+        required("database.user").doc("The user to log in as. It needs the replication privileges."),
+        secret("database.password").high().doc("The user's password."),
+        choice("database.ssl.mode", tls_modes)
+            .doc("Whether TLS is used, and how the server's certificate is verified."),
+        optional("database.ssl.truststore").doc("The file with the trusted certificate authorities."),
+        secret("database.ssl.truststore.password").doc("The password of the truststore."),
+        optional("database.ssl.keystore").doc("The file with the client's certificate and private key."),
+        secret("database.ssl.keystore.password").doc("The password of the keystore."),
+        optional("database.initial.statements")
+            .low()
+            .doc("Statements to run on each new connection, separated by `;`."),
+        int("database.query.timeout.ms", 600_000)
+            .valid(Validator::AtLeast(0))
+            .low()
+            .doc("The timeout for a query's response, or 0 for none."),
+        int("connect.timeout.ms", 30_000)
+            .valid(Validator::AtLeast(1))
+            .low()
+            .doc("The timeout for connecting and logging in."),
+        long("connect.keep.alive.interval.ms", 60_000)
+            .valid(Validator::AtLeast(1000))
+            .doc("How long the replication connection may be silent before the task reconnects."),
+    ]
+}
+
+fn replication() -> Vec<ConfigKey> {
+    const MODES: &[&str] = &["fail", "warn", "skip", "ignore"];
+    vec![
+        ConfigKey::long("database.server.id")
+            .valid(Validator::Between(1, u32::MAX.into()))
+            .high()
+            .doc("The id with which the connector reads the binlog. No server, replica or other connector may have it."),
+        list("gtid.source.includes", "").low().doc("Regular expressions for the GTID sources to capture."),
+        list("gtid.source.excludes", "").low().doc("Regular expressions for the GTID sources to leave out."),
+        flag("gtid.source.filter.dml.events", true)
+            .low()
+            .doc("Whether the row changes of the GTID sources that are left out are skipped."),
+        flag("gtid.ignore.on.recovery", false)
+            .low()
+            .doc("Whether the task resumes at the offset's file and position even if the offset has GTIDs."),
+        choice("inconsistent.schema.handling.mode", MODES)
+            .doc("Whether a change to a table with an unknown definition fails the task, or is skipped with or without a warning."),
+        text("snapshot.locking.mode", "minimal").doc(
+            "How a snapshot blocks writes: `minimal` (while it reads the definitions), `extended` (until it ends), `none`, \
+             `minimal_percona` or `minimal_percona_no_table_locks`.",
+        ),
+    ]
+}
+
+fn content() -> Vec<ConfigKey> {
+    vec![
+        list("database.include.list", "")
+            .high()
+            .doc("Regular expressions for the databases to capture."),
+        list("database.exclude.list", "").doc("Regular expressions for the databases to leave out."),
+        flag("include.query", false)
+            .doc("Whether `source.query` has the statement that caused a change. The server must log it."),
+        choice("bigint.unsigned.handling.mode", &["long", "precise"])
+            .doc("How `BIGINT UNSIGNED` values are represented. With `long`, those from 2^63 are negative."),
+        flag("enable.time.adjuster", true)
+            .low()
+            .doc("Whether the years 0 to 99 stand for 1970 to 2069."),
+        flag("include.unknown.datatypes", false)
+            .doc("Whether a column of an unsupported type is included as bytes instead of being left out."),
+        list("converters", "")
+            .low()
+            .doc("The name of a `TinyIntOneToBooleanConverter`, whose options follow `NAME.`."),
+    ]
+}
+
+fn unsupported() -> Vec<UnsupportedKey> {
+    let java = |name| UnsupportedKey::blocking(name, NEEDS_JAVA);
+    let rename = |name, new: &str| UnsupportedKey::blocking(name, format!("rename it to `{new}`"));
+    let ignored = UnsupportedKey::ignored;
+    let silence = "a silent connection ends after `connect.keep.alive.interval.ms`";
+    let client = "Towpath has its own client";
+    vec![
+        java("topic.naming.strategy").unless(&["io.debezium.schema.DefaultTopicNamingStrategy"]),
+        java("sourceinfo.struct.maker").unless(&[
+            "io.debezium.connector.mysql.MySqlSourceInfoStructMaker",
+            "io.debezium.connector.mariadb.MariaDbSourceInfoStructMaker",
+        ]),
+        java("binlog.buffer.size").unless(&["0"]),
+        rename("database.whitelist", "database.include.list"),
+        rename("database.blacklist", "database.exclude.list"),
+        ignored(
+            "event.deserialization.failure.handling.mode",
+            "an event that cannot be decoded always fails the task",
+        )
+        .unless(&["fail"]),
+        ignored("connect.keep.alive", silence).unless(&["true"]),
+        ignored("binlog.net.read.timeout", silence).unless(&["0"]),
+        ignored("binlog.net.write.timeout", silence).unless(&["0"]),
+        ignored("use.nongraceful.disconnect", client).unless(&["false"]),
+        ignored("database.jdbc.driver", client).unless(&["com.mysql.cj.jdbc.Driver"]),
+        ignored("database.protocol", client).unless(&["jdbc:mysql"]),
+        ignored("ddl.parser.type", "Towpath has its own parser").unless(&["default"]),
+        ignored(
+            "database.server.id.offset",
+            "only one connection reads the binlog",
+        )
+        .unless(&["10000"]),
+        ignored(
+            "min.row.count.to.stream.results",
+            "rows are streamed, with bounded memory",
+        )
+        .unless(&["0", "1000"]),
+        ignored(
+            "resolve.create.table.like.schema",
+            "a missing definition is always read from the server if it has not changed since",
+        )
+        .unless(&["true", "false"]),
+    ]
+}

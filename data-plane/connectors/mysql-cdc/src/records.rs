@@ -1,0 +1,141 @@
+//! Builds the records of changes, with the binlog's `source` block and with offsets.
+
+use bytestring::ByteString;
+use towpath_cdc::modes::FailureMode;
+use towpath_cdc::requests::Requests;
+use towpath_cdc::{Batch, Change, Emitter, Marker, Notifier, SourceBlock, intern};
+use towpath_connect::{ConnectorError, OffsetMap, Result, Schema, Type, Value};
+use towpath_mysql_history::{SchemaChange, Schemas};
+
+use crate::captured::Captured;
+use crate::position::Position;
+use crate::settings::Settings;
+
+/// The state that outlives a connection: what has been emitted, and how to emit more.
+pub(crate) struct Records {
+    pub(crate) position: Position,
+    pub(crate) origin: Origin,
+    pub(crate) emitter: Emitter,
+    pub(crate) source: SourceBlock,
+    pub(crate) requests: Requests,
+    pub(crate) notifier: Notifier,
+    on_failure: FailureMode,
+}
+
+/// Where the next record comes from, as its `source` block shows it.
+#[derive(Default)]
+pub(crate) struct Origin {
+    pub(crate) time_us: i64,
+    pub(crate) server_id: u32,
+    pub(crate) gtid: Value,
+    pub(crate) file: ByteString,
+    pub(crate) pos: u64,
+    pub(crate) row: i32,
+    pub(crate) thread: Value,
+    pub(crate) query: Value,
+}
+
+impl Origin {
+    /// The origin of rows and definitions that are read by queries.
+    pub(crate) fn of_snapshot(position: &Position) -> Self {
+        Self {
+            time_us: towpath_clock::now_ms().saturating_mul(1000),
+            file: (&*position.file).into(),
+            pos: position.pos,
+            ..Self::default()
+        }
+    }
+}
+
+impl Records {
+    pub(crate) fn new(settings: &Settings, position: Position) -> Result<Self> {
+        let fields = [
+            ("table", Schema::optional(Type::String)),
+            ("server_id", Schema::required(Type::Int64)),
+            ("gtid", Schema::optional(Type::String)),
+            ("file", Schema::required(Type::String)),
+            ("pos", Schema::required(Type::Int64)),
+            ("row", Schema::required(Type::Int32)),
+            ("thread", Schema::optional(Type::Int64)),
+            ("query", Schema::optional(Type::String)),
+        ];
+        let source = SourceBlock::new(&settings.common, settings.class.name(), &fields)?;
+        Ok(Self {
+            origin: Origin::of_snapshot(&position),
+            position,
+            emitter: Emitter::new(&settings.common, &source)?,
+            source,
+            requests: Requests::default(),
+            notifier: Notifier::new(&settings.common)?,
+            on_failure: settings.common.on_event_failure,
+        })
+    }
+
+    /// The offset from which to continue after everything that has been emitted.
+    pub(crate) fn offset(&self) -> OffsetMap {
+        let mut offset = self.position.to_offset();
+        if let Some(transactions) = &self.emitter.transactions {
+            transactions.store(&mut offset);
+        }
+        self.requests.store(&mut offset);
+        offset
+    }
+
+    /// Adds the records of a change, without an offset.
+    pub(crate) fn emit(
+        &mut self,
+        table: &Captured,
+        change: Change,
+        marker: Marker,
+        batch: &mut Batch,
+    ) -> Result<()> {
+        let [database, name] = table.names.clone();
+        let source = self.source_block(database, Value::String(name), marker)?;
+        self.emitter.emit(&table.layout, change, source, batch)
+    }
+
+    /// Adds a schema change event unless `include.schema.changes` is off.
+    pub(crate) fn emit_schema_change(
+        &self,
+        schemas: &Schemas,
+        change: &SchemaChange,
+        marker: Marker,
+        batch: &mut Batch,
+    ) -> Result<()> {
+        let names: Vec<_> = change.tables.iter().map(|id| id.name.as_str()).collect();
+        let (database, tables) = match change.tables.first() {
+            Some(first) => (&first.namespace, Value::string(names.join(","))),
+            None => (&change.database, Value::Null),
+        };
+        let source = self.source_block(intern(database), tables, marker)?;
+        if let Some(record) = schemas.record(change, source)? {
+            batch.push(self.emitter.with_context_headers(record));
+        }
+        Ok(())
+    }
+
+    /// Applies `event.processing.failure.handling.mode` to the current event of the binlog.
+    #[cold]
+    pub(crate) fn skip_change(&mut self, error: ConnectorError) -> Result<()> {
+        let place = format!("the change at {}:{}", self.origin.file, self.origin.pos);
+        self.on_failure.tolerate(error, &place)?;
+        self.emitter.counts.erroneous += 1;
+        Ok(())
+    }
+
+    fn source_block(&self, database: ByteString, table: Value, marker: Marker) -> Result<Value> {
+        let origin = &self.origin;
+        let mut values = self.source.begin(database, origin.time_us, marker, Value::Null);
+        values.extend([
+            table,
+            Value::Int64(origin.server_id.into()),
+            origin.gtid.clone(),
+            Value::String(origin.file.clone()),
+            Value::Int64(origin.pos.cast_signed()),
+            Value::Int32(origin.row),
+            origin.thread.clone(),
+            origin.query.clone(),
+        ]);
+        self.source.finish(values)
+    }
+}

@@ -1,0 +1,178 @@
+//! The connector's settings.
+
+use std::time::Duration;
+
+use towpath_cdc::filter::Patterns;
+use towpath_cdc::keys::NEEDS_JAVA;
+use towpath_cdc::modes::{FailureMode, TimeMode};
+use towpath_cdc::{CommonSettings, TableId};
+use towpath_connect::{ConfigMap, Result};
+use towpath_connector_kit::{SettingError, Values};
+use towpath_java_time::zone::{UTC, Zone};
+use towpath_mysql_history::HistorySettings;
+use towpath_mysql_types::TypeOptions;
+
+use crate::keys::Class;
+
+const BUILTIN_DATABASES: [&str; 4] = ["mysql", "performance_schema", "sys", "information_schema"];
+
+#[derive(Clone)]
+pub(crate) struct Settings {
+    pub(crate) class: Class,
+    pub(crate) common: CommonSettings,
+    pub(crate) connection: towpath_mysql_wire::Settings,
+    pub(crate) history: HistorySettings,
+    pub(crate) types: TypeOptions,
+    pub(crate) gtids: GtidSettings,
+    pub(crate) server_id: u32,
+    pub(crate) includes_query: bool,
+    pub(crate) keeps_comments: bool,
+    /// The value of `inconsistent.schema.handling.mode`.
+    pub(crate) on_unknown_table: FailureMode,
+    /// Whether `snapshot.mode` is `recovery`, which is valid only with a stored offset.
+    pub(crate) needs_offset: bool,
+    pub(crate) replication_timeout: Duration,
+    ignores_builtin: bool,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct GtidSettings {
+    included: Patterns,
+    excluded: Patterns,
+    /// Whether the row changes of a source that is not admitted are skipped.
+    pub(crate) filters_rows: bool,
+    /// Whether the task resumes by file and position even if it knows the GTIDs.
+    pub(crate) is_ignored: bool,
+}
+
+impl Settings {
+    pub(crate) fn parse(class: Class, config: &ConfigMap) -> Result<Self> {
+        Ok(Self::read(&Values::parse(class, config)?)?)
+    }
+
+    pub(crate) fn read(values: &Values<'_, Class>) -> Result<Self, SettingError> {
+        let common = CommonSettings::read(values, "database")?;
+        refuse_unsupported(values, &common)?;
+        let connection = towpath_mysql_wire::Settings::from_config(values.given)?;
+        let zone = ["connectionTimeZone", "serverTimezone"]
+            .into_iter()
+            .find_map(|name| Zone::parse(connection.property(name)?));
+        Ok(Self {
+            class: values.flavour,
+            history: HistorySettings::read(values, &common)?,
+            types: TypeOptions {
+                modes: common.modes.clone(),
+                is_mariadb: values.flavour == Class::MariaDb,
+                bigint_unsigned_is_precise: values.is("bigint.unsigned.handling.mode", "precise"),
+                adjusts_years: values.flag("enable.time.adjuster"),
+                includes_unknown: values.flag("include.unknown.datatypes"),
+                tiny_int_one_is_boolean: boolean_columns(values)?,
+                zone: zone.unwrap_or(UTC),
+            },
+            gtids: GtidSettings::read(values)?,
+            server_id: u32::try_from(values.long("database.server.id")).unwrap_or_default(),
+            includes_query: values.flag("include.query"),
+            keeps_comments: values.flag("include.schema.comments"),
+            on_unknown_table: FailureMode::read(values, "inconsistent.schema.handling.mode"),
+            needs_offset: values.word("snapshot.mode").ends_with("recovery"),
+            replication_timeout: values.duration_ms("connect.keep.alive.interval.ms"),
+            ignores_builtin: values.flag("table.ignore.builtin"),
+            connection,
+            common,
+        })
+    }
+
+    pub(crate) fn captures(&self, id: &TableId) -> bool {
+        (!self.is_ignored_builtin(&id.namespace) && self.common.filters.admits_table(id))
+            || self.common.signals.is_table(id)
+    }
+
+    pub(crate) fn captures_database(&self, name: &str) -> bool {
+        !self.is_ignored_builtin(name) && self.common.filters.admits_namespace(name)
+    }
+
+    fn is_ignored_builtin(&self, database: &str) -> bool {
+        self.ignores_builtin
+            && BUILTIN_DATABASES
+                .iter()
+                .any(|name| name.eq_ignore_ascii_case(database))
+    }
+}
+
+impl GtidSettings {
+    fn read(values: &Values<'_, Class>) -> Result<Self, SettingError> {
+        const EXCLUDES: &str = "gtid.source.excludes";
+        let (included, excluded) = (
+            Patterns::read(values, "gtid.source.includes")?,
+            Patterns::read(values, EXCLUDES)?,
+        );
+        if !included.is_empty() && !excluded.is_empty() {
+            let advice = "cannot be combined with `gtid.source.includes`; remove one of them";
+            return Err(SettingError::new(EXCLUDES, advice));
+        }
+        Ok(Self {
+            filters_rows: values.flag("gtid.source.filter.dml.events")
+                && !(included.is_empty() && excluded.is_empty()),
+            is_ignored: values.flag("gtid.ignore.on.recovery"),
+            included,
+            excluded,
+        })
+    }
+
+    pub(crate) fn admits(&self, source: &str) -> bool {
+        (self.included.is_empty() || self.included.matches(source)) && !self.excluded.matches(source)
+    }
+}
+
+/// Refuses the values of common keys that only the PostgreSQL connector supports.
+fn refuse_unsupported(values: &Values<'_, Class>, common: &CommonSettings) -> Result<(), SettingError> {
+    if common.reselect.is_some() {
+        return Err(SettingError::new(
+            "post.processors",
+            format!("is not supported for this database; {NEEDS_JAVA}"),
+        ));
+    }
+    if values.is("snapshot.mode", "never") {
+        let advice = "use `no_data` to capture the changes from now on";
+        return Err(SettingError::new(
+            "snapshot.mode",
+            format!("is `never`, which Debezium 3.6 removed; {advice}"),
+        ));
+    }
+    if common.modes.time == TimeMode::Adaptive {
+        return Err(SettingError::new(
+            "time.precision.mode",
+            "is `adaptive`, which cannot represent every `TIME` value; use `adaptive_time_microseconds`",
+        ));
+    }
+    Ok(())
+}
+
+/// The selector of the `TinyIntOneToBooleanConverter`, which is the only custom converter that runs natively.
+fn boolean_columns(values: &Values<'_, Class>) -> Result<Option<Patterns>, SettingError> {
+    const KEY: &str = "converters";
+    let unsupported = || {
+        let message = format!(
+            "supports only one `TinyIntOneToBooleanConverter` with its length check; otherwise {NEEDS_JAVA}"
+        );
+        SettingError::new(KEY, message)
+    };
+    let name = match values.list(KEY) {
+        [] => return Ok(None),
+        [name] => name,
+        _ => return Err(unsupported()),
+    };
+    let option = |suffix| {
+        values
+            .given
+            .get(&format!("{name}.{suffix}"))
+            .unwrap_or_default()
+            .trim()
+    };
+    let is_known = option("type").starts_with("io.debezium.")
+        && option("type").ends_with(".TinyIntOneToBooleanConverter");
+    if !is_known || option("length.checker").eq_ignore_ascii_case("false") {
+        return Err(unsupported());
+    }
+    Patterns::parse(KEY, option("selector")).map(Some)
+}

@@ -1,0 +1,157 @@
+//! Reads the changes of the binlog.
+
+mod decoder;
+mod rows;
+pub(crate) mod start;
+mod tables;
+mod transaction;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt;
+use tokio::time::{Instant, sleep_until, timeout_at};
+use towpath_cdc::{Batch, TableId};
+use towpath_connect::{ConnectorError, Result};
+use towpath_mysql_history::Schemas;
+use towpath_mysql_wire::{BinlogReader, Connection, DumpRequest, Event, Start};
+
+use self::decoder::Decoder;
+use self::start::Gap;
+pub(crate) use self::tables::Tables;
+use crate::records::Records;
+use crate::settings::Settings;
+
+/// The pause after a read that emptied the socket. Without it, a busy stream would cost a system call and a poll for every
+/// transaction.
+const READ_PAUSE: Duration = Duration::from_millis(4);
+/// The server's error for a position that it cannot send.
+const FATAL_ERROR_READING_BINLOG: u16 = 1236;
+
+/// What a stream changes, and what remains after it is closed.
+pub(crate) struct State<'a> {
+    pub(crate) records: &'a mut Records,
+    pub(crate) schemas: &'a mut Schemas,
+    pub(crate) tables: &'a mut Tables,
+}
+
+pub(crate) struct Stream {
+    settings: Arc<Settings>,
+    reader: BinlogReader,
+    /// An event that has been received but not processed.
+    held: Option<Event>,
+    decoder: Decoder,
+    last_read: Instant,
+    /// How long the task has waited since the server last sent anything. Time between polls does not count.
+    silence: Duration,
+}
+
+impl Stream {
+    /// Returns once the server has accepted the position.
+    pub(crate) async fn start(
+        settings: &Arc<Settings>,
+        start: Start,
+        records: &Records,
+    ) -> Result<Result<Self, Gap>> {
+        let decoder = Decoder::new(settings, &start, records);
+        let request = DumpRequest {
+            server_id: settings.server_id,
+            start,
+            heartbeat: settings.replication_timeout / 3,
+            wants_queries: settings.includes_query,
+        };
+        let connection = Connection::open(&settings.connection).await?;
+        let mut stream = Self {
+            settings: Arc::clone(settings),
+            reader: connection.start_replication(&request).await?,
+            held: None,
+            decoder,
+            last_read: Instant::now(),
+            silence: Duration::ZERO,
+        };
+        while stream.held.is_none() {
+            match stream.reader.try_next() {
+                Ok(None) => drop(stream.wait(Instant::now() + settings.replication_timeout).await?),
+                Ok(event) => stream.held = event,
+                Err(error) if error.code() == Some(FATAL_ERROR_READING_BINLOG) && !error.is_transient() => {
+                    return Ok(Err(Gap(error.to_string())));
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+        tracing::info!(position = %records.position, "streaming changes");
+        Ok(Ok(stream))
+    }
+
+    /// Adds the available changes to the batch. If there are none, waits for some until `deadline`.
+    ///
+    /// Returns a captured table whose rows arrived while its definition is unknown. The stream cannot continue then.
+    pub(crate) async fn read(
+        &mut self,
+        state: &mut State<'_>,
+        batch: &mut Batch,
+        deadline: Instant,
+    ) -> Result<Option<TableId>> {
+        // Read at least once, because frequent heartbeats can make every deadline expire before the call.
+        let mut has_read = false;
+        loop {
+            let unknown = self.drain(state, batch).await?;
+            if unknown.is_some() || batch.is_full() || (has_read && Instant::now() >= deadline) {
+                return Ok(unknown);
+            }
+            match self.reader.fill().now_or_never() {
+                Some(filled) => filled?,
+                None if !batch.is_empty() => return Ok(None),
+                None if self.wait(deadline).await? => {}
+                None => return Ok(None),
+            }
+            (self.last_read, self.silence, has_read) = (Instant::now(), Duration::ZERO, true);
+        }
+    }
+
+    /// Processes the events that have been received, until the batch is full.
+    async fn drain(&mut self, state: &mut State<'_>, batch: &mut Batch) -> Result<Option<TableId>> {
+        loop {
+            self.decoder.emit_rows(state.records, batch)?;
+            if batch.is_full() {
+                return Ok(None);
+            }
+            let event = match self.held.take() {
+                None => self.reader.try_next().map_err(|error| {
+                    let cause = ConnectorError::from(error);
+                    let message = format!("failed to read the binlog after {}", state.records.position);
+                    ConnectorError::new(cause.kind(), message).with_source(cause)
+                })?,
+                held => held,
+            };
+            let Some(event) = event else { return Ok(None) };
+            if let Some(unknown) = self.decoder.process(event, state, batch).await? {
+                return Ok(Some(unknown));
+            }
+        }
+    }
+
+    /// Waits for input, and returns whether any arrived before `deadline`.
+    async fn wait(&mut self, deadline: Instant) -> Result<bool> {
+        let began = Instant::now();
+        sleep_until(self.last_read + READ_PAUSE).await;
+        if let Ok(filled) = timeout_at(deadline, self.reader.fill()).await {
+            filled?;
+            return Ok(true);
+        }
+        self.silence += began.elapsed();
+        let settings = &self.settings;
+        if self.silence >= settings.replication_timeout {
+            return Err(ConnectorError::retriable(format!(
+                "the server {} sent nothing within `connect.keep.alive.interval.ms` ({} ms); reconnecting",
+                settings.connection,
+                settings.replication_timeout.as_millis()
+            )));
+        }
+        Ok(false)
+    }
+
+    pub(crate) async fn close(self) {
+        self.reader.close().await;
+    }
+}

@@ -1,0 +1,302 @@
+//! Turns binlog events into records.
+
+use std::sync::Arc;
+
+use towpath_cdc::{Batch, Change, Marker, Operation, TableId};
+use towpath_connect::{ConnectorError, Result, Value};
+use towpath_mysql_ddl::{Session, StatementKind, classify, mentioned_tables};
+use towpath_mysql_wire::{Body, Event, Gtid, Rows, RowsKind, Start, charset_of_collation};
+use tracing::warn;
+
+use super::State;
+use super::rows::PendingRows;
+use super::tables::Found;
+use super::transaction::{Opening, Transaction};
+use crate::keys::Class;
+use crate::records::Records;
+use crate::settings::Settings;
+
+pub(super) struct Decoder {
+    settings: Arc<Settings>,
+    transaction: Transaction,
+    rows: Option<PendingRows>,
+    /// Whether a stream that started by GTID is still passing over transactions that it already has. Its files are then
+    /// behind the position.
+    is_seeking: bool,
+    /// Whether the current group's time comes from its GTID event, rather than from each event.
+    has_commit_time: bool,
+    /// Whether `gtid.source.includes` or `gtid.source.excludes` leaves out the current group's rows.
+    skips_rows: bool,
+}
+
+/// A logged statement, and the end of its event.
+struct Statement<'a> {
+    sql: &'a str,
+    session: Session<'a>,
+    thread: u32,
+    end: u64,
+}
+
+impl Decoder {
+    pub(super) fn new(settings: &Arc<Settings>, start: &Start, records: &Records) -> Self {
+        Self {
+            settings: Arc::clone(settings),
+            transaction: Transaction::new(&records.position),
+            rows: None,
+            is_seeking: matches!(start, Start::Gtids(_)),
+            has_commit_time: false,
+            skips_rows: false,
+        }
+    }
+
+    /// Emits the rest of the last rows event, until the batch is full.
+    #[inline]
+    pub(super) fn emit_rows(&mut self, records: &mut Records, batch: &mut Batch) -> Result<()> {
+        if let Some(rows) = &mut self.rows
+            && rows.emit(&self.transaction, records, batch)?
+        {
+            self.rows = None;
+            self.transaction.finish_step(&mut records.position);
+        }
+        Ok(())
+    }
+
+    /// Returns a captured table whose definition is needed but unknown. The position is then before the event.
+    pub(super) async fn process(
+        &mut self,
+        event: Event,
+        state: &mut State<'_>,
+        batch: &mut Batch,
+    ) -> Result<Option<TableId>> {
+        let records = &mut *state.records;
+        if event.position != 0 && !matches!(event.body, Body::Heartbeat) {
+            self.transaction.count_event();
+            (records.origin.pos, records.origin.server_id) = (event.position, event.server_id);
+            if !self.has_commit_time {
+                records.origin.time_us = i64::from(event.time) * 1_000_000;
+            }
+        }
+        match event.body {
+            Body::Rotate { file, position } => self.rotate(&file, position, records),
+            Body::Gtid {
+                gtid,
+                commit_time_us,
+                opens_transaction,
+            } => {
+                self.start_group(gtid, commit_time_us, records);
+                if !self.has_commit_time {
+                    records.origin.time_us = i64::from(event.time) * 1_000_000;
+                }
+                if opens_transaction || self.settings.class == Class::MariaDb {
+                    let opening = if opens_transaction {
+                        Opening::Begin
+                    } else {
+                        Opening::Standalone
+                    };
+                    self.transaction.begin(opening, event.position, records, batch)?;
+                }
+            }
+            Body::Query {
+                thread,
+                database,
+                sql,
+                sql_mode,
+                server_collation,
+            } => {
+                let session = Session {
+                    database: &database,
+                    sql_mode,
+                    server_charset: server_collation.and_then(charset_of_collation),
+                };
+                let statement = Statement {
+                    sql: sql.trim(),
+                    session,
+                    thread,
+                    end: event.next_position,
+                };
+                if !self.control(&statement, records, batch)? {
+                    return Box::pin(self.define(&statement, state, batch)).await;
+                }
+            }
+            Body::RowsQuery(sql) if self.settings.includes_query => records.origin.query = Value::string(sql),
+            Body::Rows(rows) => return self.start_rows(rows, state),
+            Body::Xid | Body::XaPrepare => self.transaction.commit(event.next_position, records, batch)?,
+            Body::Incident(message) => {
+                records.skip_change(ConnectorError::data(format!(
+                    "the server reports that changes are missing from its binlog ({message}); take a new snapshot, or \
+                     continue without them with `event.processing.failure.handling.mode=warn`"
+                )))?;
+                self.transaction.commit(event.next_position, records, batch)?;
+            }
+            Body::RowsQuery(_) | Body::TableMap(_) | Body::Heartbeat | Body::Other => {}
+        }
+        Ok(None)
+    }
+
+    fn rotate(&mut self, file: &str, pos: u64, records: &mut Records) {
+        (records.origin.file, records.origin.row) = (file.into(), 0);
+        if *self.transaction.file != *file {
+            self.transaction.file = file.into();
+            if !self.is_seeking {
+                records.position.move_to(&self.transaction.file, pos);
+            }
+        }
+    }
+
+    fn start_group(&mut self, gtid: Option<Gtid>, commit_time_us: Option<i64>, records: &mut Records) {
+        // As in Debezium, the MySQL class ignores MariaDB's GTIDs, and the times of anonymous transactions.
+        let is_foreign = self.settings.class == Class::MySql && commit_time_us.is_none();
+        let gtid = gtid.filter(|_| !is_foreign || records.position.gtids.is_some());
+        let (gtids, commit_time) = (
+            &self.settings.gtids,
+            commit_time_us.filter(|time| *time != 0 && gtid.is_some()),
+        );
+        self.skips_rows =
+            gtids.filters_rows && gtid.as_ref().is_some_and(|gtid| !gtids.admits(&gtid.source()));
+        (self.is_seeking, self.has_commit_time) = (false, commit_time.is_some());
+        records.origin.time_us = commit_time.unwrap_or_default();
+        self.transaction.set_gtid(gtid, records);
+    }
+
+    fn start_rows(&mut self, rows: Rows, state: &mut State<'_>) -> Result<Option<TableId>> {
+        let (records, repeated) = (&mut *state.records, self.transaction.repeated_rows());
+        if repeated != i64::MAX && !self.skips_rows {
+            // A skipped update gives no records even if it changes the key.
+            let is_skipped =
+                matches!(rows.kind(), RowsKind::Update) && records.emitter.skips(Operation::Update);
+            match state.tables.of_map(rows.table(), state.schemas)? {
+                Found::Captured(table) if !is_skipped => {
+                    self.rows = Some(PendingRows::new(rows, table, repeated));
+                    return Ok(None);
+                }
+                Found::Unknown(id) => return Ok(Some(id)),
+                Found::Captured(_) | Found::Skipped => records.emitter.counts.filtered += 1,
+            }
+        }
+        self.transaction.finish_step(&mut records.position);
+        Ok(None)
+    }
+
+    /// Handles a statement that cannot change a definition, and returns whether it was one.
+    fn control(
+        &mut self,
+        statement: &Statement<'_>,
+        records: &mut Records,
+        batch: &mut Batch,
+    ) -> Result<bool> {
+        let (kind, is_open) = (classify(statement.sql), self.transaction.opening().is_some());
+        match kind {
+            StatementKind::Other => return Ok(false),
+            StatementKind::Begin if !is_open => {
+                records.origin.thread = Value::Int64(statement.thread.into());
+                self.transaction
+                    .begin(Opening::Begin, records.origin.pos, records, batch)?;
+            }
+            StatementKind::XaStart if !is_open => {
+                self.transaction
+                    .begin(Opening::Xa, records.origin.pos, records, batch)?;
+            }
+            StatementKind::Commit | StatementKind::XaCommit => {
+                self.transaction.commit(statement.end, records, batch)?;
+            }
+            StatementKind::Rollback | StatementKind::XaRollback | StatementKind::RollbackToSavepoint => {
+                warn!(position = %records.position, statement = statement.sql,
+                    "logged changes were rolled back, and those of captured tables have already been emitted");
+                if !matches!(kind, StatementKind::RollbackToSavepoint) {
+                    self.transaction.commit(statement.end, records, batch)?;
+                }
+            }
+            StatementKind::Dml => {
+                self.check_unlogged_rows(statement, records)?;
+                self.finish_statement(statement, records, batch)?;
+            }
+            StatementKind::Begin
+            | StatementKind::XaStart
+            | StatementKind::XaEnd
+            | StatementKind::Savepoint => {}
+        }
+        Ok(true)
+    }
+
+    /// Fails if a statement changed a captured table without logging its rows.
+    fn check_unlogged_rows(&self, statement: &Statement<'_>, records: &mut Records) -> Result<()> {
+        let mut tables = mentioned_tables(statement.sql, statement.session).into_iter();
+        let is_new = !self.skips_rows && self.transaction.repeated_rows() != i64::MAX;
+        let Some(id) = tables.find(|id| is_new && self.settings.captures(id)) else {
+            return Ok(());
+        };
+        records.skip_change(ConnectorError::data(format!(
+            "a change to the table {id} was logged as a statement, without its rows; set `binlog_format=ROW` for every \
+             session, skip the statement with `event.processing.failure.handling.mode=warn`, and backfill the table"
+        )))
+    }
+
+    /// Applies a statement that may change definitions.
+    async fn define(
+        &mut self,
+        statement: &Statement<'_>,
+        state: &mut State<'_>,
+        batch: &mut Batch,
+    ) -> Result<Option<TableId>> {
+        let records = &mut *state.records;
+        // A statement inside a transaction, such as `CREATE TABLE ... SELECT`, is applied again with that transaction.
+        let position = if self.is_inside_transaction() {
+            records.position.to_offset()
+        } else {
+            let mut after = records.position.clone();
+            self.transaction.pass(statement.end, &mut after);
+            (after.server_id, after.time) = (records.origin.server_id, records.origin.time_us / 1_000_000);
+            after.to_history()
+        };
+        let applied = state
+            .schemas
+            .apply(statement.sql, statement.session, &position)
+            .await?;
+        if applied.has_changed_tables {
+            state.tables.refresh(state.schemas);
+        }
+        if self.transaction.repeated_rows() != i64::MAX {
+            let mut truncated = Vec::new();
+            for id in applied
+                .truncated
+                .into_iter()
+                .filter(|_| !records.emitter.skips(Operation::Truncate))
+            {
+                match state.tables.of_id(id, state.schemas)? {
+                    Found::Captured(table) => truncated.push(table),
+                    Found::Unknown(id) => return Ok(Some(id)),
+                    Found::Skipped => {}
+                }
+            }
+            for table in truncated {
+                records.emit(&table, Change::Truncate, Marker::Streamed, batch)?;
+            }
+            // Debezium gives schema changes the time in milliseconds.
+            let time_us = records.origin.time_us;
+            records.origin.time_us -= time_us % 1000;
+            for change in &applied.changes {
+                records.emit_schema_change(state.schemas, change, Marker::Streamed, batch)?;
+            }
+            records.origin.time_us = time_us;
+        }
+        self.finish_statement(statement, records, batch)?;
+        Ok(None)
+    }
+
+    fn is_inside_transaction(&self) -> bool {
+        matches!(self.transaction.opening(), Some(Opening::Begin | Opening::Xa))
+    }
+
+    fn finish_statement(
+        &mut self,
+        statement: &Statement<'_>,
+        records: &mut Records,
+        batch: &mut Batch,
+    ) -> Result<()> {
+        if self.is_inside_transaction() {
+            self.transaction.finish_step(&mut records.position);
+            return Ok(());
+        }
+        self.transaction.commit(statement.end, records, batch)
+    }
+}

@@ -1,0 +1,85 @@
+//! Emits the rows of one event, which can span several polls.
+
+use std::sync::Arc;
+
+use towpath_cdc::signals::Signal;
+use towpath_cdc::{Batch, Change, Marker};
+use towpath_connect::{ConnectorError, Result};
+use towpath_mysql_wire::{Image, Rows, RowsKind};
+
+use super::transaction::Transaction;
+use crate::captured::Captured;
+use crate::records::Records;
+
+pub(super) struct PendingRows {
+    rows: Rows,
+    table: Arc<Captured>,
+    /// The index of the next row.
+    next: i64,
+    /// The number of rows that were emitted before the stream restarted.
+    repeated: i64,
+}
+
+impl PendingRows {
+    pub(super) fn new(rows: Rows, table: Arc<Captured>, repeated: i64) -> Self {
+        Self {
+            rows,
+            table,
+            next: 0,
+            repeated,
+        }
+    }
+
+    /// Emits rows until the batch is full, and returns whether none is left.
+    pub(super) fn emit(
+        &mut self,
+        transaction: &Transaction,
+        records: &mut Records,
+        batch: &mut Batch,
+    ) -> Result<bool> {
+        while !batch.is_full() {
+            let Some(image) = self.rows.next_image()? else {
+                return Ok(true);
+            };
+            let new = match self.rows.kind() {
+                RowsKind::Update => self.rows.next_image()?,
+                RowsKind::Write | RowsKind::Delete => None,
+            };
+            records.origin.row = i32::try_from(self.next).unwrap_or(i32::MAX);
+            self.next += 1;
+            if self.next <= self.repeated {
+                continue;
+            }
+            batch.add_bytes(image.byte_len() + new.as_ref().map_or(0, Image::byte_len));
+            match self.change(&image, new.as_ref()) {
+                Ok(change) => {
+                    if self.table.has_signals
+                        && let Change::Create(row) = &change
+                    {
+                        records.requests.receive(Vec::from_iter(Signal::from_row(row)));
+                    }
+                    records.emit(&self.table, change, Marker::Streamed, batch)?;
+                }
+                Err(error) => records.skip_change(error)?,
+            }
+            transaction.advance(self.next, &mut records.position);
+        }
+        Ok(false)
+    }
+
+    fn change(&self, image: &Image, new: Option<&Image>) -> Result<Change> {
+        let logged = &self.rows.table().columns;
+        let row = self.table.row(logged, image, None)?;
+        Ok(match (self.rows.kind(), new) {
+            (RowsKind::Write, _) => Change::Create(row),
+            (RowsKind::Delete, _) => Change::Delete(row),
+            (RowsKind::Update, Some(new)) => Change::Update {
+                before: Some(row),
+                after: self.table.row(logged, new, Some(image))?,
+            },
+            (RowsKind::Update, None) => {
+                return Err(ConnectorError::external("an update in the binlog has no new row"));
+            }
+        })
+    }
+}

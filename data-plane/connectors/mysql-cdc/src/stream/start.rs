@@ -1,0 +1,68 @@
+//! Decides where a stream starts, and checks that the server still has everything after that.
+
+use towpath_connect::{ConnectorError, Result};
+use towpath_mysql_wire::{Flavor, GtidSet, Start};
+
+use crate::database::Database;
+use crate::position::Position;
+
+/// Why the server cannot send every change after a position.
+pub(crate) struct Gap(pub(crate) String);
+
+impl Gap {
+    pub(crate) fn into_error(self, position: &Position) -> ConnectorError {
+        ConnectorError::external(format!(
+            "the server cannot send the changes after the stored position {position}: {}. Connect to a server that has \
+             them, or take a new snapshot, which misses the deletes since then: reset the offsets, or set \
+             `snapshot.mode=when_needed`",
+            self.0
+        ))
+    }
+}
+
+/// GTIDs are preferred, because they are also valid on another server. The server itself checks a file position.
+pub(crate) async fn find(database: &mut Database, position: &Position) -> Result<Result<Start, Gap>> {
+    let settings = database.settings.clone();
+    let stored = position
+        .gtids
+        .as_ref()
+        .filter(|set| !set.is_empty() && !settings.gtids.is_ignored);
+    let (Some(stored), Some(executed)) = (stored, database.log_position().await?.gtids) else {
+        return Ok(Ok(Start::File {
+            name: position.file.to_string(),
+            position: position.pos,
+        }));
+    };
+    let admitted = |mut set: GtidSet| {
+        set.retain_sources(&|source| settings.gtids.admits(source));
+        set
+    };
+    let wanted = admitted(stored.clone());
+    let missing = wanted.subtract(&executed);
+    if !missing.is_empty() && missing == wanted {
+        return Ok(Err(Gap(format!(
+            "it does not have the offset's transactions {missing}"
+        ))));
+    }
+    if settings.class.flavor() == Flavor::MariaDb {
+        return Ok(Ok(Start::Gtids(stored.clone())));
+    }
+    if !missing.is_empty() {
+        let (uuid, mut own) = (database.variable("server_uuid").await?, missing.clone());
+        own.retain_sources(&|source| source == uuid);
+        if !own.is_empty() {
+            return Ok(Err(Gap(format!("it has lost its own transactions {own}"))));
+        }
+        return Err(ConnectorError::retriable(format!(
+            "the server {} does not have the transactions {missing}, which the connector has already read; waiting for \
+             it to replicate them",
+            settings.connection
+        )));
+    }
+    let purged = GtidSet::parse(Flavor::MySql, &database.variable("gtid_purged").await?)?;
+    let lost = admitted(purged.subtract(stored));
+    if !lost.is_empty() {
+        return Ok(Err(Gap(format!("it has purged the transactions {lost}"))));
+    }
+    Ok(Ok(Start::Gtids(stored.union(&purged))))
+}

@@ -1,0 +1,293 @@
+//! The phases of a capture: read the definitions, then stream. After an error, the connections are closed, and the next
+//! read continues from what has been emitted.
+
+use std::collections::VecDeque;
+use std::mem;
+use std::sync::Arc;
+
+use tokio::time::{Instant, sleep_until};
+use towpath_cdc::requests::Requests;
+use towpath_cdc::{Batch, Heartbeats, Marker, Metrics, TableId};
+use towpath_connect::{ConnectorError, ErrorKind, OffsetMap, OffsetValue, Result, SourceTaskContext};
+use towpath_mysql_history::{SchemaChange, Schemas, Scope};
+use towpath_mysql_wire::{Connection, Start};
+use tracing::warn;
+
+use crate::database::Database;
+use crate::position::Position;
+use crate::records::{Origin, Records};
+use crate::settings::Settings;
+use crate::stream::start::{self, Gap};
+use crate::stream::{State, Stream, Tables};
+
+pub(super) struct Capture {
+    settings: Arc<Settings>,
+    pub(super) metrics: Arc<Metrics>,
+    records: Records,
+    schemas: Schemas,
+    tables: Tables,
+    /// What has to happen before the next stream starts.
+    pending: Option<Pending>,
+    /// The snapshot's schema change events that have not been emitted.
+    definitions: VecDeque<SchemaChange>,
+    heartbeats: Option<Heartbeats>,
+    phase: Phase,
+}
+
+enum Pending {
+    Snapshot,
+    /// The schema history is missing.
+    Rebuild,
+    /// The definition of a captured table is missing.
+    Adopt(TableId),
+}
+
+enum Phase {
+    Disconnected,
+    Streaming(Box<Stream>),
+    /// The snapshot is complete, and `snapshot.mode` does not stream.
+    Finished,
+}
+
+impl Phase {
+    async fn close(self) {
+        if let Self::Streaming(stream) = self {
+            stream.close().await;
+        }
+    }
+}
+
+impl Capture {
+    pub(super) async fn start(
+        settings: Arc<Settings>,
+        stored: Option<&OffsetMap>,
+        context: &SourceTaskContext,
+    ) -> Result<Self> {
+        let (common, mut database) = (&settings.common, Database::open(&settings).await?);
+        let position = match stored {
+            Some(stored) => Position::from_offset(settings.class.flavor(), stored)?,
+            None if settings.needs_offset => {
+                return Err(ConnectorError::config(
+                    "`snapshot.mode=recovery` needs a stored offset, and there is none; use `initial` or `no_data`",
+                ));
+            }
+            None => Position::at(database.log_position().await?),
+        };
+        let mut records = Records::new(&settings, position)?;
+        if let (Some(transactions), Some(stored)) = (&mut records.emitter.transactions, stored) {
+            transactions.restore(stored);
+        }
+        records.requests = stored.map(Requests::from_offset).transpose()?.unwrap_or_default();
+        let scope = scope(&mut database, &records).await?;
+        let mut schemas = Schemas::open(&settings.history, scope, context.topic_logs()).await?;
+        let pending = match stored.filter(|stored| stored.get("snapshot").is_none()) {
+            None => Some(Pending::Snapshot),
+            Some(stored) => (!schemas.recover(stored).await?).then_some(Pending::Rebuild),
+        };
+        let mut capture = Self {
+            metrics: Arc::new(Metrics::new(
+                settings.class.name(),
+                &common.naming.prefix,
+                &common.metric_tags,
+            )),
+            tables: Tables::new(&settings, records.source.schema()),
+            records,
+            schemas,
+            pending,
+            definitions: VecDeque::new(),
+            heartbeats: Heartbeats::new(common)?,
+            phase: Phase::Disconnected,
+            settings,
+        };
+        capture.connect(database).await?;
+        Ok(capture)
+    }
+
+    /// The offset from which to continue after everything that has been emitted.
+    pub(super) fn offset(&self) -> OffsetMap {
+        let mut offset = self.records.offset();
+        if matches!(self.pending, Some(Pending::Snapshot)) || !self.definitions.is_empty() {
+            offset.insert_static("snapshot", OffsetValue::Boolean(true));
+        }
+        offset
+    }
+
+    async fn connect(&mut self, mut database: Database) -> Result<()> {
+        let mode = self.settings.common.snapshot.mode;
+        if mode.streams {
+            database.check_row_logging().await?;
+        }
+        if matches!(self.pending, Some(Pending::Snapshot)) {
+            self.read_definitions(&mut database).await?;
+        } else if !mode.streams {
+            self.phase = Phase::Finished;
+        } else if let Err(gap) = self.start_stream(&mut database).await? {
+            if !mode.recovers {
+                return Err(gap.into_error(&self.records.position));
+            }
+            warn!(
+                reason = gap.0,
+                "the stored position is unavailable; starting over, and the deletes since then are lost"
+            );
+            self.pending = Some(Pending::Snapshot);
+        }
+        database.connection.close().await;
+        Ok(())
+    }
+
+    async fn read_definitions(&mut self, database: &mut Database) -> Result<()> {
+        self.records.position = Position::at(database.log_position().await?);
+        self.records.origin = Origin::of_snapshot(&self.records.position);
+        let offset = self.offset();
+        self.definitions = self
+            .schemas
+            .read_server(&mut database.connection, &offset)
+            .await?
+            .into();
+        self.tables.refresh(&self.schemas);
+        self.pending = None;
+        Ok(())
+    }
+
+    async fn start_stream(&mut self, database: &mut Database) -> Result<Result<(), Gap>> {
+        let start = match start::find(database, &self.records.position).await? {
+            Ok(start) => start,
+            Err(gap) => return Ok(Err(gap)),
+        };
+        let stream = match Stream::start(&self.settings, start.clone(), &self.records).await? {
+            Ok(stream) => stream,
+            Err(gap) => return Ok(Err(gap)),
+        };
+        if self.pending.is_some() {
+            // The server has accepted the position. It allows only one reader for each server id.
+            stream.close().await;
+            self.restore_definitions(start).await?;
+        } else {
+            self.phase = Phase::Streaming(Box::new(stream));
+        }
+        Ok(Ok(()))
+    }
+
+    /// Reads missing definitions from the server. They are valid only if the rest of the binlog does not change them.
+    async fn restore_definitions(&mut self, start: Start) -> Result<()> {
+        let (connection, id) = (&self.settings.connection, self.settings.server_id);
+        let position = self.records.position.to_history();
+        if let Some(Pending::Adopt(table)) = &self.pending {
+            match self
+                .schemas
+                .adopt(connection, id, start, (&position, table))
+                .await
+            {
+                Ok(_) => {}
+                Err(error) if error.kind() == ErrorKind::Retriable => return Err(error),
+                Err(error) => self.tables.abandon(table.clone(), error)?,
+            }
+        } else {
+            warn!("the schema history is missing; rebuilding it from the server's definitions");
+            self.schemas.rebuild(connection, id, start, &position).await?;
+        }
+        self.tables.refresh(&self.schemas);
+        self.pending = None;
+        Ok(())
+    }
+
+    /// Adds records to the batch. They are valid even if an error is returned.
+    pub(super) async fn read(&mut self, batch: &mut Batch, deadline: Instant) -> Result<()> {
+        let outcome = self.read_phase(batch, deadline).await;
+        let outcome = outcome.and(self.records.notifier.flush(batch));
+        if outcome.is_err() {
+            self.phase = Phase::Disconnected;
+        }
+        self.metrics
+            .set_events(self.records.emitter.counts, self.records.origin.time_us / 1000);
+        self.metrics
+            .set_connected(matches!(self.phase, Phase::Streaming(_)));
+        outcome
+    }
+
+    async fn read_phase(&mut self, batch: &mut Batch, deadline: Instant) -> Result<()> {
+        match &mut self.phase {
+            Phase::Disconnected if !self.definitions.is_empty() => self.emit_definitions(batch)?,
+            Phase::Disconnected => {
+                let database = Database::open(&self.settings).await?;
+                Box::pin(self.connect(database)).await?;
+            }
+            Phase::Finished => sleep_until(deadline).await,
+            Phase::Streaming(stream) => {
+                let due_at = self.heartbeats.as_ref().map(Heartbeats::due_at);
+                let mut state = State {
+                    records: &mut self.records,
+                    schemas: &mut self.schemas,
+                    tables: &mut self.tables,
+                };
+                let deadline = due_at.map_or(deadline, |due| due.min(deadline));
+                if let Some(unknown) = stream.read(&mut state, batch, deadline).await? {
+                    self.pending = Some(Pending::Adopt(unknown));
+                    mem::replace(&mut self.phase, Phase::Disconnected).close().await;
+                }
+                if let Some(heartbeats) = self
+                    .heartbeats
+                    .as_mut()
+                    .filter(|beats| Instant::now() >= beats.due_at())
+                {
+                    batch.push(heartbeats.beat()?);
+                    Box::pin(run_heartbeat_query(&self.settings)).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn emit_definitions(&mut self, batch: &mut Batch) -> Result<()> {
+        while !batch.is_full()
+            && let Some(change) = self.definitions.pop_front()
+        {
+            let marker = if self.definitions.is_empty() {
+                Marker::Last
+            } else {
+                Marker::Snapshot
+            };
+            self.records
+                .emit_schema_change(&self.schemas, &change, marker, batch)?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn stop(self) {
+        self.phase.close().await;
+    }
+}
+
+async fn scope(database: &mut Database, records: &Records) -> Result<Scope> {
+    let [tables, databases, sources] = [(); 3].map(|()| Arc::clone(&database.settings));
+    Ok(Scope {
+        options: database.ddl_options().await?,
+        flavor: tables.class.flavor(),
+        common: tables.common.clone(),
+        source_schema: records.source.schema().clone(),
+        captures: Arc::new(move |id| tables.captures(id)),
+        captures_database: Arc::new(move |name| databases.captures_database(name)),
+        admits_gtid_source: Arc::new(move |source| sources.gtids.admits(source)),
+    })
+}
+
+async fn run_heartbeat_query(settings: &Settings) -> Result<()> {
+    let Some(query) = &settings.common.heartbeat_query else {
+        return Ok(());
+    };
+    let mut connection = Connection::open(&settings.connection).await?;
+    let outcome = connection.query(query).await;
+    connection.close().await;
+    match outcome {
+        Ok(_) => {}
+        Err(error) if error.is_transient() => return Err(error.into()),
+        // Access denied, no database selected, unknown database, syntax error, and command denied.
+        Err(error) if matches!(error.code(), Some(1044 | 1046 | 1049 | 1064 | 1142)) => {
+            return Err(ConnectorError::config(format!(
+                "`heartbeat.action.query` failed: {error}"
+            )));
+        }
+        Err(error) => warn!(%error, "`heartbeat.action.query` failed"),
+    }
+    Ok(())
+}
