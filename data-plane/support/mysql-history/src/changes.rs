@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use towpath_cdc::{Operation, TableId};
 use towpath_connector_kit::java_order;
-use towpath_mysql_ddl::{Catalog, Effect, Event, Known, TableDef};
+use towpath_mysql_ddl::{Catalog, Effect, Event, Known, Session, TableDef};
 
 use crate::format::{Kind, Record, TableChange};
 use crate::{HistorySettings, Scope};
@@ -33,6 +33,8 @@ pub(crate) struct Entry {
     event: SchemaChange,
     /// The tables whose state must be stored in addition.
     states: Vec<TableId>,
+    /// The database whose character set must be stored in addition.
+    database: Option<String>,
 }
 
 impl Entry {
@@ -55,6 +57,10 @@ impl Entry {
                 .iter()
                 .map(|id| TableChange::from_catalog(catalog, id))
                 .collect(),
+            towpath_charset: self
+                .database
+                .as_ref()
+                .and_then(|name| Some((name.clone(), catalog.database_charset(name)?.to_owned()))),
             ..Record::default()
         }
     }
@@ -68,6 +74,7 @@ impl Entry {
                 ..SchemaChange::plain(&id.namespace, &ddl)
             },
             states: vec![id.clone()],
+            database: None,
         }
     }
 
@@ -87,6 +94,7 @@ impl Entry {
         Self {
             event,
             states: Vec::new(),
+            database: None,
         }
     }
 }
@@ -136,7 +144,7 @@ impl Change {
 /// A statement that has been applied.
 pub(crate) struct Statement<'a> {
     pub(crate) sql: &'a str,
-    pub(crate) database: &'a str,
+    pub(crate) session: Session<'a>,
     pub(crate) events: &'a [Event],
     /// The catalog after the statement.
     pub(crate) catalog: &'a Catalog,
@@ -177,18 +185,21 @@ impl Policy<'_> {
             outcome.published.push(event);
         }
         let states = self.states(statement, outcome.stored.len() - first);
-        let changes_database = statement.events.iter().any(|event| match &event.effect {
-            Effect::Database(name) => self.keeps_database(name),
-            _ => false,
+        let database = statement.events.iter().find_map(|event| match &event.effect {
+            Effect::Database(name) if self.keeps_database(name) => Some(name),
+            _ => None,
         });
-        if outcome.stored.len() == first && (changes_database || !states.is_empty()) {
+        if outcome.stored.len() == first && (database.is_some() || !states.is_empty()) {
             outcome.stored.push(Entry::from_event(SchemaChange::plain(
-                statement.database,
+                statement.session.database,
                 statement.sql,
             )));
         }
-        if let Some(last) = outcome.stored.last_mut().filter(|_| !states.is_empty()) {
+        if let Some(last) = outcome.stored[first..].last_mut() {
             last.states = states;
+            last.database = database
+                .filter(|_| statement.session.server_charset.is_some())
+                .cloned();
         }
     }
 
@@ -234,10 +245,13 @@ impl Policy<'_> {
         };
         let reported: Vec<&Event> = statement.events.iter().filter(is_reported).collect();
         if reported.is_empty() {
-            let is_published = !only_tables && self.keeps_database(statement.database);
-            return Vec::from_iter(
-                is_published.then(|| (SchemaChange::plain(statement.database, statement.sql), true)),
-            );
+            let is_published = !only_tables && self.keeps_database(statement.session.database);
+            return Vec::from_iter(is_published.then(|| {
+                (
+                    SchemaChange::plain(statement.session.database, statement.sql),
+                    true,
+                )
+            }));
         }
         let is_captured = |event: &&Event| match &event.effect {
             Effect::Indexed(_) => false,
@@ -249,7 +263,7 @@ impl Policy<'_> {
         }
         let database = |event: &Event| {
             database_of(&event.effect)
-                .unwrap_or(statement.database)
+                .unwrap_or(statement.session.database)
                 .to_owned()
         };
         for group in reported.chunk_by(|first, second| database(first) == database(second)) {

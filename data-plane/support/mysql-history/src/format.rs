@@ -24,6 +24,9 @@ pub(crate) struct Record {
     /// The state of each affected table after the statement, if `table_changes` cannot express it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) towpath_tables: Vec<TableChange>,
+    /// A database and its character set after the statement, which may have inherited it from the session.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) towpath_charset: Option<(String, String)>,
     /// In the first record of a snapshot, the number of records that follow. It reveals an interrupted write.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) towpath_following: Option<usize>,

@@ -152,4 +152,7 @@ fn apply(record: &Record, catalog: &mut Catalog) {
     for change in changes.iter().chain(&record.towpath_tables) {
         change.apply(catalog);
     }
+    if let Some((database, charset)) = &record.towpath_charset {
+        catalog.set_database_charset(database, charset);
+    }
 }

@@ -217,7 +217,7 @@ impl Schemas {
         let events = catalog.apply_with_text(sql, session);
         let statement = Statement {
             sql,
-            database: session.database,
+            session,
             events: &events,
             catalog: &catalog,
         };
@@ -273,7 +273,7 @@ impl Schemas {
             let events = catalog.apply_with_text(&definition.sql, definition.session());
             let statement = Statement {
                 sql: &definition.sql,
-                database: &definition.database,
+                session: definition.session(),
                 events: &events,
                 catalog: &catalog,
             };

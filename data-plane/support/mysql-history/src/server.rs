@@ -21,7 +21,7 @@ const ANSI_QUOTES: u64 = 4;
 
 /// A statement that recreates a part of the server's state.
 pub(crate) struct Definition {
-    pub(crate) database: String,
+    database: String,
     pub(crate) sql: String,
 }
 

@@ -3,10 +3,11 @@
 use serde_json::{Value as Json, json};
 use towpath_connect::Value;
 use towpath_connector_kit::ConnectorClass;
+use towpath_mysql_ddl::Session;
 use towpath_mysql_history::Schemas;
 use towpath_mysql_wire::Flavor;
 
-use crate::support::{Class, History, ONLY_TABLES, apply, at, record, snapshot_start};
+use crate::support::{Class, History, ONLY_TABLES, apply, at, offset, snapshot_start};
 
 async fn started(settings: &[(&str, &str)]) -> (History, Schemas) {
     let history = History::new(Flavor::MySql, settings);
@@ -152,12 +153,16 @@ async fn an_event_has_debeziums_topic_and_schemas() {
 }
 
 #[tokio::test]
-async fn a_database_keeps_its_character_set_across_a_recovery() {
-    let history = History::new(Flavor::MySql, &[]);
-    history.write(&[
-        snapshot_start(at(4)),
-        record(&at(50), "CREATE DATABASE shop CHARSET koi8r"),
-    ]);
+async fn a_database_keeps_the_character_set_that_it_inherited_from_a_session() {
+    let (history, mut schemas) = started(&[]).await;
+    let session = Session {
+        server_charset: Some("koi8r"),
+        ..Session::default()
+    };
+    schemas
+        .apply("CREATE DATABASE shop", session, &offset(&at(50)))
+        .await
+        .unwrap();
     let mut schemas = history.recover(&at(60)).await.unwrap();
     apply(&mut schemas, "CREATE TABLE t (a TEXT)", &at(100)).await;
     assert_eq!(
