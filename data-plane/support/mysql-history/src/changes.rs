@@ -25,6 +25,7 @@ pub(crate) struct Change {
     pub(crate) kind: Kind,
     pub(crate) id: TableId,
     pub(crate) table: Option<Arc<TableDef>>,
+    /// Only the history shows it. Debezium omits it for `ALTER TABLE ... RENAME`, and so recovers both names.
     previous: Option<TableId>,
 }
 
@@ -136,7 +137,7 @@ impl Change {
             kind,
             id: table.id.clone(),
             table: Some(Arc::clone(table)),
-            previous: previous.filter(|_| event.shows_previous),
+            previous,
         })
     }
 }

@@ -68,7 +68,8 @@ pub(crate) struct TableChange {
     previous_id: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     table: Option<Table>,
-    /// The table's comment, or why it is unknown.
+    /// Why the table is unknown. Before 3.7.1, Debezium wrote the table's comment here.
+    #[serde(skip_serializing_if = "Option::is_none")]
     comment: Option<String>,
 }
 
@@ -76,6 +77,7 @@ pub(crate) struct TableChange {
 #[serde(rename_all = "camelCase")]
 struct Table {
     default_charset_name: Option<String>,
+    comment: Option<String>,
     primary_key_column_names: Vec<String>,
     columns: Vec<Column>,
     #[serde(skip_deserializing)]
@@ -118,7 +120,7 @@ impl TableChange {
             id: quoted(id),
             previous_id: previous.map(quoted),
             table: table.map(Table::from_definition),
-            comment: table.and_then(|table| table.comment.clone()),
+            comment: None,
         }
     }
 
@@ -148,7 +150,7 @@ impl TableChange {
                 charset: table.default_charset_name.clone(),
                 columns: table.columns.iter().map(Column::to_definition).collect(),
                 primary_key: table.primary_key_column_names.clone(),
-                comment: self.comment.clone(),
+                comment: table.comment.clone().or_else(|| self.comment.clone()),
             }),
         }
     }
@@ -175,6 +177,7 @@ impl Table {
         };
         Self {
             default_charset_name: table.charset.clone(),
+            comment: table.comment.clone(),
             primary_key_column_names: table.primary_key.clone(),
             columns: table.columns.iter().zip(1..).map(column).collect(),
             attributes: [],

@@ -110,7 +110,8 @@ pub(crate) fn of_definitions(offset: &OffsetMap) -> OffsetMap {
 fn select(offset: &OffsetMap, keys: &[&'static str]) -> OffsetMap {
     let mut selected = OffsetMap::new();
     for &key in keys {
-        if let Some(value) = offset.get(key) {
+        // Debezium would order a record with an empty GTID set after an offset with the same set.
+        if let Some(value) = offset.get(key).filter(|_| text(offset, key) != Some("")) {
             selected.insert_static(key, value.clone());
         }
     }

@@ -27,7 +27,7 @@ async fn a_record_has_debeziums_fields_and_restores_the_definition_without_its_s
     apply(
         &mut schemas,
         SQL,
-        &json!({"file": "log.000001", "pos": 50, "towpath_step": 1}),
+        &json!({"file": "log.000001", "pos": 50, "gtids": "", "towpath_step": 1}),
     )
     .await;
     let mut stored = last_record(&history);
@@ -35,14 +35,14 @@ async fn a_record_has_debeziums_fields_and_restores_the_definition_without_its_s
     let expected = json!({
         "source": {"server": "db"}, "position": at(50), "ts_ms": null, "databaseName": "shop", "ddl": SQL,
         "tableChanges": [{"type": "CREATE", "id": r#""shop"."t""1""#, "table": {
-            "defaultCharsetName": "latin1", "primaryKeyColumnNames": ["id"], "columns": [
+            "defaultCharsetName": "latin1", "comment": null, "primaryKeyColumnNames": ["id"], "columns": [
                 {"name": "id", "jdbcType": 4, "typeName": "INT", "typeExpression": "INT", "charsetName": null,
                  "position": 1, "optional": false, "autoIncremented": false, "generated": false, "comment": null,
                  "hasDefaultValue": false, "enumValues": []},
                 {"name": "e", "jdbcType": 1, "typeName": "ENUM", "typeExpression": "ENUM", "charsetName": "latin1",
                  "length": 1, "position": 2, "optional": true, "autoIncremented": false, "generated": false,
                  "comment": null, "hasDefaultValue": true, "defaultValueExpression": "a", "enumValues": ["'a'", "'b'"]},
-            ], "attributes": []}, "comment": null}],
+            ], "attributes": []}}],
     });
     assert_eq!(stored.to_string(), expected.to_string());
 

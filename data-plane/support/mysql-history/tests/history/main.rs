@@ -1,4 +1,4 @@
-//! Tests the schema history through files, and against a real MariaDB.
+//! Tests the schema history through files, and against real servers.
 
 #[cfg(test)]
 mod format;

@@ -4,12 +4,12 @@ use serde_json::json;
 use towpath_connect::{ConfigMap, ErrorKind};
 use towpath_mysql_history::Schemas;
 use towpath_mysql_wire::{Connection, Flavor, LogPosition, Settings, Start};
+use towpath_testkit::services::Database;
 use towpath_testkit::{Service, Services};
 
-use crate::support::{History, ONLY_TABLES, offset};
+use crate::support::{History, ONLY_TABLES, at, offset};
 
-async fn settings() -> Settings {
-    let server = Services::require(&[Service::MariaDb]).await.unwrap().mariadb();
+fn settings(server: &Database) -> Settings {
     let config: ConfigMap = [
         ("database.hostname", server.host.as_str()),
         ("database.port", &server.port.to_string()),
@@ -72,13 +72,65 @@ async fn check_snapshot(history: &History, connection: &mut Connection, log: &Lo
 }
 
 #[tokio::test]
-async fn a_live_definition_is_used_only_if_the_unread_binlog_does_not_change_it() {
-    let (server, server_id) = (settings().await, 700_000 + std::process::id());
-    let mut history = History::new(Flavor::MariaDb, &[ONLY_TABLES]);
+async fn mariadb_gives_the_definitions_that_its_unread_binlog_does_not_change() {
+    let services = Services::require(&[Service::MariaDb]).await.unwrap();
+    check_live_definitions(settings(&services.mariadb()), Flavor::MariaDb).await;
+}
+
+#[tokio::test]
+async fn mysql_gives_the_definitions_that_its_unread_binlog_does_not_change() {
+    if Services::available("the schema history on MySQL", &[Service::MySql])
+        .await
+        .unwrap()
+    {
+        let services = Services::require(&[Service::MySql]).await.unwrap();
+        check_live_definitions(settings(&services.mysql()), Flavor::MySql).await;
+    }
+}
+
+#[tokio::test]
+async fn an_unreadable_table_is_an_error_only_if_it_is_captured() {
+    let services = Services::require(&[Service::MariaDb]).await.unwrap();
+    let name = format!("restricted_{}", std::process::id());
+    let administer = async |sql: &str| {
+        services
+            .tool(Service::MariaDb, &["-e", &sql.replace("NAME", &name)])
+            .await
+            .unwrap();
+    };
+    // A privilege on a column makes a table visible, but not its definition.
+    administer(
+        "CREATE DATABASE NAME; USE NAME; CREATE TABLE a (x INT); CREATE TABLE _b (y INT); CREATE TABLE c (z INT); \
+         CREATE USER NAME IDENTIFIED BY 'secret'; GRANT SELECT ON a TO NAME; GRANT SELECT (y) ON _b TO NAME",
+    )
+    .await;
+    let server = Database {
+        user: name.clone(),
+        password: "secret".to_owned(),
+        ..services.mariadb()
+    };
+    let mut connection = Connection::open(&settings(&server)).await.unwrap();
+    let mut history = History::new(Flavor::MariaDb, &[]);
+    history.database.clone_from(&name);
+    let (mut schemas, position) = (history.open().await, offset(&at(4)));
+    schemas.read_server(&mut connection, &position).await.unwrap();
+    administer("GRANT SELECT (z) ON NAME.c TO NAME").await;
+    let error = schemas.read_server(&mut connection, &position).await.unwrap_err();
+    administer("DROP DATABASE NAME; DROP USER NAME").await;
+    assert!(
+        error.message().contains(&format!("the table {name}.c")),
+        "{error}"
+    );
+    assert_eq!(history.summary(&schemas), "a(x)");
+}
+
+async fn check_live_definitions(server: Settings, flavor: Flavor) {
+    let server_id = 700_000 + std::process::id();
+    let mut history = History::new(flavor, &[ONLY_TABLES]);
     history.database = format!("history_{}", std::process::id());
     let mut connection = Connection::open(&server).await.unwrap();
     let setup = [
-        &format!("CREATE OR REPLACE DATABASE {} CHARSET latin1", history.database),
+        &format!("CREATE DATABASE {} CHARSET latin1", history.database),
         &format!("USE {}", history.database),
         "CREATE TABLE b (y TEXT) CHARSET koi8r",
         "CREATE TABLE a (x INT PRIMARY KEY)",
