@@ -72,3 +72,6 @@ pub enum Body {
     /// An event that changes no data.
     Other,
 }
+
+#[cfg(test)]
+mod tests;

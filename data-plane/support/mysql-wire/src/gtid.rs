@@ -333,3 +333,6 @@ impl fmt::Display for GtidSet {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests;

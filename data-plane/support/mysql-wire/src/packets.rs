@@ -148,3 +148,38 @@ impl Transport {
         drop(self.stream.shutdown().await);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn packets_of_any_size_survive_framing() {
+        let sizes = [
+            0,
+            300,
+            MAX_FRAGMENT_BYTES - 1,
+            1,
+            MAX_FRAGMENT_BYTES,
+            0,
+            2 * MAX_FRAGMENT_BYTES + 7,
+            2,
+        ];
+        let mut bytes = BytesMut::new();
+        for (size, filler) in sizes.into_iter().zip(1..) {
+            frame(&mut bytes, 254, &vec![filler; size]);
+        }
+        let (mut inbox, mut stream) = (Inbox::default(), &bytes[..]);
+        for (size, filler) in sizes.into_iter().zip(1_u8..) {
+            let packet = loop {
+                match inbox.try_next() {
+                    Some(packet) => break packet,
+                    None => inbox.fill(&mut stream).await.unwrap(),
+                }
+            };
+            assert!(packet == vec![filler; size], "{size}");
+        }
+        assert!(inbox.is_empty());
+        assert!(inbox.fill(&mut stream).await.unwrap_err().is_transient());
+    }
+}

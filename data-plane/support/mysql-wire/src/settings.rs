@@ -175,3 +175,6 @@ fn ignored_properties(config: &ConfigMap, properties: &Properties) -> Vec<String
     names.extend(JDBC_ONLY.into_iter().filter(is_on).map(str::to_owned));
     names.iter().map(|name| key_of(config, name)).collect()
 }
+
+#[cfg(test)]
+mod tests;

@@ -29,7 +29,7 @@ pub enum Cell<'a> {
     Null,
     /// The value in the binlog's format, without its length prefix.
     Value(&'a [u8]),
-    /// The changes to the JSON value in the before image, without their length prefix.
+    /// The changes to the JSON value in the before image, without their length prefix. Empty if it is unchanged.
     JsonDiff(&'a [u8]),
 }
 
