@@ -8,12 +8,13 @@ use towpath_cdc::{Layout, Row, Table, intern};
 use towpath_connect::{ConnectorError, Result, SchemaRef, Value};
 use towpath_mysql_ddl::TableDef;
 use towpath_mysql_types::{Converter, Described, describe};
+use towpath_mysql_wire::column_type::{BLOB, BLOB_COMPRESSED, GEOMETRY, JSON};
 use towpath_mysql_wire::{Cell, Image, LoggedColumn, TableMap};
 
 use crate::settings::Settings;
 
-/// The logged types that `binlog_row_image=NOBLOB` leaves out: JSON, BLOB (which includes TEXT) and GEOMETRY.
-const LARGE_TYPES: [u8; 3] = [245, 252, 255];
+/// The logged types that `binlog_row_image=NOBLOB` leaves out. `BLOB` includes `TEXT`.
+const LARGE_TYPES: [u8; 4] = [BLOB, BLOB_COMPRESSED, GEOMETRY, JSON];
 
 pub(crate) struct Captured {
     pub(crate) definition: Arc<TableDef>,
