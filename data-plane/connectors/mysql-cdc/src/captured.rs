@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use bytestring::ByteString;
 use towpath_cdc::modes::FailureMode;
 use towpath_cdc::{Layout, Row, Table, intern};
@@ -82,6 +83,28 @@ impl Captured {
                     Ok(value) => value,
                     Err(error) => self.replace(index, &error)?,
                 },
+            });
+        }
+        self.layout.row(values)
+    }
+
+    /// Converts the cells of a query's row, one for each column. `buffer` owns them.
+    pub(crate) fn row_from_text<'a>(
+        &self,
+        cells: impl Iterator<Item = Option<&'a [u8]>>,
+        buffer: &Bytes,
+    ) -> Result<Row> {
+        let mut values = Vec::with_capacity(self.converters.len());
+        for ((converter, &is_used), cell) in self.converters.iter().zip(self.layout.used_columns()).zip(cells)
+        {
+            let converted = if is_used {
+                converter.from_text(cell, buffer)
+            } else {
+                Ok(Value::Null)
+            };
+            values.push(match converted {
+                Ok(value) => value,
+                Err(error) => self.replace(values.len(), &error)?,
             });
         }
         self.layout.row(values)

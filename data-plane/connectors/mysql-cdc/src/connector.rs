@@ -7,7 +7,7 @@ use towpath_connect::{
 };
 
 use crate::keys::Class;
-use crate::position::Position;
+use crate::on_demand::check_backfills;
 use crate::settings::Settings;
 use crate::task::BinlogTask;
 
@@ -43,13 +43,13 @@ impl SourceConnector for BinlogConnector {
 
     async fn alter_offsets(
         &mut self,
-        _config: &ConfigMap,
+        config: &ConfigMap,
         offsets: &[(Option<OffsetMap>, Option<OffsetMap>)],
     ) -> Result<bool> {
         for (partition, offset) in offsets {
             let Some(offset) = offset else { continue };
             Polls::check_partition(partition.as_ref())?;
-            Position::from_offset(self.class.flavor(), offset)?;
+            Box::pin(check_backfills(self.class, config, offset)).await?;
         }
         Ok(true)
     }

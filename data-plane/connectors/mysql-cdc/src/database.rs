@@ -62,6 +62,18 @@ impl Database {
         Ok(position)
     }
 
+    /// Like [`Self::log_position`], but a connector that does not stream needs no binlog. The file is then empty.
+    pub(crate) async fn snapshot_position(&mut self) -> Result<LogPosition> {
+        if !self.settings.common.snapshot.mode.streams && self.variable("log_bin").await? == "0" {
+            return Ok(LogPosition {
+                file: String::new(),
+                position: 0,
+                gtids: None,
+            });
+        }
+        self.log_position().await
+    }
+
     /// Fails if the server does not log whole rows.
     pub(crate) async fn check_row_logging(&mut self) -> Result<()> {
         for (name, accepted) in [

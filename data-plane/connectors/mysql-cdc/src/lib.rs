@@ -7,9 +7,11 @@ mod captured;
 mod connector;
 mod database;
 mod keys;
+mod on_demand;
 mod position;
 mod records;
 mod settings;
+mod snapshot;
 mod stream;
 mod task;
 

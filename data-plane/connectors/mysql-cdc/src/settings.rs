@@ -13,6 +13,7 @@ use towpath_mysql_history::HistorySettings;
 use towpath_mysql_types::TypeOptions;
 
 use crate::keys::Class;
+use crate::snapshot::lock::Locking;
 
 const BUILTIN_DATABASES: [&str; 4] = ["mysql", "performance_schema", "sys", "information_schema"];
 
@@ -32,6 +33,9 @@ pub(crate) struct Settings {
     /// Whether `snapshot.mode` is `recovery`, which is valid only with a stored offset.
     pub(crate) needs_offset: bool,
     pub(crate) replication_timeout: Duration,
+    pub(crate) locking: Locking,
+    /// The value of `database.query.timeout.ms`; zero for none.
+    pub(crate) query_timeout: Duration,
     ignores_builtin: bool,
 }
 
@@ -76,6 +80,8 @@ impl Settings {
             on_unknown_table: FailureMode::read(values, "inconsistent.schema.handling.mode"),
             needs_offset: values.word("snapshot.mode").ends_with("recovery"),
             replication_timeout: values.duration_ms("connect.keep.alive.interval.ms"),
+            locking: Locking::read(values)?,
+            query_timeout: values.duration_ms("database.query.timeout.ms"),
             ignores_builtin: values.flag("table.ignore.builtin"),
             connection,
             common,

@@ -14,13 +14,14 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use towpath_cdc::{Batch, TableId};
 use towpath_connect::{ConnectorError, Result};
 use towpath_mysql_history::Schemas;
-use towpath_mysql_wire::{BinlogReader, Connection, DumpRequest, Event, Start};
+use towpath_mysql_wire::{BinlogReader, Body, Connection, DumpRequest, Event, GtidSet, LogPosition, Start};
 
 use self::decoder::Decoder;
 use self::start::Gap;
 pub(crate) use self::tables::Tables;
 use crate::records::Records;
 use crate::settings::Settings;
+use crate::snapshot::barrier::compare;
 
 /// The pause after a read that emptied the socket. Without it, a busy stream would cost a system call and a poll for every
 /// transaction.
@@ -37,6 +38,12 @@ pub(crate) struct State<'a> {
 
 pub(crate) struct Stream {
     settings: Arc<Settings>,
+    /// The position at which the stream stops for a requested snapshot.
+    pub(crate) gate: Option<LogPosition>,
+    /// How far the current file has been processed. Zero until the server has named the file.
+    read_to: u64,
+    /// The transactions that the server was asked not to send.
+    omitted: Option<GtidSet>,
     reader: BinlogReader,
     /// An event that has been received but not processed.
     held: Option<Event>,
@@ -63,6 +70,12 @@ impl Stream {
         let connection = Connection::open(&settings.connection).await?;
         let mut stream = Self {
             settings: Arc::clone(settings),
+            gate: None,
+            read_to: 0,
+            omitted: match &request.start {
+                Start::Gtids(gtids) => Some(gtids.clone()),
+                Start::File { .. } => None,
+            },
             reader: connection.start_replication(&request).await?,
             held: None,
             decoder,
@@ -96,7 +109,11 @@ impl Stream {
         let mut has_read = false;
         loop {
             let unknown = self.drain(state, batch).await?;
-            if unknown.is_some() || batch.is_full() || (has_read && Instant::now() >= deadline) {
+            if unknown.is_some()
+                || batch.is_full()
+                || self.is_at_gate(state.records)
+                || (has_read && Instant::now() >= deadline)
+            {
                 return Ok(unknown);
             }
             match self.reader.fill().now_or_never() {
@@ -125,10 +142,39 @@ impl Stream {
                 held => held,
             };
             let Some(event) = event else { return Ok(None) };
+            if self.is_gate_reached(event.position) {
+                (self.read_to, self.held) = (event.position, Some(event));
+                return Ok(None);
+            }
+            self.read_to = match event.body {
+                Body::Rotate { position, .. } => position,
+                _ => self.read_to.max(event.next_position),
+            };
             if let Some(unknown) = self.decoder.process(event, state, batch).await? {
                 return Ok(Some(unknown));
             }
         }
+    }
+
+    #[inline]
+    fn is_gate_reached(&self, position: u64) -> bool {
+        let Some(gate) = self.gate.as_ref().filter(|_| position != 0) else {
+            return false;
+        };
+        self.decoder
+            .file_at_boundary()
+            .is_some_and(|file| compare(file, position, gate).is_ge())
+    }
+
+    /// Whether every transaction before the gate has been processed. No later one has been then.
+    pub(crate) fn is_at_gate(&self, records: &Records) -> bool {
+        // The server reports no position for the transactions that it omits.
+        let has_all_gtids = || {
+            let (wanted, omitted) = (self.gate.as_ref()?.gtids.as_ref()?, self.omitted.as_ref()?);
+            self.decoder.file_at_boundary()?;
+            Some(wanted.is_subset_of(&omitted.union(records.position.gtids.as_ref()?)))
+        };
+        self.is_gate_reached(self.read_to) || has_all_gtids() == Some(true)
     }
 
     /// Waits for input, and returns whether any arrived before `deadline`.

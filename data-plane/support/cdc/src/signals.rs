@@ -43,6 +43,15 @@ impl SignalSettings {
         !self.tables.is_empty() && self.tables.contains(&id.to_string())
     }
 
+    /// Whether a signal table is in this schema or database.
+    pub fn has_table_in(&self, namespace: &str) -> bool {
+        let is_in = |name: &String| {
+            name.strip_prefix(namespace)
+                .is_some_and(|rest| rest.starts_with('.'))
+        };
+        self.tables.iter().any(is_in)
+    }
+
     /// Whether the rows that are inserted into this table are signals.
     pub fn listens_to(&self, id: &TableId) -> bool {
         self.reads_tables && self.is_table(id)

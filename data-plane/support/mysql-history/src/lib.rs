@@ -16,6 +16,6 @@ mod settings;
 mod store;
 
 pub use changes::SchemaChange;
-pub use schemas::{Applied, Schemas, Scope};
+pub use schemas::{Applied, Definitions, Schemas, Scope};
 pub use server::read_tables;
 pub use settings::{HistorySettings, define_keys};

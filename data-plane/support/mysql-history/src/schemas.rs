@@ -42,6 +42,10 @@ impl fmt::Debug for Scope {
     }
 }
 
+/// The statements that recreate a server's databases and tables.
+#[derive(Debug)]
+pub struct Definitions(Vec<Definition>);
+
 /// The result of a statement.
 #[derive(Debug, Default)]
 pub struct Applied {
@@ -129,10 +133,56 @@ impl Schemas {
         connection: &mut Connection,
         position: &OffsetMap,
     ) -> Result<Vec<SchemaChange>> {
-        let definitions = server::read_all(connection, self.policy()).await?;
-        let (catalog, outcome) = self.parse(&definitions);
+        let definitions = self.show_server(connection).await?;
+        self.store_server(&definitions, position).await
+    }
+
+    /// The part of [`Self::read_server`] that needs a snapshot's lock. It does not wait for the history's store.
+    ///
+    /// # Errors
+    /// If a captured table cannot be read.
+    pub async fn show_server(&self, connection: &mut Connection) -> Result<Definitions> {
+        server::read_all(connection, self.policy()).await.map(Definitions)
+    }
+
+    /// The rest of [`Self::read_server`].
+    ///
+    /// # Errors
+    /// If the history cannot be stored.
+    pub async fn store_server(
+        &mut self,
+        definitions: &Definitions,
+        position: &OffsetMap,
+    ) -> Result<Vec<SchemaChange>> {
+        let (catalog, outcome) = self.parse(&definitions.0);
         self.replace(catalog, &outcome.stored, position).await?;
         Ok(outcome.published)
+    }
+
+    /// Returns Debezium's events for a blocking snapshot of these tables. The catalog and the history do not change,
+    /// because the server's definitions can be newer than the connector's position.
+    ///
+    /// # Errors
+    /// If a table cannot be read.
+    pub async fn show_tables(
+        &self,
+        connection: &mut Connection,
+        tables: &[TableId],
+    ) -> Result<Vec<SchemaChange>> {
+        let shown = server::show_tables(connection, tables, &|_| true).await?;
+        let dropped = tables.iter().map(|id| {
+            Definition::new(
+                &id.namespace,
+                format!("DROP TABLE IF EXISTS {}", server::qualified(id)),
+            )
+        });
+        let definitions: Vec<_> = dropped.chain(shown.into_iter().flatten()).collect();
+        Ok(self.parse(&definitions).1.published)
+    }
+
+    /// The options with which the catalog parses statements.
+    pub fn options(&self) -> &Options {
+        &self.scope.options
     }
 
     /// Replaces a lost history with the server's definitions. Every table that a statement after `start` mentions

@@ -20,13 +20,14 @@ const MISSING: [u16; 2] = [1049, 1146];
 const ANSI_QUOTES: u64 = 4;
 
 /// A statement that recreates a part of the server's state.
+#[derive(Debug)]
 pub(crate) struct Definition {
     database: String,
     pub(crate) sql: String,
 }
 
 impl Definition {
-    fn new(database: &str, sql: String) -> Self {
+    pub(crate) fn new(database: &str, sql: String) -> Self {
         Self {
             database: database.to_owned(),
             sql,

@@ -49,6 +49,14 @@ impl Decoder {
         }
     }
 
+    /// The file that is being read, unless the stream is inside a transaction.
+    pub(super) fn file_at_boundary(&self) -> Option<&str> {
+        self.transaction
+            .opening()
+            .is_none()
+            .then_some(&self.transaction.file)
+    }
+
     /// Emits the rest of the last rows event, until the batch is full.
     #[inline]
     pub(super) fn emit_rows(&mut self, records: &mut Records, batch: &mut Batch) -> Result<()> {

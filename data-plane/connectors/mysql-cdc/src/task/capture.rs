@@ -1,22 +1,28 @@
-//! The phases of a capture: read the definitions, then stream. After an error, the connections are closed, and the next
+//! The phases of a capture: read the snapshot, then stream. After an error, the connections are closed, and the next
 //! read continues from what has been emitted.
+
+mod snapshots;
 
 use std::collections::VecDeque;
 use std::mem;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
 use towpath_cdc::requests::Requests;
-use towpath_cdc::{Batch, Heartbeats, Marker, Metrics, TableId};
-use towpath_connect::{ConnectorError, ErrorKind, OffsetMap, OffsetValue, Result, SourceTaskContext};
+use towpath_cdc::snapshot::Progress;
+use towpath_cdc::{Batch, Heartbeats, Metrics, SnapshotWhen, TableId};
+use towpath_connect::{ConnectorError, ErrorKind, OffsetMap, Result, SourceTaskContext};
 use towpath_mysql_history::{SchemaChange, Schemas, Scope};
 use towpath_mysql_wire::{Connection, Start};
 use tracing::warn;
 
 use crate::database::Database;
+use crate::on_demand::{Interruption, OnDemand};
 use crate::position::Position;
-use crate::records::{Origin, Records};
+use crate::records::Records;
 use crate::settings::Settings;
+use crate::snapshot::Snapshot;
 use crate::stream::start::{self, Gap};
 use crate::stream::{State, Stream, Tables};
 
@@ -28,13 +34,20 @@ pub(super) struct Capture {
     tables: Tables,
     /// What has to happen before the next stream starts.
     pending: Option<Pending>,
-    /// The snapshot's schema change events that have not been emitted.
+    /// Whether the initial snapshot is unfinished. It may consist of definitions only.
+    is_in_snapshot: bool,
+    /// The progress of its rows, unless they are complete or not wanted.
+    snapshot: Option<Progress>,
+    /// Nothing is read before this time (`snapshot.delay.ms` and `streaming.delay.ms`).
+    delayed_until: Instant,
+    /// A snapshot's schema change events that have not been emitted.
     definitions: VecDeque<SchemaChange>,
     heartbeats: Option<Heartbeats>,
     phase: Phase,
 }
 
 enum Pending {
+    /// A snapshot has to take a new position, and read the definitions.
     Snapshot,
     /// The schema history is missing.
     Rebuild,
@@ -44,15 +57,22 @@ enum Pending {
 
 enum Phase {
     Disconnected,
-    Streaming(Box<Stream>),
+    /// An initial snapshot without rows.
+    Definitions,
+    Snapshot(Box<Snapshot>),
+    Streaming(Box<Stream>, Box<OnDemand>),
+    /// A requested snapshot, for which the stream is closed.
+    Blocking(Box<Snapshot>),
     /// The snapshot is complete, and `snapshot.mode` does not stream.
     Finished,
 }
 
 impl Phase {
     async fn close(self) {
-        if let Self::Streaming(stream) = self {
-            stream.close().await;
+        match self {
+            Self::Streaming(stream, _) => stream.close().await,
+            Self::Snapshot(snapshot) | Self::Blocking(snapshot) => snapshot.close().await,
+            Self::Disconnected | Self::Definitions | Self::Finished => {}
         }
     }
 }
@@ -71,7 +91,7 @@ impl Capture {
                     "`snapshot.mode=recovery` needs a stored offset, and there is none; use `initial` or `no_data`",
                 ));
             }
-            None => Position::at(database.log_position().await?),
+            None => Position::at(database.snapshot_position().await?),
         };
         let mut records = Records::new(&settings, position)?;
         if let (Some(transactions), Some(stored)) = (&mut records.emitter.transactions, stored) {
@@ -80,9 +100,19 @@ impl Capture {
         records.requests = stored.map(Requests::from_offset).transpose()?.unwrap_or_default();
         let scope = scope(&mut database, &records).await?;
         let mut schemas = Schemas::open(&settings.history, scope, context.topic_logs()).await?;
-        let pending = match stored.filter(|stored| stored.get("snapshot").is_none()) {
+        let snapshot = Progress::at_start(common.snapshot.mode.when, stored);
+        let pending = match stored.filter(|stored| snapshots::keeps_position(stored, snapshot.is_some())) {
             None => Some(Pending::Snapshot),
             Some(stored) => (!schemas.recover(stored).await?).then_some(Pending::Rebuild),
+        };
+        let is_in_snapshot = snapshot.is_some() || matches!(pending, Some(Pending::Snapshot));
+        records
+            .notifier
+            .snapshot(if is_in_snapshot { "STARTED" } else { "SKIPPED" });
+        let delay = if is_in_snapshot {
+            common.snapshot.delay
+        } else {
+            Duration::ZERO
         };
         let mut capture = Self {
             metrics: Arc::new(Metrics::new(
@@ -94,6 +124,9 @@ impl Capture {
             records,
             schemas,
             pending,
+            is_in_snapshot,
+            snapshot,
+            delayed_until: Instant::now() + delay,
             definitions: VecDeque::new(),
             heartbeats: Heartbeats::new(common)?,
             phase: Phase::Disconnected,
@@ -106,8 +139,15 @@ impl Capture {
     /// The offset from which to continue after everything that has been emitted.
     pub(super) fn offset(&self) -> OffsetMap {
         let mut offset = self.records.offset();
-        if matches!(self.pending, Some(Pending::Snapshot)) || !self.definitions.is_empty() {
-            offset.insert_static("snapshot", OffsetValue::Boolean(true));
+        let release = self.settings.common.modes.release;
+        match &self.snapshot {
+            _ if !self.is_in_snapshot => {}
+            Some(progress)
+                if self.definitions.is_empty() && !matches!(self.pending, Some(Pending::Snapshot)) =>
+            {
+                progress.store(release, &[], &mut offset);
+            }
+            _ => Progress::mark(release, &mut offset),
         }
         offset
     }
@@ -117,8 +157,10 @@ impl Capture {
         if mode.streams {
             database.check_row_logging().await?;
         }
-        if matches!(self.pending, Some(Pending::Snapshot)) {
-            self.read_definitions(&mut database).await?;
+        if Instant::now() < self.delayed_until {
+            self.phase = Phase::Disconnected;
+        } else if self.is_in_snapshot {
+            Box::pin(self.start_snapshot(&mut database)).await?;
         } else if !mode.streams {
             self.phase = Phase::Finished;
         } else if let Err(gap) = self.start_stream(&mut database).await? {
@@ -129,23 +171,11 @@ impl Capture {
                 reason = gap.0,
                 "the stored position is unavailable; starting over, and the deletes since then are lost"
             );
-            self.pending = Some(Pending::Snapshot);
+            self.snapshot = (mode.when != SnapshotWhen::Never).then(Progress::default);
+            (self.pending, self.is_in_snapshot) = (Some(Pending::Snapshot), true);
+            self.records.notifier.snapshot("STARTED");
         }
         database.connection.close().await;
-        Ok(())
-    }
-
-    async fn read_definitions(&mut self, database: &mut Database) -> Result<()> {
-        self.records.position = Position::at(database.log_position().await?);
-        self.records.origin = Origin::of_snapshot(&self.records.position);
-        let offset = self.offset();
-        self.definitions = self
-            .schemas
-            .read_server(&mut database.connection, &offset)
-            .await?
-            .into();
-        self.tables.refresh(&self.schemas);
-        self.pending = None;
         Ok(())
     }
 
@@ -163,7 +193,7 @@ impl Capture {
             stream.close().await;
             self.restore_definitions(start).await?;
         } else {
-            self.phase = Phase::Streaming(Box::new(stream));
+            self.phase = Phase::Streaming(Box::new(stream), Box::new(OnDemand::new(&self.settings)));
         }
         Ok(Ok(()))
     }
@@ -194,6 +224,13 @@ impl Capture {
     /// Adds records to the batch. They are valid even if an error is returned.
     pub(super) async fn read(&mut self, batch: &mut Batch, deadline: Instant) -> Result<()> {
         let outcome = self.read_phase(batch, deadline).await;
+        if self.is_in_snapshot
+            && outcome
+                .as_ref()
+                .is_err_and(|error| error.kind() != ErrorKind::Retriable)
+        {
+            self.records.notifier.snapshot("ABORTED");
+        }
         let outcome = outcome.and(self.records.notifier.flush(batch));
         if outcome.is_err() {
             self.phase = Phase::Disconnected;
@@ -201,19 +238,24 @@ impl Capture {
         self.metrics
             .set_events(self.records.emitter.counts, self.records.origin.time_us / 1000);
         self.metrics
-            .set_connected(matches!(self.phase, Phase::Streaming(_)));
+            .set_connected(matches!(self.phase, Phase::Streaming(..)));
         outcome
     }
 
     async fn read_phase(&mut self, batch: &mut Batch, deadline: Instant) -> Result<()> {
         match &mut self.phase {
-            Phase::Disconnected if !self.definitions.is_empty() => self.emit_definitions(batch)?,
+            Phase::Disconnected if Instant::now() < self.delayed_until => {
+                sleep_until(deadline.min(self.delayed_until)).await;
+            }
+            Phase::Definitions | Phase::Snapshot(_) | Phase::Blocking(_) => {
+                Box::pin(self.read_snapshot(batch, deadline)).await?;
+            }
             Phase::Disconnected => {
                 let database = Database::open(&self.settings).await?;
                 Box::pin(self.connect(database)).await?;
             }
             Phase::Finished => sleep_until(deadline).await,
-            Phase::Streaming(stream) => {
+            Phase::Streaming(stream, on_demand) => {
                 let due_at = self.heartbeats.as_ref().map(Heartbeats::due_at);
                 let mut state = State {
                     records: &mut self.records,
@@ -221,9 +263,16 @@ impl Capture {
                     tables: &mut self.tables,
                 };
                 let deadline = due_at.map_or(deadline, |due| due.min(deadline));
-                if let Some(unknown) = stream.read(&mut state, batch, deadline).await? {
-                    self.pending = Some(Pending::Adopt(unknown));
+                if let Some(interruption) = on_demand.read(stream, &mut state, batch, deadline).await? {
                     mem::replace(&mut self.phase, Phase::Disconnected).close().await;
+                    match interruption {
+                        Interruption::UnknownTable(id) => self.pending = Some(Pending::Adopt(id)),
+                        Interruption::Blocking(declared) => {
+                            if let Err(error) = Box::pin(self.start_blocking(&declared)).await {
+                                self.end_blocking(Err(error))?;
+                            }
+                        }
+                    }
                 }
                 if let Some(heartbeats) = self
                     .heartbeats
@@ -234,21 +283,6 @@ impl Capture {
                     Box::pin(run_heartbeat_query(&self.settings)).await?;
                 }
             }
-        }
-        Ok(())
-    }
-
-    fn emit_definitions(&mut self, batch: &mut Batch) -> Result<()> {
-        while !batch.is_full()
-            && let Some(change) = self.definitions.pop_front()
-        {
-            let marker = if self.definitions.is_empty() {
-                Marker::Last
-            } else {
-                Marker::Snapshot
-            };
-            self.records
-                .emit_schema_change(&self.schemas, &change, marker, batch)?;
         }
         Ok(())
     }

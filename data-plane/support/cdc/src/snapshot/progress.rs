@@ -89,8 +89,13 @@ impl Progress {
         }
     }
 
-    /// `flags` are the fields that Debezium's connector sets to false during a snapshot.
-    pub fn store(&self, release: Release, flags: &[&'static str], offset: &mut OffsetMap) {
+    /// Whether an offset has more than Debezium's mark of an unfinished snapshot.
+    pub fn is_stored(offset: &OffsetMap) -> bool {
+        offset.get(PROGRESS_KEY).is_some()
+    }
+
+    /// Marks an offset as that of an unfinished initial snapshot.
+    pub fn mark(release: Release, offset: &mut OffsetMap) {
         // The earlier releases fail on a string, and the later ones read both forms.
         let kind = if release.is_at_least(3, 1) {
             "INITIAL".into()
@@ -98,6 +103,11 @@ impl Progress {
             OffsetValue::Boolean(true)
         };
         offset.insert_static("snapshot", kind);
+    }
+
+    /// `flags` are the fields that Debezium's connector sets to false during a snapshot.
+    pub fn store(&self, release: Release, flags: &[&'static str], offset: &mut OffsetMap) {
+        Self::mark(release, offset);
         for flag in flags {
             offset.insert_static(flag, OffsetValue::Boolean(false));
         }

@@ -1,0 +1,348 @@
+//! Snapshots on request, while the connector streams.
+//!
+//! An incremental snapshot reads a table in chunks. For each chunk, it notes the end of the binlog, waits until queries
+//! see everything before that position, and runs its query. The stream stops at the position until the chunk has been
+//! emitted. A row is therefore at least as new as every change before it, and every later change follows it. No row is
+//! dropped, and nothing is written to the database.
+
+mod backfills;
+mod chunks;
+
+use std::mem;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+use towpath_cdc::requests::Unreadable;
+use towpath_cdc::{Batch, Change, Marker, TableId};
+use towpath_connect::{ErrorKind, Result};
+use towpath_mysql_history::Schemas;
+use tracing::warn;
+
+pub(crate) use self::backfills::check_backfills;
+use self::chunks::{Chunk, Reader, Rows};
+use crate::database::Database;
+use crate::records::{Origin, Records};
+use crate::settings::Settings;
+use crate::snapshot::barrier::Barrier;
+use crate::snapshot::tables::{Declared, LiveTable, captured_tables, describe};
+use crate::stream::{State, Stream};
+
+/// How long the stream runs before a chunk that could not be read is tried again.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// How long the stream waits for logged transactions to become visible.
+const BARRIER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The state that belongs to one stream. What has to outlive it is in `Records::requests`.
+pub(crate) struct OnDemand {
+    settings: Arc<Settings>,
+    /// Open while there are requests.
+    database: Option<Database>,
+    reader: Option<Reader>,
+    step: Option<Step>,
+    retry_at: Instant,
+}
+
+/// Why the stream has to be closed.
+pub(crate) enum Interruption {
+    /// The definition of a captured table is missing.
+    UnknownTable(TableId),
+    /// The first blocking snapshot can start.
+    Blocking(Declared),
+}
+
+/// Work that takes place when the stream has reached its gate.
+struct Step {
+    /// `None` once queries see everything before the gate.
+    barrier: Option<Barrier>,
+    began: Instant,
+    work: Work,
+}
+
+enum Work {
+    /// Start the incremental snapshot of a table.
+    Open(Box<LiveTable>),
+    /// Read a chunk. This happens as soon as the barrier is passed.
+    Read,
+    Emit(Rows),
+    Blocking(Vec<LiveTable>),
+}
+
+impl OnDemand {
+    pub(crate) fn new(settings: &Arc<Settings>) -> Self {
+        Self {
+            settings: Arc::clone(settings),
+            database: None,
+            reader: None,
+            step: None,
+            retry_at: Instant::now(),
+        }
+    }
+
+    /// Like [`Stream::read`], but also carries out the requests.
+    pub(crate) async fn read(
+        &mut self,
+        stream: &mut Stream,
+        state: &mut State<'_>,
+        batch: &mut Batch,
+        mut deadline: Instant,
+    ) -> Result<Option<Interruption>> {
+        state
+            .records
+            .requests
+            .poll_file(&self.settings.common.signals)
+            .await;
+        if !state.records.requests.has_work() {
+            self.reader = None;
+            if let Some(database) = self.database.take() {
+                database.connection.close().await;
+            }
+        } else if Instant::now() < self.retry_at {
+            deadline = deadline.min(self.retry_at);
+        } else {
+            return Box::pin(self.work(stream, state, batch, deadline)).await;
+        }
+        stream.gate = None;
+        Ok(stream
+            .read(state, batch, deadline)
+            .await?
+            .map(Interruption::UnknownTable))
+    }
+
+    async fn work(
+        &mut self,
+        stream: &mut Stream,
+        state: &mut State<'_>,
+        batch: &mut Batch,
+        deadline: Instant,
+    ) -> Result<Option<Interruption>> {
+        let mut database = match self.database.take() {
+            Some(database) => database,
+            None => chunks::connect(&self.settings).await?,
+        };
+        loop {
+            let is_ready = match self
+                .prepare(&mut database, stream, state, batch.is_empty().then_some(deadline))
+                .await
+            {
+                Ok(is_ready) => is_ready,
+                Err(unreadable) => self.skip(unreadable, state.records).map(|()| false)?,
+            };
+            if self.step.is_some() {
+                if !stream.is_at_gate(state.records)
+                    && let Some(unknown) = stream.read(state, batch, deadline).await?
+                {
+                    return Ok(Some(Interruption::UnknownTable(unknown)));
+                }
+                if !is_ready || !stream.is_at_gate(state.records) {
+                    break;
+                }
+                if let Some(declared) = self.finish_step(state, batch)? {
+                    database.connection.close().await;
+                    return Ok(Some(Interruption::Blocking(declared)));
+                }
+            }
+            state.records.notifier.flush(batch)?;
+            let now = Instant::now();
+            if batch.is_full() || now >= deadline || now < self.retry_at || !state.records.requests.has_work()
+            {
+                break;
+            }
+        }
+        self.database = Some(database);
+        Ok(None)
+    }
+
+    /// Does what precedes the gate, and returns whether the step waits only for the stream. If the stream has nothing to
+    /// do, a barrier is awaited until `deadline`.
+    async fn prepare(
+        &mut self,
+        database: &mut Database,
+        stream: &mut Stream,
+        state: &mut State<'_>,
+        deadline: Option<Instant>,
+    ) -> Result<bool, Unreadable> {
+        if self.step.is_none()
+            && let Some(work) = self.next_work(database, state).await?
+        {
+            let barrier = Barrier::at_log_end(database).await?;
+            stream.gate = Some(barrier.end.clone());
+            self.step = Some(Step {
+                barrier: Some(barrier),
+                began: Instant::now(),
+                work,
+            });
+        }
+        let Some(step) = &mut self.step else {
+            return Ok(false);
+        };
+        if let Some(barrier) = &mut step.barrier {
+            let deadline = deadline
+                .filter(|_| stream.is_at_gate(state.records))
+                .unwrap_or_else(Instant::now);
+            if !barrier.wait(&mut database.connection, deadline).await? {
+                if step.began.elapsed() >= BARRIER_TIMEOUT {
+                    warn!(
+                        "the snapshot is waiting for logged transactions to commit; check whether the server waits for a semi-synchronous replica"
+                    );
+                    (self.step, self.retry_at) = (None, Instant::now() + RETRY_DELAY);
+                }
+                return Ok(false);
+            }
+            step.barrier = None;
+        }
+        if let (Work::Read, Some(reader)) = (&step.work, &mut self.reader) {
+            let cursor = &mut state.records.requests.cursor;
+            match reader.read(database, state.schemas.options(), cursor).await? {
+                Chunk::Rows(rows) => {
+                    step.work = Work::Emit(rows);
+                    return Ok(true);
+                }
+                Chunk::Empty => self.finish_table("EMPTY", state.records),
+                Chunk::Altered => self.reader = None,
+                Chunk::TooLarge => {}
+                Chunk::Locked => self.retry_at = Instant::now() + RETRY_DELAY,
+            }
+            self.step = None;
+        }
+        Ok(self.step.is_some())
+    }
+
+    /// Carries out the signals, or else returns the work for the first request.
+    async fn next_work(
+        &mut self,
+        database: &mut Database,
+        state: &mut State<'_>,
+    ) -> Result<Option<Work>, Unreadable> {
+        let Records {
+            requests,
+            notifier,
+            position,
+            ..
+        } = &mut *state.records;
+        let options = state.schemas.options();
+        if !requests.signals.is_empty() {
+            let (tables, signals) = (captured_tables(database).await?, &self.settings.common.signals);
+            let tables = tables.iter().filter(|id| !signals.is_table(id));
+            let captured: Vec<_> = tables.map(TableId::to_string).collect();
+            requests.carry_out(&captured, &position.to_string(), notifier);
+            if requests.cursor.signature.is_none() {
+                self.reader = None;
+            }
+            return Ok(None);
+        }
+        if let Some(request) = requests.blocking.first() {
+            let mut tables = captured_tables(database).await?;
+            tables.retain(|id| request.tables.contains(&id.to_string()));
+            return Ok(Some(Work::Blocking(
+                describe(&mut database.connection, options, &tables).await?,
+            )));
+        }
+        Ok(match (&self.reader, requests.queue.first()) {
+            (Some(_), _) => Some(Work::Read),
+            (None, Some(request)) => Some(Work::Open(Box::new(
+                chunks::find(database, options, request).await?,
+            ))),
+            (None, None) => None,
+        })
+    }
+
+    /// Ends the first request unless the error is transient. A faulty request must not stop the stream.
+    fn skip(&mut self, Unreadable { status, error }: Unreadable, records: &mut Records) -> Result<()> {
+        let requests = &mut records.requests;
+        if error.kind() == ErrorKind::Retriable || (self.step.is_none() && !requests.signals.is_empty()) {
+            return Err(error);
+        }
+        self.step = None;
+        if !requests.blocking.is_empty() {
+            return requests.end_blocking(Err(error), &mut records.notifier);
+        }
+        warn!(%error, "the incremental snapshot skips a table");
+        self.finish_table(status, records);
+        Ok(())
+    }
+
+    /// Does the work at the gate. Returns the definitions for a blocking snapshot if that is the work.
+    fn finish_step(&mut self, state: &mut State<'_>, batch: &mut Batch) -> Result<Option<Declared>> {
+        let Some(mut step) = self.step.take() else {
+            return Ok(None);
+        };
+        match step.work {
+            Work::Blocking(live) => return Ok(Some(Declared::new(&live, state.schemas))),
+            Work::Open(live) => {
+                if let Err(unreadable) = self.open(*live, state.records, state.schemas) {
+                    warn!(error = %unreadable.error, "the incremental snapshot skips a table");
+                    self.finish_table(unreadable.status, state.records);
+                }
+            }
+            Work::Emit(ref mut rows) => {
+                let origin = Origin::of_snapshot(&state.records.position);
+                let streamed = mem::replace(&mut state.records.origin, origin);
+                let is_done = self.emit(rows, state.records, batch);
+                state.records.origin = streamed;
+                self.step = (!is_done?).then_some(step);
+            }
+            Work::Read => {}
+        }
+        Ok(None)
+    }
+
+    fn open(&mut self, live: LiveTable, records: &mut Records, schemas: &Schemas) -> Result<(), Unreadable> {
+        let Some(request) = records.requests.queue.first() else {
+            return Ok(());
+        };
+        let declared = Declared::new(std::slice::from_ref(&live), schemas);
+        let reader = Reader::new(live, &declared, request, &self.settings, records.source.schema())?;
+        if reader.bind(&mut records.requests.cursor) {
+            warn!(
+                table = request.name,
+                "the stored position does not fit the table's key, so the table is read from its start"
+            );
+        }
+        self.reader = Some(reader);
+        Ok(())
+    }
+
+    /// Emits rows of the chunk until the batch is full, and returns whether none is left.
+    fn emit(&mut self, chunk: &mut Rows, records: &mut Records, batch: &mut Batch) -> Result<bool> {
+        let Some(reader) = &self.reader else {
+            return Ok(true);
+        };
+        let mut last = None;
+        while !batch.is_full()
+            && let Some(row) = chunk.rows.next()
+        {
+            match reader.captured.row_from_text(row.cells(), row.buffer()) {
+                Ok(row) => records.emit(&reader.captured, Change::Read(row), Marker::Incremental, batch)?,
+                Err(error) => self
+                    .settings
+                    .common
+                    .on_event_failure
+                    .tolerate(error, "a row of the snapshot")?,
+            }
+            batch.add_bytes(row.byte_len());
+            records.requests.cursor.rows += 1;
+            last = Some(row);
+        }
+        let is_done = chunk.rows.as_slice().is_empty();
+        if let Some(row) = last {
+            reader.advance(&mut records.requests.cursor, &row, chunk);
+            records.requests.refresh();
+            batch.set_offset(records.offset());
+            if is_done {
+                records
+                    .requests
+                    .report_chunk(&reader.captured.layout.name, &mut records.notifier);
+            }
+        }
+        if is_done && chunk.is_last {
+            self.finish_table("SUCCEEDED", records);
+        }
+        Ok(is_done)
+    }
+
+    fn finish_table(&mut self, status: &str, records: &mut Records) {
+        records.requests.finish_table(status, &mut records.notifier);
+        self.reader = None;
+    }
+}

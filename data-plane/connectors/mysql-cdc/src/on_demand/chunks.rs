@@ -1,0 +1,403 @@
+//! Reads a table in chunks, in key order.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::timeout;
+use towpath_cdc::java_key::JavaType;
+use towpath_cdc::requests::{Collection, Cursor, MAX_CHUNK_BYTES, Unreadable};
+use towpath_connect::{ConnectorError, ErrorKind, Result, SchemaRef};
+use towpath_mysql_ddl::Options;
+use towpath_mysql_wire::{Connection, Error, Fetched, Flavor, TextRow};
+
+use crate::captured::Captured;
+use crate::database::Database;
+use crate::settings::Settings;
+use crate::snapshot::REPEATABLE_READ;
+use crate::snapshot::keys::{RangeKey, select_all};
+use crate::snapshot::lock::{LOCK_WAIT_TIMEOUT, limit_lock_waits};
+use crate::snapshot::tables::{
+    Declared, LiveTable, TABLE_DEFINITION_CHANGED, captured_tables, describe, is_table_missing,
+    lock_definition, quoted,
+};
+
+/// The stream stands still during a chunk, so a lock is not awaited for long.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
+/// The errors of MySQL's `max_execution_time` (also while it sorts) and of MariaDB's `max_statement_time`.
+const STATEMENT_TIMEOUTS: [u16; 3] = [3024, 1028, 1969];
+
+pub(super) struct Reader {
+    pub(super) captured: Captured,
+    live: LiveTable,
+    key: RangeKey,
+    /// Whether the key is the primary key. Otherwise, several rows can share a key.
+    is_unique: bool,
+    java_types: Option<Vec<JavaType>>,
+    /// The request's condition.
+    filter: String,
+    /// Whether the key is known to have no nulls.
+    is_checked: bool,
+    /// The number of rows that the next query asks for.
+    size: usize,
+}
+
+pub(super) struct Rows {
+    pub(super) rows: std::vec::IntoIter<TextRow>,
+    pub(super) is_last: bool,
+    /// The key at which the chunk ends, if several rows can share one.
+    through: Option<Vec<String>>,
+}
+
+pub(super) enum Chunk {
+    Rows(Rows),
+    /// No row matches the request.
+    Empty,
+    /// The table must be described again.
+    Altered,
+    /// The rows took too much memory, and the next query asks for fewer.
+    TooLarge,
+    /// Another session holds an exclusive lock, or waits for one.
+    Locked,
+}
+
+enum ReadError {
+    Statement(Error),
+    Other(ConnectorError),
+}
+
+impl From<Error> for ReadError {
+    fn from(error: Error) -> Self {
+        Self::Statement(error)
+    }
+}
+
+impl From<ConnectorError> for ReadError {
+    fn from(error: ConnectorError) -> Self {
+        Self::Other(error)
+    }
+}
+
+pub(super) async fn connect(settings: &Arc<Settings>) -> Result<Database> {
+    let mut database = Database::open(settings).await?;
+    let (connection, limit) = (&mut database.connection, statement_timeout(settings));
+    connection.query(REPEATABLE_READ).await?;
+    connection.query(&limit_lock_waits(LOCK_TIMEOUT)).await?;
+    let limit = match connection.flavor() {
+        Flavor::MySql => format!("SET SESSION max_execution_time = {}", limit.as_millis()),
+        Flavor::MariaDb => format!("SET SESSION max_statement_time = {}", limit.as_secs_f64()),
+    };
+    connection.query(&limit).await?;
+    Ok(database)
+}
+
+/// The server cancels a slow statement before the client's timeout, which could also mean a lost connection.
+fn statement_timeout(settings: &Settings) -> Duration {
+    settings.query_timeout / 5 * 4
+}
+
+/// Describes the table of a request.
+pub(super) async fn find(
+    database: &mut Database,
+    options: &Options,
+    request: &Collection,
+) -> Result<LiveTable, Unreadable> {
+    let mut tables = captured_tables(database).await?;
+    tables.retain(|id| !request.is_unmatched && id.to_string() == request.name);
+    let found = describe(&mut database.connection, options, &tables).await?.pop();
+    found.ok_or_else(|| Unreadable {
+        status: "UNKNOWN_SCHEMA",
+        error: ConnectorError::config(format!(
+            "the table {} does not exist or is not captured; write it as `database.table`, and check `table.include.list` \
+             and `database.include.list`",
+            request.name
+        )),
+    })
+}
+
+impl Reader {
+    pub(super) fn new(
+        live: LiveTable,
+        declared: &Declared,
+        request: &Collection,
+        settings: &Settings,
+        source: &SchemaRef,
+    ) -> Result<Self, Unreadable> {
+        let captured = Captured::new(declared.definition(&live.definition), settings, source)?;
+        let indexes = request.key_of(&captured.table, &settings.common.filters)?;
+        let Some(key) = RangeKey::new(indexes, &captured, &live) else {
+            return Err(Unreadable::from(ConnectorError::config(format!(
+                "the table {} cannot be read in ranges, because of the type of its first key column; name an integer, text or \
+                 time column as `surrogate-key`, or request a blocking snapshot",
+                captured.table.id
+            ))));
+        };
+        let columns = || {
+            key.indexes
+                .iter()
+                .filter_map(|&index| live.columns.get(&captured.table.columns[index].name))
+        };
+        let condition = request
+            .condition
+            .as_deref()
+            .filter(|condition| !condition.trim().is_empty());
+        Ok(Self {
+            is_unique: RangeKey::primary(&captured, &live)
+                .is_some_and(|primary| primary.indexes == key.indexes),
+            java_types: columns().map(|column| java_type(&column.kind)).collect(),
+            is_checked: !columns().any(|column| column.is_nullable),
+            // The line break ends a comment.
+            filter: format!("({}\n)", condition.unwrap_or("TRUE")),
+            size: settings.common.signals.chunk_size,
+            captured,
+            live,
+            key,
+        })
+    }
+
+    /// Makes the cursor refer to this table. Returns whether its position had to be discarded.
+    pub(super) fn bind(&self, cursor: &mut Cursor) -> bool {
+        cursor.bind(
+            &format!("{}: {}", self.captured.table.id, self.key.signature),
+            self.java_types.as_deref(),
+        )
+    }
+
+    /// Moves the cursor past a row of the chunk. Rows that share a key are in one chunk, so such a key counts only at its end.
+    pub(super) fn advance(&self, cursor: &mut Cursor, row: &TextRow, chunk: &Rows) {
+        let key = if self.is_unique {
+            self.key.of(row)
+        } else {
+            chunk.through.clone().filter(|_| chunk.rows.as_slice().is_empty())
+        };
+        if let Some(key) = key {
+            cursor.advance(key, self.java_types.as_deref());
+        }
+    }
+
+    /// Fails if the user may not read the table or the condition is invalid.
+    pub(super) async fn probe(&self, connection: &mut Connection) -> Result<()> {
+        let sql = format!(
+            "{} WHERE {} LIMIT 0",
+            select_all(&self.captured, Some(&self.key)),
+            self.filter
+        );
+        connection.query("START TRANSACTION READ ONLY").await?;
+        match connection.query(&sql).await {
+            Err(error) if error.code() != Some(LOCK_WAIT_TIMEOUT) => Err(self.failure(error)),
+            _ => Ok(connection.query("ROLLBACK").await.map(drop)?),
+        }
+    }
+
+    pub(super) async fn read(
+        &mut self,
+        database: &mut Database,
+        options: &Options,
+        cursor: &mut Cursor,
+    ) -> Result<Chunk> {
+        database.connection.query("START TRANSACTION READ ONLY").await?;
+        let outcome = match self.try_read(database, options, cursor).await {
+            Ok(chunk) => Ok(chunk),
+            Err(ReadError::Other(error)) => Err(error),
+            Err(ReadError::Statement(error)) => match error.code() {
+                Some(LOCK_WAIT_TIMEOUT) => Ok(Chunk::Locked),
+                Some(TABLE_DEFINITION_CHANGED) => Ok(Chunk::Altered),
+                // A retry would time out again, and the stream would never advance.
+                Some(code) if STATEMENT_TIMEOUTS.contains(&code) => Err(ConnectorError::config(format!(
+                    "a query of the table {} did not finish within {} ms; create an index for its key and the condition, or \
+                     raise `database.query.timeout.ms`",
+                    self.captured.table.id,
+                    statement_timeout(&database.settings).as_millis()
+                ))),
+                _ => Err(self.failure(error)),
+            },
+        };
+        if !outcome
+            .as_ref()
+            .is_err_and(|error| error.kind() == ErrorKind::Retriable)
+        {
+            database.connection.query("ROLLBACK").await?;
+        }
+        outcome
+    }
+
+    async fn try_read(
+        &mut self,
+        database: &mut Database,
+        options: &Options,
+        cursor: &mut Cursor,
+    ) -> Result<Chunk, ReadError> {
+        let (id, connection) = (&self.live.definition.id, &mut database.connection);
+        match connection.query(&lock_definition(id)).await {
+            Err(error) if is_table_missing(&error) => return Ok(Chunk::Altered),
+            locked => locked?,
+        };
+        if describe(connection, options, std::slice::from_ref(id))
+            .await?
+            .first()
+            != Some(&self.live)
+        {
+            return Ok(Chunk::Altered);
+        }
+        self.check_nulls(connection).await?;
+        if cursor.maximum.is_none() {
+            let (table, filter, key) = (quoted(&self.captured.table.id), &self.filter, self.key.list());
+            let order = self.key.names().join(" DESC, ");
+            let sql = format!("SELECT {key} FROM {table} WHERE {filter} ORDER BY {order} DESC LIMIT 1");
+            cursor.maximum = connection
+                .query(&sql)
+                .await?
+                .first()
+                .and_then(RangeKey::from_cells);
+        }
+        match &cursor.maximum {
+            Some(maximum) => self.read_rows(database, cursor.after.as_deref(), maximum).await,
+            None => Ok(Chunk::Empty),
+        }
+    }
+
+    async fn read_rows(
+        &mut self,
+        database: &mut Database,
+        after: Option<&[String]>,
+        maximum: &[String],
+    ) -> Result<Chunk, ReadError> {
+        let (table, filter) = (quoted(&self.captured.table.id), &self.filter);
+        let (key, size, connection) = (self.key.list(), self.size, &mut database.connection);
+        let rest = |through: &[String]| {
+            let range = self.key.between(&self.captured, after, Some(through))?;
+            Ok::<_, ConnectorError>(format!("WHERE {filter} AND {range} ORDER BY {key}"))
+        };
+        let select = select_all(&self.captured, Some(&self.key));
+        let (sql, bound) = if self.is_unique {
+            (format!("{select} {} LIMIT {size}", rest(maximum)?), None)
+        } else {
+            // Only the server can tell where the rows that share a key end.
+            let sql = format!(
+                "SELECT {key} FROM {table} {} LIMIT 1 OFFSET {}",
+                rest(maximum)?,
+                size.saturating_sub(1)
+            );
+            let bound = connection
+                .query(&sql)
+                .await?
+                .first()
+                .and_then(RangeKey::from_cells);
+            (
+                format!("{select} {}", rest(bound.as_deref().unwrap_or(maximum))?),
+                bound,
+            )
+        };
+        let Received { rows, bytes, is_cut } = query_chunk(database, &sql).await?;
+        let fitting = rows.len().saturating_mul(MAX_CHUNK_BYTES / 2) / bytes.max(1);
+        self.size = fitting.min(database.settings.common.signals.chunk_size).max(1);
+        if is_cut && !self.is_unique {
+            self.size = self.size.min(size / 2).max(1);
+            return if size > 1 {
+                Ok(Chunk::TooLarge)
+            } else {
+                Err(self.too_many_ties().into())
+            };
+        }
+        Ok(Chunk::Rows(Rows {
+            is_last: if self.is_unique {
+                !is_cut && rows.len() < size
+            } else {
+                bound.is_none()
+            },
+            through: bound.or_else(|| Some(maximum.to_vec())),
+            rows: rows.into_iter(),
+        }))
+    }
+
+    async fn check_nulls(&mut self, connection: &mut Connection) -> Result<(), ReadError> {
+        if self.is_checked {
+            return Ok(());
+        }
+        let (id, nulls) = (&self.captured.table.id, self.key.names().join(" IS NULL OR "));
+        let sql = format!(
+            "SELECT 1 FROM {} WHERE {} AND ({nulls} IS NULL) LIMIT 1",
+            quoted(id),
+            self.filter
+        );
+        self.is_checked = connection.query(&sql).await?.is_empty();
+        if self.is_checked {
+            return Ok(());
+        }
+        Err(ReadError::Other(ConnectorError::config(format!(
+            "the table {id} has rows with a null in the key ({}); name a column without nulls as `surrogate-key`, or request a \
+             blocking snapshot",
+            self.key.list()
+        ))))
+    }
+
+    fn too_many_ties(&self) -> ConnectorError {
+        ConnectorError::config(format!(
+            "the rows of the table {} that share a value of the key ({}) exceed {} MiB; name a unique column as \
+             `surrogate-key`, or request a blocking snapshot",
+            self.captured.table.id,
+            self.key.list(),
+            MAX_CHUNK_BYTES >> 20
+        ))
+    }
+
+    fn failure(&self, error: Error) -> ConnectorError {
+        let (table, cause) = (&self.captured.table.id, ConnectorError::from(error));
+        ConnectorError::new(cause.kind(), format!("the table {table} cannot be read: {cause}"))
+    }
+}
+
+#[derive(Default)]
+struct Received {
+    rows: Vec<TextRow>,
+    bytes: usize,
+    /// Whether the result had more rows.
+    is_cut: bool,
+}
+
+/// Abandons the result, and with it the connection, at [`MAX_CHUNK_BYTES`].
+async fn query_chunk(database: &mut Database, sql: &str) -> Result<Received, ReadError> {
+    let limit = database.settings.query_timeout;
+    let limit = if limit.is_zero() { Duration::MAX } else { limit };
+    let Ok(received) = timeout(limit, receive(&mut database.connection, sql)).await else {
+        return Err(ReadError::Other(ConnectorError::retriable(format!(
+            "the server {} did not send a chunk within `database.query.timeout.ms` ({} ms); reconnecting",
+            database.settings.connection,
+            limit.as_millis()
+        ))));
+    };
+    let received = received?;
+    if received.is_cut {
+        let fresh = Box::pin(connect(&database.settings)).await?;
+        std::mem::replace(database, fresh).connection.close().await;
+    }
+    Ok(received)
+}
+
+async fn receive(connection: &mut Connection, sql: &str) -> Result<Received, Error> {
+    connection.start_query(sql).await?;
+    let mut received = Received::default();
+    while !received.is_cut {
+        match connection.try_next_row()? {
+            Fetched::Row(_) if received.bytes >= MAX_CHUNK_BYTES => received.is_cut = true,
+            Fetched::Row(row) => {
+                received.bytes += row.byte_len() + size_of::<TextRow>();
+                received.rows.push(row);
+            }
+            Fetched::Pending => connection.fill().await?,
+            Fetched::End => break,
+        }
+    }
+    Ok(received)
+}
+
+/// The class of the JDBC driver's values. `kind` is the type as the server shows it, such as `int(10) unsigned`.
+fn java_type(kind: &str) -> Option<JavaType> {
+    Some(
+        match (kind.split(['(', ' ']).next()?, kind.contains("unsigned")) {
+            ("tinyint" | "smallint" | "mediumint", _) | ("int", false) => JavaType::Integer,
+            ("int", true) | ("bigint", false) => JavaType::Long,
+            ("char" | "varchar", _) => JavaType::String,
+            _ => return None,
+        },
+    )
+}

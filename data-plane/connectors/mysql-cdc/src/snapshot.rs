@@ -1,0 +1,316 @@
+//! Reads the existing rows of tables over one or more connections.
+//!
+//! A snapshot that resumes sees a newer state than the one it began with, and reads it with the current definitions. The
+//! stream still starts at the original position, so it repeats the changes in between, and the last record of each key
+//! is correct.
+
+pub(crate) mod barrier;
+pub(crate) mod keys;
+pub(crate) mod lock;
+mod plan;
+pub(crate) mod tables;
+mod view;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::future::select_all;
+use tokio::time::{Instant, timeout_at};
+use towpath_cdc::snapshot::{Parts, Progress, Range, RowSink};
+use towpath_cdc::{Batch, Change, Marker, Metrics, Notifier, TableId};
+use towpath_connect::{ConnectorError, OffsetMap, Result};
+use towpath_mysql_ddl::Options;
+use towpath_mysql_history::{SchemaChange, Schemas, read_tables};
+use towpath_mysql_wire::{Connection, Error, Fetched, TextRow};
+
+use self::lock::Lock;
+use self::plan::TableRead;
+use self::tables::{Declared, TABLE_DEFINITION_CHANGED, is_table_missing, lock_definition};
+pub(crate) use self::view::{REPEATABLE_READ, View};
+use crate::database::Database;
+use crate::records::Records;
+use crate::settings::Settings;
+
+pub(crate) struct Snapshot {
+    settings: Arc<Settings>,
+    tables: Vec<TableRead>,
+    parts: Parts<TextRow>,
+    readers: Vec<Reader>,
+    /// Only `snapshot.locking.mode=extended` keeps a lock while rows are read.
+    lock: Option<Lock>,
+    /// How long the task has waited since a connection last delivered anything.
+    silence: Duration,
+}
+
+struct Reader {
+    connection: Connection,
+    /// The part that the connection is reading.
+    part: Option<usize>,
+}
+
+/// Where a snapshot's records go.
+pub(crate) struct Output<'a> {
+    pub(crate) records: &'a mut Records,
+    pub(crate) schemas: &'a Schemas,
+    /// The schema change events that precede the rows.
+    pub(crate) definitions: &'a mut VecDeque<SchemaChange>,
+    pub(crate) batch: &'a mut Batch,
+}
+
+struct Sink<'a> {
+    output: Output<'a>,
+    settings: &'a Settings,
+    tables: &'a mut [TableRead],
+    /// The offset at the start of the batch, which is safe for each of its rows.
+    offset: OffsetMap,
+}
+
+impl Output<'_> {
+    /// Emits schema change events until the batch is full. The last one is held back, because its marker depends on
+    /// whether a row follows. Returns whether all others have been emitted.
+    pub(crate) fn emit_definitions(&mut self) -> Result<bool> {
+        while self.definitions.len() > 1 && !self.batch.is_full() {
+            self.emit_definition(Marker::Snapshot)?;
+        }
+        Ok(self.definitions.len() <= 1)
+    }
+
+    #[cold]
+    pub(crate) fn emit_definition(&mut self, marker: Marker) -> Result<()> {
+        match self.definitions.pop_front() {
+            Some(change) => self
+                .records
+                .emit_schema_change(self.schemas, &change, marker, self.batch),
+            None => Ok(()),
+        }
+    }
+}
+
+impl RowSink<TextRow> for Sink<'_> {
+    #[inline]
+    fn emit(&mut self, table: usize, row: &TextRow, marker: Marker) -> Result<()> {
+        if !self.output.definitions.is_empty() {
+            self.output.emit_definition(Marker::Snapshot)?;
+        }
+        let (table, Output { records, batch, .. }) = (&self.tables[table], &mut self.output);
+        match table.convert(row) {
+            Ok(converted) => {
+                records.emit(&table.captured, Change::Read(converted), marker, batch)?;
+                batch.set_offset(self.offset.clone());
+            }
+            Err(error) => {
+                self.settings
+                    .common
+                    .on_event_failure
+                    .tolerate(error, "a row of the snapshot")?;
+                records.emitter.counts.erroneous_rows += 1;
+            }
+        }
+        batch.add_bytes(row.byte_len());
+        Ok(())
+    }
+}
+
+impl Snapshot {
+    /// Plans the reading of what `progress` has left.
+    pub(crate) async fn start(
+        database: &mut Database,
+        view: View,
+        (progress, declared): (&Progress, &Declared),
+        (records, schemas): (&Records, &Schemas),
+        metrics: &Metrics,
+    ) -> Result<Self> {
+        let listed = plan::list(database, progress).await?;
+        let planned = plan::plan(
+            database,
+            &listed,
+            (progress, declared),
+            (records.source.schema(), schemas.options()),
+        )
+        .await?;
+        let (plans, tables): (Vec<_>, Vec<_>) = planned.into_iter().unzip();
+        let parts = Parts::new(plans, progress);
+        let estimates = listed
+            .iter()
+            .map(|table| u64::try_from(table.estimated_rows).unwrap_or_default());
+        parts.report_start(metrics, estimates.fold(0, u64::saturating_add));
+        let View {
+            mut connections,
+            lock,
+        } = view;
+        for surplus in connections.split_off(parts.count().clamp(1, connections.len().max(1))) {
+            surplus.close().await;
+        }
+        let is_resumed = *progress != Progress::default();
+        tracing::info!(
+            tables = tables.len(),
+            connections = connections.len(),
+            is_resumed,
+            "starting the snapshot"
+        );
+        let reader = |connection| Reader {
+            connection,
+            part: None,
+        };
+        Ok(Self {
+            settings: Arc::clone(&database.settings),
+            tables,
+            parts,
+            readers: connections.into_iter().map(reader).collect(),
+            lock,
+            silence: Duration::ZERO,
+        })
+    }
+
+    /// Adds the available rows to the batch, each with `offset`, and returns whether the snapshot is complete. If there are
+    /// none, waits for some until `deadline`.
+    pub(crate) async fn read(
+        &mut self,
+        mut output: Output<'_>,
+        offset: &OffsetMap,
+        deadline: Instant,
+    ) -> Result<bool> {
+        if !output.emit_definitions()? {
+            return Ok(false);
+        }
+        let mut sink = Sink {
+            output,
+            settings: &self.settings,
+            tables: &mut self.tables,
+            offset: offset.to_shared(),
+        };
+        // Start with another connection each time, so that a fast one cannot starve the others.
+        self.readers.rotate_left(1);
+        loop {
+            for reader in &mut self.readers {
+                reader.drain(&mut self.parts, &mut sink).await?;
+            }
+            if sink.output.batch.is_full() {
+                return Ok(false);
+            }
+            let busy = self.readers.iter_mut().filter(|reader| reader.part.is_some());
+            let fills: Vec<_> = busy.map(|reader| Box::pin(reader.connection.fill())).collect();
+            if fills.is_empty() {
+                self.parts.release_ended(true, &mut sink)?;
+                return sink.output.emit_definition(Marker::Last).map(|()| true);
+            }
+            let (began, filled) = (Instant::now(), select_all(fills).map(|(filled, ..)| filled));
+            let filled = if sink.output.batch.is_empty() {
+                timeout_at(deadline, filled).await.ok()
+            } else {
+                filled.now_or_never()
+            };
+            let Some(filled) = filled else {
+                self.silence += began.elapsed();
+                return self.check_silence().map(|()| false);
+            };
+            filled?;
+            self.silence = Duration::ZERO;
+        }
+    }
+
+    fn check_silence(&self) -> Result<()> {
+        let timeout = self.settings.query_timeout;
+        if timeout.is_zero() || self.silence < timeout {
+            return Ok(());
+        }
+        Err(ConnectorError::retriable(format!(
+            "the server {} sent no rows within `database.query.timeout.ms` ({} ms); resuming the snapshot",
+            self.settings.connection,
+            timeout.as_millis()
+        )))
+    }
+
+    pub(crate) fn tables(&self) -> Vec<TableId> {
+        self.tables.iter().map(|table| table.live.id.clone()).collect()
+    }
+
+    pub(crate) fn progress(&self) -> Progress {
+        self.parts
+            .progress(&|table, row| self.tables[table].key.as_ref()?.of(row))
+    }
+
+    pub(crate) fn report(&self, metrics: &Metrics, notifier: &mut Notifier) {
+        self.parts.report(metrics, notifier);
+    }
+
+    pub(crate) async fn close(self) {
+        if let Some(lock) = self.lock {
+            lock.release().await;
+        }
+        for reader in self.readers {
+            reader.connection.close().await;
+        }
+    }
+}
+
+impl Reader {
+    /// The server reports DDL that has rebuilt the table since the transaction began, but not an instant change.
+    async fn begin(&mut self, table: &TableRead, range: &Range, options: &Options) -> Result<()> {
+        let (id, name) = (&table.captured.table.id, &table.captured.layout.name);
+        let statement = table.statement(range)?;
+        if !table.is_custom() {
+            match self.connection.query(&lock_definition(id)).await {
+                Err(error) if !is_table_missing(&error) => return Err(unreadable(name, error)),
+                _ => {}
+            }
+        }
+        let current = read_tables(&mut self.connection, options, std::slice::from_ref(id)).await?;
+        if current.first() != Some(&table.live) {
+            return Err(changed(name));
+        }
+        Ok(self.connection.start_query(&statement).await?)
+    }
+
+    /// Emits the rows that have been received, and starts further parts, until the batch is full.
+    async fn drain(&mut self, parts: &mut Parts<TextRow>, sink: &mut Sink<'_>) -> Result<()> {
+        while !sink.output.batch.is_full() {
+            let Some(part) = self.part else {
+                let Some((part, table, range)) = parts.start_next() else {
+                    break;
+                };
+                Box::pin(self.begin(&sink.tables[table], range, sink.output.schemas.options())).await?;
+                self.part = Some(part);
+                continue;
+            };
+            let table = &mut sink.tables[parts.table_of(part)];
+            match self
+                .connection
+                .try_next_row()
+                .map_err(|error| unreadable(&table.captured.layout.name, error))?
+            {
+                Fetched::Row(row) => {
+                    table.match_columns(self.connection.column_names());
+                    parts.row(part, row, sink)?;
+                }
+                Fetched::Pending => break,
+                Fetched::End => {
+                    self.part = None;
+                    parts.end(part, sink)?;
+                    self.connection.query(view::RELEASE_TABLES).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn changed(table: &str) -> ConnectorError {
+    ConnectorError::retriable(format!(
+        "the table {table} was altered, replaced or dropped during the snapshot; resuming with the current state"
+    ))
+}
+
+#[cold]
+fn unreadable(table: &str, error: Error) -> ConnectorError {
+    if error.code() == Some(TABLE_DEFINITION_CHANGED) {
+        return changed(table);
+    }
+    let cause = ConnectorError::from(error);
+    ConnectorError::new(
+        cause.kind(),
+        format!("the snapshot failed to read the table {table}: {cause}"),
+    )
+}

@@ -1,0 +1,143 @@
+//! The columns by which a table is read in ranges, and the statements that read it.
+
+use towpath_cdc::modes::hex;
+use towpath_connect::{ConnectorError, Result};
+use towpath_mysql_wire::{TextRow, quote_identifier};
+
+use super::tables::{LiveTable, quoted};
+use crate::captured::Captured;
+
+/// Starts the text of a key value that is stored in hexadecimal, because it is not UTF-8.
+const BINARY: char = '\0';
+
+pub(crate) struct RangeKey {
+    /// The columns' indexes in a row.
+    pub(crate) indexes: Vec<usize>,
+    /// The names, types and collations of the columns. Stored keys are valid only while these stay the same.
+    pub(crate) signature: String,
+    /// The quoted names.
+    names: Vec<String>,
+}
+
+impl RangeKey {
+    /// Keeps the columns before the first one whose comparison disagrees with its order, such as an `ENUM`.
+    pub(crate) fn new(mut indexes: Vec<usize>, captured: &Captured, live: &LiveTable) -> Option<Self> {
+        let usable = indexes
+            .iter()
+            .take_while(|&&index| captured.converters[index].can_be_range_key());
+        indexes.truncate(usable.count());
+        let (mut signature, mut names) = (String::new(), Vec::new());
+        for &index in &indexes {
+            let name = &captured.table.columns[index].name;
+            signature.extend([name, ":", live.columns.get(name)?.kind.trim_end(), ";"]);
+            names.push(quote_identifier(name));
+        }
+        (!indexes.is_empty()).then_some(Self {
+            indexes,
+            signature,
+            names,
+        })
+    }
+
+    /// The whole primary key, if it can be used.
+    pub(crate) fn primary(captured: &Captured, live: &LiveTable) -> Option<Self> {
+        let index = |name: &String| {
+            captured
+                .table
+                .columns
+                .iter()
+                .position(|column| column.name == *name)
+        };
+        let indexes = live.primary_key.iter().map(index).collect::<Option<_>>()?;
+        Self::new(indexes, captured, live).filter(|key| key.indexes.len() == live.primary_key.len())
+    }
+
+    /// The key of a row that has all columns.
+    pub(crate) fn of(&self, row: &TextRow) -> Option<Vec<String>> {
+        self.indexes
+            .iter()
+            .map(|&index| row.cells().nth(index)?.map(to_text))
+            .collect()
+    }
+
+    /// The key in a row that has only the key's columns.
+    pub(crate) fn from_cells(row: &TextRow) -> Option<Vec<String>> {
+        row.cells().map(|cell| cell.map(to_text)).collect()
+    }
+
+    pub(crate) fn names(&self) -> &[String] {
+        &self.names
+    }
+
+    pub(crate) fn list(&self) -> String {
+        self.names.join(", ")
+    }
+
+    /// The condition for the keys after `after`, up to and including `through`. A bound can be a prefix of the key.
+    ///
+    /// The comparisons are spelled out, because the server uses no index range for `(a, b) > (1, 2)`.
+    pub(crate) fn between(
+        &self,
+        captured: &Captured,
+        after: Option<&[String]>,
+        through: Option<&[String]>,
+    ) -> Result<String> {
+        let mut conditions = vec!["TRUE".to_owned()];
+        for (bound, before_last, at_last) in [(after, ">", ">"), (through, "<", "<=")] {
+            let mut condition = None;
+            let columns = self
+                .names
+                .iter()
+                .zip(&self.indexes)
+                .zip(bound.unwrap_or_default());
+            for ((name, &index), text) in columns.rev() {
+                let literal = from_text(text).and_then(|cell| captured.converters[index].key_literal(&cell));
+                let Some(literal) = literal else {
+                    return Err(ConnectorError::config(format!(
+                        "the stored position in the table {} is not a value of the column {name}; correct or remove it with \
+                         `kcctl patch offsets`",
+                        captured.table.id
+                    )));
+                };
+                condition = Some(match condition {
+                    None => format!("{name} {at_last} {literal}"),
+                    Some(rest) => {
+                        format!("({name} {before_last} {literal} OR {name} = {literal} AND {rest})")
+                    }
+                });
+            }
+            conditions.extend(condition);
+        }
+        Ok(conditions.join(" AND "))
+    }
+}
+
+/// The start of a statement that reads a table. Naming the columns includes the invisible ones.
+pub(crate) fn select_all(captured: &Captured, key: Option<&RangeKey>) -> String {
+    let (table, used) = (&captured.table, captured.layout.used_columns());
+    // The user may have no right to read an excluded column.
+    let column = |index: usize| {
+        if used[index] || key.is_some_and(|key| key.indexes.contains(&index)) {
+            captured.converters[index].select(&quote_identifier(&table.columns[index].name))
+        } else {
+            "NULL".to_owned()
+        }
+    };
+    let columns: Vec<_> = (0..table.columns.len()).map(column).collect();
+    format!("SELECT {} FROM {}", columns.join(", "), quoted(&table.id))
+}
+
+fn to_text(cell: &[u8]) -> String {
+    match str::from_utf8(cell) {
+        Ok(text) if !text.starts_with(BINARY) => text.to_owned(),
+        _ => format!("{BINARY}{}", hex(cell)),
+    }
+}
+
+fn from_text(text: &str) -> Option<Vec<u8>> {
+    let Some(digits) = text.strip_prefix(BINARY) else {
+        return Some(text.into());
+    };
+    let byte = |index: usize| u8::from_str_radix(digits.get(index..index + 2)?, 16).ok();
+    (0..digits.len()).step_by(2).map(byte).collect()
+}

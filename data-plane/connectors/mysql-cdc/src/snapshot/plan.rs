@@ -1,0 +1,219 @@
+//! Decides which tables a snapshot reads, in which order and with which statements.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use towpath_cdc::snapshot::{Progress, Range, TablePlan, select_tables};
+use towpath_cdc::{Row, TableId};
+use towpath_connect::{Result, SchemaRef};
+use towpath_mysql_ddl::{Options, TableDef};
+use towpath_mysql_wire::{Flavor, TextRow};
+
+use super::keys::{RangeKey, select_all};
+use super::tables::{Declared, describe, list_tables, quoted};
+use crate::captured::Captured;
+use crate::database::Database;
+
+/// The smallest table that is split among several connections.
+const MIN_SPLIT_ROWS: i64 = 2000;
+/// An integer key is split by arithmetic if its span is at most this multiple of the number of rows.
+const MAX_SPARSENESS: i128 = 4;
+
+pub(super) struct ListedTable {
+    id: TableId,
+    pub(super) estimated_rows: i64,
+}
+
+/// How one table is read.
+pub(super) struct TableRead {
+    pub(super) captured: Captured,
+    /// The server's definition when the snapshot started.
+    pub(super) live: Arc<TableDef>,
+    /// `None` if the table is read as a whole.
+    pub(super) key: Option<RangeKey>,
+    /// The statement of `snapshot.select.statement.overrides`, whose columns are matched by name.
+    custom_statement: Option<String>,
+    /// For a custom statement, the index in its result of each of the table's columns.
+    cells: Option<Vec<Option<usize>>>,
+}
+
+impl TableRead {
+    pub(super) fn is_custom(&self) -> bool {
+        self.custom_statement.is_some()
+    }
+
+    /// Notes the names in the statement's result, whose letter case is that of the statement.
+    #[inline]
+    pub(super) fn match_columns(&mut self, names: &[String]) {
+        if self.cells.is_none() && self.is_custom() {
+            let position = |wanted: String| names.iter().position(|name| name.to_lowercase() == wanted);
+            let columns = self.captured.table.columns.iter();
+            self.cells = Some(
+                columns
+                    .map(|column| position(column.name.to_lowercase()))
+                    .collect(),
+            );
+        }
+    }
+
+    #[inline]
+    pub(super) fn convert(&self, row: &TextRow) -> Result<Row> {
+        let Some(indexes) = &self.cells else {
+            return self.captured.row_from_text(row.cells(), row.buffer());
+        };
+        let cells: Vec<_> = row.cells().collect();
+        let cell = |index: &Option<usize>| *cells.get((*index)?)?;
+        self.captured
+            .row_from_text(indexes.iter().map(cell), row.buffer())
+    }
+
+    pub(super) fn statement(&self, range: &Range) -> Result<String> {
+        if let Some(statement) = &self.custom_statement {
+            return Ok(statement.clone());
+        }
+        let select = select_all(&self.captured, self.key.as_ref());
+        let Some(key) = &self.key else { return Ok(select) };
+        let condition = key.between(&self.captured, range.after.as_deref(), range.through.as_deref())?;
+        // Reading the index avoids a sort of the whole table before the first row.
+        Ok(format!(
+            "{select} FORCE INDEX (PRIMARY) WHERE {condition} ORDER BY {}",
+            key.list()
+        ))
+    }
+}
+
+/// Identifies a table in the progress. The names of thousands of tables would make every offset large.
+fn progress_id(id: &TableId) -> u64 {
+    // FNV-1a, which does not change between releases.
+    let bytes = id.namespace.bytes().chain([0]).chain(id.name.bytes());
+    bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
+        (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3)
+    })
+}
+
+/// The tables that the snapshot still has to read, in order.
+pub(super) async fn list(database: &mut Database, progress: &Progress) -> Result<Vec<ListedTable>> {
+    let connection = &mut database.connection;
+    if connection.flavor() == Flavor::MySql && connection.server_version() >= 80_003 {
+        // The cached estimates can be a day old.
+        connection
+            .query("SET SESSION information_schema_stats_expiry = 0")
+            .await?;
+    }
+    let listed = list_tables(database, "table_rows").await?.into_iter();
+    let left = listed.filter(|(id, _)| !progress.is_done(progress_id(id)));
+    let mut tables = left
+        .map(|(id, estimated_rows)| ListedTable { id, estimated_rows })
+        .collect();
+    select_tables(&mut tables, &database.settings.common, |table| {
+        (&table.id, table.estimated_rows)
+    });
+    Ok(tables)
+}
+
+pub(super) async fn plan(
+    database: &mut Database,
+    tables: &[ListedTable],
+    (progress, declared): (&Progress, &Declared),
+    (source, options): (&SchemaRef, &Options),
+) -> Result<Vec<(TablePlan, TableRead)>> {
+    let settings = Arc::clone(&database.settings);
+    let snapshot = &settings.common.snapshot;
+    let ids: Vec<_> = tables.iter().map(|table| table.id.clone()).collect();
+    let estimates: HashMap<_, _> = tables
+        .iter()
+        .map(|table| (&table.id, table.estimated_rows))
+        .collect();
+    let mut reads = Vec::new();
+    for live in describe(&mut database.connection, options, &ids).await? {
+        let captured = Captured::new(declared.definition(&live.definition), &settings, source)?;
+        let name = &live.definition.id;
+        let (id, rows) = (
+            progress_id(name),
+            estimates.get(name).copied().unwrap_or_default(),
+        );
+        let custom_statement = snapshot.overrides.get(&name.to_string()).cloned();
+        let key = RangeKey::primary(&captured, &live)
+            .filter(|_| snapshot.uses_key_ranges && custom_statement.is_none());
+        let signature = key.as_ref().map(|key| key.signature.clone());
+        let ranges = match (
+            signature.as_ref().and_then(|key| progress.ranges_left(id, key)),
+            &key,
+        ) {
+            (Some(left), _) => left.to_vec(),
+            (None, Some(key)) if snapshot.connections > 1 && rows >= MIN_SPLIT_ROWS => {
+                Range::between(bounds(database, &captured, key, rows).await?)
+            }
+            _ => vec![Range::default()],
+        };
+        let plan = TablePlan {
+            id,
+            name: Arc::clone(&captured.layout.name),
+            key: signature,
+            ranges,
+        };
+        reads.push((
+            plan,
+            TableRead {
+                captured,
+                live: live.definition,
+                key,
+                custom_statement,
+                cells: None,
+            },
+        ));
+    }
+    Ok(reads)
+}
+
+/// The keys that split a table into one range for each connection.
+async fn bounds(
+    database: &mut Database,
+    captured: &Captured,
+    key: &RangeKey,
+    rows: i64,
+) -> Result<Vec<Vec<String>>> {
+    let count = i64::try_from(database.settings.common.snapshot.connections).unwrap_or(1);
+    let (table, first) = (quoted(&captured.table.id), &key.names()[0]);
+    if captured.table.columns[key.indexes[0]].type_name.contains("INT") {
+        let span = first_row(
+            database,
+            &format!("SELECT MIN({first}), MAX({first}) FROM {table}"),
+        )
+        .await?;
+        let end = |index| span.as_ref()?.text(index)?.parse::<i128>().ok();
+        if let (Some(low), Some(high)) = (end(0), end(1))
+            && (i128::from(count) * MAX_SPARSENESS..=i128::from(rows) * MAX_SPARSENESS)
+                .contains(&(high - low))
+        {
+            let bound = |part| vec![(low + (high - low) * i128::from(part) / i128::from(count)).to_string()];
+            return Ok((1..count).map(bound).collect());
+        }
+    }
+    let (mut bounds, columns) = (Vec::<Vec<String>>::new(), key.list());
+    for _ in 1..count {
+        let condition = key.between(captured, bounds.last().map(Vec::as_slice), None)?;
+        let sql = format!(
+            "SELECT {columns} FROM {table} FORCE INDEX (PRIMARY) WHERE {condition} ORDER BY {columns} LIMIT 1 OFFSET {}",
+            rows / count
+        );
+        match first_row(database, &sql)
+            .await?
+            .as_ref()
+            .and_then(RangeKey::from_cells)
+        {
+            Some(bound) => bounds.push(bound),
+            None => break,
+        }
+    }
+    Ok(bounds)
+}
+
+/// Splitting is optional, so an error of the statement is left to the reading of the table, which handles it.
+async fn first_row(database: &mut Database, sql: &str) -> Result<Option<TextRow>> {
+    match database.connection.query(sql).await {
+        Ok(mut rows) => Ok(rows.pop()),
+        Err(error) if error.code().is_some() => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}

@@ -1,0 +1,172 @@
+//! The captured tables as they are on the server now, which can differ from their definitions at the stream's position.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use towpath_cdc::TableId;
+use towpath_connect::Result;
+use towpath_mysql_ddl::{Known, Options, TableDef};
+use towpath_mysql_history::{Schemas, read_tables};
+use towpath_mysql_wire::{Connection, Error, TextRow, quote_identifier, quote_literal};
+
+use crate::database::Database;
+
+/// The server's error for a table that was created or rebuilt after the transaction began.
+pub(crate) const TABLE_DEFINITION_CHANGED: u16 = 1412;
+
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct LiveTable {
+    pub(crate) definition: Arc<TableDef>,
+    /// The columns of the primary key. Empty unless its index returns whole values in ascending order.
+    pub(crate) primary_key: Vec<String>,
+    pub(crate) columns: HashMap<String, LiveColumn>,
+}
+
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct LiveColumn {
+    /// The type and the collation, which together decide the order of values.
+    pub(crate) kind: String,
+    pub(crate) is_nullable: bool,
+}
+
+/// The stream's definitions of tables that have not changed since.
+///
+/// The server shows a column that was declared as `BOOLEAN` as `tinyint(1)`, for example, which gives another schema. A
+/// requested snapshot uses the stream's definition, so that the schema of a topic does not alternate.
+#[derive(Default)]
+pub(crate) struct Declared(HashMap<TableId, (Arc<TableDef>, Arc<TableDef>)>);
+
+impl Declared {
+    /// The stream must have passed the end that the binlog had after `live` was read.
+    pub(crate) fn new(live: &[LiveTable], schemas: &Schemas) -> Self {
+        let entry = |LiveTable { definition: live, .. }: &LiveTable| {
+            let Known::Table(declared) = schemas.get(&live.id)? else {
+                return None;
+            };
+            let [own, other] = [live, declared].map(|table| table.columns.iter().map(|column| &column.name));
+            own.eq(other)
+                .then(|| (live.id.clone(), (Arc::clone(live), Arc::clone(declared))))
+        };
+        Self(live.iter().filter_map(entry).collect())
+    }
+
+    /// The definition with which a table's rows are converted.
+    pub(crate) fn definition(&self, live: &Arc<TableDef>) -> Arc<TableDef> {
+        let found = self.0.get(&live.id).filter(|(then, _)| then == live);
+        Arc::clone(found.map_or(live, |(_, declared)| declared))
+    }
+}
+
+pub(crate) fn quoted(id: &TableId) -> String {
+    format!(
+        "{}.{}",
+        quote_identifier(&id.namespace),
+        quote_identifier(&id.name)
+    )
+}
+
+/// A statement that blocks DDL on the table until the transaction ends.
+pub(crate) fn lock_definition(id: &TableId) -> String {
+    format!("SELECT 1 FROM {} LIMIT 0", quoted(id))
+}
+
+pub(crate) fn is_table_missing(error: &Error) -> bool {
+    const UNKNOWN_DATABASE: u16 = 1049;
+    const NO_SUCH_TABLE: u16 = 1146;
+    matches!(error.code(), Some(UNKNOWN_DATABASE | NO_SUCH_TABLE))
+}
+
+/// The captured tables, including signal tables, by name.
+pub(crate) async fn captured_tables(database: &mut Database) -> Result<Vec<TableId>> {
+    Ok(list_tables(database, "0")
+        .await?
+        .into_iter()
+        .map(|(id, _)| id)
+        .collect())
+}
+
+/// The captured tables by name, each with the value of an expression on `information_schema.tables`.
+pub(super) async fn list_tables(database: &mut Database, expression: &str) -> Result<Vec<(TableId, i64)>> {
+    let (settings, connection) = (&database.settings, &mut database.connection);
+    let databases = connection.query("SHOW DATABASES").await?;
+    let is_wanted =
+        |name: &&str| settings.captures_database(name) || settings.common.signals.has_table_in(name);
+    // The server opens every table of the databases that a query does not exclude by name.
+    let query = |name| {
+        format!(
+            "SELECT table_schema, table_name, {expression} FROM information_schema.tables WHERE table_schema = {} AND \
+             table_type IN ('BASE TABLE', 'SYSTEM VERSIONED')",
+            quote_literal(name)
+        )
+    };
+    let queries: Vec<_> = databases
+        .iter()
+        .filter_map(|row| row.text(0))
+        .filter(is_wanted)
+        .map(query)
+        .collect();
+    let mut tables = Vec::new();
+    for rows in connection.query_all(&queries).await? {
+        for row in rows? {
+            let id = TableId {
+                namespace: cell(&row, 0).to_owned(),
+                name: cell(&row, 1).to_owned(),
+            };
+            if settings.captures(&id) {
+                tables.push((id, cell(&row, 2).parse().unwrap_or_default()));
+            }
+        }
+    }
+    tables.sort();
+    tables.dedup_by(|a, b| a.0 == b.0);
+    Ok(tables)
+}
+
+/// Omits the tables that do not exist.
+pub(crate) async fn describe(
+    connection: &mut Connection,
+    options: &Options,
+    ids: &[TableId],
+) -> Result<Vec<LiveTable>> {
+    let definitions = read_tables(connection, options, ids).await?;
+    let queries = |table: &Arc<TableDef>| {
+        ["INDEX", "FULL COLUMNS"].map(|what| format!("SHOW {what} FROM {}", quoted(&table.id)))
+    };
+    let queries: Vec<_> = definitions.iter().flat_map(queries).collect();
+    let mut results = connection.query_all(&queries).await?.into_iter();
+    let mut next = || match results.next() {
+        Some(Err(error)) if is_table_missing(&error) => Ok(Vec::new()),
+        result => result.unwrap_or(Ok(Vec::new())),
+    };
+    let mut tables = Vec::new();
+    for definition in definitions {
+        let (mut key, columns) = (next()?, next()?);
+        key.retain(|part| cell(part, 2) == "PRIMARY");
+        if key
+            .iter()
+            .any(|part| cell(part, 5) != "A" || !cell(part, 7).is_empty())
+        {
+            key.clear();
+        }
+        let column = |row: &TextRow| {
+            let kind = format!("{} {}", cell(row, 1), cell(row, 2));
+            (
+                cell(row, 0).to_owned(),
+                LiveColumn {
+                    kind,
+                    is_nullable: cell(row, 3) == "YES",
+                },
+            )
+        };
+        tables.push(LiveTable {
+            definition,
+            primary_key: key.iter().map(|part| cell(part, 4).to_owned()).collect(),
+            columns: columns.iter().map(column).collect(),
+        });
+    }
+    Ok(tables)
+}
+
+fn cell(row: &TextRow, index: usize) -> &str {
+    row.text(index).unwrap_or_default()
+}

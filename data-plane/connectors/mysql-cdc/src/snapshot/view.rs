@@ -1,0 +1,146 @@
+//! Starts the transactions of a snapshot, and finds the binlog position and the definitions that belong to them.
+
+use std::sync::Arc;
+
+use tokio::time::Instant;
+use towpath_connect::{ConnectorError, Result};
+use towpath_mysql_ddl::TableDef;
+use towpath_mysql_history::{Definitions, Schemas, read_tables};
+use towpath_mysql_wire::{Connection, Flavor, LogPosition};
+
+use super::barrier::{Barrier, visible_position};
+use super::lock::{Lock, Locking, Scope, limit_lock_waits};
+use super::tables::captured_tables;
+use crate::database::Database;
+use crate::settings::Settings;
+
+pub(crate) const REPEATABLE_READ: &str = "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ";
+/// Releases the metadata locks of the tables that have been read, which would block DDL until the snapshot ends.
+pub(super) const RELEASE_TABLES: &str = "ROLLBACK TO SAVEPOINT unlocked";
+
+/// Connections whose transactions see everything before the stream's position.
+pub(crate) struct View {
+    pub(super) connections: Vec<Connection>,
+    pub(super) lock: Option<Lock>,
+}
+
+impl View {
+    async fn connect(settings: &Settings, count: usize) -> Result<Self> {
+        let mut connections = Vec::new();
+        for _ in 0..count {
+            let mut connection = Connection::open(&settings.connection).await?;
+            connection.query(REPEATABLE_READ).await?;
+            // One connection can queue behind DDL that waits for another one. The server cannot detect that deadlock.
+            connection
+                .query(&limit_lock_waits(settings.common.snapshot.lock_timeout))
+                .await?;
+            connections.push(connection);
+        }
+        Ok(Self {
+            connections,
+            lock: None,
+        })
+    }
+
+    async fn begin(&mut self) -> Result<()> {
+        for connection in &mut self.connections {
+            connection
+                .query("START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY")
+                .await?;
+            connection.query("SAVEPOINT unlocked").await?;
+        }
+        Ok(())
+    }
+
+    /// The current state, for a position that is known to be visible.
+    pub(crate) async fn current(database: &mut Database) -> Result<Self> {
+        let settings = Arc::clone(&database.settings);
+        let mut view = Self::connect(&settings, settings.common.snapshot.connections.max(1)).await?;
+        if settings.locking == Locking::Extended {
+            view.lock = Lock::acquire(&settings, &captured_tables(database).await?).await?;
+        }
+        view.begin().await?;
+        Ok(view)
+    }
+
+    /// Takes a new position. Unless the mode is `extended`, the lock has been released when this returns.
+    pub(crate) async fn at_new_position(
+        database: &mut Database,
+        schemas: &Schemas,
+        reads_rows: bool,
+    ) -> Result<(Self, LogPosition, Definitions)> {
+        let settings = Arc::clone(&database.settings);
+        let count = if reads_rows {
+            settings.common.snapshot.connections.max(1)
+        } else {
+            0
+        };
+        let mut view = Self::connect(&settings, count).await?;
+        let before = captured_definitions(database, schemas).await?;
+        settings.common.check_table_count(before.len())?;
+        let tables: Vec<_> = before.iter().map(|table| table.id.clone()).collect();
+        let mut lock = Lock::acquire(&settings, &tables).await?;
+        let scope = lock.as_ref().map(|lock| lock.scope);
+        let position = view
+            .begin_at_log_end(database, matches!(scope, Some(Scope::Server | Scope::Tables)))
+            .await?;
+        let definitions = schemas.show_server(&mut database.connection).await?;
+        if matches!(scope, None | Some(Scope::Tables))
+            && captured_definitions(database, schemas).await? != before
+        {
+            return Err(ConnectorError::retriable(
+                "a captured table was created, altered or dropped while the snapshot read the definitions; starting again",
+            ));
+        }
+        if let Some(lock) = &mut lock {
+            lock.check().await?;
+        }
+        match lock {
+            Some(lock) if !(reads_rows && settings.locking == Locking::Extended) => lock.release().await,
+            kept => view.lock = kept,
+        }
+        Ok((view, position, definitions))
+    }
+
+    /// The position is never ahead of what the transactions see. It can be behind unless commits are blocked, and the
+    /// stream then repeats some changes.
+    async fn begin_at_log_end(
+        &mut self,
+        database: &mut Database,
+        blocks_commits: bool,
+    ) -> Result<LogPosition> {
+        let mut position = database.snapshot_position().await?;
+        if blocks_commits || position.file.is_empty() {
+            self.begin().await?;
+        } else if database.connection.flavor() == Flavor::MariaDb && !self.connections.is_empty() {
+            self.begin().await?;
+            (position.file, position.position) = visible_position(&mut self.connections[0]).await?;
+            if position.gtids.is_some() {
+                position.gtids = database
+                    .connection
+                    .mariadb_gtids_at(&position.file, position.position)
+                    .await?;
+            }
+        } else {
+            let timeout = database.settings.common.snapshot.lock_timeout;
+            let mut barrier = Barrier::at_log_end(database).await?;
+            if !barrier
+                .wait(&mut database.connection, Instant::now() + timeout)
+                .await?
+            {
+                return Err(ConnectorError::retriable(format!(
+                    "logged transactions did not commit within `snapshot.lock.timeout.ms` ({} ms), so the snapshot cannot \
+                     start yet; check whether the server waits for a semi-synchronous replica",
+                    timeout.as_millis()
+                )));
+            }
+            self.begin().await?;
+        }
+        Ok(position)
+    }
+}
+
+async fn captured_definitions(database: &mut Database, schemas: &Schemas) -> Result<Vec<Arc<TableDef>>> {
+    let tables = captured_tables(database).await?;
+    read_tables(&mut database.connection, schemas.options(), &tables).await
+}

@@ -1,0 +1,175 @@
+//! The phases in which a capture reads an initial or a blocking snapshot.
+
+use std::mem;
+use std::sync::Arc;
+
+use tokio::time::Instant;
+use towpath_cdc::snapshot::Progress;
+use towpath_cdc::{Batch, Marker};
+use towpath_connect::{OffsetMap, Result};
+use tracing::{info, warn};
+
+use super::{Capture, Pending, Phase};
+use crate::database::Database;
+use crate::position::Position;
+use crate::records::Origin;
+use crate::settings::Settings;
+use crate::snapshot::tables::Declared;
+use crate::snapshot::{Output, Snapshot, View};
+use crate::stream::Stream;
+use crate::stream::start::{self, Gap};
+
+/// Whether the task will stream from the stored position. An unfinished snapshot keeps its position once its definitions
+/// have been stored and emitted, which the progress shows.
+pub(super) fn keeps_position(stored: &OffsetMap, reads_rows: bool) -> bool {
+    match Progress::from_offset(stored) {
+        Some(_) => Progress::is_stored(stored),
+        None => !reads_rows,
+    }
+}
+
+impl Capture {
+    /// Starts or resumes the initial snapshot.
+    pub(super) async fn start_snapshot(&mut self, database: &mut Database) -> Result<()> {
+        if !matches!(self.pending, Some(Pending::Snapshot))
+            && let Some(Gap(reason)) = self.find_gap(database).await?
+        {
+            warn!(
+                reason,
+                "the position of the unfinished snapshot is unavailable; starting over, and the deletes since then are lost"
+            );
+            self.snapshot = self.snapshot.as_ref().map(|_| Progress::default());
+            self.pending = Some(Pending::Snapshot);
+        }
+        let view = match (&self.pending, &self.snapshot) {
+            (Some(Pending::Snapshot), _) => Some(self.take_position(database).await?),
+            (_, Some(_)) => Some(View::current(database).await?),
+            (_, None) => None,
+        };
+        self.records.origin = Origin::of_snapshot(&self.records.position);
+        self.phase = match view.zip(self.snapshot.as_ref()) {
+            Some((view, progress)) => {
+                let (plan, state) = ((progress, &Declared::default()), (&self.records, &self.schemas));
+                Phase::Snapshot(Box::new(
+                    Snapshot::start(database, view, plan, state, &self.metrics).await?,
+                ))
+            }
+            None => Phase::Definitions,
+        };
+        Ok(())
+    }
+
+    /// Checks that the stream will be able to start, before a snapshot resumes that can take hours.
+    async fn find_gap(&mut self, database: &mut Database) -> Result<Option<Gap>> {
+        if !self.settings.common.snapshot.mode.streams {
+            return Ok(None);
+        }
+        let stream = match start::find(database, &self.records.position).await? {
+            Ok(start) => Stream::start(&self.settings, start, &self.records).await?,
+            Err(gap) => Err(gap),
+        };
+        match stream {
+            Ok(stream) => stream.close().await,
+            Err(gap) => return Ok(Some(gap)),
+        }
+        Ok(None)
+    }
+
+    async fn take_position(&mut self, database: &mut Database) -> Result<View> {
+        let (view, position, shown) =
+            View::at_new_position(database, &self.schemas, self.snapshot.is_some()).await?;
+        self.records.position = Position::at(position);
+        let mut offset = self.records.position.to_offset();
+        Progress::mark(self.settings.common.modes.release, &mut offset);
+        self.definitions = self.schemas.store_server(&shown, &offset).await?.into();
+        self.tables.refresh(&self.schemas);
+        self.pending = None;
+        Ok(view)
+    }
+
+    /// Starts or resumes the first blocking snapshot. The stream must have stopped at a position that queries see.
+    pub(super) async fn start_blocking(&mut self, declared: &Declared) -> Result<()> {
+        let (mut settings, records) = (Settings::clone(&self.settings), &mut self.records);
+        let progress = records
+            .requests
+            .start_blocking(&mut settings.common.snapshot, &mut records.notifier)?;
+        records.origin = Origin::of_snapshot(&records.position);
+        let mut database = Database::open(&Arc::new(settings)).await?;
+        let (view, state) = (View::current(&mut database).await?, (&*records, &self.schemas));
+        let snapshot =
+            Snapshot::start(&mut database, view, (&progress, declared), state, &self.metrics).await?;
+        if progress == Progress::default() {
+            self.definitions = self
+                .schemas
+                .show_tables(&mut database.connection, &snapshot.tables())
+                .await?
+                .into();
+        }
+        database.connection.close().await;
+        self.phase = Phase::Blocking(Box::new(snapshot));
+        Ok(())
+    }
+
+    pub(super) fn end_blocking(&mut self, outcome: Result<()>) -> Result<()> {
+        self.definitions.clear();
+        self.records
+            .requests
+            .end_blocking(outcome, &mut self.records.notifier)
+    }
+
+    pub(super) async fn read_snapshot(&mut self, batch: &mut Batch, deadline: Instant) -> Result<()> {
+        // Every row follows all schema change events, so its offset can already let the snapshot resume.
+        let mut offset = self.records.offset();
+        if let Some(progress) = &self.snapshot {
+            progress.store(self.settings.common.modes.release, &[], &mut offset);
+        }
+        self.records.notifier.flush(batch)?;
+        let mut output = Output {
+            records: &mut self.records,
+            schemas: &self.schemas,
+            definitions: &mut self.definitions,
+            batch,
+        };
+        match &mut self.phase {
+            Phase::Snapshot(snapshot) => {
+                let outcome = snapshot.read(output, &offset, deadline).await;
+                self.snapshot = Some(snapshot.progress());
+                snapshot.report(&self.metrics, &mut self.records.notifier);
+                if outcome? {
+                    self.finish_snapshot(batch).await?;
+                }
+            }
+            Phase::Blocking(snapshot) => {
+                let outcome = snapshot.read(output, &offset, deadline).await;
+                self.records.requests.save_blocking(&snapshot.progress());
+                snapshot.report(&self.metrics, &mut self.records.notifier);
+                if !matches!(outcome, Ok(false)) {
+                    self.end_blocking(outcome.map(drop))?;
+                    self.metrics.complete_snapshot();
+                    mem::replace(&mut self.phase, Phase::Disconnected).close().await;
+                }
+            }
+            _ => {
+                if output.emit_definitions()? {
+                    output.emit_definition(Marker::Last)?;
+                    self.metrics.start_snapshot(Vec::new(), 0, 0);
+                    self.finish_snapshot(batch).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn finish_snapshot(&mut self, batch: &mut Batch) -> Result<()> {
+        info!("the snapshot is complete");
+        self.metrics.complete_snapshot();
+        self.records.notifier.snapshot("COMPLETED");
+        (self.snapshot, self.is_in_snapshot) = (None, false);
+        self.delayed_until = Instant::now() + self.settings.common.snapshot.streaming_delay;
+        if let Some(heartbeats) = &mut self.heartbeats {
+            batch.push(heartbeats.beat()?);
+        }
+        mem::replace(&mut self.phase, Phase::Disconnected).close().await;
+        Ok(())
+    }
+}
