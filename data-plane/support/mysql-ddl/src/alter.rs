@@ -4,7 +4,7 @@
 //! `AFTER` and new indexes name columns of the new one. Attributes and the choice of the key follow Debezium, which
 //! applies one clause after another.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use crate::clause::{Action, Alteration, Clause, Place};
 use crate::column::Column;
@@ -34,9 +34,13 @@ struct Editor {
     slots: Vec<Slot>,
     old_names: Names,
     added_names: Names,
+    /// The names that clauses have declared, even skipped ones. MariaDB's `IF NOT EXISTS` takes them for existing.
+    declared_names: HashSet<String>,
     new_names: Names,
     order: Vec<usize>,
     key: Vec<usize>,
+    /// Whether a clause has set the key.
+    has_new_key: bool,
 }
 
 impl Editor {
@@ -61,8 +65,10 @@ impl Editor {
                 .filter_map(|name| find(&old_names, name))
                 .collect(),
             order: (0..table.columns.len()).collect(),
+            has_new_key: false,
             old_names,
             added_names: Names::new(),
+            declared_names: HashSet::new(),
             new_names: Names::new(),
         }
     }
@@ -70,8 +76,14 @@ impl Editor {
     /// Finds or creates the slot that a clause is about. The inner `None` means that the server skips the clause.
     fn bind(&mut self, name: &str, action: &Action, is_conditional: bool) -> Option<Option<usize>> {
         let (old, added) = (find(&self.old_names, name), find(&self.added_names, name));
+        let is_redeclared = match action {
+            Action::Add(column, _) | Action::Replace { column, .. } => {
+                !self.declared_names.insert(column.definition.name.to_lowercase())
+            }
+            _ => false,
+        };
         if let Action::Add(..) = action {
-            if is_conditional && old.or(added).is_some() {
+            if is_conditional && (old.is_some() || is_redeclared) {
                 return Some(None);
             }
             let index = self.slots.len();
@@ -158,6 +170,11 @@ impl Editor {
         Some(bound)
     }
 
+    fn set_key(&mut self, key: Vec<usize>) {
+        self.key = key;
+        self.has_new_key = true;
+    }
+
     fn define(&mut self, index: usize, column: Column, keeps_attributes: bool) -> Option<()> {
         let slot = self.slots.get_mut(index)?;
         let mut new = column.definition;
@@ -171,7 +188,7 @@ impl Editor {
         }
         slot.definition = Some(new);
         if column.is_primary_key || (column.is_unique && self.key.is_empty()) {
-            self.key = vec![index];
+            self.set_key(vec![index]);
         }
         Some(())
     }
@@ -205,7 +222,7 @@ impl Editor {
     }
 
     fn set_primary_key(&mut self, parts: &KeyParts) -> Option<()> {
-        self.key = self.key_slots(parts)?;
+        self.set_key(self.key_slots(parts)?);
         for index in &self.key {
             if let Some(column) = self
                 .slots
@@ -232,24 +249,25 @@ impl Editor {
         };
         let key = self.key_slots(parts).unwrap_or_default();
         if self.key.is_empty() && key.len() == parts.len() && key.iter().all(is_required) {
-            self.key = key;
+            self.set_key(key);
         }
     }
 
     fn apply(&mut self, clauses: Vec<Clause>) -> Option<()> {
         let bound = self.lay_out(&clauses)?;
-        let old_key = self.key.clone();
         for (clause, index) in clauses.into_iter().zip(bound) {
             match (clause, index) {
                 (Clause::Column { action, .. }, Some(index)) => self.edit(index, action)?,
-                (Clause::PrimaryKey { parts, if_not_exists }, _) if !if_not_exists || self.key.is_empty() => {
-                    self.set_primary_key(&parts)?;
+                (Clause::PrimaryKey { parts, if_not_exists }, _) => {
+                    if !if_not_exists {
+                        self.set_primary_key(&parts)?;
+                    } else if self.key.is_empty() {
+                        self.set_key(self.key_slots(&parts)?);
+                    }
                 }
                 (Clause::Unique(parts), _) => self.offer_unique(&parts),
                 // The clause drops the old key, even if it follows the clause that adds a new one.
-                (Clause::DropPrimaryKey, _) if self.key.iter().all(|index| old_key.contains(index)) => {
-                    self.key.clear();
-                }
+                (Clause::DropPrimaryKey, _) if !self.has_new_key => self.key.clear(),
                 _ => {}
             }
         }

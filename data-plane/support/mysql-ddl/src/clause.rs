@@ -130,6 +130,7 @@ fn strip_attributes(column: &mut Column) {
     definition.is_generated = column.is_serial;
     definition.comment = None;
     column.is_primary_key = false;
+    column.is_unique = false;
 }
 
 /// Reads a column. In `ALTER TABLE`, Debezium's MySQL parser does not take a `UNIQUE` column for the key.
@@ -154,10 +155,14 @@ fn add(cursor: &mut Cursor<'_>, clauses: &mut Vec<Clause>) -> Option<()> {
         clauses.push(Clause::add(column, place(cursor)?, is_conditional));
         return Some(());
     }
-    for mut element in element::parse_list(cursor)? {
+    let mut elements = element::parse_list(cursor)?;
+    if !cursor.dialect.is_legacy {
+        // Debezium's MySQL parser sees the list's indexes before its columns.
+        elements.sort_by_key(|element| matches!(element, Element::Column(_)));
+    }
+    for mut element in elements {
         if let (Element::Column(column), false) = (&mut element, cursor.dialect.is_legacy) {
             strip_attributes(column);
-            column.is_unique = false;
         }
         clauses.push(Clause::add(element, None, is_conditional));
     }

@@ -51,7 +51,7 @@ pub(crate) fn is_type(word: &str) -> bool {
     jdbc_type(word).is_some()
 }
 
-/// Reads the first word of a type, and replaces the types that MariaDB's compatibility modes redefine.
+/// Reads the first word of a type, and replaces the types that depend on `sql_mode`.
 fn first_word(cursor: &mut Cursor<'_>) -> Option<String> {
     let (mut is_oracle, mut is_maxdb) = (
         cursor.dialect.has_oracle_types(),
@@ -66,6 +66,8 @@ fn first_word(cursor: &mut Cursor<'_>) -> Option<String> {
     }
     let word = word.text.to_ascii_uppercase();
     let replacement = match word.as_str() {
+        // Debezium always takes `REAL` for 32 bits, and so rounds the values.
+        "REAL" if !cursor.dialect.real_is_float() => "DOUBLE",
         "DATE" if is_oracle => "DATETIME",
         "TIMESTAMP" if is_maxdb => "DATETIME",
         "VARCHAR2" if is_oracle => "VARCHAR",
@@ -124,7 +126,7 @@ fn dimensions(cursor: &mut Cursor<'_>, column: &mut ColumnDef) -> Option<()> {
     }
     match column.jdbc_type {
         jdbc::DECIMAL | jdbc::NUMERIC => {
-            column.length = column.length.filter(|length| *length > 0).or(Some(10));
+            column.length = column.length.or(Some(10));
             column.scale = column.scale.or(Some(0));
         }
         jdbc::BIT | jdbc::NCHAR => column.length = column.length.or(Some(1)),
@@ -171,13 +173,7 @@ fn signedness(cursor: &mut Cursor<'_>, column: &mut ColumnDef) {
     let start = cursor.at;
     while cursor.eat_any(&["SIGNED", "UNSIGNED", "ZEROFILL"]) {}
     let has = |word: &str| cursor.since(start).iter().any(|token| token.is(word));
-    let is_integer = matches!(
-        column.jdbc_type,
-        jdbc::TINYINT | jdbc::SMALLINT | jdbc::INTEGER | jdbc::BIGINT
-    );
-    // `ZEROFILL` implies `UNSIGNED`, which the legacy parser overlooks. That matters only for integers.
-    let is_unsigned = has("UNSIGNED") || (has("ZEROFILL") && (is_integer || !cursor.dialect.is_legacy));
-    if is_unsigned {
+    if has("UNSIGNED") || has("ZEROFILL") {
         column.type_name.push_str(" UNSIGNED");
     } else if has("SIGNED") {
         column.type_name.push_str(" SIGNED");
@@ -229,8 +225,6 @@ pub(crate) fn parse(cursor: &mut Cursor<'_>) -> Option<ColumnDef> {
     let type_name = first_word(cursor)?;
     let jdbc_type = match jdbc_type(&type_name)? {
         jdbc::TINYINT if !cursor.dialect.has_tinyint => jdbc::SMALLINT,
-        // Debezium always takes `REAL` for 32 bits, and so rounds the values.
-        jdbc::REAL if !cursor.dialect.real_is_float() => jdbc::DOUBLE,
         other => other,
     };
     let mut column = ColumnDef {

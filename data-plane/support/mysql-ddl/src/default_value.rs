@@ -68,7 +68,10 @@ fn word(cursor: &mut Cursor<'_>) -> Option<DefaultValue> {
     }
     let word = cursor.take(&[Kind::Word, Kind::QuotedName])?;
     let next = cursor.peek().map(|token| token.kind);
-    if word.is("NULL") {
+    if word.kind == Kind::QuotedName && is_legacy && !cursor.is_at_any(&[".", "("]) {
+        // The legacy parser takes the name of a column for a string.
+        return Some(DefaultValue::Literal(word.text.to_owned()));
+    } else if word.is("NULL") {
         return Some(DefaultValue::Null);
     } else if word.is_any(&["TRUE", "FALSE"]) {
         return Some(DefaultValue::Literal(word.text.to_owned()));
@@ -120,8 +123,13 @@ pub(crate) fn parse(cursor: &mut Cursor<'_>) -> Option<DefaultValue> {
             DefaultValue::Computed
         }
         Kind::Symbol => {
+            let is_sequence = cursor.is_at_any(&["( NEXT VALUE", "( PREVIOUS VALUE"]);
             cursor.skip_parentheses()?;
-            DefaultValue::Computed
+            if is_sequence {
+                DefaultValue::Ignored
+            } else {
+                DefaultValue::Computed
+            }
         }
         _ => word(cursor)?,
     };

@@ -19,6 +19,8 @@ mod element;
 mod lexer;
 mod model;
 mod statement;
+#[cfg(test)]
+mod tests;
 mod text;
 
 pub use catalog::Catalog;
