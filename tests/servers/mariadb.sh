@@ -13,9 +13,10 @@ fetch() {
     need_command mariadb mariadb-client-core
 }
 
+# A server that starts deletes the temporary tables in its `tmpdir`, so servers must not share one.
 prepare() {
     if is_root; then chown nobody "$data"; fi
-    "${unprivileged[@]}" mariadb-install-db --no-defaults --datadir="$data/db" \
+    "${unprivileged[@]}" mariadb-install-db --no-defaults --datadir="$data/db" --tmpdir="$data" \
         --auth-root-authentication-method=normal --skip-test-db --skip-name-resolve --innodb-log-file-size=16M
 }
 
@@ -23,7 +24,7 @@ launch() {
     command=(
         "${unprivileged[@]}" "$(command -v mariadbd)" --no-defaults --datadir="$data/db"
         --socket=socket --pid-file="$data/pid" --port="$(port main)" --bind-address=127.0.0.1 --skip-name-resolve
-        --character-set-server=utf8mb4
+        --tmpdir="$data" --character-set-server=utf8mb4
         --server-id="$server_id" --log-bin=binlog --binlog-format=ROW --binlog-row-image=FULL --binlog-row-metadata=FULL
         --gtid-strict-mode=ON --log-slave-updates --relay-log=relay
         --innodb-buffer-pool-size=64M --innodb-log-file-size=16M --innodb-flush-log-at-trx-commit=2 --sync-binlog=0

@@ -26,7 +26,8 @@ install_mysql() { # FOLDER
 
 # Deleting auto.cnf gives each copy a UUID of its own.
 initialize() { # INSTALLATION DATA_FOLDER OPTION...
-    "$1/bin/mysqld" "${mysql_options[@]}" --basedir="$1" --datadir="$2" --initialize-insecure "${@:3}" && rm "$2/auto.cnf"
+    "$1/bin/mysqld" "${mysql_options[@]}" --basedir="$1" --datadir="$2" --tmpdir="${2%/*}" --initialize-insecure "${@:3}" &&
+        rm "$2/auto.cnf"
 }
 
 prepare() {
@@ -50,7 +51,7 @@ launch() {
     command=(
         "$mysql_home/env/bin/mysqld" "${mysql_options[@]}" --basedir="$mysql_home/env" --datadir="$data/db"
         --socket=socket --pid-file="$data/pid" --port="$(port main)" --bind-address=127.0.0.1 --secure-file-priv=NULL
-        --max-connections=300 --server-id="$server_id" --log-bin=binlog --relay-log=relay
+        --tmpdir="$data" --max-connections=300 --server-id="$server_id" --log-bin=binlog --relay-log=relay
         --gtid-mode=ON --enforce-gtid-consistency=ON "${further_options[@]}"
     )
     if [[ ! -e $dir/populated ]]; then command+=(--init-file="$data/root.sql"); fi
