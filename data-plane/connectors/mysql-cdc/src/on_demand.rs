@@ -182,10 +182,14 @@ impl OnDemand {
                 .unwrap_or_else(Instant::now);
             if !barrier.wait(&mut database.connection, deadline).await? {
                 if step.began.elapsed() >= BARRIER_TIMEOUT {
-                    warn!(
-                        "the snapshot is waiting for logged transactions to commit; check whether the server waits for a semi-synchronous replica"
-                    );
-                    (self.step, self.retry_at) = (None, Instant::now() + RETRY_DELAY);
+                    if barrier.awaits_xa() {
+                        warn!("the snapshot is waiting for the prepared transactions in `XA RECOVER` to end");
+                    } else {
+                        warn!(
+                            "the snapshot is waiting for logged transactions to commit; check whether the server waits for a semi-synchronous replica"
+                        );
+                    }
+                    (self.step, self.retry_at) = (None, Instant::now() + BARRIER_TIMEOUT * 2);
                 }
                 return Ok(false);
             }

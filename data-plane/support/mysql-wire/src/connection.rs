@@ -128,6 +128,10 @@ impl Connection {
                 sql.extend([", ", name, " = 0"]);
             }
         }
+        if self.flavor == Flavor::MySql && self.server_version >= 80_030 {
+            // The binlog has a generated invisible primary key, so the table's definition must have it too.
+            sql.push_str(", show_gipk_in_create_table_and_information_schema = ON");
+        }
         self.query(&sql).await.map(drop)
     }
 

@@ -1,11 +1,13 @@
 //! Waits until queries see everything that has been logged.
 //!
 //! The server writes a transaction to the binlog, and sends it to replicas, before it commits it in the storage engine.
-//! Semi-synchronous replication can hold a transaction in that state for a long time.
+//! Semi-synchronous replication can hold a transaction in that state for a long time. The rows of an XA transaction are
+//! even logged when it is prepared.
 
 use std::cmp::Ordering;
 use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::time::{Instant, sleep_until};
 use towpath_connect::{ConnectorError, Result};
 use towpath_mysql_wire::{Connection, Flavor, LogPosition, TextRow, quote_literal};
@@ -22,6 +24,8 @@ pub(crate) struct Barrier {
     /// The number of transactions between `end` and `counted_to`.
     later: usize,
     counted_to: u64,
+    /// The XA transactions that are awaited. `None` until all commits are visible.
+    prepared: Option<Vec<Bytes>>,
     pause: Duration,
 }
 
@@ -31,6 +35,7 @@ impl Barrier {
         Ok(Self {
             counted_to: end.position,
             later: 0,
+            prepared: None,
             pause: Duration::from_millis(1),
             end,
         })
@@ -48,10 +53,24 @@ impl Barrier {
         Ok(true)
     }
 
+    /// Whether only prepared XA transactions keep the barrier from being passed.
+    pub(crate) fn awaits_xa(&self) -> bool {
+        self.prepared.is_some()
+    }
+
+    async fn is_passed(&mut self, connection: &mut Connection) -> Result<bool> {
+        if self.prepared.is_none() && !self.are_commits_visible(connection).await? {
+            return Ok(false);
+        }
+        let mut prepared = prepared_transactions(connection).await?;
+        prepared.retain(|id| self.prepared.as_ref().is_none_or(|awaited| awaited.contains(id)));
+        Ok(self.prepared.insert(prepared).is_empty())
+    }
+
     /// MySQL does not report a visible position, but it counts the transactions that are logged and not yet committed.
     /// They commit in the order of the binlog, so they are the last ones in it. This needs neither GTIDs nor a moment
     /// without commits.
-    async fn is_passed(&mut self, connection: &mut Connection) -> Result<bool> {
+    async fn are_commits_visible(&mut self, connection: &mut Connection) -> Result<bool> {
         if connection.flavor() == Flavor::MariaDb {
             let (file, position) = visible_position(connection).await?;
             return Ok(compare(&file, position, &self.end).is_ge());
@@ -105,8 +124,20 @@ pub(crate) fn compare(file: &str, position: u64, other: &LogPosition) -> Orderin
     (file.len(), file, position).cmp(&(other.file.len(), other.file.as_str(), other.position))
 }
 
-/// The position up to which MariaDB shows transactions to this session's consistent snapshot, or else to new queries.
-pub(super) async fn visible_position(connection: &mut Connection) -> Result<(String, u64)> {
+/// The ids of the prepared XA transactions. MySQL 8 lists them only for a user with `XA_RECOVER_ADMIN`.
+pub(super) async fn prepared_transactions(connection: &mut Connection) -> Result<Vec<Bytes>> {
+    match connection.query("XA RECOVER").await {
+        Ok(rows) => Ok(rows
+            .iter()
+            .map(|row| Bytes::copy_from_slice(row.buffer()))
+            .collect()),
+        Err(error) if error.is_transient() => Err(error.into()),
+        Err(_) => Ok(Vec::new()),
+    }
+}
+
+/// The position up to which MariaDB shows transactions to new queries.
+async fn visible_position(connection: &mut Connection) -> Result<(String, u64)> {
     let rows = connection
         .query("SHOW SESSION STATUS LIKE 'binlog_snapshot_%'")
         .await?;

@@ -6,9 +6,9 @@ use tokio::time::Instant;
 use towpath_connect::{ConnectorError, Result};
 use towpath_mysql_ddl::TableDef;
 use towpath_mysql_history::{Definitions, Schemas, read_tables};
-use towpath_mysql_wire::{Connection, Flavor, LogPosition};
+use towpath_mysql_wire::{Connection, LogPosition};
 
-use super::barrier::{Barrier, visible_position};
+use super::barrier::{Barrier, prepared_transactions};
 use super::lock::{Lock, Locking, Scope, limit_lock_waits};
 use super::tables::captured_tables;
 use crate::database::Database;
@@ -79,11 +79,16 @@ impl View {
         let before = captured_definitions(database, schemas).await?;
         settings.common.check_table_count(before.len())?;
         let tables: Vec<_> = before.iter().map(|table| table.id.clone()).collect();
+        let keeps_lock = reads_rows && settings.locking == Locking::Extended;
         let mut lock = Lock::acquire(&settings, &tables).await?;
         let scope = lock.as_ref().map(|lock| lock.scope);
-        let position = view
-            .begin_at_log_end(database, matches!(scope, Some(Scope::Server | Scope::Tables)))
-            .await?;
+        let position = database.snapshot_position().await?;
+        // No commit is in progress under these locks, but an XA transaction can be prepared.
+        let is_exact = matches!(scope, Some(Scope::Server | Scope::Tables))
+            && (keeps_lock || prepared_transactions(&mut database.connection).await?.is_empty());
+        if is_exact {
+            view.begin().await?;
+        }
         let definitions = schemas.show_server(&mut database.connection).await?;
         if matches!(scope, None | Some(Scope::Tables))
             && captured_definitions(database, schemas).await? != before
@@ -96,48 +101,40 @@ impl View {
             lock.check().await?;
         }
         match lock {
-            Some(lock) if !(reads_rows && settings.locking == Locking::Extended) => lock.release().await,
+            Some(lock) if !keeps_lock => lock.release().await,
             kept => view.lock = kept,
+        }
+        if !is_exact {
+            if !position.file.is_empty() {
+                await_visibility(database).await?;
+            }
+            view.begin().await?;
         }
         Ok((view, position, definitions))
     }
+}
 
-    /// The position is never ahead of what the transactions see. It can be behind unless commits are blocked, and the
-    /// stream then repeats some changes.
-    async fn begin_at_log_end(
-        &mut self,
-        database: &mut Database,
-        blocks_commits: bool,
-    ) -> Result<LogPosition> {
-        let mut position = database.snapshot_position().await?;
-        if blocks_commits || position.file.is_empty() {
-            self.begin().await?;
-        } else if database.connection.flavor() == Flavor::MariaDb && !self.connections.is_empty() {
-            self.begin().await?;
-            (position.file, position.position) = visible_position(&mut self.connections[0]).await?;
-            if position.gtids.is_some() {
-                position.gtids = database
-                    .connection
-                    .mariadb_gtids_at(&position.file, position.position)
-                    .await?;
-            }
-        } else {
-            let timeout = database.settings.common.snapshot.lock_timeout;
-            let mut barrier = Barrier::at_log_end(database).await?;
-            if !barrier
-                .wait(&mut database.connection, Instant::now() + timeout)
-                .await?
-            {
-                return Err(ConnectorError::retriable(format!(
-                    "logged transactions did not commit within `snapshot.lock.timeout.ms` ({} ms), so the snapshot cannot \
-                     start yet; check whether the server waits for a semi-synchronous replica",
-                    timeout.as_millis()
-                )));
-            }
-            self.begin().await?;
-        }
-        Ok(position)
+/// Waits until queries see everything that has been logged. They can then also see later changes, which the stream repeats.
+async fn await_visibility(database: &mut Database) -> Result<()> {
+    let timeout = database.settings.common.snapshot.lock_timeout;
+    let mut barrier = Barrier::at_log_end(database).await?;
+    if barrier
+        .wait(&mut database.connection, Instant::now() + timeout)
+        .await?
+    {
+        return Ok(());
     }
+    if barrier.awaits_xa() {
+        tracing::warn!(
+            "the snapshot starts without the prepared transactions in `XA RECOVER`; if they change captured tables, backfill those after the commit"
+        );
+        return Ok(());
+    }
+    Err(ConnectorError::retriable(format!(
+        "logged transactions did not commit within `snapshot.lock.timeout.ms` ({} ms), so the snapshot cannot start yet; \
+         check whether the server waits for a semi-synchronous replica",
+        timeout.as_millis()
+    )))
 }
 
 async fn captured_definitions(database: &mut Database, schemas: &Schemas) -> Result<Vec<Arc<TableDef>>> {
