@@ -27,6 +27,8 @@ pub(crate) async fn find(database: &mut Database, position: &Position) -> Result
         .gtids
         .as_ref()
         .filter(|set| !set.is_empty() && !settings.gtids.is_ignored);
+    // This is read first, because a transaction moves from here to the executed ones.
+    let committing = committing(database).await?;
     let (Some(stored), Some(executed)) = (stored, database.log_position().await?.gtids) else {
         return Ok(Ok(Start::File {
             name: position.file.to_string(),
@@ -38,7 +40,7 @@ pub(crate) async fn find(database: &mut Database, position: &Position) -> Result
         set
     };
     let wanted = admitted(stored.clone());
-    let missing = wanted.subtract(&executed);
+    let missing = wanted.subtract(&executed).subtract(&committing);
     if !missing.is_empty() && missing == wanted {
         return Ok(Err(Gap(format!(
             "it does not have the offset's transactions {missing}"
@@ -65,4 +67,23 @@ pub(crate) async fn find(database: &mut Database, position: &Position) -> Result
         return Ok(Err(Gap(format!("it has purged the transactions {lost}"))));
     }
     Ok(Ok(Start::Gtids(stored.union(&purged))))
+}
+
+/// The server's own transactions that it has logged, and may have sent, but that are not yet in `gtid_executed`.
+async fn committing(database: &mut Database) -> Result<GtidSet> {
+    let flavor = database.settings.class.flavor();
+    if flavor == Flavor::MariaDb || database.connection.flavor() == Flavor::MariaDb {
+        return Ok(GtidSet::empty(flavor));
+    }
+    let (owned, uuid) = (
+        database.variable("gtid_owned").await?,
+        database.variable("server_uuid").await?,
+    );
+    // Each number is followed by `#` and the id of a thread.
+    let mut parts = owned.split('#');
+    let first = parts.next().unwrap_or_default();
+    let rest = parts.map(|part| part.trim_start_matches(|letter: char| letter.is_ascii_digit()));
+    let mut gtids = GtidSet::parse(flavor, &String::from_iter([first].into_iter().chain(rest)))?;
+    gtids.retain_sources(&|source| source == uuid);
+    Ok(gtids)
 }
