@@ -68,6 +68,10 @@ impl Stream {
             wants_queries: settings.includes_query,
         };
         let connection = Connection::open(&settings.connection).await?;
+        let reader = match connection.start_replication(&request).await {
+            Ok(reader) => reader,
+            Err(error) => return as_gap(error).map(Err),
+        };
         let mut stream = Self {
             settings: Arc::clone(settings),
             gate: None,
@@ -76,7 +80,7 @@ impl Stream {
                 Start::Gtids(gtids) => Some(gtids.clone()),
                 Start::File { .. } => None,
             },
-            reader: connection.start_replication(&request).await?,
+            reader,
             held: None,
             decoder,
             last_read: Instant::now(),
@@ -86,10 +90,7 @@ impl Stream {
             match stream.reader.try_next() {
                 Ok(None) => drop(stream.wait(Instant::now() + settings.replication_timeout).await?),
                 Ok(event) => stream.held = event,
-                Err(error) if error.code() == Some(FATAL_ERROR_READING_BINLOG) && !error.is_transient() => {
-                    return Ok(Err(Gap(error.to_string())));
-                }
-                Err(error) => return Err(error.into()),
+                Err(error) => return as_gap(error).map(Err),
             }
         }
         tracing::info!(position = %records.position, "streaming changes");
@@ -200,4 +201,12 @@ impl Stream {
     pub(crate) async fn close(self) {
         self.reader.close().await;
     }
+}
+
+/// Passes on every error except the server's refusal of the position.
+fn as_gap(error: towpath_mysql_wire::Error) -> Result<Gap> {
+    if error.code() == Some(FATAL_ERROR_READING_BINLOG) && !error.is_transient() {
+        return Ok(Gap(error.to_string()));
+    }
+    Err(error.into())
 }
