@@ -29,7 +29,12 @@ pub(crate) async fn find(database: &mut Database, position: &Position) -> Result
         .filter(|set| !set.is_empty() && !settings.gtids.is_ignored);
     // This is read first, because a transaction moves from here to the executed ones.
     let committing = committing(database).await?;
-    let (Some(stored), Some(executed)) = (stored, database.log_position().await?.gtids) else {
+    let end = database.log_position().await?;
+    let (Some(stored), Some(executed)) = (stored, end.gtids) else {
+        // The protocol cannot send a position beyond 4 GiB, so the stream would skip changes until it reached one.
+        if *end.file == *position.file && end.position < position.pos {
+            return Ok(Err(Gap(format!("that file ends at {}", end.position))));
+        }
         return Ok(Ok(Start::File {
             name: position.file.to_string(),
             position: position.pos,
