@@ -264,6 +264,7 @@ impl Decoder {
             state.tables.refresh(state.schemas);
         }
         if self.transaction.repeated_rows() != i64::MAX {
+            state.tables.reconsider(statement.sql, statement.session);
             let mut truncated = Vec::new();
             for id in applied
                 .truncated

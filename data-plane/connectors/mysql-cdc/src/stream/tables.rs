@@ -6,7 +6,7 @@ use std::sync::Arc;
 use towpath_cdc::TableId;
 use towpath_cdc::modes::FailureMode;
 use towpath_connect::{ConnectorError, Result, SchemaRef};
-use towpath_mysql_ddl::Known;
+use towpath_mysql_ddl::{Known, Session, mentioned_tables};
 use towpath_mysql_history::Schemas;
 use towpath_mysql_wire::TableMap;
 
@@ -30,7 +30,7 @@ pub(crate) struct Tables {
     source: SchemaRef,
     described: HashMap<TableId, Arc<Captured>>,
     by_map: HashMap<u64, (Arc<TableMap>, Found)>,
-    /// The tables that `inconsistent.schema.handling.mode` skips until their definition is known again.
+    /// The tables that `inconsistent.schema.handling.mode` skips until a statement mentions them.
     abandoned: HashSet<TableId>,
 }
 
@@ -58,6 +58,21 @@ impl Tables {
         self.tolerate(error)?;
         self.abandoned.insert(id);
         Ok(())
+    }
+
+    /// Stops skipping the tables that a statement mentions. After their last one, the server's definition applies.
+    pub(super) fn reconsider(&mut self, sql: &str, session: Session<'_>) {
+        if self.abandoned.is_empty() {
+            return;
+        }
+        let mentioned = mentioned_tables(sql, session);
+        let is_mentioned = |id: &TableId| {
+            mentioned
+                .iter()
+                .any(|other| other.name.eq_ignore_ascii_case(&id.name))
+        };
+        self.abandoned.retain(|id| !is_mentioned(id));
+        self.by_map.clear();
     }
 
     fn tolerate(&self, error: ConnectorError) -> Result<()> {
