@@ -129,6 +129,7 @@ impl Decoder {
             Body::RowsQuery(sql) if self.settings.includes_query => records.origin.query = Value::string(sql),
             Body::Rows(rows) => return self.start_rows(rows, state),
             Body::Xid | Body::XaPrepare => self.transaction.commit(event.next_position, records, batch)?,
+            Body::Incident(_) if self.is_before_position(records) => {}
             Body::Incident(message) => {
                 records.skip_change(ConnectorError::data(format!(
                     "the server reports that changes are missing from its binlog ({message}); take a new snapshot, or \
@@ -139,6 +140,13 @@ impl Decoder {
             Body::RowsQuery(_) | Body::TableMap(_) | Body::Heartbeat | Body::Other => {}
         }
         Ok(None)
+    }
+
+    /// While MariaDB passes over the transactions of a GTID position, it still sends the incidents between them.
+    fn is_before_position(&self, records: &Records) -> bool {
+        let (file, position) = (&self.transaction.file, &records.position);
+        self.is_seeking
+            && (file.len(), file, records.origin.pos) < (position.file.len(), &position.file, position.pos)
     }
 
     fn rotate(&mut self, file: &str, pos: u64, records: &mut Records) {
