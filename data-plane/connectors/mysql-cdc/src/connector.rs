@@ -2,6 +2,7 @@
 
 use async_trait::async_trait;
 use towpath_cdc::Polls;
+use towpath_connect::config_def::{ConfigWarning, KeyResult};
 use towpath_connect::{
     ConfigMap, ConnectorContext, ExactlyOnceSupport, OffsetMap, Result, SourceConnector, SourceTask,
 };
@@ -10,6 +11,7 @@ use crate::keys::Class;
 use crate::on_demand::check_backfills;
 use crate::settings::Settings;
 use crate::task::BinlogTask;
+use crate::validation;
 
 pub(crate) struct BinlogConnector {
     class: Class,
@@ -35,6 +37,18 @@ impl SourceConnector for BinlogConnector {
 
     async fn task_configs(&mut self, _max_tasks: usize) -> Result<Vec<ConfigMap>> {
         Ok(vec![self.config.clone()])
+    }
+
+    async fn validate(&self, config: &ConfigMap, results: &mut Vec<KeyResult>) {
+        validation::validate(self.class, config, results).await;
+    }
+
+    async fn validate_with_warnings(
+        &self,
+        config: &ConfigMap,
+        results: &mut Vec<KeyResult>,
+    ) -> Vec<ConfigWarning> {
+        validation::validate(self.class, config, results).await
     }
 
     fn exactly_once_support(&self, _config: &ConfigMap) -> Result<Option<ExactlyOnceSupport>> {

@@ -41,7 +41,8 @@ impl ConnectorClass for Class {
             .define_all(replication())
             .define_all(content())
             .pass_through("database.")
-            .pass_through("driver.");
+            .pass_through("driver.")
+            .warn_with(crate::validation::property_warnings);
         unsupported().into_iter().fold(definition, ConfigDef::unsupported)
     }
 }

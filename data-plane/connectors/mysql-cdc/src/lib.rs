@@ -14,6 +14,7 @@ mod settings;
 mod snapshot;
 mod stream;
 mod task;
+mod validation;
 
 use towpath_connect::{Plugin, PluginFactory};
 use towpath_connector_kit::ConnectorClass;

@@ -1,5 +1,6 @@
 //! The source task, which connects a [`Capture`] to the runtime.
 
+mod backlog;
 mod capture;
 
 use std::sync::Arc;
@@ -13,9 +14,11 @@ use towpath_connect::{
     ConfigMap, ConnectorError, OffsetMap, Result, SourceRecord, SourceTask, SourceTaskContext,
 };
 
+use self::backlog::Backlog;
 use self::capture::Capture;
 use crate::keys::Class;
 use crate::settings::Settings;
+use crate::validation;
 
 pub(crate) struct BinlogTask {
     class: Class,
@@ -25,6 +28,7 @@ pub(crate) struct BinlogTask {
 struct Running {
     capture: Capture,
     polls: Polls,
+    backlog: Backlog,
 }
 
 impl BinlogTask {
@@ -38,9 +42,15 @@ impl SourceTask for BinlogTask {
     /// Takes a position, so that every later change is captured once the task is reported as running.
     async fn start(&mut self, context: SourceTaskContext, config: &ConfigMap) -> Result<()> {
         let settings = Arc::new(Settings::parse(self.class, config)?);
+        validation::log_findings(&settings, config).await;
         let (polls, stored) = Polls::start(&settings.common, &context).await?;
-        let capture = Box::pin(Capture::start(settings, stored.as_ref(), &context)).await?;
-        self.running = Some(Running { capture, polls });
+        let capture = Box::pin(Capture::start(Arc::clone(&settings), stored.as_ref(), &context)).await?;
+        let backlog = Backlog::watch(settings, Arc::clone(&capture.metrics), capture.offset());
+        self.running = Some(Running {
+            capture,
+            polls,
+            backlog,
+        });
         Ok(())
     }
 
@@ -56,6 +66,13 @@ impl SourceTask for BinlogTask {
     fn take_offset(&mut self) -> Option<(Arc<OffsetMap>, OffsetMap)> {
         let running = self.running.as_mut()?;
         running.polls.offer(running.capture.offset())
+    }
+
+    async fn commit(&mut self, durable: &[(Arc<OffsetMap>, OffsetMap)]) -> Result<()> {
+        if let (Some(running), Some((_, offset))) = (&self.running, durable.last()) {
+            running.backlog.commit(offset);
+        }
+        Ok(())
     }
 
     fn metrics(&self) -> Option<Arc<dyn SourceMetrics>> {

@@ -1,0 +1,78 @@
+//! Measures how much of the binlog follows the committed offset, in a Tokio task of its own. The stream cannot tell,
+//! because the server does not announce the end of its log, and a task that is paused or reading a snapshot has no stream.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+use towpath_cdc::Metrics;
+use towpath_connect::{OffsetMap, OffsetValue};
+use towpath_mysql_wire::{Connection, Error};
+
+use crate::settings::Settings;
+
+/// The pause between measurements, and the timeout of each.
+const INTERVAL: Duration = Duration::from_secs(10);
+
+/// Measures until it is dropped.
+pub(super) struct Backlog {
+    committed: watch::Sender<OffsetMap>,
+    _watcher: JoinSet<()>,
+}
+
+impl Backlog {
+    pub(super) fn watch(settings: Arc<Settings>, metrics: Arc<Metrics>, start: OffsetMap) -> Self {
+        let (committed, offsets) = watch::channel(start);
+        let mut watcher = JoinSet::new();
+        if settings.common.snapshot.mode.streams {
+            watcher.spawn(async move {
+                loop {
+                    let offset = offsets.borrow().clone();
+                    let lag = match timeout(INTERVAL, Box::pin(measure(&settings, &offset))).await {
+                        Ok(Ok(lag)) => lag,
+                        // The task itself reports an outage.
+                        Ok(Err(error)) => {
+                            tracing::debug!(%error, "failed to measure the lag");
+                            None
+                        }
+                        Err(_elapsed) => None,
+                    };
+                    metrics.set_backlog(lag, None);
+                    sleep(INTERVAL).await;
+                }
+            });
+        }
+        Self {
+            committed,
+            _watcher: watcher,
+        }
+    }
+
+    pub(super) fn commit(&self, offset: &OffsetMap) {
+        self.committed.send_replace(offset.clone());
+    }
+}
+
+async fn measure(settings: &Settings, offset: &OffsetMap) -> Result<Option<u64>, Error> {
+    let (Some(OffsetValue::String(file)), Some(pos)) = (offset.get("file"), offset.get_long("pos")) else {
+        return Ok(None);
+    };
+    let mut connection = Connection::open(&settings.connection).await?;
+    let size = size_from(&mut connection, file).await;
+    connection.close().await;
+    Ok(size?.map(|size| size.saturating_sub(pos.cast_unsigned())))
+}
+
+/// The total size of a file and all later ones. `None` if the server does not have the file.
+async fn size_from(connection: &mut Connection, file: &str) -> Result<Option<u64>, Error> {
+    // Listing the files makes the server open each one, so that is avoided while the connector keeps up.
+    if let Some(end) = connection.log_position().await?.filter(|end| end.file == file) {
+        return Ok(Some(end.position));
+    }
+    let files = connection.query("SHOW BINARY LOGS").await?;
+    let later = files.iter().skip_while(|row| row.text(0) != Some(file));
+    let sizes = later.filter_map(|row| row.text(1)?.parse().ok());
+    Ok(sizes.reduce(u64::saturating_add))
+}

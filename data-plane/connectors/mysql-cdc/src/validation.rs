@@ -1,0 +1,143 @@
+//! Checks a configuration against the server, without changing anything there.
+//!
+//! A finding is an error only if the task is certain to fail. Everything else is a warning, so that a configuration
+//! that works in Debezium, or belongs to a running connector, stays acceptable.
+
+mod privileges;
+mod server;
+mod tables;
+
+use towpath_cdc::validation::{Findings, START_CHECK_TIMEOUT};
+use towpath_connect::ConfigMap;
+use towpath_connect::config_def::{ConfigWarning, KeyResult};
+use towpath_connector_kit::Values;
+use towpath_mysql_wire::{Connection, Error, Flavor, TextRow};
+
+use self::privileges::Account;
+use self::server::Server;
+use crate::keys::Class;
+use crate::settings::Settings;
+
+const HOSTNAME: &str = "database.hostname";
+const USER: &str = "database.user";
+/// The most tables that are checked when a task starts. MariaDB opens each table to describe it.
+const MAX_TABLES_AT_START: u64 = 1000;
+
+/// A connection, and what the checks need to know and report.
+struct Checker<'a> {
+    connection: &'a mut Connection,
+    settings: &'a Settings,
+    config: &'a ConfigMap,
+    findings: &'a mut Findings,
+}
+
+/// Adds the errors to `results`, and returns the warnings.
+pub(crate) async fn validate(
+    class: Class,
+    config: &ConfigMap,
+    results: &mut Vec<KeyResult>,
+) -> Vec<ConfigWarning> {
+    if results.iter().any(|result| !result.errors.is_empty()) {
+        return Vec::new();
+    }
+    let mut findings = Findings::default();
+    let settings = Settings::read(&Values::from_results(class, config, results));
+    match settings {
+        Ok(settings) => Box::pin(check(&settings, config, u64::MAX, &mut findings)).await,
+        Err(error) => findings.error(&error.key, error.message),
+    }
+    findings.report(results)
+}
+
+/// Logs the findings when a task starts, because the server may have changed since the validation.
+pub(crate) async fn log_findings(settings: &Settings, config: &ConfigMap) {
+    let mut findings = Findings::default();
+    let checked = Box::pin(check(settings, config, MAX_TABLES_AT_START, &mut findings));
+    // After a timeout, the findings up to that point are logged.
+    drop(tokio::time::timeout(START_CHECK_TIMEOUT, checked).await);
+    findings.log();
+}
+
+/// Warns about driver properties that have no effect. Needs no connection.
+pub(crate) fn property_warnings(config: &ConfigMap) -> Vec<ConfigWarning> {
+    let settings = towpath_mysql_wire::Settings::from_config(config);
+    let ignored = settings.map(|settings| settings.ignored_properties());
+    let message = "the native connector has no JDBC driver, and ignores this property; remove it";
+    let warning = |key: String| ConfigWarning::new(&key, message.to_owned());
+    ignored.unwrap_or_default().into_iter().map(warning).collect()
+}
+
+async fn check(settings: &Settings, config: &ConfigMap, max_tables: u64, findings: &mut Findings) {
+    let mut connection = match Connection::open(&settings.connection).await {
+        Ok(connection) => connection,
+        Err(error) => return findings.error(error.key().unwrap_or(HOSTNAME), error.to_string()),
+    };
+    let mut checker = Checker {
+        connection: &mut connection,
+        settings,
+        config,
+        findings,
+    };
+    if let Err(error) = checker.check_all(max_tables).await {
+        let message = format!("the server's settings and privileges could not be checked: {error}");
+        findings.warning(HOSTNAME, message);
+    }
+    connection.close().await;
+}
+
+impl Checker<'_> {
+    async fn check_all(&mut self, max_tables: u64) -> Result<(), Error> {
+        self.check_class();
+        let (server, account) = (
+            Server::read(self.connection).await?,
+            Account::read(self.connection).await?,
+        );
+        self.check_logging(&server);
+        self.check_log_access(&account).await?;
+        self.check_locking(&account);
+        let streams = self.settings.common.snapshot.mode.streams;
+        if streams {
+            self.check_topology(&server).await?;
+        }
+        let Some(tables) = self.captured_tables(max_tables).await? else {
+            return Ok(());
+        };
+        if streams {
+            self.check_log_filters(&tables).await?;
+        }
+        self.check_tables(&tables, &account).await
+    }
+
+    fn check_class(&mut self) {
+        match (self.settings.class, self.connection.flavor()) {
+            (Class::MariaDb, Flavor::MySql) => self.findings.error(
+                HOSTNAME,
+                "the server is MySQL; set `connector.class=io.debezium.connector.mysql.MySqlConnector`".to_owned(),
+            ),
+            (Class::MySql, Flavor::MariaDb) => self.findings.warning(
+                HOSTNAME,
+                "the server is MariaDB, whose GTIDs this class does not use, so it cannot continue on another server; for a \
+                 new connector, set `connector.class=io.debezium.connector.mariadb.MariaDbConnector`"
+                    .to_owned(),
+            ),
+            _ => {}
+        }
+    }
+
+    /// Runs the first of two spellings of a statement that the server knows. Returns no rows if the user may not run it.
+    async fn show(&mut self, spellings: [&str; 2]) -> Result<Vec<TextRow>, Error> {
+        const SYNTAX_ERROR: u16 = 1064;
+        for sql in spellings {
+            match self.connection.query(sql).await {
+                Err(error) if error.code() == Some(SYNTAX_ERROR) => {}
+                Err(error) if privileges::is_denied(&error) => break,
+                outcome => return outcome,
+            }
+        }
+        Ok(Vec::new())
+    }
+}
+
+fn text(row: &TextRow, index: usize) -> &str {
+    row.text(index).unwrap_or_default()
+}

@@ -1,0 +1,110 @@
+//! Checks the privileges that concern the whole server. Only a refusal by the server is an error, because roles, proxy
+//! users and hosted services make the list of grants an unreliable guide.
+
+use std::time::Duration;
+
+use towpath_mysql_wire::{Connection, DumpRequest, Error, LogPosition, Start};
+
+use super::{Checker, USER, text};
+
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Whether the server refused a command for lack of a privilege.
+pub(super) fn is_denied(error: &Error) -> bool {
+    matches!(error.code(), Some(1044 | 1045 | 1142 | 1143 | 1227))
+}
+
+pub(super) struct Account {
+    /// The name of the account for `GRANT`.
+    pub(super) quoted: String,
+    /// The output of `SHOW GRANTS`, which includes the privileges of the active roles.
+    grants: Vec<String>,
+}
+
+impl Account {
+    pub(super) async fn read(connection: &mut Connection) -> Result<Self, Error> {
+        let rows = connection.query("SELECT CURRENT_USER()").await?;
+        let name = rows.first().map(|row| text(row, 0)).unwrap_or_default();
+        let (user, host) = name.rsplit_once('@').unwrap_or((name, "%"));
+        let grants = connection.query("SHOW GRANTS").await?;
+        Ok(Self {
+            quoted: format!("'{}'@'{}'", user.replace('\'', "''"), host.replace('\'', "''")),
+            grants: grants.iter().map(|row| text(row, 0).to_owned()).collect(),
+        })
+    }
+
+    /// Whether the privilege is granted on an object whose name starts with `scope`.
+    fn has(&self, privilege: &str, scope: &str) -> bool {
+        let grants = self.grants.iter();
+        let mut grants = grants.filter_map(|grant| grant.strip_prefix("GRANT ")?.split_once(" ON "));
+        grants.any(|(privileges, object)| {
+            let mut names = privileges.split(',').map(str::trim);
+            object.starts_with(scope) && names.any(|name| name == privilege || name == "ALL PRIVILEGES")
+        })
+    }
+
+    pub(super) fn has_everywhere(&self, privilege: &str) -> bool {
+        self.has(privilege, "*.*") && !self.grants.iter().any(|grant| grant.starts_with("REVOKE "))
+    }
+}
+
+impl Checker<'_> {
+    pub(super) async fn check_log_access(&mut self, account: &Account) -> Result<(), Error> {
+        let mut missing = |privilege: &str, purpose: &str| {
+            let message = format!(
+                "the user may not {purpose}; run `GRANT {privilege} ON *.* TO {};`",
+                account.quoted
+            );
+            self.findings.error(USER, message);
+        };
+        let end = match self.connection.log_position().await {
+            Err(error) if is_denied(&error) => {
+                missing("REPLICATION CLIENT", "read the binlog's position");
+                None
+            }
+            end => end?,
+        };
+        if self.settings.common.snapshot.mode.streams
+            && !account.has("REPLICATION SLAVE", "*.*")
+            && let Ok(Err(error)) =
+                tokio::time::timeout(PROBE_TIMEOUT, read_log(&self.settings.connection, end)).await
+            && is_denied(&error)
+        {
+            missing("REPLICATION SLAVE", "read the binlog");
+        }
+        Ok(())
+    }
+
+    /// Only a warning, because the connector takes no snapshot if it has an offset.
+    pub(super) fn check_locking(&mut self, account: &Account) {
+        let mode = self.config.get("snapshot.locking.mode").unwrap_or_default();
+        let may_lock = account.has("RELOAD", "*.*")
+            || account.has("FLUSH_TABLES", "*.*")
+            || account.has("LOCK TABLES", "");
+        if !may_lock && !mode.trim().eq_ignore_ascii_case("none") {
+            let message = format!(
+                "the user may take neither the global read lock nor table locks for a snapshot; run `GRANT RELOAD, LOCK \
+                 TABLES ON *.* TO {};`, or set `snapshot.locking.mode=none`",
+                account.quoted
+            );
+            self.findings.warning(USER, message);
+        }
+    }
+}
+
+/// Requests the binlog with the server id 0, which disconnects no other reader. The server checks the privilege first.
+async fn read_log(settings: &towpath_mysql_wire::Settings, end: Option<LogPosition>) -> Result<(), Error> {
+    let (name, position) = end.map_or((String::new(), 4), |end| (end.file, end.position));
+    let request = DumpRequest {
+        server_id: 0,
+        start: Start::File { name, position },
+        heartbeat: PROBE_TIMEOUT,
+        wants_queries: false,
+    };
+    let reader = Connection::open(settings)
+        .await?
+        .start_replication(&request)
+        .await?;
+    reader.close().await;
+    Ok(())
+}

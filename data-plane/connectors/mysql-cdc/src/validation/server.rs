@@ -1,0 +1,163 @@
+//! Checks that the server logs every change of the captured tables, and keeps its binlog long enough.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use towpath_cdc::TableId;
+use towpath_cdc::validation::listed;
+use towpath_mysql_wire::{Connection, Error, Flavor};
+
+use super::{Checker, HOSTNAME, text};
+
+/// A shorter retention of the binlog, in seconds, gives a warning.
+const MIN_RETENTION: f64 = 86_400.0;
+const SERVER_ID: &str = "database.server.id";
+const ALSO_IN_FILE: &str = "and put the setting in the server's configuration file";
+
+/// Each server version has only some of these.
+const VARIABLES: &str = "SHOW GLOBAL VARIABLES WHERE variable_name IN ('log_bin', 'binlog_format', 'binlog_row_image', \
+    'log_replica_updates', 'log_slave_updates', 'server_id', 'binlog_expire_logs_seconds', 'expire_logs_days', \
+    'binlog_expire_logs_auto_purge', 'binlog_rows_query_log_events', 'binlog_annotate_row_events')";
+
+/// The server's global variables, with values in upper case.
+pub(super) struct Server(BTreeMap<String, String>);
+
+impl Server {
+    pub(super) async fn read(connection: &mut Connection) -> Result<Self, Error> {
+        let rows = connection.query(VARIABLES).await?;
+        let variables = rows
+            .iter()
+            .map(|row| (text(row, 0).to_owned(), text(row, 1).to_uppercase()));
+        Ok(Self(variables.collect()))
+    }
+
+    fn get(&self, name: &str) -> Option<&str> {
+        self.0.get(name).map(String::as_str)
+    }
+
+    /// The first of these variables that the server has, if it is off.
+    fn first_if_off(&self, names: [&'static str; 2]) -> Option<&'static str> {
+        let name = names.into_iter().find(|name| self.0.contains_key(*name));
+        name.filter(|name| self.get(name) == Some("OFF"))
+    }
+
+    /// The retention of the binlog in seconds, or `None` if it is unlimited.
+    fn retention(&self) -> Option<f64> {
+        let positive = |name| self.get(name)?.parse::<f64>().ok().filter(|value| *value > 0.0);
+        let seconds =
+            positive("binlog_expire_logs_seconds").or_else(|| Some(positive("expire_logs_days")? * 86_400.0));
+        seconds.filter(|_| self.get("binlog_expire_logs_auto_purge") != Some("OFF"))
+    }
+}
+
+impl Checker<'_> {
+    pub(super) fn check_logging(&mut self, server: &Server) {
+        if server.get("log_bin") == Some("OFF") {
+            let message = "the server has no binlog; set `log_bin=binlog` in its configuration file, remove \
+                           `skip_log_bin`, and restart it";
+            self.findings.error(HOSTNAME, message.to_owned());
+        }
+        if !self.settings.common.snapshot.mode.streams {
+            return;
+        }
+        for (name, accepted) in [
+            ("binlog_format", &["ROW"][..]),
+            ("binlog_row_image", &["FULL", "NOBLOB"]),
+        ] {
+            if let Some(value) = server.get(name).filter(|value| !accepted.contains(value)) {
+                let message = format!(
+                    "the server's `{name}` is {value}, so its binlog lacks the rows' values; run `SET GLOBAL {name} = \
+                     '{}';` {ALSO_IN_FILE}. Open sessions keep the old value, so reconnect the applications",
+                    accepted[0]
+                );
+                self.findings.error(HOSTNAME, message);
+            }
+        }
+        if let Some(seconds) = server.retention().filter(|seconds| *seconds < MIN_RETENTION) {
+            let message = format!(
+                "the server deletes its binlog after {seconds:.0} seconds, so a longer outage of the connector requires a \
+                 new snapshot; run `SET GLOBAL binlog_expire_logs_seconds = 604800;` {ALSO_IN_FILE}"
+            );
+            self.findings.warning(HOSTNAME, message);
+        }
+        let queries = server.first_if_off(["binlog_rows_query_log_events", "binlog_annotate_row_events"]);
+        if let Some(name) = queries.filter(|_| self.settings.includes_query) {
+            let message = format!(
+                "the server does not log statements, so `source.query` is null; run `SET GLOBAL {name} = ON;` {ALSO_IN_FILE}"
+            );
+            self.findings.warning("include.query", message);
+        }
+    }
+
+    /// Checks the server's own source, and its other replicas.
+    pub(super) async fn check_topology(&mut self, server: &Server) -> Result<(), Error> {
+        if let Some(name) = server.first_if_off(["log_replica_updates", "log_slave_updates"])
+            && self.is_replica().await?
+        {
+            let message = format!(
+                "the server is a replica that does not log the changes of its source, so they are not captured; set \
+                 `{name}=ON` in its configuration file and restart it, or connect to the source"
+            );
+            self.findings.warning(HOSTNAME, message);
+        }
+        let id = self.settings.server_id.to_string();
+        // The connector does not register as a replica, so it is not in this list itself.
+        let replicas = self.show(["SHOW REPLICAS", "SHOW SLAVE HOSTS"]).await?;
+        let owner = if server.get("server_id") == Some(&id) {
+            "the server itself"
+        } else if replicas.iter().any(|row| text(row, 0) == id) {
+            "a connected replica"
+        } else {
+            return Ok(());
+        };
+        let message = format!(
+            "{owner} has the id {id}, and readers of a binlog that share an id can disconnect each other; set \
+             `{SERVER_ID}` to a number that no server, replica or other connector has"
+        );
+        self.findings.warning(SERVER_ID, message);
+        Ok(())
+    }
+
+    async fn is_replica(&mut self) -> Result<bool, Error> {
+        // Debezium's usual privileges do not include MariaDB's SHOW REPLICA STATUS.
+        if self.connection.flavor() == Flavor::MariaDb {
+            let rows = self
+                .connection
+                .query("SHOW GLOBAL STATUS LIKE 'Slaves_running'")
+                .await?;
+            return Ok(rows.iter().any(|row| text(row, 1) != "0"));
+        }
+        Ok(!self
+            .show(["SHOW REPLICA STATUS", "SHOW SLAVE STATUS"])
+            .await?
+            .is_empty())
+    }
+
+    /// Warns about the captured databases that `binlog_do_db` or `binlog_ignore_db` keeps out of the binlog.
+    pub(super) async fn check_log_filters(&mut self, tables: &BTreeSet<TableId>) -> Result<(), Error> {
+        let databases: BTreeSet<&String> = tables.iter().map(|id| &id.namespace).collect();
+        let status = self
+            .show(["SHOW BINARY LOG STATUS", "SHOW MASTER STATUS"])
+            .await?;
+        let Some(row) = status.first() else { return Ok(()) };
+        let (logged, ignored) = (text(row, 2), text(row, 3));
+        // The server disregards the second list if the first is set.
+        let is_hidden = |name: &&String| match logged {
+            "" => ignored.split(',').any(|entry| entry == *name),
+            _ => !logged.split(',').any(|entry| entry == *name),
+        };
+        let hidden: Vec<String> = databases.into_iter().filter(is_hidden).cloned().collect();
+        if !hidden.is_empty() {
+            let (option, fix) = match logged {
+                "" => ("binlog_ignore_db", "remove them from"),
+                _ => ("binlog_do_db", "add them to"),
+            };
+            let message = format!(
+                "the server does not log the changes of these databases: {}; {fix} `{option}` in its configuration file \
+                 and restart it, or exclude them from the capture",
+                listed(&hidden)
+            );
+            self.findings.warning(HOSTNAME, message);
+        }
+        Ok(())
+    }
+}
