@@ -1,0 +1,104 @@
+//! Tests values, and the forms in which a session can make the server log them.
+
+use serde_json::{Value as Json, json};
+use towpath_mysql_wire::Flavor;
+
+use crate::support::{Database, TABLE, flavors, has_mysql, lines, to_json, with_causes};
+
+#[tokio::test]
+async fn the_largest_unsigned_values_and_latin1_text_agree_between_snapshot_and_stream() {
+    let table = "CREATE TABLE t (id int PRIMARY KEY, a tinyint unsigned, b smallint unsigned, c mediumint unsigned, \
+                 d int unsigned, e bigint unsigned, f varchar(9), g text, h char(4), i enum('é', '€')) CHARSET latin1";
+    let insert = |id| {
+        format!(
+            "INSERT INTO t VALUES ({id}, 255, 65535, 16777215, 4294967295, 18446744073709551615, 'Zoë €', _latin1 x'81ff', \
+             'ß ', '€')"
+        )
+    };
+    for flavor in flavors().await {
+        let mut database = Database::create(flavor, &format!("{table}; {}", insert(1))).await;
+        let mut task = database.start(None).await;
+        let mut records = database.catch_up(&mut task).await;
+        database.sql(&insert(2)).await;
+        records.extend(database.catch_up(&mut task).await);
+        let row = |id| {
+            json!({"id": id, "a": 255, "b": 65535, "c": 16_777_215, "d": 4_294_967_295_u32, "e": -1, "f": "Zoë €",
+                   "g": "\u{81}ÿ", "h": "ß", "i": "€"})
+        };
+        assert_eq!(
+            lines(&records),
+            [format!("t r {}", row(1)), format!("t c {}", row(2))]
+        );
+    }
+}
+
+#[tokio::test]
+async fn partial_json_updates_arrive_complete() {
+    if !has_mysql().await {
+        return;
+    }
+    let mut database = Database::create(Flavor::MySql, "CREATE TABLE t (id int PRIMARY KEY, j json)").await;
+    let mut task = database.start_streaming().await;
+    let (file, position) = database.log_end().await;
+    let pad = "x".repeat(200);
+    let sql = format!(r#"INSERT INTO t VALUES (1, '{{"a": [1, 2], "b": "old", "pad": "{pad}"}}')"#);
+    database.sql(&sql).await;
+    let sql = "SET binlog_row_value_options = PARTIAL_JSON; UPDATE t SET j = JSON_SET(j, '$.b', 'new'); \
+               UPDATE t SET j = JSON_REMOVE(JSON_REPLACE(j, '$.a[1]', 3), '$.a[0]', '$.b')";
+    database.sql(sql).await;
+    let records = database.catch_up(&mut task).await;
+    let documents: Vec<Json> = records
+        .iter()
+        .map(|record| {
+            serde_json::from_str(to_json(&record.record.value)["after"]["j"].as_str().unwrap()).unwrap()
+        })
+        .collect();
+    let expected = [
+        json!({"a": [1, 2], "b": "new", "pad": pad}),
+        json!({"a": [3], "pad": pad}),
+    ];
+    assert_eq!(documents[1..], expected);
+    assert!(database.has_event(&file, position, "Update_rows_partial").await);
+}
+
+/// Asserts that the statements fail the task with an error that names the setting, and that its advice skips them.
+async fn assert_fails_until_skipped(database: &mut Database, sql: &str, setting: &str) {
+    let offset = database.start_streaming().await.offset;
+    database.sql(&format!("{sql}; INSERT INTO t VALUES (9, 0)")).await;
+    let mut task = database.start(offset.clone()).await;
+    let (records, error) = task.until_error().await;
+    let message = with_causes(&error);
+    assert!(records.is_empty(), "{:?}", lines(&records));
+    let table = format!("{}.t", database.name);
+    assert!(message.contains(&table) && message.contains(setting), "{message}");
+    task.stop().await;
+    database.set(&[("event.processing.failure.handling.mode", "warn")]);
+    let mut task = database.start(offset).await;
+    assert_eq!(
+        lines(&database.catch_up(&mut task).await),
+        [r#"t c {"id":9,"v":0}"#]
+    );
+}
+
+#[tokio::test]
+async fn a_minimal_row_image_fails_the_task_instead_of_giving_nulls() {
+    for flavor in flavors().await {
+        let mut database = Database::create(flavor, &format!("{TABLE}; INSERT INTO t VALUES (1, 0)")).await;
+        let sql = "SET binlog_row_image = MINIMAL; UPDATE t SET v = 1; SET binlog_row_image = FULL";
+        assert_fails_until_skipped(&mut database, sql, "`binlog_row_image=FULL`").await;
+    }
+}
+
+#[tokio::test]
+async fn a_change_that_is_logged_as_a_statement_fails_the_task_only_for_a_captured_table() {
+    for flavor in flavors().await {
+        let mut database = Database::create(flavor, TABLE).await;
+        let as_statement = |sql| format!("SET binlog_format = STATEMENT; {sql}; SET binlog_format = ROW");
+        let mut task = database.start_streaming().await;
+        let sql = as_statement("INSERT INTO @_other.marks SELECT id FROM t UNION SELECT 1");
+        assert_eq!(database.changes(&mut task, &sql).await, [""; 0]);
+        task.stop().await;
+        let sql = as_statement("INSERT INTO t VALUES (1, 0)");
+        assert_fails_until_skipped(&mut database, &sql, "`binlog_format=ROW`").await;
+    }
+}

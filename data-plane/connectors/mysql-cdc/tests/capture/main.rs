@@ -1,0 +1,10 @@
+//! Tests the connector's task against real MySQL and MariaDB servers. The tests take the runtime's place, so that they
+//! decide exactly which offsets are stored before a task is killed.
+#![cfg(test)]
+
+mod formats;
+mod private_servers;
+mod restarts;
+mod schemas;
+mod support;
+mod validation;

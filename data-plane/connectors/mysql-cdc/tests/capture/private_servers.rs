@@ -1,0 +1,68 @@
+//! The tests that change a whole server. Starting one is slow, so each test runs several cases, in databases of their own.
+
+mod failover;
+mod logs;
+
+use std::sync::Arc;
+
+use towpath_mysql_wire::Flavor;
+use towpath_testkit::{Service, Services};
+
+use crate::support::{Database, TABLE, has_mysql};
+use crate::validation;
+
+async fn with_one_server(flavor: Flavor) {
+    let database = Database::private(flavor, "--binlog-ignore-db=unlogged", TABLE).await;
+    let services = Arc::clone(&database.services);
+    validation::server_settings_are_reported_with_their_fixes(database).await;
+    logs::a_purged_position_fails_the_task_unless_it_may_snapshot_again(&services, flavor).await;
+    logs::an_offset_beyond_4_gib_is_not_truncated(&services, flavor).await;
+    logs::the_lag_counts_every_file_after_the_offset(&services, flavor).await;
+    logs::an_incident_fails_the_task(&services, flavor).await;
+    match flavor {
+        Flavor::MySql => logs::gaps_and_new_sources_in_the_gtid_set_skip_nothing(&services).await,
+        Flavor::MariaDb => {
+            logs::a_new_gtid_domain_skips_nothing(&services).await;
+            logs::compressed_events_are_read(&services).await;
+        }
+    }
+    if std::env::var_os("TOWPATH_LARGE_BINLOG").is_some() {
+        logs::a_task_resumes_beyond_4_gib(&services, flavor).await;
+    }
+}
+
+#[tokio::test]
+async fn the_binlog_and_settings_of_mariadb() {
+    Box::pin(with_one_server(Flavor::MariaDb)).await;
+}
+
+#[tokio::test]
+async fn the_binlog_and_settings_of_mysql() {
+    if has_mysql().await {
+        Box::pin(with_one_server(Flavor::MySql)).await;
+    }
+}
+
+async fn with_a_replica(flavor: Flavor, replica: Service) {
+    let services = Arc::new(Services::private(&[replica]).await.unwrap());
+    let address = match flavor {
+        Flavor::MySql => services.mysql_replica(),
+        Flavor::MariaDb => services.mariadb_replica(),
+    };
+    validation::the_id_of_a_replica_gives_a_warning(&services, flavor).await;
+    failover::a_promoted_replica_continues_without_a_gap(&services, flavor, &address).await;
+    let mut services = Arc::into_inner(services).unwrap();
+    validation::a_replica_must_log_what_it_replicates(&mut services, flavor, (replica, &address)).await;
+}
+
+#[tokio::test]
+async fn a_replica_of_mariadb() {
+    Box::pin(with_a_replica(Flavor::MariaDb, Service::MariaDbReplica)).await;
+}
+
+#[tokio::test]
+async fn a_replica_of_mysql() {
+    if has_mysql().await {
+        Box::pin(with_a_replica(Flavor::MySql, Service::MySqlReplica)).await;
+    }
+}

@@ -1,0 +1,76 @@
+//! Tests that a capture continues on a promoted replica.
+
+use std::sync::Arc;
+
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+use towpath_mysql_wire::Flavor;
+use towpath_testkit::Services;
+use towpath_testkit::services::Database as Address;
+
+use crate::support::{DEADLINE, Database, lines, service};
+
+pub(super) async fn a_promoted_replica_continues_without_a_gap(
+    services: &Arc<Services>,
+    flavor: Flavor,
+    replica: &Address,
+) {
+    // The primary's files get higher numbers than the replica's, so that only GTIDs can order the history.
+    let sql =
+        "FLUSH BINARY LOGS; FLUSH BINARY LOGS; CREATE TABLE t (id int AUTO_INCREMENT PRIMARY KEY, old int)";
+    let mut database = Database::on(Arc::clone(services), flavor, sql).await;
+    database.set(&[("max.batch.size", "7")]);
+    let mut task = database.start_streaming().await;
+    database.sql("ALTER TABLE t CHANGE old v int").await;
+    let mut writer = database.connect().await;
+    let mut load = JoinSet::new();
+    load.spawn(async move {
+        let sql = format!("INSERT INTO t (v) VALUES {}", ["(1)"; 10].join(", "));
+        while writer.query(&sql).await.is_ok() && writer.query("DO SLEEP(0.02)").await.is_ok() {}
+    });
+    let mut records = task.take(50).await;
+    // Stop inside a transaction.
+    while records.len() % 10 == 0 {
+        records.extend(task.take(1).await);
+    }
+    let stored = task.offset.clone();
+    // The history moves ahead of the stored offset.
+    database.sql("ALTER TABLE t ADD w int FIRST").await;
+    while !lines(&task.take(1).await)[0].contains(r#""w""#) {}
+
+    database.move_to(replica).await;
+    let deadline = Instant::now() + DEADLINE;
+    let is_replicated =
+        "SELECT 1 FROM information_schema.columns WHERE table_schema = DATABASE() AND column_name = 'w'";
+    while database.sql(is_replicated).await.is_empty() {
+        assert!(Instant::now() < deadline, "the replica did not catch up");
+        database.sql("DO SLEEP(0.02)").await;
+    }
+    services.kill(service(flavor)).await.unwrap();
+    load.join_all().await;
+    drop(task);
+
+    database.sql("STOP REPLICA; INSERT INTO t (v) VALUES (0)").await;
+    let mut task = database.start(stored).await;
+    let count: usize = database.sql("SELECT count(*) FROM t").await[0].parse().unwrap();
+    while !lines(&records).last().unwrap().contains(r#""v":0"#) {
+        records.extend(task.take(1).await);
+    }
+    database.assert_folds_to_table(&records).await;
+    // The interrupted transaction may be repeated, because the replica can have split it into other events.
+    assert!(
+        records.len() < count + 10,
+        "{} records for {count} rows",
+        records.len()
+    );
+
+    // The offset now has the replica's own transactions too.
+    database.catch_up(&mut task).await;
+    let stored = task.offset.clone();
+    task.stop().await;
+    let mut task = database.start(stored).await;
+    let changes = database
+        .changes(&mut task, "INSERT INTO t VALUES (1, -1, 2)")
+        .await;
+    assert_eq!(changes, [r#"t c {"w":1,"id":-1,"v":2}"#]);
+}

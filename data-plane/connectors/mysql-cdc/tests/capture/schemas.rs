@@ -1,0 +1,172 @@
+//! Tests that rows are only ever decoded with the definition that their table had, whatever happens to DDL or the history.
+
+use towpath_mysql_wire::Flavor;
+
+use crate::support::{Database, TABLE, flavors, lines};
+
+/// Adds a column to a table that has the column `v`, with a statement whose second clause the connector cannot apply.
+fn half_understood(flavor: Flavor, table: &str, column: &str) -> String {
+    let add = format!("ALTER TABLE {table} ADD {column} int");
+    match flavor {
+        // The parser does not know ODBC's escapes.
+        Flavor::MariaDb => format!("{add}, ALTER v SET DEFAULT {{x NULL}}"),
+        Flavor::MySql => {
+            format!(
+                "SET sql_log_bin = 0; ALTER TABLE {table} ADD unseen int; SET sql_log_bin = 1; {add}, DROP unseen"
+            )
+        }
+    }
+}
+
+#[tokio::test]
+async fn statements_that_concern_no_captured_table_stop_nothing() {
+    for flavor in flavors().await {
+        let mut database =
+            Database::create(flavor, &format!("{TABLE}; CREATE TABLE u (id int, v int)")).await;
+        database.set(&[("table.include.list", "@.t")]);
+        let mut task = database.start_streaming().await;
+        let sql = format!(
+            "{}; INSERT INTO u (id) VALUES (1); ALTER TABLE u ADD x int; \
+             CREATE PROCEDURE p() BEGIN DROP TABLE t;CREATE TABLE t (other text);END; \
+             CREATE TRIGGER r BEFORE INSERT ON t FOR EACH ROW SET NEW.v = 7; CREATE VIEW w AS SELECT id FROM t; \
+             CREATE EVENT e ON SCHEDULE EVERY 1 DAY DISABLE DO ALTER TABLE t DROP v; ANALYZE TABLE t; \
+             INSERT INTO t VALUES (1, 0)",
+            half_understood(flavor, "u", "w")
+        );
+        assert_eq!(database.changes(&mut task, &sql).await, [r#"t c {"id":1,"v":7}"#]);
+    }
+}
+
+#[tokio::test]
+async fn a_half_understood_alter_is_never_applied() {
+    for flavor in flavors().await {
+        let mut database = Database::create(flavor, TABLE).await;
+        let mut task = database.start_streaming().await;
+        // The table has not changed since, so the server's definition is the right one.
+        let alter = |column| half_understood(flavor, "t", column);
+        let sql = format!("{}; INSERT INTO t (id, w) VALUES (1, 5)", alter("w"));
+        let changes = database.changes(&mut task, &sql).await;
+        assert_eq!(changes, [r#"t c {"id":1,"v":null,"w":5}"#]);
+
+        let offset = task.offset.clone();
+        task.stop().await;
+        let sql = format!(
+            "{}; INSERT INTO t (id) VALUES (2); ALTER TABLE t CHANGE x y int",
+            alter("x")
+        );
+        database.sql(&sql).await;
+        let message = database.failure(offset).await;
+        let table = format!("{}.t", database.name);
+        assert!(
+            message.contains(&table) && message.contains("CHANGE x y"),
+            "{message}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_deleted_history_is_rebuilt_if_no_statement_has_changed_the_table_since() {
+    for flavor in flavors().await {
+        let mut database = Database::create(flavor, &format!("{TABLE}; CREATE TABLE u (id int)")).await;
+        let offset = database.start_streaming().await.offset;
+        database.history.delete();
+        database
+            .sql("INSERT INTO t VALUES (1, 0); ALTER TABLE u ADD w int; INSERT INTO u VALUES (2, 0)")
+            .await;
+        let mut task = database.start(offset.clone()).await;
+        let expected = [r#"t c {"id":1,"v":0}"#, r#"u c {"id":2,"w":0}"#];
+        assert_eq!(lines(&database.catch_up(&mut task).await), expected);
+        task.stop().await;
+
+        // Only the rebuilt history still knows the old name of the column.
+        database.sql("ALTER TABLE t CHANGE v renamed int").await;
+        let mut task = database.start(offset).await;
+        assert_eq!(lines(&database.catch_up(&mut task).await), expected);
+    }
+}
+
+#[tokio::test]
+async fn with_a_deleted_history_the_error_names_the_table_that_has_changed_since() {
+    for flavor in flavors().await {
+        let mut database = Database::create(flavor, &format!("{TABLE}; CREATE TABLE u (id int)")).await;
+        let offset = database.start_streaming().await.offset;
+        database.history.delete();
+        let sql = "INSERT INTO t VALUES (1, 0); INSERT INTO u VALUES (1); ALTER TABLE t MODIFY v int FIRST; \
+                   INSERT INTO t (id, v) VALUES (2, 0)";
+        database.sql(sql).await;
+        let message = database.failure(offset.clone()).await;
+        let table = format!("{}.t", database.name);
+        assert!(
+            message.contains(&table) && message.contains("MODIFY v int FIRST"),
+            "{message}"
+        );
+
+        // The advice of the error skips only the rows that cannot be decoded.
+        assert!(
+            message.contains("`inconsistent.schema.handling.mode=warn`"),
+            "{message}"
+        );
+        database.set(&[("inconsistent.schema.handling.mode", "warn")]);
+        let mut task = database.start(offset).await;
+        let expected = [r#"u c {"id":1}"#, r#"t c {"v":0,"id":2}"#];
+        assert_eq!(lines(&database.catch_up(&mut task).await), expected);
+    }
+}
+
+#[tokio::test]
+async fn the_table_that_an_online_schema_change_swaps_in_has_its_new_columns() {
+    for (flavor, only_captured) in flavors()
+        .await
+        .into_iter()
+        .flat_map(|flavor| [(flavor, "false"), (flavor, "true")])
+    {
+        let mut database = Database::create(flavor, TABLE).await;
+        database.set(&[
+            ("table.include.list", "@.t"),
+            (
+                "schema.history.internal.store.only.captured.tables.ddl",
+                only_captured,
+            ),
+        ]);
+        let mut task = database.start_streaming().await;
+        let sql = "create /* gh-ost */ table `@`.`_t_gho` like `@`.`t`; \
+                   alter /* gh-ost */ table `@`.`_t_gho` add column w int default 5; \
+                   INSERT INTO t VALUES (1, 0); INSERT INTO _t_gho (id, v) SELECT * FROM t";
+        assert_eq!(database.changes(&mut task, sql).await, [r#"t c {"id":1,"v":0}"#]);
+        let offset = task.offset.clone();
+        task.stop().await;
+        let mut task = database.start(offset).await;
+        let sql = "rename /* gh-ost */ table `@`.`t` to `@`.`_t_del`, `@`.`_t_gho` to `@`.`t`; \
+                   UPDATE t SET v = 1; drop /* gh-ost */ table if exists `@`.`_t_del`";
+        assert_eq!(
+            database.changes(&mut task, sql).await,
+            [r#"t u {"id":1,"v":1,"w":5}"#]
+        );
+    }
+}
+
+#[tokio::test]
+async fn rows_that_do_not_fit_the_definition_fail_the_task_until_the_history_is_replaced() {
+    for flavor in flavors().await {
+        for (alter, row) in [
+            ("ADD w int", r#"t c {"id":1,"v":2,"w":null}"#),
+            ("MODIFY v varchar(5)", r#"t c {"id":1,"v":"2"}"#),
+        ] {
+            let mut database = Database::create(flavor, TABLE).await;
+            let offset = database.start_streaming().await.offset;
+            let sql = format!(
+                "SET sql_log_bin = 0; ALTER TABLE t {alter}; SET sql_log_bin = 1; INSERT INTO t (id, v) VALUES (1, 2)"
+            );
+            database.sql(&sql).await;
+            let message = database.failure(offset.clone()).await;
+            let table = format!("{}.t", database.name);
+            assert!(
+                message.contains(&table) && message.contains("`sql_log_bin=0`"),
+                "{message}"
+            );
+            database.history.delete();
+            let mut task = database.start(offset).await;
+            assert_eq!(lines(&database.catch_up(&mut task).await), [row]);
+        }
+    }
+}

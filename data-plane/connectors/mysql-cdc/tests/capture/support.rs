@@ -1,0 +1,299 @@
+//! A database of its own for each test, and a driver for tasks.
+
+mod task;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::Value as Json;
+use tokio::time::Instant;
+use towpath_connect::{
+    ConfigMap, ErrorKind, OffsetMap, Plugin, PluginFactory, Result, SourceConnector, SourceRecord,
+};
+use towpath_mysql_wire::{Connection, Flavor, Settings};
+use towpath_testkit::services::Database as Address;
+use towpath_testkit::{Service, Services};
+
+pub(crate) use self::task::{History, Task, lines, offset_after, resume_position, to_json, with_causes};
+
+pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
+pub(crate) const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, v int)";
+
+/// The servers that are installed. MySQL is optional.
+pub(crate) async fn flavors() -> Vec<Flavor> {
+    let mut flavors = vec![Flavor::MariaDb];
+    flavors.extend(has_mysql().await.then_some(Flavor::MySql));
+    flavors
+}
+
+pub(crate) async fn has_mysql() -> bool {
+    let test = "change data capture from MySQL";
+    Services::available(test, &[Service::MySql]).await.unwrap()
+}
+
+pub(crate) fn service(flavor: Flavor) -> Service {
+    match flavor {
+        Flavor::MySql => Service::MySql,
+        Flavor::MariaDb => Service::MariaDb,
+    }
+}
+
+/// A captured database. The uncaptured database `@_other` has the table `marks`.
+pub(crate) struct Database {
+    pub(crate) services: Arc<Services>,
+    pub(crate) flavor: Flavor,
+    pub(crate) name: String,
+    /// The connector's configuration, with the user `cdc`.
+    pub(crate) config: ConfigMap,
+    pub(crate) history: History,
+    connection: Connection,
+    /// The settings of the user `root`.
+    admin: Settings,
+}
+
+/// Drops both databases. Errors are ignored, because some tests stop their server.
+impl Drop for Database {
+    fn drop(&mut self) {
+        let (name, admin) = (&self.name, &self.admin);
+        let remove = async {
+            let mut connection = Connection::open(admin).await?;
+            // An open transaction must not leave a waiting statement behind, which would block global locks.
+            let statements = [
+                "SET lock_wait_timeout = 1".to_owned(),
+                format!("DROP DATABASE {name}"),
+                format!("DROP DATABASE {name}_other"),
+            ];
+            connection.query_all(&statements).await
+        };
+        // The test's own runtime cannot be blocked on.
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                let runtime = tokio::runtime::Builder::new_current_thread()
+                    .enable_all()
+                    .build()
+                    .unwrap();
+                drop(runtime.block_on(async { tokio::time::timeout(Duration::from_secs(10), remove).await }));
+            });
+        });
+    }
+}
+
+impl Database {
+    /// Creates the database on the shared server, where the connector takes no lock.
+    pub(crate) async fn create(flavor: Flavor, sql: &str) -> Self {
+        let services = Services::require(&[service(flavor)]).await.unwrap();
+        let mut database = Self::on(Arc::new(services), flavor, sql).await;
+        database.set(&[("snapshot.locking.mode", "none")]);
+        database
+    }
+
+    /// Creates the database on a server of its own, with additional command-line options.
+    pub(crate) async fn private(flavor: Flavor, options: &str, sql: &str) -> Self {
+        let services = Services::private_mysql(&[service(flavor)], options).await;
+        Self::on(Arc::new(services.unwrap()), flavor, sql).await
+    }
+
+    pub(crate) async fn on(services: Arc<Services>, flavor: Flavor, sql: &str) -> Self {
+        // The output of a failed test then shows which server it failed on.
+        println!("testing with {flavor:?}");
+        let server = match flavor {
+            Flavor::MySql => services.mysql(),
+            Flavor::MariaDb => services.mariadb(),
+        };
+        let name = format!("cdc_{:016x}", rand::random::<u64>());
+        let server_id = rand::random_range(1000..u32::MAX / 4).to_string();
+        let config = ConfigMap::from_iter([
+            ("database.hostname", server.host.as_str()),
+            ("database.port", &server.port.to_string()),
+            ("database.user", "cdc"),
+            ("database.password", &server.password),
+            ("database.server.id", &server_id),
+            ("database.include.list", &name),
+            ("topic.prefix", "db"),
+            ("include.schema.changes", "false"),
+            ("schema.history.internal.kafka.bootstrap.servers", "memory:9092"),
+            ("schema.history.internal.kafka.topic", "history"),
+            (
+                "schema.history.internal.store.only.captured.databases.ddl",
+                "true",
+            ),
+        ]);
+        let admin = root(&server);
+        let mut database = Self {
+            connection: Connection::open(&admin).await.unwrap(),
+            history: History::default(),
+            services,
+            flavor,
+            name,
+            config,
+            admin,
+        };
+        let create = "CREATE DATABASE @; CREATE DATABASE @_other; CREATE TABLE @_other.marks (n int); USE @";
+        database.sql(create).await;
+        database.sql(sql).await;
+        database
+    }
+
+    /// Opens another session as `root`, in the database.
+    pub(crate) async fn connect(&self) -> Connection {
+        let mut connection = Connection::open(&self.admin).await.unwrap();
+        connection.query(&format!("USE {}", self.name)).await.unwrap();
+        connection
+    }
+
+    pub(crate) async fn reconnect(&mut self) {
+        self.connection = self.connect().await;
+    }
+
+    /// Directs the test's statements and later tasks to another server that has the database.
+    pub(crate) async fn move_to(&mut self, server: &Address) {
+        self.admin = root(server);
+        self.config.insert("database.port", server.port.to_string());
+        self.reconnect().await;
+    }
+
+    /// Sets keys of the configuration. `@` in a value stands for the database's name.
+    pub(crate) fn set(&mut self, entries: &[(&str, &str)]) {
+        for (key, value) in entries {
+            self.config.insert(*key, value.replace('@', &self.name));
+        }
+    }
+
+    /// Runs statements that are separated by `; `, and returns the first column of the last one's rows. `@` stands for
+    /// the database's name, except in `@@` and `'@'`.
+    pub(crate) async fn sql(&mut self, sql: &str) -> Vec<String> {
+        let keep_quoted = |part: &str| {
+            let parts: Vec<_> = part
+                .split("'@'")
+                .map(|part| part.replace('@', &self.name))
+                .collect();
+            parts.join("'@'")
+        };
+        let sql = sql.split("@@").map(keep_quoted).collect::<Vec<_>>().join("@@");
+        let mut rows = Vec::new();
+        for statement in sql.split("; ").filter(|statement| !statement.is_empty()) {
+            let result = self.connection.query(statement).await;
+            rows = result.unwrap_or_else(|error| panic!("{statement}: {error}"));
+        }
+        rows.iter()
+            .map(|row| row.text(0).unwrap_or_default().to_owned())
+            .collect()
+    }
+
+    /// The file and position of the end of the binary log.
+    pub(crate) async fn log_end(&mut self) -> (String, u64) {
+        let end = self.connection.log_position().await.unwrap().unwrap();
+        (end.file, end.position)
+    }
+
+    /// Whether the server has logged an event of this type after a position.
+    pub(crate) async fn has_event(&mut self, file: &str, position: u64, kind: &str) -> bool {
+        let sql = format!("SHOW BINLOG EVENTS IN '{file}' FROM {position}");
+        let events = self.connection.query(&sql).await.unwrap();
+        events.iter().any(|event| event.text(2) == Some(kind))
+    }
+
+    pub(crate) async fn start(&mut self, offset: Option<OffsetMap>) -> Task {
+        self.try_start(offset).await.unwrap()
+    }
+
+    pub(crate) async fn try_start(&mut self, offset: Option<OffsetMap>) -> Result<Task> {
+        Task::start(
+            connector(self.flavor).new_task(),
+            &self.config,
+            &self.history,
+            offset,
+        )
+        .await
+    }
+
+    /// Starts a task without an offset, and discards its records until it streams.
+    pub(crate) async fn start_streaming(&mut self) -> Task {
+        let mut task = self.start(None).await;
+        self.catch_up(&mut task).await;
+        task
+    }
+
+    /// Returns the message of the error that fails a task, when it starts or later. No record may precede it.
+    pub(crate) async fn failure(&mut self, offset: Option<OffsetMap>) -> String {
+        let error = match self.try_start(offset).await {
+            Ok(mut task) => {
+                let (records, error) = task.until_error().await;
+                assert_eq!(lines(&records), [""; 0], "{error}");
+                error
+            }
+            Err(error) => error,
+        };
+        assert_ne!(error.kind(), ErrorKind::Retriable, "{error}");
+        with_causes(&error)
+    }
+
+    /// Returns the task's records up to the changes that have been committed so far.
+    pub(crate) async fn catch_up(&mut self, task: &mut Task) -> Vec<SourceRecord> {
+        let end = self.log_end().await;
+        // The log may end with events that belong to no transaction, and so move no offset.
+        self.sql("INSERT INTO @_other.marks VALUES (0)").await;
+        let (mut records, deadline) = (Vec::new(), Instant::now() + DEADLINE);
+        let is_done = |offset: &OffsetMap| offset.get("snapshot").is_none() && resume_position(offset) >= end;
+        while !task.offset.as_ref().is_some_and(is_done) {
+            assert!(
+                Instant::now() < deadline,
+                "the task is at {:?}, not at {end:?}",
+                task.offset
+            );
+            records.extend(task.poll().await.unwrap());
+        }
+        records
+    }
+
+    /// Runs statements, and returns the [`lines`] of the records that follow.
+    pub(crate) async fn changes(&mut self, task: &mut Task, sql: &str) -> Vec<String> {
+        self.sql(sql).await;
+        lines(&self.catch_up(task).await)
+    }
+
+    /// Asserts that the last record of each key gives the rows of `t`, which has the integer columns `id` and `v`.
+    pub(crate) async fn assert_folds_to_table(&mut self, records: &[SourceRecord]) {
+        let mut folded = BTreeMap::new();
+        for record in records {
+            let id = to_json(&record.record.key)["id"].as_i64().unwrap();
+            match &to_json(&record.record.value)["after"]["v"] {
+                Json::Null => folded.remove(&id),
+                value => folded.insert(id, format!("{id}={value}")),
+            };
+        }
+        let rows = self.sql("SELECT concat(id, '=', v) FROM t ORDER BY id").await;
+        assert!(
+            folded.values().eq(&rows),
+            "{} folded rows differ from the table's {}",
+            folded.len(),
+            rows.len()
+        );
+    }
+}
+
+fn root(server: &Address) -> Settings {
+    let config = ConfigMap::from_iter([
+        ("database.hostname", server.host.as_str()),
+        ("database.port", &server.port.to_string()),
+        ("database.user", "root"),
+    ]);
+    Settings::from_config(&config).unwrap()
+}
+
+pub(crate) fn plugin(flavor: Flavor) -> Plugin {
+    let name = match flavor {
+        Flavor::MySql => ".MySqlConnector",
+        Flavor::MariaDb => ".MariaDbConnector",
+    };
+    let mut plugins = towpath_mysql_cdc::plugins().into_iter();
+    plugins.find(|plugin| plugin.class.ends_with(name)).unwrap()
+}
+
+pub(crate) fn connector(flavor: Flavor) -> Box<dyn SourceConnector> {
+    match plugin(flavor).factory {
+        PluginFactory::Source(new) => new(),
+        _ => panic!("the plugin is not a source"),
+    }
+}

@@ -1,0 +1,246 @@
+//! Tests validation against real servers: what is an error, what is a warning, and that the suggested SQL works.
+
+use std::sync::Arc;
+
+use towpath_connect::ConfigMap;
+use towpath_mysql_wire::Flavor;
+use towpath_testkit::services::Database as Address;
+use towpath_testkit::{Service, Services};
+
+use crate::support::{Database, TABLE, connector, flavors, has_mysql, lines, plugin};
+
+/// Validates with the class for `flavor`. Returns each finding as `error KEY: MESSAGE` or `warning KEY: MESSAGE`.
+async fn findings(flavor: Flavor, config: &ConfigMap) -> Vec<String> {
+    let definition = (plugin(flavor).config_def)();
+    let mut results = definition.validate(config);
+    let mut warnings = connector(flavor)
+        .validate_with_warnings(config, &mut results)
+        .await;
+    warnings.extend(definition.warnings(config));
+    let errors = results.iter().flat_map(|result| {
+        let errors = result.errors.iter();
+        errors.map(|error| format!("error {}: {error}", result.name))
+    });
+    let warnings = warnings
+        .iter()
+        .map(|warning| format!("warning {}: {}", warning.key, warning.message));
+    errors.chain(warnings).collect()
+}
+
+/// Asserts that there is one finding for each pair, which starts with its first text and contains its second.
+fn assert_match(found: &[String], expected: &[(&str, &str)]) {
+    let fits = |(finding, (start, part)): (&String, &(&str, &str))| {
+        finding.starts_with(start) && finding.contains(part)
+    };
+    assert!(
+        found.len() == expected.len() && found.iter().zip(expected).all(fits),
+        "{found:#?}"
+    );
+}
+
+impl Database {
+    async fn assert_findings(&self, expected: &[(&str, &str)]) -> Vec<String> {
+        let found = findings(self.flavor, &self.config).await;
+        assert_match(&found, expected);
+        found
+    }
+
+    /// Asserts the findings, and runs the SQL of each.
+    async fn follow_advice(&mut self, expected: &[(&str, &str)]) {
+        for finding in self.assert_findings(expected).await {
+            let quoted = finding
+                .split_once("run `")
+                .and_then(|(_, rest)| rest.split_once(";`"));
+            // Statements with quoted names end the message.
+            let sql = quoted
+                .map(|(sql, _)| sql)
+                .or_else(|| Some(finding.split_once("run: ")?.1));
+            let sql = sql.unwrap_or_else(|| panic!("no SQL in {finding}"));
+            self.sql(sql).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn each_missing_privilege_is_reported_with_a_grant_that_fixes_it() {
+    for flavor in flavors().await {
+        let sql = format!("{TABLE}; CREATE USER @ IDENTIFIED BY 'secret'; GRANT INSERT ON t TO @");
+        let mut database = Database::create(flavor, &sql).await;
+        database.set(&[("database.user", "@"), ("snapshot.locking.mode", "minimal")]);
+        let expected = [
+            ("error database.user", "REPLICATION CLIENT"),
+            ("error database.user", "REPLICATION SLAVE"),
+            ("warning database.user", "RELOAD"),
+            ("warning database.user", "GRANT SELECT"),
+        ];
+        database.follow_advice(&expected).await;
+        database.assert_findings(&[]).await;
+        database.set(&[("database.password", "wrong")]);
+        database
+            .assert_findings(&[("error database.password", "denied")])
+            .await;
+        database.sql("DROP USER @").await;
+    }
+}
+
+#[tokio::test]
+async fn privileges_from_a_role_and_on_one_database_are_enough() {
+    for flavor in flavors().await {
+        let preposition = if flavor == Flavor::MySql { "TO" } else { "FOR" };
+        let sql = format!(
+            "{TABLE}; INSERT INTO t VALUES (1, 0); CREATE ROLE @r; CREATE USER @ IDENTIFIED BY 'secret'; \
+             GRANT REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO @r; GRANT SELECT, LOCK TABLES ON @.* TO @r; \
+             GRANT @r TO @; SET DEFAULT ROLE @r {preposition} @"
+        );
+        let mut database = Database::create(flavor, &sql).await;
+        database.set(&[("database.user", "@"), ("snapshot.locking.mode", "minimal")]);
+        database.assert_findings(&[]).await;
+        let mut task = database.start(None).await;
+        assert_eq!(
+            lines(&database.catch_up(&mut task).await),
+            [r#"t r {"id":1,"v":0}"#]
+        );
+        let changes = database.changes(&mut task, "UPDATE t SET v = 1").await;
+        assert_eq!(changes, [r#"t u {"id":1,"v":1}"#]);
+        database.sql("DROP USER @; DROP ROLE @r").await;
+    }
+}
+
+#[tokio::test]
+async fn keyless_tables_unmatched_expressions_and_ignored_properties_give_warnings() {
+    for flavor in flavors().await {
+        let sql = format!(
+            "{TABLE}; CREATE TABLE keyless (n int, KEY (n)); CREATE TABLE chosen (n int); \
+             CREATE TABLE indexed (a int, b int, UNIQUE (a, b)); CREATE VIEW shown AS SELECT 1"
+        );
+        let mut database = Database::create(flavor, &sql).await;
+        database.set(&[
+            ("table.include.list", "@.[a-z]+,orders"),
+            ("message.key.columns", "@.chosen:n"),
+            ("column.mask.with.3.chars", "@.t.v,@.t.secret"),
+            ("driver.useCompression", "true"),
+            ("database.allowPublicKeyRetrieval", "true"),
+        ]);
+        let keyless = format!(": {}.keyless;", database.name);
+        let expected = [
+            ("warning table.include.list", "matches `orders`;"),
+            ("warning column.mask.with.3.chars", ".t.secret`;"),
+            ("warning table.include.list", &keyless),
+            ("warning driver.useCompression", "ignores"),
+        ];
+        database.assert_findings(&expected).await;
+        database.set(&[
+            ("database.include.list", "nothing"),
+            ("driver.useCompression", "false"),
+        ]);
+        database
+            .assert_findings(&[("warning table.include.list", "no table is captured")])
+            .await;
+    }
+}
+
+#[tokio::test]
+async fn the_class_must_suit_the_server() {
+    let mut mariadb = Database::create(Flavor::MariaDb, TABLE).await;
+    let found = findings(Flavor::MySql, &mariadb.config).await;
+    assert_match(
+        &found,
+        &[("warning database.hostname", "mariadb.MariaDbConnector")],
+    );
+    // Before Debezium 2.7, this was the only class for MariaDB.
+    mariadb.flavor = Flavor::MySql;
+    let offset = mariadb.start_streaming().await.offset;
+    let mut task = mariadb.start(offset).await;
+    let changes = mariadb.changes(&mut task, "INSERT INTO t VALUES (1, 0)").await;
+    assert_eq!(changes, [r#"t c {"id":1,"v":0}"#]);
+    if has_mysql().await {
+        let mysql = Database::create(Flavor::MySql, TABLE).await;
+        let found = findings(Flavor::MariaDb, &mysql.config).await;
+        assert_match(&found, &[("error database.hostname", "mysql.MySqlConnector")]);
+    }
+}
+
+pub(crate) async fn server_settings_are_reported_with_their_fixes(mut database: Database) {
+    database.set(&[("include.query", "true")]);
+    let queries = match database.flavor {
+        Flavor::MySql => "binlog_rows_query_log_events",
+        Flavor::MariaDb => "binlog_annotate_row_events",
+    };
+    let sql = format!(
+        "SET GLOBAL binlog_format = MIXED; SET GLOBAL binlog_row_image = MINIMAL; \
+         SET GLOBAL binlog_expire_logs_seconds = 3600; SET GLOBAL {queries} = OFF"
+    );
+    database.sql(&sql).await;
+    assert!(database.failure(None).await.contains("`binlog_format`"));
+    let expected = [
+        ("error database.hostname", "`binlog_format` is MIXED"),
+        ("error database.hostname", "`binlog_row_image` is MINIMAL"),
+        ("warning database.hostname", "after 3600 seconds"),
+        ("warning include.query", queries),
+    ];
+    database.follow_advice(&expected).await;
+    database.assert_findings(&[]).await;
+
+    database
+        .sql("CREATE DATABASE unlogged; CREATE TABLE unlogged.t (id int PRIMARY KEY)")
+        .await;
+    database.set(&[
+        ("database.include.list", "@,unlogged"),
+        ("database.server.id", "1"),
+    ]);
+    let expected = [
+        ("warning database.server.id", "the server itself"),
+        (
+            "warning database.hostname",
+            "databases: unlogged; remove them from `binlog_ignore_db`",
+        ),
+    ];
+    database.assert_findings(&expected).await;
+}
+
+pub(crate) async fn the_id_of_a_replica_gives_a_warning(services: &Arc<Services>, flavor: Flavor) {
+    let mut database = Database::on(Arc::clone(services), flavor, TABLE).await;
+    // A running connector does not conflict with itself.
+    let mut task = database.start_streaming().await;
+    database.assert_findings(&[]).await;
+    database.catch_up(&mut task).await;
+    // MariaDB lists its replicas only to administrators.
+    database.set(&[("database.server.id", "2"), ("database.user", "app")]);
+    database
+        .assert_findings(&[("warning database.server.id", "a connected replica")])
+        .await;
+}
+
+pub(crate) async fn a_replica_must_log_what_it_replicates(
+    services: &mut Services,
+    flavor: Flavor,
+    (replica, address): (Service, &Address),
+) {
+    let config = ConfigMap::from_iter([
+        ("database.hostname", address.host.as_str()),
+        ("database.port", &address.port.to_string()),
+        ("database.user", "cdc"),
+        ("database.password", &address.password),
+        ("database.server.id", "77"),
+        ("topic.prefix", "db"),
+        (
+            "schema.history.internal",
+            "io.debezium.relational.history.MemorySchemaHistory",
+        ),
+    ]);
+    let mut cases = vec![("--log-slave-updates=OFF", "warning", "_updates=ON`")];
+    // The check is the same for both servers, and MariaDB restarts faster.
+    cases.extend((flavor == Flavor::MariaDb).then_some(("--skip-log-bin", "error", "`log_bin=binlog`")));
+    for (option, severity, fix) in cases {
+        services.set_mysql_options(option);
+        services.kill(replica).await.unwrap();
+        services.start(replica).await.unwrap();
+        let found = findings(flavor, &config).await;
+        assert!(
+            found
+                .iter()
+                .any(|finding| finding.starts_with(severity) && finding.contains(fix)),
+            "{found:#?}"
+        );
+    }
+}
