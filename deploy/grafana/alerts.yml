@@ -119,10 +119,11 @@ groups:
         for: 30m
         labels: { severity: warning }
         annotations:
-          summary: 'The replication slot of connector {{ $labels.connector }} lags by {{ $value | humanize }}B and keeps growing'
+          summary: 'Connector {{ $labels.connector }} is {{ $value | humanize }}B behind the log of its database, and the lag keeps growing'
           description: >-
             The database writes its log faster than the connector confirms it. `kcctl describe connector {{ $labels.connector }}`
-            shows whether the connector is paused, waits for Kafka or is taking a snapshot.
+            shows whether the connector is paused, waits for Kafka or is taking a snapshot. MySQL and MariaDB do not keep their
+            binlog for the connector, so it must catch up before `binlog_expire_logs_seconds` has passed.
 
       - alert: SlotRetainsLog
         # Set the limit well below the free space of the database's disk and below `max_slot_wal_keep_size`.
@@ -133,7 +134,7 @@ groups:
           summary: 'The database retains {{ $value | humanize }}B of log for connector {{ $labels.connector }}'
           description: >-
             Its disk can fill up, or the slot can be invalidated. If `kcctl describe connector {{ $labels.connector }}` shows
-            a small slot lag, a long-running transaction holds the log: find it in `pg_stat_activity`.
+            a small source lag, a long-running transaction holds the log: find it in `pg_stat_activity`.
 
       - alert: SnapshotStalled
         expr: >-

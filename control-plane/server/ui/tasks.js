@@ -39,7 +39,7 @@ function progressCard(tasks) {
   const columns = [
     { title: "Task", cell: ({ task }) => task },
     { title: "Snapshot", cell: ({ snapshot }) => (snapshot ? snapshotText(snapshot) : "–") },
-    { title: "Slot lag", style: "number", cell: ({ lag_bytes }) => size(lag_bytes) },
+    { title: "Source lag", style: "number", cell: ({ lag_bytes }) => size(lag_bytes) },
     { title: "Retained log", style: "number", cell: ({ retained_bytes }) => size(retained_bytes) },
   ];
   return rows.length > 0 && card("Progress", table("Progress", columns, rows, ({ task }) => task));

@@ -19,7 +19,7 @@ pub(super) fn lines(unit: &UnitDiagnostics, indent: &str) -> Vec<String> {
                 .map(|snapshot| format!("Snapshot:  {}", progress::snapshot(snapshot))),
         );
         for (title, bytes) in [
-            ("Slot lag", reported.lag_bytes),
+            ("Source lag", reported.lag_bytes),
             ("Retained log", reported.retained_bytes),
         ] {
             lines.extend(bytes.map(|bytes| format!("{title}:  {}", progress::size(bytes))));

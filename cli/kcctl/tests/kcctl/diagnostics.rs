@@ -95,6 +95,6 @@ fn a_healthy_source_task_shows_its_progress() {
         "snapshot": {"tables_done": 0, "tables": 1, "rows_done": 70, "estimated_rows": 50}}}]}"#;
     server.answer("GET /connectors/snk/diagnostics", 200, answer);
     let output = Kcctl::for_server(&server).run(&["describe", "connector", "snk"]);
-    let expected = "    Snapshot:  0/1 tables, 70 rows\n    Slot lag:  999 B\n    Retained log:  16.7 MB\n";
+    let expected = "    Snapshot:  0/1 tables, 70 rows\n    Source lag:  999 B\n    Retained log:  16.7 MB\n";
     assert!(output.stdout.contains(expected), "{}", output.stdout);
 }

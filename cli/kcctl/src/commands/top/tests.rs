@@ -78,7 +78,7 @@ fn a_connector_is_the_sum_of_its_tasks_and_what_nobody_knows_is_a_dash() {
 }
 
 #[test]
-fn slot_lag_and_snapshot_progress_get_columns_when_a_task_reports_them() {
+fn source_lag_and_snapshot_progress_get_columns_when_a_task_reports_them() {
     let mut load = load(100, 10);
     let snapshot =
         serde_json::json!({"tables_done": 2, "tables": 5, "rows_done": 1200, "estimated_rows": 5000});
@@ -86,7 +86,7 @@ fn slot_lag_and_snapshot_progress_get_columns_when_a_task_reports_them() {
     load.connectors[0].tasks[0].load.as_mut().unwrap().progress = serde_json::from_value(progress).unwrap();
     for view in [View::Connectors, View::Tasks] {
         let lines = view.table(&load, None, &[]).lines();
-        assert!(lines[0].ends_with("RETRIES  SLOT LAG  SNAPSHOT"), "{lines:?}");
+        assert!(lines[0].ends_with("RETRIES  SOURCE LAG  SNAPSHOT"), "{lines:?}");
         assert!(
             lines[1].ends_with(" 1.5 GB  2/5 tables, 1200/~5000 rows"),
             "{lines:?}"

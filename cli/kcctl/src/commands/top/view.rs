@@ -67,7 +67,7 @@ const fn column(header: &'static str, key: &'static str, sort: Option<SortBy>) -
 }
 
 // These two columns are shown only if some task reports a value.
-const SLOT_LAG: Column = column("SLOT LAG", "slot_lag_bytes", None);
+const SOURCE_LAG: Column = column("SOURCE LAG", "slot_lag_bytes", None);
 const SNAPSHOT: Column = column("SNAPSHOT", "snapshot", None);
 
 const CONNECTORS: &[Column] = &[
@@ -80,7 +80,7 @@ const CONNECTORS: &[Column] = &[
     column("LAG", "lag", Some(SortBy::Lag)),
     column("ERRORS", "errors", Some(SortBy::Errors)),
     column("RETRIES", "retries", Some(SortBy::Retries)),
-    SLOT_LAG,
+    SOURCE_LAG,
     SNAPSHOT,
 ];
 
@@ -93,7 +93,7 @@ const TASKS: &[Column] = &[
     column("LAG", "lag", Some(SortBy::Lag)),
     column("ERRORS", "errors", Some(SortBy::Errors)),
     column("RETRIES", "retries", Some(SortBy::Retries)),
-    SLOT_LAG,
+    SOURCE_LAG,
     SNAPSHOT,
 ];
 
