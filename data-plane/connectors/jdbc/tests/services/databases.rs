@@ -21,7 +21,39 @@ fn unique_name() -> String {
     )
 }
 
-/// A database on a MariaDB server.
+/// MariaDB, or MySQL if `TOWPATH_MYSQL` is 1.
+pub(crate) fn mysql_service() -> Service {
+    match std::env::var_os("TOWPATH_MYSQL") {
+        Some(value) if value == "1" => Service::MySql,
+        _ => Service::MariaDb,
+    }
+}
+
+pub(crate) fn is_mysql() -> bool {
+    mysql_service() == Service::MySql
+}
+
+/// A table whose column `seq` has the numbers from 1 to `count`, in order. MySQL has no sequence engine.
+pub(crate) fn sequence(count: usize) -> String {
+    if !is_mysql() {
+        return format!("seq_1_to_{count}");
+    }
+    let (mut sum, mut tables) = ("0".to_owned(), Vec::new());
+    for place in 0..(count - 1).to_string().len() {
+        // Referring to the higher digits fixes the order of the join.
+        let digits = format!("CONCAT('[0,1,2,3,4,5,6,7,8,9]', LEFT('', {sum}))");
+        tables.push(format!(
+            "JSON_TABLE({digits}, '$[*]' COLUMNS (d BIGINT PATH '$')) d{place}"
+        ));
+        sum = format!("({sum}) * 10 + d{place}.d");
+    }
+    format!(
+        "(SELECT {sum} + 1 AS seq FROM {} WHERE {sum} < {count}) numbers",
+        tables.join(", ")
+    )
+}
+
+/// A database on the server of [`mysql_service`].
 pub(crate) struct MariaDb {
     pub(crate) name: String,
     pub(crate) server: Database,
@@ -30,11 +62,25 @@ pub(crate) struct MariaDb {
 
 impl MariaDb {
     pub(crate) async fn create() -> Self {
-        let services = Services::require(&[Service::MariaDb]).await.unwrap();
-        Self::create_on(services.mariadb()).await
+        let services = Services::require(&[mysql_service()]).await.unwrap();
+        Self::create_on(&services).await
     }
 
-    pub(crate) async fn create_on(server: Database) -> Self {
+    pub(crate) async fn create_on(services: &Services) -> Self {
+        let server = match mysql_service() {
+            Service::MySql => services.mysql(),
+            _ => services.mariadb(),
+        };
+        Self::create_at(server).await
+    }
+
+    /// For a test that needs a feature or a setting of the MariaDB server.
+    pub(crate) async fn create_on_mariadb() -> Self {
+        let services = Services::require(&[Service::MariaDb]).await.unwrap();
+        Self::create_at(services.mariadb()).await
+    }
+
+    async fn create_at(server: Database) -> Self {
         let name = unique_name();
         let opts = OptsBuilder::default()
             .ip_or_hostname(server.host.as_str())

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use mysql_async::prelude::Queryable;
 use towpath_connect::{Schema, Value};
 
-use crate::databases::MariaDb;
+use crate::databases::{MariaDb, sequence};
 use crate::pipeline::{AIVEN, Offsets, Pipeline, carried, config, field, ids, shape, value};
 
-async fn articles(rows: u32) -> MariaDb {
+async fn articles(rows: usize) -> MariaDb {
     let db = MariaDb::create().await;
     db.run(
         "CREATE TABLE articles (id INT PRIMARY KEY AUTO_INCREMENT, title VARCHAR(50), \
@@ -17,7 +18,8 @@ async fn articles(rows: u32) -> MariaDb {
     if rows > 0 {
         let insert = "INSERT INTO articles (title, updated)";
         db.run(&format!(
-            "{insert} SELECT CONCAT('n', seq), '2024-01-01' + INTERVAL seq SECOND FROM seq_1_to_{rows}"
+            "{insert} SELECT CONCAT('n', seq), '2024-01-01' + INTERVAL seq SECOND FROM {}",
+            sequence(rows)
         ))
         .await;
     }
@@ -235,8 +237,11 @@ async fn a_query_may_have_conditions_and_joins_in_every_mode() {
     let db = articles(10).await;
     db.run("CREATE TABLE tags (article_id INT, tag VARCHAR(10))")
         .await;
-    db.run("INSERT INTO tags SELECT seq, 'even' FROM seq_2_to_10_step_2")
-        .await;
+    db.run(&format!(
+        "INSERT INTO tags SELECT seq * 2, 'even' FROM {}",
+        sequence(5)
+    ))
+    .await;
     let query = "SELECT a.id, a.title, g.tag FROM articles a JOIN tags g ON g.article_id = a.id \
                  WHERE a.id > 2 ORDER BY a.title -- the end";
     let entries = [
@@ -297,9 +302,8 @@ async fn statements_do_not_pile_up_on_the_server() {
     }
     let mut pipeline = Pipeline::start(&config(&db.url(), &[("poll.interval.ms", "0")])).await;
     pipeline.take_at_least(1500).await;
-    let open = "SELECT SUM(variable_value) FROM information_schema.global_status \
-                WHERE variable_name = 'PREPARED_STMT_COUNT'";
-    let open = db.number(open).await.unwrap();
+    let status = "SHOW GLOBAL STATUS LIKE 'Prepared_stmt_count'";
+    let (_, open): (String, i64) = db.writer().await.query_first(status).await.unwrap().unwrap();
     assert!(open < 1000, "{open} statements are open");
     pipeline.stop().await;
 }

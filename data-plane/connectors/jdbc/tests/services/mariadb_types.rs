@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use towpath_connect::Value;
 
-use crate::databases::MariaDb;
+use crate::databases::{MariaDb, is_mysql};
 use crate::pipeline::{Pipeline, config, field, shape, value};
 
 fn decimal(text: &str) -> Value {
@@ -141,7 +141,8 @@ fn texts_and_times() -> Vec<Typed> {
 #[tokio::test]
 async fn every_type_becomes_what_the_contract_says() {
     let db = MariaDb::create().await;
-    let types = [numbers(), texts_and_times()].concat();
+    let mut types = [numbers(), texts_and_times()].concat();
+    types.retain(|(declaration, ..)| !(is_mysql() && ["UUID", "INET6", "INET4"].contains(declaration)));
     let columns: Vec<String> = types
         .iter()
         .enumerate()

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use towpath_connect::ErrorKind;
 use towpath_testkit::{Service, Services};
 
-use crate::databases::{MariaDb, Postgres};
+use crate::databases::{MariaDb, Postgres, mysql_service, sequence};
 use crate::pipeline::{CONFLUENT, DEADLINE, Pipeline, config, ids};
 
 const ROWS: i64 = 50_000;
@@ -83,21 +83,22 @@ async fn see_no_outage(pipeline: &mut Pipeline) {
 
 #[tokio::test]
 async fn mariadb_is_killed_and_restarted_and_no_row_is_missing() {
-    let services = Services::private(&[Service::MariaDb]).await.unwrap();
-    let db = MariaDb::create_on(services.mariadb()).await;
+    let services = Services::private(&[mysql_service()]).await.unwrap();
+    let db = MariaDb::create_on(&services).await;
     db.run("CREATE TABLE t (id INT PRIMARY KEY AUTO_INCREMENT, text VARCHAR(1000))")
         .await;
     db.run(&format!(
-        "INSERT INTO t (text) SELECT REPEAT('x', 1000) FROM seq_1_to_{ROWS}"
+        "INSERT INTO t (text) SELECT REPEAT('x', 1000) FROM {}",
+        sequence(ROWS.try_into().unwrap())
     ))
     .await;
     let mut pipeline = Pipeline::start(&config(&db.url(), &INCREMENTING)).await;
     let mut seen = BTreeSet::new();
     see_some(&mut pipeline, &mut seen).await;
 
-    services.kill(Service::MariaDb).await.unwrap();
+    services.kill(mysql_service()).await.unwrap();
     see_outage(&mut pipeline, &mut seen).await;
-    services.start(Service::MariaDb).await.unwrap();
+    services.start(mysql_service()).await.unwrap();
     see_all(&mut pipeline, &mut seen, ROWS).await;
     assert!(
         pipeline.outages[0].contains(&format!("{}.t", db.name)),
@@ -107,7 +108,7 @@ async fn mariadb_is_killed_and_restarted_and_no_row_is_missing() {
     see_no_outage(&mut pipeline).await;
 
     // An idle connection that the server closed is replaced as well.
-    services.restart(Service::MariaDb).await.unwrap();
+    services.restart(mysql_service()).await.unwrap();
     db.run("INSERT INTO t (text) VALUES ('after')").await;
     see_all(&mut pipeline, &mut seen, ROWS + 1).await;
     pipeline.stop().await;
@@ -204,15 +205,15 @@ async fn a_start_with_a_name_that_does_not_exist_fails() {
 
 #[tokio::test]
 async fn a_connector_and_a_task_that_find_no_database_start_when_it_is_back() {
-    let services = Services::private(&[Service::MariaDb]).await.unwrap();
-    let db = MariaDb::create_on(services.mariadb()).await;
+    let services = Services::private(&[mysql_service()]).await.unwrap();
+    let db = MariaDb::create_on(&services).await;
     db.run("CREATE TABLE t (id INT PRIMARY KEY AUTO_INCREMENT)").await;
     db.run("INSERT INTO t VALUES (1), (2), (3)").await;
     let config = config(&db.url(), &INCREMENTING);
     let mut pipeline = Pipeline::start(&config).await;
     assert_eq!(ids(&pipeline.take(3).await), [1, 2, 3]);
 
-    services.kill(Service::MariaDb).await.unwrap();
+    services.kill(mysql_service()).await.unwrap();
     let error = pipeline.start_tasks(1).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Retriable, "{error}");
     let offsets = Arc::clone(&pipeline.offsets);
@@ -220,7 +221,7 @@ async fn a_connector_and_a_task_that_find_no_database_start_when_it_is_back() {
     let again = Pipeline::start_connector(CONFLUENT, &config, &offsets).await;
     assert_eq!(again.err().unwrap().kind(), ErrorKind::Retriable);
 
-    services.start(Service::MariaDb).await.unwrap();
+    services.start(mysql_service()).await.unwrap();
     db.run("INSERT INTO t VALUES (4)").await;
     let mut pipeline = Pipeline::resume(&config, &offsets).await;
     assert_eq!(ids(&pipeline.take(1).await), [4], "it goes on where it was");

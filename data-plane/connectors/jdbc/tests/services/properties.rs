@@ -28,7 +28,7 @@ async fn the_time_zone_of_a_mariadb_url_is_that_of_the_session() {
 
 #[tokio::test]
 async fn a_connection_is_compressed_if_asked() {
-    let db = MariaDb::create().await;
+    let db = MariaDb::create_on_mariadb().await;
     let query = "SELECT variable_value AS state FROM information_schema.session_status \
                  WHERE variable_name = 'COMPRESSION'";
     let entries = [("query", query), ("topic.prefix", "q")];

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use towpath_connect::data::logical;
 use towpath_connect::{Map, Schema, SchemaBuilder, SchemaRef, Struct, Type, Value};
-use towpath_testkit::{Service, Services};
+use towpath_testkit::Services;
 
-use crate::databases::{AnyDatabase, MariaDb, Postgres, Sqlite};
+use crate::databases::{AnyDatabase, MariaDb, Postgres, Sqlite, mysql_service};
 use crate::sinks::{Sink, UPSERT, name, names};
 use crate::times::zone_of_berlin;
 
@@ -242,12 +242,12 @@ async fn mariadb_columns_get_the_values_that_java_writes() {
 
 #[tokio::test]
 async fn a_timestamp_column_gets_the_instant_also_in_the_repeated_hour() {
-    let services = Services::private(&[Service::MariaDb]).await.unwrap();
+    let services = Services::private(&[mysql_service()]).await.unwrap();
     services
-        .tool(Service::MariaDb, &["mysql", "-e", &zone_of_berlin()])
+        .tool(mysql_service(), &["mysql", "-e", &zone_of_berlin()])
         .await
         .unwrap();
-    let db = MariaDb::create_on(services.mariadb()).await;
+    let db = MariaDb::create_on(&services).await;
     db.run("CREATE TABLE t (id INT, v TIMESTAMP NULL, written DATETIME DEFAULT NOW())")
         .await;
     // Summer time ends at 2024-10-27T01:00Z.
@@ -408,7 +408,7 @@ async fn change_events_can_be_kept_as_a_log() {
 #[tokio::test]
 async fn every_upsert_of_a_key_reaches_versioning_rules_and_tables_without_a_key() {
     let postgres = async || AnyDatabase::Postgres(Postgres::create().await);
-    let mariadb = async || AnyDatabase::MariaDb(MariaDb::create().await);
+    let mariadb = async || AnyDatabase::MariaDb(MariaDb::create_on_mariadb().await);
     for (db, mode, setup, query) in [
         (
             mariadb().await,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use towpath_testkit::wait_until;
 
-use crate::databases::{MariaDb, Postgres, Sqlite};
+use crate::databases::{MariaDb, Postgres, Sqlite, sequence};
 use crate::pipeline::{DEADLINE, Pipeline, config, field};
 
 const ROWS: usize = 1_000_000;
@@ -65,13 +65,14 @@ async fn read_all(pipeline: &mut Pipeline) {
 async fn a_million_rows_of_mariadb_are_streamed() {
     let db = MariaDb::create().await;
     let query = query(&format!(
-        "REPEAT('x', 200) AS text FROM (SELECT seq AS n FROM seq_1_to_{ROWS}) s"
+        "REPEAT('x', 200) AS text FROM (SELECT seq AS n FROM {}) s",
+        sequence(ROWS)
     ));
     let mut pipeline = start(&db.url(), &query).await;
     // The task is not polled yet, so the server must eventually block on sending.
     let blocked = || async {
         db.number(&format!(
-            "SELECT id FROM information_schema.processlist WHERE db = '{}' AND state = 'Writing to net'",
+            "SELECT id FROM information_schema.processlist WHERE db = '{}' AND state IN ('Writing to net', 'Sending to client')",
             db.name
         ))
         .await
@@ -116,8 +117,11 @@ async fn a_million_rows_of_sqlite_are_streamed() {
 #[tokio::test]
 async fn stopping_in_the_middle_of_a_read_frees_the_servers() {
     let mariadb = MariaDb::create().await;
-    let endless = "REPEAT('x', 200) AS text FROM (SELECT seq AS n FROM seq_1_to_1000000000) s";
-    let mut of_mariadb = start(&mariadb.url(), &query(endless)).await;
+    let endless = format!(
+        "REPEAT('x', 200) AS text FROM (SELECT seq AS n FROM {}) s",
+        sequence(1_000_000_000)
+    );
+    let mut of_mariadb = start(&mariadb.url(), &query(&endless)).await;
     let postgres = Postgres::create().await;
     let endless = "repeat('x', 200) AS text FROM (SELECT generate_series(1, 1000000000) AS n) s";
     let mut of_postgres = start(&postgres.url(), &query(endless)).await;

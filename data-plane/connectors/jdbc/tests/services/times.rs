@@ -2,9 +2,9 @@
 
 use chrono::{Offset, TimeZone};
 use towpath_connect::Value;
-use towpath_testkit::{Service, Services};
+use towpath_testkit::Services;
 
-use crate::databases::{MariaDb, Postgres, Sqlite};
+use crate::databases::{MariaDb, Postgres, Sqlite, mysql_service};
 use crate::pipeline::{AIVEN, CONFLUENT, Pipeline, config, field, ids};
 
 const TIMESTAMP: [(&str, &str); 2] = [("mode", "timestamp"), ("timestamp.column.name", "at")];
@@ -20,7 +20,9 @@ async fn rows_up_to_1970_are_read_and_zero_dates_are_not() {
     let rows = "INSERT INTO t VALUES (1, '1969-07-20 20:17:00'), (2, '1970-01-01 00:00:00'), (3, '2024-01-01 00:00:00')";
     mariadb.run(&table.replace("TIMESTAMP", "DATETIME")).await;
     mariadb.run(rows).await;
-    mariadb.run("INSERT INTO t VALUES (4, '0000-00-00')").await;
+    mariadb
+        .run("SET sql_mode = ''; INSERT INTO t VALUES (4, '0000-00-00')")
+        .await;
     postgres.run(table).await;
     postgres.run(rows).await;
     sqlite.run(table);
@@ -94,7 +96,7 @@ async fn a_server_without_autocommit_shows_new_rows_and_is_not_blocked() {
     assert_eq!(ids(&pipeline.take(1).await), [1]);
     db.run("INSERT INTO t VALUES (2)").await;
     assert_eq!(ids(&pipeline.take(1).await), [2]);
-    db.run("SET STATEMENT lock_wait_timeout = 5 FOR ALTER TABLE t ADD COLUMN a INT")
+    db.run("SET lock_wait_timeout = 5; ALTER TABLE t ADD COLUMN a INT")
         .await;
     pipeline.stop().await;
 }
@@ -155,13 +157,13 @@ pub(crate) fn zone_of_berlin() -> String {
 
 #[tokio::test]
 async fn a_point_in_time_stays_one_when_clocks_are_put_back() {
-    let services = Services::private(&[Service::MariaDb]).await.unwrap();
+    let services = Services::private(&[mysql_service()]).await.unwrap();
     let sql = zone_of_berlin();
     services
-        .tool(Service::MariaDb, &["mysql", "-e", &sql])
+        .tool(mysql_service(), &["mysql", "-e", &sql])
         .await
         .unwrap();
-    let db = MariaDb::create_on(services.mariadb()).await;
+    let db = MariaDb::create_on(&services).await;
     db.run("CREATE TABLE t (id INT PRIMARY KEY, at TIMESTAMP NOT NULL, local DATETIME NOT NULL)")
         .await;
     db.run("CREATE VIEW v AS SELECT * FROM t").await;

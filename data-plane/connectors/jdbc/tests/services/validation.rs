@@ -82,7 +82,7 @@ async fn a_wrong_password_is_told_without_the_password() {
 #[tokio::test]
 async fn a_server_that_is_not_there_and_a_database_that_is_not_there_are_told() {
     let port = towpath_testkit::free_port().unwrap();
-    let (mariadb, postgres) = (MariaDb::create().await, Postgres::create().await);
+    let (mariadb, postgres) = (MariaDb::create_on_mariadb().await, Postgres::create().await);
     let elsewhere = |url: String, name: &str| url.replace(name, "no_such_database");
     for (url, expected) in [
         (format!("jdbc:mysql://127.0.0.1:{port}/db"), "does not answer"),
