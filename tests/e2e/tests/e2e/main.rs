@@ -3,6 +3,8 @@
 #[cfg(test)]
 mod browser;
 #[cfg(test)]
+mod cdc;
+#[cfg(test)]
 mod change_events;
 #[cfg(test)]
 mod cluster;
@@ -42,6 +44,8 @@ mod mistakes;
 mod monitoring;
 #[cfg(test)]
 mod moving;
+#[cfg(test)]
+mod mysql_cdc;
 #[cfg(test)]
 mod news;
 #[cfg(test)]

@@ -2,27 +2,17 @@
 
 mod ledger;
 
-use std::time::Duration;
-
-use reqwest::Method;
 use serde_json::{Value, json};
 use towpath_testkit::{Service, Services, wait_until};
 
 use self::ledger::Ledger;
-use crate::cluster::{Cluster, exactly_once_lines};
+use crate::cdc::{Capture, TIMEOUT};
 use crate::exactly_once::setting;
 use crate::java_plugins::worker_lines;
 use crate::news::merge;
 
-const TIMEOUT: Duration = Duration::from_secs(180);
 /// Enough rows for a snapshot to split the table between two connections.
 const ROWS: usize = 4000;
-
-struct Capture {
-    cluster: Cluster,
-    ledger: Ledger,
-    is_exactly_once: bool,
-}
 
 async fn services() -> Services {
     Services::require(&[Service::Kafka, Service::Postgres])
@@ -30,58 +20,7 @@ async fn services() -> Services {
         .unwrap()
 }
 
-impl Capture {
-    async fn start(services: &Services, ledger: Ledger, is_exactly_once: bool, mut lines: String) -> Self {
-        lines += "offset.flush.interval.ms=100\n";
-        if is_exactly_once {
-            lines += &exactly_once_lines("enabled", &format!("{}-offsets", ledger.name));
-        }
-        let cluster = Cluster::start_with_lines(services.kafka_bootstrap(), lines).await;
-        cluster.rest.create(&ledger.name, ledger.source.clone()).await;
-        let capture = Self {
-            cluster,
-            ledger,
-            is_exactly_once,
-        };
-        capture.wait_for_offset(Value::is_object).await;
-        capture
-    }
-
-    async fn put(&self, action: &str, body: Option<&Value>) {
-        let path = format!("/connectors/{}/{action}", self.ledger.name);
-        let (status, answer) = self.cluster.rest.call(Method::PUT, &path, body).await;
-        assert!(status.is_success(), "{status}: {answer}");
-    }
-
-    async fn configure(&mut self, changes: Value) {
-        merge(&mut self.ledger.source, changes);
-        self.put("config", Some(&self.ledger.source)).await;
-    }
-
-    /// Returns the stored offset as soon as it satisfies the condition.
-    async fn wait_for_offset(&self, is_wanted: impl Fn(&Value) -> bool) -> Value {
-        let (rest, name) = (&self.cluster.rest, &self.ledger.name);
-        let path = format!("/connectors/{name}/offsets");
-        let stored = || async {
-            // The request fails while the only worker is down.
-            let offset = rest.call(Method::GET, &path, None).await.1["offsets"][0]["offset"].clone();
-            if offset.is_object() && is_wanted(&offset) {
-                Ok(offset)
-            } else {
-                Err(offset)
-            }
-        };
-        match wait_until("the stored offset", TIMEOUT, stored).await {
-            Ok(offset) => offset,
-            Err(error) => panic!("{error}; {}", rest.traces(name).await),
-        }
-    }
-
-    async fn wait_for_progress(&self) {
-        let before = self.wait_for_offset(Value::is_object).await;
-        self.wait_for_offset(|offset| *offset != before).await;
-    }
-
+impl Capture<Ledger> {
     async fn wait_for_streaming(&self) {
         self.wait_for_offset(|offset| offset["lsn_commit"].is_i64() && offset["snapshot"].is_null())
             .await;

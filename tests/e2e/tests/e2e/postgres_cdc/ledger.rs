@@ -1,7 +1,4 @@
-//! A captured table, a write load on it, and the comparison of its topic with what was written.
-
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+//! A captured table in PostgreSQL, and a write load on it.
 
 use serde_json::{Value, json};
 use tokio::sync::{Mutex, oneshot};
@@ -10,14 +7,9 @@ use towpath_connect::ConfigMap;
 use towpath_postgres_wire::{Connection, Settings};
 use towpath_testkit::{Services, wait_until};
 
-use super::TIMEOUT;
+use crate::cdc::{Expected, LAST, Load, PACE, Source, TIMEOUT};
 use crate::cluster::Cluster;
 use crate::numbers::unique_name;
-
-/// The pause between two rounds of the load.
-const PACE: Duration = Duration::from_millis(400);
-/// The key of the last row that a test writes.
-const LAST: i64 = 0;
 
 /// Every write gives `v` a new value, and the trigger lists the events that the topic must have in `written`.
 const TABLES: &str = "CREATE TABLE t (id int PRIMARY KEY, v bigserial, filler text DEFAULT repeat('x', 300)); \
@@ -37,15 +29,13 @@ pub(super) struct Ledger {
     connection: Mutex<Connection>,
 }
 
-pub(super) struct Load {
-    stop: oneshot::Sender<()>,
-    writer: JoinSet<()>,
-}
+impl Source for Ledger {
+    fn name(&self) -> &str {
+        &self.name
+    }
 
-impl Load {
-    pub(super) async fn stop(self) {
-        drop(self.stop);
-        self.writer.join_all().await;
+    fn source(&mut self) -> &mut Value {
+        &mut self.source
     }
 }
 
@@ -151,64 +141,15 @@ impl Ledger {
         Load { stop, writer }
     }
 
-    /// Writes a last row, and returns the topic's committed events up to that row as operation, key and `v`.
-    async fn events(&self, cluster: &Cluster) -> Vec<(String, i64, i64)> {
-        self.sql(&format!("INSERT INTO t VALUES ({LAST})")).await;
-        let file = cluster.file("events.txt");
-        let sink = json!({
-            "connector.class": "FileStreamSink", "file": file, "topics": format!("{}.public.t", self.name),
-            "value.converter": "org.apache.kafka.connect.storage.StringConverter",
-            "consumer.override.isolation.level": "read_committed", "consumer.override.metadata.max.age.ms": "1000",
-        });
-        cluster.rest.create(&format!("{}-events", self.name), sink).await;
-        let last = format!(r#""after":{{"id":{LAST},"#);
-        let complete = || async {
-            let text = std::fs::read_to_string(&file).unwrap_or_default();
-            (text.ends_with('\n') && text.contains(&last)).then_some(text)
-        };
-        let text = wait_until("the last row", TIMEOUT, complete).await.unwrap();
-        let event = |line: &str| {
-            let value: Value = serde_json::from_str(line).unwrap();
-            // A tombstone has no operation.
-            let operation = value["op"].as_str()?;
-            let row = &value[if operation == "d" { "before" } else { "after" }];
-            let number = |column: &str| row[column].as_i64().unwrap();
-            Some((operation.to_owned(), number("id"), number("v")))
-        };
-        text.lines().filter_map(event).collect()
-    }
-
     /// Asserts that the topic has every change and folds to the table. Then deletes the connector and its slot.
     pub(super) async fn verify(&self, cluster: &Cluster, is_exactly_once: bool) {
-        let (mut folded, mut seen, mut repeated) = (BTreeMap::new(), BTreeSet::new(), Vec::new());
-        for (operation, id, v) in self.events(cluster).await {
-            let event = match operation.as_str() {
-                "r" => format!("r {id}"),
-                _ => format!("{operation} {id} {v}"),
-            };
-            repeated.extend(seen.replace(event));
-            match operation.as_str() {
-                "d" => folded.remove(&id),
-                _ => folded.insert(id, format!("{id} {v}")),
-            };
-        }
-        let written = self.sql("SELECT event FROM written").await;
-        let missing: Vec<_> = written.iter().filter(|event| !seen.contains(*event)).collect();
-        assert!(missing.is_empty(), "missing: {missing:?}");
-        assert!(!is_exactly_once || repeated.is_empty(), "repeated: {repeated:?}");
-        let table = BTreeSet::from_iter(self.sql("SELECT id || ' ' || v FROM t").await);
-        let folded: BTreeSet<_> = folded.into_values().collect();
-        let different: Vec<_> = table.symmetric_difference(&folded).collect();
-        assert!(
-            different.is_empty(),
-            "in only the table or the topic: {different:?}"
-        );
-        println!(
-            "{}: {} events, {} repeated",
-            self.name,
-            seen.len(),
-            repeated.len()
-        );
+        self.sql(&format!("INSERT INTO t VALUES ({LAST})")).await;
+        let expected = Expected {
+            events: self.sql("SELECT event FROM written").await,
+            rows: self.sql("SELECT id || ' ' || v FROM t").await,
+            is_exactly_once,
+        };
+        expected.verify(cluster, &format!("{}.public.t", self.name)).await;
 
         let path = format!("/connectors/{}", self.name);
         assert_eq!(

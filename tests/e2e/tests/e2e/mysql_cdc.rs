@@ -1,0 +1,81 @@
+//! Change data capture for MariaDB, or with `TOWPATH_MYSQL=1` for MySQL, under a load that also alters the table:
+//! switches to and from Debezium, and kills.
+
+mod ledger;
+
+use serde_json::json;
+use towpath_testkit::{Service, Services, wait_until};
+
+use self::ledger::Ledger;
+use crate::cdc::{Capture, TIMEOUT};
+use crate::exactly_once::setting;
+use crate::java_plugins::worker_lines;
+use crate::news::merge;
+
+fn is_exactly_once() -> bool {
+    setting("TOWPATH_CDC_EXACTLY_ONCE", 1) == 1
+}
+
+impl Capture<Ledger> {
+    async fn wait_for_streaming(&self) {
+        self.wait_for_offset(|offset| offset["snapshot"].is_null()).await;
+    }
+
+    /// Sets `java.host`, and waits until that implementation has stored an offset.
+    async fn switch(&mut self, host: &str) {
+        let previous = self.ledger.newest_reader().await;
+        self.configure(json!({ "java.host": host })).await;
+        let is_reading = || async { self.ledger.newest_reader().await > previous };
+        if let Err(error) = wait_until("a new reader of the log", TIMEOUT, is_reading).await {
+            panic!("{error}; {}", self.cluster.rest.traces(&self.ledger.name).await);
+        }
+        self.wait_for_new_table().await;
+    }
+
+    /// Waits until the stored offset has passed an `ALTER TABLE` that had not run before the call.
+    async fn wait_for_new_table(&self) {
+        let (file, position) = self.ledger.after_next_alter().await;
+        self.wait_for_offset(|offset| {
+            (offset["file"].as_str(), offset["pos"].as_u64()) >= (Some(file.as_str()), Some(position))
+        })
+        .await;
+    }
+
+    async fn verify(&self) {
+        self.ledger.verify(&self.cluster, self.is_exactly_once).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_change_is_lost_in_switches_from_debezium_and_back() {
+    let services = Services::require(&[Service::Kafka]).await.unwrap();
+    let mut ledger = Ledger::create(&services, "binlog_switches").await;
+    merge(&mut ledger.source, json!({ "java.host": "shared" }));
+    let lines = worker_lines(&services, &[ledger.jars]).await;
+    let mut capture = Capture::start(&services, ledger, is_exactly_once(), lines).await;
+    let load = capture.ledger.start_load().await;
+    capture.wait_for_streaming().await;
+    capture.wait_for_new_table().await;
+    for _ in 0..setting("TOWPATH_CDC_SWITCHES", 1) {
+        capture.switch("none").await;
+        capture.switch("shared").await;
+    }
+    load.stop().await;
+    capture.verify().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_change_is_lost_when_the_worker_is_killed() {
+    let services = Services::require(&[Service::Kafka]).await.unwrap();
+    let ledger = Ledger::create(&services, "binlog_kills").await;
+    let mut capture = Capture::start(&services, ledger, is_exactly_once(), String::new()).await;
+    let load = capture.ledger.start_load().await;
+    capture.wait_for_streaming().await;
+    for _ in 0..setting("TOWPATH_CDC_KILLS", 3) {
+        capture.wait_for_progress().await;
+        capture.cluster.kill_worker(0);
+    }
+    capture.wait_for_new_table().await;
+    load.stop().await;
+    capture.verify().await;
+}
