@@ -185,6 +185,8 @@ pub(super) async fn a_new_gtid_domain_skips_nothing(services: &Arc<Services>) {
 
 pub(super) async fn compressed_events_are_read(services: &Arc<Services>) {
     let mut database = create(services, Flavor::MariaDb).await;
+    // The server compresses only rows of at least 10 bytes.
+    database.sql("ALTER TABLE t MODIFY v bigint").await;
     let (file, position) = database.log_end().await;
     let sql = format!(
         "SET GLOBAL log_bin_compress = ON, GLOBAL log_bin_compress_min_len = 10; {AWKWARD_CHANGES}; \
