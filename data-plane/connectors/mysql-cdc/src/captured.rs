@@ -9,7 +9,7 @@ use towpath_cdc::{Layout, Row, Table, intern};
 use towpath_connect::{ConnectorError, Result, SchemaRef, Value};
 use towpath_mysql_ddl::TableDef;
 use towpath_mysql_types::{Converter, Described, describe};
-use towpath_mysql_wire::column_type::{BLOB, BLOB_COMPRESSED, GEOMETRY, JSON};
+use towpath_mysql_wire::column_type::{BLOB, BLOB_COMPRESSED, GEOMETRY, JSON, LONGLONG, TIMESTAMP2};
 use towpath_mysql_wire::{Cell, Image, LoggedColumn, TableMap};
 
 use crate::settings::Settings;
@@ -26,6 +26,7 @@ pub(crate) struct Captured {
     /// Whether its inserted rows are signals.
     pub(crate) has_signals: bool,
     pub(crate) converters: Vec<Converter>,
+    is_mariadb: bool,
     on_failure: FailureMode,
 }
 
@@ -40,6 +41,7 @@ impl Captured {
             has_signals: common.signals.listens_to(&table.id),
             converters,
             table,
+            is_mariadb: settings.types.is_mariadb,
             on_failure: common.modes.on_conversion_failure,
         })
     }
@@ -47,10 +49,21 @@ impl Captured {
     /// Describes the first difference between a table map and the definition.
     pub(crate) fn difference(&self, map: &TableMap) -> Option<String> {
         let names = map.names.as_deref().unwrap_or_default();
-        // MariaDB logs a hidden column for each unique index on a long value.
-        let is_hidden = |name: &&String| name.starts_with("DB_ROW_HASH_");
-        let hidden = names.iter().skip(self.converters.len()).filter(is_hidden).count();
-        let (logged, known) = (map.columns.len().saturating_sub(hidden), self.converters.len());
+        let known = self.converters.len();
+        let extra = map.columns.get(known..).unwrap_or_default();
+        if self.is_mariadb
+            && matches!(extra, [start, end, ..] if start.kind == TIMESTAMP2 && *start == *end && start.metadata == 6)
+        {
+            return Some("the binlog has the hidden columns of system versioning, which is not supported; exclude the table".to_owned());
+        }
+        // MariaDB logs a hidden hash for each unique index on a long value. By default it logs no names.
+        let is_hash = |(index, column): &(usize, &LoggedColumn)| {
+            let is_named = names
+                .get(known + index)
+                .is_none_or(|name| name.starts_with("DB_ROW_HASH_"));
+            self.is_mariadb && column.kind == LONGLONG && is_named
+        };
+        let logged = map.columns.len() - extra.iter().enumerate().filter(is_hash).count();
         if logged != known {
             return Some(format!(
                 "the binlog has {logged} columns, and the definition {known}"

@@ -183,7 +183,8 @@ impl Transactions {
         self.counts.len() - 1
     }
 
-    fn reset(&mut self) {
+    /// Forgets the current transaction.
+    pub fn reset(&mut self) {
         self.id = None;
         self.total = 0;
         self.counts.clear();

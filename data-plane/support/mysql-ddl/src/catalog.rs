@@ -20,7 +20,8 @@ use crate::{Effect, Event, Known, Options, Session, TableDef};
 pub struct Catalog {
     dialect: Dialect,
     ignores_case: bool,
-    tables: BTreeMap<TableId, Known>,
+    /// The names are shared, because the catalog is cloned for every statement.
+    tables: BTreeMap<Arc<TableId>, Known>,
     database_charsets: BTreeMap<String, String>,
     server_charset: Option<String>,
 }
@@ -61,13 +62,13 @@ impl Catalog {
     }
 
     pub fn get(&self, id: &TableId) -> Option<&Known> {
-        self.tables.get(&self.key(id))
+        self.tables.get(&*self.key(id))
     }
 
     /// The tables in the order of their names. If case is ignored, these names are in lower case, while
     /// [`TableDef::id`] keeps the case of the statement.
     pub fn tables(&self) -> impl Iterator<Item = (&TableId, &Known)> {
-        self.tables.iter()
+        self.tables.iter().map(|(id, known)| (&**id, known))
     }
 
     pub fn insert(&mut self, table: TableDef) {
@@ -81,7 +82,7 @@ impl Catalog {
     }
 
     fn put(&mut self, id: &TableId, known: Known) {
-        self.tables.insert(self.key(id).into_owned(), known);
+        self.tables.insert(Arc::new(self.key(id).into_owned()), known);
     }
 
     pub fn remove(&mut self, id: &TableId) {
@@ -89,7 +90,7 @@ impl Catalog {
     }
 
     fn take(&mut self, id: &TableId) -> Option<Known> {
-        self.tables.remove(&self.key(id))
+        self.tables.remove(&*self.key(id))
     }
 
     /// Makes a table [`Known::Unknown`].
@@ -114,7 +115,7 @@ impl Catalog {
             namespace: self.fold(database),
             name: String::new(),
         };
-        let following = self.tables.range(&first..).map(|(id, _)| id);
+        let following = self.tables.range::<TableId, _>(&first..).map(|(id, _)| id);
         let dropped: Vec<_> = following
             .take_while(|id| id.namespace == first.namespace)
             .cloned()

@@ -24,16 +24,22 @@ pub(crate) struct Position<'a> {
     fields: &'a OffsetMap,
     /// Only the sources that the connector admits.
     gtids: Option<GtidSet>,
+    all_gtids: Option<GtidSet>,
 }
 
 impl<'a> Position<'a> {
     pub(crate) fn new(fields: &'a OffsetMap, scope: &Scope) -> Self {
         let gtids = text(fields, "gtids").filter(|text| !text.trim().is_empty());
-        let mut gtids = gtids.and_then(|text| GtidSet::parse(scope.flavor, text).ok());
+        let all_gtids = gtids.and_then(|text| GtidSet::parse(scope.flavor, text).ok());
+        let mut gtids = all_gtids.clone();
         if let Some(gtids) = &mut gtids {
             gtids.retain_sources(&*scope.admits_gtid_source);
         }
-        Self { fields, gtids }
+        Self {
+            fields,
+            gtids,
+            all_gtids,
+        }
     }
 
     /// The place of a record with this position.
@@ -49,6 +55,11 @@ impl<'a> Position<'a> {
         match (&self.gtids, &offset.gtids) {
             (Some(recorded), Some(reached)) if !recorded.is_subset_of(reached) => Place::After,
             (Some(recorded), Some(reached)) if !reached.is_subset_of(recorded) => Place::Before,
+            // A statement of a source that is not admitted does not advance the admitted set.
+            (Some(_), Some(_)) if record.get(COMPLETED).is_some() => {
+                let sets = self.all_gtids.as_ref().zip(offset.all_gtids.as_ref());
+                before_if(sets.is_none_or(|(recorded, reached)| recorded.is_subset_of(reached)))
+            }
             (Some(_), Some(_)) if is_settled => Place::Before,
             // Debezium ignores the file here, and so applies later statements if its GTID set has stopped advancing.
             (Some(_), Some(_)) if is_snapshot(offset.fields) || by_file == Some(Ordering::Greater) => {

@@ -50,6 +50,8 @@ pub enum Body {
         commit_time_us: Option<i64>,
         /// Whether the event also stands for `BEGIN`, as in MariaDB unless a single statement follows.
         opens_transaction: bool,
+        /// Whether the statement only announces or revokes an `ALTER TABLE` (MariaDB's `binlog_alter_two_phase`).
+        is_void: bool,
     },
     Query {
         thread: u32,

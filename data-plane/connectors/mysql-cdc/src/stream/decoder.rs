@@ -27,6 +27,8 @@ pub(super) struct Decoder {
     has_commit_time: bool,
     /// Whether `gtid.source.includes` or `gtid.source.excludes` leaves out the current group's rows.
     skips_rows: bool,
+    /// Whether the current group is the start or the rollback of a two-phase `ALTER TABLE`, which changes nothing.
+    is_void: bool,
 }
 
 /// A logged statement, and the end of its event.
@@ -46,6 +48,7 @@ impl Decoder {
             is_seeking: matches!(start, Start::Gtids(_)),
             has_commit_time: false,
             skips_rows: false,
+            is_void: false,
         }
     }
 
@@ -90,7 +93,9 @@ impl Decoder {
                 gtid,
                 commit_time_us,
                 opens_transaction,
+                is_void,
             } => {
+                self.is_void = is_void;
                 self.start_group(gtid, commit_time_us, records);
                 if !self.has_commit_time {
                     records.origin.time_us = i64::from(event.time) * 1_000_000;
@@ -160,6 +165,11 @@ impl Decoder {
     }
 
     fn start_group(&mut self, gtid: Option<Gtid>, commit_time_us: Option<i64>, records: &mut Records) {
+        if gtid.is_none() && records.position.gtids.take().is_some() {
+            warn!(
+                "the server has logged a transaction without a GTID; the position is now valid only on this server"
+            );
+        }
         // As in Debezium, the MySQL class ignores MariaDB's GTIDs, and the times of anonymous transactions.
         let is_foreign = self.settings.class == Class::MySql && commit_time_us.is_none();
         let gtid = gtid.filter(|_| !is_foreign || records.position.gtids.is_some());
@@ -202,6 +212,7 @@ impl Decoder {
     ) -> Result<bool> {
         let (kind, is_open) = (classify(statement.sql), self.transaction.opening().is_some());
         match kind {
+            StatementKind::Other if self.is_void => self.finish_statement(statement, records, batch)?,
             StatementKind::Other => return Ok(false),
             StatementKind::Begin if !is_open => {
                 records.origin.thread = Value::Int64(statement.thread.into());

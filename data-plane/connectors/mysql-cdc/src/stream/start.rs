@@ -44,27 +44,23 @@ pub(crate) async fn find(database: &mut Database, position: &Position) -> Result
         set.retain_sources(&|source| settings.gtids.admits(source));
         set
     };
-    let wanted = admitted(stored.clone());
-    let missing = wanted.subtract(&executed).subtract(&committing);
-    if !missing.is_empty() && missing == wanted {
+    let missing = admitted(stored.clone()).subtract(&executed).subtract(&committing);
+    // A writable server is not catching up: it was promoted without these transactions, or its binlog was reset.
+    if !missing.is_empty() && matches!(&*database.variable("read_only").await?, "0" | "OFF") {
         return Ok(Err(Gap(format!(
-            "it does not have the offset's transactions {missing}"
+            "it does not have the transactions {missing}, which the connector has already read. To continue from the \
+             server's state instead, remove them from the offset's `gtids`"
         ))));
+    }
+    if !missing.is_empty() {
+        return Err(ConnectorError::retriable(format!(
+            "the read-only server {} does not have the transactions {missing}, which the connector has already read; \
+             waiting for it to replicate them",
+            settings.connection
+        )));
     }
     if settings.class.flavor() == Flavor::MariaDb {
         return Ok(Ok(Start::Gtids(stored.clone())));
-    }
-    if !missing.is_empty() {
-        let (uuid, mut own) = (database.variable("server_uuid").await?, missing.clone());
-        own.retain_sources(&|source| source == uuid);
-        if !own.is_empty() {
-            return Ok(Err(Gap(format!("it has lost its own transactions {own}"))));
-        }
-        return Err(ConnectorError::retriable(format!(
-            "the server {} does not have the transactions {missing}, which the connector has already read; waiting for \
-             it to replicate them",
-            settings.connection
-        )));
     }
     let purged = GtidSet::parse(Flavor::MySql, &database.variable("gtid_purged").await?)?;
     let lost = admitted(purged.subtract(stored));
@@ -74,21 +70,19 @@ pub(crate) async fn find(database: &mut Database, position: &Position) -> Result
     Ok(Ok(Start::Gtids(stored.union(&purged))))
 }
 
-/// The server's own transactions that it has logged, and may have sent, but that are not yet in `gtid_executed`.
+/// The transactions that the server may have logged and sent, but that are not yet in `gtid_executed`.
 async fn committing(database: &mut Database) -> Result<GtidSet> {
     let flavor = database.settings.class.flavor();
     if flavor == Flavor::MariaDb || database.connection.flavor() == Flavor::MariaDb {
         return Ok(GtidSet::empty(flavor));
     }
-    let (owned, uuid) = (
-        database.variable("gtid_owned").await?,
-        database.variable("server_uuid").await?,
-    );
+    let owned = database.variable("gtid_owned").await?;
     // Each number is followed by `#` and the id of a thread.
     let mut parts = owned.split('#');
     let first = parts.next().unwrap_or_default();
     let rest = parts.map(|part| part.trim_start_matches(|letter: char| letter.is_ascii_digit()));
-    let mut gtids = GtidSet::parse(flavor, &String::from_iter([first].into_iter().chain(rest)))?;
-    gtids.retain_sources(&|source| source == uuid);
-    Ok(gtids)
+    Ok(GtidSet::parse(
+        flavor,
+        &String::from_iter([first].into_iter().chain(rest)),
+    )?)
 }

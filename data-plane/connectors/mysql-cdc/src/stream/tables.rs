@@ -9,6 +9,7 @@ use towpath_connect::{ConnectorError, Result, SchemaRef};
 use towpath_mysql_ddl::{Known, Session, mentioned_tables};
 use towpath_mysql_history::Schemas;
 use towpath_mysql_wire::TableMap;
+use towpath_mysql_wire::column_type::{LONGLONG, TINY};
 
 use crate::captured::Captured;
 use crate::settings::Settings;
@@ -95,6 +96,7 @@ impl Tables {
             name: map.table.clone(),
         };
         let found = match self.of_id(id, schemas)? {
+            Found::Unknown(id) if schemas.get(&id).is_none() && is_sequence(map) => Found::Skipped,
             unknown @ Found::Unknown(_) => return Ok(unknown),
             Found::Captured(table) => match table.difference(map) {
                 None => Found::Captured(table),
@@ -131,6 +133,15 @@ impl Tables {
             _ => Found::Unknown(id),
         })
     }
+}
+
+/// MariaDB logs the state of a sequence as a row with these types. A sequence has no definition, and is not captured.
+fn is_sequence(map: &TableMap) -> bool {
+    let kinds = map.columns.iter().map(|column| (column.kind, column.is_nullable));
+    kinds.eq([LONGLONG; 6]
+        .into_iter()
+        .chain([TINY, LONGLONG])
+        .map(|kind| (kind, false)))
 }
 
 fn mismatch(id: &TableId, difference: &str) -> ConnectorError {

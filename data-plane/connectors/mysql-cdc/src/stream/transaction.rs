@@ -84,6 +84,9 @@ impl Transaction {
                 .zip(gtid)
                 .is_none_or(|(stored, found)| stored == found);
         if !is_resumed {
+            if let (Some(transactions), Some(_)) = (&mut records.emitter.transactions, position.done) {
+                transactions.reset();
+            }
             position.move_to(&self.file, pos);
         }
         match (gtid, &position.gtid) {

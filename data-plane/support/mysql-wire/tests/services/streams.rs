@@ -58,6 +58,7 @@ async fn resume_by_gtids(server: &Server, connection: &mut Connection, switch: &
                 gtid,
                 commit_time_us,
                 opens_transaction,
+                ..
             } = &event.body
             {
                 assert!(!set.contains(gtid.as_ref().unwrap()));
