@@ -3,6 +3,7 @@
 #![cfg(test)]
 
 mod formats;
+mod mariadb;
 mod private_servers;
 mod restarts;
 mod schemas;
