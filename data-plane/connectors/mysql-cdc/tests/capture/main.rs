@@ -5,7 +5,9 @@
 mod formats;
 mod mariadb;
 mod private_servers;
+mod requests;
 mod restarts;
 mod schemas;
+mod snapshots;
 mod support;
 mod validation;
