@@ -27,7 +27,7 @@ use towpath_mysql_wire::{Connection, Error, Fetched, TextRow};
 
 use self::lock::Lock;
 use self::plan::TableRead;
-use self::tables::{Declared, TABLE_DEFINITION_CHANGED, is_table_missing, lock_definition};
+use self::tables::{Declared, TABLE_DEFINITION_CHANGED, creation_time, is_table_missing, lock_definition};
 pub(crate) use self::view::{REPEATABLE_READ, View};
 use crate::database::Database;
 use crate::records::Records;
@@ -130,7 +130,7 @@ impl Snapshot {
             (records.source.schema(), schemas.options()),
         )
         .await?;
-        let (plans, tables): (Vec<_>, Vec<_>) = planned.into_iter().unzip();
+        let (plans, mut tables): (Vec<_>, Vec<_>) = planned.into_iter().unzip();
         let parts = Parts::new(plans, progress);
         let estimates = listed
             .iter()
@@ -139,7 +139,11 @@ impl Snapshot {
         let View {
             mut connections,
             lock,
+            created,
         } = view;
+        for table in &mut tables {
+            table.created = created.get(&table.live.id).copied();
+        }
         for surplus in connections.split_off(parts.count().clamp(1, connections.len().max(1))) {
             surplus.close().await;
         }
@@ -258,7 +262,9 @@ impl Reader {
             }
         }
         let current = read_tables(&mut self.connection, options, std::slice::from_ref(id)).await?;
-        if current.first() != Some(&table.live) {
+        // A copy that has taken the table's name may have received most of its rows after the transaction began.
+        let created = creation_time(&mut self.connection, &table.live.id).await?;
+        if current.first() != Some(&table.live) || table.created != Some(created) {
             return Err(changed(name));
         }
         Ok(self.connection.start_query(&statement).await?)

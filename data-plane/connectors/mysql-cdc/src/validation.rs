@@ -93,7 +93,9 @@ impl Checker<'_> {
             Account::read(self.connection).await?,
         );
         self.check_logging(&server);
-        self.check_log_access(&account).await?;
+        if self.settings.common.snapshot.mode.streams || server.get("log_bin") != Some("OFF") {
+            self.check_log_access(&account).await?;
+        }
         self.check_locking(&account);
         let streams = self.settings.common.snapshot.mode.streams;
         if streams {

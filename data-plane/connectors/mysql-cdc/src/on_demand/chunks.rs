@@ -8,14 +8,14 @@ use towpath_cdc::java_key::JavaType;
 use towpath_cdc::requests::{Collection, Cursor, MAX_CHUNK_BYTES, Unreadable};
 use towpath_connect::{ConnectorError, ErrorKind, Result, SchemaRef};
 use towpath_mysql_ddl::Options;
-use towpath_mysql_wire::{Connection, Error, Fetched, Flavor, TextRow};
+use towpath_mysql_wire::{Connection, Error, Fetched, TextRow};
 
 use crate::captured::Captured;
 use crate::database::Database;
 use crate::settings::Settings;
 use crate::snapshot::REPEATABLE_READ;
 use crate::snapshot::keys::{RangeKey, select_all};
-use crate::snapshot::lock::{LOCK_WAIT_TIMEOUT, limit_lock_waits};
+use crate::snapshot::lock::{LOCK_WAIT_TIMEOUT, limit_lock_waits, limit_statements, statement_timeout};
 use crate::snapshot::tables::{
     Declared, LiveTable, TABLE_DEFINITION_CHANGED, captured_tables, describe, is_table_missing,
     lock_definition, quoted,
@@ -25,6 +25,8 @@ use crate::snapshot::tables::{
 const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 /// The errors of MySQL's `max_execution_time` (also while it sorts) and of MariaDB's `max_statement_time`.
 const STATEMENT_TIMEOUTS: [u16; 3] = [3024, 1028, 1969];
+/// The errors for a sort that does not fit into its buffer or its temporary table.
+const SORT_FAILURES: [u16; 2] = [1038, 1114];
 
 pub(super) struct Reader {
     pub(super) captured: Captured,
@@ -79,20 +81,13 @@ impl From<ConnectorError> for ReadError {
 
 pub(super) async fn connect(settings: &Arc<Settings>) -> Result<Database> {
     let mut database = Database::open(settings).await?;
-    let (connection, limit) = (&mut database.connection, statement_timeout(settings));
+    let connection = &mut database.connection;
     connection.query(REPEATABLE_READ).await?;
     connection.query(&limit_lock_waits(LOCK_TIMEOUT)).await?;
-    let limit = match connection.flavor() {
-        Flavor::MySql => format!("SET SESSION max_execution_time = {}", limit.as_millis()),
-        Flavor::MariaDb => format!("SET SESSION max_statement_time = {}", limit.as_secs_f64()),
-    };
-    connection.query(&limit).await?;
+    limit_statements(connection, settings).await?;
+    // By default a sort compares only the start of a long key, and would disagree with the ranges.
+    connection.query("SET SESSION max_sort_length = 8388608").await?;
     Ok(database)
-}
-
-/// The server cancels a slow statement before the client's timeout, which could also mean a lost connection.
-fn statement_timeout(settings: &Settings) -> Duration {
-    settings.query_timeout / 5 * 4
 }
 
 /// Describes the table of a request.
@@ -207,6 +202,11 @@ impl Reader {
                      raise `database.query.timeout.ms`",
                     self.captured.table.id,
                     statement_timeout(&database.settings).as_millis()
+                ))),
+                Some(code) if SORT_FAILURES.contains(&code) => Err(ConnectorError::config(format!(
+                    "the server cannot sort the rows of the table {}: {error}; raise its `sort_buffer_size`, or request a \
+                     blocking snapshot",
+                    self.captured.table.id
                 ))),
                 _ => Err(self.failure(error)),
             },

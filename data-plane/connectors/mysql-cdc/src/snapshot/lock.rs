@@ -8,7 +8,7 @@ use std::time::Duration;
 use towpath_cdc::TableId;
 use towpath_connect::{ConnectorError, Result};
 use towpath_connector_kit::{SettingError, Values};
-use towpath_mysql_wire::{Connection, Error};
+use towpath_mysql_wire::{Connection, Error, Flavor};
 use tracing::info;
 
 use super::tables::{is_table_missing, quoted};
@@ -16,6 +16,8 @@ use crate::keys::Class;
 use crate::settings::Settings;
 
 pub(crate) const LOCK_WAIT_TIMEOUT: u16 = 1205;
+/// The server releases a short lock after this time without a [`Lock::check`], so that a lost worker does not block writes.
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The value of `snapshot.locking.mode`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,6 +78,10 @@ impl Lock {
         connection
             .query(&limit_lock_waits(settings.common.snapshot.lock_timeout))
             .await?;
+        if settings.locking != Locking::Extended {
+            let limit = format!("SET SESSION wait_timeout = {}", IDLE_TIMEOUT.as_secs());
+            connection.query(&limit).await?;
+        }
         let Err(error) = connection.query(statement).await else {
             return Ok(Some(Self { connection, scope }));
         };
@@ -122,6 +128,20 @@ impl Lock {
 pub(crate) fn limit_lock_waits(timeout: Duration) -> String {
     let seconds = timeout.as_secs().clamp(1, 31_536_000);
     format!("SET SESSION lock_wait_timeout = {seconds}, innodb_lock_wait_timeout = {seconds}")
+}
+
+/// The server cancels a slow query before the client's timeout, which could also mean a lost connection.
+pub(crate) fn statement_timeout(settings: &Settings) -> Duration {
+    settings.query_timeout / 5 * 4
+}
+
+pub(crate) async fn limit_statements(connection: &mut Connection, settings: &Settings) -> Result<()> {
+    let limit = statement_timeout(settings);
+    let sql = match connection.flavor() {
+        Flavor::MySql => format!("SET SESSION max_execution_time = {}", limit.as_millis()),
+        Flavor::MariaDb => format!("SET SESSION max_statement_time = {}", limit.as_secs_f64()),
+    };
+    Ok(connection.query(&sql).await.map(drop)?)
 }
 
 fn refusal(attempt: &str, privileges: &str, error: &Error) -> ConnectorError {

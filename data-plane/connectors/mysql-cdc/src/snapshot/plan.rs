@@ -10,6 +10,7 @@ use towpath_mysql_ddl::{Options, TableDef};
 use towpath_mysql_wire::{Flavor, TextRow};
 
 use super::keys::{RangeKey, select_all};
+use super::lock::limit_statements;
 use super::tables::{Declared, describe, list_tables, quoted};
 use crate::captured::Captured;
 use crate::database::Database;
@@ -29,6 +30,8 @@ pub(super) struct TableRead {
     pub(super) captured: Captured,
     /// The server's definition when the snapshot started.
     pub(super) live: Arc<TableDef>,
+    /// The table's creation time before the snapshot began. `None` if it did not exist.
+    pub(super) created: Option<i64>,
     /// `None` if the table is read as a whole.
     pub(super) key: Option<RangeKey>,
     /// The statement of `snapshot.select.statement.overrides`, whose columns are matched by name.
@@ -124,6 +127,7 @@ pub(super) async fn plan(
         .iter()
         .map(|table| (&table.id, table.estimated_rows))
         .collect();
+    limit_statements(&mut database.connection, &settings).await?;
     let mut reads = Vec::new();
     for live in describe(&mut database.connection, options, &ids).await? {
         let captured = Captured::new(declared.definition(&live.definition), &settings, source)?;
@@ -157,6 +161,7 @@ pub(super) async fn plan(
             TableRead {
                 captured,
                 live: live.definition,
+                created: None,
                 key,
                 custom_statement,
                 cells: None,

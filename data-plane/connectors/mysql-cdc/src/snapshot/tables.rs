@@ -85,6 +85,20 @@ pub(crate) async fn captured_tables(database: &mut Database) -> Result<Vec<Table
         .collect())
 }
 
+/// When a table was created or last altered, in seconds. It tells a table from another one that has taken its name.
+pub(super) const CREATION_TIME: &str = "CAST(UNIX_TIMESTAMP(create_time) AS SIGNED)";
+
+pub(super) async fn creation_time(connection: &mut Connection, id: &TableId) -> Result<i64> {
+    let sql = format!(
+        "SELECT {CREATION_TIME}, table_name FROM information_schema.tables WHERE table_schema = {} AND table_name = {}",
+        quote_literal(&id.namespace),
+        quote_literal(&id.name)
+    );
+    let rows = connection.query(&sql).await?;
+    let row = rows.iter().find(|row| cell(row, 1) == id.name);
+    Ok(row.and_then(|row| cell(row, 0).parse().ok()).unwrap_or_default())
+}
+
 /// The captured tables by name, each with the value of an expression on `information_schema.tables`.
 pub(super) async fn list_tables(database: &mut Database, expression: &str) -> Result<Vec<(TableId, i64)>> {
     let (settings, connection) = (&database.settings, &mut database.connection);

@@ -1,18 +1,19 @@
 //! Starts the transactions of a snapshot, and finds the binlog position and the definitions that belong to them.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
+use towpath_cdc::TableId;
 use towpath_connect::{ConnectorError, Result};
 use towpath_mysql_ddl::TableDef;
 use towpath_mysql_history::{Definitions, Schemas, read_tables};
 use towpath_mysql_wire::{Connection, LogPosition};
 
 use super::barrier::{Barrier, prepared_transactions};
-use super::lock::{Lock, Locking, Scope, limit_lock_waits};
-use super::tables::captured_tables;
+use super::lock::{IDLE_TIMEOUT, Lock, Locking, Scope, limit_lock_waits};
+use super::tables::{CREATION_TIME, captured_tables, list_tables};
 use crate::database::Database;
-use crate::settings::Settings;
 
 pub(crate) const REPEATABLE_READ: &str = "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ";
 /// Releases the metadata locks of the tables that have been read, which would block DDL until the snapshot ends.
@@ -22,10 +23,17 @@ pub(super) const RELEASE_TABLES: &str = "ROLLBACK TO SAVEPOINT unlocked";
 pub(crate) struct View {
     pub(super) connections: Vec<Connection>,
     pub(super) lock: Option<Lock>,
+    /// The tables' creation times from before the transactions began.
+    pub(super) created: HashMap<TableId, i64>,
 }
 
 impl View {
-    async fn connect(settings: &Settings, count: usize) -> Result<Self> {
+    async fn connect(database: &mut Database, count: usize) -> Result<Self> {
+        let created = match count {
+            0 => Vec::new(),
+            _ => list_tables(database, CREATION_TIME).await?,
+        };
+        let settings = &database.settings;
         let mut connections = Vec::new();
         for _ in 0..count {
             let mut connection = Connection::open(&settings.connection).await?;
@@ -39,6 +47,7 @@ impl View {
         Ok(Self {
             connections,
             lock: None,
+            created: created.into_iter().collect(),
         })
     }
 
@@ -55,7 +64,7 @@ impl View {
     /// The current state, for a position that is known to be visible.
     pub(crate) async fn current(database: &mut Database) -> Result<Self> {
         let settings = Arc::clone(&database.settings);
-        let mut view = Self::connect(&settings, settings.common.snapshot.connections.max(1)).await?;
+        let mut view = Self::connect(database, settings.common.snapshot.connections.max(1)).await?;
         if settings.locking == Locking::Extended {
             view.lock = Lock::acquire(&settings, &captured_tables(database).await?).await?;
         }
@@ -75,11 +84,14 @@ impl View {
         } else {
             0
         };
-        let mut view = Self::connect(&settings, count).await?;
+        let mut view = Self::connect(database, count).await?;
         let before = captured_definitions(database, schemas).await?;
         settings.common.check_table_count(before.len())?;
         let tables: Vec<_> = before.iter().map(|table| table.id.clone()).collect();
         let keeps_lock = reads_rows && settings.locking == Locking::Extended;
+        // Writers wait while this connection waits for DDL on some other table.
+        let limit = limit_lock_waits(settings.common.snapshot.lock_timeout);
+        database.connection.query(&limit).await?;
         let mut lock = Lock::acquire(&settings, &tables).await?;
         let scope = lock.as_ref().map(|lock| lock.scope);
         let position = database.snapshot_position().await?;
@@ -89,14 +101,25 @@ impl View {
         if is_exact {
             view.begin().await?;
         }
-        let definitions = schemas.show_server(&mut database.connection).await?;
-        if matches!(scope, None | Some(Scope::Tables))
-            && captured_definitions(database, schemas).await? != before
-        {
-            return Err(ConnectorError::retriable(
-                "a captured table was created, altered or dropped while the snapshot read the definitions; starting again",
-            ));
-        }
+        let mut reading = Box::pin(async {
+            let definitions = schemas.show_server(&mut database.connection).await?;
+            if matches!(scope, None | Some(Scope::Tables))
+                && captured_definitions(database, schemas).await? != before
+            {
+                return Err(ConnectorError::retriable(
+                    "a captured table was created, altered or dropped while the snapshot read the definitions; starting again",
+                ));
+            }
+            Ok(definitions)
+        });
+        let definitions = loop {
+            match (timeout(IDLE_TIMEOUT / 6, &mut reading).await, &mut lock) {
+                (Ok(definitions), _) => break definitions?,
+                (Err(_elapsed), Some(lock)) => lock.check().await?,
+                (Err(_elapsed), None) => {}
+            }
+        };
+        drop(reading);
         if let Some(lock) = &mut lock {
             lock.check().await?;
         }

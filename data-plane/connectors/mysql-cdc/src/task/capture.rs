@@ -160,7 +160,14 @@ impl Capture {
         if Instant::now() < self.delayed_until {
             self.phase = Phase::Disconnected;
         } else if self.is_in_snapshot {
-            Box::pin(self.start_snapshot(&mut database)).await?;
+            let (began, is_locking) = (Instant::now(), matches!(self.pending, Some(Pending::Snapshot)));
+            let outcome = Box::pin(self.start_snapshot(&mut database)).await;
+            if outcome.is_err() && is_locking {
+                // Writers queue behind each attempt to take the lock, so the attempts may take only a small part of the time.
+                let lock_timeout = self.settings.common.snapshot.lock_timeout;
+                self.delayed_until = Instant::now() + began.elapsed().min(lock_timeout) * 9;
+            }
+            outcome?;
         } else if !mode.streams {
             self.phase = Phase::Finished;
         } else if let Err(gap) = self.start_stream(&mut database).await? {

@@ -30,7 +30,7 @@ impl Server {
         Ok(Self(variables.collect()))
     }
 
-    fn get(&self, name: &str) -> Option<&str> {
+    pub(super) fn get(&self, name: &str) -> Option<&str> {
         self.0.get(name).map(String::as_str)
     }
 
@@ -51,13 +51,13 @@ impl Server {
 
 impl Checker<'_> {
     pub(super) fn check_logging(&mut self, server: &Server) {
+        if !self.settings.common.snapshot.mode.streams {
+            return;
+        }
         if server.get("log_bin") == Some("OFF") {
             let message = "the server has no binlog; set `log_bin=binlog` in its configuration file, remove \
                            `skip_log_bin`, and restart it";
             self.findings.error(HOSTNAME, message.to_owned());
-        }
-        if !self.settings.common.snapshot.mode.streams {
-            return;
         }
         for (name, accepted) in [
             ("binlog_format", &["ROW"][..]),

@@ -216,6 +216,28 @@ async fn ddl_during_a_snapshot_makes_it_resume() {
 }
 
 #[tokio::test]
+async fn a_copy_that_replaces_a_table_during_a_snapshot_is_read_whole() {
+    for flavor in flavors().await {
+        let first = "CREATE TABLE a (id int PRIMARY KEY); INSERT INTO a VALUES (1), (2), (3), (4)";
+        // The server keeps a table's creation time in whole seconds.
+        let create = format!("{first}; {}; DO SLEEP(1.1); CREATE TABLE copy LIKE t", table(5));
+        let mut database = Database::create(flavor, &create).await;
+        database.set(&[("max.batch.size", "1"), ("table.include.list", "@.a,@.t")]);
+        let mut task = database.start(None).await;
+        let mut records = task.take(1).await;
+        database
+            .sql("INSERT INTO copy SELECT * FROM t; RENAME TABLE t TO old, copy TO t")
+            .await;
+        let (before, error) = task.until_error().await;
+        assert_eq!(error.kind(), ErrorKind::Retriable, "{error}");
+        records.extend(before);
+        records.extend(task.take(5 - records.len()).await);
+        records.extend(database.catch_up(&mut task).await);
+        database.assert_folds_to_table(&records[4..]).await;
+    }
+}
+
+#[tokio::test]
 async fn invisible_columns_and_generated_keys_are_read() {
     for flavor in flavors().await {
         let create = match flavor {
