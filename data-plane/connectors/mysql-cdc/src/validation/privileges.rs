@@ -75,6 +75,30 @@ impl Checker<'_> {
         Ok(())
     }
 
+    /// Warns only on a server that has prepared an XA transaction since it started.
+    pub(super) async fn check_xa_recovery(&mut self, account: &Account) -> Result<(), Error> {
+        let prepared = self
+            .connection
+            .query("SHOW GLOBAL STATUS LIKE 'Com_xa_prepare'")
+            .await?;
+        // MySQL reports the missing privilege as a failure of the statement.
+        if prepared.iter().any(|row| text(row, 1) != "0")
+            && self
+                .connection
+                .query("XA RECOVER")
+                .await
+                .is_err_and(|error| error.code().is_some())
+        {
+            let message = format!(
+                "the server has XA transactions, and a snapshot can miss the changes of prepared ones that the user may not \
+                 list; run `GRANT XA_RECOVER_ADMIN ON *.* TO {};`",
+                account.quoted
+            );
+            self.findings.warning(USER, message);
+        }
+        Ok(())
+    }
+
     /// Only a warning, because the connector takes no snapshot if it has an offset.
     pub(super) fn check_locking(&mut self, account: &Account) {
         let mode = self.config.get("snapshot.locking.mode").unwrap_or_default();

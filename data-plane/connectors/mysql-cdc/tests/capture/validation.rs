@@ -10,7 +10,7 @@ use towpath_testkit::{Service, Services};
 use crate::support::{Database, TABLE, connector, flavors, has_mysql, lines, plugin};
 
 /// Validates with the class for `flavor`. Returns each finding as `error KEY: MESSAGE` or `warning KEY: MESSAGE`.
-async fn findings(flavor: Flavor, config: &ConfigMap) -> Vec<String> {
+async fn all_findings(flavor: Flavor, config: &ConfigMap) -> Vec<String> {
     let definition = (plugin(flavor).config_def)();
     let mut results = definition.validate(config);
     let mut warnings = connector(flavor)
@@ -25,6 +25,13 @@ async fn findings(flavor: Flavor, config: &ConfigMap) -> Vec<String> {
         .iter()
         .map(|warning| format!("warning {}: {}", warning.key, warning.message));
     errors.chain(warnings).collect()
+}
+
+/// Omits the finding that depends on whether another test has used XA.
+async fn findings(flavor: Flavor, config: &ConfigMap) -> Vec<String> {
+    let mut found = all_findings(flavor, config).await;
+    found.retain(|finding| !finding.contains("XA_RECOVER_ADMIN"));
+    found
 }
 
 /// Asserts that there is one finding for each pair, which starts with its first text and contains its second.
@@ -179,7 +186,23 @@ pub(crate) async fn server_settings_are_reported_with_their_fixes(mut database: 
         ("warning include.query", queries),
     ];
     database.follow_advice(&expected).await;
-    database.assert_findings(&[]).await;
+    assert_match(&all_findings(database.flavor, &database.config).await, &[]);
+
+    database
+        .sql("XA START 'x'; INSERT INTO t VALUES (1, 0); XA END 'x'; XA PREPARE 'x'; XA COMMIT 'x'")
+        .await;
+    if database.flavor == Flavor::MySql {
+        let found = all_findings(Flavor::MySql, &database.config).await;
+        assert_match(
+            &found,
+            &[(
+                "warning database.user",
+                "GRANT XA_RECOVER_ADMIN ON *.* TO 'cdc'@'%'",
+            )],
+        );
+        database.sql("GRANT XA_RECOVER_ADMIN ON *.* TO 'cdc'@'%'").await;
+    }
+    assert_match(&all_findings(database.flavor, &database.config).await, &[]);
 
     database
         .sql("CREATE DATABASE unlogged; CREATE TABLE unlogged.t (id int PRIMARY KEY)")

@@ -26,7 +26,7 @@ pub(super) async fn a_promoted_replica_continues_without_a_gap(
     let mut load = JoinSet::new();
     load.spawn(async move {
         let sql = format!("INSERT INTO t (v) VALUES {}", ["(1)"; 10].join(", "));
-        while writer.query(&sql).await.is_ok() && writer.query("DO SLEEP(0.02)").await.is_ok() {}
+        while writer.query(&sql).await.is_ok() && writer.query("DO SLEEP(0.05)").await.is_ok() {}
     });
     let mut records = task.take(50).await;
     // Stop inside a transaction.
@@ -53,7 +53,7 @@ pub(super) async fn a_promoted_replica_continues_without_a_gap(
     database.sql("STOP REPLICA; INSERT INTO t (v) VALUES (0)").await;
     let mut task = database.start(stored).await;
     let count: usize = database.sql("SELECT count(*) FROM t").await[0].parse().unwrap();
-    while !lines(&records).last().unwrap().contains(r#""v":0"#) {
+    while !lines(&records[records.len() - 1..])[0].contains(r#""v":0"#) {
         records.extend(task.take(1).await);
     }
     database.assert_folds_to_table(&records).await;
