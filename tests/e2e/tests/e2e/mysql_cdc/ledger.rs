@@ -27,13 +27,17 @@ const TRIGGERS: [&str; 3] = [
      ELSE INSERT INTO written VALUES (concat_ws(' ', 'd', OLD.id, OLD.v)), (concat_ws(' ', 'c', NEW.id, NEW.v)); END IF",
 ];
 
-/// One for each round of the load. A connector that misses a move of `pad` takes its values for those of `v`.
+/// A connector that misses a move of `pad` takes its values for those of `v`.
 const ALTERS: [&str; 4] = [
     "MODIFY pad bigint DEFAULT -1 AFTER id",
     "ADD extra varchar(5) DEFAULT 'new' AFTER id",
     "MODIFY pad bigint DEFAULT -1 AFTER v",
-    "DROP extra",
+    // Without a rebuild, InnoDB keeps each dropped column until the row is too large.
+    "DROP extra, FORCE",
 ];
+
+/// Debezium needs a large part of a second to parse a statement, and must be able to catch up.
+const ROUNDS_PER_ALTER: usize = 4;
 
 pub(super) struct Ledger {
     /// The name of the database and the connector, and the topic's prefix.
@@ -153,25 +157,33 @@ impl Ledger {
         connection
     }
 
-    /// Starts rounds of inserts, updates, deletes and key changes, each followed by an `ALTER TABLE`.
+    /// Starts rounds of inserts, updates, deletes and key changes, with an `ALTER TABLE` in some of them.
     pub(super) async fn start_load(&self) -> Load {
         let mut connection = self.connect().await;
         let (stop, mut stopped) = oneshot::channel();
         let mut writer = JoinSet::new();
         writer.spawn(async move {
-            for (round, alter) in (1..).zip(ALTERS.into_iter().cycle()) {
+            for round in 1.. {
                 let (new, old) = (1_000_000 + round * 100, 1 + round * 997 % 1000);
-                for sql in [
+                let mut statements = vec![
                     insert(new..=new + 39),
                     "BEGIN".to_owned(),
                     format!("UPDATE t SET v = v + 1 WHERE id IN ({old}, {old} + 1, {new}, {new} - 100)"),
                     format!("UPDATE t SET id = -id, v = v + 1 WHERE id IN ({old} + 2, {new} + 11)"),
                     format!("DELETE FROM t WHERE id = {old} + 3 OR id BETWEEN {new} - 80 AND {new} - 61"),
                     "COMMIT".to_owned(),
-                    format!("ALTER TABLE t {alter}"),
-                    format!("INSERT INTO alters VALUES ({round})"),
-                    format!("UPDATE t SET v = v + 1 WHERE id = {new} + 1"),
-                ] {
+                ];
+                if round % ROUNDS_PER_ALTER == 0 {
+                    statements.extend([
+                        format!(
+                            "ALTER TABLE t {}",
+                            ALTERS[(round / ROUNDS_PER_ALTER - 1) % ALTERS.len()]
+                        ),
+                        format!("INSERT INTO alters VALUES ({round})"),
+                        format!("UPDATE t SET v = v + 1 WHERE id = {new} + 1"),
+                    ]);
+                }
+                for sql in statements {
                     connection.query(&sql).await.unwrap();
                 }
                 if tokio::time::timeout(PACE, &mut stopped).await.is_ok() {
