@@ -38,6 +38,8 @@ pub(crate) struct Snapshot {
     tables: Vec<TableRead>,
     parts: Parts<TextRow>,
     readers: Vec<Reader>,
+    /// A connection without a transaction. Inside one, MySQL describes the tables as they were at its start.
+    observer: Connection,
     /// Only `snapshot.locking.mode=extended` keeps a lock while rows are read.
     lock: Option<Lock>,
     /// How long the task has waited since a connection last delivered anything.
@@ -163,6 +165,7 @@ impl Snapshot {
             tables,
             parts,
             readers: connections.into_iter().map(reader).collect(),
+            observer: Connection::open(&database.settings.connection).await?,
             lock,
             silence: Duration::ZERO,
         })
@@ -189,7 +192,9 @@ impl Snapshot {
         self.readers.rotate_left(1);
         loop {
             for reader in &mut self.readers {
-                reader.drain(&mut self.parts, &mut sink).await?;
+                reader
+                    .drain(&mut self.parts, &mut sink, &mut self.observer)
+                    .await?;
             }
             if sink.output.batch.is_full() {
                 return Ok(false);
@@ -244,6 +249,7 @@ impl Snapshot {
         if let Some(lock) = self.lock {
             lock.release().await;
         }
+        self.observer.close().await;
         for reader in self.readers {
             reader.connection.close().await;
         }
@@ -252,7 +258,13 @@ impl Snapshot {
 
 impl Reader {
     /// The server reports DDL that has rebuilt the table since the transaction began, but not an instant change.
-    async fn begin(&mut self, table: &TableRead, range: &Range, options: &Options) -> Result<()> {
+    async fn begin(
+        &mut self,
+        table: &TableRead,
+        range: &Range,
+        options: &Options,
+        observer: &mut Connection,
+    ) -> Result<()> {
         let (id, name) = (&table.captured.table.id, &table.captured.layout.name);
         let statement = table.statement(range)?;
         if !table.is_custom() {
@@ -263,7 +275,7 @@ impl Reader {
         }
         let current = read_tables(&mut self.connection, options, std::slice::from_ref(id)).await?;
         // A copy that has taken the table's name may have received most of its rows after the transaction began.
-        let created = creation_time(&mut self.connection, &table.live.id).await?;
+        let created = creation_time(observer, &table.live.id).await?;
         if current.first() != Some(&table.live) || table.created != Some(created) {
             return Err(changed(name));
         }
@@ -271,13 +283,24 @@ impl Reader {
     }
 
     /// Emits the rows that have been received, and starts further parts, until the batch is full.
-    async fn drain(&mut self, parts: &mut Parts<TextRow>, sink: &mut Sink<'_>) -> Result<()> {
+    async fn drain(
+        &mut self,
+        parts: &mut Parts<TextRow>,
+        sink: &mut Sink<'_>,
+        observer: &mut Connection,
+    ) -> Result<()> {
         while !sink.output.batch.is_full() {
             let Some(part) = self.part else {
                 let Some((part, table, range)) = parts.start_next() else {
                     break;
                 };
-                Box::pin(self.begin(&sink.tables[table], range, sink.output.schemas.options())).await?;
+                Box::pin(self.begin(
+                    &sink.tables[table],
+                    range,
+                    sink.output.schemas.options(),
+                    observer,
+                ))
+                .await?;
                 self.part = Some(part);
                 continue;
             };
