@@ -1,25 +1,29 @@
-//! The `cdc-postgres` area, which compares Debezium in Kafka Connect with the native connector on one PostgreSQL
-//! server. Starting Debezium takes seconds, so a group of cases shares a database, a configuration and a pair of
-//! connectors.
+//! The areas `cdc-postgres`, `cdc-mysql` and `cdc-mariadb`, which compare Debezium in Kafka Connect with the native
+//! connector on one database server. Starting Debezium takes seconds, so a group of cases shares a database, a
+//! configuration and a pair of connectors.
 //!
 //! Where Debezium loses or garbles data, Towpath differs on purpose. The tables `cases/cdc-*.jsonl` avoid those inputs,
-//! each with a `note` that gives the reason. The manual lists the differences in `docs/postgres-cdc*.md`.
+//! each with a `note` that gives the reason. The manual lists the differences in `docs/*-cdc*.md`.
 
 mod avro_datum;
+mod capture;
 mod case;
 mod compare;
 mod database;
+mod mysql;
+mod names;
+mod postgres;
 mod registry;
 mod run;
 mod settings;
-mod tables;
-mod types;
 
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use towpath_testkit::{Service, Services, repository_root};
 
 use self::case::Case;
@@ -40,8 +44,18 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 /// The number of differences that are shown for one case.
 const MOST_SHOWN: usize = 6;
 
+/// The kind of database server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Dialect {
+    Postgres,
+    MySql,
+    MariaDb,
+}
+
 #[derive(Clone, Debug)]
 struct Group {
+    dialect: Dialect,
     settings: Settings,
     is_avro: bool,
     cases: Vec<Case>,
@@ -53,22 +67,49 @@ struct Mismatch {
     differences: Vec<Difference>,
 }
 
-/// The area has its own instances, because Debezium's jars would change the plugin lists that other areas compare.
-pub(crate) async fn place(common: &Place) -> Outcome<Place> {
-    Ok(Place {
+/// Compares `count` generated cases for each dialect. The first mismatch of each is shrunk if `shrinks` is set.
+pub(crate) async fn compare(
+    common: &Place,
+    dialects: &[Dialect],
+    (seed, count): (u64, usize),
+    shrinks: bool,
+) -> Outcome<Vec<Summary>> {
+    let mut dialects = dialects.to_vec();
+    if dialects.contains(&Dialect::MySql)
+        && !Services::available("the oracle area cdc-mysql", &[Service::MySql]).await?
+    {
+        say("oracle cdc-mysql: not run, because MySQL cannot be installed");
+        dialects.retain(|dialect| *dialect != Dialect::MySql);
+    }
+    if dialects.is_empty() {
+        return Ok(Vec::new());
+    }
+    // These areas have their own instances, because Debezium's jars would change the plugin lists that others compare.
+    let plugins: Vec<&str> = dialects.iter().map(|dialect| dialect.plugin()).collect();
+    let place = Place {
         folder: common.folder.join("cdc"),
         registry: None,
-        debezium: Some(Jars::fetch(&["debezium-postgres"]).await?.connectors),
+        debezium: Some(Jars::fetch(&plugins).await?.connectors),
         run: common.run.wrapping_add(2),
         ..common.clone()
-    })
+    };
+    let systems = Systems::start(place).await?;
+    let runner = Runner::new(&systems, Registry::start().await?);
+    let mut summaries = Vec::new();
+    for dialect in dialects {
+        summaries.push(compare_area(&runner, dialect, (seed, count), shrinks).await?);
+    }
+    Ok(summaries)
 }
 
-/// Compares `count` generated cases. The first mismatch is shrunk if `shrinks` is set.
-pub(crate) async fn compare(systems: &Systems, seed: u64, count: usize, shrinks: bool) -> Outcome<Summary> {
-    let server = Services::require(&[Service::Postgres]).await?.postgres();
-    let runner = &Runner::new(systems, server, Registry::start().await?);
-    let groups = groups(seed, count)?;
+async fn compare_area(
+    runner: &Runner<'_>,
+    dialect: Dialect,
+    (seed, count): (u64, usize),
+    shrinks: bool,
+) -> Outcome<Summary> {
+    let (area, folder) = (dialect.area(), &runner.systems.place.folder);
+    let groups = groups(dialect, seed, count)?;
     let runs = stream::iter(&groups).map(|group| async move { (group, runner.run(group).await) });
     let mut runs = runs.buffered(CONCURRENT_GROUPS);
     let (mut mismatches, mut records, mut rejected) = (Vec::new(), 0, Vec::new());
@@ -80,8 +121,8 @@ pub(crate) async fn compare(systems: &Systems, seed: u64, count: usize, shrinks:
                 .iter()
                 .map(|record| record.to_string() + "\n")
                 .collect();
-            let name = format!("cdc-{}-{}.jsonl", group.cases[0].number, side.letter());
-            std::fs::write(systems.place.folder.join(name), lines)?;
+            let name = format!("{area}-{}-{}.jsonl", group.cases[0].number, side.letter());
+            std::fs::write(folder.join(name), lines)?;
         }
         records += run.outputs[0].records.len();
         rejected.extend(run.rejected);
@@ -95,13 +136,16 @@ pub(crate) async fn compare(systems: &Systems, seed: u64, count: usize, shrinks:
             mismatches.push(mismatch);
         }
     }
-    std::fs::write(systems.place.folder.join("rejected-sql.log"), rejected.join("\n"))?;
+    std::fs::write(
+        folder.join(format!("{area}-rejected-sql.log")),
+        rejected.join("\n"),
+    )?;
     say(&format!(
-        "cdc-postgres: Debezium wrote {records} records; the server rejected {} transactions",
+        "{area}: Debezium wrote {records} records; the server rejected {} transactions",
         rejected.len()
     ));
     let summary = Summary {
-        area: "cdc-postgres",
+        area,
         cases: count,
         mismatches: mismatches.len(),
     };
@@ -113,24 +157,32 @@ pub(crate) async fn compare(systems: &Systems, seed: u64, count: usize, shrinks:
 }
 
 /// Every third group uses Avro, starting with the second.
-fn groups(seed: u64, count: usize) -> Outcome<Vec<Group>> {
-    let read = |name: &str| std::fs::read_to_string(repository_root().join("tests/oracle/cases").join(name));
-    let all_settings: Vec<settings::Entry> = table(&read("cdc-settings.jsonl")?)?;
-    let all_types: Vec<types::Entry> = table(&read("cdc-types.jsonl")?)?;
+fn groups(dialect: Dialect, seed: u64, count: usize) -> Outcome<Vec<Group>> {
+    let all_settings = read_table("cdc-settings.jsonl")?;
     let rng = &mut StdRng::seed_from_u64(seed);
     let mut groups = Vec::new();
     for first in (0..count).step_by(CASES_PER_GROUP) {
         let is_avro = groups.len() % 3 == 1;
         let numbers = first..count.min(first + CASES_PER_GROUP);
-        let settings = settings::generate(rng, &all_settings, is_avro);
-        let types = types::available(&all_types, &settings);
+        let settings = settings::generate(rng, &all_settings, dialect, is_avro);
+        let cases = match dialect {
+            Dialect::Postgres => postgres::cases(rng, &settings, numbers)?,
+            Dialect::MySql | Dialect::MariaDb => mysql::cases(rng, dialect, &settings, numbers)?,
+        };
         groups.push(Group {
+            dialect,
             settings,
             is_avro,
-            cases: numbers.map(|number| tables::case(rng, &types, number)).collect(),
+            cases,
         });
     }
     Ok(groups)
+}
+
+fn read_table<T: DeserializeOwned>(name: &str) -> Outcome<Vec<T>> {
+    table(&std::fs::read_to_string(
+        repository_root().join("tests/oracle/cases").join(name),
+    )?)
 }
 
 /// Removes cases, columns, statements and settings for as long as the first difference remains.
@@ -178,9 +230,37 @@ async fn shrink(runner: &Runner<'_>, mut mismatch: Mismatch) -> Outcome<Mismatch
     Ok(mismatch)
 }
 
+impl Dialect {
+    fn area(self) -> &'static str {
+        match self {
+            Self::Postgres => "cdc-postgres",
+            Self::MySql => "cdc-mysql",
+            Self::MariaDb => "cdc-mariadb",
+        }
+    }
+
+    fn plugin(self) -> &'static str {
+        match self {
+            Self::Postgres => "debezium-postgres",
+            Self::MySql => "debezium-mysql",
+            Self::MariaDb => "debezium-mariadb",
+        }
+    }
+
+    /// Whether a table line with this `only` list applies. An empty list means all dialects.
+    fn is_among(self, only: &[Self]) -> bool {
+        only.is_empty() || only.contains(&self)
+    }
+}
+
 impl Group {
+    fn has(&self, key: &str, value: &str) -> bool {
+        self.settings.get(key).is_some_and(|actual| actual == value)
+    }
+
     fn with_cases(&self, cases: &[Case]) -> Self {
         Self {
+            dialect: self.dialect,
             settings: self.settings.clone(),
             is_avro: self.is_avro,
             cases: cases.to_vec(),
@@ -195,6 +275,7 @@ impl Group {
 impl Mismatch {
     fn show(&self, seed: u64) {
         let Group {
+            dialect,
             settings,
             is_avro,
             cases,
@@ -202,7 +283,8 @@ impl Mismatch {
         let numbers: Vec<usize> = cases.iter().map(|case| case.number).collect();
         let format = if *is_avro { "Avro" } else { "JSON" };
         say(&format!(
-            "cdc-postgres: seed {seed}, cases {numbers:?}, {format}, {settings:?}"
+            "{}: seed {seed}, cases {numbers:?}, {format}, {settings:?}",
+            dialect.area()
         ));
         for difference in self.differences.iter().take(MOST_SHOWN) {
             say(&difference.to_string());

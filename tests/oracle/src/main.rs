@@ -23,6 +23,7 @@ use std::process::ExitCode;
 use clap::{Parser, ValueEnum};
 
 use crate::areas::Summary;
+use crate::cdc::Dialect;
 use crate::records::Runner;
 use crate::systems::{Place, Systems};
 
@@ -38,10 +39,10 @@ struct Args {
     /// How many records go through generated configurations
     #[arg(long, default_value_t = 1000)]
     cases: usize,
-    /// How many generated tables the area `cdc-postgres` captures
+    /// How many generated tables each `cdc-*` area captures
     #[arg(long, default_value_t = 40)]
     cdc_cases: usize,
-    /// Do not shrink the first mismatch of `cdc-postgres`, which takes a minute or more
+    /// Do not shrink the first mismatch of a `cdc-*` area, which takes a minute or more
     #[arg(long)]
     no_shrink: bool,
     /// Compare only these areas
@@ -67,12 +68,20 @@ struct Args {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Area {
     Avro,
+    CdcMariadb,
+    CdcMysql,
     CdcPostgres,
     Plugins,
     Records,
     Rest,
     Validate,
 }
+
+const CDC_AREAS: [(Area, Dialect); 3] = [
+    (Area::CdcPostgres, Dialect::Postgres),
+    (Area::CdcMysql, Dialect::MySql),
+    (Area::CdcMariadb, Dialect::MariaDb),
+];
 
 fn main() -> ExitCode {
     let args = Args::parse();
@@ -135,10 +144,9 @@ async fn compare(args: Args) -> Outcome<bool> {
             summaries.push(avro::compare(&mut runner, registry, (seed, args.cases / 5)).await?);
         }
     }
-    if wanted(Area::CdcPostgres) {
-        let systems = Systems::start(cdc::place(&place).await?).await?;
-        summaries.push(cdc::compare(&systems, seed, args.cdc_cases, !args.no_shrink).await?);
-    }
+    let dialects = CDC_AREAS.into_iter().filter(|(area, _)| wanted(*area));
+    let dialects: Vec<Dialect> = dialects.map(|(_, dialect)| dialect).collect();
+    summaries.extend(cdc::compare(&place, &dialects, (seed, args.cdc_cases), !args.no_shrink).await?);
     if wanted(Area::Plugins) {
         summaries.push(plugins::compare(place).await?);
     }

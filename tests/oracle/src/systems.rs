@@ -56,7 +56,7 @@ pub(crate) struct Place {
     pub(crate) run: u16,
     /// The Java plugins that both systems load, if any.
     pub(crate) jars: Option<Jars>,
-    /// The directory of Debezium's PostgreSQL connector, which only Kafka Connect loads, if CDC is to be compared.
+    /// The directory of Debezium's connectors, which only Kafka Connect loads, if CDC is to be compared.
     pub(crate) debezium: Option<String>,
 }
 

@@ -62,7 +62,7 @@ impl Case {
         transactions
     }
 
-    /// The case as a script for psql.
+    /// The case as a script for the server's client.
     pub(super) fn script(&self, index: usize, rounds: usize) -> String {
         let mut script = String::new();
         for round in 0..rounds {
@@ -129,7 +129,7 @@ impl Case {
     }
 }
 
-/// Finds the tag in a topic's name or a message's prefix, and returns the position of its case.
+/// Finds the tag in a topic's name, a message's prefix or a statement, and returns the position of its case.
 pub(super) fn tagged(text: &str) -> Option<usize> {
     text.split_once("_case")?.1.split_once('_')?.0.parse().ok()
 }

@@ -5,12 +5,12 @@ use std::fmt;
 
 use serde_json::Value as Json;
 
+use super::capture::Output;
 use super::case::tagged;
-use super::run::Output;
 
 /// The fields that hold the time at which an event was processed or, in a snapshot's `source`, was read.
 const TIMES: [&str; 3] = ["ts_ms", "ts_us", "ts_ns"];
-/// The positions in a snapshot's `source`, which depend on when the connector started.
+/// The positions in a PostgreSQL snapshot's `source`, which depend on when the connector started.
 const POSITIONS: [&str; 3] = ["sequence", "txId", "lsn"];
 const MASK: &str = "masked";
 /// Longer values are truncated when a difference is printed.
@@ -64,6 +64,11 @@ pub(super) fn differences(outputs: &[Output; 2]) -> BTreeMap<Option<usize>, Vec<
             found.insert(case, differences);
         }
     }
+    if let [Some(java), Some(towpath)] = outputs.each_ref().map(|output| &output.offset)
+        && java != towpath
+    {
+        found.extend(whole("offset", [java.clone(), towpath.clone()]));
+    }
     let [java, towpath] = outputs.each_ref().map(|output| &output.records);
     let mut topics = java
         .iter()
@@ -77,27 +82,46 @@ pub(super) fn differences(outputs: &[Output; 2]) -> BTreeMap<Option<usize>, Vec<
     }
 }
 
-/// Assigns records to cases by the tag in their topic or message prefix, or else by their transaction.
+/// Assigns records to cases by the tag in their topic, message prefix or DDL, or else by their transaction.
 fn by_case(outputs: &[Output; 2]) -> BTreeMap<Option<usize>, [Vec<Json>; 2]> {
     let own_case = |record: &Json| {
-        let names = [&record["topic"], &record["key"]["payload"]["prefix"]];
+        let names = [
+            &record["topic"],
+            &record["key"]["payload"]["prefix"],
+            &record["value"]["payload"]["ddl"],
+        ];
         names.into_iter().find_map(|name| tagged(name.as_str()?))
     };
     let records = outputs.iter().flat_map(|output| &output.records);
     let transactions: HashMap<String, usize> = records
-        .filter_map(|record| Some((source(record)["txId"].to_string(), own_case(record)?)))
+        .filter_map(|record| {
+            Some((
+                transaction(&record["value"]["payload"]["transaction"])?,
+                own_case(record)?,
+            ))
+        })
         .collect();
     let mut cases: BTreeMap<_, [Vec<Json>; 2]> = BTreeMap::new();
     for (side, output) in outputs.iter().enumerate() {
         for record in &output.records {
             let case = own_case(record).or_else(|| {
-                let (transaction, _) = record["key"]["payload"]["id"].as_str()?.split_once(':')?;
-                transactions.get(transaction).copied()
+                transactions
+                    .get(&transaction(&record["key"]["payload"])?)
+                    .copied()
             });
             cases.entry(case).or_default()[side].push(record.clone());
         }
     }
     cases
+}
+
+/// Reads the `id` of a transaction. In PostgreSQL it has a position appended, which differs from record to record.
+fn transaction(fields: &Json) -> Option<String> {
+    let id = fields["id"].as_str()?;
+    let number = id
+        .split_once(':')
+        .filter(|(number, _)| number.parse::<u64>().is_ok());
+    Some(number.map_or(id, |(number, _)| number).to_owned())
 }
 
 fn source(record: &Json) -> &Json {
@@ -109,14 +133,16 @@ fn operation(record: &Json) -> &str {
     payload["op"]
         .as_str()
         .or(payload["status"].as_str())
-        .unwrap_or("tombstone")
+        .unwrap_or(if payload.is_null() { "tombstone" } else { "ddl" })
 }
 
 /// Masks what legitimately differs, and sorts each table's snapshot rows, leaving the `snapshot` markers in place.
 fn normalize(mut records: Vec<Json>) -> Vec<Json> {
     for record in &mut records {
-        let has_no_transaction = source(record)["txId"].is_null();
-        let is_snapshot = operation(record) == "r";
+        let has_no_transaction = source(record).get("txId").is_some_and(Json::is_null);
+        let is_snapshot = source(record)["snapshot"]
+            .as_str()
+            .is_some_and(|marker| marker != "false");
         if !source(record).is_null() {
             mask(record, "/value/payload", &TIMES);
         }
@@ -128,6 +154,13 @@ fn normalize(mut records: Vec<Json>) -> Vec<Json> {
         }
         mask(record, "/headers", &["__debezium.context.runId"]);
         mask_message_counts(record);
+        if let Some(position) = record.pointer_mut("/value/payload/position") {
+            // Debezium's order is that of a hash table.
+            position.sort_all_objects();
+            if !position["snapshot"].is_null() {
+                mask(position, "", &["ts_sec"]);
+            }
+        }
     }
     let is_same_snapshot = |a: &Json, b: &Json| a["topic"] == b["topic"] && [a, b].map(operation) == ["r"; 2];
     for rows in records
@@ -173,7 +206,8 @@ fn in_records(java: Vec<Json>, towpath: Vec<Json>) -> Vec<Difference> {
     let mut found = Vec::new();
     if operations[0] == operations[1] {
         for (java, towpath) in java.iter().zip(&towpath) {
-            let record = format!("{} in {}", operation(java), java["topic"]);
+            let ddl = java["value"]["payload"]["ddl"].as_str().unwrap_or_default();
+            let record = format!("{} in {} {ddl:.80}", operation(java), java["topic"]);
             in_values(&record, "", [java, towpath], &mut found);
         }
     } else {
@@ -236,7 +270,7 @@ mod tests {
         };
         Output {
             records: events.iter().map(record).collect(),
-            failure: None,
+            ..Output::default()
         }
     }
 

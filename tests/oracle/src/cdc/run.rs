@@ -1,37 +1,30 @@
 //! Runs a group of cases through both connectors, and reads their records.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
 
-use bytes::Bytes;
-use futures::future::join;
+use futures::future::{join, try_join};
 use serde_json::{Value as Json, json};
-use towpath_connect::TopicPartitionOffsets;
-use towpath_kafka_api::{ConsumedRecord, ConsumerEvent, GroupConsumer};
-use towpath_testkit::services::Database as Server;
 
-use super::database::{Database, USER};
+use super::capture::{Capture, Output};
+use super::database::Database;
+use super::mysql::MySql;
+use super::postgres::Postgres;
 use super::registry::Registry;
-use super::{Group, ROUNDS, TIMEOUT, avro_datum, types};
+use super::settings::{RESTART, SERVER_PREFIX};
+use super::{Dialect, Group, ROUNDS};
 use crate::Outcome;
 use crate::avro;
-use crate::keys::{FUNNEL, ORIGIN};
+use crate::keys::FUNNEL;
 use crate::records::Topics;
-use crate::systems::{Request, Side, Systems};
+use crate::systems::{Side, Systems};
 
-/// A row in this table marks the end of a round. Row 0 is in the snapshot.
+/// A change in this table marks the end of a round. Row 0 is in the snapshot.
 const MARKER: &str = "round_marker";
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
-
-/// What one connector wrote.
-#[derive(Debug, Default)]
-pub(super) struct Output {
-    /// Each has `topic`, `partition`, `timestamp`, `key`, `value` and `headers`. A key or value has `schema` and
-    /// `payload`.
-    pub(super) records: Vec<Json>,
-    /// Why the connector stopped early.
-    pub(super) failure: Option<String>,
-}
+/// The round before which the connectors of some groups restart. DDL has run before it, and more follows.
+const RESTART_ROUND: usize = ROUNDS - 1;
+const HISTORY_TOPIC: &str = "schema.history.internal.kafka.topic";
+/// The fields of an offset that determine where a connector resumes.
+const RESUME_FIELDS: [&str; 5] = ["file", "pos", "gtids", "event", "row"];
 
 #[derive(Debug)]
 pub(super) struct Run {
@@ -42,33 +35,17 @@ pub(super) struct Run {
 }
 
 pub(super) struct Runner<'s> {
-    systems: &'s Systems,
-    server: Server,
+    pub(super) systems: &'s Systems,
     topics: Topics,
     registry: Registry,
     runs: AtomicUsize,
 }
 
-/// One connector and the consumer of its topic.
-struct Capture<'s> {
-    systems: &'s Systems,
-    side: Side,
-    /// The name of the connector, and of its slot, publication and topic.
-    name: String,
-    consumer: Box<dyn GroupConsumer>,
-    /// Set if the records are Avro.
-    registry: Option<&'s Registry>,
-    output: Output,
-    /// The number of records up to the latest marker. Later ones may have arrived from only one connector.
-    end: usize,
-}
-
 impl<'s> Runner<'s> {
-    pub(super) fn new(systems: &'s Systems, server: Server, registry: Registry) -> Self {
+    pub(super) fn new(systems: &'s Systems, registry: Registry) -> Self {
         Self {
             registry,
             systems,
-            server,
             topics: Topics::new(&systems.place.kafka),
             runs: AtomicUsize::new(0),
         }
@@ -77,74 +54,80 @@ impl<'s> Runner<'s> {
     pub(super) async fn run(&self, group: &Group) -> Outcome<Run> {
         let number = self.runs.fetch_add(1, Ordering::Relaxed);
         let name = format!("oracle_{}_{number}", self.systems.place.run);
-        let admin = Database::connect(&self.server, "postgres").await?;
-        admin.execute(&format!("CREATE DATABASE {name}")).await?;
-        let run = self.run_in(&name, group).await;
+        let database: Box<dyn Database> = match group.dialect {
+            Dialect::Postgres => Box::new(Postgres::create(&name).await?),
+            Dialect::MySql | Dialect::MariaDb => Box::new(MySql::start(group).await?),
+        };
+        let run = self.run_in(&*database, &name, group).await;
         for side in Side::BOTH {
             self.systems.rest(side).delete(&name_on(side, &name)).await?;
         }
-        admin.drop_database(&name).await?;
+        database.discard().await?;
         run
     }
 
-    async fn run_in(&self, name: &str, group: &Group) -> Outcome<Run> {
-        let database = Database::connect(&self.server, name).await?;
-        database.execute(types::DEFINITIONS).await?;
-        let marker =
-            format!("CREATE TABLE {MARKER} (id int PRIMARY KEY, a int); INSERT INTO {MARKER} VALUES (0)");
+    async fn run_in(&self, database: &dyn Database, name: &str, group: &Group) -> Outcome<Run> {
+        let marker = format!(
+            "CREATE TABLE {MARKER} (id int PRIMARY KEY, a int NOT NULL); INSERT INTO {MARKER} VALUES (0, 0)"
+        );
         database.execute(&marker).await?;
-        let mut rejected = play(&database, group, 0).await;
-        create_publications(&database, name, group).await?;
-        let (java, towpath) = join(
-            self.start(Side::Java, name, group),
-            self.start(Side::Towpath, name, group),
-        )
-        .await;
-        let mut captures = [java?, towpath?];
-        let streams = group
-            .settings
-            .get("snapshot.mode")
-            .is_none_or(|mode| mode != "initial_only");
+        let mut rejected = play(database, group, 0).await;
+        // Nothing may be written between the starts, so that both snapshots have the same position.
+        let java = database.admit(&name_on(Side::Java, name), group).await?;
+        let towpath = database.admit(&name_on(Side::Towpath, name), group).await?;
+        let starts = try_join(
+            self.start(Side::Java, name, group, java),
+            self.start(Side::Towpath, name, group, towpath),
+        );
+        let mut captures: [Capture<'_>; 2] = starts.await?.into();
+        let streams = !group.has("snapshot.mode", "initial_only");
         for capture in &mut captures {
             if streams {
-                capture.await_streaming(&database).await?;
+                capture.await_streaming(database).await?;
             } else {
                 let is_last = |record: &Json| record["value"]["payload"]["source"]["snapshot"] == "last";
                 capture.read_until("the end of the snapshot", is_last).await?;
             }
         }
         for round in (1..=ROUNDS).filter(|_| streams) {
-            // Two operations, because the configuration may skip one of them.
-            let marker = format!(
-                "INSERT INTO {MARKER} VALUES ({round}); UPDATE {MARKER} SET a = 1 WHERE id = {round}"
-            );
-            database.execute(&marker).await?;
-            let is_marker = |record: &Json| {
-                let topic = record["topic"].as_str().unwrap_or_default();
-                topic.ends_with(MARKER) && record["key"]["payload"]["id"] == round
-            };
-            for capture in &mut captures {
-                capture.read_until(&format!("marker {round}"), is_marker).await?;
+            catch_up(database, group, round, &mut captures).await?;
+            if round == RESTART_ROUND && group.settings.contains_key(RESTART) && are_running(&captures) {
+                restart(group, &mut captures).await?;
             }
-            rejected.extend(play(&database, group, round).await);
+            rejected.extend(play(database, group, round).await);
+        }
+        if streams && are_running(&captures) {
+            read_offsets(database, &mut captures).await?;
         }
         let [java, towpath] = captures;
-        let outputs = join(java.close(), towpath.close()).await.into();
-        Ok(Run { outputs, rejected })
+        let (java, towpath) = join(self.finish(java), self.finish(towpath)).await;
+        Ok(Run {
+            outputs: [java?, towpath?],
+            rejected,
+        })
     }
 
-    async fn start(&self, side: Side, database: &str, group: &Group) -> Outcome<Capture<'_>> {
-        let (systems, server, name) = (self.systems, &self.server, name_on(side, database));
-        let mut config = json!({
-            "connector.class": "io.debezium.connector.postgresql.PostgresConnector",
-            "database.hostname": server.host, "database.port": server.port.to_string(),
-            "database.user": USER, "database.password": server.password, "database.dbname": database,
-            "plugin.name": "pgoutput", "slot.name": name, "publication.name": name, "topic.prefix": database,
-            "transforms": "funnel", "transforms.funnel.type": FUNNEL, "transforms.funnel.topic": name,
-            "poll.interval.ms": "50",
+    /// Creates a connector. `config` has its class and connection settings.
+    async fn start(&self, side: Side, prefix: &str, group: &Group, mut config: Json) -> Outcome<Capture<'_>> {
+        let (rest, name) = (self.systems.rest(side), name_on(side, prefix));
+        for (key, value) in [
+            ("topic.prefix", prefix),
+            ("transforms", "funnel"),
+            ("transforms.funnel.type", FUNNEL),
+            ("transforms.funnel.topic", &name),
+            ("poll.interval.ms", "50"),
             // A record that fails in one case must not stop the other cases of the group.
-            "event.processing.failure.handling.mode": "warn", "errors.tolerance": "all", "errors.log.enable": "true",
-        });
+            ("event.processing.failure.handling.mode", "warn"),
+            ("errors.tolerance", "all"),
+            ("errors.log.enable", "true"),
+        ] {
+            config[key] = value.into();
+        }
+        if group.dialect != Dialect::Postgres {
+            config["schema.history.internal.kafka.bootstrap.servers"] =
+                self.systems.place.kafka.as_str().into();
+            config[HISTORY_TOPIC] = format!("{name}_history").into();
+        }
         if side == Side::Towpath {
             config["java.host"] = "none".into();
         }
@@ -158,51 +141,107 @@ impl<'s> Runner<'s> {
             }
         }
         for (key, value) in &group.settings {
-            config[key] = value.as_str().into();
+            if key != RESTART && !key.starts_with(SERVER_PREFIX) {
+                config[key] = value.as_str().into();
+            }
         }
         let consumer = self.topics.follow(&name).await?;
-        let failure = systems.rest(side).create(&name, &config).await?.err();
+        let failure = rest.create(&name, &config).await?.err();
         Ok(Capture {
-            systems,
-            side,
+            rest,
             name,
+            config,
             consumer,
             registry,
             output: Output {
-                records: Vec::new(),
                 failure,
+                ..Output::default()
             },
             end: 0,
         })
     }
-}
 
-fn name_on(side: Side, database: &str) -> String {
-    format!("{database}_{}", side.letter())
-}
-
-/// Debezium would omit skipped operations from the publication that it creates, and so lose key changes. Towpath does
-/// not, so in that case both get an existing publication.
-async fn create_publications(database: &Database, name: &str, group: &Group) -> Outcome<()> {
-    if group
-        .settings
-        .get("skipped.operations")
-        .is_none_or(|skipped| skipped == "none")
-    {
-        return Ok(());
+    /// Returns a connector's records, followed by those of its schema history.
+    async fn finish(&self, capture: Capture<'_>) -> Outcome<Output> {
+        let history = capture.config[HISTORY_TOPIC].as_str().map(str::to_owned);
+        let mut output = capture.close().await;
+        if let Some(history) = history {
+            for record in self.topics.read(&history, |topic| topic == history).await? {
+                let payload: Json = serde_json::from_slice(record.value.as_deref().unwrap_or_default())?;
+                let key = record.key.as_deref().map(String::from_utf8_lossy);
+                let record =
+                    json!({ "topic": "the schema history", "key": key, "value": { "payload": payload } });
+                output.records.push(record);
+            }
+        }
+        Ok(output)
     }
-    let is_via_root = group.settings.contains_key("publish.via.partition.root");
-    for side in Side::BOTH {
-        let options = format!("FOR ALL TABLES WITH (publish_via_partition_root = {is_via_root})");
-        database
-            .execute(&format!("CREATE PUBLICATION {} {options}", name_on(side, name)))
-            .await?;
+}
+
+fn name_on(side: Side, prefix: &str) -> String {
+    format!("{prefix}_{}", side.letter())
+}
+
+fn are_running(captures: &[Capture<'_>; 2]) -> bool {
+    captures.iter().all(|capture| capture.output.failure.is_none())
+}
+
+/// Writes the marker that precedes a round, and reads both connectors' records up to it.
+async fn catch_up(
+    database: &dyn Database,
+    group: &Group,
+    round: usize,
+    captures: &mut [Capture<'_>; 2],
+) -> Outcome<()> {
+    let marker = match group.has("skipped.operations", "c") {
+        true => format!("UPDATE {MARKER} SET a = {round} WHERE id = 0"),
+        false => format!("INSERT INTO {MARKER} VALUES ({round}, {round})"),
+    };
+    database.execute(&marker).await?;
+    let is_marker = |record: &Json| {
+        let topic = record["topic"].as_str().unwrap_or_default();
+        topic.ends_with(MARKER) && record["value"]["payload"]["after"]["a"] == round
+    };
+    for capture in captures {
+        capture.read_until(&format!("marker {round}"), is_marker).await?;
+    }
+    Ok(())
+}
+
+/// Restarts both connectors from one side's offset, each with the other's schema history. The records that follow are
+/// equal only if both read the offset and the history in the same way.
+async fn restart(group: &Group, [java, towpath]: &mut [Capture<'_>; 2]) -> Outcome<()> {
+    let offsets = try_join(java.stop(), towpath.stop()).await?;
+    let offset = if group.has(RESTART, "debezium") {
+        offsets.0
+    } else {
+        offsets.1
+    };
+    std::mem::swap(
+        &mut java.config[HISTORY_TOPIC],
+        &mut towpath.config[HISTORY_TOPIC],
+    );
+    try_join(java.resume(&offset), towpath.resume(&offset))
+        .await
+        .map(drop)
+}
+
+/// Stops the connectors and notes their offsets. Each has sent the last row of the log, so its offset is either at that
+/// row or, if it has also stored the commit, at the end of the log.
+async fn read_offsets(database: &dyn Database, captures: &mut [Capture<'_>; 2]) -> Outcome<()> {
+    let Some(end) = database.end_offset().await? else {
+        return Ok(());
+    };
+    let fields = |offset: &Json| Json::from_iter(RESUME_FIELDS.map(|field| (field, offset[field].clone())));
+    for capture in captures {
+        let offset = fields(&capture.stop().await?["offset"]);
+        capture.output.offset = Some(offset).filter(|offset| *offset != fields(&end));
     }
     Ok(())
 }
 
 /// Runs one round of all cases, and returns the errors of rejected statements.
-async fn play(database: &Database, group: &Group, round: usize) -> Vec<String> {
+async fn play(database: &dyn Database, group: &Group, round: usize) -> Vec<String> {
     let mut rejected = Vec::new();
     for (index, case) in group.cases.iter().enumerate() {
         for transaction in case.transactions(index, round) {
@@ -211,104 +250,4 @@ async fn play(database: &Database, group: &Group, round: usize) -> Vec<String> {
         }
     }
     rejected
-}
-
-impl Capture<'_> {
-    async fn await_streaming(&mut self, database: &Database) -> Outcome<()> {
-        let began = Instant::now();
-        while self.output.failure.is_none() && !database.is_streaming(&self.name).await? {
-            tokio::time::sleep(POLL_INTERVAL).await;
-            self.check_task("the stream to start", began).await?;
-        }
-        Ok(())
-    }
-
-    /// Reads records until one satisfies `is_end`.
-    async fn read_until(&mut self, what: &str, is_end: impl Fn(&Json) -> bool) -> Outcome<()> {
-        let (began, mut batch) = (Instant::now(), Vec::new());
-        let mut end = None;
-        while self.output.failure.is_none() && end.is_none() {
-            match self.consumer.next(POLL_INTERVAL * 3, &mut batch).await? {
-                ConsumerEvent::Assigned(_) => {
-                    self.consumer
-                        .complete_assignment(&TopicPartitionOffsets::new())
-                        .await?;
-                }
-                ConsumerEvent::Revoked(_) | ConsumerEvent::Lost(_) => {
-                    self.consumer.complete_revocation().await?;
-                }
-                ConsumerEvent::Records => {}
-                ConsumerEvent::Idle => self.check_task(what, began).await?,
-            }
-            for record in batch.drain(..) {
-                let Some(record) = self.parse(&record)? else {
-                    continue;
-                };
-                let is_last = end.is_none() && is_end(&record);
-                self.output.records.push(record);
-                end = end.or(is_last.then_some(self.output.records.len()));
-            }
-        }
-        self.end = end.unwrap_or(self.output.records.len());
-        Ok(())
-    }
-
-    /// Records a failure if the task has failed or the wait has timed out.
-    async fn check_task(&mut self, what: &str, began: Instant) -> Outcome<()> {
-        let request = Request::new("GET", &format!("/connectors/{}/status", self.name), None);
-        let status = self.systems.rest(self.side).send(&request).await?.body;
-        let mut states = [&status["connector"], &status["tasks"][0]].into_iter();
-        if let Some(failed) = states.find(|state| state["state"] == "FAILED") {
-            let lines = failed["trace"].as_str().unwrap_or_default().lines();
-            let causes: Vec<&str> = lines.filter(|line| !line.starts_with('\t')).collect();
-            self.output.failure = Some(causes.join("\n"));
-        } else if began.elapsed() > TIMEOUT {
-            self.output.failure = Some(format!("timed out waiting for {what}; status: {status}"));
-        }
-        Ok(())
-    }
-
-    /// Returns `None` for the record that created the topic.
-    fn parse(&self, record: &ConsumedRecord) -> Outcome<Option<Json>> {
-        let text = |bytes: &Option<Bytes>| {
-            bytes
-                .as_deref()
-                .map(|bytes| String::from_utf8_lossy(bytes).into_owned())
-        };
-        let Some((origin, headers)) = record.headers.split_last().filter(|(last, _)| &*last.0 == ORIGIN)
-        else {
-            return Ok(None);
-        };
-        let origin = text(&origin.1).unwrap_or_default();
-        let origin: Vec<&str> = origin.split(' ').collect();
-        let headers: Json = headers.iter().map(|(key, value)| (&**key, text(value))).collect();
-        Ok(Some(json!({
-            "topic": origin.first(), "partition": origin.get(1), "timestamp": origin.get(2),
-            "key": self.decode(record.key.as_deref())?,
-            "value": self.decode(record.value.as_deref())?,
-            "headers": headers,
-        })))
-    }
-
-    fn decode(&self, bytes: Option<&[u8]>) -> Outcome<Json> {
-        match (bytes, self.registry) {
-            (None, _) => Ok(Json::Null),
-            (Some(bytes), None) => Ok(serde_json::from_slice(bytes)?),
-            (Some(&[0, a, b, c, d, ref datum @ ..]), Some(registry)) => {
-                let schema = registry
-                    .schema(u32::from_be_bytes([a, b, c, d]))
-                    .ok_or("unknown schema ID")?;
-                let payload =
-                    avro_datum::decode(&schema, datum).ok_or_else(|| format!("invalid Avro for {schema}"))?;
-                Ok(Json::from_iter([("schema", schema), ("payload", payload)]))
-            }
-            (Some(_), Some(_)) => Err(format!("a record in {} has no schema ID", self.name).into()),
-        }
-    }
-
-    async fn close(mut self) -> Output {
-        self.consumer.close().await;
-        self.output.records.truncate(self.end);
-        self.output
-    }
 }

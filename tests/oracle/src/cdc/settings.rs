@@ -7,10 +7,18 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use serde::Deserialize;
 
+use super::Dialect;
+
+/// A setting with this prefix is a command-line option of MySQL or MariaDB.
+pub(super) const SERVER_PREFIX: &str = "server.";
+/// With this setting, both connectors restart from the offset of the side that it names, each with the other's schema
+/// history.
+pub(super) const RESTART: &str = "oracle.restart.from";
+
 /// The settings that differ from the defaults. The runner adds the connection, the names and the converters.
 pub(super) type Settings = BTreeMap<String, String>;
 
-/// A line of the table. Its patterns refer to the names in `tables.rs`, and never exclude the marker table.
+/// A line of the table. Its patterns refer to the names in `names.rs`, and never exclude the marker table.
 #[derive(Debug, Deserialize)]
 pub(super) struct Entry {
     probability: f64,
@@ -19,11 +27,14 @@ pub(super) struct Entry {
     /// The line is skipped if an earlier choice starts with one of these.
     #[serde(default)]
     not_with: Vec<String>,
+    /// The servers that the line applies to; all, if it is empty.
+    #[serde(default)]
+    only: Vec<Dialect>,
 }
 
-pub(super) fn generate(rng: &mut StdRng, entries: &[Entry], is_avro: bool) -> Settings {
+pub(super) fn generate(rng: &mut StdRng, entries: &[Entry], dialect: Dialect, is_avro: bool) -> Settings {
     let mut settings = Settings::new();
-    for entry in entries {
+    for entry in entries.iter().filter(|entry| dialect.is_among(&entry.only)) {
         if rng.random_bool(entry.probability) && !has_any(&settings, &entry.not_with) {
             let choice = entry
                 .choices

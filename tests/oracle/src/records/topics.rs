@@ -59,7 +59,7 @@ impl Topics {
 
     /// Reads all records from the topics that `wanted` selects, ordered by topic and offset. `reader` must be a name
     /// that has not been used before.
-    pub(super) async fn read(
+    pub(crate) async fn read(
         &self,
         reader: &str,
         wanted: impl Fn(&str) -> bool,

@@ -4,47 +4,11 @@ use rand::Rng;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 
-use super::ROUNDS;
-use super::case::{COPY_DATA, Case, Sql, Statement, TAG};
 use super::types::{Type, literal};
+use crate::cdc::ROUNDS;
+use crate::cdc::case::{COPY_DATA, Case, Sql, Statement, TAG};
+use crate::cdc::names::{COLUMNS, CUSTOM_KEY, MASKED, SCHEMAS, TABLES, UNFILTERED};
 use crate::generate::pick;
-
-const SCHEMAS: [&str; 5] = ["public", "public", "public", "sales", "Odd Schema"];
-/// The filters in `cases/cdc-settings.jsonl` refer to some of these names.
-const TABLES: [&str; 10] = [
-    "orders",
-    "orders",
-    "items",
-    "items",
-    "Mixed Case",
-    "größe",
-    "9-lives$",
-    "dot.ted",
-    "audit",
-    "it's",
-];
-/// The columns that masks refer to, which are usually strings.
-const MASKED: [&str; 3] = ["email", "phone", "note"];
-/// The column that `message.key.columns` refers to.
-const CUSTOM_KEY: &str = "ref";
-/// The columns that no filter excludes. If a key column is excluded, Debezium's snapshot writes zero as its value.
-const UNFILTERED: [&str; 5] = ["c", "d", "e", "email", "ref"];
-const COLUMNS: [&str; 14] = [
-    "a",
-    "b",
-    "c",
-    "d",
-    "e",
-    "email",
-    "phone",
-    "note",
-    "secret",
-    "ref",
-    "Mixed Case",
-    "größe",
-    "1st-col",
-    "select",
-];
 
 #[derive(Clone)]
 struct Column<'t> {

@@ -1,11 +1,11 @@
-//! The column types of generated tables, from `cases/cdc-types.jsonl`, and their values in PostgreSQL's text format.
+//! The column types of generated tables, from `cases/cdc-postgres-types.jsonl`, and their values in PostgreSQL's text format.
 
 use rand::Rng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use serde::Deserialize;
 
-use super::settings::{Settings, has_any};
+use crate::cdc::settings::{Settings, has_any};
 use crate::generate::pick;
 
 /// The extensions and types that every database has.
