@@ -1,14 +1,14 @@
-//! Benchmarks change data capture from PostgreSQL: the native connector, Debezium in Kafka Connect, and the server
-//! alone. Both connectors have Debezium's default settings.
+//! Benchmarks change data capture from PostgreSQL or MySQL: the native connector, Debezium in Kafka Connect, and the
+//! server alone. Both connectors have Debezium's default settings.
 
-mod database;
 mod latency;
+mod mysql;
+mod postgres;
 mod runs;
 
 use clap::ValueEnum;
 use serde::Serialize;
 
-use self::database::Table;
 use self::runs::Bench;
 use crate::report::{median, note, print_line};
 use crate::{Outcome, quiet};
@@ -22,6 +22,9 @@ pub(crate) struct Args {
     /// Print one JSON object per line instead of a table
     #[arg(long)]
     json: bool,
+    /// The server to capture from
+    #[arg(long, value_enum, default_value = "postgres")]
+    database: Database,
     /// Run only these cases
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<Case>,
@@ -37,12 +40,30 @@ pub(crate) struct Args {
     /// Changes whose latency is measured, at 1,000 per second
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..))]
     changes: u32,
+    /// Tables in the restart case
+    #[arg(long, default_value_t = 10_000)]
+    tables: u32,
     /// Number of runs per system; the median is reported
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     runs: u32,
     /// Do not wait for the machine to be idle before each run
     #[arg(long)]
     no_wait: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Database {
+    Postgres,
+    Mysql,
+}
+
+/// The table that a case captures.
+#[derive(Clone, Copy, Debug)]
+struct Table {
+    name: &'static str,
+    rows: u32,
+    /// `None` if the rows are inserted one by one.
+    transaction_rows: Option<u32>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
@@ -58,8 +79,10 @@ enum Case {
     BacklogSchemas,
     /// One large transaction, to measure memory; Towpath only
     Transaction,
-    /// The time from sending an INSERT until a consumer has its record
+    /// The time from sending an INSERT until a consumer has its record; PostgreSQL only
     Latency,
+    /// The time from resuming a stopped connector with many tables until its first record; MySQL only
+    Restart,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
@@ -67,7 +90,7 @@ enum Case {
 enum Side {
     Towpath,
     KafkaConnect,
-    /// psql or pg_recvlogical, with the output discarded
+    /// psql or pg_recvlogical, with the output discarded; PostgreSQL only
     Server,
 }
 
@@ -79,6 +102,8 @@ struct Figures {
     peak_rss_mb: Option<f64>,
     median_ms: Option<f64>,
     p99_ms: Option<f64>,
+    /// The duration of the run. It is left out of the latency case.
+    seconds: Option<f64>,
 }
 
 #[derive(Serialize)]
@@ -92,20 +117,22 @@ struct Line {
 
 pub(crate) async fn run(args: &Args) -> Outcome<()> {
     let (cases, sides) = (selected(&args.only), selected(&args.systems));
-    let mut bench = Bench::start(sides.contains(&Side::KafkaConnect)).await?;
+    let mut bench = Bench::start(args.database, sides.contains(&Side::KafkaConnect)).await?;
     let mut lines = Vec::new();
     for case in cases {
-        for &system in sides.iter().filter(|side| case.applies_to(**side)) {
+        for &system in sides.iter().filter(|side| case.applies_to(args.database, **side)) {
             let label = format!("{}, {}", name(&case), name(&system));
             // The broker needs the warm-up too, whichever system runs first.
-            if system != Side::Server && case != Case::Latency {
+            if system != Side::Server && !matches!(case, Case::Latency | Case::Restart) {
                 note(&format!("{label}: warming up"));
                 bench
                     .measure(case, system, args.table(Case::BacklogSchemas))
                     .await?;
             }
             let table = args.table(case);
-            bench.database.prepare(table).await?;
+            bench
+                .prepare(table, if case == Case::Restart { args.tables } else { 0 })
+                .await?;
             let mut runs = Vec::new();
             for _ in 0..args.runs {
                 if !args.no_wait {
@@ -151,6 +178,7 @@ impl Args {
             ),
             Case::Transaction => ("bulk_orders", self.transaction_rows, Some(self.transaction_rows)),
             Case::Latency => ("live_orders", self.changes, None),
+            Case::Restart => ("late_orders", 1, None),
         };
         Table {
             name,
@@ -169,11 +197,14 @@ impl Case {
         matches!(self, Self::SnapshotSchemas | Self::BacklogSchemas)
     }
 
-    fn applies_to(self, side: Side) -> bool {
-        match side {
-            Side::Towpath => true,
-            Side::KafkaConnect => self != Self::Transaction,
-            Side::Server => matches!(self, Self::Snapshot | Self::Backlog),
+    fn applies_to(self, database: Database, side: Side) -> bool {
+        match (self, database, side) {
+            (Self::Latency, Database::Mysql, _) | (Self::Restart, Database::Postgres, _) => false,
+            (_, _, Side::Towpath) => true,
+            (_, _, Side::KafkaConnect) => self != Self::Transaction,
+            (_, _, Side::Server) => {
+                database == Database::Postgres && matches!(self, Self::Snapshot | Self::Backlog)
+            }
         }
     }
 }
@@ -190,12 +221,13 @@ impl Figures {
             peak_rss_mb: runs.iter().filter_map(|run| run.peak_rss_mb).reduce(f64::max),
             median_ms: optional(|run| run.median_ms),
             p99_ms: optional(|run| run.p99_ms),
+            seconds: optional(|run| run.seconds),
         }
     }
 }
 
 fn print(lines: &[Line], as_json: bool) -> Outcome<()> {
-    let row = |case: &str, system: &str, cells: [String; 7]| {
+    let row = |case: &str, system: &str, cells: [String; 8]| {
         let cells = cells.map(|cell| format!("{cell:>15}")).concat();
         print_line(format!("{case:<18}{system:<14}{cells}").trim_end());
     };
@@ -208,6 +240,7 @@ fn print(lines: &[Line], as_json: bool) -> Outcome<()> {
             "peak MB",
             "median ms",
             "p99 ms",
+            "seconds",
         ];
         row("case", "system", headings.map(str::to_owned));
     }
@@ -229,6 +262,7 @@ fn print(lines: &[Line], as_json: bool) -> Outcome<()> {
             (own.peak_rss_mb, 0),
             (own.median_ms, 1),
             (own.p99_ms, 1),
+            (own.seconds, 1),
         ];
         let cells =
             cells.map(|(value, digits)| value.map_or_else(String::new, |value| format!("{value:.digits$}")));

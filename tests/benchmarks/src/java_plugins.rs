@@ -68,7 +68,7 @@ pub(crate) fn snapshot_config(services: &Services, connector: &str) -> Value {
     })
 }
 
-async fn link(services: &Services, plugin: &str, folder: &Path) -> Outcome<()> {
+pub(crate) async fn link(services: &Services, plugin: &str, folder: &Path) -> Outcome<()> {
     let fetched = services.tool(Service::JavaPlugins, &["plugins", plugin]).await?;
     Ok(symlink(
         Path::new(fetched.trim()).join(plugin),

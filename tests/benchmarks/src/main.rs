@@ -64,7 +64,7 @@ enum Command {
     JavaPlugins(Throughput),
     /// Upsert into PostgreSQL and MariaDB, compared with Debezium's JDBC sink
     JdbcSink(Throughput),
-    /// Capture changes from PostgreSQL, compared with Debezium and with the server alone
+    /// Capture changes from PostgreSQL or MySQL, compared with Debezium
     Cdc(cdc::Args),
     /// Send 10,000 REST requests from 200 clients, some malformed, slow or too large, while a source runs
     ApiLoad,

@@ -6,8 +6,8 @@ use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::{ClientConfig, Message, Offset, TopicPartitionList};
 use serde_json::Value;
 
-use super::Figures;
-use super::database::{Database, Table};
+use super::postgres::Postgres;
+use super::{Figures, Table};
 use crate::Outcome;
 
 const PACE: Duration = Duration::from_millis(1);
@@ -17,7 +17,7 @@ const WARM_UP: usize = 3000;
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) async fn measure(
-    database: &Database,
+    database: &Postgres,
     table: Table,
     kafka: &ClientConfig,
     topic: &str,

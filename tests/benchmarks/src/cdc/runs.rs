@@ -5,14 +5,16 @@ use std::time::{Duration, Instant};
 use rdkafka::ClientConfig;
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
 use rdkafka::client::DefaultClientContext;
+use reqwest::Method;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use towpath_kafka::TopicWatcher;
 use towpath_testkit::process::Usage;
 use towpath_testkit::{Service, Services, wait_until};
 
-use super::database::{DATABASE, Database, Table};
-use super::{Case, Figures, Side, latency};
+use super::mysql::{self, MySql};
+use super::postgres::Postgres;
+use super::{Case, Database, Figures, Side, Table, latency};
 use crate::java_process::CommandLine;
 use crate::rest::Rest;
 use crate::systems::Towpath;
@@ -22,11 +24,13 @@ use crate::{Outcome, java_plugins};
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How often a task that makes no progress is checked for failure.
 const FAILURE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// A run fails if it makes no progress for this long. The server decodes a whole transaction before it sends any of it.
-const STALL_TIMEOUT: Duration = Duration::from_secs(120);
+/// A run fails if it makes no progress for this long. PostgreSQL decodes a whole transaction before it sends any of it,
+/// and Debezium can take minutes to read the definitions of 10,000 tables.
+const STALL_TIMEOUT: Duration = Duration::from_secs(600);
 
 pub(super) struct Bench {
-    pub(super) database: Database,
+    /// `None` if MySQL is measured.
+    postgres: Option<Postgres>,
     kafka: ClientConfig,
     admin: AdminClient<DefaultClientContext>,
     folder: TempDir,
@@ -43,18 +47,26 @@ struct Run {
 }
 
 impl Bench {
-    pub(super) async fn start(with_java: bool) -> Outcome<Self> {
-        let mut needed = vec![Service::Kafka, Service::Postgres];
+    pub(super) async fn start(database: Database, with_java: bool) -> Outcome<Self> {
+        let (server, plugin) = match database {
+            Database::Postgres => (Service::Postgres, "debezium-postgres"),
+            Database::Mysql => (Service::MySql, "debezium-mysql"),
+        };
+        let mut needed = vec![Service::Kafka, server];
         needed.extend(with_java.then_some(Service::Connect));
-        let services = Services::private(&needed).await?;
+        let services = Services::private_mysql(&needed, mysql::OPTIONS).await?;
         if with_java {
-            java_plugins::install(&services, &CommandLine::find(services.connect_url())?).await?;
+            let folder = CommandLine::find(services.connect_url())?.plugin_path()?;
+            java_plugins::link(&services, plugin, &folder).await?;
             services.restart(Service::Connect).await?;
         }
         let mut kafka = ClientConfig::new();
         kafka.set("bootstrap.servers", services.kafka_bootstrap());
         Ok(Self {
-            database: Database::connect(services.postgres()).await?,
+            postgres: match database {
+                Database::Postgres => Some(Postgres::connect(services.postgres()).await?),
+                Database::Mysql => None,
+            },
             admin: kafka.create()?,
             kafka,
             folder: tempfile::tempdir()?,
@@ -63,15 +75,26 @@ impl Bench {
         })
     }
 
+    /// Does the work that all runs of a case share.
+    pub(super) async fn prepare(&mut self, table: Table, empty_tables: u32) -> Outcome<()> {
+        match &mut self.postgres {
+            Some(postgres) => postgres.prepare(table).await,
+            None if empty_tables > 0 => MySql(&self.services).create_tables(empty_tables).await,
+            None => Ok(()),
+        }
+    }
+
     pub(super) async fn measure(&mut self, case: Case, side: Side, table: Table) -> Outcome<Figures> {
-        self.database.prepare(table).await?;
+        self.prepare(table, 0).await?;
         self.runs += 1;
         let name = format!("bench_{}", self.runs);
-        if case == Case::Latency {
-            self.database.truncate(table).await?;
-        }
-        if !case.is_snapshot() {
-            self.database.create_slot(table, &name).await?;
+        if let Some(postgres) = &self.postgres {
+            if case == Case::Latency {
+                postgres.truncate(table).await?;
+            }
+            if !case.is_snapshot() {
+                postgres.create_slot(table, &name).await?;
+            }
         }
         let run = Run {
             case,
@@ -93,19 +116,25 @@ impl Bench {
                 figures
             }
         };
-        wait_until("the slot to be released", STALL_TIMEOUT, || {
-            self.database.drop_slot(&run.name)
-        })
-        .await?;
+        if let Some(postgres) = &self.postgres {
+            wait_until("the slot to be released", STALL_TIMEOUT, || {
+                postgres.drop_slot(&run.name)
+            })
+            .await?;
+        }
         Ok(figures)
     }
 
     async fn server(&self, run: &Run) -> Outcome<Figures> {
+        let postgres = self
+            .postgres
+            .as_ref()
+            .ok_or("only PostgreSQL is measured alone")?;
         let began = Instant::now();
         if run.case.is_snapshot() {
-            self.database.discard_rows(run.table).await?;
+            postgres.discard_rows(run.table).await?;
         } else {
-            self.database.discard_changes(run.table, &run.name).await?;
+            postgres.discard_changes(run.table, &run.name).await?;
         }
         Ok(Figures {
             records_per_s: f64::from(run.table.rows) / began.elapsed().as_secs_f64(),
@@ -113,9 +142,14 @@ impl Bench {
         })
     }
 
-    /// Measures a connector from its creation until its last record is in Kafka.
+    /// Measures a connector from its creation, or its resumption, until its last record is in Kafka.
     async fn connector(&self, run: &Run, rest: &Rest, pid: u32) -> Outcome<Figures> {
-        let topic = format!("{}.public.{}", run.name, run.table.name);
+        let schema = if self.postgres.is_some() {
+            "public"
+        } else {
+            mysql::DATABASE
+        };
+        let topic = format!("{}.{schema}.{}", run.name, run.table.name);
         let new_topic = NewTopic::new(&topic, 1, TopicReplication::Fixed(1));
         for result in self
             .admin
@@ -124,16 +158,26 @@ impl Bench {
         {
             result.map_err(|(_, code)| code)?;
         }
+        let earlier = match self.postgres {
+            Some(_) => 0,
+            None => self.fill_mysql(run, rest, &topic).await?,
+        };
         let (before, began) = (Usage::of(pid)?, Instant::now());
-        rest.create(&run.name, &self.config(run)).await?;
-        let measured = if run.case == Case::Latency {
-            latency::measure(&self.database, run.table, &self.kafka, &topic).await
+        if earlier == 0 {
+            rest.create(&run.name, &self.config(run)).await?;
         } else {
-            self.await_records(run, rest, &topic).await.and_then(|()| {
+            set_state(rest, &run.name, "resume").await?;
+        }
+        let measured = if let (Case::Latency, Some(postgres)) = (run.case, &self.postgres) {
+            latency::measure(postgres, run.table, &self.kafka, &topic).await
+        } else {
+            let count = earlier + u64::from(run.table.rows);
+            self.await_records(run, rest, &topic, count).await.and_then(|()| {
                 let rows = f64::from(run.table.rows);
                 Ok(Figures {
                     records_per_s: rows / began.elapsed().as_secs_f64(),
                     records_per_cpu_s: Some(rows / (Usage::of(pid)?.cpu - before.cpu).as_secs_f64()),
+                    seconds: Some(began.elapsed().as_secs_f64()),
                     ..Figures::default()
                 })
             })
@@ -150,10 +194,34 @@ impl Bench {
         })
     }
 
-    async fn await_records(&self, run: &Run, rest: &Rest, topic: &str) -> Outcome<()> {
+    /// Writes the run's rows. Unless they are for a snapshot, the connector is created and stopped first, so that they
+    /// are its backlog. Returns the number of records that it has already written.
+    async fn fill_mysql(&self, run: &Run, rest: &Rest, topic: &str) -> Outcome<u64> {
+        let (mysql, mut earlier) = (MySql(&self.services), 0);
+        mysql.recreate(run.table).await?;
+        if !run.case.is_snapshot() {
+            rest.create(&run.name, &self.config(run)).await?;
+            // The first row may be in the snapshot, so only the second shows that the stream has started.
+            for id in [-1, 0] {
+                earlier += 1;
+                mysql.insert(run.table, id).await?;
+                self.await_records(run, rest, topic, earlier).await?;
+            }
+            set_state(rest, &run.name, "stop").await?;
+            let has_no_tasks = || async {
+                let status = rest.get(&format!("/connectors/{}/status", run.name)).await;
+                status.is_some_and(|status| status["tasks"] == json!([]))
+            };
+            wait_until("the connector to stop", STALL_TIMEOUT, has_no_tasks).await?;
+        }
+        mysql.fill(run.table).await?;
+        Ok(earlier)
+    }
+
+    async fn await_records(&self, run: &Run, rest: &Rest, topic: &str, count: u64) -> Outcome<()> {
         let watcher = TopicWatcher::new(self.services.kafka_bootstrap(), topic);
         let (mut records, mut progressed, mut checked) = (0, Instant::now(), Instant::now());
-        while records < u64::from(run.table.rows) {
+        while records < count {
             tokio::time::sleep(POLL_INTERVAL).await;
             let end = watcher.end_offset(Duration::from_secs(5)).await.unwrap_or(0);
             if end > records {
@@ -161,11 +229,7 @@ impl Bench {
             } else if checked.elapsed() > FAILURE_CHECK_INTERVAL {
                 checked = Instant::now();
                 if progressed.elapsed() > STALL_TIMEOUT || rest.failure(&run.name).await.is_some() {
-                    return Err(format!(
-                        "the connector stopped after {records} of {} records",
-                        run.table.rows
-                    )
-                    .into());
+                    return Err(format!("the connector stopped after {records} of {count} records").into());
                 }
             }
         }
@@ -173,25 +237,29 @@ impl Bench {
     }
 
     fn config(&self, run: &Run) -> Value {
-        let server = &self.database.server;
-        let (converter, has_schemas) = (
-            "org.apache.kafka.connect.json.JsonConverter",
-            run.case.has_schemas().to_string(),
-        );
-        let mut config = json!({
-            "connector.class": "io.debezium.connector.postgresql.PostgresConnector",
-            "database.hostname": server.host, "database.port": server.port.to_string(),
-            "database.user": server.user, "database.password": server.password, "database.dbname": DATABASE,
-            "plugin.name": "pgoutput", "slot.name": run.name, "topic.prefix": run.name,
-            "table.include.list": format!("public.{}", run.table.name),
-            "publication.name": run.table.name, "publication.autocreate.mode": "disabled",
-            "snapshot.mode": if run.case.is_snapshot() { "initial" } else { "no_data" },
-            "key.converter": converter, "key.converter.schemas.enable": has_schemas,
-            "value.converter": converter, "value.converter.schemas.enable": has_schemas,
-        });
+        let mut config = match &self.postgres {
+            Some(postgres) => postgres.config(&run.name, run.table, run.case.is_snapshot()),
+            None => MySql(&self.services).config(&run.name, run.table),
+        };
+        config["topic.prefix"] = run.name.as_str().into();
+        for role in ["key", "value"] {
+            config[format!("{role}.converter")] = "org.apache.kafka.connect.json.JsonConverter".into();
+            config[format!("{role}.converter.schemas.enable")] = run.case.has_schemas().to_string().into();
+        }
         if run.side == Side::Towpath {
             config["java.host"] = "none".into();
         }
         config
+    }
+}
+
+/// `action` is `stop` or `resume`.
+async fn set_state(rest: &Rest, connector: &str, action: &str) -> Outcome<()> {
+    match rest
+        .call(Method::PUT, &format!("/connectors/{connector}/{action}"), None)
+        .await?
+    {
+        (status, _) if status.is_success() => Ok(()),
+        (status, body) => Err(format!("cannot {action} the connector: {status} {body}").into()),
     }
 }

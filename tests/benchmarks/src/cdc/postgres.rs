@@ -1,42 +1,36 @@
-//! The tables that are captured, their replication slots, and the server's own clients.
+//! The PostgreSQL tables that are captured, and the server's own clients. Each table has a publication and a replication
+//! slot of the same name. The slot holds all of its inserts.
 
 use std::process::Stdio;
 use std::time::Duration;
 
+use serde_json::{Value, json};
 use tokio::process::Command;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_postgres::{Client, Config, NoTls};
 use towpath_testkit::services::Database as Server;
 
+use super::Table;
 use crate::Outcome;
 use crate::report::note;
 
-pub(super) const DATABASE: &str = "app";
+const DATABASE: &str = "app";
 /// The timeout for a statement or a client program.
 const TIMEOUT: Duration = Duration::from_secs(600);
 const COLUMNS: &str = "id bigint PRIMARY KEY, customer text, city text, quantity int, price numeric(10,2), \
                        gift boolean, note text, created timestamp";
 const ROW: &str = "id, 'Customer ' || id, 'Rotterdam', id % 90, id % 900 + 0.25, false, NULL, now()";
 
-/// A table, with a publication and a replication slot of the same name. The slot holds all of its inserts.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Table {
-    pub(super) name: &'static str,
-    pub(super) rows: u32,
-    /// `None` if the rows are inserted during the run.
-    pub(super) transaction_rows: Option<u32>,
-}
-
-pub(super) struct Database {
-    pub(super) server: Server,
+pub(super) struct Postgres {
+    server: Server,
     client: Client,
     /// The tables that exist, each with the log position after its last insert.
     tables: Vec<(&'static str, String)>,
     _connection: JoinSet<Result<(), tokio_postgres::Error>>,
 }
 
-impl Database {
+impl Postgres {
     pub(super) async fn connect(server: Server) -> Outcome<Self> {
         let mut config = Config::new();
         config.host(&server.host).port(server.port).dbname(DATABASE);
@@ -110,6 +104,19 @@ impl Database {
             table.name
         ))
         .await
+    }
+
+    pub(super) fn config(&self, slot: &str, table: Table, takes_snapshot: bool) -> Value {
+        let server = &self.server;
+        json!({
+            "connector.class": "io.debezium.connector.postgresql.PostgresConnector",
+            "database.hostname": server.host, "database.port": server.port.to_string(),
+            "database.user": server.user, "database.password": server.password, "database.dbname": DATABASE,
+            "plugin.name": "pgoutput", "slot.name": slot,
+            "table.include.list": format!("public.{}", table.name),
+            "publication.name": table.name, "publication.autocreate.mode": "disabled",
+            "snapshot.mode": if takes_snapshot { "initial" } else { "no_data" },
+        })
     }
 
     /// Fails while the slot is in use.
