@@ -154,13 +154,7 @@ fn normalize(mut records: Vec<Json>) -> Vec<Json> {
         }
         mask(record, "/headers", &["__debezium.context.runId"]);
         mask_message_counts(record);
-        if let Some(position) = record.pointer_mut("/value/payload/position") {
-            // Debezium's order is that of a hash table.
-            position.sort_all_objects();
-            if !position["snapshot"].is_null() {
-                mask(position, "", &["ts_sec"]);
-            }
-        }
+        normalize_history(record);
     }
     let is_same_snapshot = |a: &Json, b: &Json| a["topic"] == b["topic"] && [a, b].map(operation) == ["r"; 2];
     for rows in records
@@ -174,6 +168,30 @@ fn normalize(mut records: Vec<Json>) -> Vec<Json> {
         }
     }
     records
+}
+
+/// Towpath adds fields to a history record, which Debezium ignores. In a streamed statement's position, its `gtids`
+/// include the statement's own, so that Debezium does not apply the statement before it is logged. The groups that restart
+/// check that both read these positions in the same way.
+fn normalize_history(record: &mut Json) {
+    let Some(Json::Object(fields)) = record.pointer_mut("/value/payload") else {
+        return;
+    };
+    let Some(position) = fields.get_mut("position") else {
+        return;
+    };
+    let varying = if position["snapshot"].is_null() {
+        "gtids"
+    } else {
+        "ts_sec"
+    };
+    mask(position, "", &[varying]);
+    if let Json::Object(position) = position {
+        position.retain(|name, _| !name.starts_with("towpath"));
+        // Debezium's order is that of a hash table.
+        position.sort_keys();
+    }
+    fields.retain(|name, _| !name.starts_with("towpath"));
 }
 
 /// Debezium counts each logical message as a table of its own, which is named after a Java object's address.

@@ -234,7 +234,11 @@ async fn read_offsets(database: &dyn Database, captures: &mut [Capture<'_>; 2]) 
     };
     let fields = |offset: &Json| Json::from_iter(RESUME_FIELDS.map(|field| (field, offset[field].clone())));
     for capture in captures {
-        let offset = fields(&capture.stop().await?["offset"]);
+        let mut offset = fields(&capture.stop().await?["offset"]);
+        // The marker's event has one row, so skipping that row and skipping the event mean the same.
+        if let (Some(event), Some(1)) = (offset["event"].as_u64(), offset["row"].as_u64()) {
+            (offset["event"], offset["row"]) = ((event + 1).into(), Json::Null);
+        }
         capture.output.offset = Some(offset).filter(|offset| *offset != fields(&end));
     }
     Ok(())

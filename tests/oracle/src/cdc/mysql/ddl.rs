@@ -56,10 +56,15 @@ impl Generator<'_> {
                 let verb = pick(self.rng, &["TRUNCATE TABLE", "truncate"]);
                 self.push(Sql::new(format!("{verb} {table}")));
             }
-            4 if self.is_mariadb && self.rng.random_bool(0.5) => self.create_table("CREATE OR REPLACE TABLE"),
             4 => {
+                // Debezium fails if `OR REPLACE` does replace a table.
                 self.push(Sql::new(format!("DROP TABLE {table}")));
-                self.create_table("create table if not exists");
+                let replaces = self.is_mariadb && self.rng.random_bool(0.5);
+                self.create_table(if replaces {
+                    "CREATE OR REPLACE TABLE"
+                } else {
+                    "create table if not exists"
+                });
             }
             5..9 => {
                 let other = self.qualify(&format!("other{TAG}"));

@@ -66,6 +66,7 @@ pub(super) struct Generator<'r> {
     pub(super) ids: Vec<u32>,
     pub(super) last_id: u32,
     pub(super) has_primary_key: bool,
+    is_creating: bool,
 }
 
 pub(super) fn case(rng: &mut StdRng, types: &[&Entry], dialect: Dialect, number: usize) -> Case {
@@ -82,6 +83,7 @@ pub(super) fn case(rng: &mut StdRng, types: &[&Entry], dialect: Dialect, number:
         ids: Vec::new(),
         last_id: 0,
         has_primary_key: false,
+        is_creating: false,
     };
     generator.generate();
     Case {
@@ -181,7 +183,9 @@ impl<'r> Generator<'r> {
             .kind
             .default(self.rng)
             .filter(|_| self.rng.random_bool(0.4));
-        column.is_required = column.kind.can_be_required() && self.rng.random_bool(0.3);
+        // In existing rows, MariaDB fills a required spatial column with an invalid value, and Debezium drops those rows.
+        let fits_rows = self.is_creating || !column.kind.is_spatial();
+        column.is_required = fits_rows && column.kind.can_be_required() && self.rng.random_bool(0.3);
         column.has_default = default.is_some();
         let mut attributes = vec![match column.is_required {
             true => " NOT NULL".to_owned(),
@@ -192,7 +196,8 @@ impl<'r> Generator<'r> {
             None if column.is_required => String::new(),
             None => self.maybe(0.2, " DEFAULT NULL").to_owned(),
         });
-        if self.rng.random_bool(0.15) {
+        // Debezium fails on a comment for a spatial column.
+        if !column.kind.is_spatial() && self.rng.random_bool(0.15) {
             attributes.push(format!(" COMMENT {}", pick(self.rng, &COMMENTS)));
         }
         if !column.is_required || column.has_default {
@@ -222,11 +227,13 @@ impl<'r> Generator<'r> {
         };
         self.has_primary_key = [id, constraint].concat().contains("PRIMARY");
         let mut sql = Sql::new(format!("{verb} {} (id {id}", self.table()));
+        self.is_creating = true;
         for _ in 0..self.rng.random_range(1..8) {
             let (column, definition) = self.new_column();
             sql = sql.and_for(column.index, format!(", {definition}"));
             self.columns.push(column);
         }
+        self.is_creating = false;
         // A generated column cannot refer to an auto-increment column.
         if !constraint.is_empty() && self.rng.random_bool(0.15) {
             sql = sql.and_for(COLUMNS.len(), format!(", {}", pick(self.rng, &GENERATED_COLUMNS)));

@@ -30,6 +30,7 @@ pub(super) struct Entry {
     no_constraint: bool,
     /// Whether column masks apply to the type.
     is_string: bool,
+    is_spatial: bool,
     /// The line is skipped if a setting starts with one of these.
     not_with: Vec<String>,
     /// The servers that the line applies to; both, if it is empty.
@@ -62,6 +63,10 @@ impl<'t> Type<'t> {
 
     pub(super) fn is_string(self) -> bool {
         self.entry.is_string
+    }
+
+    pub(super) fn is_spatial(self) -> bool {
+        self.entry.is_spatial
     }
 
     pub(super) fn can_be_key(self) -> bool {
