@@ -170,9 +170,10 @@ fn normalize(mut records: Vec<Json>) -> Vec<Json> {
     records
 }
 
-/// Towpath adds fields to a history record, which Debezium ignores. In a streamed statement's position, its `gtids`
-/// include the statement's own, so that Debezium does not apply the statement before it is logged. The groups that restart
-/// check that both read these positions in the same way.
+/// Removes what Towpath writes differently in a history record on purpose. It adds fields that Debezium ignores, and names
+/// the previous table of `ALTER TABLE ... RENAME`, without which Debezium recovers a table that no longer exists. A
+/// streamed statement's `gtids` include its own, because Debezium applies it too early otherwise. The groups that restart
+/// check that both connectors read these records in the same way.
 fn normalize_history(record: &mut Json) {
     let Some(Json::Object(fields)) = record.pointer_mut("/value/payload") else {
         return;
@@ -180,18 +181,24 @@ fn normalize_history(record: &mut Json) {
     let Some(position) = fields.get_mut("position") else {
         return;
     };
-    let varying = if position["snapshot"].is_null() {
-        "gtids"
-    } else {
+    let last = if position["snapshot"].is_null() {
         "ts_sec"
+    } else {
+        "gtids"
     };
-    mask(position, "", &[varying]);
-    if let Json::Object(position) = position {
-        position.retain(|name, _| !name.starts_with("towpath"));
-        // Debezium's order is that of a hash table.
-        position.sort_keys();
-    }
+    let compared = ["file", "pos", "server_id", "snapshot", last];
+    *position = Json::from_iter(compared.map(|name| (name, position[name].clone())));
     fields.retain(|name, _| !name.starts_with("towpath"));
+    let is_alter = fields
+        .get("ddl")
+        .and_then(Json::as_str)
+        .is_some_and(|ddl| ddl.starts_with("ALTER"));
+    if let Some(Json::Object(change)) = record
+        .pointer_mut("/value/payload/tableChanges/0")
+        .filter(|_| is_alter)
+    {
+        change.shift_remove("previousId");
+    }
 }
 
 /// Debezium counts each logical message as a table of its own, which is named after a Java object's address.

@@ -67,7 +67,7 @@ impl Generator<'_> {
                 });
             }
             5..9 => {
-                let other = self.qualify(&format!("other{TAG}"));
+                let other = self.qualify(&format!("{}_other", self.name));
                 let script = pick(self.rng, &SCRIPTS).replace("$table", &table);
                 self.push(Sql::new(script.replace("$other", &other)));
             }
@@ -209,7 +209,7 @@ impl Generator<'_> {
     /// Adds a column in the way of gh-ost and pt-online-schema-change.
     fn swap_tables(&mut self) {
         let table = self.table();
-        let [ghost, old] = ["gho", "del"].map(|suffix| self.qualify(&format!("_{}_{suffix}", self.name)));
+        let [ghost, old] = ["gho", "del"].map(|suffix| self.qualify(&format!("{}_{suffix}", self.name)));
         let (column, definition) = self.new_column();
         let sql = Sql::new(format!("CREATE TABLE {ghost} LIKE {table}; "))
             .and_for(column.index, format!("ALTER TABLE {ghost} ADD {definition}; "))
