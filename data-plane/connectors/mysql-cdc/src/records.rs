@@ -60,10 +60,12 @@ impl Records {
             ("query", Schema::optional(Type::String)),
         ];
         let source = SourceBlock::new(&settings.common, settings.class.name(), &fields)?;
+        let mut emitter = Emitter::new(&settings.common, &source)?;
+        emitter.keeps_key_changes = true;
         Ok(Self {
             origin: Origin::of_snapshot(&position),
             position,
-            emitter: Emitter::new(&settings.common, &source)?,
+            emitter,
             source,
             requests: Requests::default(),
             notifier: Notifier::new(&settings.common)?,
@@ -105,6 +107,7 @@ impl Records {
         let names: Vec<_> = change.tables.iter().map(|id| id.name.as_str()).collect();
         let (database, tables) = match change.tables.first() {
             Some(first) => (&first.namespace, Value::string(names.join(","))),
+            None if change.is_raw => (&change.database, Value::from("")),
             None => (&change.database, Value::Null),
         };
         let source = self.source_block(intern(database), tables, marker)?;

@@ -48,6 +48,8 @@ pub struct Emitter {
     pub transactions: Option<Transactions>,
     /// The emitter counts the changes that it is given, and the connector those that it drops.
     pub counts: EventCounts,
+    /// Whether a key change gives its delete and its create even if those operations are skipped.
+    pub keeps_key_changes: bool,
     context_headers: Headers,
     skipped: Vec<Operation>,
     has_tombstones: bool,
@@ -120,6 +122,7 @@ impl Emitter {
                 .transpose()?,
             counts: EventCounts::default(),
             context_headers,
+            keeps_key_changes: false,
             skipped: settings.skipped_operations.clone(),
             has_tombstones: settings.has_tombstones,
             skips_unchanged: settings.skips_unchanged,
@@ -225,7 +228,7 @@ impl Emitter {
 
     fn push(&mut self, layout: &Layout, event: Event, batch: &mut Batch) -> Result<()> {
         let operation = event.operation;
-        if self.skips(operation) {
+        if self.skips(operation) && !(self.keeps_key_changes && event.other_key.is_some()) {
             return Ok(());
         }
         let transaction = match &mut self.transactions {

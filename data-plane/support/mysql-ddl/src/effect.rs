@@ -48,6 +48,4 @@ pub struct Event {
     /// The statement as Debezium shows it: without surrounding comments, and rewritten for each table of `DROP TABLE`
     /// and `RENAME TABLE`. `None` if Debezium has no event for the effect, as for `ALTER DATABASE`.
     pub text: Option<String>,
-    /// Whether Debezium's event names the previous table. It does for `RENAME TABLE`, but not for `ALTER TABLE`.
-    pub shows_previous: bool,
 }

@@ -16,6 +16,8 @@ pub struct SchemaChange {
     /// The statement's tables in this database, in the order of `source.table`.
     pub tables: Vec<TableId>,
     pub ddl: String,
+    /// Whether Debezium's parser has no event for the statement. `source.table` is then empty rather than null.
+    pub is_raw: bool,
     pub(crate) change: Option<Change>,
 }
 
@@ -106,6 +108,7 @@ impl SchemaChange {
             database: database.to_owned(),
             tables: Vec::new(),
             ddl: ddl.to_owned(),
+            is_raw: true,
             change: None,
         }
     }
@@ -281,6 +284,7 @@ impl Policy<'_> {
                     database: database(event),
                     tables: tables.clone(),
                     ddl: event.text.clone().unwrap_or_default(),
+                    is_raw: false,
                     change: Change::from_event(event, statement.catalog),
                 };
                 events.push((change, !is_truncation));

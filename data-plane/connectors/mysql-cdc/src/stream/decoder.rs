@@ -187,11 +187,18 @@ impl Decoder {
     fn start_rows(&mut self, rows: Rows, state: &mut State<'_>) -> Result<Option<TableId>> {
         let (records, repeated) = (&mut *state.records, self.transaction.repeated_rows());
         if repeated != i64::MAX && !self.skips_rows {
-            // A skipped update gives no records even if it changes the key.
-            let is_skipped =
-                matches!(rows.kind(), RowsKind::Update) && records.emitter.skips(Operation::Update);
+            // As in Debezium, `skipped.operations` applies to events. A skipped update gives no records even if it
+            // changes the key.
+            let operation = match rows.kind() {
+                RowsKind::Write => Operation::Create,
+                RowsKind::Update => Operation::Update,
+                RowsKind::Delete => Operation::Delete,
+            };
+            let is_skipped = records.emitter.skips(operation);
             match state.tables.of_map(rows.table(), state.schemas)? {
-                Found::Captured(table) if !is_skipped => {
+                Found::Captured(table)
+                    if !is_skipped || (table.has_signals && operation == Operation::Create) =>
+                {
                     self.rows = Some(PendingRows::new(rows, table, repeated));
                     return Ok(None);
                 }

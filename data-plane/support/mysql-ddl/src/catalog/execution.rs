@@ -25,11 +25,7 @@ pub(super) struct Execution<'a> {
 
 impl Execution<'_> {
     fn report(&mut self, effect: Effect, text: Option<String>) {
-        self.events.push(Event {
-            effect,
-            text,
-            shows_previous: false,
-        });
+        self.events.push(Event { effect, text });
     }
 
     /// Reports an effect with the text of the whole statement.
@@ -217,11 +213,7 @@ impl Execution<'_> {
                     }
                 }
             };
-            self.events.push(Event {
-                effect,
-                text: Some(format!("{prefix}{pair}")),
-                shows_previous: true,
-            });
+            self.report(effect, Some(format!("{prefix}{pair}")));
         }
     }
 

@@ -139,18 +139,15 @@ fn events_have_the_text_that_debezium_shows() {
 }
 
 #[test]
-fn only_rename_table_shows_the_previous_name() {
-    for (sql, shows_previous) in [("RENAME TABLE a TO c", true), ("ALTER TABLE a RENAME c", false)] {
+fn a_rename_reports_the_previous_name() {
+    for sql in ["RENAME TABLE a TO c", "ALTER TABLE a RENAME c"] {
         let mut catalog = after(false, TABLES);
         let events = catalog.apply_with_text(sql, SESSION);
         let expected = Effect::Altered {
             table: table(&catalog, "c"),
             previous: Some(id("a")),
         };
-        assert_eq!(
-            (events.len(), &events[0].effect, events[0].shows_previous),
-            (1, &expected, shows_previous)
-        );
+        assert_eq!((events.len(), &events[0].effect), (1, &expected));
         assert_eq!(table(&catalog, "c").comment.as_deref(), Some("first"));
     }
 }
