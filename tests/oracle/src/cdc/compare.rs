@@ -154,6 +154,7 @@ fn normalize(mut records: Vec<Json>) -> Vec<Json> {
         }
         mask(record, "/headers", &["__debezium.context.runId"]);
         mask_message_counts(record);
+        mask_transaction_time(record);
         normalize_history(record);
     }
     let is_same_snapshot = |a: &Json, b: &Json| a["topic"] == b["topic"] && [a, b].map(operation) == ["r"; 2];
@@ -198,6 +199,15 @@ fn normalize_history(record: &mut Json) {
         .filter(|_| is_alter)
     {
         change.shift_remove("previousId");
+    }
+}
+
+/// Where a binlog has only whole seconds, Debezium gives BEGIN and END the time of the event before them, which can
+/// belong to a much older transaction.
+fn mask_transaction_time(record: &mut Json) {
+    let time = record["value"]["payload"]["ts_ms"].as_i64();
+    if matches!(operation(record), "BEGIN" | "END") && time.is_some_and(|time| time % 1000 == 0) {
+        mask(record, "/value/payload", &["ts_ms"]);
     }
 }
 

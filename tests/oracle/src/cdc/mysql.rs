@@ -38,7 +38,7 @@ pub(super) fn cases(
 ) -> Outcome<Vec<Case>> {
     let entries = read_table("cdc-mysql-types.jsonl")?;
     let types = types::available(&entries, dialect, settings);
-    let case = |number| tables::case(rng, &types, dialect, number);
+    let case = |number| tables::case(rng, &types, dialect, settings, number);
     Ok(numbers.map(case).collect())
 }
 

@@ -164,10 +164,15 @@ impl<'s> Runner<'s> {
     /// Returns a connector's records, followed by those of its schema history.
     async fn finish(&self, capture: Capture<'_>) -> Outcome<Output> {
         let history = capture.config[HISTORY_TOPIC].as_str().map(str::to_owned);
+        // With this setting Debezium forgets the character sets of databases, and Towpath does not.
+        let only_tables = capture.config["schema.history.internal.store.only.captured.tables.ddl"] == "true";
         let mut output = capture.close().await;
         if let Some(history) = history {
             for record in self.topics.read(&history, |topic| topic == history).await? {
                 let payload: Json = serde_json::from_slice(record.value.as_deref().unwrap_or_default())?;
+                if only_tables && payload["tableChanges"] == json!([]) {
+                    continue;
+                }
                 let key = record.key.as_deref().map(String::from_utf8_lossy);
                 let record =
                     json!({ "topic": "the schema history", "key": key, "value": { "payload": payload } });

@@ -74,7 +74,10 @@ impl Generator<'_> {
             9 => self.change_primary_key(),
             10..13 => {
                 let clause = pick(self.rng, &TABLE_CLAUSES);
-                self.push(Sql::new(format!("ALTER TABLE {table} {clause}")));
+                // Unlike the servers, Debezium converts the character set `binary` too, and then garbles its bytes.
+                if !(self.has_binary_text && clause.starts_with("CONVERT")) {
+                    self.push(Sql::new(format!("ALTER TABLE {table} {clause}")));
+                }
             }
             _ => self.alter_columns(),
         }
@@ -158,6 +161,14 @@ impl Generator<'_> {
         }
         let (second, second_definition) = self.new_column();
         self.columns.push(second);
+        // In a list, Debezium's MariaDB parser gives each column the nullability of the previous one, and so turns NULL
+        // into zero.
+        if self.is_mariadb && self.columns.iter().rev().take(2).any(|column| column.is_required) {
+            return (
+                index,
+                format!("ADD{word} {definition}, ADD{word} {second_definition}"),
+            );
+        }
         (index, format!("ADD{word} ({definition}, {second_definition})"))
     }
 
@@ -189,14 +200,14 @@ impl Generator<'_> {
 
     fn rename_table(&mut self) {
         let old = self.table();
-        self.name = format!(
-            "{}{TAG}v{}",
-            pick(self.rng, &["orders", "audit"]),
-            self.rng.random::<u16>()
-        );
-        if self.rng.random_bool(0.3) {
-            self.database = pick(self.rng, &SCHEMAS);
+        // Debezium fails if a table whose definition it has not stored gets a captured name.
+        if self.stores_all_tables {
+            self.name = format!("{}{TAG}", pick(self.rng, &["orders", "audit"]));
+            if self.rng.random_bool(0.3) {
+                self.database = pick(self.rng, &SCHEMAS);
+            }
         }
+        self.name += &format!("v{}", self.rng.random::<u16>());
         let new = self.table();
         let sql = match self.rng.random_range(0..3) {
             0 => format!("RENAME TABLE {old} TO {new}"),

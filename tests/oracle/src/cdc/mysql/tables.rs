@@ -7,6 +7,7 @@ use rand::seq::SliceRandom;
 use super::types::{Entry, Type};
 use crate::cdc::case::{Case, Sql, Statement, TAG};
 use crate::cdc::names::{COLUMNS, CUSTOM_KEY, MASKED, SCHEMAS, TABLES, UNFILTERED};
+use crate::cdc::settings::Settings;
 use crate::cdc::{Dialect, ROUNDS};
 use crate::generate::pick;
 
@@ -55,6 +56,8 @@ pub(super) struct Generator<'r> {
     pub(super) rng: &'r mut StdRng,
     pub(super) types: &'r [&'r Entry],
     pub(super) is_mariadb: bool,
+    /// Whether the schema history also has the tables that are not captured.
+    pub(super) stores_all_tables: bool,
     statements: Vec<Statement>,
     pub(super) round: usize,
     pub(super) database: &'static str,
@@ -66,10 +69,18 @@ pub(super) struct Generator<'r> {
     pub(super) ids: Vec<u32>,
     pub(super) last_id: u32,
     pub(super) has_primary_key: bool,
+    /// Whether a column has ever had the character set `binary`.
+    pub(super) has_binary_text: bool,
     is_creating: bool,
 }
 
-pub(super) fn case(rng: &mut StdRng, types: &[&Entry], dialect: Dialect, number: usize) -> Case {
+pub(super) fn case(
+    rng: &mut StdRng,
+    types: &[&Entry],
+    dialect: Dialect,
+    settings: &Settings,
+    number: usize,
+) -> Case {
     let mut generator = Generator {
         database: pick(rng, &SCHEMAS),
         name: format!("{}{TAG}", pick(rng, &TABLES)),
@@ -77,12 +88,14 @@ pub(super) fn case(rng: &mut StdRng, types: &[&Entry], dialect: Dialect, number:
         rng,
         types,
         is_mariadb: dialect == Dialect::MariaDb,
+        stores_all_tables: !settings.keys().any(|key| key.contains(".store.only.")),
         statements: Vec::new(),
         columns: Vec::new(),
         unused_names: Vec::new(),
         ids: Vec::new(),
         last_id: 0,
         has_primary_key: false,
+        has_binary_text: false,
         is_creating: false,
     };
     generator.generate();
@@ -187,6 +200,7 @@ impl<'r> Generator<'r> {
         let fits_rows = self.is_creating || !column.kind.is_spatial();
         column.is_required = fits_rows && column.kind.can_be_required() && self.rng.random_bool(0.3);
         column.has_default = default.is_some();
+        self.has_binary_text |= column.kind.name.ends_with("SET binary");
         let mut attributes = vec![match column.is_required {
             true => " NOT NULL".to_owned(),
             false => self.maybe(0.3, " NULL").to_owned(),
