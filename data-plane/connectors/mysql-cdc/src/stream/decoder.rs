@@ -303,12 +303,12 @@ impl Decoder {
                     Found::Skipped => {}
                 }
             }
+            // Debezium gives truncations and schema changes the time in milliseconds.
+            let time_us = records.origin.time_us;
+            records.origin.time_us -= time_us % 1000;
             for table in truncated {
                 records.emit(&table, Change::Truncate, Marker::Streamed, batch)?;
             }
-            // Debezium gives schema changes the time in milliseconds.
-            let time_us = records.origin.time_us;
-            records.origin.time_us -= time_us % 1000;
             for change in &applied.changes {
                 records.emit_schema_change(state.schemas, change, Marker::Streamed, batch)?;
             }

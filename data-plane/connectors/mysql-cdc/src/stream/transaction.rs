@@ -15,7 +15,7 @@ pub(super) enum Opening {
     Begin,
     /// MySQL's `XA START`, for which Debezium writes no transaction metadata.
     Xa,
-    /// MariaDB's GTID before a single statement, which has no commit.
+    /// MariaDB's GTID before a single statement, which has no commit and no transaction metadata.
     Standalone,
 }
 
@@ -105,7 +105,7 @@ impl Transaction {
             .emitter
             .transactions
             .as_mut()
-            .filter(|_| opening != Opening::Xa)
+            .filter(|_| opening == Opening::Begin)
         {
             let by_position = || format!("file={},pos={pos}", self.file);
             let id = position.gtid.as_deref().map_or_else(by_position, str::to_owned);
