@@ -2,6 +2,7 @@
 //! decide exactly which offsets are stored before a task is killed.
 #![cfg(test)]
 
+mod envelopes;
 mod formats;
 mod mariadb;
 mod private_servers;

@@ -1,0 +1,62 @@
+//! Tests details of records in which Debezium's binlog connectors differ from its other ones.
+
+use towpath_mysql_wire::Flavor;
+
+use crate::support::{Database, TABLE, flavors, to_json};
+
+#[tokio::test]
+async fn a_key_change_is_complete_although_creates_and_deletes_are_skipped() {
+    for flavor in flavors().await {
+        let mut database = Database::create(flavor, TABLE).await;
+        database.set(&[("skipped.operations", "c,d")]);
+        let mut task = database.start_streaming().await;
+        let sql = "INSERT INTO t VALUES (1, 0); UPDATE t SET id = 2; DELETE FROM t";
+        let expected = [
+            r#"t d {"id":1}"#,
+            r#"t tombstone {"id":1}"#,
+            r#"t c {"id":2,"v":0}"#,
+        ];
+        assert_eq!(database.changes(&mut task, sql).await, expected);
+    }
+}
+
+#[tokio::test]
+async fn statements_have_the_source_block_of_debezium() {
+    for flavor in flavors().await {
+        let mut database = Database::create(flavor, TABLE).await;
+        database.set(&[("skipped.operations", "none"), ("include.schema.changes", "true")]);
+        let mut task = database.start_streaming().await;
+        database.sql("TRUNCATE t; CREATE INDEX i ON t (v)").await;
+        let records = database.catch_up(&mut task).await;
+        let sources = records
+            .iter()
+            .map(|record| to_json(&record.record.value)["source"].take());
+        let sources: Vec<_> = sources.filter(|source| source["db"] == database.name).collect();
+        assert_eq!(
+            Vec::from_iter(sources.iter().map(|source| &source["table"])),
+            ["t", ""]
+        );
+        for source in &sources {
+            assert_eq!(source["ts_us"].as_i64().unwrap() % 1000, 0, "{source}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn ddl_in_mariadb_is_not_a_transaction() {
+    // The shared server has the transactions of other tests.
+    let mut database = Database::private(Flavor::MariaDb, "", TABLE).await;
+    database.set(&[("provide.transaction.metadata", "true")]);
+    let mut task = database.start_streaming().await;
+    let sql = "INSERT INTO t VALUES (1, 0); ALTER TABLE t ADD w int; INSERT INTO t VALUES (2, 0, 0)";
+    let lines = database.changes(&mut task, sql).await;
+    let between: Vec<_> = lines
+        .iter()
+        .skip_while(|line| !line.starts_with("t "))
+        .take(4)
+        .collect();
+    assert_eq!(
+        between[1..],
+        ["END 1", "BEGIN null", r#"t c {"id":2,"v":0,"w":0}"#]
+    );
+}
