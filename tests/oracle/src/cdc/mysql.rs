@@ -24,11 +24,13 @@ use super::settings::{SERVER_PREFIX, Settings};
 use super::{Dialect, Group, read_table};
 use crate::Outcome;
 
-/// Without a strict mode the server accepts zero dates, and adjusts other invalid values.
+/// Without a strict mode the server accepts zero dates, and adjusts other invalid values. Every database has a
+/// table, because Debezium does not read the character set of an empty one, and then garbles text.
 const DEFINITIONS: &str = "\
     SET NAMES utf8mb4; SET sql_mode = '', time_zone = '+00:00';
     CREATE DATABASE public; CREATE DATABASE sales CHARACTER SET latin1;
-    CREATE DATABASE `Odd Schema` COLLATE utf8mb4_bin; USE public";
+    CREATE DATABASE `Odd Schema` COLLATE utf8mb4_bin; USE public;
+    CREATE TABLE sales.orders (id int); CREATE TABLE `Odd Schema`.orders (id int)";
 
 pub(super) fn cases(
     rng: &mut StdRng,

@@ -162,8 +162,12 @@ impl Generator<'_> {
         let (second, second_definition) = self.new_column();
         self.columns.push(second);
         // In a list, Debezium's MariaDB parser gives each column the nullability of the previous one, and so turns NULL
-        // into zero.
-        if self.is_mariadb && self.columns.iter().rev().take(2).any(|column| column.is_required) {
+        // into zero. Its MySQL parser ignores `COLLATE`, and so decodes with the wrong character set.
+        let mut added = self.columns.iter().rev().take(2);
+        if added.any(|column| match self.is_mariadb {
+            true => column.is_required,
+            false => column.kind.name.contains("COLLATE"),
+        }) {
             return (
                 index,
                 format!("ADD{word} {definition}, ADD{word} {second_definition}"),
