@@ -174,7 +174,7 @@ impl Policy<'_> {
         !is_restricted || (self.scope.captures)(id)
     }
 
-    fn keeps_database(self, name: &str) -> bool {
+    pub(crate) fn keeps_database(self, name: &str) -> bool {
         let is_restricted = self.settings.only_captured_tables || self.settings.only_captured_databases;
         !is_restricted || name.is_empty() || (self.scope.captures_database)(name)
     }

@@ -327,7 +327,11 @@ impl Schemas {
                 events: &events,
                 catalog: &catalog,
             };
+            let published = outcome.published.len();
             self.policy().add(&statement, &mut outcome);
+            if !definition.is_published {
+                outcome.published.truncate(published);
+            }
         }
         (catalog, outcome)
     }

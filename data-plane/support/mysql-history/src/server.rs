@@ -24,6 +24,8 @@ const ANSI_QUOTES: u64 = 4;
 pub(crate) struct Definition {
     database: String,
     pub(crate) sql: String,
+    /// Whether Debezium has this statement too. The others are only stored.
+    pub(crate) is_published: bool,
 }
 
 impl Definition {
@@ -31,6 +33,7 @@ impl Definition {
         Self {
             database: database.to_owned(),
             sql,
+            is_published: true,
         }
     }
 
@@ -113,14 +116,35 @@ pub(crate) async fn read_all(connection: &mut Connection, policy: Policy<'_>) ->
             .or_default()
             .extend(shown.map(|shown| (id.to_string(), shown)));
     }
-    for database in databases {
-        let name = quote_identifier(database);
+    let create_database = |database: &str| {
         let locale = locales
             .get(database)
             .map(|row| format!(" CHARSET {} COLLATE {}", cell(row, 1), cell(row, 2)));
+        format!(
+            "CREATE DATABASE {}{}",
+            quote_identifier(database),
+            locale.unwrap_or_default()
+        )
+    };
+    // Debezium omits a database without tables, although later tables inherit its character set.
+    for (&database, row) in &locales {
+        let is_builtin = BUILTIN_DATABASES.contains(&database.to_ascii_lowercase().as_str());
+        if !is_builtin
+            && !created.contains_key(database)
+            && cell(row, 1) != charset
+            && policy.keeps_database(database)
+        {
+            all.push(Definition {
+                is_published: false,
+                ..Definition::new(database, create_database(database))
+            });
+        }
+    }
+    for database in databases {
+        let name = quote_identifier(database);
         let statements = [
             format!("DROP DATABASE IF EXISTS {name}"),
-            format!("CREATE DATABASE {name}{}", locale.unwrap_or_default()),
+            create_database(database),
             format!("USE {name}"),
         ];
         all.extend(statements.map(|sql| Definition::new(database, sql)));

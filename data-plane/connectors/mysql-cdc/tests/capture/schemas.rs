@@ -170,3 +170,13 @@ async fn rows_that_do_not_fit_the_definition_fail_the_task_until_the_history_is_
         }
     }
 }
+
+#[tokio::test]
+async fn a_table_inherits_the_character_set_of_a_database_that_was_empty_in_the_snapshot() {
+    for flavor in flavors().await {
+        let mut database = Database::create(flavor, "ALTER DATABASE @ CHARACTER SET latin1").await;
+        let mut task = database.start_streaming().await;
+        let sql = "CREATE TABLE t (v text); INSERT INTO t VALUES ('größe')";
+        assert_eq!(database.changes(&mut task, sql).await, [r#"t c {"v":"größe"}"#]);
+    }
+}
