@@ -116,16 +116,6 @@ pub(crate) async fn read_all(connection: &mut Connection, policy: Policy<'_>) ->
             .or_default()
             .extend(shown.map(|shown| (id.to_string(), shown)));
     }
-    let create_database = |database: &str| {
-        let locale = locales
-            .get(database)
-            .map(|row| format!(" CHARSET {} COLLATE {}", cell(row, 1), cell(row, 2)));
-        format!(
-            "CREATE DATABASE {}{}",
-            quote_identifier(database),
-            locale.unwrap_or_default()
-        )
-    };
     // Debezium omits a database without tables, although later tables inherit its character set.
     for (&database, row) in &locales {
         let is_builtin = BUILTIN_DATABASES.contains(&database.to_ascii_lowercase().as_str());
@@ -136,7 +126,7 @@ pub(crate) async fn read_all(connection: &mut Connection, policy: Policy<'_>) ->
         {
             all.push(Definition {
                 is_published: false,
-                ..Definition::new(database, create_database(database))
+                ..Definition::new(database, create_database(database, &locales))
             });
         }
     }
@@ -144,7 +134,7 @@ pub(crate) async fn read_all(connection: &mut Connection, policy: Policy<'_>) ->
         let name = quote_identifier(database);
         let statements = [
             format!("DROP DATABASE IF EXISTS {name}"),
-            create_database(database),
+            create_database(database, &locales),
             format!("USE {name}"),
         ];
         all.extend(statements.map(|sql| Definition::new(database, sql)));
@@ -156,6 +146,18 @@ pub(crate) async fn read_all(connection: &mut Connection, policy: Policy<'_>) ->
         all.extend(created.into_iter().map(|(_, definition)| definition));
     }
     Ok(all)
+}
+
+/// `locales` has each database's row with its character set and collation.
+fn create_database(database: &str, locales: &HashMap<&str, &TextRow>) -> String {
+    let locale = locales
+        .get(database)
+        .map(|row| format!(" CHARSET {} COLLATE {}", cell(row, 1), cell(row, 2)));
+    format!(
+        "CREATE DATABASE {}{}",
+        quote_identifier(database),
+        locale.unwrap_or_default()
+    )
 }
 
 /// Returns the tables that the history keeps, in Debezium's order.
