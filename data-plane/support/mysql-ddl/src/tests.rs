@@ -1,3 +1,5 @@
+//! Helpers for the tests of the parser and the catalog.
+
 mod alterations;
 mod columns;
 mod properties;

@@ -8,7 +8,6 @@ use mysql_common::io::ParseBuf;
 use mysql_common::packets::{AuthPlugin, HandshakePacket, HandshakeResponse, SslRequest};
 use mysql_common::proto::MySerialize;
 use mysql_common::scramble::create_response_for_ed25519;
-use openssl::rsa::{Padding, Rsa};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -316,7 +315,7 @@ impl Exchange<'_> {
         Ok(vec![key_request])
     }
 
-    /// Uses OpenSSL, because `mysql_common` panics on a malformed key.
+    /// Does not use `mysql_common`'s encryption, which panics on a malformed key.
     fn encrypt_password(&self, pem: &[u8]) -> Result<Vec<u8>, Error> {
         let failed = |error| {
             Error::permanent(format!(
@@ -327,10 +326,6 @@ impl Exchange<'_> {
         for (byte, mask) in masked.iter_mut().zip(self.nonce.iter().cycle()) {
             *byte ^= mask;
         }
-        let key = Rsa::public_key_from_pem(pem).map_err(failed)?;
-        let mut encrypted = vec![0; key.size() as usize];
-        let length = key.public_encrypt(&masked, &mut encrypted, Padding::PKCS1_OAEP);
-        encrypted.truncate(length.map_err(failed)?);
-        Ok(encrypted)
+        towpath_database::mysql::rsa::encrypt(pem, &masked).map_err(failed)
     }
 }

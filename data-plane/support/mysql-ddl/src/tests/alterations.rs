@@ -1,3 +1,5 @@
+//! Tests the clauses of `ALTER TABLE`.
+
 use super::*;
 
 const CREATE: &str = "CREATE TABLE t (a INT NOT NULL, b BIGINT, c TEXT)";

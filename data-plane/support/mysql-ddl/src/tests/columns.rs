@@ -1,3 +1,5 @@
+//! Tests the types and attributes of columns.
+
 use super::*;
 use crate::jdbc;
 

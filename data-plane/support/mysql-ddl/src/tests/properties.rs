@@ -1,3 +1,5 @@
+//! Tests that arbitrary and damaged statements never panic or leave a wrong definition.
+
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
 use proptest::test_runner::RngSeed;

@@ -1,3 +1,5 @@
+//! Tests the statements about tables and databases, and how statements are classified.
+
 use super::*;
 use crate::{Effect, StatementKind, classify, mentioned_tables};
 

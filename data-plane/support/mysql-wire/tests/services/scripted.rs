@@ -1,8 +1,7 @@
 //! Tests logins against a scripted server: plugins that the installed servers lack, and servers that misbehave.
 
-use openssl::hash::MessageDigest;
-use openssl::pkey::{Id, PKey};
-use openssl::sign::Verifier;
+use ring::pbkdf2::{self, PBKDF2_HMAC_SHA512};
+use ring::signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use towpath_mysql_wire::{Connection, Error};
@@ -52,13 +51,9 @@ async fn switch(socket: &mut TcpStream, plugin: &str) {
 
 /// Accepts a correct signature, and then rejects the first statement with error 1234.
 async fn verify(mut socket: TcpStream, sequence: u8, seed: &[u8], message: &[u8], signature: &[u8]) {
-    let key = PKey::private_key_from_raw_bytes(seed, Id::ED25519).unwrap();
-    assert!(
-        Verifier::new_without_digest(&key)
-            .unwrap()
-            .verify_oneshot(signature, message)
-            .unwrap()
-    );
+    let pair = Ed25519KeyPair::from_seed_unchecked(seed).unwrap();
+    let key = UnparsedPublicKey::new(&ED25519, pair.public_key());
+    assert!(key.verify(message, signature).is_ok());
     send(&mut socket, sequence, b"\0\0\0\x02\0\0\0").await;
     receive(&mut socket, 0).await;
     send(&mut socket, 1, b"\xFF\xD2\x04#HY000enough").await;
@@ -78,14 +73,8 @@ async fn ed25519_and_parsec_sign_the_nonce() {
             assert!(receive(&mut socket, 3).await.is_empty());
             let (salt, mut seed) = ([7; 18], [0; 32]);
             send(&mut socket, 4, &[marker, b"P\0", &salt].concat()).await;
-            openssl::pkcs5::pbkdf2_hmac(
-                PASSWORD.as_bytes(),
-                &salt,
-                1024,
-                MessageDigest::sha512(),
-                &mut seed,
-            )
-            .unwrap();
+            let rounds = 1024.try_into().unwrap();
+            pbkdf2::derive(PBKDF2_HMAC_SHA512, rounds, &salt, PASSWORD.as_bytes(), &mut seed);
             let answer = receive(&mut socket, 5).await;
             verify(socket, 6, &seed, &[NONCE, &answer[..32]].concat(), &answer[32..]).await;
         });
