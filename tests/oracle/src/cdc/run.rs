@@ -244,9 +244,17 @@ async fn read_offsets(database: &dyn Database, captures: &mut [Capture<'_>; 2]) 
         if let (Some(event), Some(1)) = (offset["event"].as_u64(), offset["row"].as_u64()) {
             (offset["event"], offset["row"]) = ((event + 1).into(), Json::Null);
         }
-        capture.output.offset = Some(offset).filter(|offset| *offset != fields(&end));
+        capture.output.offset = Some(offset).filter(|offset| !is_at_end(offset, &end));
     }
     Ok(())
+}
+
+/// Whether an offset is after the log's last transaction. A rotation or one of MariaDB's checkpoints can follow that.
+fn is_at_end(offset: &Json, end: &Json) -> bool {
+    let has_same_place = offset["pos"] == end["pos"] || offset["file"] != end["file"];
+    offset["event"].is_null()
+        && offset["gtids"] == end["gtids"]
+        && (has_same_place || !end["gtids"].is_null())
 }
 
 /// Runs one round of all cases, and returns the errors of rejected statements.
