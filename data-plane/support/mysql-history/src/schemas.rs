@@ -265,6 +265,17 @@ impl Schemas {
         };
         let mut catalog = undone.unwrap_or_else(|| self.catalog.clone());
         let events = catalog.apply_with_text(sql, session);
+        for event in &events {
+            // Debezium ignores a unique index of an uncaptured table, and the history does not store it.
+            if let Effect::Indexed(table) = &event.effect
+                && !(self.scope.captures)(&table.id)
+            {
+                catalog.insert(TableDef {
+                    primary_key: Vec::new(),
+                    ..TableDef::clone(table)
+                });
+            }
+        }
         let statement = Statement {
             sql,
             session,

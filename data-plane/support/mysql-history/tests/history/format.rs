@@ -180,3 +180,27 @@ fn another_store_needs_the_jars() {
     let warnings = Class.keys().warnings(&config.into_iter().collect());
     assert!(warnings.len() == 1 && warnings[0].is_blocking, "{warnings:?}");
 }
+
+#[tokio::test]
+async fn a_unique_index_becomes_the_key_only_of_a_captured_table() {
+    let history = History::new(Flavor::MariaDb, &[]);
+    let mut schemas = history.open().await;
+    for (name, key) in [("t", &["id"][..]), ("_uncaptured", &[])] {
+        apply(
+            &mut schemas,
+            &format!("CREATE TABLE {name} (id int NOT NULL)"),
+            &at(4),
+        )
+        .await;
+        apply(
+            &mut schemas,
+            &format!("CREATE UNIQUE INDEX u ON {name} (id)"),
+            &at(5),
+        )
+        .await;
+        let Some(towpath_mysql_ddl::Known::Table(table)) = schemas.get(&history.id(name)) else {
+            panic!("{name} is unknown");
+        };
+        assert_eq!(table.primary_key, key);
+    }
+}
