@@ -61,7 +61,7 @@ async fn a_parallel_snapshot_that_is_killed_repeatedly_reads_each_row_once() {
         records.extend(task.take(count).await);
         let busy = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND backend_xmin IS NOT NULL \
              AND pid <> pg_backend_pid() AND backend_type = 'client backend' \
-             AND query <> '' AND query NOT LIKE '%pg_replication_slots%'";
+             AND query LIKE 'SET LOCAL enable_sort = off; SELECT %'";
         if records.len() < 1000 {
             assert_eq!(database.sql(busy).await, ["3"]);
         }
