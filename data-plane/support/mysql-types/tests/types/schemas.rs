@@ -37,7 +37,7 @@ SERIAL | precise | Decimal 0 20
 FLOAT(24) DEFAULT 1.1 | | Float32 = 1.1
 FLOAT(25) | | Float64
 FLOAT(7,3) | | Float64
-REAL | | Float32
+REAL | | Float64
 DECIMAL | | Decimal 0 10
 DECIMAL(5,2) DEFAULT '-1.005' | | Decimal 2 5 = -1.01
 DECIMAL(5,2) DEFAULT 1e1 | string | String = 10.00
