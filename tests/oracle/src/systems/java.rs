@@ -121,6 +121,8 @@ pub(super) fn start(place: &Place) -> Outcome<Started> {
             "-Xmx1g",
             "-XX:+UseSerialGC",
             "-XX:TieredStopAtLevel=1",
+            // Debezium decodes logged statements with the default character set, which Java 17 takes from the locale.
+            "-Dfile.encoding=UTF-8",
         ])
         .args(["-cp", &jvm.class_path])
         .args(jvm.logging)
