@@ -224,6 +224,11 @@ impl WorkerConfig {
                 "the worker configuration has keys that are not known; they are ignored"
             );
         }
+        let inapplicable = self.inapplicable_keys();
+        if !inapplicable.is_empty() {
+            let keys = inapplicable.join(", ");
+            tracing::warn!(keys, "these keys do not apply to this worker and have no effect");
+        }
         for (key, reason) in self.keys_without_effect() {
             tracing::warn!(key, reason, "a key of the worker configuration has no effect");
         }

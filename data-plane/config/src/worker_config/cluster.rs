@@ -7,7 +7,6 @@ use towpath_kafka_api::NewTopic;
 
 use super::{WorkerConfigError, keys};
 
-const PREFIX: &str = "offset.storage.";
 /// The `offset.storage.*` keys that are not Kafka topic settings.
 const NON_TOPIC_KEYS: [&str; 4] = ["topic", "partitions", "replication.factor", "file.filename"];
 const CLEANUP_POLICY: &str = "cleanup.policy";
@@ -141,12 +140,12 @@ pub(super) fn settings_from(
 fn offsets_topic(parsed: &ParsedConfig, file: &ConfigMap) -> Option<NewTopic> {
     let name = parsed.optional_string(keys::OFFSETS_TOPIC)?;
     let number = |key| parsed.optional_long(key).and_then(|n| i32::try_from(n).ok());
-    let mut configs = file.with_prefix(PREFIX);
+    let mut configs = file.with_prefix(keys::OFFSETS_PREFIX);
     for key in NON_TOPIC_KEYS {
         configs.remove(key);
     }
     if configs.remove(CLEANUP_POLICY).is_some() {
-        let key = format!("{PREFIX}{CLEANUP_POLICY}");
+        let key = format!("{}{CLEANUP_POLICY}", keys::OFFSETS_PREFIX);
         tracing::warn!(key, "is ignored: the topic has to be compacted");
     }
     Some(NewTopic {

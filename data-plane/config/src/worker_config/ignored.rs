@@ -1,11 +1,26 @@
-//! Known worker keys that have no effect, although a user would expect one.
+//! Known worker keys that have no effect.
 
-use super::{WorkerConfig, config_providers, keys, providers_of};
+use super::{Membership, WorkerConfig, WorkerKind, config_providers, keys, providers_of};
 
 /// The reason why the HTTP header keys have no effect.
 const NO_HEADERS: &str = "the REST API sets no such headers: put a proxy in front of it that does";
 
 impl WorkerConfig {
+    /// Returns the keys that only Kafka Connect's Java worker uses, or only the other kind of Towpath worker.
+    pub fn inapplicable_keys(&self) -> Vec<&str> {
+        let distributed = keys::definition(WorkerKind::Distributed);
+        let standalone = keys::definition(WorkerKind::Standalone);
+        let is_for_other_kind = |key: &str| match self.membership {
+            Membership::Cluster(_) => standalone.knows(key) && !distributed.knows(key),
+            Membership::Standalone { .. } => {
+                (distributed.knows(key) || key.starts_with(keys::OFFSETS_PREFIX)) && !standalone.knows(key)
+            }
+        };
+        let keys = self.file.iter().map(|(key, _)| key);
+        keys.filter(|key| keys::is_java_only(key) || is_for_other_kind(key))
+            .collect()
+    }
+
     /// Returns the keys that have no effect, each with what the worker does instead. A key is omitted if its value
     /// already matches what the worker does.
     pub fn keys_without_effect(&self) -> Vec<(String, &'static str)> {

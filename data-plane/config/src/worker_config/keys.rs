@@ -1,5 +1,5 @@
-//! The keys of the worker configuration: those that Towpath uses, and those of the Java worker that it silently
-//! ignores.
+//! The keys of the worker configuration: those that Towpath uses, and those of the Java worker that do not
+//! apply to it.
 
 use towpath_connect::config_def::{ConfigValue, Validator, invalid};
 use towpath_connect::{ConfigDef, ConfigKey};
@@ -22,11 +22,14 @@ pub(super) const ADMIN_LISTENERS: &str = "admin.listeners";
 pub(super) const REST_EXTENSIONS: &str = "rest.extension.classes";
 pub(super) const LABELS: &str = "worker.labels";
 pub(super) const MEMORY_BUDGET: &str = "worker.memory.budget.bytes";
+pub(super) const OFFSETS_PREFIX: &str = "offset.storage.";
 pub(super) const OFFSETS_TOPIC: &str = "offset.storage.topic";
 pub(super) const OFFSETS_PARTITIONS: &str = "offset.storage.partitions";
 pub(super) const OFFSETS_REPLICATION: &str = "offset.storage.replication.factor";
 pub(super) const OFFSET_FILE: &str = "offset.storage.file.filename";
 
+/// The only `ssl.*` key of the listeners that Kafka clients do not have.
+const LISTENER_CLIENT_AUTH: &str = "ssl.client.auth";
 const DEFAULT_HEADER_CONVERTER: &str = "org.apache.kafka.connect.storage.SimpleHeaderConverter";
 
 /// Defines the keys that Towpath uses, with their validators and their descriptions for the manual.
@@ -259,13 +262,12 @@ fn distributed() -> [ConfigKey; 9] {
 
 /// Java worker keys that do not apply to Towpath: group membership and rebalances, internal topics, class loading and
 /// JMX. Kafka client settings are recognized through the client key tables instead.
-pub const JAVA_ONLY_KEYS: [&str; 25] = [
+pub const JAVA_ONLY_KEYS: [&str; 22] = [
     "plugin.discovery",
     "metrics.sample.window.ms",
     "metrics.num.samples",
     "metrics.recording.level",
     "metric.reporters",
-    "ssl.client.auth",
     "session.timeout.ms",
     "rebalance.timeout.ms",
     "heartbeat.interval.ms",
@@ -281,14 +283,20 @@ pub const JAVA_ONLY_KEYS: [&str; 25] = [
     "key.converter.plugin.version",
     "value.converter.plugin.version",
     "header.converter.plugin.version",
-    "offset.storage.topic",
     "config.storage.topic",
     "status.storage.topic",
-    OFFSET_FILE,
+];
+
+/// Key prefixes of the Java worker that do not apply to Towpath.
+pub const JAVA_ONLY_PREFIXES: [&str; 4] = [
+    "config.storage.",
+    "status.storage.",
+    "metrics.context.",
+    "admin.listeners.https.",
 ];
 
 /// Key prefixes under which a component, such as a converter or Kafka client, has its own settings.
-pub const PREFIXES: [&str; 15] = [
+pub const PREFIXES: [&str; 11] = [
     "key.converter.",
     "value.converter.",
     "header.converter.",
@@ -296,13 +304,9 @@ pub const PREFIXES: [&str; 15] = [
     "consumer.",
     "admin.",
     "config.providers.",
-    "metrics.context.",
     "listeners.https.",
     "control.plane.ssl.",
-    "admin.listeners.https.",
-    "config.storage.",
-    "offset.storage.",
-    "status.storage.",
+    OFFSETS_PREFIX,
     "rest.extension.",
 ];
 
@@ -311,13 +315,18 @@ pub const REMOVED: [&str; 2] = ["internal.key.converter", "internal.value.conver
 
 /// Returns whether Kafka Connect or Towpath defines the key for any kind of worker.
 pub(super) fn is_known(key: &str) -> bool {
-    JAVA_ONLY_KEYS.contains(&key)
+    is_java_only(key)
+        || key == LISTENER_CLIENT_AUTH
         || PREFIXES.iter().any(|prefix| key.starts_with(prefix))
         || Client::Admin.keys().key(key).is_some()
         || [WorkerKind::Distributed, WorkerKind::Standalone]
             .into_iter()
             .any(|kind| definition(kind).key(key).is_some())
         || is_removed(key)
+}
+
+pub(super) fn is_java_only(key: &str) -> bool {
+    JAVA_ONLY_KEYS.contains(&key) || JAVA_ONLY_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
 }
 
 /// Returns whether the key is a removed key or a setting under one.

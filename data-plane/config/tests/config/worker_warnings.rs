@@ -1,24 +1,17 @@
 //! Tests of which worker configuration keys produce a warning.
 
-use towpath_config::worker_config::WorkerConfig;
+use towpath_config::worker_config::{WorkerConfig, WorkerKind};
 use towpath_plugin_catalog::InstalledPlugins;
 
-use crate::worker_keys::distributed;
+use crate::worker_keys::{STANDALONE, distributed, read};
 
-/// Kafka Connect worker keys that Towpath ignores. Each is tested with a value that would be invalid if the key were
-/// used.
-const TAKEN_WITHOUT_A_WORD: [&str; 64] = [
+/// Kafka Connect worker keys whose values are checked by the component that uses them, such as a Kafka client.
+const PASSED_ON: [&str; 35] = [
     "client.dns.lookup",
     "key.converter.schemas.enable",
     "value.converter.schemas.enable",
     "header.converter.x",
     "plugin.path",
-    "plugin.discovery",
-    "metrics.sample.window.ms",
-    "metrics.num.samples",
-    "metrics.recording.level",
-    "metric.reporters",
-    "metrics.context.cluster",
     "config.providers.a.class",
     "config.providers.a.param.k",
     "ssl.protocol",
@@ -26,14 +19,9 @@ const TAKEN_WITHOUT_A_WORD: [&str; 64] = [
     "ssl.keystore.password",
     "ssl.client.auth",
     "listeners.https.ssl.keystore.location",
-    "admin.listeners.https.ssl.keystore.location",
     "producer.acks",
     "consumer.max.poll.records",
     "admin.retries",
-    "offset.storage.file.filename",
-    "session.timeout.ms",
-    "rebalance.timeout.ms",
-    "heartbeat.interval.ms",
     "metadata.max.age.ms",
     "send.buffer.bytes",
     "receive.buffer.bytes",
@@ -50,10 +38,27 @@ const TAKEN_WITHOUT_A_WORD: [&str; 64] = [
     "sasl.mechanism",
     "sasl.jaas.config",
     "sasl.login.callback.handler.class",
-    "worker.sync.timeout.ms",
-    "worker.unsync.backoff.ms",
     "offset.storage.topic",
     "offset.storage.min.insync.replicas",
+    "metadata.recovery.strategy",
+    "metadata.recovery.rebootstrap.trigger.ms",
+];
+
+/// Kafka Connect worker keys that do not apply to a distributed worker.
+const INAPPLICABLE: [&str; 29] = [
+    "plugin.discovery",
+    "metrics.sample.window.ms",
+    "metrics.num.samples",
+    "metrics.recording.level",
+    "metric.reporters",
+    "metrics.context.cluster",
+    "admin.listeners.https.ssl.keystore.location",
+    "offset.storage.file.filename",
+    "session.timeout.ms",
+    "rebalance.timeout.ms",
+    "heartbeat.interval.ms",
+    "worker.sync.timeout.ms",
+    "worker.unsync.backoff.ms",
     "config.storage.topic",
     "config.storage.replication.factor",
     "status.storage.topic",
@@ -67,8 +72,6 @@ const TAKEN_WITHOUT_A_WORD: [&str; 64] = [
     "inter.worker.key.size",
     "inter.worker.signature.algorithm",
     "inter.worker.verification.algorithms",
-    "metadata.recovery.strategy",
-    "metadata.recovery.rebootstrap.trigger.ms",
     "key.converter.plugin.version",
     "value.converter.plugin.version",
     "header.converter.plugin.version",
@@ -111,14 +114,38 @@ fn warned(worker: &WorkerConfig) -> (Vec<&str>, Vec<String>) {
 }
 
 #[test]
-fn keys_of_the_java_worker_are_taken_without_a_word() {
-    for key in TAKEN_WITHOUT_A_WORD {
+fn keys_that_have_an_effect_are_not_named() {
+    let passed_on = PASSED_ON.map(|key| format!("{key}=some value"));
+    for line in passed_on.iter().map(String::as_str).chain(USED) {
+        let worker = distributed(line);
+        assert_eq!(warned(&worker), (vec![], vec![]), "{line}");
+        assert_eq!(
+            worker.inapplicable_keys(),
+            ["config.storage.topic", "status.storage.topic"],
+            "{line}"
+        );
+    }
+}
+
+#[test]
+fn keys_of_the_java_worker_are_accepted_with_any_value_and_named_once() {
+    for key in INAPPLICABLE {
         let worker = distributed(&format!("{key}=some value"));
+        assert!(worker.inapplicable_keys().contains(&key), "{key}");
         assert_eq!(warned(&worker), (vec![], vec![]), "{key}");
     }
-    for line in USED {
-        assert_eq!(warned(&distributed(line)), (vec![], vec![]), "{line}");
-    }
+}
+
+#[test]
+fn a_standalone_worker_names_the_keys_of_distributed_workers() {
+    let keys = [
+        "exactly.once.source.support",
+        "offset.storage.topic",
+        "offset.storage.segment.bytes",
+    ];
+    let lines = keys.map(|key| format!("{key}=enabled\n")).concat();
+    let worker = read(&format!("{STANDALONE}{lines}"), WorkerKind::Standalone).unwrap();
+    assert_eq!(worker.inapplicable_keys(), keys);
 }
 
 #[test]

@@ -80,7 +80,7 @@ fn selection() -> Vec<ConfigKey> {
             .low()
             .doc("The action when the filters match more tables than `guardrail.collections.max`."),
         list("post.processors", "").low().doc(
-            "The name of a `ReselectColumnsPostProcessor`. Its options are prefixed with \
+            "PostgreSQL only: the name of a `ReselectColumnsPostProcessor`. Its options are prefixed with \
              `post.processors.NAME.`.",
         ),
         flag("skip.messages.without.change", false)

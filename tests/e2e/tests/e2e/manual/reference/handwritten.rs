@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use towpath_config::worker_config::keys::PREFIXES;
+use towpath_config::worker_config::keys::{JAVA_ONLY_PREFIXES, PREFIXES};
 
 use crate::manual::{files, read};
 
@@ -84,8 +84,26 @@ fn every_metric_of_towpath_is_listed() {
 
 #[test]
 fn every_key_prefix_of_the_worker_is_listed() {
-    let in_code = PREFIXES.iter().map(|prefix| format!("{prefix}*")).collect();
+    let prefixes = PREFIXES.iter().chain(&JAVA_ONLY_PREFIXES);
+    let in_code = prefixes.map(|prefix| format!("{prefix}*")).collect();
     assert_same("worker.md", &names(&rows("worker.md", "prefix"), 0), &in_code);
+}
+
+/// The generated tables omit internal keys, as the REST API does, but users can set most of them.
+#[test]
+fn every_internal_key_is_mentioned() {
+    let set_by_connector = ["tables", "tables.fetched"];
+    let pages: String = files("docs/reference", "md").into_iter().map(read).collect();
+    for plugin in towpath_worker::plugins() {
+        for key in (plugin.config_def)().keys().iter().filter(|key| key.internal) {
+            let name = key.name.as_str();
+            assert!(
+                set_by_connector.contains(&name) || pages.contains(&format!("`{name}`")),
+                "describe `{name}` of {} in docs/reference",
+                plugin.class
+            );
+        }
+    }
 }
 
 #[test]

@@ -39,8 +39,6 @@ pub(super) fn blocks() -> Blocks {
         key_table(keys.filter(|key| modes == (distributed.knows(&key.name), standalone.knows(&key.name))))
     };
     let mut ignored = JAVA_ONLY_KEYS.to_vec();
-    // The listeners read `ssl.*` without a definition.
-    ignored.retain(|name| !distributed.knows(name) && !standalone.knows(name) && !name.starts_with("ssl."));
     ignored.sort_unstable();
     let blocks = [
         ("worker keys", in_modes((true, true))),
