@@ -3,7 +3,7 @@
 import { path, send } from "./api.js";
 import { h } from "./dom.js";
 import { action, announce, ask } from "./feedback.js";
-import { button, plural } from "./widgets.js";
+import { button, plural, words } from "./widgets.js";
 
 /** @import { Connector } from "./overview.js" */
 
@@ -42,13 +42,23 @@ const ACTIONS = [
 const CONCURRENT_REQUESTS = 4;
 const NAMES_IN_QUESTION = 10;
 
-/** @param {string[]} names */
-function confirmDeletion(names) {
-  const count = plural(names.length, "connector");
+/**
+ * Asks before a deletion, and before any action on connectors that the user cannot see. Those are listed first.
+ * @param {BulkAction} bulkAction
+ * @param {string[]} names
+ * @param {string[]} hidden The names that the filter hides.
+ */
+async function confirmAction({ method, verb }, names, hidden) {
+  const isDeletion = method === "DELETE";
+  if (!isDeletion && !hidden.length) return true;
   const more = names.length - NAMES_IN_QUESTION;
-  const lines = [...names.slice(0, NAMES_IN_QUESTION), ...(more > 0 ? [`and ${more} more`] : [])];
-  const text = `${lines.join("\n")}\n\nThe configurations are lost. Offsets and topics stay.`;
-  return ask(`Delete ${count}?`, text, `Delete ${count}`);
+  const lines = [...new Set([...hidden, ...names])]
+    .slice(0, NAMES_IN_QUESTION)
+    .map((name, index) => (index < hidden.length ? `${name} (hidden by the filter)` : name));
+  if (more > 0) lines.push(`and ${more} more`);
+  if (isDeletion) lines.push("", "The configurations are lost. Offsets and topics stay.");
+  const title = `${words(verb)} ${plural(names.length, "connector")}`;
+  return ask(`${title}?`, lines.join("\n"), title);
 }
 
 /**
@@ -134,9 +144,15 @@ export class Selection {
     }
   }
 
+  /** The selected connectors that do not match the filter. */
+  #hidden() {
+    const matching = new Set(this.#matching);
+    return [...this.#names].filter((name) => !matching.has(name));
+  }
+
   toolbar() {
     if (!this.#names.size) return null;
-    const hidden = this.#names.size - this.#matching.filter((name) => this.#names.has(name)).length;
+    const hidden = this.#hidden().length;
     const summary = [h("strong", `${this.#names.size} selected`), hidden > 0 && `, ${hidden} hidden by the filter`];
     const clear = () => {
       this.#names.clear();
@@ -160,7 +176,7 @@ export class Selection {
   /** @param {BulkAction} bulkAction */
   async #run(bulkAction) {
     const names = [...this.#names];
-    if (this.#progress || (bulkAction.method === "DELETE" && !(await confirmDeletion(names)))) return;
+    if (this.#progress || !(await confirmAction(bulkAction, names, this.#hidden()))) return;
     /** @param {number | null} done */
     const showProgress = (done) => {
       this.#progress = done === null ? null : `${done} of ${names.length} done…`;

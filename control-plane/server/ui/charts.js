@@ -57,7 +57,7 @@ export function plot(key, field, samples = histories.get(key)) {
   );
 }
 
-export function charts(key) {
+export function charts(key, hasLag = true) {
   const samples = withHistory(key, histories.get(key));
   const seconds = Math.round(spanOf(samples) / 1000);
   const span = seconds < 120 ? `${seconds}\u00a0s` : `${Math.round(seconds / 60)}\u00a0min`;
@@ -78,7 +78,7 @@ export function charts(key) {
     "div.charts",
     key === CLUSTER && chart("Sources", "sourceRate", "records/s"),
     chart(key === CLUSTER ? "Sinks" : "Delivered", "rate", "records/s"),
-    chart("Sink lag", "lag", "records"),
+    hasLag && chart("Sink lag", "lag", "records"),
     chart("Errors", "errorRate", "records/s"),
   );
 }

@@ -181,6 +181,7 @@ class Editor {
       field(key, {
         text: Object.hasOwn(this.config, key) ? this.config[key] : null,
         results: this.results,
+        isValidated: this.config[key] === this.validated?.[key],
         warnings: this.warnings,
         guide: this.guide,
         placeholder: this.guide.placeholder(this.config["connector.class"], key),

@@ -6,6 +6,8 @@ import { button } from "./widgets.js";
 
 // A single-line input would drop the line breaks of these.
 const MULTILINE = /(private|keystore)\.key$|certificate|query$|schema\.string$/;
+// A config provider reference, such as ${env:PASSWORD}, names a secret but does not contain it.
+const REFERENCE = /^\$\{[\w.-]+:[^{}]+\}$/;
 
 export const isSecret = (key, definition) => definition?.type === "PASSWORD" || SECRET.test(key);
 export const fieldId = (key) => `key-${encodeURIComponent(key)}`;
@@ -22,7 +24,10 @@ function control(key, attributes, text, { definition, value, suggestions }) {
   const secret = isSecret(key, definition);
   if (MULTILINE.test(key) || text.includes("\n"))
     return h("textarea", { ...attributes, rows: 4, class: secret && "masked" }, text);
-  if (secret) return h("input", { ...attributes, value: text, type: "password", autocomplete: "new-password" });
+  if (secret) {
+    const type = REFERENCE.test(text) ? "text" : "password";
+    return h("input", { ...attributes, value: text, type, autocomplete: "new-password" });
+  }
   const choices = definition?.type === "BOOLEAN" ? ["true", "false"] : (suggestions ?? value?.recommended_values ?? []);
   const list = choices.length > 0 && `choices-${attributes.id}`;
   return [
@@ -37,9 +42,10 @@ function control(key, attributes, text, { definition, value, suggestions }) {
 }
 
 /** `results` is the last validation, by key, and `warnings` are its warnings. */
-export function field(key, { text, results, warnings, guide, placeholder, set, remove }) {
+export function field(key, { text, results, isValidated, warnings, guide, placeholder, set, remove }) {
   const { definition, value } = results.get(key) ?? {};
-  const errors = value?.errors ?? [];
+  // Errors about an earlier value, such as "missing", would be wrong for the text that is being typed.
+  const errors = (isValidated && value?.errors) || [];
   const isInvalid = errors.length > 0 && guide.showsErrors(key);
   const id = fieldId(key);
   const attributes = {

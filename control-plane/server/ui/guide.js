@@ -6,7 +6,7 @@ import { findEntry } from "./catalog.js";
 /** @typedef {import("./catalog.js").CatalogEntry} CatalogEntry */
 /** @typedef {import("./groups.js").Results} Results */
 
-const LOGIN_KEY = /^([a-z]+\.)?(user(name)?|password)$/;
+const LOGIN_KEY = /^([a-z]+\.)?(ur[il]|host(name)?|user(name)?|password)$/;
 const TOPIC_KEYS = ["topics", "topic", "kafka.topic"];
 const MAX_SUGGESTIONS = 200;
 
@@ -62,7 +62,7 @@ export class Guide {
   }
 
   /**
-   * The keys of the plugin's example or, without one, its required keys and its login.
+   * The keys of the plugin's example or, without one, its required keys, its address and its login.
    * @param {string} className
    * @param {Results} results
    */

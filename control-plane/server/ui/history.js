@@ -110,8 +110,8 @@ export function historyTab(root, { signal, name, may }) {
     const control = (kept) => {
       if (kept === revisions.at(-1)) return h("span.badge.good", "Current");
       const start = action(() => rollBack(name, kept, isPassword));
-      const label = { "aria-label": `Roll back to revision ${kept.revision}` };
-      return may("connector.configure") && button("Roll back", start, label);
+      // Above a revision's diff, a plain "Roll back" would read as undoing that diff.
+      return may("connector.configure") && button(`Roll back to revision ${kept.revision}`, start);
     };
     const items = revisions.map((kept, index) => revisionItem(kept, revisions[index - 1], control(kept), isPassword));
     render(

@@ -117,7 +117,10 @@ export class Preview {
     const records = [text === null ? sampleFor(config) : parseExactly(text)].flat();
     const answer = parseExactly(await send("POST", "transforms/preview", { config: sentPart(config), records }));
     if (usesDebezium(config) && records.some((record) => record.value && !record.value_schema))
-      answer.warnings.push("Debezium's transforms need a value_schema, which some of these records lack.");
+      answer.warnings.unshift(
+        "The connector's result may differ: Debezium's transforms need a value_schema, which some of these records " +
+          "lack. Tapped records never have one.",
+      );
     this.answer = { ...answer, text, config: JSON.stringify(sentPart(config)) };
   }
 

@@ -30,12 +30,13 @@ const struct = (name, fields) => ({
   fields: Object.entries(fields).map(([field, type]) => ({ field, ...(typeof type === "string" ? { type } : type) })),
 });
 
-function changeEvent() {
+/** @param {string} topic */
+function changeEvent(topic) {
   const row = struct("shop.public.orders.Value", { id: "int32", customer: "string" });
   const source = struct("Source", { db: "string", table: "string", ts_ms: "int64" });
   const envelope = { before: row, after: row, source, op: "string", ts_ms: "int64" };
   return {
-    topic: "shop.public.orders",
+    topic,
     key: { id: 7 },
     value: {
       before: null,
@@ -61,9 +62,9 @@ export const usesDebezium = (config) =>
  * @param {Record<string, string>} config
  */
 export function sampleFor(config) {
-  if (usesDebezium(config)) return changeEvent();
-  const topic = (config.topics ?? config.topic ?? config["kafka.topic"])?.split(",")[0].trim() || "orders";
-  return { topic, timestamp: TIME_MS, key: "7", value: { id: 7, customer: "Ada", card: "4111" } };
+  const topic = (config.topics ?? config.topic ?? config["kafka.topic"])?.split(",")[0].trim();
+  if (usesDebezium(config)) return changeEvent(topic || `${config["topic.prefix"] || "shop"}.public.orders`);
+  return { topic: topic || "orders", timestamp: TIME_MS, key: "7", value: { id: 7, customer: "Ada", card: "4111" } };
 }
 
 /** @param {Content} content */

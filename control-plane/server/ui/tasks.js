@@ -88,7 +88,7 @@ export function tasksTab(root, { name, may }) {
     ]);
     render(
       root,
-      charts(name),
+      charts(name, load.type !== "source"),
       card("Tasks", load.tasks.length ? table("Tasks", columns, load.tasks, ({ task }) => task) : empty("No tasks.")),
       progressCard(load.tasks),
       failures,

@@ -70,7 +70,7 @@ function loadCell({ state, tasks, load, cpu_cores, bytes_per_second }, highest) 
   if (tasks > 0 && load === 0) return h("span.muted", "Not measured yet");
   return [
     gauge([number(Math.round(load)), h("span.muted", " points")], load / (highest || 1)),
-    h("small.detail", `${cpu_cores.toFixed(2)} cores · ${bytes(bytes_per_second)}/s`),
+    h("small.detail", `${cpu_cores.toFixed(2)} cores · ${bytes(Math.round(bytes_per_second))}/s`),
   ];
 }
 
@@ -114,7 +114,7 @@ function workerTable(workers, may) {
     {
       title: "Assigned",
       style: "fit",
-      cell: ({ tasks, units }) => [plural(tasks, "task"), h("small.detail", plural(units, "unit"))],
+      cell: ({ tasks, units }) => [plural(tasks, "task"), h("small.detail", plural(units - tasks, "connector"))],
     },
     { title: "Load", style: "measure", cell: (worker) => loadCell(worker, highest) },
     { title: "Memory", style: "measure", cell: memoryCell },
