@@ -116,6 +116,13 @@ async fn open_an_example(browser: &Browser) {
     browser.click("Create").await;
     browser.click("Close").await;
     browser.sees(".field:has(.bad) label", "database.hostname").await;
+    // An address is not validated while it is typed, and is no longer missing either.
+    browser.fill("database.hostname", "127.0.0.1").await;
+    assert_eq!(texts(browser, ".field:has(:focus) .bad").await, [""; 0]);
+    for (password, kind) in [("${env:PASSWORD}", "text"), ("${s3cret}", "password")] {
+        browser.fill("database.password", password).await;
+        assert_eq!(browser.run("return document.activeElement.type", &[]).await, kind);
+    }
     browser.run("window.confirm = () => true", &[]).await;
     browser.click("‹ Catalog").await;
 }

@@ -102,6 +102,10 @@ async fn connectors_are_found_by_class_and_topic_and_changed_in_bulk() {
     browser.fill("Search", "<b>").await;
     browser.click(&format!("Select {MARKUP}")).await;
     browser.sees(".bulk", "2 selected, 1 hidden by the filter").await;
+    browser.click("Pause").await;
+    browser.sees("dialog", "broken (hidden by the filter)").await;
+    browser.click("Pause 2 connectors").await;
+    browser.sees("button", "Paused 2").await;
     browser.click("Delete").await;
     browser.click("Cancel").await;
     browser.sees("button", "All 4").await;

@@ -29,7 +29,7 @@ async fn tapped_and_typed_records_are_previewed_without_resolving_a_secret() {
 
     let reference = format!("${{file:{}:token}}", secrets.display());
     let sink = json!({
-        "connector.class": "FileStreamSink", "transforms": "unwrap,wrap,add",
+        "connector.class": "FileStreamSink", "topics": "crm.public.leads", "transforms": "unwrap,wrap,add",
         "transforms.unwrap.type": "io.debezium.transforms.ExtractNewRecordState",
         "transforms.wrap.type": "org.apache.kafka.connect.transforms.HoistField$Value", "transforms.wrap.field": "in",
         "transforms.add.type": "org.apache.kafka.connect.transforms.InsertField$Value",
@@ -41,6 +41,7 @@ async fn tapped_and_typed_records_are_previewed_without_resolving_a_secret() {
     browser.press("Run preview", ENTER).await;
     let unwrapped = json!({"in": {"id": 7, "customer": "Ada"}, "token": reference});
     browser.sees(OUTPUT, &unwrapped.to_string()).await;
+    browser.sees(OUTPUT, r#"topic "crm.public.leads""#).await;
     browser.sees(OUTPUT, "does not resolve references").await;
 
     browser.press("Take records from", ENTER).await;
