@@ -1,6 +1,6 @@
 //! Reads and writes Kafka's topics.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -79,9 +79,7 @@ impl Topics {
         self.write(&ends).await?;
         let subscription = Subscription::Topics(topics.into_keys().collect());
         let records = self.read_to(ends.len(), &subscription, reader);
-        let mut records = timeout(TIMEOUT, records).await??;
-        records.sort_by(|a, b| (&a.topic, a.partition, a.offset).cmp(&(&b.topic, b.partition, b.offset)));
-        Ok(records)
+        timeout(TIMEOUT, records).await?
     }
 
     /// Creates a topic by writing a record without headers, and returns a consumer of it.
@@ -92,15 +90,17 @@ impl Topics {
         Ok(self.clients.consumer(&owner(topic), &subscription).await?)
     }
 
+    /// Reads until this many partitions have reached their end marker. The reader commits no offsets, so it receives
+    /// records and markers again after a rebalance; each counts once.
     async fn read_to(
         &self,
-        mut ends: usize,
+        partitions: usize,
         topics: &Subscription,
         reader: &str,
     ) -> Outcome<Vec<ConsumedRecord>> {
         let mut consumer = self.clients.consumer(&owner(reader), topics).await?;
-        let (mut records, mut batch) = (Vec::new(), Vec::new());
-        while ends > 0 {
+        let (mut records, mut ended, mut batch) = (BTreeMap::new(), BTreeSet::new(), Vec::new());
+        while ended.len() < partitions {
             match consumer.next(READ_WAIT, &mut batch).await? {
                 ConsumerEvent::Assigned(_) => {
                     consumer
@@ -112,14 +112,14 @@ impl Topics {
             }
             for record in batch.drain(..) {
                 if record.key.as_deref() == Some(END) {
-                    ends -= 1;
+                    ended.insert((record.topic.clone(), record.partition));
                 } else {
-                    records.push(record);
+                    records.insert((record.topic.clone(), record.partition, record.offset), record);
                 }
             }
         }
         consumer.close().await;
-        Ok(records)
+        Ok(records.into_values().collect())
     }
 }
 
