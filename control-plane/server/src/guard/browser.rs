@@ -23,18 +23,20 @@ pub(crate) enum SessionError {
         "Single sign-on is not configured for this address: open {0}, or add this address to `oidc.sso.redirect_url`"
     )]
     UnknownRedirect(String),
-    #[error("The login took too long, or was started elsewhere: log in again")]
-    StaleAttempt,
+    #[error("The login took too long: log in again")]
+    ExpiredAttempt,
+    #[error(
+        "The login was not started with this node's session key: log in again. If this repeats, check that all nodes have the same `sessions.key_file`"
+    )]
+    UnknownAttempt,
     #[error("The identity provider cannot be used: {0}")]
     Provider(String),
     #[error("The identity provider rejected the login: {0}")]
     Rejected(String),
     #[error("The ID token is not accepted: {0}")]
     IdToken(&'static str),
-    #[error(
-        "User \"{0}\" has no role: the ID token has none of the groups in `oidc.groups`. Ask an administrator to check your groups, `oidc.groups_claim` and `oidc.sso.scopes`"
-    )]
-    NoRole(String),
+    #[error("User \"{user}\" has no role: {cause}")]
+    NoRole { user: String, cause: String },
     #[error("The user's name and groups do not fit into a cookie: list fewer of the groups in `oidc.groups`")]
     TooLarge,
     #[error("Too many logins are in progress: try again")]
@@ -55,10 +57,12 @@ impl SessionError {
     pub(crate) fn status(&self) -> StatusCode {
         match self {
             Self::Disabled(..) => StatusCode::NOT_FOUND,
-            Self::UnsupportedLogin | Self::UnknownRedirect(_) | Self::StaleAttempt | Self::TooLarge => {
-                StatusCode::BAD_REQUEST
-            }
-            Self::Rejected(_) | Self::IdToken(_) | Self::NoRole(_) => StatusCode::FORBIDDEN,
+            Self::UnsupportedLogin
+            | Self::UnknownRedirect(_)
+            | Self::ExpiredAttempt
+            | Self::UnknownAttempt
+            | Self::TooLarge => StatusCode::BAD_REQUEST,
+            Self::Rejected(_) | Self::IdToken(_) | Self::NoRole { .. } => StatusCode::FORBIDDEN,
             Self::Provider(_) => StatusCode::BAD_GATEWAY,
             Self::Busy | Self::Denied(Denial::Unchecked(_)) => StatusCode::SERVICE_UNAVAILABLE,
             Self::Denied(_) => StatusCode::FORBIDDEN,
@@ -118,11 +122,14 @@ impl<'a> BrowserLogin<'a> {
 
     pub(crate) async fn finish_sso(&self, callback: &Callback) -> Result<NewSession, SessionError> {
         let (oidc, cookies) = (self.oidc()?, self.cookies()?);
-        let identity = oidc.log_in(&cookies.key(), callback).await?;
-        self.permit.note_sso_user(identity.user.clone());
-        if oidc.resume(&identity).is_none_or(|user| user.grants.is_empty()) {
-            return Err(SessionError::NoRole(identity.user));
+        let identity = oidc.log_in(&cookies.key(), callback).await;
+        if let Ok(Identity { user, .. })
+        | Err(SessionError::NoRole { user, .. } | SessionError::Denied(Denial::GroupOverage { user })) =
+            &identity
+        {
+            self.permit.note_sso_user(user.clone());
         }
+        let identity = identity?;
         cookies
             .issue(identity, unix_seconds())
             .ok_or(SessionError::TooLarge)

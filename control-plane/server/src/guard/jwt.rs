@@ -11,7 +11,8 @@ use ring::signature::{
 use serde::Deserialize;
 use serde_json::Value;
 
-const MAX_TOKEN_BYTES: usize = 16 * 1024;
+/// The size limit of a bearer token, which anyone can send.
+pub(super) const MAX_TOKEN_BYTES: usize = 16 * 1024;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
@@ -46,9 +47,7 @@ pub(super) struct Jwt<'a> {
 
 impl<'a> Jwt<'a> {
     pub(super) fn parse(token: &'a str) -> Option<Self> {
-        let (signed, signature) = token
-            .rsplit_once('.')
-            .filter(|_| token.len() <= MAX_TOKEN_BYTES)?;
+        let (signed, signature) = token.rsplit_once('.')?;
         let (header, claims) = signed.split_once('.')?;
         let header: Header = serde_json::from_slice(&decode(header)?).ok()?;
         let signature = decode(signature)?;

@@ -15,16 +15,18 @@ use serde_json::Value;
 use towpath_transport::{SettingError, unix_seconds};
 
 use self::key_set::KeySet;
-use self::sso::{Sso, SsoSettings};
+use self::sso::{Sso, SsoSettings, Tokens};
 use super::browser::SessionError;
 use super::cookie::{Identity, SessionKey};
 use super::denial::Denial;
-use super::jwt::Jwt;
+use super::jwt::{Jwt, MAX_TOKEN_BYTES};
 use super::roles::{Grant, User};
 
 pub(crate) use sso::{Authorization, Callback};
 
 const CLOCK_SKEW_SECONDS: f64 = 30.0;
+/// How many groups or claims an error message lists.
+const MAX_LISTED: usize = 30;
 /// Values of `typ`, in the header or the claims, and of `token_use` that mark an ID token.
 const ID_TOKEN_TYPES: [&str; 2] = ["id", "id_token+jwt"];
 /// Token types other than access and ID tokens that a provider signs with the same keys.
@@ -115,30 +117,92 @@ impl Oidc {
         callback: &Callback,
     ) -> Result<Identity, SessionError> {
         let sso = self.sso()?;
-        let token = sso.redeem(key, callback, unix_seconds()).await?;
-        let jwt =
-            Jwt::parse(&token).ok_or(SessionError::IdToken("it is not a signed JWT of at most 16 KB"))?;
+        let tokens = sso.redeem(key, callback, unix_seconds()).await?;
+        let identity = async {
+            let claims = self.verify_id_token(&tokens.id).await?;
+            sso.check_recipient(&claims, key, callback)?;
+            self.identity(sso, &tokens, claims).await
+        };
+        // Only users of the provider get this far, so anonymous clients cannot flood the log.
+        let log = |error: &SessionError| tracing::warn!(%error, "a single sign-on login failed");
+        identity.await.inspect_err(log)
+    }
+
+    async fn verify_id_token(&self, token: &str) -> Result<Value, SessionError> {
+        let jwt = Jwt::parse(token).ok_or(SessionError::IdToken("it is not a signed JWT"))?;
         let claims = self.keys.verify(&jwt).await?;
-        self.check_validity(&claims)?;
-        sso.check_recipient(&claims, key, callback)?;
+        self.check_issuer(&claims)?;
+        // The provider has only just issued the token.
+        check_time(&claims).map_err(|_| {
+            SessionError::IdToken(
+                "it has expired or is not valid yet; check the clocks of the node and the identity provider",
+            )
+        })?;
+        Ok(claims)
+    }
+
+    /// Builds the identity from the claims of an ID token, and from the UserInfo endpoint if those grant no role.
+    async fn identity(
+        &self,
+        sso: &Sso,
+        tokens: &Tokens,
+        mut claims: Value,
+    ) -> Result<Identity, SessionError> {
+        let has_role = |claims: &Value| !self.grants(&self.groups(claims)).is_empty();
+        let is_complete = has_role(&claims) || sso.add_userinfo(tokens, &mut claims).await;
+        let user = self.user(&claims)?.name;
+        if !has_role(&claims) {
+            let mut cause = self.explain_no_role(&claims);
+            if !is_complete {
+                cause.push_str(". The UserInfo request failed too; the node's log has the details");
+            }
+            return Err(SessionError::NoRole { user, cause });
+        }
         Ok(Identity {
-            user: self.user(&claims)?.name,
+            user,
             fingerprint: sso.fingerprint.clone(),
             groups: Some(self.groups(&claims)),
         })
     }
 
-    /// Returns the user of a single sign-on session, unless the provider or the client has changed since the login.
+    /// Says what the provider sent, because neither the user nor the administrator can see the ID token.
+    fn explain_no_role(&self, claims: &Value) -> String {
+        let groups: Vec<&str> = self.claimed_groups(claims).collect();
+        if !groups.is_empty() {
+            return format!(
+                "`oidc.groups` gives no role to their groups, which are {}",
+                list(&groups)
+            );
+        }
+        let expected: Vec<&str> = self.groups_claims().collect();
+        let sent: Vec<&str> = claims
+            .as_object()
+            .into_iter()
+            .flatten()
+            .map(|(name, _)| name.as_str())
+            .collect();
+        format!(
+            "the identity provider sent no groups in {}. Ask an administrator to check the user's groups, `oidc.groups_claim` and `oidc.sso.scopes`. The claims are {}",
+            list(&expected),
+            list(&sent)
+        )
+    }
+
+    /// Returns the user of a single sign-on session, unless the provider or the client has changed since the login, or
+    /// the session's groups no longer have a role.
     pub(super) fn resume(&self, identity: &Identity) -> Option<User> {
-        let groups = identity.groups.as_ref()?;
-        (self.sso.as_ref()?.fingerprint == identity.fingerprint)
-            .then(|| self.member(identity.user.clone(), groups))
+        let user = self.member(identity.user.clone(), identity.groups.as_ref()?);
+        (self.sso.as_ref()?.fingerprint == identity.fingerprint && !user.grants.is_empty()).then_some(user)
     }
 
     pub(super) async fn identify(&self, token: &str) -> Result<User, Denial> {
+        if token.len() > MAX_TOKEN_BYTES {
+            return Err(Denial::Token("it is longer than 16 KB"));
+        }
         let jwt = Jwt::parse(token).ok_or(Denial::Token("it is neither a known token nor a JWT"))?;
         let claims = self.keys.verify(&jwt).await?;
-        self.check_validity(&claims)?;
+        self.check_issuer(&claims)?;
+        check_time(&claims)?;
         let mut audiences = names(self.settings.audience.as_ref());
         if !audiences.any(|known| texts(&claims["aud"]).any(|audience| audience == known)) {
             return Err(Denial::Token("it is for another audience"));
@@ -147,32 +211,12 @@ impl Oidc {
         self.user(&claims)
     }
 
-    fn check_validity(&self, claims: &Value) -> Result<(), Denial> {
-        let (settings, now) = (&self.settings, unix_seconds() as f64);
-        let has_begun = |begin: &Value| {
-            begin
-                .as_f64()
-                .is_some_and(|begin| begin <= now + CLOCK_SKEW_SECONDS)
-        };
-        let checks = [
-            (
-                claims["iss"]
-                    .as_str()
-                    .is_some_and(|issuer| settings.issuer.contains(issuer)),
-                "it is from another issuer",
-            ),
-            (
-                claims["exp"]
-                    .as_f64()
-                    .is_some_and(|end| now < end + CLOCK_SKEW_SECONDS),
-                "it has expired, or has no `exp`",
-            ),
-            (claims.get("nbf").is_none_or(has_begun), "it is not valid yet"),
-        ];
-        match checks.into_iter().find(|(holds, _)| !holds) {
-            Some((_, problem)) => Err(Denial::Token(problem)),
-            None => Ok(()),
+    fn check_issuer(&self, claims: &Value) -> Result<(), Denial> {
+        let issuer = claims["iss"].as_str();
+        if issuer.is_some_and(|issuer| self.settings.issuer.contains(issuer)) {
+            return Ok(());
         }
+        Err(Denial::Token("it is from another issuer"))
     }
 
     /// Refuses tokens that declare another purpose. Many providers declare none, so a token without a type is accepted.
@@ -215,26 +259,69 @@ impl Oidc {
         Ok(user)
     }
 
-    /// Returns the groups in the token that the access file lists.
-    fn groups(&self, claims: &Value) -> Vec<String> {
-        let settings = &self.settings;
-        names(settings.groups_claim.as_ref())
-            .chain(settings.groups_claim.is_none().then_some("groups"))
+    fn groups_claims(&self) -> impl Iterator<Item = &str> {
+        let setting = self.settings.groups_claim.as_ref();
+        names(setting).chain(setting.is_none().then_some("groups"))
+    }
+
+    fn claimed_groups<'a>(&'a self, claims: &'a Value) -> impl Iterator<Item = &'a str> {
+        self.groups_claims()
             .filter_map(|name| claim(claims, name))
             .flat_map(texts)
-            .filter(|group| settings.groups.contains_key(*group))
+    }
+
+    /// Returns the groups in the token that the access file lists.
+    fn groups(&self, claims: &Value) -> Vec<String> {
+        self.claimed_groups(claims)
+            .filter(|group| self.settings.groups.contains_key(*group))
             .map(str::to_owned)
             .collect()
     }
 
-    fn member(&self, name: String, groups: &[String]) -> User {
+    fn grants(&self, groups: &[String]) -> Vec<Grant> {
         let roles = groups.iter().filter_map(|group| self.settings.groups.get(group));
+        roles.flatten().cloned().collect()
+    }
+
+    fn member(&self, name: String, groups: &[String]) -> User {
         User {
             name,
             login: "oidc",
-            grants: roles.flatten().cloned().collect(),
+            grants: self.grants(groups),
             fingerprint: None,
         }
+    }
+}
+
+fn check_time(claims: &Value) -> Result<(), Denial> {
+    let now = unix_seconds() as f64;
+    if claims["exp"]
+        .as_f64()
+        .is_none_or(|end| end + CLOCK_SKEW_SECONDS <= now)
+    {
+        return Err(Denial::Token("it has expired, or has no `exp`"));
+    }
+    let has_begun = |begin: &Value| {
+        begin
+            .as_f64()
+            .is_some_and(|begin| begin <= now + CLOCK_SKEW_SECONDS)
+    };
+    if !claims.get("nbf").is_none_or(has_begun) {
+        return Err(Denial::Token("it is not valid yet"));
+    }
+    Ok(())
+}
+
+/// Formats names for an error message.
+fn list(names: &[&str]) -> String {
+    let listed: Vec<String> = names
+        .iter()
+        .take(MAX_LISTED)
+        .map(|name| format!("`{name}`"))
+        .collect();
+    match names.len() - listed.len() {
+        0 => listed.join(", "),
+        more => format!("{} and {more} more", listed.join(", ")),
     }
 }
 

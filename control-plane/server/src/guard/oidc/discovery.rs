@@ -25,6 +25,8 @@ pub(super) struct Discovery {
 pub(super) struct Endpoints {
     pub(super) authorization: Url,
     pub(super) token: Url,
+    /// `None` if the provider has no UserInfo endpoint, or one without TLS.
+    pub(super) userinfo: Option<Url>,
     /// Whether the token endpoint takes the client secret in the `Authorization` header. If not, it goes in the body.
     pub(super) accepts_basic_auth: bool,
 }
@@ -34,6 +36,7 @@ struct Document {
     issuer: String,
     authorization_endpoint: String,
     token_endpoint: String,
+    userinfo_endpoint: Option<String>,
     token_endpoint_auth_methods_supported: Option<Vec<String>>,
 }
 
@@ -79,6 +82,9 @@ impl Document {
         Ok(Endpoints {
             authorization: url("authorization_endpoint", &self.authorization_endpoint)?,
             token: url("token_endpoint", &self.token_endpoint)?,
+            userinfo: self
+                .userinfo_endpoint
+                .and_then(|text| url("userinfo_endpoint", &text).ok()),
             accepts_basic_auth: methods.is_none_or(|all| all.iter().any(|one| one == "client_secret_basic")),
         })
     }

@@ -71,10 +71,10 @@ impl KeySet {
             self.refresh().await;
         }
         let keys = self.keys(USABLE).ok_or(Denial::Unchecked(
-            "the keys of the identity provider cannot be fetched",
+            "the keys at `oidc.jwks_url` cannot be fetched (the node's log has the details)",
         ))?;
         jwt.verify(&keys).ok_or(Denial::Token(
-            "it is not signed with a key of the identity provider and a supported algorithm",
+            "it is not signed with a key from `oidc.jwks_url` and a supported algorithm",
         ))
     }
 

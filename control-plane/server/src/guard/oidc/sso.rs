@@ -11,11 +11,11 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::header::ACCEPT;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::redirect::Policy;
-use reqwest::{Client, RequestBuilder};
+use reqwest::{Client, RequestBuilder, Url};
 use ring::digest::{SHA256, digest};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Map, Value};
 use tokio::sync::Semaphore;
 use towpath_transport::{Reloading, SettingError, random_bytes};
 use towpath_types::Chain;
@@ -82,6 +82,12 @@ pub(crate) struct Callback {
     attempt: String,
     state: String,
     code: String,
+}
+
+/// The tokens for which an authorization code was exchanged.
+pub(super) struct Tokens {
+    pub(super) id: String,
+    access: Option<String>,
 }
 
 impl Sso {
@@ -151,13 +157,13 @@ impl Sso {
         })
     }
 
-    /// Exchanges the authorization code for an ID token, which the caller must verify.
+    /// Exchanges the authorization code for tokens. The caller must verify the ID token.
     pub(super) async fn redeem(
         &self,
         key: &SessionKey,
         callback: &Callback,
         now: u64,
-    ) -> Result<String, SessionError> {
+    ) -> Result<Tokens, SessionError> {
         callback.check_state(key, now)?;
         let _turn = self.waiting.try_acquire().map_err(|_| SessionError::Busy)?;
         let request = self.token_request(self.endpoints().await?, key, callback);
@@ -170,8 +176,55 @@ impl Sso {
             let reason = description.map_or_else(|| error.to_owned(), |text| format!("{text} ({error})"));
             return Err(SessionError::Rejected(reason));
         }
-        let token = response["id_token"].as_str().map(str::to_owned);
-        token.ok_or_else(|| SessionError::Provider("its response has no ID token".to_owned()))
+        let token = |name: &str| response[name].as_str().map(str::to_owned);
+        let id = token("id_token");
+        Ok(Tokens {
+            id: id.ok_or_else(|| SessionError::Provider("its response has no ID token".to_owned()))?,
+            access: token("access_token"),
+        })
+    }
+
+    /// Adds the claims that only the UserInfo endpoint has to those of a verified ID token. Returns `false` if the
+    /// request fails.
+    pub(super) async fn add_userinfo(&self, tokens: &Tokens, claims: &mut Value) -> bool {
+        let Ok(endpoints) = self.endpoints().await else {
+            return false;
+        };
+        let (Some(url), Some(access_token)) = (endpoints.userinfo, &tokens.access) else {
+            return true;
+        };
+        match self.fetch_userinfo(url, access_token, &claims["sub"]).await {
+            Ok(userinfo) => {
+                for (name, value) in userinfo {
+                    if claims[&name].is_null() {
+                        claims[&name] = value;
+                    }
+                }
+                true
+            }
+            Err(error) => {
+                tracing::warn!(error = %Chain(&*error), "the OIDC UserInfo request failed");
+                false
+            }
+        }
+    }
+
+    async fn fetch_userinfo(
+        &self,
+        url: Url,
+        access_token: &str,
+        subject: &Value,
+    ) -> Result<Map<String, Value>, tower::BoxError> {
+        let request = self.http.get(url).header(ACCEPT, "application/json");
+        let response = request.bearer_auth(access_token).send().await?;
+        let body = client::read_body(response.error_for_status()?).await?;
+        let userinfo: Map<String, Value> = serde_json::from_slice(&body)
+            .map_err(|_| "the response is not a JSON object; signed responses are not supported")?;
+        // OpenID Connect Core, section 5.3.2.
+        if userinfo.get("sub") != Some(subject) {
+            return Err("the response is about another user (`sub`) than the ID token".into());
+        }
+        Ok(userinfo)
     }
 
     /// Checks that an ID token was issued to this client, for this attempt.
@@ -239,10 +292,13 @@ impl Callback {
             .next()
             .and_then(|text| text.parse::<u64>().ok());
         let is_signed = key.verify(&["state", &self.attempt, &self.redirect_url], &self.state);
-        if is_signed && expiry.is_some_and(|expiry| now < expiry) {
-            return Ok(());
+        if !is_signed {
+            return Err(SessionError::UnknownAttempt);
         }
-        Err(SessionError::StaleAttempt)
+        if expiry.is_none_or(|expiry| expiry <= now) {
+            return Err(SessionError::ExpiredAttempt);
+        }
+        Ok(())
     }
 }
 

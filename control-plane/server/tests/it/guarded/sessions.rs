@@ -152,7 +152,7 @@ async fn a_response_for_another_login_or_client_creates_no_session() {
     let cluster = start(|_| {}).await;
     let (browser, unchanged) = (cluster.client(None, None), json!({}));
     for (field, status, reason) in [
-        ("state", 400, "log in again"),
+        ("state", 400, "same `sessions.key_file`"),
         ("attempt", 400, "log in again"),
         // The provider rejects the PKCE verifier.
         ("code", 403, "invalid_grant"),
@@ -167,14 +167,65 @@ async fn a_response_for_another_login_or_client_creates_no_session() {
         (json!({"aud": "towpath"}), "another client"),
         (json!({"azp": "public"}), "another client"),
         (json!({"iss": "other"}), "another issuer"),
-        (json!({"exp": unix_seconds() - 60}), "expired"),
-        (json!({"realm": {"roles": ["unknown"]}}), "has no role"),
+        (json!({"exp": unix_seconds() - 60}), "check the clocks"),
+        (json!({"nbf": unix_seconds() + 3_600}), "check the clocks"),
+        (
+            json!({"realm": {"roles": ["/admin"]}}),
+            "their groups, which are `/admin`",
+        ),
+        (json!({"realm": null}), "no groups in `realm.roles`"),
         (json!({"realm": null, "hasgroups": true}), "group overage"),
     ] {
         assert_refused(&cluster.log_in("admin", &claims).await, 403, reason);
     }
     let elsewhere = json!({"redirect_url": "https://other.invalid/ui"});
     assert_refused(&browser.post("/session/sso", &elsewhere).await, 400, REDIRECT_URL);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn userinfo_completes_an_id_token_that_grants_no_role() {
+    let cluster = start(|access| access["oidc"]["user_claim"] = json!("email")).await;
+    let mut userinfo = json!({"email": "ann@example.com", "realm": {"roles": ["admin"]}});
+    let thin = json!({"realm": null, "userinfo": userinfo});
+    let session = cluster.session(&cluster.log_in("ann", &thin).await);
+    assert_eq!(session.get("/permissions").await.body["user"], "ann@example.com");
+    assert_eq!(session.get("/admin/audit").await.status, 200);
+
+    let with_other_groups = json!({"userinfo": userinfo});
+    assert_refused(
+        &cluster.log_in("ann", &with_other_groups).await,
+        403,
+        "has no role",
+    );
+    userinfo["sub"] = json!("bob");
+    let for_another_user = json!({"realm": null, "userinfo": userinfo});
+    assert_refused(
+        &cluster.log_in("ann", &for_another_user).await,
+        403,
+        "UserInfo request failed",
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_id_token_may_have_more_groups_than_fit_into_a_bearer_token() {
+    let cluster = start(|_| {}).await;
+    let mut groups = vec!["a-directory-group-of-another-application"; 350];
+    groups.push("admin");
+    let claims = json!({"realm": {"roles": groups}});
+    let session = cluster.session(&cluster.log_in("ann", &claims).await);
+    assert_eq!(session.get("/admin/audit").await.status, 200);
+    let bearer = cluster.bearer(&cluster.provider.token("ann", &claims));
+    assert_refused(&bearer.get("/permissions").await, 401, "longer than 16 KB");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_session_ends_when_its_groups_lose_their_roles() {
+    let cluster = start(|_| {}).await;
+    let session = cluster.session(&cluster.log_in("admin", &json!({})).await);
+    let mut access = access_with_sso(&cluster.provider);
+    access["oidc"]["groups"] = json!({"renamed": ["admin"]});
+    cluster.files.write("access", &access.to_string());
+    wait_for_status(&session, "/permissions", 401).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

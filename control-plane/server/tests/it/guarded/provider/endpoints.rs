@@ -1,5 +1,5 @@
-//! The endpoints of the mock identity provider: discovery, keys, a login page, and a token endpoint that checks the
-//! client, the redirect URI and PKCE. The browser tests in `tests/e2e` include this file too.
+//! The endpoints of the mock identity provider: discovery, keys, a login page, UserInfo, and a token endpoint that
+//! checks the client, the redirect URI and PKCE. The browser tests in `tests/e2e` include this file too.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -50,6 +50,7 @@ impl Endpoints {
             .route("/keys", get(keys))
             .route("/authorize", get(authorize))
             .route("/token", post(token))
+            .route("/userinfo", get(userinfo))
             .with_state(Arc::clone(self))
     }
 
@@ -68,7 +69,7 @@ impl Endpoints {
         format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature))
     }
 
-    fn redeem(&self, headers: &HeaderMap, form: &Parameters) -> Result<String, &'static str> {
+    fn redeem(&self, headers: &HeaderMap, form: &Parameters) -> Result<Value, &'static str> {
         let credentials = format!("Basic {}", STANDARD.encode(ENCODED_CREDENTIALS));
         let client = match headers.get(AUTHORIZATION) {
             Some(header) if *header == credentials => "confidential",
@@ -93,7 +94,14 @@ impl Endpoints {
         if let Some(changes) = request.get("claims") {
             merge(&mut claims, &changes.parse().unwrap());
         }
-        Ok(self.token(value(&request, "user"), &claims))
+        let user = value(&request, "user");
+        // The access token holds the UserInfo response, which a test sets as the claim `userinfo`.
+        let mut userinfo = json!({"sub": user});
+        if let Some(changes) = claims.as_object_mut().unwrap().remove("userinfo") {
+            merge(&mut userinfo, &changes);
+        }
+        let access_token = URL_SAFE_NO_PAD.encode(userinfo.to_string());
+        Ok(json!({"access_token": access_token, "id_token": self.token(user, &claims)}))
     }
 }
 
@@ -103,7 +111,13 @@ async fn discovery(State(provider): State<Arc<Endpoints>>) -> Json<Value> {
         "issuer": issuer,
         "authorization_endpoint": format!("{issuer}/authorize"),
         "token_endpoint": format!("{issuer}/token"),
+        "userinfo_endpoint": format!("{issuer}/userinfo"),
     }))
+}
+
+async fn userinfo(headers: HeaderMap) -> Vec<u8> {
+    let token = headers[AUTHORIZATION].to_str().unwrap().strip_prefix("Bearer ");
+    URL_SAFE_NO_PAD.decode(token.unwrap()).unwrap()
 }
 
 async fn keys(State(provider): State<Arc<Endpoints>>) -> Json<Value> {
@@ -155,7 +169,7 @@ async fn token(State(provider): State<Arc<Endpoints>>, headers: HeaderMap, body:
     let as_query: Uri = format!("/?{body}").parse().unwrap();
     let Query(form) = Query::<Parameters>::try_from_uri(&as_query).unwrap();
     match provider.redeem(&headers, &form) {
-        Ok(token) => Json(json!({"access_token": "opaque", "id_token": token})).into_response(),
+        Ok(tokens) => Json(tokens).into_response(),
         Err(error) => (StatusCode::BAD_REQUEST, Json(json!({"error": error}))).into_response(),
     }
 }
