@@ -66,11 +66,10 @@ pub(crate) async fn add(
     }
     let caught_up = tokio::time::timeout(
         CATCH_UP_TIMEOUT,
-        raft.add_learner(node.get(), member.clone(), true),
+        add_learner(raft, errors, node.get(), member.clone()),
     );
     match caught_up.await {
-        Ok(Ok(_)) => {}
-        Ok(Err(error)) => return Err(refused(errors, error)),
+        Ok(added) => added?,
         Err(_) => {
             return Err(StoreError::Membership {
                 reason: format!(
@@ -82,6 +81,23 @@ pub(crate) async fn add(
         }
     }
     change(raft, errors, ChangeMembers::AddVoterIds([node.get()].into())).await
+}
+
+/// Adds a learner and waits until it has the log entry that added it. openraft's own wait allows a lag, so with a short
+/// log it also accepts a node that has never responded.
+async fn add_learner(raft: &Raft, errors: &ErrorMapper, node: u64, member: Member) -> Result<(), StoreError> {
+    let added = raft.add_learner(node, member, false).await;
+    let entry = Some(added.map_err(|error| refused(errors, error))?.log_id);
+    let wait = raft.wait(None);
+    let caught_up = wait.metrics(
+        // A node that is no longer the leader has no replication metrics, and its next change fails with `NotLeader`.
+        |metrics| {
+            let progress = metrics.replication.as_ref();
+            progress.is_none_or(|progress| progress.get(&node).is_some_and(|matched| *matched >= entry))
+        },
+        "the learner has caught up",
+    );
+    caught_up.await.map(drop).map_err(|error| errors.stopped(&error))
 }
 
 pub(crate) async fn remove(

@@ -53,6 +53,25 @@ async fn a_dead_node_is_replaced_and_its_substitute_counts_for_the_majority() {
     group.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_does_not_respond_gets_no_vote() {
+    let group = Group::of_three(|_| {}).await;
+    let store = group.store(group.leader().await);
+    let never_served = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let member = Member {
+        peer_address: never_served.local_addr().unwrap().to_string(),
+        api_address: "api-of-node-4".to_owned(),
+    };
+    tokio::select! {
+        added = store.add_member(NodeId(4), member) => panic!("the call ended with {added:?}"),
+        () = wait_until("node 4 is silent", async || silent(store) == [4]) => {}
+    }
+    assert_eq!(voters(store), [1, 2, 3]);
+    store.remove_member(NodeId(4)).await.unwrap();
+    assert_eq!(store.members().len(), 3);
+    group.stop().await;
+}
+
 fn silent(store: &RaftStore) -> Vec<u64> {
     let members = store.members().into_iter().filter(|member| member.is_silent);
     members.map(|member| member.node.get()).collect()
