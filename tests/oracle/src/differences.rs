@@ -50,11 +50,11 @@ const PARSERS: [&str; 2] = ["[Source: ", "Cannot invoke \""];
 
 const RECORDS: &[Wanted<OfRecords>] = &[
     Wanted {
-        row: "A message may go on where Kafka Connect's ends",
+        row: "An error message may have more text than Kafka Connect's",
         applies: |found| found.towpath.starts_with(&found.java),
     },
     Wanted {
-        row: "A record that Kafka Connect's code stumbles over is refused with a message that says what is wrong",
+        row: "A record that causes an internal Java exception in Kafka Connect is rejected",
         applies: |found| found.towpath != "none" && JVM_ERRORS.iter().any(|words| found.java.contains(words)),
     },
     Wanted {
@@ -62,7 +62,7 @@ const RECORDS: &[Wanted<OfRecords>] = &[
         applies: |found| is_same_but_for_digits(&found.java, &found.towpath),
     },
     Wanted {
-        row: "Of a record with several faults another one may be named",
+        row: "If a record has several errors, the message may name a different one",
         applies: |found| {
             let is_of_a_field = |text: &str| FIELD_ERRORS.iter().any(|words| text.contains(words));
             is_of_a_field(&found.java) && is_of_a_field(&found.towpath)
