@@ -6,6 +6,7 @@ use crate::args::durations;
 
 const REBALANCE: &str = "Request cannot be completed because a rebalance is expected";
 const ALREADY_EXISTS: &str = "already exists";
+const RUN_REJECTED: &str = " cannot start a run: ";
 const UNKNOWN_CLASS: &str = "Failed to find any class that implements Connector";
 /// Text that appears in rustls' error message when the server's reply is not TLS.
 const NOT_TLS: &str = "InvalidContentType";
@@ -71,7 +72,9 @@ impl ApiError {
     pub(super) fn is_rebalancing(&self) -> bool {
         match self {
             Self::Refused { status, message } => {
-                (*status == 409 && !self.already_exists()) || message.contains(REBALANCE)
+                // A retry of a rejected run would start a second run when the current one ends.
+                let is_final = self.already_exists() || message.contains(RUN_REJECTED);
+                (*status == 409 && !is_final) || message.contains(REBALANCE)
             }
             _ => false,
         }

@@ -66,6 +66,19 @@ fn a_rebalance_that_does_not_end_is_reported_when_the_time_is_over() {
 }
 
 #[test]
+fn a_rejected_run_is_not_retried() {
+    let server = RestServer::golden(&[]);
+    let conflict = r#"{"error_code":409,"message":"Connector src cannot start a run: run 1 is in progress"}"#;
+    server.answer("POST /connectors/src/runs", 409, conflict);
+    let output = Kcctl::for_server(&server).run(&["run", "src"]);
+    output.fails(
+        1,
+        "error: Connector src cannot start a run: run 1 is in progress\n",
+    );
+    assert_eq!(server.changes().len(), 1);
+}
+
+#[test]
 fn a_server_that_never_answers_is_given_up() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let kcctl = Kcctl::at(&format!("http://{}", listener.local_addr().unwrap()));

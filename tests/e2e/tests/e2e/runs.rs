@@ -139,6 +139,8 @@ async fn a_run_survives_its_worker_and_has_an_exit_code_for_each_outcome() {
         .call(Method::POST, "/connectors/lines/runs", None)
         .await;
     assert_eq!(status, 409, "{body}");
+    // kcctl recognizes this error by its text.
+    assert!(body.to_string().contains(" cannot start a run: "), "{body}");
     cluster
         .rest
         .call(Method::PUT, "/connectors/lines/stop", None)
