@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use towpath_state::{Difference, KeyChange};
-use towpath_types::{ConnectorConfig, Revision};
+use towpath_types::{ConnectorConfig, RateLimit, Revision};
 
 use super::super::shown::{HIDDEN, is_secret};
 
@@ -102,13 +102,14 @@ fn shown(key: &str, value: Option<&str>, described: &BTreeMap<String, bool>) -> 
     }
 }
 
-/// Whether the key is known not to be a password. A removed key may no longer be described, so two kinds are recognized
-/// by name: transform and predicate classes, and Kafka client overrides, whose secrets have well-known names.
+/// Whether the key is known not to be a password. A removed key may no longer be described, so some are recognized by
+/// name: rate limits, transform and predicate classes, and Kafka client overrides, whose secrets have well-known names.
 fn is_plain(key: &str, described: &BTreeMap<String, bool>) -> bool {
     let is_known = || {
         let is_in = |prefixes: &[&str]| prefixes.iter().any(|prefix| key.starts_with(prefix));
         is_in(&["producer.override.", "consumer.override.", "admin.override."])
             || (is_in(&["transforms.", "predicates."]) && key.ends_with(".type"))
+            || RateLimit::KEYS.contains(&key)
     };
     described.get(key).copied().unwrap_or_else(is_known)
 }
@@ -193,6 +194,15 @@ mod tests {
                 "consumer.override.max.poll.records: 9 > -",
                 "admin.override.ssl.truststore.certificates: [hidden] > -"
             ]
+        );
+    }
+
+    #[test]
+    fn a_removed_rate_limit_is_shown() {
+        let key = RateLimit::KEYS[0];
+        assert_eq!(
+            changes(&format!(r#"{{"{key}":"9"}}"#), "{}"),
+            [format!("{key}: 9 > -")]
         );
     }
 
