@@ -126,6 +126,11 @@ impl RdKafkaClients {
             },
         ];
         let translated = self.translate(Client::Admin, &[("client.id", "connector-adminclient")], &layers)?;
+        // Validation reports a connector's overrides, and some unprefixed keys also configure the worker.
+        let mut warnings = translated.warnings.clone();
+        warnings
+            .retain(|Warning { key, .. }| key.starts_with("admin.") && !key.starts_with("admin.override."));
+        self.warn_once("", "admin.", &warnings);
         Ok(Admin::new(translated, Arc::clone(&self.admins)))
     }
 

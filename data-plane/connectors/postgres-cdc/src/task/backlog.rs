@@ -10,6 +10,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use towpath_cdc::Metrics;
 use towpath_postgres_wire::{Connection, Error, Lsn, Tuple, quote_literal};
+use tracing::Instrument;
 
 use crate::database::parsed;
 use crate::settings::Settings;
@@ -25,7 +26,7 @@ pub(super) fn watch(settings: Arc<Settings>, metrics: Arc<Metrics>) -> JoinSet<(
     if !settings.common.snapshot.mode.streams {
         return watcher;
     }
-    watcher.spawn(async move {
+    let measure = async move {
         let (mut connection, mut coverage) = (None, Coverage::default());
         loop {
             if let Ok(Err(error)) = timeout(INTERVAL, coverage.check(&mut connection, &settings)).await {
@@ -46,7 +47,8 @@ pub(super) fn watch(settings: Arc<Settings>, metrics: Arc<Metrics>) -> JoinSet<(
             metrics.set_backlog(bytes_after(1), bytes_after(2));
             sleep(INTERVAL).await;
         }
-    });
+    };
+    watcher.spawn(measure.in_current_span());
     watcher
 }
 
