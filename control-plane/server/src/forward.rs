@@ -41,6 +41,9 @@ const ELECTION_GRACE: Duration = Duration::from_secs(2);
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// Keepalive interval and timeout. An unreachable leader is detected within twice this time.
 const KEEPALIVE: Duration = Duration::from_secs(1);
+/// How long a forwarded request waits for a response. The leader's own timeout is shorter. Keepalive is not enough,
+/// because a request that is queued while its connection closes stays queued until the channel is used again.
+const RESPONSE_TIMEOUT: Duration = REQUEST_DEADLINE.saturating_add(LEADER_WAIT_TIMEOUT);
 
 #[derive(Debug, Clone)]
 pub(crate) struct Forward {
@@ -228,10 +231,13 @@ async fn send(mut channel: Channel, mut request: Request<tonic::body::Body>) -> 
         Operation::rpc_client(&path)
     };
     operation.write_to(request.headers_mut());
-    let ready = std::future::poll_fn(|context| channel.poll_ready(context)).await;
-    let sent = match ready {
-        Ok(()) => channel.call(request).await,
-        Err(error) => Err(error),
+    let call = async {
+        std::future::poll_fn(|context| channel.poll_ready(context)).await?;
+        channel.call(request).await
+    };
+    let Ok(sent) = tokio::time::timeout(RESPONSE_TIMEOUT, call).await else {
+        operation.failed("not_answered".to_owned(), "the request timed out".to_owned());
+        return Sent::Lost;
     };
     match sent {
         Ok(mut response) => {
