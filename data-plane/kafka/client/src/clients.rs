@@ -489,4 +489,15 @@ mod tests {
             assert_eq!(own.task_client(client, &owner, &[]).unwrap().warnings, []);
         }
     }
+
+    #[test]
+    fn an_admin_client_warns_only_about_the_workers_admin_keys() {
+        let worker = [("admin.retries", "3"), ("metrics.num.samples", "3")];
+        let clients = RdKafkaClients::new(Arc::new(worker.into_iter().collect()));
+        let overrides = [("metrics.recording.level", "DEBUG")].into_iter().collect();
+        clients.admin(&overrides).unwrap();
+        let warned = clients.warned.lock().unwrap();
+        let keys: Vec<_> = warned.values().flatten().map(|warning| &warning.key).collect();
+        assert_eq!(keys, ["admin.retries"]);
+    }
 }
