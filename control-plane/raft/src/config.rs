@@ -38,13 +38,14 @@ impl RaftConfig {
 /// votes.
 #[derive(Debug, Clone)]
 pub struct Timing {
-    /// The heartbeat interval. Also the timeout for one message to another node, including its `fdatasync`.
+    /// The heartbeat interval. Also the timeout for a heartbeat, which may wait for an `fdatasync` on the other node.
     pub heartbeat: Duration,
     /// The election timeout: how long followers wait for the leader before they elect another. A leader stops acting as
     /// one after this long without a response from a majority. It spans several heartbeats, so that a late one does not
     /// start an election.
     pub election_timeout: Duration,
-    /// Timeout for sending one snapshot chunk. For the last chunk, it includes installing the snapshot.
+    /// Timeout for sending one snapshot chunk or one message with log entries. For the last chunk, it includes
+    /// installing the snapshot.
     pub snapshot_part: Duration,
     /// How long a proposal or a linearizable read may wait for a majority.
     pub quorum: Duration,

@@ -22,6 +22,7 @@ mod log_store;
 mod machine;
 mod members;
 mod memory;
+mod network;
 mod node;
 mod opening;
 mod origins;

@@ -23,9 +23,10 @@ use crate::error_mapper::ErrorMapper;
 use crate::lead::LeaderLease;
 use crate::log_store::LogStore;
 use crate::machine::{Applied, Machine};
+use crate::network::Network;
 use crate::opening::{OpenError, open_disk};
 use crate::peer_disks::PeerDisks;
-use crate::peers::{Peer, Peers};
+use crate::peers::Peer;
 use crate::proposals::{self, MAX_PENDING, MAX_PENDING_KIB, Proposal, Reply};
 use crate::reachability::Reachability;
 use crate::service::PeerService;
@@ -96,13 +97,16 @@ impl RaftStore {
         let peer_disks = Arc::new(peer_disks);
         let applied = machine.applied();
         let node = config.node;
-        let peers = Peers(peer_disks.clone());
+        let network = Network {
+            peer_disks: peer_disks.clone(),
+            transfer_timeout: config.timing.snapshot_part,
+        };
         let mut log = LogStore::new(disk);
         let log_state = log
             .get_log_state()
             .await
             .map_err(|error| OpenError::Start(error.to_string()))?;
-        let raft = Raft::new(node.get(), settings, peers, log, machine).await;
+        let raft = Raft::new(node.get(), settings, network, log, machine).await;
         let raft = raft.map_err(|fatal| OpenError::Start(fatal.to_string()))?;
         let mut store = Self::start(&config, raft, peer_disks, applied, closed);
         store.inherited = log_state.last_log_id.map(|last| last.index);

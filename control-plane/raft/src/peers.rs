@@ -7,7 +7,6 @@ use std::time::Duration;
 use openraft::error::{
     Infallible, InstallSnapshotError, NetworkError, RPCError, RaftError, RemoteError, Unreachable,
 };
-use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse,
     VoteRequest, VoteResponse,
@@ -32,20 +31,6 @@ pub(crate) const FORMAT_VERSION: u32 = 1;
 /// one entry.
 pub(crate) const MESSAGE_BYTES: usize = 2 * UNDIVIDED_BYTES;
 
-/// Delay before retrying an unreachable node.
-const RETRY_UNREACHABLE: Duration = Duration::from_millis(200);
-
-#[derive(Debug)]
-pub(crate) struct Peers(pub(crate) Arc<PeerDisks>);
-
-impl RaftNetworkFactory<TypeConfig> for Peers {
-    type Network = Peer;
-
-    async fn new_client(&mut self, target: u64, node: &Member) -> Peer {
-        Peer::new(target, node, self.0.clone())
-    }
-}
-
 /// A client for one peer.
 #[derive(Debug)]
 pub(crate) struct Peer {
@@ -56,6 +41,7 @@ pub(crate) struct Peer {
 }
 
 pub(crate) type PeerError<E> = RPCError<u64, Member, E>;
+pub(crate) type AppendResult = Result<AppendEntriesResponse<u64>, PeerError<RaftError<u64>>>;
 
 impl Peer {
     pub(crate) fn new(target: u64, node: &Member, peer_disks: Arc<PeerDisks>) -> Self {
@@ -75,6 +61,39 @@ impl Peer {
                 .max_encoding_message_size(MESSAGE_BYTES)),
             Err(error) => Err(Unreachable::new(error).into()),
         }
+    }
+
+    pub(crate) async fn append_entries(
+        &self,
+        rpc: &AppendEntriesRequest<TypeConfig>,
+        timeout: Duration,
+    ) -> AppendResult {
+        let request = self.leader_request(rpc, timeout);
+        let answer = self.client()?.append_entries(request).await;
+        self.answer(answer).await
+    }
+
+    pub(crate) async fn install_snapshot(
+        &self,
+        mut rpc: InstallSnapshotRequest<TypeConfig>,
+        timeout: Duration,
+    ) -> Result<InstallSnapshotResponse<u64>, PeerError<RaftError<u64, InstallSnapshotError>>> {
+        // Send the data as an attachment: JSON encodes bytes as an array of numbers, which is four times as long.
+        let part = std::mem::take(&mut rpc.data);
+        let mut request = self.leader_request(&rpc, timeout);
+        request.get_mut().attachment = part;
+        let answer = self.client()?.install_snapshot(request).await;
+        self.answer(answer).await
+    }
+
+    pub(crate) async fn vote(
+        &self,
+        rpc: &VoteRequest<u64>,
+        timeout: Duration,
+    ) -> Result<VoteResponse<u64>, PeerError<RaftError<u64>>> {
+        let request = self.request(rpc, timeout);
+        let answer = self.client()?.vote(request).await;
+        self.answer(answer).await
     }
 
     /// Announces a leadership transfer. The response only confirms receipt.
@@ -214,45 +233,6 @@ fn to_peer_error<E: std::error::Error>(status: &Status) -> PeerError<E> {
         | Code::AlreadyExists
         | Code::PermissionDenied => Unreachable::new(status).into(),
         _ => NetworkError::new(status).into(),
-    }
-}
-
-impl RaftNetwork<TypeConfig> for Peer {
-    async fn append_entries(
-        &mut self,
-        rpc: AppendEntriesRequest<TypeConfig>,
-        option: RPCOption,
-    ) -> Result<AppendEntriesResponse<u64>, PeerError<RaftError<u64>>> {
-        let request = self.leader_request(&rpc, option.hard_ttl());
-        let answer = self.client()?.append_entries(request).await;
-        self.answer(answer).await
-    }
-
-    async fn install_snapshot(
-        &mut self,
-        mut rpc: InstallSnapshotRequest<TypeConfig>,
-        option: RPCOption,
-    ) -> Result<InstallSnapshotResponse<u64>, PeerError<RaftError<u64, InstallSnapshotError>>> {
-        // Send the data as an attachment: JSON encodes bytes as an array of numbers, which is four times as long.
-        let part = std::mem::take(&mut rpc.data);
-        let mut request = self.leader_request(&rpc, option.hard_ttl());
-        request.get_mut().attachment = part;
-        let answer = self.client()?.install_snapshot(request).await;
-        self.answer(answer).await
-    }
-
-    async fn vote(
-        &mut self,
-        rpc: VoteRequest<u64>,
-        option: RPCOption,
-    ) -> Result<VoteResponse<u64>, PeerError<RaftError<u64>>> {
-        let request = self.request(&rpc, option.hard_ttl());
-        let answer = self.client()?.vote(request).await;
-        self.answer(answer).await
-    }
-
-    fn backoff(&self) -> Backoff {
-        Backoff::new(std::iter::repeat(RETRY_UNREACHABLE))
     }
 }
 

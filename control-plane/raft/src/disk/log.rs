@@ -5,8 +5,8 @@ use crate::types::{Entry, LogId, Vote};
 
 const WHAT: &str = "the log";
 
-/// Soft limit on the bytes read for one message to a follower; the last entry may exceed it. A message must arrive and
-/// be durable within a heartbeat, or it is resent.
+/// Soft limit on the bytes read for one message to a follower; the last entry may exceed it. Heartbeats queue behind
+/// a message, so it should arrive well within the election timeout.
 const READ_BYTES: usize = 256 * 1024;
 
 impl Disk {

@@ -19,6 +19,8 @@ mod restoring;
 #[cfg(test)]
 mod single;
 #[cfg(test)]
+mod slow_link;
+#[cfg(test)]
 mod support;
 #[cfg(test)]
 mod versions;
