@@ -18,8 +18,15 @@ impl Connectors for GrpcApi {
     async fn create(&self, request: Request<v1::CreateConnectorRequest>) -> GrpcResult<v1::Connector> {
         let app = self.app_for(&request)?;
         let request = request.into_inner();
+        let initial_state = v1::TargetState::try_from(request.initial_state).map_err(|_unknown| {
+            Status::invalid_argument(format!(
+                "`initial_state` has the unknown value {}: use TARGET_STATE_RUNNING, TARGET_STATE_PAUSED or \
+                 TARGET_STATE_STOPPED",
+                request.initial_state
+            ))
+        })?;
         let new = NewConnector {
-            initial_state: request.initial_state().into(),
+            initial_state: initial_state.into(),
             name: request.name,
             config: request.config.unwrap_or_default().into(),
         };

@@ -202,3 +202,19 @@ async fn grpc_errors_do_not_refer_to_the_rest_api() {
     }
     cluster.stop().await;
 }
+
+#[tokio::test]
+async fn an_unknown_initial_state_creates_no_connector() {
+    let (cluster, _worker) = Cluster::with_worker().await;
+    let mut client = ConnectorsClient::new(channel(&cluster).await);
+    let request = v1::CreateConnectorRequest {
+        name: "c".to_owned(),
+        config: config(&[("connector.class", "FileStreamSource"), ("topic", "t")]),
+        initial_state: 9,
+    };
+    let error = client.create(request).await.unwrap_err();
+    assert_eq!(error.code(), Code::InvalidArgument);
+    assert!(error.message().contains("`initial_state`"), "{error}");
+    assert_eq!(cluster.get("/connectors").await.text, "[]");
+    cluster.stop().await;
+}
