@@ -94,7 +94,9 @@ impl TopicCreation {
             let cause = client_error(error);
             let what = format!(
                 "Task failed to create new topic {topic}. Ensure that the task is authorized to create topics or that \
-                 the topic exists and restart the task"
+                 the topic exists and restart the task. The request had `{PREFIX}{name}.partitions={}` and \
+                 `{PREFIX}{name}.replication.factor={}`",
+                new.partitions, new.replication_factor, name = group.name
             );
             ConnectorError::new(cause.kind(), what).with_source(cause)
         })?;
