@@ -58,10 +58,17 @@ impl RaftNetwork<TypeConfig> for Link {
         let Some(last) = rpc.entries.last().map(|entry| entry.log_id) else {
             return self.peer.append_entries(&rpc, option.hard_ttl()).await;
         };
+        // The node may have recovered since an earlier failure, so send again instead of backing off.
+        self.transfer
+            .take_if(|transfer| matches!(transfer.result, Some(Err(_))));
         let result = match &mut self.transfer {
             Some(transfer) if transfer.is_repeated_by(&rpc) => {
                 if transfer.wait().now_or_never().is_none() {
-                    return transfer.keep_alive(&self.peer, &rpc, &option).await;
+                    let response = transfer.keep_alive(&self.peer, &rpc, &option).await?;
+                    if response.is_conflict() {
+                        self.transfer = None;
+                    }
+                    return Ok(response);
                 }
                 // openraft renews the leader's lease from the start of this call, so it must not get a response
                 // that the follower sent earlier. A heartbeat confirms the late response instead.
@@ -158,7 +165,8 @@ impl Transfer {
             .expect("a transfer is dropped once its result is taken")
     }
 
-    /// Sends a heartbeat, so that a long transfer does not cause an election, and waits as long as this call may.
+    /// Sends a heartbeat, and waits for the transfer as long as this call may. The heartbeat shares the transfer's
+    /// connection, so a link that is saturated for a whole election timeout can still cause an election.
     async fn keep_alive(&mut self, peer: &Peer, rpc: &Append, option: &RPCOption) -> AppendResult {
         let deadline = Instant::now() + option.soft_ttl();
         let response = heartbeat(peer, rpc, self.previous, option).await;
