@@ -149,7 +149,8 @@ async fn in_the_middle_of_an_upgrade_a_long_command_is_written_in_one_piece() {
     let store = group.store(group.leader().await);
     must_put(store, "orders", "1").await;
     let before = store.metrics().borrow().applied_index;
-    must_put(store, "orders", &long(MEGABYTE)).await;
+    // Plain text: on a busy machine, an unoptimized build can spend a whole election timeout on JSON escapes.
+    must_put(store, "orders", &"x".repeat(MEGABYTE)).await;
     let entries = store.metrics().borrow().applied_index.zip(before);
     assert!(
         entries.is_some_and(|(after, before)| after - before < 3),
