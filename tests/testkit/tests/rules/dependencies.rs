@@ -80,6 +80,7 @@ fn plugins_know_connect_only(workspace: &Workspace) -> Vec<String> {
         let is_allowed = |used: &Package| {
             ["towpath-connect", "towpath-clock"].contains(&used.name.as_str())
                 || used.is_in("data-plane/support")
+                || used.is_in(&package.folder)
                 || (kind == "converter" && used.name == SCHEMA_REGISTRY)
                 || borrows_a_format(package, &used.name)
         };

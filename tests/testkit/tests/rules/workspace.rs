@@ -9,7 +9,7 @@ use towpath_testkit::repository_root;
 /// The library that the converters share. It is in their folder, but is not a plugin.
 pub(crate) const SCHEMA_REGISTRY: &str = "towpath-schema-registry";
 
-/// Every package by its folder (`data-plane/kafka/client`), and every crate's dependencies by name.
+/// Every package by its folder (`data-plane/kafka`), and every crate's dependencies by name.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Workspace {
     pub(crate) packages: Vec<Package>,
@@ -37,6 +37,11 @@ impl Package {
             .is_some_and(|rest| rest.starts_with('/'))
     }
 
+    /// The folder that contains this package's folder.
+    pub(crate) fn parent(&self) -> &str {
+        self.folder.rsplit_once('/').map_or("", |(parent, _)| parent)
+    }
+
     /// `connector` or `converter`, if the package is an optional plugin of the worker.
     pub(crate) fn optional_plugin(&self) -> Option<&'static str> {
         if self.name == SCHEMA_REGISTRY {
@@ -46,7 +51,7 @@ impl Package {
             ("data-plane/connectors", "connector"),
             ("data-plane/converters", "converter"),
         ];
-        let found = folders.into_iter().find(|(folder, _)| self.is_in(folder));
+        let found = folders.into_iter().find(|(folder, _)| self.parent() == *folder);
         found.map(|(_, kind)| kind)
     }
 }

@@ -9,8 +9,8 @@ type Example = (&'static str, &'static str, &'static [&'static str]);
 
 /// A workspace that follows all rules. Each test adds or replaces one package.
 const GOOD: [Example; 13] = [
-    ("towpath-types", "proto/types", &["serde"]),
-    ("towpath-wire", "proto/wire", &["towpath-types", "tonic"]),
+    ("towpath-types", "proto/rust/types", &["serde"]),
+    ("towpath-wire", "proto/rust/wire", &["towpath-types", "tonic"]),
     ("towpath-raft", "control-plane/raft", &["openraft", "sled"]),
     (
         "towpath-server",
@@ -20,7 +20,7 @@ const GOOD: [Example; 13] = [
     ("towpath-connect", "data-plane/connect", &["bytes"]),
     (
         "towpath-kafka",
-        "data-plane/kafka/client",
+        "data-plane/kafka",
         &["towpath-connect", "rdkafka"],
     ),
     ("towpath-file", "data-plane/connectors/file", &["towpath-connect"]),
@@ -146,7 +146,7 @@ fn a_heavy_crate_in_another_hand_is_found() {
 fn a_connector_that_is_linked_outside_the_worker_is_found() {
     let kafka = (
         "towpath-kafka",
-        "data-plane/kafka/client",
+        "data-plane/kafka",
         &["towpath-avro", "towpath-file"][..],
     );
     assert_broken(
@@ -197,6 +197,6 @@ fn a_client_that_knows_the_server_is_found() {
 
 #[test]
 fn a_crate_that_is_called_nothing_is_found() {
-    let nothing = ("towpath-util", "proto/types2", &[][..]);
+    let nothing = ("towpath-util", "proto/rust/types2", &[][..]);
     assert_broken(&workspace(&[nothing]), &["D7: a crate is called towpath-util"]);
 }

@@ -71,7 +71,7 @@ fn every_metric_of_towpath_is_listed() {
     let sources = sources(&[
         "control-plane/server/src",
         "data-plane/worker/src",
-        "proto/shared/telemetry/src",
+        "proto/rust/telemetry/src",
     ]);
     for source in sources.iter().filter(|source| source.contains("dyn Samples")) {
         for prefix in ["towpath_", "process_", "jvm_"] {

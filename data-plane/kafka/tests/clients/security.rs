@@ -286,7 +286,7 @@ async fn a_connectors_own_certificate_is_shown_and_not_the_workers() {
         ("ssl.keystore.password", "secret"),
     ];
     // The broker does not trust this certificate's issuer.
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../support/key-stores/stores");
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../support/key-stores/stores");
     let text = |file: &str| std::fs::read_to_string(format!("{folder}/{file}")).unwrap();
     let (own_key, own_chain) = (text("client.key"), text("client.pem"));
     let own = [

@@ -136,7 +136,7 @@ mod tests {
     fn the_key_store_password_of_tasks_may_be_left_to_connectors() {
         let store = concat!(
             env!("CARGO_MANIFEST_DIR"),
-            "/../../support/key-stores/stores/client.p12"
+            "/../support/key-stores/stores/client.p12"
         );
         let settings = [("security.protocol", "SSL"), ("ssl.keystore.location", store)];
         assert_eq!(refusal("producer.", &settings), None);

@@ -273,7 +273,7 @@ fn the_name_of_the_broker_is_checked_unless_that_is_switched_off() {
 /// Returns the path of a test store in the `key-stores` crate.
 fn store(name: &str) -> String {
     format!(
-        "{}/../../support/key-stores/stores/{name}",
+        "{}/../support/key-stores/stores/{name}",
         env!("CARGO_MANIFEST_DIR")
     )
 }
