@@ -21,7 +21,7 @@ breaking:
   use:
     - PACKAGE
   except:
-    # The released files have no language options. The test of docs/grpc.md depends on today's values.
+    # The released files have no language options. The test of docs/develop/grpc.md depends on today's values.
     - FILE_SAME_GO_PACKAGE
     - FILE_SAME_JAVA_MULTIPLE_FILES
     - FILE_SAME_JAVA_OUTER_CLASSNAME

@@ -1,5 +1,5 @@
 # syntax=docker/dockerfile:1
-# All of Towpath's programs in one image; see docs/installing.md. From the root of the repository:
+# All of Towpath's programs in one image; see docs/start/installing.md. From the root of the repository:
 #   docker build -f deploy/docker/Dockerfile -t towpath .
 
 FROM rust:1.95-bookworm AS build

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Starts a worker from the files and variables that Strimzi's operator gives a KafkaConnect or KafkaMirrorMaker2 pod.
-# The operator calls /opt/kafka/kafka_connect_run.sh. See docs/strimzi.md.
+# The operator calls /opt/kafka/kafka_connect_run.sh. See docs/migrate/strimzi.md.
 set -euo pipefail
 
 mounted=$(dirname "${BASH_SOURCE[0]}")/custom-config

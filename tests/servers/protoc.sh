@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# protoc with its Go and Java plugins, for the examples of docs/grpc.md. No server: nothing is started.
+# protoc with its Go and Java plugins, for the examples of docs/develop/grpc.md. No server: nothing is started.
 
 about="protoc and its Go and Java plugins; fetched, not started"
 

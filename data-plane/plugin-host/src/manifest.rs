@@ -64,7 +64,7 @@ fn add_folder(folder: &Path, manifest: &[u8], hosted: &mut Hosted) {
 mod tests {
     #[test]
     fn the_manual_shows_the_example_as_it_is() {
-        let manual = include_str!("../../../docs/plugin-protocol.md");
+        let manual = include_str!("../../../docs/develop/plugin-protocol.md");
         let example = include_str!("../examples/python/counter.py");
         assert!(manual.contains(&format!("```python\n{example}```")));
     }

@@ -1,4 +1,4 @@
-//! The intentional differences from Kafka Connect. Each matches a row of `docs/differences.md`, which gives the reason;
+//! The intentional differences from Kafka Connect. Each matches a row of `docs/migrate/differences.md`, which gives the reason;
 //! a test enforces this.
 
 use serde_json::Value as Json;
@@ -176,7 +176,7 @@ mod tests {
 
     #[test]
     fn every_wanted_difference_stands_in_the_manual() {
-        let manual = std::fs::read_to_string(repository_root().join("docs/differences.md")).unwrap();
+        let manual = std::fs::read_to_string(repository_root().join("docs/migrate/differences.md")).unwrap();
         let rows = ANSWERS
             .iter()
             .map(|wanted| wanted.row)
@@ -185,6 +185,9 @@ mod tests {
         let missing: Vec<&str> = rows
             .filter(|row| !manual.contains(&format!("\n| {row}")))
             .collect();
-        assert!(missing.is_empty(), "not in docs/differences.md: {missing:?}");
+        assert!(
+            missing.is_empty(),
+            "not in docs/migrate/differences.md: {missing:?}"
+        );
     }
 }

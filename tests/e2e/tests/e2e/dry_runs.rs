@@ -34,7 +34,7 @@ fn check(test: impl AsRef<[u8]>, code: i32, expected: &[&str]) {
 }
 
 fn example() -> String {
-    let page = std::fs::read_to_string(repository_root().join("docs/testing-transforms.md")).unwrap();
+    let page = std::fs::read_to_string(repository_root().join("docs/data/testing-transforms.md")).unwrap();
     page.split("```").nth(1).unwrap().replacen("yaml\n", "", 1)
 }
 

@@ -141,7 +141,7 @@ async fn a_renewed_certificate_keeps_its_hosts() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_ten_commands_of_the_manual_make_a_guarded_cluster() {
     let shell = Shell::new().await;
-    let page = std::fs::read_to_string(repository_root().join("docs/security.md")).unwrap();
+    let page = std::fs::read_to_string(repository_root().join("docs/operate/security.md")).unwrap();
     let commands = page.split("```").nth(1).unwrap().strip_prefix("sh").unwrap();
     assert_eq!(commands.split("\n\n").count(), 10);
     // Only the ports and the broker address differ from the manual.

@@ -10,7 +10,7 @@ use crate::version::{Feature, Version, require};
 const MIGRATING: Feature = Feature {
     what: "Moving single connectors",
     since: Version::new(3, 6),
-    hint: Some("move all connectors at once, as docs/migrating.md describes"),
+    hint: Some("move all connectors at once, as docs/migrate/migrating.md describes"),
 };
 
 pub(super) struct Sides<'a> {

@@ -204,7 +204,7 @@ fn a_task_spawned_below_an_operation_keeps_its_unit() {
     }
 }
 
-/// Checks the advice in `docs/traces.md`.
+/// Checks the advice in `docs/operate/traces.md`.
 #[test]
 fn a_task_with_its_own_error_span_keeps_its_unit_below_a_hidden_span() {
     let (log, _) = run_exporting("warn", 0.0, || {

@@ -1,4 +1,4 @@
-//! Runs the commands of `docs/grpc.md`: generates stubs for Python, Go and Java, and runs the two examples.
+//! Runs the commands of `docs/develop/grpc.md`: generates stubs for Python, Go and Java, and runs the two examples.
 
 use super::*;
 
@@ -45,7 +45,7 @@ async fn the_examples_of_the_grpc_guide_run_with_tls_and_a_token() {
     );
     shell.until(&format!("{plugins} | grep FileStreamSource")).await;
 
-    let page = std::fs::read_to_string(repository_root().join("docs/grpc.md")).unwrap();
+    let page = std::fs::read_to_string(repository_root().join("docs/develop/grpc.md")).unwrap();
     let script: String = blocks(&page, "sh").collect();
     let printed = run_with_generators(&shell, &script.replace("127.0.0.1:7083", &address));
 
