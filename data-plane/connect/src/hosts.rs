@@ -159,7 +159,6 @@ fn is_name(host: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use proptest::test_runner::RngSeed;
 
     use super::AllowedHosts;
 
@@ -205,8 +204,6 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(20), ..ProptestConfig::default() })]
-
         #[test]
         fn no_list_allows_a_name_that_it_does_not_mention(list in r"[a*.:,/01\[\] é]{0,12}") {
             prop_assert!(!list.parse::<AllowedHosts>().is_ok_and(|list| list.contains("x.org", 1)));

@@ -1,7 +1,6 @@
 //! Tests of secret masking. The list of secrets is global, so each test uses its own values.
 
 use proptest::prelude::*;
-use proptest::test_runner::RngSeed;
 
 use super::*;
 
@@ -89,8 +88,6 @@ fn only_placeholders_with_a_provider_are_references() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(20), ..ProptestConfig::default() })]
-
     #[test]
     fn a_derived_value_loses_its_secret_and_resolves_to_the_same(
         secret in r#"[aé"\\:@=]{12,16}"#,

@@ -84,12 +84,11 @@ fn interval(text: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use proptest::test_runner::RngSeed;
 
     use super::translate;
 
     proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(21), ..ProptestConfig::with_cases(32) })]
+        #![proptest_config(ProptestConfig::with_cases(32))]
 
         #[test]
         fn an_interval_matches_exactly_its_numbers(low in 0..120_u32, high in 120..1200_u32, is_padded: bool) {

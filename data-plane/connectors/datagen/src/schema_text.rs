@@ -58,11 +58,8 @@ fn blank_comment(text: &mut [u8], end: &[u8]) -> usize {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use proptest::test_runner::RngSeed;
 
     proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(21), ..ProptestConfig::default() })]
-
         #[test]
         fn comments_are_skipped_and_strings_are_kept(text in r#"[a/*"\\é]{0,12}"#, comment in r#"[a/"\\é]{0,8}"#) {
             let json = serde_json::json!(text);

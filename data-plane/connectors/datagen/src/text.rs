@@ -118,10 +118,9 @@ impl Text {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use proptest::test_runner::RngSeed;
 
     proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(21), ..ProptestConfig::with_cases(64) })]
+        #![proptest_config(ProptestConfig::with_cases(64))]
 
         #[test]
         fn text_matches_its_pattern(pattern in r"((a|é|\.|\\d|\[\^b-y\]|\(x\|yz\))(\*|\+|\?|\{2,4\})?){0,5}", seed: u64) {

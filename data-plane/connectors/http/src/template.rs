@@ -135,7 +135,6 @@ pub(crate) fn plain(value: &Value) -> Option<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use proptest::test_runner::RngSeed;
 
     use super::{ConnectRecord, UrlTemplate, Value};
 
@@ -145,8 +144,6 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(21), ..ProptestConfig::default() })]
-
         #[test]
         fn a_key_stays_one_segment_and_one_parameter(key in r"[./\\?#&=%2e@+ é\n${}]{0,6}|\.\.?") {
             let mut record = ConnectRecord::of_value("t".into(), None, Value::Null);

@@ -91,13 +91,10 @@ impl fmt::Display for Stamp {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use proptest::test_runner::RngSeed;
 
     use super::{Content, Stamp};
 
     proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
-
         #[test]
         fn a_stamp_is_read_back_unless_its_form_is_unknown(
             (batch_end, last_offset, count, bytes, first_checksum, checksum) in any::<(i64, i64, u64, u64, u32, u32)>(),

@@ -201,7 +201,6 @@ pub fn parse_offset(text: &str) -> Option<i32> {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use proptest::test_runner::RngSeed;
 
     use super::*;
     use crate::moment::Civil;
@@ -317,8 +316,6 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
-
         #[test]
         fn every_spelling_of_an_offset_is_the_same_zone(prefix in "(UTC|GMT|UT)?", hours in -18_i64..=18) {
             for offset in [format!("{hours:+}"), format!("{hours:+03}"), format!("{hours:+03}00"), format!("{hours:+03}:00")] {

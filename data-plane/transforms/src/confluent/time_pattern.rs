@@ -81,13 +81,10 @@ fn section(chars: &mut Chars<'_>) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use proptest::test_runner::RngSeed;
 
     use super::TimePattern;
 
     proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(28), ..ProptestConfig::default() })]
-
         #[test]
         fn an_optional_suffix_does_not_change_a_date(suffix in r"[\[\]'xZHm:é]{0,12}") {
             if let Ok(pattern) = TimePattern::new(&format!("uuuu-MM-dd[{suffix}")) {

@@ -107,7 +107,6 @@ fn specifier(letter: char, count: usize) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use proptest::test_runner::RngSeed;
 
     use towpath_java_time::zone::UTC;
 
@@ -129,8 +128,6 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
-
         #[test]
         fn quoted_text_stays_as_it_is(text in "[a-zA-Z%][a-zA-Z%'/é-]{0,12}") {
             let format = PathFormat::parse(&format!("'{}'YYYY", text.replace('\'', "''"))).unwrap();

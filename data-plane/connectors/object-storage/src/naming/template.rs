@@ -148,7 +148,6 @@ fn parse(mut template: &str) -> Option<Vec<Piece>> {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use proptest::test_runner::RngSeed;
 
     const PIECES: [&str; 5] = [
         "{{topic}}",
@@ -159,8 +158,6 @@ mod tests {
     ];
 
     proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
-
         #[test]
         fn only_templates_that_identify_a_record_are_accepted(pieces in prop::sample::subsequence(&PIECES, 0..=5).prop_shuffle()) {
             let is_complete = PIECES[..3].iter().all(|piece| pieces.contains(piece));

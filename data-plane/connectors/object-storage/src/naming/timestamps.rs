@@ -126,7 +126,6 @@ fn number_below(digits: &str, limit: i32) -> Option<i32> {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use proptest::test_runner::RngSeed;
 
     use super::*;
 
@@ -164,8 +163,6 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
-
         #[test]
         fn a_time_is_read_back_in_every_form(millis in 0..4_000_000_000_000_i64, hours in -12..=12) {
             let zone = chrono::FixedOffset::east_opt(hours * 3600).unwrap();

@@ -2,7 +2,6 @@
 
 use chrono::Timelike as _;
 use proptest::prelude::*;
-use proptest::test_runner::RngSeed;
 
 use super::*;
 
@@ -122,7 +121,7 @@ const ZONES: [Tz; 4] = [
 ];
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 64, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
     fn any_text_is_rejected_or_has_a_next_time(text in "([0-9*]{1,2}([-/,][0-9a-z]{1,2})? ){4,5}[0-7*]") {

@@ -5,7 +5,6 @@ use std::sync::LazyLock;
 use bytes::Bytes;
 use proptest::prelude::*;
 use proptest::sample::Index;
-use proptest::test_runner::RngSeed;
 use towpath_connect::Value;
 use towpath_connect::data::{java_text, validate};
 use towpath_mysql_types::{Converter, ValueError};
@@ -239,7 +238,7 @@ fn edits() -> impl Strategy<Value = Vec<(Index, u8, u8)>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 3000, rng_seed: RngSeed::Fixed(33), failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(3000))]
 
     #[test]
     fn any_cell_gives_an_error_or_a_value_that_fits_the_schema(other in any::<Index>(), edits in edits()) {

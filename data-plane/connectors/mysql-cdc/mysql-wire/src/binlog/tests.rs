@@ -5,7 +5,6 @@ use std::io::Write;
 use bytes::BufMut;
 use flate2::write::ZlibEncoder;
 use proptest::prelude::*;
-use proptest::test_runner::RngSeed;
 
 use super::*;
 use crate::{Error, Flavor};
@@ -300,7 +299,7 @@ fn exhaust(input: &[Vec<u8>]) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(33), cases: 3000, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(3000))]
 
     #[test]
     fn any_bytes_never_panic(

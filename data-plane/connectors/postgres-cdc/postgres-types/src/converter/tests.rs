@@ -2,7 +2,6 @@
 
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
-use proptest::test_runner::RngSeed;
 use towpath_cdc::Release;
 use towpath_cdc::modes::{BinaryMode, DecimalMode, FailureMode, TimeMode, ValueModes};
 use towpath_connect::data::validate;
@@ -87,7 +86,7 @@ fn converter(name: &str, decimal: DecimalMode) -> Converter {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 3000, rng_seed: RngSeed::Fixed(32), failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(3000))]
 
     #[test]
     fn any_cell_gives_an_error_or_a_value_that_fits_the_schema(

@@ -3,7 +3,6 @@
 use bytes::BufMut;
 use proptest::collection::vec;
 use proptest::prelude::*;
-use proptest::test_runner::RngSeed;
 
 use super::*;
 use crate::{Cell, Received};
@@ -224,7 +223,7 @@ fn check_bounded(bytes: &Bytes) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(32), cases: 400, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(400))]
 
     #[test]
     fn a_message_decodes_to_itself_and_fails_if_shortened_or_extended(message in messages()) {
