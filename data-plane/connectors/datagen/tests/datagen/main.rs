@@ -1,6 +1,6 @@
 //! The test data source, driven through the plugin traits.
 
-#[cfg(test)]
+#![cfg(test)]
+
 mod schemas;
-#[cfg(test)]
 mod source;

@@ -1,12 +1,10 @@
 //! Tests both connectors through the plugin traits, on real files.
 
-#[cfg(test)]
+#![cfg(test)]
+
 mod conformance;
-#[cfg(test)]
 mod rotation;
-#[cfg(test)]
 mod sink;
-#[cfg(test)]
 mod source;
 
 use std::sync::Arc;

@@ -1,4 +1,5 @@
 //! Integration tests for the converters against a real schema registry.
 
-#[cfg(test)]
+#![cfg(test)]
+
 mod messages;

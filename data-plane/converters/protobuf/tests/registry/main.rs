@@ -1,4 +1,5 @@
 //! Integration tests for the converter against a real schema registry.
 
-#[cfg(test)]
+#![cfg(test)]
+
 mod messages;

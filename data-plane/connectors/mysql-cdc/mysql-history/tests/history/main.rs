@@ -1,10 +1,8 @@
 //! Tests the schema history through files, and against real servers.
 
-#[cfg(test)]
+#![cfg(test)]
+
 mod format;
-#[cfg(test)]
 mod ordering;
-#[cfg(test)]
 mod server;
-#[cfg(test)]
 mod support;

@@ -1,10 +1,8 @@
 //! Tests the descriptions and values of columns against a real server.
 
-#[cfg(test)]
+#![cfg(test)]
+
 mod catalog;
-#[cfg(test)]
 mod database;
-#[cfg(test)]
 mod random;
-#[cfg(test)]
 mod recorded;

@@ -1,12 +1,9 @@
 //! Tests the client against real servers, and against scripted ones for what a real server does not do on request.
 
-#[cfg(test)]
+#![cfg(test)]
+
 mod database;
-#[cfg(test)]
 mod logins;
-#[cfg(test)]
 mod queries;
-#[cfg(test)]
 mod replication;
-#[cfg(test)]
 mod scripted;
