@@ -27,12 +27,7 @@ async fn a_launcher_runs_towpath_but_never_itself() {
         folder.path().join("towpath-worker"),
         folder.path().join("towpath"),
     );
-    // Cargo builds launchers only with the feature `programs`, which tests do not enable. They have no dependencies.
-    let built = Command::new("rustc")
-        .args(["--edition=2024", "src/programs/worker.rs", "-o"])
-        .arg(&launcher)
-        .status();
-    assert!(built.await.unwrap().success());
+    std::fs::copy(env!("CARGO_BIN_EXE_towpath-worker"), &launcher).unwrap();
     assert_fails(&launcher, "needs the program `towpath` in the same folder").await;
 
     std::fs::copy(&launcher, &towpath).unwrap();

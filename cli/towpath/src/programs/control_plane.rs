@@ -1,4 +1,4 @@
-//! `towpath-control-plane`, for `cargo install`.
+//! The launcher `towpath-control-plane`.
 
 mod launcher;
 

@@ -1,4 +1,4 @@
-//! `towpath-worker`, for `cargo install`.
+//! The launcher `towpath-worker`.
 
 mod launcher;
 

@@ -118,7 +118,9 @@ fn heavy_crates_have_owners(workspace: &Workspace) -> Vec<String> {
                 ));
             }
         }
-        if package.binaries.is_empty() && package.dependencies.contains("clap") {
+        // The program `towpath` calls these two with its command line.
+        let is_program = ["towpath-server", "towpath-worker"].contains(&package.name.as_str());
+        if !is_program && package.binaries.is_empty() && package.dependencies.contains("clap") {
             broken.push(format!("D4: {} depends on clap, but has no binary", package.name));
         }
     }

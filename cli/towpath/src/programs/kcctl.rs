@@ -1,7 +1,0 @@
-//! `kcctl`, for `cargo install`.
-
-use std::process::ExitCode;
-
-fn main() -> ExitCode {
-    towpath_kcctl::run()
-}
