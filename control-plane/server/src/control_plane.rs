@@ -24,7 +24,7 @@ use self::ports::{Ports, Routes};
 use self::services::{grpc_services, report_replication, report_serving};
 use crate::app::Node;
 use crate::config::{Config, check_election_timeout, checked_lease};
-use crate::forward::{self, Forward};
+use crate::forward::Forward;
 use crate::metrics::{MeteredStore, Metrics};
 use crate::scheduler::Scheduler;
 use crate::sessions::{NoProbe, TcpPorts, WorkerPorts};
@@ -87,7 +87,9 @@ impl ControlPlane {
             worker_ports(&config),
             stop.clone(),
         )?;
-        scheduler.directory().tenants.read_from(&ports.guard);
+        if let Some(source) = ports.guard.tenant_source() {
+            scheduler.directory().tenants.read_from(source);
+        }
         let is_started = Arc::new(AtomicBool::new(!config.reports_start));
         let node = Node::new(
             Arc::clone(&store),
@@ -109,7 +111,7 @@ impl ControlPlane {
         parts.spawn(report_replication(health, Arc::clone(&store), stop.clone()));
         let routes = Routes {
             rest: metrics.instrument_rest(rest()),
-            grpc: metrics.instrument_grpc(forward::routes(services, rest(), forward.clone())),
+            grpc: metrics.instrument_grpc(router::grpc_port(services, rest(), forward.clone())),
             peers: opened.peers,
         };
         ports.serve(routes, &mut parts, &stop);

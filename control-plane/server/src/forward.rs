@@ -5,7 +5,6 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use axum::Router;
 use axum::body::Body;
 use axum::extract::State;
 use axum::middleware::Next;
@@ -27,7 +26,7 @@ use towpath_types::Chain;
 use crate::app::REQUEST_DEADLINE;
 use crate::error::ApiError;
 use crate::hop::{ByLeader, FORWARDED, NOT_LEADER_HEADER, REST_PREFIX};
-use crate::{api, grpc, leader, router};
+use crate::{api, grpc, leader};
 
 /// Maximum number of concurrent gRPC requests. Further ones are rejected with UNAVAILABLE.
 const MAX_GRPC_REQUESTS: usize = 4_096;
@@ -296,15 +295,12 @@ fn was_not_connected(error: &tonic::transport::Error) -> bool {
         .any(<dyn std::error::Error>::is::<tonic::ConnectError>)
 }
 
-/// The routes of the gRPC port: the gRPC services with leader forwarding, and the routes of the REST port for requests
-/// that nodes and workers relay.
-pub(crate) fn routes(services: Router, rest: Router, forward: Forward) -> Router {
-    let services = services.layer(axum::middleware::from_fn_with_state(forward, to_leader));
-    let rest = router::with_grpc(rest, services.clone());
-    services.nest(REST_PREFIX, rest)
-}
-
-async fn to_leader(State(forward): State<Forward>, request: Request<Body>, next: Next) -> Response {
+/// Middleware that handles a gRPC request on the leader, if its method requires that.
+pub(crate) async fn to_leader(
+    State(forward): State<Forward>,
+    request: Request<Body>,
+    next: Next,
+) -> Response {
     let path = request.uri().path().to_owned();
     if !api::is_for_leader(&path) {
         return next.run(request).await;

@@ -14,6 +14,7 @@ mod permit;
 mod roles;
 mod rule;
 mod secrets;
+mod session_error;
 
 use std::sync::Arc;
 
@@ -26,16 +27,17 @@ use self::limits::{Limits, Slot};
 use self::login::Logins;
 use self::origin::Origin;
 use crate::security::Security;
-use crate::tenants::TenantSet;
+use crate::tenants::TenantSource;
 
 pub(crate) use audit::Entry;
-pub(crate) use browser::{BrowserLogin, SessionError};
+pub(crate) use browser::BrowserLogin;
 pub(crate) use cookie::NewSession;
 pub(crate) use oidc::{Authorization, Callback};
 pub(crate) use permit::{AuditTrail, Permit};
 pub(crate) use roles::Role;
 pub(crate) use rule::{Need, Port, Probe, RequestedAction, Rule, Target};
 pub use secrets::{hash_password, new_token};
+pub(crate) use session_error::SessionError;
 
 #[derive(Debug)]
 pub(crate) struct Guard {
@@ -60,9 +62,9 @@ impl Guard {
         Arc::clone(&self.audit)
     }
 
-    /// Returns the tenants in the access file, or `None` without one.
-    pub(crate) fn tenants(&self) -> Option<Arc<TenantSet>> {
-        self.logins.as_deref().map(Logins::tenants)
+    /// Returns the reader of the access file's tenants, or `None` without that file.
+    pub(crate) fn tenant_source(&self) -> Option<Arc<dyn TenantSource>> {
+        Some(self.logins.clone()? as _)
     }
 
     /// Creates the permit of a request, which has not been checked yet.

@@ -17,8 +17,8 @@ use tower::Service as _;
 use crate::api::{self, Call, Executor};
 use crate::app::{Node, REQUEST_DEADLINE};
 use crate::error::ApiError;
-use crate::forward::Forward;
-use crate::hop::SCHEME;
+use crate::forward::{Forward, to_leader};
+use crate::hop::{REST_PREFIX, SCHEME};
 use crate::rest::query::Query;
 use crate::rest::reply::{self, RestError};
 use crate::rest::{check_media, read_body};
@@ -48,6 +48,14 @@ pub(crate) fn router(node: Arc<Node>, forward: Forward) -> Router {
 /// The routes of the REST port: the REST API, and the gRPC services that it lacks.
 pub(crate) fn with_grpc(rest: Router, grpc: Router) -> Router {
     rest.layer(from_fn_with_state(grpc, divert_grpc))
+}
+
+/// The routes of the gRPC port: the gRPC services with leader forwarding, and the routes of the REST port for requests
+/// that nodes and workers relay.
+pub(crate) fn grpc_port(services: Router, rest: Router, forward: Forward) -> Router {
+    let services = services.layer(from_fn_with_state(forward, to_leader));
+    let rest = with_grpc(rest, services.clone());
+    services.nest(REST_PREFIX, rest)
 }
 
 async fn divert_grpc(State(mut grpc): State<Router>, request: Request<Body>, next: Next) -> Response {

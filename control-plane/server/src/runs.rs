@@ -20,8 +20,7 @@ use towpath_raft::{ClusterStore, Reads as _, StoreError};
 use towpath_state::{ClusterState, Connector};
 use towpath_types::{Chain, ConnectorName};
 
-pub(crate) use self::decide::{Decision, next_run_ms, settings_of};
-pub(crate) use self::follow::Progress;
+pub(crate) use self::decide::{Decision, Progress, next_run_ms, settings_of};
 pub(crate) use self::metrics::write_metrics;
 use crate::clock::{automatic_origin, now_ms};
 use crate::sessions::Directory;

@@ -13,27 +13,32 @@ use tokio::sync::watch;
 pub(crate) use self::definition::{Tenant, TenantDefinitions, TenantSet};
 pub(crate) use self::quotas::QuotaError;
 use self::quotas::Reservations;
-use crate::guard::Guard;
+
+/// Supplies the tenant definitions.
+pub(crate) trait TenantSource: std::fmt::Debug + Send + Sync {
+    /// Returns the same `Arc` until the definitions are reloaded.
+    fn tenants(&self) -> Arc<TenantSet>;
+}
 
 /// A node's view of the tenants.
 #[derive(Debug, Default)]
 pub(crate) struct Tenants {
-    /// The reader of the access file. Unset in the simulation.
-    source: OnceLock<Arc<Guard>>,
+    /// Unset without an access file.
+    source: OnceLock<Arc<dyn TenantSource>>,
     latest: watch::Sender<Arc<TenantSet>>,
     pub(crate) reservations: Reservations,
 }
 
 impl Tenants {
-    pub(crate) fn read_from(&self, guard: &Arc<Guard>) {
-        self.source.get_or_init(|| Arc::clone(guard));
+    pub(crate) fn read_from(&self, source: Arc<dyn TenantSource>) {
+        self.source.get_or_init(|| source);
     }
 
     /// Returns the tenants of the access file, which are never older than the roles that admitted a request. The
     /// reconcile loop calls this every second, so that [`Self::changes`] fires without any request.
     pub(crate) fn current(&self) -> Arc<TenantSet> {
         self.latest.send_if_modified(|latest| {
-            let Some(read) = self.source.get().and_then(|guard| guard.tenants()) else {
+            let Some(read) = self.source.get().map(|source| source.tenants()) else {
                 return false;
             };
             let is_new = !Arc::ptr_eq(latest, &read);

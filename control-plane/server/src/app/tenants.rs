@@ -8,7 +8,7 @@ use towpath_types::ConnectorConfig;
 use towpath_wire::v1::worker_request::Request;
 use towpath_wire::{features, v1};
 
-use super::App;
+use super::{App, REQUEST_DEADLINE};
 use crate::error::ApiError;
 use crate::guard::Role;
 use crate::sessions::LiveSession;
@@ -50,9 +50,10 @@ impl App {
         };
         // A new leader may not have applied its whole log yet.
         self.read(|_| ()).await?;
-        let reserved = tenants
-            .reservations
-            .reserve(&*self.node.store, tenant, (name, config));
+        let reserved =
+            tenants
+                .reservations
+                .reserve(&*self.node.store, tenant, (name, config), REQUEST_DEADLINE);
         reserved.map(Some).map_err(|error| {
             self.permit.note_refusal(error.to_string());
             ApiError::InvalidConfig {

@@ -10,13 +10,12 @@ use tokio::sync::Semaphore;
 use towpath_transport::{BasicLogin, Reloading, SettingError, Subject, unix_seconds};
 
 use super::access_file::Access;
-use super::browser;
-use super::cookie::PROOF;
+use super::cookie::{Identity, PROOF};
 use super::denial::Denial;
 use super::roles::User;
 use super::rule::Need;
 use super::secrets::{PasswordHash, TokenHash};
-use crate::tenants::TenantSet;
+use crate::tenants::{TenantSet, TenantSource};
 
 /// How long a password check may wait for the hashing slot.
 const HASHING_WAIT: Duration = Duration::from_secs(10);
@@ -41,10 +40,6 @@ impl Logins {
         self.access.get()
     }
 
-    pub(super) fn tenants(&self) -> Arc<TenantSet> {
-        Arc::clone(&self.access.get().tenants)
-    }
-
     pub(super) fn is_open(&self, need: Need) -> bool {
         need == Need::NoLogin || matches!(need, Need::Probe(probe) if self.access.get().open.contains(&probe))
     }
@@ -58,7 +53,7 @@ impl Logins {
     ) -> Result<User, Denial> {
         let access = self.access.get();
         if headers.contains_key(PROOF) {
-            return browser::resume(&access, headers);
+            return resume(&access, headers);
         }
         let Some(header) = headers.get(AUTHORIZATION) else {
             return match subject.ok_or(Denial::NoCredentials)? {
@@ -137,12 +132,18 @@ impl Logins {
     }
 }
 
+impl TenantSource for Logins {
+    fn tenants(&self) -> Arc<TenantSet> {
+        Arc::clone(&self.access.get().tenants)
+    }
+}
+
 fn hash_of<'a>(access: &'a Access, user: &str) -> Option<&'a PasswordHash> {
     access.users.get(user)?.password.as_ref()
 }
 
 /// Builds an authenticated user, unless the account has expired. A user who is only in the password file has no role.
-pub(super) fn account_user(access: &Access, name: &str, login: &'static str) -> Result<User, Denial> {
+fn account_user(access: &Access, name: &str, login: &'static str) -> Result<User, Denial> {
     let account = access.users.get(name);
     if account
         .and_then(|account| account.expires)
@@ -157,5 +158,28 @@ pub(super) fn account_user(access: &Access, name: &str, login: &'static str) -> 
         login,
         grants: account.map(|account| account.roles.clone()).unwrap_or_default(),
         fingerprint: account.and_then(|account| account.fingerprint(login)),
+    })
+}
+
+/// Authenticates a request by its session, with the roles that the access file grants now.
+fn resume(access: &Access, headers: &HeaderMap) -> Result<User, Denial> {
+    let cookies = access.cookies.as_ref().ok_or(Denial::SessionEnded)?;
+    let identity = cookies.verify(headers, unix_seconds())?;
+    let user = if identity.groups.is_some() {
+        access.oidc.as_ref().and_then(|oidc| oidc.resume(&identity))
+    } else {
+        resume_account(access, &identity)
+    };
+    user.ok_or(Denial::SessionEnded)
+}
+
+fn resume_account(access: &Access, identity: &Identity) -> Option<User> {
+    let users = ["password", "token"].map(|login| account_user(access, &identity.user, login));
+    let mut users = users.into_iter().flatten();
+    let user = users.find(|user| user.fingerprint.as_ref() == Some(&identity.fingerprint))?;
+    // Without a fingerprint, the session cannot be exchanged for a new one that expires later.
+    Some(User {
+        fingerprint: None,
+        ..user
     })
 }

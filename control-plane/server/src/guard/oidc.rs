@@ -16,11 +16,11 @@ use towpath_transport::{SettingError, unix_seconds};
 
 use self::key_set::KeySet;
 use self::sso::{Sso, SsoSettings, Tokens};
-use super::browser::SessionError;
 use super::cookie::{Identity, SessionKey};
 use super::denial::Denial;
 use super::jwt::{Jwt, MAX_TOKEN_BYTES};
 use super::roles::{Grant, User};
+use super::session_error::SessionError;
 
 pub(crate) use sso::{Authorization, Callback};
 

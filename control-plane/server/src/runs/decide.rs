@@ -9,10 +9,19 @@ use towpath_state::{
 };
 use towpath_types::{ConnectorConfig, ConnectorName, TargetState, UnitState};
 
-use super::Progress;
-
 /// The most scheduled times that one decision skips, which bounds its cost after a long outage.
 const MAX_DUE: usize = 1_000;
+
+/// What the workers have reported about a run.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Progress {
+    /// Set once the run has caught up or failed.
+    pub(crate) outcome: Option<RunOutcome>,
+    /// What the run is waiting for, or why it failed.
+    pub(crate) reason: Option<String>,
+    pub(crate) records_read: u64,
+    pub(crate) records_written: u64,
+}
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Decision {

@@ -14,7 +14,7 @@ use towpath_wire::v1;
 use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
 
-use super::settings_of;
+use super::decide::{Progress, settings_of};
 use crate::sessions::{Directory, LiveSession};
 use crate::tenants::Tenant;
 
@@ -24,16 +24,6 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const CHECK_DEADLINE: Duration = Duration::from_secs(5);
 /// The deadline for an answer that takes several Kafka requests.
 const BACKLOG_DEADLINE: Duration = Duration::from_secs(45);
-
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Progress {
-    /// Set once the run has caught up or failed.
-    pub(crate) outcome: Option<RunOutcome>,
-    /// What the run is waiting for, or why it failed.
-    pub(crate) reason: Option<String>,
-    pub(crate) records_read: u64,
-    pub(crate) records_written: u64,
-}
 
 /// Why a run has not succeeded.
 enum Unfinished {

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use tokio::time::Instant;
 use towpath_raft::{ClusterStore, Reads as _};
@@ -10,8 +11,7 @@ use towpath_state::ClusterState;
 use towpath_types::ConnectorConfig;
 use towpath_wire::v1;
 
-use super::Tenant;
-use crate::app::REQUEST_DEADLINE;
+use super::definition::Tenant;
 
 const TASKS_MAX: &str = "tasks.max";
 const ENFORCE: &str = "tasks.max.enforce";
@@ -55,12 +55,14 @@ impl Reservations {
         self.lock().check(store, tenant, connector).map(drop)
     }
 
-    /// Like [`Self::check`], and counts the configuration until [`Self::release`] is called with the returned id.
+    /// Like [`Self::check`], and counts the configuration until [`Self::release`] is called with the returned id, or
+    /// for at most `timeout`.
     pub(crate) fn reserve(
         &self,
         store: &dyn ClusterStore,
         tenant: &Tenant,
         connector: (&str, &ConnectorConfig),
+        timeout: Duration,
     ) -> Result<u64, QuotaError> {
         let mut ledger = self.lock();
         let checked = ledger.check(store, tenant, connector);
@@ -71,7 +73,7 @@ impl Reservations {
         let pending = Pending {
             connector: connector.0.to_owned(),
             tasks,
-            expires: Instant::now() + REQUEST_DEADLINE,
+            expires: Instant::now() + timeout,
         };
         ledger.pending.insert(id, pending);
         Ok(id)

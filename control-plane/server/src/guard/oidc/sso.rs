@@ -22,9 +22,9 @@ use towpath_types::Chain;
 
 use super::discovery::{Discovery, Endpoints};
 use super::{OneOrMore, client, texts};
-use crate::guard::browser::SessionError;
 use crate::guard::cookie::SessionKey;
 use crate::guard::secrets::{fingerprint, watch_secret_file};
+use crate::guard::session_error::SessionError;
 
 /// How long a user may take to log in at the provider.
 const ATTEMPT_SECONDS: u64 = 15 * 60;
