@@ -13,7 +13,6 @@ pub mod error;
 pub mod hosts;
 pub mod metrics;
 pub mod offset;
-pub mod pattern;
 pub mod plugin;
 pub mod plugin_set;
 pub mod properties;
@@ -40,5 +39,7 @@ pub use record::{ConnectRecord, Header, Headers, SinkRecord, SourceRecord, Times
 pub use report::{OriginalRecord, RecordReference, TopicRecord};
 pub use sink::{SinkConnector, SinkTask, SinkTaskContext, TopicPartition, TopicPartitionOffsets};
 pub use source::{ExactlyOnceSupport, OffsetReader, SourceConnector, SourceTask, SourceTaskContext};
+#[doc(inline)]
+pub use towpath_java_regex as pattern;
 pub use transaction::{TransactionContext, TransactionEnd, TransactionRequests};
 pub use transform::{Predicate, Transform};

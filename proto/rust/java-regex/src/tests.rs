@@ -2,7 +2,7 @@
 
 use super::Pattern;
 
-const VECTORS: &str = include_str!("../../testdata/java_patterns.tsv");
+const VECTORS: &str = include_str!("../testdata/java_patterns.tsv");
 
 fn vectors(kind: &'static str) -> impl Iterator<Item = Vec<String>> {
     VECTORS
