@@ -85,7 +85,9 @@ impl Search<'_> {
 
     fn mark(&self, text: &str, style: Style) -> String {
         self.pattern
-            .replace_all(text, |found: &fancy_regex::Captures<'_>| style.found(&found[0]))
+            .replace_all(text, |found: &fancy_regex::Captures<'_, str>| {
+                style.found(&found[0])
+            })
             .into_owned()
     }
 }

@@ -182,7 +182,7 @@ fn pieces(replacement: &str, pattern: &Regex) -> Option<Vec<Piece>> {
 fn rewrite(text: &[u8], pattern: &Regex, pieces: &[Piece], record: &ConnectRecord) -> Result<Vec<u8>> {
     let error = || ConnectorError::data("`regex.patterns` could not be applied to the value");
     let text = str::from_utf8(text).map_err(|cause| error().with_source(cause))?;
-    let replaced = pattern.try_replacen(text, 0, |groups: &Captures<'_>| {
+    let replaced = pattern.try_replacen(text, 0, |groups: &Captures<'_, str>| {
         let mut out = String::new();
         for piece in pieces {
             match piece {

@@ -102,7 +102,7 @@ impl Pattern {
 type Rest<'r> = std::iter::Peekable<std::str::Chars<'r>>;
 
 struct Groups<'p, 't> {
-    captures: fancy_regex::Captures<'t>,
+    captures: fancy_regex::Captures<'t, str>,
     pattern: &'p fancy_regex::Regex,
 }
 

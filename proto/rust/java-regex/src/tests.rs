@@ -69,7 +69,6 @@ fn bad_patterns_are_refused_in_javas_words() {
 fn what_java_has_and_the_engine_has_not_is_refused() {
     for pattern in [
         r"\1",
-        r"(?<=a*)b",
         r"\X",
         r"\Ga",
         r"\b{g}a",
