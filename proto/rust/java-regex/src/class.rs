@@ -34,8 +34,9 @@ pub(super) fn translate(source: &mut Source, out: &mut String) -> Result<(), Syn
             // `&&` has no effect before the first member of the class.
             '&' if source.eat('&') => out.push_str(if is_empty { "" } else { "&&" }),
             '&' => out.push_str("\\&"),
-            // The regex engine would read `[:` as the start of a named class, so write `:` as a one-character range.
-            ':' if is_empty => out.push_str(":-:"),
+            // The regex engine would read `[:` as the start of a named class, even if escaped, so a one-character
+            // range comes first. The last `:` can start a range of its own.
+            ':' if is_empty => out.push_str(":-::"),
             '-' => {
                 range_start = last;
                 out.push('-');

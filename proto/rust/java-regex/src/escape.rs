@@ -21,6 +21,7 @@ pub(super) fn translate(source: &mut Source, out: &mut String, place: Where) -> 
         return Err(source.problem("Unexpected internal error"));
     };
     match c {
+        'd' | 'D' | 'w' | 'W' | 's' | 'S' if source.flags.unicode_classes => out.extend(['\\', c]),
         'd' => out.push_str("[0-9]"),
         'D' => out.push_str("[^0-9]"),
         'w' => out.push_str("[a-zA-Z0-9_]"),
@@ -52,7 +53,7 @@ fn outside(source: &mut Source, out: &mut String, c: char) -> Result<(), SyntaxE
     match c {
         'b' if source.peek() == Some('{') => return Err(unsupported(source)),
         'k' => super::translate::named_reference(source, out)?,
-        'b' | 'B' | 'A' | 'z' | '1'..='9' => {
+        'b' | 'B' | 'A' | 'G' | 'z' | '1'..='9' => {
             out.push('\\');
             out.push(c);
         }
@@ -157,8 +158,8 @@ fn exactly(source: &mut Source, count: usize) -> Option<u32> {
         .filter(|_| source.position() - start == count)
 }
 
-/// Translates a `\p` or `\P` property. POSIX classes match ASCII only. Any other name is rejected unless the regex
-/// engine knows it.
+/// Translates a `\p` or `\P` property. POSIX classes match ASCII only, unless the flag `U` is set. Any other name is
+/// rejected unless the regex engine knows it.
 fn property(source: &mut Source, out: &mut String, negated: &str) -> Result<(), SyntaxError> {
     let name = if source.eat('{') {
         source
@@ -167,7 +168,7 @@ fn property(source: &mut Source, out: &mut String, negated: &str) -> Result<(), 
     } else {
         source.next().map(String::from).unwrap_or_default()
     };
-    if let Some(posix) = posix(&name) {
+    if let Some(posix) = posix(&name).filter(|_| !source.flags.unicode_classes) {
         append(out, format_args!("[{negated}[:{posix}:]]"));
         return Ok(());
     }

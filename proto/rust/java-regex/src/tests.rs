@@ -70,9 +70,7 @@ fn what_java_has_and_the_engine_has_not_is_refused() {
     for pattern in [
         r"\1",
         r"\X",
-        r"\Ga",
         r"\b{g}a",
-        r"(?U)\w",
         r"\p{InGreek}",
         r"\N{LATIN SMALL LETTER A}",
     ] {

@@ -14,18 +14,27 @@ pub(super) struct SyntaxError {
 pub(super) fn translate(pattern: &str) -> Result<String, SyntaxError> {
     let mut source = Source::new(pattern);
     let mut out = String::with_capacity(pattern.len());
+    let mut enclosing = Vec::new();
     while let Some(c) = source.next() {
         match c {
             '\\' => escape::translate(&mut source, &mut out, escape::Where::Outside)?,
             '[' => class::translate(&mut source, &mut out)?,
-            '(' if source.peek() == Some('?') => group(&mut source, &mut out)?,
+            '(' => {
+                let outer = source.flags;
+                group(&mut source, &mut out)?;
+                // Flags without a body, such as `(?x)`, last until the enclosing group ends.
+                if !out.ends_with(')') {
+                    enclosing.push(outer);
+                }
+            }
+            ')' => {
+                source.flags = enclosing.pop().unwrap_or_default();
+                out.push(')');
+            }
+            '#' if source.flags.comments => while source.next().is_some_and(|c| c != '\n') {},
             '{' => counted(&mut source, &mut out)?,
             other => out.push(other),
         }
-    }
-    if source.comments {
-        // The pattern may end in a `#` comment. End it with a newline, and enable `x` mode so the newline is ignored.
-        out.push_str("(?x)\n");
     }
     Ok(out)
 }
@@ -36,8 +45,16 @@ pub(super) struct Source {
     at: usize,
     /// The names of the capture groups seen so far.
     names: Vec<String>,
-    /// Whether any part of the pattern uses the `x` flag, which allows whitespace and comments.
+    pub(super) flags: Flags,
+}
+
+/// The inline flags that affect the translation.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Flags {
+    /// `x`: whitespace and comments are ignored.
     comments: bool,
+    /// `U`: the predefined and POSIX classes are not limited to ASCII.
+    pub(super) unicode_classes: bool,
 }
 
 impl Source {
@@ -46,7 +63,7 @@ impl Source {
             chars: pattern.chars().collect(),
             at: 0,
             names: Vec::new(),
-            comments: false,
+            flags: Flags::default(),
         }
     }
 
@@ -99,6 +116,12 @@ impl Source {
         u32::from_str_radix(&digits, base).ok()
     }
 
+    fn skip_ignored_whitespace(&mut self) {
+        while self.flags.comments && self.peek().is_some_and(|c| c.is_ascii_whitespace()) {
+            self.at += 1;
+        }
+    }
+
     pub(super) fn position(&self) -> usize {
         self.at
     }
@@ -116,9 +139,12 @@ impl Source {
     }
 }
 
-/// Translates a group that starts with `(?`. The `(` has been consumed.
+/// Translates the start of a group. The `(` has been consumed.
 fn group(source: &mut Source, out: &mut String) -> Result<(), SyntaxError> {
-    source.next();
+    if !source.eat('?') {
+        out.push('(');
+        return Ok(());
+    }
     for kind in [":", "=", "!", ">", "<=", "<!"] {
         if source.eat_all(kind) {
             out.push_str("(?");
@@ -184,9 +210,13 @@ fn counted(source: &mut Source, out: &mut String) -> Result<(), SyntaxError> {
         return Err(source.problem("Illegal repetition"));
     }
     let least = count(source)?;
-    if source.eat(',') && source.peek().is_some_and(|c| c.is_ascii_digit()) && count(source)? < least {
+    source.skip_ignored_whitespace();
+    let is_range = source.eat(',');
+    source.skip_ignored_whitespace();
+    if is_range && source.peek().is_some_and(|c| c.is_ascii_digit()) && count(source)? < least {
         return Err(source.problem("Illegal repetition range"));
     }
+    source.skip_ignored_whitespace();
     if !source.eat('}') {
         return Err(source.problem("Unclosed counted closure"));
     }
@@ -212,14 +242,13 @@ fn flags(source: &mut Source, out: &mut String) -> Result<(), SyntaxError> {
     let mut kept = String::new();
     let end = loop {
         match source.peek() {
-            Some(c @ ('i' | 'm' | 's' | 'x' | '-')) => {
-                source.comments |= c == 'x';
-                kept.push(c);
+            Some(c @ ('i' | 'm' | 's' | '-')) => kept.push(c),
+            Some('x') => {
+                source.flags.comments = !kept.contains('-');
+                kept.push('x');
             }
+            Some('U') => source.flags.unicode_classes = !kept.contains('-'),
             Some('u' | 'd') => {}
-            Some('U') => {
-                return Err(source.problem("The flag U (Unicode character classes) is not supported"));
-            }
             Some(c @ (')' | ':')) => break c,
             _ => return Err(source.problem("Unknown inline modifier")),
         }
