@@ -92,7 +92,7 @@ impl Captured {
             let index = values.len();
             values.push(match cell {
                 _ if !is_used => Value::Null,
-                Cell::Absent | Cell::JsonDiff(_) => self.complete(index, logged, cell, (image, old))?,
+                Cell::Absent | Cell::JsonDiff(_) => self.complete(index, logged, cell, image, old)?,
                 _ => match converter.from_log(logged, cell, image.buffer()) {
                     Ok(value) => value,
                     Err(error) => self.replace(index, &error)?,
@@ -131,7 +131,8 @@ impl Captured {
         index: usize,
         logged: LoggedColumn,
         cell: Cell<'_>,
-        (image, old): (&Image, Option<&Image>),
+        image: &Image,
+        old: Option<&Image>,
     ) -> Result<Value> {
         let converter = &self.converters[index];
         let old = old.and_then(|old| Some((old.cells().nth(index)?, old.buffer())));

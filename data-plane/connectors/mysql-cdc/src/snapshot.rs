@@ -109,17 +109,14 @@ impl Snapshot {
     pub(crate) async fn start(
         database: &mut Database,
         view: View,
-        (progress, declared): (&Progress, &Declared),
-        (records, schemas): (&Records, &Schemas),
+        progress: &Progress,
+        declared: &Declared,
+        records: &Records,
+        schemas: &Schemas,
     ) -> Result<Self> {
         let listed = plan::list(database, progress).await?;
-        let planned = plan::plan(
-            database,
-            &listed,
-            (progress, declared),
-            (records.source.schema(), schemas.options()),
-        )
-        .await?;
+        let (source, options) = (records.source.schema(), schemas.options());
+        let planned = plan::plan(database, &listed, progress, declared, source, options).await?;
         let (plans, mut tables): (Vec<_>, Vec<_>) = planned.into_iter().unzip();
         let parts = Parts::new(plans, progress);
         let estimates = listed

@@ -92,7 +92,7 @@ impl Notifier {
     /// Reports that an initial or blocking snapshot has `STARTED`, or is `COMPLETED`, `ABORTED` or `SKIPPED`.
     pub fn snapshot(&mut self, kind: &str) {
         self.scans.clear();
-        self.send(None, ["Initial Snapshot", kind], &[]);
+        self.send(None, "Initial Snapshot", kind, &[]);
     }
 
     /// Reports the tables of that snapshot whose state has changed since the last call.
@@ -101,7 +101,8 @@ impl Notifier {
         if self.reports_resolved && self.scans.is_empty() && !tables.is_empty() {
             self.send(
                 None,
-                ["Initial Snapshot", RESOLVED],
+                "Initial Snapshot",
+                RESOLVED,
                 &[("data_collections", &names())],
             );
         }
@@ -113,7 +114,7 @@ impl Notifier {
                     ("current_collection_in_progress", name),
                     ("data_collections", &names()),
                 ];
-                self.send(None, ["Initial Snapshot", "IN_PROGRESS"], &data);
+                self.send(None, "Initial Snapshot", "IN_PROGRESS", &data);
             }
             if let Scan::Completed(rows) = scan
                 && scan > reported
@@ -124,20 +125,20 @@ impl Notifier {
                     ("total_rows_scanned", &rows.to_string()),
                     ("status", "SUCCEEDED"),
                 ];
-                self.send(None, ["Initial Snapshot", "TABLE_SCAN_COMPLETED"], &data);
+                self.send(None, "Initial Snapshot", "TABLE_SCAN_COMPLETED", &data);
             }
         }
     }
 
     /// Reports on the incremental snapshot that the signal `id` requested.
     pub fn incremental(&mut self, id: Option<&str>, kind: &str, data: &[(&str, &str)]) {
-        self.send(id, ["Incremental Snapshot", kind], data);
+        self.send(id, "Incremental Snapshot", kind, data);
         if self.reports_resolved && kind == "STARTED" {
-            self.send(id, ["Incremental Snapshot", RESOLVED], data);
+            self.send(id, "Incremental Snapshot", RESOLVED, data);
         }
     }
 
-    fn send(&mut self, id: Option<&str>, [aggregate, kind]: [&str; 2], data: &[(&str, &str)]) {
+    fn send(&mut self, id: Option<&str>, aggregate: &str, kind: &str, data: &[(&str, &str)]) {
         if !self.is_enabled() {
             return;
         }

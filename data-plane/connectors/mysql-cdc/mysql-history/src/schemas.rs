@@ -205,7 +205,8 @@ impl Schemas {
         server: &Settings,
         server_id: u32,
         start: Start,
-        (offset, id): (&OffsetMap, &TableId),
+        offset: &OffsetMap,
+        id: &TableId,
     ) -> Result<Arc<TableDef>> {
         let mut connection = Connection::open(server).await?;
         let shown = server::show_tables(&mut connection, std::slice::from_ref(id), &|_| true).await?;

@@ -23,7 +23,7 @@ pub fn describe(table: &TableDef, options: &TypeOptions) -> Result<Described> {
     for column in &table.columns {
         let (kind, storage) = mapping::map(table, column, options);
         let schema = schema(&kind, column, options)?;
-        converters.push(Converter::new((kind, storage), schema.clone(), column, options));
+        converters.push(Converter::new(kind, storage, schema.clone(), column, options));
         columns.push(Column {
             name: column.name.clone(),
             schema,

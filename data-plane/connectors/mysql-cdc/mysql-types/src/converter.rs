@@ -33,7 +33,8 @@ pub struct Converter {
 
 impl Converter {
     pub(crate) fn new(
-        (kind, storage): (Kind, Storage),
+        kind: Kind,
+        storage: Storage,
         schema: Option<SchemaRef>,
         column: &ColumnDef,
         options: &TypeOptions,

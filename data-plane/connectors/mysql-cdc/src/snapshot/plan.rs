@@ -117,8 +117,10 @@ pub(super) async fn list(database: &mut Database, progress: &Progress) -> Result
 pub(super) async fn plan(
     database: &mut Database,
     tables: &[ListedTable],
-    (progress, declared): (&Progress, &Declared),
-    (source, options): (&SchemaRef, &Options),
+    progress: &Progress,
+    declared: &Declared,
+    source: &SchemaRef,
+    options: &Options,
 ) -> Result<Vec<(TablePlan, TableRead)>> {
     let settings = Arc::clone(&database.settings);
     let snapshot = &settings.common.snapshot;

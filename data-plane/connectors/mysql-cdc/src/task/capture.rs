@@ -223,11 +223,7 @@ impl Capture {
         let (connection, id) = (&self.settings.connection, self.settings.server_id);
         let position = self.records.position.to_history();
         if let Some(Pending::Adopt(table)) = &self.pending {
-            match self
-                .schemas
-                .adopt(connection, id, start, (&position, table))
-                .await
-            {
+            match self.schemas.adopt(connection, id, start, &position, table).await {
                 Ok(_) => {}
                 Err(error) if error.kind() == ErrorKind::Retriable => return Err(error),
                 Err(error) => self.tables.abandon(table.clone(), error)?,

@@ -53,7 +53,7 @@ async fn with_a_replica(flavor: Flavor, replica: Service) {
     failover::a_lagging_replica_is_awaited_only_while_it_is_read_only(&services, flavor, &address).await;
     failover::a_promoted_replica_continues_without_a_gap(&services, flavor, &address).await;
     let mut services = Arc::into_inner(services).unwrap();
-    validation::a_replica_must_log_what_it_replicates(&mut services, flavor, (replica, &address)).await;
+    validation::a_replica_must_log_what_it_replicates(&mut services, flavor, replica, &address).await;
 }
 
 #[tokio::test]

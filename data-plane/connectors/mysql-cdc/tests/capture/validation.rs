@@ -275,7 +275,8 @@ pub(crate) async fn the_id_of_a_replica_gives_a_warning(services: &Arc<Services>
 pub(crate) async fn a_replica_must_log_what_it_replicates(
     services: &mut Services,
     flavor: Flavor,
-    (replica, address): (Service, &Address),
+    replica: Service,
+    address: &Address,
 ) {
     let config = ConfigMap::from_iter([
         ("database.hostname", address.host.as_str()),

@@ -69,13 +69,13 @@ impl Decoder {
     ) -> Result<()> {
         let before = batch.len();
         match message {
-            Message::Begin { time, xid, .. } => self.begin((lsn, xid, time), records, batch)?,
+            Message::Begin { time, xid, .. } => self.begin(lsn, xid, time, records, batch)?,
             Message::Commit { end_lsn, time } => self.commit(end_lsn, time, records, batch)?,
             Message::Origin { lsn, name } => records.origin = Some((name.into(), lsn)),
             Message::Relation(_) | Message::Type { .. } => {}
             Message::Insert { relation, new } => {
                 batch.add_bytes(new.byte_len());
-                self.change((Kind::Insert, lsn, relation), records, batch, &|table| {
+                self.change(Kind::Insert, lsn, relation, records, batch, &|table| {
                     Ok(Change::Create(table.row(&new)?))
                 })?;
             }
@@ -83,7 +83,7 @@ impl Decoder {
                 relation, old, new, ..
             } => {
                 batch.add_bytes(new.byte_len() + old.as_ref().map_or(0, Tuple::byte_len));
-                let is_tolerated = self.change((Kind::Update, lsn, relation), records, batch, &|table| {
+                let is_tolerated = self.change(Kind::Update, lsn, relation, records, batch, &|table| {
                     let (before, after) = match &old {
                         Some(old) => (Some(table.row(old)?), table.updated_row(old, &new)?),
                         None => (None, table.row(&new)?),
@@ -91,19 +91,19 @@ impl Decoder {
                     Ok(Change::Update { before, after })
                 })?;
                 if is_tolerated && let Some(old) = &old {
-                    self.delete_old_key(relation, (old, &new), records, batch)?;
+                    self.delete_old_key(relation, old, &new, records, batch)?;
                 }
             }
             Message::Delete { relation, old } => {
                 batch.add_bytes(old.byte_len());
-                self.change((Kind::Delete, lsn, relation), records, batch, &|table| {
+                self.change(Kind::Delete, lsn, relation, records, batch, &|table| {
                     Ok(Change::Delete(table.row(&old)?))
                 })?;
             }
             Message::Truncate { .. } if records.emitter.skips(Operation::Truncate) => {}
             Message::Truncate { relations } => {
                 for relation in relations {
-                    self.change((Kind::Truncate, lsn, relation), records, batch, &|_| {
+                    self.change(Kind::Truncate, lsn, relation, records, batch, &|_| {
                         Ok(Change::Truncate)
                     })?;
                 }
@@ -114,7 +114,7 @@ impl Decoder {
                 content,
             } => {
                 batch.add_bytes(content.len());
-                self.message((lsn, is_transactional), (&prefix, content), records, batch)?;
+                self.message(lsn, is_transactional, &prefix, content, records, batch)?;
             }
         }
         if batch.len() > before {
@@ -125,7 +125,9 @@ impl Decoder {
 
     fn begin(
         &mut self,
-        (lsn, xid, time): (Lsn, u32, i64),
+        lsn: Lsn,
+        xid: u32,
+        time: i64,
         records: &mut Records,
         batch: &mut Batch,
     ) -> Result<()> {
@@ -173,7 +175,9 @@ impl Decoder {
     /// Emits a row change. Returns whether it was skipped because it cannot be converted.
     fn change(
         &mut self,
-        (kind, lsn, relation): (Kind, Lsn, u32),
+        kind: Kind,
+        lsn: Lsn,
+        relation: u32,
         records: &mut Records,
         batch: &mut Batch,
         convert: &dyn Fn(&Captured) -> Result<Change>,
@@ -217,7 +221,8 @@ impl Decoder {
     fn delete_old_key(
         &self,
         relation: u32,
-        (old, new): (&Tuple, &Tuple),
+        old: &Tuple,
+        new: &Tuple,
         records: &mut Records,
         batch: &mut Batch,
     ) -> Result<()> {
@@ -236,8 +241,10 @@ impl Decoder {
 
     fn message(
         &mut self,
-        (lsn, is_transactional): (Lsn, bool),
-        (prefix, content): (&str, Bytes),
+        lsn: Lsn,
+        is_transactional: bool,
+        prefix: &str,
+        content: Bytes,
         records: &mut Records,
         batch: &mut Batch,
     ) -> Result<()> {

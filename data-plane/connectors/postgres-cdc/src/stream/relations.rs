@@ -62,16 +62,18 @@ impl Relations {
         xid: Option<u32>,
         database: &mut Database,
     ) -> Result<()> {
-        let (oid, rows) = match message {
-            Message::Insert { relation, new } => (*relation, (None, new)),
+        let (oid, old, new) = match message {
+            Message::Insert { relation, new } => (*relation, None, new),
             Message::Update {
                 relation, old, new, ..
-            } => (*relation, (old.as_ref(), new)),
+            } => (*relation, old.as_ref(), new),
             _ => return Ok(()),
         };
         match self.0.get(&oid) {
             Some(Some((_, captured, Some(reselection)))) => {
-                reselection.complete(&captured.table, rows, xid, database).await
+                reselection
+                    .complete(&captured.table, old, new, xid, database)
+                    .await
             }
             _ => Ok(()),
         }

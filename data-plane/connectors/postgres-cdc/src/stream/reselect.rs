@@ -50,7 +50,8 @@ impl Reselection {
     pub(super) async fn complete(
         &self,
         table: &Table,
-        (old, new): (Option<&Tuple>, &mut Tuple),
+        old: Option<&Tuple>,
+        new: &mut Tuple,
         xid: Option<u32>,
         database: &mut Database,
     ) -> Result<()> {

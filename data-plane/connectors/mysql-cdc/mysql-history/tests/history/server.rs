@@ -167,7 +167,7 @@ async fn check_live_definitions(server: Settings, flavor: Flavor) {
         ] {
             let id = history.id(table);
             let error = schemas
-                .adopt(&server, server_id, start.clone(), (&position, &id))
+                .adopt(&server, server_id, start.clone(), &position, &id)
                 .await
                 .unwrap_err();
             assert_eq!(error.kind(), ErrorKind::External);
@@ -182,7 +182,7 @@ async fn check_live_definitions(server: Settings, flavor: Flavor) {
         offset(&offset_of(&late)),
     );
     schemas
-        .adopt(&server, server_id, start, (&position, &history.id("b")))
+        .adopt(&server, server_id, start, &position, &history.id("b"))
         .await
         .unwrap();
     for (log, expected) in [(&early, "a(x) b?"), (&late, "a(x) b(y,z)")] {

@@ -49,8 +49,9 @@ impl Capture {
         self.records.origin = Origin::of_snapshot(&self.records.position);
         self.phase = match view.zip(self.snapshot.as_ref()) {
             Some((view, progress)) => {
-                let (plan, state) = ((progress, &Declared::default()), (&self.records, &self.schemas));
-                Phase::Snapshot(Box::new(Snapshot::start(database, view, plan, state).await?))
+                let (declared, records) = (Declared::default(), &self.records);
+                let snapshot = Snapshot::start(database, view, progress, &declared, records, &self.schemas);
+                Phase::Snapshot(Box::new(snapshot.await?))
             }
             None => Phase::Definitions,
         };
@@ -93,8 +94,9 @@ impl Capture {
             .start_blocking(&mut settings.common.snapshot, &mut records.notifier)?;
         records.origin = Origin::of_snapshot(&records.position);
         let mut database = Database::open(&Arc::new(settings)).await?;
-        let (view, state) = (View::current(&mut database).await?, (&*records, &self.schemas));
-        let snapshot = Snapshot::start(&mut database, view, (&progress, declared), state).await?;
+        let view = View::current(&mut database).await?;
+        let snapshot =
+            Snapshot::start(&mut database, view, &progress, declared, records, &self.schemas).await?;
         if progress == Progress::default() {
             self.definitions = self
                 .schemas
