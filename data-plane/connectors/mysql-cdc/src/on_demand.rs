@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use towpath_cdc::requests::Unreadable;
-use towpath_cdc::{Batch, Change, Marker, TableId};
+use towpath_cdc::{Batch, Marker, TableId};
 use towpath_connect::Result;
 use towpath_mysql_history::Schemas;
 use tracing::warn;
@@ -320,13 +320,13 @@ impl OnDemand {
         while !batch.is_full()
             && let Some(row) = chunk.rows.next()
         {
-            match reader.captured.row_from_text(row.cells(), row.buffer()) {
-                Ok(row) => records.emit(&reader.captured, Change::Read(row), Marker::Incremental, batch)?,
-                Err(error) => self
-                    .settings
-                    .common
-                    .on_event_failure
-                    .tolerate(error, "a row of the snapshot")?,
+            let converted = reader.captured.row_from_text(row.cells(), row.buffer());
+            let source = records.row_source(&reader.captured, Marker::Incremental)?;
+            if !records
+                .emitter
+                .emit_read(&reader.captured.layout, converted, source, batch)?
+            {
+                *records.requests.cursor.skipped_rows.get_or_insert(0) += 1;
             }
             batch.add_bytes(row.byte_len());
             records.requests.cursor.rows += 1;

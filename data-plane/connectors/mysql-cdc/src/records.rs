@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use bytestring::ByteString;
-use towpath_cdc::modes::FailureMode;
 use towpath_cdc::requests::Requests;
 use towpath_cdc::{Batch, Change, Emitter, Marker, Metrics, Notifier, SourceBlock, intern};
 use towpath_connect::{ConnectorError, OffsetMap, Result, Schema, Type, Value};
@@ -22,7 +21,6 @@ pub(crate) struct Records {
     pub(crate) requests: Requests,
     pub(crate) notifier: Notifier,
     pub(crate) metrics: Arc<Metrics>,
-    on_failure: FailureMode,
 }
 
 /// Where the next record comes from, as its `source` block shows it.
@@ -77,7 +75,6 @@ impl Records {
                 &settings.common.naming.prefix,
                 &settings.common.metric_tags,
             )),
-            on_failure: settings.common.on_event_failure,
         })
     }
 
@@ -94,9 +91,14 @@ impl Records {
         marker: Marker,
         batch: &mut Batch,
     ) -> Result<()> {
-        let [database, name] = table.names.clone();
-        let source = self.source_block(database, Value::String(name), marker)?;
+        let source = self.row_source(table, marker)?;
         self.emitter.emit(&table.layout, change, source, batch)
+    }
+
+    /// The `source` block of a row of the table.
+    pub(crate) fn row_source(&self, table: &Captured, marker: Marker) -> Result<Value> {
+        let [database, name] = table.names.clone();
+        self.source_block(database, Value::String(name), marker)
     }
 
     /// Adds a schema change event unless `include.schema.changes` is off.
@@ -123,10 +125,8 @@ impl Records {
     /// Applies `event.processing.failure.handling.mode` to the current event of the binlog.
     #[cold]
     pub(crate) fn skip_change(&mut self, error: ConnectorError) -> Result<()> {
-        let place = format!("the change at {}:{}", self.origin.file, self.origin.pos);
-        self.on_failure.tolerate(error, &place)?;
-        self.emitter.counts.erroneous += 1;
-        Ok(())
+        let position = format!("{}:{}", self.origin.file, self.origin.pos);
+        self.emitter.skip_change(error, &position)
     }
 
     fn source_block(&self, database: ByteString, table: Value, marker: Marker) -> Result<Value> {

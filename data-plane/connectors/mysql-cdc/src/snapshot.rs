@@ -12,12 +12,11 @@ pub(crate) mod tables;
 mod view;
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 
 use async_trait::async_trait;
 use tokio::time::Instant;
 use towpath_cdc::snapshot::{PartReader, Parts, Progress, Range, Readers, Received, RowSink};
-use towpath_cdc::{Batch, Change, Marker, TableId};
+use towpath_cdc::{Batch, Marker, TableId};
 use towpath_connect::{ConnectorError, OffsetMap, Result};
 use towpath_mysql_history::{SchemaChange, Schemas, read_tables};
 use towpath_mysql_wire::{Connection, Error, Fetched, TextRow};
@@ -28,10 +27,8 @@ use self::tables::{Declared, TABLE_DEFINITION_CHANGED, creation_time, is_table_m
 pub(crate) use self::view::{REPEATABLE_READ, View};
 use crate::database::Database;
 use crate::records::Records;
-use crate::settings::Settings;
 
 pub(crate) struct Snapshot {
-    settings: Arc<Settings>,
     tables: Vec<TableRead>,
     readers: Readers<Connection, TextRow>,
     /// A connection without a transaction. Inside one, MySQL describes the tables as they were at its start.
@@ -51,7 +48,6 @@ pub(crate) struct Output<'a> {
 
 struct Sink<'a> {
     output: Output<'a>,
-    settings: &'a Settings,
     tables: &'a mut [TableRead],
     observer: &'a mut Connection,
     /// The offset at the start of the batch, which is safe for each of its rows.
@@ -86,18 +82,10 @@ impl RowSink<TextRow> for Sink<'_> {
             self.output.emit_definition(Marker::Snapshot)?;
         }
         let (table, Output { records, batch, .. }) = (&self.tables[table], &mut self.output);
-        match table.convert(row) {
-            Ok(converted) => {
-                records.emit(&table.captured, Change::Read(converted), marker, batch)?;
-                batch.set_offset(self.offset.clone());
-            }
-            Err(error) => {
-                self.settings
-                    .common
-                    .on_event_failure
-                    .tolerate(error, "a row of the snapshot")?;
-                records.emitter.counts.erroneous_rows += 1;
-            }
+        let source = records.row_source(&table.captured, marker)?;
+        let emitter = &mut records.emitter;
+        if emitter.emit_read(&table.captured.layout, table.convert(row), source, batch)? {
+            batch.set_offset(self.offset.clone());
         }
         batch.add_bytes(row.byte_len());
         Ok(())
@@ -142,7 +130,6 @@ impl Snapshot {
             "starting the snapshot"
         );
         Ok(Self {
-            settings: Arc::clone(&database.settings),
             tables,
             readers: Readers::new(parts, connections, &database.settings.query_timeout),
             observer: Connection::open(&database.settings.connection).await?,
@@ -163,7 +150,6 @@ impl Snapshot {
         }
         let mut sink = Sink {
             output,
-            settings: &self.settings,
             tables: &mut self.tables,
             observer: &mut self.observer,
             offset: offset.to_shared(),

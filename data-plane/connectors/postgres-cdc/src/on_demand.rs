@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use towpath_cdc::requests::Unreadable;
-use towpath_cdc::{Batch, Change, Marker};
+use towpath_cdc::{Batch, Marker};
 use towpath_connect::Result;
 use towpath_postgres_wire::{Lsn, Tuple};
 use tracing::warn;
@@ -226,9 +226,13 @@ impl OnDemand {
         while !batch.is_full()
             && let Some(row) = window.rows.next()
         {
-            match reader.captured.row(&row) {
-                Ok(row) => records.emit(&reader.captured, Change::Read(row), Marker::Incremental, batch)?,
-                Err(error) => records.tolerate(error, None)?,
+            let converted = reader.captured.row(&row);
+            let source = records.source_block(&reader.captured.names, Marker::Incremental)?;
+            if !records
+                .emitter
+                .emit_read(&reader.captured.layout, converted, source, batch)?
+            {
+                *records.requests.cursor.skipped_rows.get_or_insert(0) += 1;
             }
             batch.add_bytes(row.byte_len());
             records.requests.cursor.rows += 1;

@@ -3,10 +3,9 @@
 use std::sync::Arc;
 
 use bytestring::ByteString;
-use towpath_cdc::modes::FailureMode;
 use towpath_cdc::requests::Requests;
 use towpath_cdc::{Batch, Change, Emitter, Marker, Metrics, Notifier, SourceBlock, intern};
-use towpath_connect::{ConnectorError, OffsetMap, Result, Schema, Type, Value};
+use towpath_connect::{OffsetMap, Result, Schema, Type, Value};
 use towpath_postgres_wire::Lsn;
 
 use crate::captured::Captured;
@@ -25,7 +24,6 @@ pub(crate) struct Records {
     pub(crate) origin: Option<(ByteString, Lsn)>,
     database: ByteString,
     has_origin_fields: bool,
-    on_failure: FailureMode,
     /// The last `source.sequence` and its two positions. All rows of a snapshot or a `COPY` share one.
     sequence: (Option<Lsn>, Lsn, Value),
 }
@@ -61,7 +59,6 @@ impl Records {
             origin: None,
             database: intern(settings.connection.database()),
             has_origin_fields,
-            on_failure: settings.common.on_event_failure,
             sequence: (None, Lsn(0), sequence(None, Lsn(0))),
         })
     }
@@ -125,16 +122,6 @@ impl Records {
             });
         }
         self.source.finish(values)
-    }
-
-    /// Applies `event.processing.failure.handling.mode` to a row that could not be converted. `lsn` is the position of
-    /// the change, or `None` in a snapshot.
-    #[cold]
-    pub(crate) fn tolerate(&self, error: ConnectorError, lsn: Option<Lsn>) -> Result<()> {
-        let place = lsn.map_or("a row of the snapshot".to_owned(), |lsn| {
-            format!("the change at {lsn}")
-        });
-        self.on_failure.tolerate(error, &place)
     }
 }
 

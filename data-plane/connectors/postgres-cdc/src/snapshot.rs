@@ -10,7 +10,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use tokio::time::Instant;
 use towpath_cdc::snapshot::{PartReader, Parts, Progress, Range, Readers, Received, RowSink};
-use towpath_cdc::{Batch, Change, Marker};
+use towpath_cdc::{Batch, Marker};
 use towpath_connect::{ConnectorError, OffsetMap, Result};
 use towpath_postgres_wire::{Connection, Error, Fetched, Tuple, quote_literal};
 
@@ -41,16 +41,10 @@ impl RowSink<Tuple> for Output<'_> {
     #[inline]
     fn emit(&mut self, table: usize, row: &Tuple, marker: Marker) -> Result<()> {
         let table = &self.tables[table];
-        match table.convert(row) {
-            Ok(converted) => {
-                self.records
-                    .emit(&table.captured, Change::Read(converted), marker, self.batch)?;
-                self.batch.set_offset(self.offset.clone());
-            }
-            Err(error) => {
-                self.records.tolerate(error, None)?;
-                self.records.emitter.counts.erroneous_rows += 1;
-            }
+        let source = self.records.source_block(&table.captured.names, marker)?;
+        let emitter = &mut self.records.emitter;
+        if emitter.emit_read(&table.captured.layout, table.convert(row), source, self.batch)? {
+            self.batch.set_offset(self.offset.clone());
         }
         self.batch.add_bytes(row.byte_len());
         Ok(())

@@ -3,8 +3,9 @@
 use std::time::UNIX_EPOCH;
 
 use bytestring::ByteString;
-use towpath_connect::{ConnectRecord, Headers, Result, Schema, Struct, Type, Value};
+use towpath_connect::{ConnectRecord, ConnectorError, Headers, Result, Schema, Struct, Type, Value};
 
+use crate::modes::FailureMode;
 use crate::{Batch, CommonSettings, EventCounts, Layout, Row, SourceBlock, Transactions, intern};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -54,6 +55,7 @@ pub struct Emitter {
     skipped: Vec<Operation>,
     has_tombstones: bool,
     skips_unchanged: bool,
+    on_failure: FailureMode,
 }
 
 /// The content of one envelope.
@@ -126,6 +128,7 @@ impl Emitter {
             skipped: settings.skipped_operations.clone(),
             has_tombstones: settings.has_tombstones,
             skips_unchanged: settings.skips_unchanged,
+            on_failure: settings.on_event_failure,
         })
     }
 
@@ -184,6 +187,41 @@ impl Emitter {
             },
         };
         self.push(layout, event, batch)
+    }
+
+    /// Adds the record of a row of any kind of snapshot. Returns `false` if the row could not be converted, and was
+    /// skipped and counted.
+    ///
+    /// # Errors
+    /// If `event.processing.failure.handling.mode` does not allow the row to be skipped.
+    #[inline]
+    pub fn emit_read(
+        &mut self,
+        layout: &Layout,
+        row: Result<Row>,
+        source: Value,
+        batch: &mut Batch,
+    ) -> Result<bool> {
+        match row {
+            Ok(row) => self.emit(layout, Change::Read(row), source, batch).map(|()| true),
+            Err(error) => {
+                self.on_failure.tolerate(error, "a row of the snapshot")?;
+                self.counts.erroneous_rows += 1;
+                Ok(false)
+            }
+        }
+    }
+
+    /// Skips and counts the change at a log position.
+    ///
+    /// # Errors
+    /// The same as [`Self::emit_read`].
+    #[cold]
+    pub fn skip_change(&mut self, error: ConnectorError, position: &str) -> Result<()> {
+        self.on_failure
+            .tolerate(error, &format!("the change at {position}"))?;
+        self.counts.erroneous += 1;
+        Ok(())
     }
 
     /// Handles an update whose new row cannot be written. If it changes the key, the old key is still deleted.

@@ -61,6 +61,8 @@ impl FailureMode {
         }
         if self == Self::Warn {
             tracing::warn!(%error, "skipped {place}");
+        } else {
+            tracing::debug!(%error, "skipped {place}");
         }
         Ok(())
     }

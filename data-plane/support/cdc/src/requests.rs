@@ -84,6 +84,9 @@ pub struct Cursor {
     /// The greatest key when the table was started. Later rows come from the log.
     pub maximum: Option<Vec<String>>,
     pub rows: usize,
+    /// How many of `rows` could not be converted, if any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub skipped_rows: Option<usize>,
     /// `after` and `maximum` in Debezium's form.
     #[serde(skip)]
     serialized: Option<[String; 2]>,

@@ -307,6 +307,33 @@ async fn the_stream_continues_while_a_backfills_table_is_locked() {
     assert_eq!(ids(&finish(&mut database, &mut task).await), [1, 2, 3, 4, 5, 6]);
 }
 
+#[tokio::test]
+async fn skipped_rows_are_counted_in_every_kind_of_snapshot() {
+    // Kafka Connect's `Time` ends at 24:00.
+    let table = "CREATE TABLE t (id int PRIMARY KEY, v time NOT NULL); \
+                 INSERT INTO t VALUES (1, '01:00'), (2, '25:00'), (3, '01:00'), (4, '25:00')";
+    for flavor in flavors().await {
+        let mut database = Database::create(flavor, &format!("{table}; {SIGNAL_TABLE}")).await;
+        database.set(&[
+            ("time.precision.mode", "connect"),
+            ("event.processing.failure.handling.mode", "skip"),
+            ("signal.data.collection", "@_other.signals"),
+            ("incremental.snapshot.chunk.size", "3"),
+        ]);
+        let mut task = database.start(None).await;
+        for (kind, total) in [("initial", 2.0), ("incremental", 4.0), ("blocking", 6.0)] {
+            if kind != "initial" {
+                let data = json!({"data-collections": ["@.t"], "type": kind});
+                signal(&mut database, "execute-snapshot", data).await;
+            }
+            assert_eq!(ids(&finish(&mut database, &mut task).await), [1, 3], "{kind}");
+            let snapshot = task.metrics().mbeans().remove(1).attributes;
+            let expected = ("NumberOfErroneousEvents", None, total);
+            assert!(snapshot.contains(&expected), "{kind}: {snapshot:?}");
+        }
+    }
+}
+
 /// Commits an update that is logged, and that stays invisible while the server waits for a semi-synchronous replica.
 async fn hold_commit(database: &mut Database, task: &mut Task) -> (Connection, Vec<SourceRecord>) {
     set_semi_sync(database, "ON").await;

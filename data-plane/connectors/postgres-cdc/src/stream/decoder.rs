@@ -199,8 +199,7 @@ impl Decoder {
         let change = match convert(table) {
             Ok(change) => change,
             Err(error) => {
-                records.tolerate(error, Some(lsn))?;
-                records.emitter.counts.erroneous += 1;
+                records.emitter.skip_change(error, &lsn.to_string())?;
                 records.position.change(kind, lsn, count);
                 return Ok(true);
             }

@@ -9,7 +9,7 @@ use towpath_cdc::validation::limit_start_checks;
 use towpath_connect::{ConfigMap, ErrorKind};
 use towpath_testkit::{Service, Services};
 
-use crate::requests::{TABLE, read_ids, start, with_backfill};
+use crate::requests::{SIGNAL_TABLE, TABLE, finish, read_ids, signal, start, with_backfill};
 use crate::support::{DEADLINE, Database, connect, connector, lines};
 
 const TABLES: &str = "CREATE TABLE t (id int PRIMARY KEY, v text); CREATE TABLE other (id int PRIMARY KEY)";
@@ -25,7 +25,9 @@ fn capture_log() -> impl Fn() -> String {
     // Register a second subscriber. With only one, `tracing` lets other tests' threads disable call sites globally.
     let second = tracing::Dispatch::new(tracing_subscriber::registry());
     let file = NamedTempFile::new().unwrap();
-    let subscriber = tracing_subscriber::fmt().with_writer(file.reopen().unwrap());
+    let subscriber = tracing_subscriber::fmt()
+        .with_ansi(false)
+        .with_writer(file.reopen().unwrap());
     let guards = (second, tracing::subscriber::set_default(subscriber.finish()));
     move || {
         let _kept = &guards;
@@ -157,4 +159,34 @@ async fn text_that_is_not_utf8_is_explained() {
     database.sql(r"INSERT INTO t VALUES (1, E'\377')").await;
     let (_, error) = task.until_error().await;
     assert!(error.message().contains("SQL_ASCII"), "{error}");
+}
+
+#[tokio::test]
+async fn skipped_rows_are_counted_in_every_kind_of_snapshot() {
+    let log = capture_log();
+    let table = "CREATE TABLE t (id int PRIMARY KEY, v numeric(4) NOT NULL); \
+                 INSERT INTO t VALUES (1, 0), (2, 'NaN'), (3, 0), (4, 'NaN')";
+    let mut database = Database::create(&format!("{table}; {SIGNAL_TABLE}")).await;
+    database.set(&[
+        ("event.processing.failure.handling.mode", "skip"),
+        ("signal.data.collection", "public.signals"),
+        ("incremental.snapshot.chunk.size", "3"),
+    ]);
+    let mut task = database.start(None).await;
+    for (kind, total) in [("initial", 2.0), ("incremental", 4.0), ("blocking", 6.0)] {
+        if kind != "initial" {
+            let data = json!({"data-collections": ["public.t"], "type": kind});
+            signal(&mut database, "execute-snapshot", data).await;
+        }
+        assert_eq!(
+            read_ids(&finish(&mut database, &mut task).await),
+            [1, 3],
+            "{kind}"
+        );
+        let snapshot = task.metrics().mbeans().remove(1).attributes;
+        let expected = ("NumberOfErroneousEvents", None, total);
+        assert!(snapshot.contains(&expected), "{kind}: {snapshot:?}");
+    }
+    assert!(log().contains("rows=4 skipped_rows=2"), "{}", log());
+    task.stop().await;
 }

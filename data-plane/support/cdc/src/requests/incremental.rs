@@ -130,6 +130,7 @@ impl Requests {
         tracing::info!(
             table,
             rows,
+            skipped_rows = self.cursor.skipped_rows,
             status,
             "the incremental snapshot of the table has ended"
         );
