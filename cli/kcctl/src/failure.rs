@@ -79,7 +79,7 @@ pub(crate) enum CommandError {
     #[error("the pattern `{pattern}` cannot be used")]
     Pattern {
         pattern: String,
-        source: Box<fancy_regex::Error>,
+        source: towpath_java_regex::PatternError,
     },
     #[error("{what} requires at least Kafka Connect {needed}. Current version: {current}")]
     TooOld {

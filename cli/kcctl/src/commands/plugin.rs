@@ -1,10 +1,8 @@
 //! `describe plugin`.
 
-use std::str::FromStr;
-
 use clap::Args;
-use fancy_regex::Regex;
 use serde_json::{Map, Value};
+use towpath_java_regex::SearchPattern;
 
 use crate::args::OutputArgs;
 use crate::failure::CommandError;
@@ -25,21 +23,21 @@ pub(crate) struct DescribePluginArgs {
     #[arg(value_name = "PLUGIN NAME")]
     pub(crate) name: String,
     /// Only keys whose name or documentation matches a regular expression
-    #[arg(long, value_name = "REGEX", value_parser = Regex::from_str, conflicts_with_all = ["search_name", "search_description"])]
-    pub(crate) search: Option<Regex>,
+    #[arg(long, value_name = "REGEX", value_parser = SearchPattern::compile, conflicts_with_all = ["search_name", "search_description"])]
+    pub(crate) search: Option<SearchPattern>,
     /// Only keys whose name matches a regular expression; prefix it with (?i) to ignore case
-    #[arg(long, value_name = "REGEX", value_parser = Regex::from_str, conflicts_with = "search_description")]
-    pub(crate) search_name: Option<Regex>,
+    #[arg(long, value_name = "REGEX", value_parser = SearchPattern::compile, conflicts_with = "search_description")]
+    pub(crate) search_name: Option<SearchPattern>,
     /// Only keys whose documentation matches a regular expression
-    #[arg(long, value_name = "REGEX", value_parser = Regex::from_str)]
-    pub(crate) search_description: Option<Regex>,
+    #[arg(long, value_name = "REGEX", value_parser = SearchPattern::compile)]
+    pub(crate) search_description: Option<SearchPattern>,
     #[command(flatten)]
     pub(crate) output: OutputArgs,
 }
 
 /// A search pattern and the fields it applies to.
 struct Search<'a> {
-    pattern: &'a Regex,
+    pattern: &'a SearchPattern,
     names: bool,
     documentation: bool,
 }
@@ -78,17 +76,15 @@ fn search(args: &DescribePluginArgs) -> Option<Search<'_>> {
 
 impl Search<'_> {
     fn finds(&self, key: &Key) -> bool {
-        // A pattern that exceeds the backtracking limit counts as not matching.
-        let matches = |member| self.pattern.is_match(&text(key, member)).unwrap_or(false);
+        let matches = |member| self.pattern.is_found_in(&text(key, member));
         (self.names && matches("name")) || (self.documentation && matches("documentation"))
     }
 
     fn mark(&self, text: &str, style: Style) -> String {
         self.pattern
-            .replace_all(text, |found: &fancy_regex::Captures<'_, str>| {
-                style.found(&found[0])
-            })
-            .into_owned()
+            .replacement(&style.found("$0"), &[])
+            .and_then(|marked| self.pattern.replace_all(text, &marked, str::to_owned))
+            .unwrap_or_else(|_| text.to_owned())
     }
 }
 
@@ -130,8 +126,16 @@ mod tests {
     }
 
     #[test]
+    fn search_option_has_java_syntax() {
+        let command = DescribePluginArgs::augment_args(clap::Command::new("plugin"));
+        let matches = command.try_get_matches_from(["plugin", "X", "--search", r"\Qere\E\hto"]);
+        let args = clap::FromArgMatches::from_arg_matches(&matches.unwrap()).unwrap();
+        assert!(search(&args).unwrap().finds(&key()));
+    }
+
+    #[test]
     fn what_a_search_found_is_marked_where_it_was_searched() {
-        let pattern = Regex::new("(?i)WHERE|file").unwrap();
+        let pattern = SearchPattern::compile("(?i)WHERE|file").unwrap();
         let search = Search {
             pattern: &pattern,
             names: false,

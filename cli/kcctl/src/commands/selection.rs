@@ -1,7 +1,7 @@
 //! Resolves connector names and patterns from the command line.
 
 use clap::Args;
-use fancy_regex::Regex;
+use towpath_java_regex::Pattern;
 
 use crate::failure::CommandError;
 use crate::session::Session;
@@ -30,11 +30,7 @@ pub(super) async fn names(session: &Session<'_>, selection: &Selection) -> Resul
         .collect::<Result<Vec<_>, _>>()?;
     let mut names = session.cluster.names().await?;
     // A pattern that exceeds the backtracking limit counts as not matching.
-    names.retain(|name| {
-        patterns
-            .iter()
-            .any(|pattern| pattern.is_match(name).unwrap_or(false))
-    });
+    names.retain(|name| patterns.iter().any(|pattern| pattern.is_full_match(name)));
     names.sort();
     if names.is_empty() {
         session.printer.warning(&format!(
@@ -50,10 +46,10 @@ pub(super) fn deduplicated(names: &[String]) -> Vec<String> {
     names.iter().filter(|name| seen.insert(*name)).cloned().collect()
 }
 
-fn whole(pattern: &str) -> Result<Regex, CommandError> {
-    Regex::new(&format!(r"\A(?:{pattern})\z")).map_err(|source| CommandError::Pattern {
+fn whole(pattern: &str) -> Result<Pattern, CommandError> {
+    Pattern::compile(pattern).map_err(|source| CommandError::Pattern {
         pattern: pattern.to_owned(),
-        source: Box::new(source),
+        source,
     })
 }
 
@@ -64,11 +60,25 @@ mod tests {
     #[test]
     fn a_pattern_has_to_match_the_whole_name() {
         let pattern = whole(r"match-\d-test|other").unwrap();
-        assert!(pattern.is_match("match-1-test").unwrap());
-        assert!(pattern.is_match("other").unwrap());
-        assert!(!pattern.is_match("nomatch-1-test").unwrap());
-        assert!(!pattern.is_match("others").unwrap());
+        assert!(pattern.is_full_match("match-1-test"));
+        assert!(pattern.is_full_match("other"));
+        assert!(!pattern.is_full_match("nomatch-1-test"));
+        assert!(!pattern.is_full_match("others"));
         assert!(matches!(whole("("), Err(CommandError::Pattern { .. })));
+    }
+
+    #[test]
+    fn name_patterns_have_java_syntax() {
+        for (pattern, matching, other) in [
+            (r"a\h1", "a 1", "ab1"),
+            (r"\w", "e", "é"),
+            (r"\d", "3", "٣"),
+            (r"\Qa.b\E", "a.b", "a-b"),
+        ] {
+            let compiled = whole(pattern).unwrap();
+            assert!(compiled.is_full_match(matching), "{pattern}");
+            assert!(!compiled.is_full_match(other), "{pattern}");
+        }
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! Request bodies: serializes record values and joins them into batches.
 
 use bytes::Bytes;
-use fancy_regex::{Captures, Regex};
 use towpath_connect::config_def::Default;
+use towpath_connect::pattern::{Replacement, SearchPattern};
 use towpath_connect::{ConnectRecord, ConnectorError, Result, Value};
 use towpath_connector_kit::{ConnectorClass, SettingError};
 use towpath_json::{DecimalFormat, Format, Text};
@@ -18,17 +18,10 @@ pub(crate) struct BodyFormat {
 
 enum Style {
     /// Plain text, with regex patterns and their replacements.
-    Text(Vec<(Regex, Vec<Piece>)>),
+    Text(Vec<(SearchPattern, Replacement)>),
     Json,
     /// Aiven's format: strings and bytes unchanged, anything else as JSON.
     ByType,
-}
-
-/// One part of a parsed regex replacement string.
-enum Piece {
-    Char(char),
-    Group(usize),
-    Placeholder(String),
 }
 
 #[derive(Default)]
@@ -58,8 +51,8 @@ impl BodyFormat {
     pub(crate) fn write(&self, record: &ConnectRecord) -> Result<Vec<u8>> {
         let text = || plain(&record.value).unwrap_or_default();
         match &self.style {
-            Style::Text(rewrites) => rewrites.iter().try_fold(text(), |text, (pattern, pieces)| {
-                rewrite(&text, pattern, pieces, record)
+            Style::Text(rewrites) => rewrites.iter().try_fold(text(), |text, (pattern, replacement)| {
+                rewrite(&text, pattern, replacement, record)
             }),
             Style::ByType if matches!(record.value, Value::String(_) | Value::Bytes(_)) => Ok(text()),
             Style::ByType | Style::Json => {
@@ -127,7 +120,7 @@ impl Framing {
     }
 }
 
-fn rewrites(values: &Values<'_>) -> Result<Vec<(Regex, Vec<Piece>)>, SettingError> {
+fn rewrites(values: &Values<'_>) -> Result<Vec<(SearchPattern, Replacement)>, SettingError> {
     const PATTERNS: &str = "regex.patterns";
     const REPLACEMENTS: &str = "regex.replacements";
     if values.optional(PATTERNS).is_none() {
@@ -141,62 +134,26 @@ fn rewrites(values: &Values<'_>) -> Result<Vec<(Regex, Vec<Piece>)>, SettingErro
         ));
     }
     let compile = |(pattern, replacement)| {
-        let pattern = Regex::new(pattern)
+        let pattern = SearchPattern::compile(pattern)
             .map_err(|cause| SettingError::new(PATTERNS, format!("is not valid: {cause}")))?;
-        let pieces = pieces(replacement, &pattern).ok_or_else(|| {
+        let replacement = pattern.replacement(replacement, &["key", "topic"]).map_err(|_| {
             SettingError::new(REPLACEMENTS, r"refers to something other than a group, `${key}` or `${topic}`; write `\$` for `$` and `\\` for `\`")
         })?;
-        Ok((pattern, pieces))
+        Ok((pattern, replacement))
     };
     patterns.into_iter().zip(replacements).map(compile).collect()
 }
 
-/// Parses a replacement in Java's syntax.
-fn pieces(replacement: &str, pattern: &Regex) -> Option<Vec<Piece>> {
-    let (mut pieces, mut rest) = (Vec::new(), replacement.chars());
-    while let Some(next) = rest.next() {
-        pieces.push(match next {
-            '\\' => Piece::Char(rest.next()?),
-            '$' if rest.as_str().starts_with('{') => {
-                let (name, tail) = rest.as_str().strip_prefix('{')?.split_once('}')?;
-                rest = tail.chars();
-                match name {
-                    "key" | "topic" => Piece::Placeholder(name.to_owned()),
-                    _ => Piece::Group(pattern.capture_names().position(|group| group == Some(name))?),
-                }
-            }
-            '$' => {
-                // Consume the longest run of digits that is a valid group number.
-                let (group, tail) = (0..pattern.captures_len())
-                    .rev()
-                    .find_map(|group| Some((group, rest.as_str().strip_prefix(&group.to_string())?)))?;
-                rest = tail.chars();
-                Piece::Group(group)
-            }
-            other => Piece::Char(other),
-        });
-    }
-    Some(pieces)
-}
-
-fn rewrite(text: &[u8], pattern: &Regex, pieces: &[Piece], record: &ConnectRecord) -> Result<Vec<u8>> {
+fn rewrite(
+    text: &[u8],
+    pattern: &SearchPattern,
+    replacement: &Replacement,
+    record: &ConnectRecord,
+) -> Result<Vec<u8>> {
     let error = || ConnectorError::data("`regex.patterns` could not be applied to the value");
     let text = str::from_utf8(text).map_err(|cause| error().with_source(cause))?;
-    let replaced = pattern.try_replacen(text, 0, |groups: &Captures<'_, str>| {
-        let mut out = String::new();
-        for piece in pieces {
-            match piece {
-                Piece::Char(c) => out.push(*c),
-                Piece::Group(index) => out.extend(groups.get(*index).map(|group| group.as_str())),
-                Piece::Placeholder(name) => out.push_str(&String::from_utf8_lossy(
-                    &lookup(name, record).unwrap_or_default(),
-                )),
-            }
-        }
-        out
-    });
-    Ok(replaced
-        .map_err(|cause| error().with_source(cause))?
-        .into_owned()
-        .into_bytes())
+    let variable =
+        |name: &str| String::from_utf8_lossy(&lookup(name, record).unwrap_or_default()).into_owned();
+    let replaced = pattern.replace_all(text, replacement, variable);
+    Ok(replaced.map_err(|cause| error().with_source(cause))?.into_bytes())
 }

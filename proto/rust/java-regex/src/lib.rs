@@ -3,16 +3,21 @@
 
 mod class;
 mod escape;
+mod replacement;
+mod search;
 mod syntax;
 mod translate;
 
 use std::fmt;
 
+pub use replacement::Replacement;
+pub use search::SearchPattern;
+
 /// The backtracking limit for one match, which takes a few milliseconds to reach: far more than a topic name needs.
 /// Without it, lookaround or backreferences with nested repetition could run for hours.
 const BACKTRACK_LIMIT: usize = 100_000;
 
-/// A compiled Java regular expression.
+/// A compiled Java regular expression that matches whole texts.
 #[derive(Clone, Debug)]
 pub struct Pattern {
     text: String,
@@ -37,14 +42,7 @@ impl Pattern {
     /// # Errors
     /// If the pattern is invalid or unsupported. Common errors are worded as in Java.
     pub fn compile(text: &str) -> Result<Self, PatternError> {
-        let translated = translate::translate(text)
-            .map_err(|problem| PatternError(syntax::located(&problem.text, text, problem.index)))?;
-        let full = fancy_regex::RegexBuilder::new(&format!(r"\A(?:{translated})\z"))
-            .backtrack_limit(BACKTRACK_LIMIT)
-            .build()
-            .map_err(|error| {
-                PatternError(syntax::java_message(text).unwrap_or_else(|| root_cause(&error)))
-            })?;
+        let full = build(text, r"\A(?:", r")\z", BACKTRACK_LIMIT)?;
         Ok(Self {
             text: text.to_owned(),
             full,
@@ -87,94 +85,27 @@ impl Pattern {
             .full
             .captures(input)
             .map_err(|_| self.takes_too_long(input))?;
-        captures
-            .map(|captures| {
-                let groups = Groups {
-                    captures,
-                    pattern: &self.full,
-                };
-                groups.expand(replacement)
-            })
-            .transpose()
+        let Some(captures) = captures else {
+            return Ok(None);
+        };
+        let replacement = Replacement::parse(replacement, &self.full, &[])?;
+        Ok(Some(replacement.expand(&captures, |_| String::new())))
     }
 }
 
-type Rest<'r> = std::iter::Peekable<std::str::Chars<'r>>;
-
-struct Groups<'p, 't> {
-    captures: fancy_regex::Captures<'t, str>,
-    pattern: &'p fancy_regex::Regex,
-}
-
-impl Groups<'_, '_> {
-    fn expand(&self, replacement: &str) -> Result<String, PatternError> {
-        let mut out = String::new();
-        let mut rest = replacement.chars().peekable();
-        while let Some(c) = rest.next() {
-            match c {
-                '\\' => out.push(
-                    rest.next()
-                        .ok_or_else(|| problem("character to be escaped is missing"))?,
-                ),
-                '$' => out.push_str(self.reference(&mut rest)?),
-                other => out.push(other),
-            }
-        }
-        Ok(out)
-    }
-
-    /// Resolves the group reference that follows a `$`. A group that did not participate in the match expands to an
-    /// empty string.
-    fn reference(&self, rest: &mut Rest<'_>) -> Result<&str, PatternError> {
-        if rest.next_if_eq(&'{').is_some() {
-            return self.named(rest);
-        }
-        let digit = match rest.peek() {
-            Some(c) => c.to_digit(10),
-            None => return Err(problem("Illegal group reference: group index is missing")),
-        };
-        let Some(first) = digit else {
-            return Err(problem("Illegal group reference"));
-        };
-        rest.next();
-        let mut number = usize::try_from(first).unwrap_or_default();
-        if number >= self.captures.len() {
-            return Err(PatternError(format!("No group {number}")));
-        }
-        // Java consumes more digits as long as they form the number of an existing group.
-        while let Some(digit) = rest.peek().and_then(|c| c.to_digit(10)) {
-            let longer = number * 10 + usize::try_from(digit).unwrap_or_default();
-            if longer >= self.captures.len() {
-                break;
-            }
-            number = longer;
-            rest.next();
-        }
-        Ok(self.captures.get(number).map_or("", |group| group.as_str()))
-    }
-
-    /// Resolves the named group reference that follows `${`.
-    fn named(&self, rest: &mut Rest<'_>) -> Result<&str, PatternError> {
-        let mut name = String::new();
-        while let Some(c) = rest.next_if(char::is_ascii_alphanumeric) {
-            name.push(c);
-        }
-        if name.is_empty() {
-            return Err(problem("named capturing group has 0 length name"));
-        }
-        if rest.next() != Some('}') {
-            return Err(problem("named capturing group is missing trailing '}'"));
-        }
-        if name.starts_with(|c: char| c.is_ascii_digit()) {
-            return Err(PatternError(format!(
-                "capturing group name {{{name}}} starts with digit character"
-            )));
-        }
-        if !self.pattern.capture_names().flatten().any(|known| known == name) {
-            return Err(PatternError(format!("No group with name {{{name}}}")));
-        }
-        Ok(self.captures.name(&name).map_or("", |group| group.as_str()))
-    }
+/// Translates `text`, and compiles it between `prefix` and `suffix`.
+fn build(
+    text: &str,
+    prefix: &str,
+    suffix: &str,
+    backtrack_limit: usize,
+) -> Result<fancy_regex::Regex, PatternError> {
+    let translated = translate::translate(text)
+        .map_err(|problem| PatternError(syntax::located(&problem.text, text, problem.index)))?;
+    fancy_regex::RegexBuilder::new(&format!("{prefix}{translated}{suffix}"))
+        .backtrack_limit(backtrack_limit)
+        .build()
+        .map_err(|error| PatternError(syntax::java_message(text).unwrap_or_else(|| root_cause(&error))))
 }
 
 /// Returns the innermost message, because the regex engine wraps it in uninformative errors.
@@ -184,10 +115,6 @@ fn root_cause(error: &dyn std::error::Error) -> String {
         cause = source;
     }
     cause.to_string()
-}
-
-fn problem(text: &str) -> PatternError {
-    PatternError(text.to_owned())
 }
 
 #[cfg(test)]

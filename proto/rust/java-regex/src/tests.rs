@@ -1,6 +1,6 @@
 //! Tests `Pattern` against results recorded from Java.
 
-use super::Pattern;
+use super::{Pattern, SearchPattern};
 
 const VECTORS: &str = include_str!("../testdata/java_patterns.tsv");
 
@@ -85,4 +85,12 @@ fn a_pattern_that_needs_too_many_steps_matches_nothing_and_can_say_so() {
     assert!(!pattern.is_full_match(&topic));
     let problem = pattern.full_match(&topic).unwrap_err().to_string();
     assert!(problem.contains(r"`(?:(a+)+\1)+b` takes too long"), "{problem}");
+}
+
+#[test]
+fn search_error_does_not_quote_the_input() {
+    let pattern = SearchPattern::compile(r"(?:(a+)+\1)+b").unwrap();
+    let replacement = pattern.replacement("", &[]).unwrap();
+    let outcome = pattern.replace_all(&"a".repeat(60), &replacement, str::to_owned);
+    assert!(!outcome.unwrap_err().to_string().contains("aaa"));
 }

@@ -59,6 +59,25 @@ async fn batches_are_framed_as_configured() {
 }
 
 #[tokio::test]
+async fn regex_patterns_and_replacements_have_java_syntax() {
+    for (pattern, replacement, value, expected) in [
+        (r"\h", "_", "a 1", "a_1"),
+        (r"\w", "_", "aé", "_é"),
+        (r"(?U)\w+", "_", "aé", "_"),
+        (r"\d", "_", "1٣", "_٣"),
+        (r"\Q.*\E", "_", "a.*b", "a_b"),
+        (r"\G0", "_", "0010", "__10"),
+        (r"(?<n>a)(x)?b", r"${n}$01$2$11\$\\", "abc", r"aaa1$\c"),
+        ("(?<key>a)", "${key}@${topic}", "a", "k@events"),
+    ] {
+        let server = Server::accepting().await;
+        let keys = [("regex.patterns", pattern), ("regex.replacements", replacement)];
+        server.deliver(confluent(), &keys, &records(&[value])).await;
+        assert_eq!(server.bodies(), [expected], "{pattern}");
+    }
+}
+
+#[tokio::test]
 async fn a_struct_becomes_json_and_fills_the_url() {
     let schema = SchemaBuilder::new_struct()
         .field("name", Schema::required(Type::String))
