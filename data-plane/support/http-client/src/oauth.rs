@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use reqwest::header::{ACCEPT, AUTHORIZATION, HeaderMap, HeaderValue};
-use reqwest::{Client, StatusCode, Url};
+use reqwest::{Client, RequestBuilder, StatusCode, Url};
 use serde_json::Value as Json;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -87,6 +87,31 @@ pub fn error_code(body: &[u8]) -> Option<&'static str> {
     ERROR_CODES.into_iter().find(|code| json["error"] == *code)
 }
 
+/// Sends a request to a token service, and returns the status and the body of the response.
+///
+/// # Errors
+/// [`TokenError::NoResponse`] if there is no complete response.
+pub async fn exchange(request: RequestBuilder) -> Result<(StatusCode, Vec<u8>), TokenError> {
+    let failed = |error: reqwest::Error| TokenError::NoResponse(error.without_url());
+    let mut response = request.send().await.map_err(failed)?;
+    let mut body = Vec::new();
+    read_body(&mut response, &mut body, MAX_RESPONSE_BYTES)
+        .await
+        .map_err(failed)?;
+    Ok((response.status(), body))
+}
+
+/// Like [`exchange`], but returns only the body of a successful response.
+///
+/// # Errors
+/// Also [`TokenError::Refused`] for any other status.
+pub async fn send(request: RequestBuilder) -> Result<Vec<u8>, TokenError> {
+    match exchange(request).await? {
+        (status, body) if status.is_success() => Ok(body),
+        (status, body) => Err(TokenError::Refused { status, body }),
+    }
+}
+
 impl TokenRequest {
     /// Creates the standard RFC 6749 request, with the client ID and secret in a Basic `Authorization` header.
     pub fn new(url: Url, client: &Credentials, scope: Option<&str>) -> Self {
@@ -109,7 +134,7 @@ impl TokenRequest {
         }
     }
 
-    async fn send(&self, client: &Client) -> reqwest::Result<(StatusCode, Vec<u8>)> {
+    async fn fetch(&self, client: &Client) -> Result<Token, TokenError> {
         let form = self.form.iter().map(|(name, value)| (name, value.expose()));
         let mut request = client
             .post(self.url.clone())
@@ -118,10 +143,8 @@ impl TokenRequest {
         if let Some(timeout) = self.timeout {
             request = request.timeout(timeout);
         }
-        let mut response = request.send().await?;
-        let mut body = Vec::new();
-        read_body(&mut response, &mut body, MAX_RESPONSE_BYTES).await?;
-        Ok((response.status(), body))
+        self.parse_response(&send(request).await?)
+            .ok_or(TokenError::NoToken)
     }
 
     fn parse_response(&self, body: &[u8]) -> Option<Token> {
@@ -187,12 +210,7 @@ impl TokenSource {
         {
             return Ok(token.clone());
         }
-        let response = self.request.send(client).await;
-        let (status, body) = response.map_err(|error| TokenError::NoResponse(error.without_url()))?;
-        if !status.is_success() {
-            return Err(TokenError::Refused { status, body });
-        }
-        let token = self.request.parse_response(&body).ok_or(TokenError::NoToken)?;
+        let token = self.request.fetch(client).await?;
         Ok(cached.insert(token).clone())
     }
 

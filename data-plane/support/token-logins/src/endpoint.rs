@@ -7,6 +7,7 @@ use reqwest::Url;
 use reqwest::header::{ACCEPT, AUTHORIZATION};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
+use towpath_http_client::oauth::TokenError;
 use towpath_http_client::{Credentials, Proxy, Tls, Verification};
 
 use crate::assertion::Assertion;
@@ -187,16 +188,11 @@ impl Endpoint {
                 .filter(|token| !token.is_empty())
         };
         let value = field("access_token").or_else(|| field("id_token"));
-        let value = value.ok_or_else(|| no_token(&url))?;
+        let value = value.ok_or_else(|| requests::failure(&url, TokenError::NoToken))?;
         Ok(self
             .lifetime
             .token(value, jwt::seconds_as_ms(&response["expires_in"])))
     }
-}
-
-/// The error for a successful response without a token, such as a maintenance page.
-pub(crate) fn no_token(url: &Url) -> LoginError {
-    LoginError::transient(format!("{} responded without a token", requests::origin(url)))
 }
 
 pub(crate) fn http_url(text: &str) -> Option<Url> {

@@ -6,9 +6,10 @@ use std::path::PathBuf;
 use reqsign_core::Context;
 use reqwest::Url;
 use serde_json::{Value as Json, json};
+use towpath_http_client::oauth::TokenError;
 use towpath_key_stores::private_key;
 
-use crate::endpoint::{JWT_BEARER_GRANT, http_url, no_token};
+use crate::endpoint::{JWT_BEARER_GRANT, http_url};
 use crate::options::{Finding, HANDLER, Options};
 use crate::{LoginError, Source, Token, jwt, read_file, requests};
 
@@ -40,8 +41,11 @@ pub(crate) async fn fetch(environment: &Context) -> Result<Token, LoginError> {
     let credentials = Credentials::find(environment)?;
     let (url, response) = credentials.request_token().await?;
     let response: Json = serde_json::from_slice(&response).unwrap_or_default();
-    let access_token = response["access_token"].as_str().ok_or_else(|| no_token(&url))?;
-    let lifetime_ms = jwt::seconds_as_ms(&response["expires_in"]).ok_or_else(|| no_token(&url))?;
+    let access_token = response["access_token"]
+        .as_str()
+        .ok_or_else(|| requests::failure(&url, TokenError::NoToken))?;
+    let lifetime_ms = jwt::seconds_as_ms(&response["expires_in"])
+        .ok_or_else(|| requests::failure(&url, TokenError::NoToken))?;
     let now_ms = towpath_clock::now_ms();
     let principal = match variable(environment, PRINCIPAL_VARIABLE) {
         Some(principal) => principal,

@@ -4,14 +4,13 @@ use std::time::Duration;
 
 use reqwest::{Client, RequestBuilder, StatusCode, Url};
 use towpath_connect::error::Chain;
-use towpath_http_client::oauth::error_code;
-use towpath_http_client::{FailureKind, Proxy, Tls, Verification, read_body};
+use towpath_http_client::oauth::{self, TokenError, error_code};
+use towpath_http_client::{FailureKind, Proxy, Tls, Verification};
 
 use crate::LoginError;
 
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(20);
-const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
 pub(crate) fn client(tls: &Tls, proxy: &Proxy, [connect, read]: [Duration; 2]) -> Result<Client, LoginError> {
     let builder =
@@ -37,30 +36,21 @@ pub(crate) fn origin(url: &Url) -> String {
     url.origin().ascii_serialization()
 }
 
-/// Returns the status and the body of the response.
-pub(crate) async fn exchange(
-    url: &Url,
-    request: RequestBuilder,
-) -> Result<(StatusCode, Vec<u8>), LoginError> {
-    let failed = |cause: reqwest::Error| {
-        let kind = FailureKind::from_error(&cause);
-        let (service, what) = (origin(url), kind.description());
-        let message = format!("{service} {what} ({})", Chain(&cause.without_url()));
-        LoginError::new(message, kind.is_transient())
-    };
-    let mut response = request.send().await.map_err(failed)?;
-    let mut body = Vec::new();
-    read_body(&mut response, &mut body, MAX_RESPONSE_BYTES)
-        .await
-        .map_err(failed)?;
-    Ok((response.status(), body))
-}
-
 /// Returns the body of a successful response.
 pub(crate) async fn send(url: &Url, request: RequestBuilder) -> Result<Vec<u8>, LoginError> {
-    match exchange(url, request).await? {
-        (status, body) if status.is_success() => Ok(body),
-        (status, body) => Err(rejection(url, status, error_code(&body))),
+    oauth::send(request).await.map_err(|error| failure(url, error))
+}
+
+pub(crate) fn failure(url: &Url, error: TokenError) -> LoginError {
+    match error {
+        TokenError::NoResponse(cause) => {
+            let kind = FailureKind::from_error(&cause);
+            let message = format!("{} {} ({})", origin(url), kind.description(), Chain(&cause));
+            LoginError::new(message, kind.is_transient())
+        }
+        TokenError::Refused { status, body } => rejection(url, status, error_code(&body)),
+        // Transient, because the response may be a maintenance page.
+        TokenError::NoToken => LoginError::transient(format!("{} responded without a token", origin(url))),
     }
 }
 

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use http::{Method, Request, Response};
 use reqsign_core::{Context, HttpSend};
 use reqwest::Url;
+use towpath_http_client::oauth;
 
 use crate::endpoint::http_url;
 use crate::{LoginError, requests};
@@ -47,7 +48,8 @@ impl Transport {
             url.set_query(original.query());
         }
         let request = requests::cloud_client(&url)?.request(parts.method, url.clone());
-        let (status, body) = requests::exchange(&url, request.headers(parts.headers).body(body)).await?;
+        let response = oauth::exchange(request.headers(parts.headers).body(body)).await;
+        let (status, body) = response.map_err(|error| requests::failure(&url, error))?;
         if status.is_success() {
             return Ok(body.into());
         }
