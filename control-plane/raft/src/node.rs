@@ -115,7 +115,8 @@ impl RaftStore {
         let asking = origins::run(
             store.raft.clone(),
             store.peer_disks.clone(),
-            (store.unsupported.clone(), store.reachability.clone()),
+            store.unsupported.clone(),
+            store.reachability.clone(),
             store.stop.clone(),
         );
         store.tasks().spawn(asking);
@@ -142,8 +143,12 @@ impl RaftStore {
         let mut tasks = JoinSet::new();
         tasks.spawn(proposals::run(raft.clone(), errors.clone(), queue, stop.clone()));
         let lead = Arc::new(LeaderLease::new(config.timing.election_timeout));
-        let told = (config.timing.election_timeout, lead.clone());
-        tasks.spawn(publish(raft.metrics(), published, told));
+        tasks.spawn(publish(
+            raft.metrics(),
+            published,
+            config.timing.election_timeout,
+            lead.clone(),
+        ));
         tasks.spawn(election::run(
             raft.clone(),
             election_timer.clone(),

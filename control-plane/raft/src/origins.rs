@@ -65,7 +65,8 @@ impl Unsupported {
 pub(crate) async fn run(
     raft: Raft,
     peer_disks: Arc<PeerDisks>,
-    (unsupported, reachability): (Arc<Unsupported>, Arc<Reachability>),
+    unsupported: Arc<Unsupported>,
+    reachability: Arc<Reachability>,
     stop: CancellationToken,
 ) {
     let ask = async {

@@ -17,7 +17,8 @@ use crate::{Leader, Role, StoreMetrics};
 pub(crate) async fn publish(
     mut source: watch::Receiver<RaftMetrics<u64, Member>>,
     published: watch::Sender<StoreMetrics>,
-    (election_timeout, lead): (Duration, Arc<LeaderLease>),
+    election_timeout: Duration,
+    lead: Arc<LeaderLease>,
 ) {
     // `before` is the start of the previous iteration, which precedes the writing of the metrics that this iteration
     // reads.
