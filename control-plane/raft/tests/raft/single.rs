@@ -1,7 +1,6 @@
 //! Tests of a single-node group.
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use tempfile::TempDir;
 use tokio::task::JoinSet;
@@ -127,11 +126,13 @@ async fn proposals_that_wait_together_share_entries_of_the_log() {
 async fn two_hundred_connectors_are_created_one_after_the_other() {
     let dir = TempDir::new().unwrap();
     let store = open(dir.path()).await;
-    let start = Instant::now();
-    for number in 0..200 {
-        must_put(&store, &format!("c{number}"), "1").await;
+    for number in 1..=200 {
+        let (name, content) = (format!("c{number}"), number.to_string());
+        let applied = store.propose(put(&name, &content)).await.unwrap().unwrap();
+        assert_eq!(applied.revision, Revision(number));
+        assert_eq!(applied.detail, Detail::Created);
+        assert_eq!(value(&store, &name), Some(content), "visible once acknowledged");
     }
-    println!("200 writes one after the other: {:?}", start.elapsed());
     assert_eq!(store.read(|state| state.list().len()).await.unwrap(), 200);
     store.shutdown().await;
 }
