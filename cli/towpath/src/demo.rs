@@ -73,7 +73,8 @@ struct Demo<'a> {
 /// Runs the demo until it is stopped or, with `exit_when_done`, until all rows have reached the file.
 pub(crate) async fn run(
     options: DemoOptions,
-    (api, topic): (&Api, &TopicWatcher),
+    api: &Api,
+    topic: &TopicWatcher,
     printer: &mut Printer,
     stop: CancellationToken,
 ) -> Result<(), DemoError> {

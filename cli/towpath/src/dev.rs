@@ -96,7 +96,7 @@ pub(crate) async fn run(
     announce(&planes, &broker, printer);
     start_datagen(&args.datagen, &planes, printer).await?;
     let outcome = if args.demo {
-        run_demo(&args, (&planes, &broker), printer, stop).await
+        run_demo(&args, &planes, &broker, printer, stop).await
     } else {
         printer.line("Stop with Ctrl-C.");
         stop.cancelled().await;
@@ -160,7 +160,8 @@ async fn start_datagen(
 
 async fn run_demo(
     args: &DevArgs,
-    (planes, broker): (&Planes, &Broker),
+    planes: &Planes,
+    broker: &Broker,
     printer: &mut Printer,
     stop: CancellationToken,
 ) -> Result<(), DevError> {
@@ -174,6 +175,6 @@ async fn run_demo(
     };
     let api = Api::connect(planes.grpc_address, &planes.dialer).await?;
     let topic = TopicWatcher::new(broker.bootstrap_servers(), demo::TOPIC);
-    demo::run(options, (&api, &topic), printer, stop).await?;
+    demo::run(options, &api, &topic, printer, stop).await?;
     Ok(())
 }

@@ -155,8 +155,13 @@ impl App {
     }
 
     async fn propose_from(&self, command: Command, origin: Origin) -> Result<Outcome, ApiError> {
-        let target = (&*self.node.store, &self.node.directory.traced_changes);
-        Ok(traces::propose((command, origin), target).await?)
+        Ok(traces::propose(
+            command,
+            origin,
+            &*self.node.store,
+            &self.node.directory.traced_changes,
+        )
+        .await?)
     }
 
     /// Builds the `Origin` that tells the event log who issued a command (the current API caller) and when.

@@ -88,14 +88,16 @@ impl Forward {
         here: impl Fn() -> F,
     ) -> Result<Response, ApiError> {
         let path = nested(&head.uri);
-        self.relay((head, &path, body), here).await
+        self.relay(head, &path, body, here).await
     }
 
     /// Handles a request locally or forwards it. Retries until the deadline while the response says that the node is
     /// not the leader.
     async fn relay<F: Future<Output = Response>>(
         &self,
-        (head, path, body): (&Parts, &str, &Bytes),
+        head: &Parts,
+        path: &str,
+        body: &Bytes,
         here: impl Fn() -> F,
     ) -> Result<Response, ApiError> {
         if head.headers.contains_key(FORWARDED) {
@@ -332,7 +334,7 @@ async fn handle_on_leader(forward: Forward, request: Request<Body>, next: Next) 
                 .unwrap_or_else(|_| Status::from(ApiError::TimedOut).into_http())
         }
     };
-    match forward.relay((&head, &path, &body), here).await {
+    match forward.relay(&head, &path, &body, here).await {
         Ok(answer) => answer,
         Err(error) => Status::from(error).into_http(),
     }

@@ -73,7 +73,7 @@ impl Guard {
             .extensions
             .get::<Connection>()
             .expect("the server adds it to every request");
-        let origin = Origin::establish((port, &asked), connection, &mut head.headers);
+        let origin = Origin::establish(port, &asked, connection, &mut head.headers);
         Permit::new(asked, origin, self.audit(), self.logins.clone())
     }
 

@@ -68,7 +68,7 @@ pub(crate) async fn open(
         let config = RaftConfig::new(node, member.clone(), data_dir);
         restoring::restore(backup, &config, &members.unwrap_or_else(alone)).await?;
     }
-    let opened = open_disk(data_dir, (node, member), group, dialer, timing).await;
+    let opened = open_disk(data_dir, node, member, group, dialer, timing).await;
     let (store, joining) = opened.map_err(|source| StartError::Store {
         data_dir: data_dir.clone(),
         source: Box::new(source),
@@ -100,7 +100,8 @@ fn member(advertised_host: Option<&str>, peer: SocketAddr, grpc: SocketAddr) -> 
 
 async fn open_disk(
     data_dir: &Path,
-    (node, member): (NodeId, Member),
+    node: NodeId,
+    member: Member,
     group: &Group,
     dialer: Dialer,
     timing: Timing,

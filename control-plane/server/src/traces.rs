@@ -30,13 +30,15 @@ pub(crate) fn request_span(request: &Request<Body>, route: Option<String>) -> Op
     if UNTRACED.contains(&path) {
         return Operation::default();
     }
-    Operation::http_server(request.headers(), request.method(), (path, route))
+    Operation::http_server(request.headers(), request.method(), path, route)
 }
 
 /// Proposes a command within its own span.
 pub(crate) async fn propose(
-    (command, origin): (Command, Origin),
-    (store, changes): (&dyn ClusterStore, &TracedChanges),
+    command: Command,
+    origin: Origin,
+    store: &dyn ClusterStore,
+    changes: &TracedChanges,
 ) -> Result<Outcome, StoreError> {
     let (name, connector) = described(&command);
     let operation = Operation::begin(&format!("propose {name}"));

@@ -148,7 +148,7 @@ fn decide(settings: Autoscaling, samples: &[LagSample], capacity: Option<f64>) -
         more_tasks(settings, &recent)?
     } else {
         let long = Period::last(samples, window * u64::from(LONG_WINDOWS))?;
-        fewer_tasks(settings, (&long, &recent), capacity)?
+        fewer_tasks(settings, &long, &recent, capacity)?
     };
     let wanted = wanted.clamp(least, most);
     (wanted != tasks).then(|| Scaling {
@@ -180,7 +180,8 @@ fn more_tasks(settings: Autoscaling, recent: &Period<'_>) -> Option<(u32, String
 /// tries one task fewer.
 fn fewer_tasks(
     settings: Autoscaling,
-    (long, recent): (&Period<'_>, &Period<'_>),
+    long: &Period<'_>,
+    recent: &Period<'_>,
     capacity: Option<f64>,
 ) -> Option<(u32, String)> {
     let low = settings.max_lag / 2;

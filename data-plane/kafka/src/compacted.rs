@@ -72,7 +72,7 @@ pub(crate) async fn read(
         return Ok(CompactedTopic::new());
     }
     config.set("isolation.level", "read_committed");
-    let mut reader = Reader::open(config, topic, (&ends, timeout), &what).await?;
+    let mut reader = Reader::open(config, topic, &ends, timeout, &what).await?;
     let mut found = CompactedTopic::new();
     while !reader.is_done() {
         let records;
@@ -134,7 +134,8 @@ impl Reader {
     async fn open(
         config: ClientConfig,
         topic: &str,
-        (ends, timeout): (&TopicPartitionList, Duration),
+        ends: &TopicPartitionList,
+        timeout: Duration,
         what: &str,
     ) -> Result<Self, ClientError> {
         let mut consumer = ResilientConsumer::new(&config).map_err(|error| kafka_error(what, &error))?;

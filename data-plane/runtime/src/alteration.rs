@@ -111,8 +111,8 @@ pub async fn alter(environment: &Environment, request: Alteration<'_>) -> Result
         .and_then(|plugin| ConnectorInstance::new(&plugin))
         .map_err(|cause| AlterOffsetsError::failed("the connector cannot be instantiated", cause))?;
     match instance {
-        ConnectorInstance::Source(source) => source::alter(environment, (source, &config), request).await,
-        ConnectorInstance::Sink(sink) => sink::alter(environment, (sink, &config), request).await,
+        ConnectorInstance::Source(source) => source::alter(environment, source, &config, request).await,
+        ConnectorInstance::Sink(sink) => sink::alter(environment, sink, &config, request).await,
     }
 }
 

@@ -136,11 +136,17 @@ impl Worker {
             environment.clone(),
             Arc::clone(&outbox),
             wanted,
-            (lease, settings.lease_lost_policy),
+            lease,
+            settings.lease_lost_policy,
             departure.clone(),
         );
-        let kafka_state = (&cluster_id, &kafka_error);
-        let metrics = self.metrics(&environment, reconciler.membership(), &registered, kafka_state);
+        let metrics = self.metrics(
+            &environment,
+            reconciler.membership(),
+            &registered,
+            &cluster_id,
+            &kafka_error,
+        );
         let answers = self.answers(environment, &outbox);
         let session = Session {
             endpoints: settings.control_plane_endpoints.clone(),
@@ -169,7 +175,7 @@ impl Worker {
             runtime,
         );
         let (admin_address, held_ports) = (ports.admin_address(), ports.hold());
-        ports.serve(metrics, control_plane, (&mut rest, runtime), &stop_session);
+        ports.serve(metrics, control_plane, &mut rest, runtime, &stop_session);
         let kafka = self.kafka_watch(cluster_id, kafka_error_sender);
         rest.spawn(registry::follow(settings.clone(), stop_units.clone()));
         rest.spawn(kafka.run(stop_session.clone()));
@@ -220,7 +226,8 @@ impl Worker {
         environment: &Environment,
         membership: Arc<Membership>,
         registered: &watch::Receiver<bool>,
-        (cluster_id, kafka_error): (&Arc<OnceLock<String>>, &watch::Receiver<Option<String>>),
+        cluster_id: &Arc<OnceLock<String>>,
+        kafka_error: &watch::Receiver<Option<String>>,
     ) -> Metrics {
         Metrics {
             worker_id: self.settings.worker_id.as_str().into(),

@@ -73,7 +73,8 @@ impl Ports {
         self,
         metrics: Metrics,
         control_plane: ControlPlane,
-        (tasks, runtime): (&mut JoinSet<()>, &Handle),
+        tasks: &mut JoinSet<()>,
+        runtime: &Handle,
         stop: &CancellationToken,
     ) {
         for listener in self.rest {

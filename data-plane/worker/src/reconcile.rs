@@ -86,7 +86,8 @@ impl Reconciler {
         environment: Environment,
         outbox: Arc<Outbox>,
         wanted: watch::Receiver<Arc<Wanted>>,
-        (lease, policy): (watch::Receiver<Option<Term>>, LeaseLost),
+        lease: watch::Receiver<Option<Term>>,
+        policy: LeaseLost,
         departure: Departure,
     ) -> Self {
         let graceful = environment.settings.graceful_timeout;

@@ -148,7 +148,7 @@ async fn forward(
             let what = "The control plane does not answer this worker; try again";
             return refused(StatusCode::SERVICE_UNAVAILABLE, what);
         };
-        let Some(request) = for_control_plane(&head, &body, (&caller, &proxy.worker_id)) else {
+        let Some(request) = for_control_plane(&head, &body, &caller, &proxy.worker_id) else {
             return refused(StatusCode::URI_TOO_LONG, "The path is too long");
         };
         let error = match channel.oneshot(request).await {
@@ -206,7 +206,8 @@ fn refused(head: &Parts, status: StatusCode, message: &str) -> Response {
 fn for_control_plane(
     head: &Parts,
     body: &Bytes,
-    (caller, worker_id): (&Connection, &str),
+    caller: &Connection,
+    worker_id: &str,
 ) -> Option<Request<tonic::body::Body>> {
     let mut request = Request::new(tonic::body::Body::new(Body::from(body.clone())));
     *request.method_mut() = head.method.clone();

@@ -290,8 +290,12 @@ impl Session {
         stream.kafka_state(self.kafka_error.borrow_and_update().clone());
         let mut heartbeat = beats(registered.heartbeat_interval_ms);
         let departure = self.departure.clone();
-        let process = (self.identity.worker_id.clone(), self.identity.process_id.clone());
-        let mut announced = pin!(departure::announce(channel, process, departure.clone()));
+        let mut announced = pin!(departure::announce(
+            channel,
+            self.identity.worker_id.clone(),
+            self.identity.process_id.clone(),
+            departure.clone()
+        ));
         loop {
             tokio::select! {
                 message = incoming.message() => {

@@ -111,9 +111,9 @@ pub(crate) async fn run(args: &Args) -> Outcome<()> {
     for &system in &args.systems {
         match system {
             System::Towpath => measure_towpath(args, &mut figures).await?,
-            System::KafkaConnect => measure_java(args, (system, None), &mut figures).await?,
+            System::KafkaConnect => measure_java(args, system, None, &mut figures).await?,
             System::KafkaConnectDelay0 => {
-                measure_java(args, (system, Some(Duration::ZERO)), &mut figures).await?;
+                measure_java(args, system, Some(Duration::ZERO), &mut figures).await?;
             }
         }
     }
@@ -128,10 +128,10 @@ async fn measure_towpath(args: &Args, figures: &mut Figures) -> Outcome<()> {
     for &case in &args.cases {
         for trial in 1..=args.trials {
             let line = match case {
-                Case::WorkerKill => workers::kill(&mut towpath, &flow, (trial, figures)).await?,
-                Case::WorkerStop => workers::stop(&mut towpath, &flow, (trial, figures)).await?,
-                Case::LeaderKill => nodes::kill_leader(&mut towpath, &flow, (trial, figures)).await?,
-                Case::FollowerKill => nodes::kill_follower(&mut towpath, (trial, figures)).await?,
+                Case::WorkerKill => workers::kill(&mut towpath, &flow, trial, figures).await?,
+                Case::WorkerStop => workers::stop(&mut towpath, &flow, trial, figures).await?,
+                Case::LeaderKill => nodes::kill_leader(&mut towpath, &flow, trial, figures).await?,
+                Case::FollowerKill => nodes::kill_follower(&mut towpath, trial, figures).await?,
             };
             note(&format!("towpath {case} trial {trial}: {line}"));
         }
@@ -142,18 +142,19 @@ async fn measure_towpath(args: &Args, figures: &mut Figures) -> Outcome<()> {
 
 async fn measure_java(
     args: &Args,
-    (system, delay): (System, Option<Duration>),
+    system: System,
+    delay: Option<Duration>,
     figures: &mut Figures,
 ) -> Outcome<()> {
     let services = Services::private(&[Service::Kafka, Service::Connect]).await?;
     let folder = Folder::new()?;
-    let mut java = Java::start(&services, folder.path(), (system.name(), delay)).await?;
+    let mut java = Java::start(&services, folder.path(), system.name(), delay).await?;
     let flow = begin_flow(&services, &folder, java.any_rest()).await?;
     for &case in &args.cases {
         for trial in 1..=args.java_trials {
             let line = match case {
-                Case::WorkerKill => workers::kill(&mut java, &flow, (trial, figures)).await?,
-                Case::WorkerStop => workers::stop(&mut java, &flow, (trial, figures)).await?,
+                Case::WorkerKill => workers::kill(&mut java, &flow, trial, figures).await?,
+                Case::WorkerStop => workers::stop(&mut java, &flow, trial, figures).await?,
                 // The Java runtime has no control plane.
                 Case::LeaderKill | Case::FollowerKill => continue,
             };

@@ -179,7 +179,7 @@ impl Flow {
         let files = files.collect::<Result<Vec<File>, _>>()?;
         running.spawn(watch_topics(consumer, sources.clone()));
         running.spawn(watch_files(sinks.clone()));
-        running.spawn(write(sources.into_iter().zip(files).collect(), (producer, sinks)));
+        running.spawn(write(sources.into_iter().zip(files).collect(), producer, sinks));
         Ok(Self {
             streams,
             _running: running,
@@ -218,10 +218,7 @@ impl Flow {
     }
 }
 
-async fn write(
-    mut sources: Vec<(Stream, File)>,
-    (mut producer, sinks): (Box<dyn RecordProducer>, Vec<Stream>),
-) {
+async fn write(mut sources: Vec<(Stream, File)>, mut producer: Box<dyn RecordProducer>, sinks: Vec<Stream>) {
     let mut pace = tokio::time::interval(PACE);
     let mut deliveries = Vec::new();
     loop {

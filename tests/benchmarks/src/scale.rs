@@ -65,8 +65,10 @@ struct Printer {
 impl Printer {
     fn print(
         &self,
-        (case, process): (&str, &str),
-        (value, unit): (f64, &'static str),
+        case: &str,
+        process: &str,
+        value: f64,
+        unit: &'static str,
         at_most: Option<f64>,
     ) -> Outcome<()> {
         let figure = Figure {
@@ -96,23 +98,23 @@ pub(crate) async fn run(args: &Args) -> Outcome<()> {
     if args.connectors > 0 {
         loaded(
             args.connectors,
-            (services.kafka_bootstrap(), folder.path()),
+            services.kafka_bootstrap(),
+            folder.path(),
             &printer,
         )
         .await?;
     }
     if args.idle > 0 {
-        idle(args.idle, (services.kafka_bootstrap(), folder.path()), &printer).await?;
+        idle(args.idle, services.kafka_bootstrap(), folder.path(), &printer).await?;
     }
     if args.scraped > 0 {
-        let place = (services.kafka_bootstrap(), folder.path());
-        scraped(args.scraped, place, &printer).await?;
+        scraped(args.scraped, services.kafka_bootstrap(), folder.path(), &printer).await?;
     }
     Ok(())
 }
 
 /// Measures connectors with three tasks each, on three workers.
-async fn loaded(connectors: usize, (kafka, folder): (&str, &Path), printer: &Printer) -> Outcome<()> {
+async fn loaded(connectors: usize, kafka: &str, folder: &Path, printer: &Printer) -> Outcome<()> {
     let folder = folder.join("loaded");
     std::fs::create_dir(&folder)?;
     let database = Database::create(&folder.join("rows.db"))?;
@@ -124,17 +126,9 @@ async fn loaded(connectors: usize, (kafka, folder): (&str, &Path), printer: &Pri
 
     let begun = Instant::now();
     apply(&group, &file)?;
-    printer.print(
-        ("apply", "kcctl"),
-        (begun.elapsed().as_secs_f64(), "s"),
-        Some(60.0),
-    )?;
+    printer.print("apply", "kcctl", begun.elapsed().as_secs_f64(), "s", Some(60.0))?;
     wait_running(&rest, tasks).await?;
-    printer.print(
-        ("all running", "cluster"),
-        (begun.elapsed().as_secs_f64(), "s"),
-        None,
-    )?;
+    printer.print("all running", "cluster", begun.elapsed().as_secs_f64(), "s", None)?;
 
     show(&group, printer).await?;
     let meter = Meter::start(&group)?;
@@ -151,8 +145,10 @@ async fn loaded(connectors: usize, (kafka, folder): (&str, &Path), printer: &Pri
     wait_running(&rest, tasks).await?;
     note(&format!("{moved} tasks moved"));
     printer.print(
-        ("worker killed", "cluster"),
-        (killed.elapsed().as_secs_f64(), "s"),
+        "worker killed",
+        "cluster",
+        killed.elapsed().as_secs_f64(),
+        "s",
         Some(10.0),
     )?;
     meter.stop(&group, "worker killed", printer)?;
@@ -160,7 +156,7 @@ async fn loaded(connectors: usize, (kafka, folder): (&str, &Path), printer: &Pri
 }
 
 /// Measures idle file sources on one worker.
-async fn idle(connectors: usize, (kafka, folder): (&str, &Path), printer: &Printer) -> Outcome<()> {
+async fn idle(connectors: usize, kafka: &str, folder: &Path, printer: &Printer) -> Outcome<()> {
     let folder = folder.join("idle");
     std::fs::create_dir(&folder)?;
     let documents = (0..connectors).map(|number| {
@@ -176,11 +172,7 @@ async fn idle(connectors: usize, (kafka, folder): (&str, &Path), printer: &Print
     let group = Group::start(kafka, &folder, 1, 1).await?;
     let begun = Instant::now();
     apply(&group, &file)?;
-    printer.print(
-        ("idle apply", "kcctl"),
-        (begun.elapsed().as_secs_f64(), "s"),
-        None,
-    )?;
+    printer.print("idle apply", "kcctl", begun.elapsed().as_secs_f64(), "s", None)?;
     wait_running(&group.nodes[0].rest, connectors).await?;
     let meter = Meter::start(&group)?;
     tokio::time::sleep(WATCH).await;
@@ -188,7 +180,7 @@ async fn idle(connectors: usize, (kafka, folder): (&str, &Path), printer: &Print
 }
 
 /// Measures the cost of `/metrics` on a worker that runs all tasks.
-async fn scraped(connectors: usize, (kafka, folder): (&str, &Path), printer: &Printer) -> Outcome<()> {
+async fn scraped(connectors: usize, kafka: &str, folder: &Path, printer: &Printer) -> Outcome<()> {
     let folder = folder.join("scraped");
     std::fs::create_dir(&folder)?;
     let database = Database::create(&folder.join("rows.db"))?;
@@ -208,12 +200,12 @@ async fn scraped(connectors: usize, (kafka, folder): (&str, &Path), printer: &Pr
         times.push(begun.elapsed().as_secs_f64() * 1e3);
     }
     times.sort_by(f64::total_cmp);
-    printer.print(("scrape, size", "worker-0"), (megabytes(bytes), "MB"), None)?;
+    printer.print("scrape, size", "worker-0", megabytes(bytes), "MB", None)?;
     for (case, time) in [
         ("scrape, median", times[SCRAPES / 2]),
         ("scrape, worst", times[SCRAPES - 1]),
     ] {
-        printer.print((case, "worker-0"), (time, "ms"), Some(200.0))?;
+        printer.print(case, "worker-0", time, "ms", Some(200.0))?;
     }
     Meter::start(&group)?.print_memory("after scrapes", printer)
 }
@@ -270,16 +262,8 @@ async fn show(group: &Group, printer: &Printer) -> Outcome<()> {
             times.push(begun.elapsed().as_secs_f64() * 1e3);
         }
         times.sort_by(f64::total_cmp);
-        printer.print(
-            ("status, median", kind),
-            (times[times.len() / 2], "ms"),
-            Some(200.0),
-        )?;
-        printer.print(
-            ("status, worst", kind),
-            (times[times.len() - 1], "ms"),
-            Some(200.0),
-        )?;
+        printer.print("status, median", kind, times[times.len() / 2], "ms", Some(200.0))?;
+        printer.print("status, worst", kind, times[times.len() - 1], "ms", Some(200.0))?;
     }
     Ok(())
 }

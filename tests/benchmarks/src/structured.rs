@@ -70,12 +70,7 @@ impl Structured {
     }
 
     /// Fills the input topic and returns the size of each value.
-    pub(crate) async fn fill(
-        self,
-        (kafka, registry): (&str, &str),
-        topic: &str,
-        records: u64,
-    ) -> Outcome<usize> {
+    pub(crate) async fn fill(self, kafka: &str, registry: &str, topic: &str, records: u64) -> Outcome<usize> {
         let schema_id = match self {
             Self::AvroRead | Self::Transforms => register(registry, topic).await?,
             _ => 0,

@@ -118,12 +118,14 @@ impl Bench {
         if variant.is_sink() {
             topic = self.new_name("input");
             self.create_topic(&topic).await?;
-            let servers = (self.services.kafka_bootstrap(), self.registry.as_str());
+            let kafka = self.services.kafka_bootstrap();
             if let Variant::Structured(structured) = variant {
-                bytes = structured.fill(servers, &topic, self.records).await?;
+                bytes = structured
+                    .fill(kafka, &self.registry, &topic, self.records)
+                    .await?;
             } else if let Variant::Upsert(_) = variant {
                 bytes = Structured::JsonSchemasRead
-                    .fill(servers, &topic, self.records)
+                    .fill(kafka, &self.registry, &topic, self.records)
                     .await?;
             } else {
                 self.librdkafka("raw-produce", bytes, &topic)?;
@@ -219,7 +221,8 @@ impl Bench {
         Ok(figures(
             self.records,
             prepared.bytes,
-            (seconds, (after.cpu - before.cpu).as_secs_f64()),
+            seconds,
+            (after.cpu - before.cpu).as_secs_f64(),
             after.peak_resident_bytes,
         ))
     }
@@ -282,7 +285,7 @@ impl Bench {
         };
         let seconds = number("records")? / number("records_per_s")?;
         let peak = number("peak_rss_mb").unwrap_or(f64::NAN);
-        let mut all = figures(self.records, bytes, (seconds, number("cpu_s")?), 0);
+        let mut all = figures(self.records, bytes, seconds, number("cpu_s")?, 0);
         all.peak_rss_mb = peak;
         Ok(all)
     }
@@ -307,7 +310,7 @@ impl Bench {
     }
 }
 
-fn figures(records: u64, bytes: usize, (seconds, cpu_seconds): (f64, f64), peak: u64) -> Figures {
+fn figures(records: u64, bytes: usize, seconds: f64, cpu_seconds: f64, peak: u64) -> Figures {
     let count = |n: u64| f64::from(u32::try_from(n / 1024).unwrap_or(u32::MAX)) * 1024.0;
     let records = f64::from(u32::try_from(records).unwrap_or(u32::MAX));
     let bytes = f64::from(u32::try_from(bytes).unwrap_or(u32::MAX));

@@ -21,7 +21,8 @@ const HEAD: usize = 5;
 pub(crate) async fn compare(
     runner: &mut Runner<'_>,
     registry: &str,
-    (seed, count): (u64, usize),
+    seed: u64,
+    count: usize,
 ) -> Outcome<Summary> {
     let mut config = converter_settings("value", registry);
     config.insert(

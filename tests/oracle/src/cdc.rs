@@ -71,7 +71,8 @@ struct Mismatch {
 pub(crate) async fn compare(
     common: &Place,
     dialects: &[Dialect],
-    (seed, count): (u64, usize),
+    seed: u64,
+    count: usize,
     shrinks: bool,
 ) -> Outcome<Vec<Summary>> {
     let mut dialects = dialects.to_vec();
@@ -97,7 +98,7 @@ pub(crate) async fn compare(
     let runner = Runner::new(&systems, Registry::start().await?);
     let mut summaries = Vec::new();
     for dialect in dialects {
-        summaries.push(compare_area(&runner, dialect, (seed, count), shrinks).await?);
+        summaries.push(compare_area(&runner, dialect, seed, count, shrinks).await?);
     }
     Ok(summaries)
 }
@@ -105,7 +106,8 @@ pub(crate) async fn compare(
 async fn compare_area(
     runner: &Runner<'_>,
     dialect: Dialect,
-    (seed, count): (u64, usize),
+    seed: u64,
+    count: usize,
     shrinks: bool,
 ) -> Outcome<Summary> {
     let (area, folder) = (dialect.area(), &runner.systems.place.folder);

@@ -80,13 +80,13 @@ fn case(seed: u64, number: usize) -> Case {
         CONVERTERS[0]
     };
     let mut config = BTreeMap::new();
-    set_converter(rng, &mut config, ("value", converter));
+    set_converter(rng, &mut config, "value", converter);
     let key_converter = if rng.random_bool(0.7) {
         CONVERTERS[rng.random_range(0..2)]
     } else {
         pick(rng, &CONVERTERS)
     };
-    set_converter(rng, &mut config, ("key", key_converter));
+    set_converter(rng, &mut config, "key", key_converter);
     if rng.random_bool(0.4) {
         let converter = pick(
             rng,
@@ -97,7 +97,7 @@ fn case(seed: u64, number: usize) -> Case {
                 "storage.SimpleHeaderConverter",
             ],
         );
-        set_converter(rng, &mut config, ("header", converter));
+        set_converter(rng, &mut config, "header", converter);
     }
     transforms::add_chain(rng, &mut config, turn);
     let shapes = [shape(rng, key_converter), shape(rng, converter)];
@@ -122,7 +122,7 @@ pub(crate) fn pick<T: Copy>(rng: &mut StdRng, from: &[T]) -> T {
     *from.choose(rng).expect("a table that is picked from has entries")
 }
 
-fn set_converter(rng: &mut StdRng, config: &mut BTreeMap<String, String>, (role, class): (&str, &str)) {
+fn set_converter(rng: &mut StdRng, config: &mut BTreeMap<String, String>, role: &str, class: &str) {
     let prefix = format!("{role}.converter");
     let mut set = |key: &str, text: &str| config.insert(format!("{prefix}{key}"), text.to_owned());
     set("", &format!("org.apache.kafka.connect.{class}"));
@@ -169,7 +169,7 @@ fn sink_record(
             return texts::bytes(rng, &value);
         }
         let has_schemas = !config.contains_key(&format!("{role}.converter.schemas.enable"));
-        json_bytes::generate(rng, (&schema, &value), has_schemas)
+        json_bytes::generate(rng, &schema, &value, has_schemas)
     };
     let (key, value) = (
         bytes(key, key_is_json, "key"),

@@ -141,12 +141,12 @@ async fn compare(args: Args) -> Outcome<bool> {
             summaries.extend(areas::records(&mut runner, &cases).await?);
         }
         if let Some(registry) = &systems.place.registry {
-            summaries.push(avro::compare(&mut runner, registry, (seed, args.cases / 5)).await?);
+            summaries.push(avro::compare(&mut runner, registry, seed, args.cases / 5).await?);
         }
     }
     let dialects = CDC_AREAS.into_iter().filter(|(area, _)| wanted(*area));
     let dialects: Vec<Dialect> = dialects.map(|(_, dialect)| dialect).collect();
-    summaries.extend(cdc::compare(&place, &dialects, (seed, args.cdc_cases), !args.no_shrink).await?);
+    summaries.extend(cdc::compare(&place, &dialects, seed, args.cdc_cases, !args.no_shrink).await?);
     if wanted(Area::Plugins) {
         summaries.push(plugins::compare(place).await?);
     }

@@ -79,7 +79,8 @@ impl Node {
         group: &SharedGroup,
         number: usize,
         seed: u64,
-        (agenda, living): (&Arc<Agenda>, &LiveProcesses),
+        agenda: &Arc<Agenda>,
+        living: &LiveProcesses,
         tasks: &mut JoinSet<()>,
     ) -> Self {
         let store = Arc::new(NodeStore::new(group, number));

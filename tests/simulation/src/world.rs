@@ -79,7 +79,7 @@ impl World {
         let mut tasks = JoinSet::new();
         let living = LiveProcesses::default();
         let nodes = (0..NODES)
-            .map(|node| Some(Node::start(&group, node, seed, (&agenda, &living), &mut tasks)))
+            .map(|node| Some(Node::start(&group, node, seed, &agenda, &living, &mut tasks)))
             .collect();
         let worker_count = rng.random_range(1..=4);
         let workers = (0..worker_count)

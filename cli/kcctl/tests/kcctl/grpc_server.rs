@@ -140,7 +140,7 @@ impl Fake {
     }
 
     /// Returns the recorded response for `src` or `snk`.
-    fn recorded(&self, name: &str, (src, snk): (Recorded, Recorded)) -> Result<Value, Status> {
+    fn recorded(&self, name: &str, src: Recorded, snk: Recorded) -> Result<Value, Status> {
         match name {
             "src" => Ok(recorded(src).2),
             "snk" => Ok(recorded(snk).2),
@@ -232,7 +232,7 @@ impl Connectors for Fake {
     }
 
     async fn get(&self, request: Request<v1::GetConnectorRequest>) -> Answer<v1::Connector> {
-        let info = self.recorded(&request.get_ref().name, (Recorded::Src, Recorded::Snk))?;
+        let info = self.recorded(&request.get_ref().name, Recorded::Src, Recorded::Snk)?;
         Ok(Response::new(v1::Connector {
             name: text(&info["name"]),
             config: Some(config(&info["config"])),
@@ -371,12 +371,13 @@ impl Connectors for Fake {
     ) -> Answer<v1::ConnectorStatus> {
         Ok(Response::new(status(&self.recorded(
             &request.get_ref().name,
-            (Recorded::SrcStatus, Recorded::SnkStatus),
+            Recorded::SrcStatus,
+            Recorded::SnkStatus,
         )?)))
     }
 
     async fn list_tasks(&self, request: Request<v1::ListTasksRequest>) -> Answer<v1::ListTasksResponse> {
-        let tasks = self.recorded(&request.get_ref().name, (Recorded::SrcTasks, Recorded::SnkTasks))?;
+        let tasks = self.recorded(&request.get_ref().name, Recorded::SrcTasks, Recorded::SnkTasks)?;
         let task = |task: &Value| v1::Task {
             id: number(&task["id"]["task"]),
             config: Some(config(&task["config"])),
@@ -388,7 +389,7 @@ impl Connectors for Fake {
 
     async fn get_topics(&self, request: Request<v1::GetTopicsRequest>) -> Answer<v1::GetTopicsResponse> {
         let name = &request.get_ref().name;
-        let topics = self.recorded(name, (Recorded::SrcTopics, Recorded::SnkTopics))?;
+        let topics = self.recorded(name, Recorded::SrcTopics, Recorded::SnkTopics)?;
         let topics = topics[name]["topics"]
             .as_array()
             .unwrap()
@@ -401,7 +402,8 @@ impl Connectors for Fake {
     async fn get_offsets(&self, request: Request<v1::GetOffsetsRequest>) -> Answer<v1::GetOffsetsResponse> {
         let offsets = self.recorded(
             &request.get_ref().name,
-            (Recorded::SrcOffsets, Recorded::SnkOffsets),
+            Recorded::SrcOffsets,
+            Recorded::SnkOffsets,
         )?;
         let offset = |offset: &Value| v1::Offset {
             partition_json: offset["partition"].to_string(),

@@ -156,7 +156,7 @@ impl App {
                 Some((connector.config_revision, Arc::clone(&connector.config)))
             });
             let (revision, config) = before.unwrap_or_default();
-            difference((revision, &config), after, described)
+            difference(revision, &config, after, described)
         });
     }
 
@@ -173,8 +173,12 @@ impl App {
         let reservation = self.reserve_quota(&name, &valid.config).await?;
         let difference = self.node.store.read_local(|state| {
             let before = state.connector(&name)?;
-            let before = (before.config_revision, &*before.config);
-            Some(difference(before, &valid.config, &valid.described_keys))
+            Some(difference(
+                before.config_revision,
+                &before.config,
+                &valid.config,
+                &valid.described_keys,
+            ))
         });
         let command = Command::PutConnector {
             name: valid.name.clone(),

@@ -53,7 +53,7 @@ impl App {
         let reserved =
             tenants
                 .reservations
-                .reserve(&*self.node.store, tenant, (name, config), REQUEST_DEADLINE);
+                .reserve(&*self.node.store, tenant, name, config, REQUEST_DEADLINE);
         reserved.map(Some).map_err(|error| {
             self.permit.note_refusal(error.to_string());
             ApiError::InvalidConfig {
@@ -75,7 +75,7 @@ impl App {
         if let Some(tenant) = current.owner_of(name).filter(|_| self.permit.may_edit(name))
             && let Err(error) = tenants
                 .reservations
-                .check(&*self.node.store, tenant, (name, config))
+                .check(&*self.node.store, tenant, name, config)
         {
             add_error(answer, &error);
         }

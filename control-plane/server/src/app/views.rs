@@ -107,11 +107,12 @@ impl StatusView {
         if !overdue.is_empty() {
             hide(
                 &mut self.connector,
-                (overdue, state),
+                overdue,
+                state,
                 &UnitId::Connector(self.name.clone()),
             );
             for (number, task) in &mut self.tasks {
-                hide(task, (overdue, state), &UnitId::Task(self.name.clone(), *number));
+                hide(task, overdue, state, &UnitId::Task(self.name.clone(), *number));
             }
         }
         self
@@ -153,7 +154,7 @@ fn shown_implementation(state: &ClusterState, name: &str) -> Option<Implementati
 }
 
 /// Shows the unit as UNASSIGNED if its worker's lease has expired, because its real state is unknown.
-fn hide(status: &mut UnitStatus, (overdue, state): (&BTreeSet<WorkerId>, &ClusterState), unit: &UnitId) {
+fn hide(status: &mut UnitStatus, overdue: &BTreeSet<WorkerId>, state: &ClusterState, unit: &UnitId) {
     if state.owner_of(unit).is_some_and(|owner| overdue.contains(owner)) {
         status.state = UnitState::Unassigned;
         status.trace = None;

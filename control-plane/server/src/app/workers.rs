@@ -18,7 +18,7 @@ impl App {
         let live = self.known_live()?;
         self.read(|state| {
             let workers = state.workers().iter();
-            let registered = workers.map(|(id, worker)| worker_view(state, (id, worker), &live));
+            let registered = workers.map(|(id, worker)| worker_view(state, id, worker, &live));
             let mut views: Vec<v1::Worker> = registered.chain(lost(state)).collect();
             views.sort_by(|one, other| one.name.cmp(&other.name));
             views
@@ -68,7 +68,7 @@ impl App {
     }
 }
 
-fn worker_view(state: &ClusterState, (id, worker): (&WorkerId, &Worker), live: &LiveWorkers) -> v1::Worker {
+fn worker_view(state: &ClusterState, id: &WorkerId, worker: &Worker, live: &LiveWorkers) -> v1::Worker {
     let worker_state = match (live.contains(id), worker.draining) {
         (false, _) => v1::WorkerState::Silent,
         (true, true) => v1::WorkerState::Draining,

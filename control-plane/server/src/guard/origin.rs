@@ -25,7 +25,8 @@ pub(super) struct Origin {
 
 impl Origin {
     pub(super) fn establish(
-        (port, asked): (Port, &RequestedAction),
+        port: Port,
+        asked: &RequestedAction,
         connection: &Connection,
         headers: &mut HeaderMap,
     ) -> Self {

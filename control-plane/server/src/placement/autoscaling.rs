@@ -36,7 +36,7 @@ impl Autoscalers {
                 .filter(|(revision, _)| *revision == connector.config_revision);
             let kept = kept.unwrap_or_else(|| (connector.config_revision, Autoscaler::default()));
             let (_, autoscaler) = self.0.entry(name.clone()).or_insert(kept);
-            let Some(sample) = sample((name, connector), usages, at_ms) else {
+            let Some(sample) = sample(name, connector, usages, at_ms) else {
                 autoscaler.interrupt();
                 return None;
             };
@@ -56,7 +56,8 @@ impl Autoscalers {
 /// Returns `None` unless every task is running freely. A failed, paused, waiting or throttled sink falls behind with any
 /// number of tasks.
 fn sample(
-    (name, connector): (&ConnectorName, &Connector),
+    name: &ConnectorName,
+    connector: &Connector,
     usages: &BTreeMap<UnitId, v1::TaskUsage>,
     at_ms: u64,
 ) -> Option<LagSample> {

@@ -85,7 +85,7 @@ pub(super) fn decide(
             let end = RunStep::End { number: run.number };
             has_settled(state, name, connector).then(|| (None, vec![end]))
         }
-        Some(run) => stop(connector, run, progress, (settings.timeout, now_ms)).or_else(schedule),
+        Some(run) => stop(connector, run, progress, settings.timeout, now_ms).or_else(schedule),
         None => schedule(),
     }?;
     Some(Decision {
@@ -111,7 +111,8 @@ fn stop(
     connector: &Connector,
     run: &Run,
     progress: &Progress,
-    (timeout, now_ms): (Duration, u64),
+    timeout: Duration,
+    now_ms: u64,
 ) -> Option<Action> {
     let number = run.number;
     if connector.target != TargetState::Running {

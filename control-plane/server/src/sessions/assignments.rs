@@ -62,7 +62,7 @@ pub(super) async fn tell(sessions: &Sessions, session: &LiveSession) -> SessionE
             && said.as_ref() != Some(&wanted)
         {
             let told = if session.offer.takes_changes {
-                tell_change((session, traced), revision, (&said.unwrap_or_default(), &wanted)).await
+                tell_change(session, traced, revision, &said.unwrap_or_default(), &wanted).await
             } else {
                 let assignment = wanted.to_assignment(revision);
                 session.send(Message::Assignment(assignment)).await
@@ -181,9 +181,11 @@ impl Wanted {
 }
 
 async fn tell_change(
-    (session, traced): (&LiveSession, &TracedChanges),
+    session: &LiveSession,
+    traced: &TracedChanges,
     revision: Revision,
-    (before, now): (&Wanted, &Wanted),
+    before: &Wanted,
+    now: &Wanted,
 ) -> Result<(), AskError> {
     let mut message = v1::AssignmentChange {
         revision: revision.get(),

@@ -38,7 +38,8 @@ pub(crate) struct LiveSession {
 
 impl LiveSession {
     pub(super) fn new(
-        (reporter, process): (Reporter, Option<ProcessId>),
+        reporter: Reporter,
+        process: Option<ProcessId>,
         offer: Offer,
         outbound: Outbound,
     ) -> Self {

@@ -45,7 +45,7 @@ pub(super) struct Caller {
 pub(super) async fn run(sessions: Sessions, mut inbound: Inbound, outbound: Outbound, caller: Caller) {
     let begun = tokio::select! {
         biased;
-        begun = begin(&sessions, (&mut inbound, caller), &outbound) => begun,
+        begun = begin(&sessions, &mut inbound, caller, &outbound) => begun,
         () = sessions.stop.cancelled() => Err(SessionEnd::Stopping),
     };
     let session = match begun {
@@ -79,11 +79,12 @@ pub(super) async fn run(sessions: Sessions, mut inbound: Inbound, outbound: Outb
 
 async fn begin(
     sessions: &Sessions,
-    inbound: (&mut Inbound, Caller),
+    inbound: &mut Inbound,
+    caller: Caller,
     outbound: &Outbound,
 ) -> Result<Arc<LiveSession>, SessionEnd> {
     let deadline = tokio::time::Instant::now() + REGISTRATION_DEADLINE;
-    let introduced = tokio::time::timeout_at(deadline, introduce(sessions, inbound, outbound));
+    let introduced = tokio::time::timeout_at(deadline, introduce(sessions, inbound, caller, outbound));
     let registered = introduced.await.map_err(|_| SessionEnd::NeverRegistered)??;
     let reporter = registered.reporter();
     let claim = Claim {
@@ -103,8 +104,12 @@ async fn begin(
     register(sessions, &registered.registration).await?;
     let mut offer = registered.offer;
     sessions.directory.share_keys(&mut offer.plugins);
-    let named = (reporter, registered.registration.process);
-    let session = Arc::new(LiveSession::new(named, offer, outbound.clone()));
+    let session = Arc::new(LiveSession::new(
+        reporter,
+        registered.registration.process,
+        offer,
+        outbound.clone(),
+    ));
     if !registered.kafka_cluster_id.is_empty() {
         session.mark_kafka_verified();
     }
@@ -115,7 +120,8 @@ async fn begin(
 /// Reads the registration, and asks the worker to confirm that it still uses this connection.
 async fn introduce(
     sessions: &Sessions,
-    (inbound, caller): (&mut Inbound, Caller),
+    inbound: &mut Inbound,
+    caller: Caller,
     outbound: &Outbound,
 ) -> Result<Registered, SessionEnd> {
     let first = inbound.message().await.map_err(SessionEnd::Lost)?;
@@ -241,14 +247,15 @@ async fn listen(
         if !sessions.directory.renew_lease(session) {
             return SessionEnd::Over;
         }
-        if let Err(ending) = hear((sessions, session), message, &lanes).await {
+        if let Err(ending) = hear(sessions, session, message, &lanes).await {
             return ending;
         }
     }
 }
 
 async fn hear(
-    (sessions, session): (&Sessions, &LiveSession),
+    sessions: &Sessions,
+    session: &LiveSession,
     message: v1::WorkerMessage,
     lanes: &Lanes,
 ) -> Result<(), SessionEnd> {

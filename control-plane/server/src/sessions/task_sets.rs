@@ -135,7 +135,7 @@ async fn write_set(
 ) -> (ConnectorName, Result<(), SessionEnd>) {
     let written = async {
         if set.is_too_large() {
-            return fail(log, &connector, &set, (set.bytes, MAX_SET_BYTES)).await;
+            return fail(log, &connector, &set, set.bytes, MAX_SET_BYTES).await;
         }
         let keeps_tasks = log.store.read_local(|state| {
             let stored = state.connector(connector.as_str());
@@ -152,7 +152,7 @@ async fn write_set(
         };
         match log.write(command).await? {
             Written::Applied(_) | Written::Outdated => Ok(()),
-            Written::TooLarge { bytes, limit } => fail(log, &connector, &set, (bytes, limit)).await,
+            Written::TooLarge { bytes, limit } => fail(log, &connector, &set, bytes, limit).await,
         }
     };
     let written = written.await;
@@ -163,7 +163,8 @@ async fn fail(
     log: SessionLog<'_>,
     connector: &ConnectorName,
     set: &TaskSet,
-    (bytes, limit): (usize, usize),
+    bytes: usize,
+    limit: usize,
 ) -> Result<(), SessionEnd> {
     let unit = UnitId::Connector(connector.clone());
     let (count, size, limit) = (set.count, bytes.div_ceil(MIB), limit / MIB);

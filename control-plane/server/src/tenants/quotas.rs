@@ -50,9 +50,10 @@ impl Reservations {
         &self,
         store: &dyn ClusterStore,
         tenant: &Tenant,
-        connector: (&str, &ConnectorConfig),
+        connector: &str,
+        config: &ConnectorConfig,
     ) -> Result<(), QuotaError> {
-        self.lock().check(store, tenant, connector).map(drop)
+        self.lock().check(store, tenant, connector, config).map(drop)
     }
 
     /// Like [`Self::check`], and counts the configuration until [`Self::release`] is called with the returned id, or
@@ -61,17 +62,18 @@ impl Reservations {
         &self,
         store: &dyn ClusterStore,
         tenant: &Tenant,
-        connector: (&str, &ConnectorConfig),
+        connector: &str,
+        config: &ConnectorConfig,
         timeout: Duration,
     ) -> Result<u64, QuotaError> {
         let mut ledger = self.lock();
-        let checked = ledger.check(store, tenant, connector);
+        let checked = ledger.check(store, tenant, connector, config);
         let tasks =
             checked.inspect_err(|_| *ledger.rejections.entry(tenant.name.clone()).or_default() += 1)?;
         ledger.last_id += 1;
         let id = ledger.last_id;
         let pending = Pending {
-            connector: connector.0.to_owned(),
+            connector: connector.to_owned(),
             tasks,
             expires: Instant::now() + timeout,
         };
@@ -100,7 +102,8 @@ impl Ledger {
         &mut self,
         store: &dyn ClusterStore,
         tenant: &Tenant,
-        (connector, config): (&str, &ConnectorConfig),
+        connector: &str,
+        config: &ConnectorConfig,
     ) -> Result<u64, QuotaError> {
         let now = Instant::now();
         self.pending.retain(|_, pending| pending.expires > now);

@@ -44,7 +44,7 @@ impl ClusterState {
         }
         for happened in &effect.happened {
             if let Happened::Reported { unit, before, after } = happened
-                && let Some(event) = self.reported(unit, (before.as_ref(), after), origin.at_ms)
+                && let Some(event) = self.reported(unit, before.as_ref(), after, origin.at_ms)
             {
                 self.tables.events.add(event);
             }
@@ -75,7 +75,8 @@ impl ClusterState {
     fn reported(
         &self,
         unit: &UnitId,
-        (before, after): (Option<&UnitStatus>, &UnitStatus),
+        before: Option<&UnitStatus>,
+        after: &UnitStatus,
         at_ms: u64,
     ) -> Option<Event> {
         let event = |kind| Event {

@@ -352,7 +352,8 @@ impl<'a> Board<'a> {
     pub(super) fn move_of(
         &self,
         placed_unit: &PlacedUnit,
-        (from, to): (usize, usize),
+        from: usize,
+        to: usize,
         reason: Option<Arc<str>>,
     ) -> Revocation {
         Revocation {

@@ -69,13 +69,13 @@ pub(super) fn rebalance(board: &mut Board<'_>, tolerance: Tolerance, budget: usi
     balancer.relieve_all(overloaded);
     let Balancer { board, moves, .. } = balancer;
     let revocation = |step: &Move| {
-        let reason = reason(before[step.from], (mean, trigger));
-        board.move_of(&step.task, (step.from, step.to), Some(reason))
+        let reason = reason(before[step.from], mean, trigger);
+        board.move_of(&step.task, step.from, step.to, Some(reason))
     };
     moves.iter().map(revocation).collect()
 }
 
-fn reason(load: u64, (mean, trigger): (u64, u64)) -> Arc<str> {
+fn reason(load: u64, mean: u64, trigger: u64) -> Arc<str> {
     if load <= trigger {
         return "it made room for a task of an overloaded worker".into();
     }

@@ -16,7 +16,7 @@ pub(super) fn rebalance(board: &mut Board<'_>, kind: Kind, budget: usize) -> Vec
     while let Some(Move { from, to, at }) = best_move(board, kind, budget - revocations.len()) {
         let placed_unit = board.placed_units(from, kind)[at];
         if placed_unit.origin == Origin::Held {
-            revocations.push(board.move_of(&placed_unit, (from, to), None));
+            revocations.push(board.move_of(&placed_unit, from, to, None));
         }
         board.shift(placed_unit, from, to);
     }
@@ -46,11 +46,11 @@ fn best_move(board: &Board<'_>, kind: Kind, budget: usize) -> Option<Move> {
             let zone = board.zones().of_worker(to);
             let may_leave = || {
                 let mut units = board.placed_units(from, kind).iter();
-                units.any(|unit| keeps_spread(board, unit, (from, to)))
+                units.any(|unit| keeps_spread(board, unit, from, to))
             };
             if (may_stop || has_one_zone(board))
                 && *is_open[zone].get_or_insert_with(may_leave)
-                && let Some(at) = best_unit(board, kind, (from, to), may_stop)
+                && let Some(at) = best_unit(board, kind, from, to, may_stop)
             {
                 return Some(Move { from, to, at });
             }
@@ -61,7 +61,7 @@ fn best_move(board: &Board<'_>, kind: Kind, budget: usize) -> Option<Move> {
 
 /// Picks the unit whose connector has the most tasks on `from` relative to `to`, so that moves spread each connector
 /// across workers.
-fn best_unit(board: &Board<'_>, kind: Kind, (from, to): (usize, usize), may_stop: bool) -> Option<usize> {
+fn best_unit(board: &Board<'_>, kind: Kind, from: usize, to: usize, may_stop: bool) -> Option<usize> {
     let there = board.placed_units(to, kind);
     let mut there_at = 0;
     let mut best: Option<(isize, usize)> = None;
@@ -79,7 +79,7 @@ fn best_unit(board: &Board<'_>, kind: Kind, (from, to): (usize, usize), may_stop
         let gain = here.len().cast_signed() - there_count.cast_signed();
         let movable = here
             .iter()
-            .position(|placed_unit| may_move(board, placed_unit, (from, to), may_stop));
+            .position(|placed_unit| may_move(board, placed_unit, from, to, may_stop));
         if let Some(offset) = movable
             && best.is_none_or(|(best_gain, _)| gain > best_gain)
         {
@@ -90,7 +90,7 @@ fn best_unit(board: &Board<'_>, kind: Kind, (from, to): (usize, usize), may_stop
     best.map(|(_, at)| at)
 }
 
-fn may_move(board: &Board<'_>, placed_unit: &PlacedUnit, (from, to): (usize, usize), may_stop: bool) -> bool {
+fn may_move(board: &Board<'_>, placed_unit: &PlacedUnit, from: usize, to: usize, may_stop: bool) -> bool {
     let is_movable = match placed_unit.origin {
         Origin::Held => may_stop,
         Origin::Coming => false,
@@ -99,7 +99,7 @@ fn may_move(board: &Board<'_>, placed_unit: &PlacedUnit, (from, to): (usize, usi
     is_movable
         && !placed_unit.is_pinned
         && board.can_run(placed_unit.class, to)
-        && keeps_spread(board, placed_unit, (from, to))
+        && keeps_spread(board, placed_unit, from, to)
 }
 
 /// With several zones, an unassigned unit keeps the worker that was chosen for it. No budget limits how many of them
@@ -108,7 +108,7 @@ fn has_one_zone(board: &Board<'_>) -> bool {
     board.zones().count() == 1
 }
 
-fn keeps_spread(board: &Board<'_>, unit: &PlacedUnit, (from, to): (usize, usize)) -> bool {
+fn keeps_spread(board: &Board<'_>, unit: &PlacedUnit, from: usize, to: usize) -> bool {
     let zones = board.zones();
     unit.task.is_none() || zones.keeps_spread(unit.rank, zones.of_worker(from), zones.of_worker(to))
 }

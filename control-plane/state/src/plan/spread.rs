@@ -22,7 +22,7 @@ pub(super) fn spread(board: &mut Board<'_>, connectors: &[usize], budget: usize)
             let reason = format!(
                 "zone \"{full}\" had {more} of the connector's tasks and zone \"{empty}\" had {fewer}"
             );
-            revocations.push(board.move_of(&task, (from, to), Some(reason.into())));
+            revocations.push(board.move_of(&task, from, to, Some(reason.into())));
             board.shift(task, from, to);
         }
     }

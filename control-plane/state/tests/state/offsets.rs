@@ -16,13 +16,14 @@ fn change(partition: &str, offset: Option<&str>) -> OffsetChange {
 }
 
 fn commit(cluster: &mut Cluster, unit: &UnitId, epoch: Epoch, changes: Vec<OffsetChange>) -> Detail {
-    commit_from("w1", cluster, (unit, epoch), changes)
+    commit_from("w1", cluster, unit, epoch, changes)
 }
 
 fn commit_from(
     worker: &str,
     cluster: &mut Cluster,
-    (unit, epoch): (&UnitId, Epoch),
+    unit: &UnitId,
+    epoch: Epoch,
     changes: Vec<OffsetChange>,
 ) -> Detail {
     let commits = vec![OffsetCommit {
@@ -197,10 +198,7 @@ fn a_worker_that_comes_back_after_its_lease_commits_nothing_over_what_others_did
         cluster.settle();
         let new = cluster.epoch(&unit);
         let nine = vec![change("{}", Some(r#"{"p":9}"#))];
-        assert_eq!(
-            commit_from(second, &mut cluster, (&unit, new), nine),
-            Detail::Done
-        );
+        assert_eq!(commit_from(second, &mut cluster, &unit, new, nine), Detail::Done);
         if is_still_wanted {
             cluster.remove(second);
         } else {
@@ -212,7 +210,7 @@ fn a_worker_that_comes_back_after_its_lease_commits_nothing_over_what_others_did
             Some((&unit, &first.as_str().into()))
         );
         let two = vec![change("{}", Some(r#"{"p":2}"#))];
-        let late = commit_from(&first, &mut cluster, (&unit, old), two);
+        let late = commit_from(&first, &mut cluster, &unit, old, two);
         assert!(matches!(late, Detail::PartlyStale(_)), "{late:?}");
         assert_eq!(
             listed(&cluster, "orders"),
@@ -354,7 +352,7 @@ fn a_late_commit_does_not_overwrite_the_progress_of_another_worker() {
         cluster.join("w2");
         cluster.settle();
         let epoch = cluster.epoch(unit);
-        commit_from("w2", cluster, (unit, epoch), at(20));
+        commit_from("w2", cluster, unit, epoch, at(20));
         cluster.remove("w2");
     });
     assert_eq!(stored.as_deref(), Some(r#"{"p":20}"#));

@@ -22,7 +22,8 @@ impl Tenant {
     /// Finds the plugins that the tenant may not run. `connector` is the implementation that would run `resolved`.
     pub fn plugin_violations(
         &self,
-        (raw, resolved): (&ConfigMap, &ConfigMap),
+        raw: &ConfigMap,
+        resolved: &ConfigMap,
         connector: &InstalledPlugin,
         plugins: &InstalledPlugins,
     ) -> Vec<Violation> {
@@ -32,7 +33,7 @@ impl Tenant {
         };
         add(CONNECTOR_CLASS, self.connector_denial(connector, plugins));
         for (key, name) in resolved.iter() {
-            let stage = name.and_then(|name| find_stage((key, name), resolved, plugins));
+            let stage = name.and_then(|name| find_stage(key, name, resolved, plugins));
             add(key, stage.and_then(|plugin| self.hosted_denial(plugin)));
         }
         let name = &self.name;
@@ -91,7 +92,8 @@ impl Tenant {
 
 /// Finds the converter, transform or predicate that a setting names, in the version that a pipeline would choose.
 fn find_stage<'p>(
-    (key, name): (&str, &str),
+    key: &str,
+    name: &str,
     config: &ConfigMap,
     plugins: &'p InstalledPlugins,
 ) -> Option<&'p InstalledPlugin> {

@@ -52,9 +52,9 @@ impl Tenant {
         let default = uses_default.then_some((SIGNAL_FILE, Some(DEFAULT_SIGNAL_FILE)));
         for (key, value) in config.iter().chain(default) {
             let value = value.unwrap_or_default().trim();
-            let mut reasons = self.topic_denials((key, value), kind, config);
-            reasons.extend(self.client_denial((key, value), config));
-            reasons.extend(self.broker_denials((key, value), worker));
+            let mut reasons = self.topic_denials(key, value, kind, config);
+            reasons.extend(self.client_denial(key, value, config));
+            reasons.extend(self.broker_denials(key, value, worker));
             let files = named_files(key, value).into_iter();
             let denied = files.filter(|path| !matches_path(&self.allow.files, path));
             reasons
@@ -64,7 +64,7 @@ impl Tenant {
         violations
     }
 
-    fn topic_denials(&self, (key, value): (&str, &str), kind: PluginKind, config: &ConfigMap) -> Vec<String> {
+    fn topic_denials(&self, key: &str, value: &str, kind: PluginKind, config: &ConfigMap) -> Vec<String> {
         let is_sink = kind == PluginKind::Sink;
         let is_routed = config
             .get("transforms")
@@ -88,7 +88,7 @@ impl Tenant {
             .collect()
     }
 
-    fn client_denial(&self, (key, value): (&str, &str), config: &ConfigMap) -> Option<String> {
+    fn client_denial(&self, key: &str, value: &str, config: &ConfigMap) -> Option<String> {
         let setting = CLIENT_PREFIXES
             .iter()
             .find_map(|prefix| key.strip_prefix(prefix))?;
@@ -110,7 +110,7 @@ impl Tenant {
         })
     }
 
-    fn broker_denials(&self, (key, value): (&str, &str), worker: &ConfigMap) -> Vec<String> {
+    fn broker_denials(&self, key: &str, value: &str, worker: &ConfigMap) -> Vec<String> {
         if !key.ends_with("bootstrap.servers") {
             return Vec::new();
         }

@@ -13,7 +13,7 @@ pub(super) fn rejection(context: &Context<'_>) -> Option<Validation> {
     } = *context;
     let empty = ConfigMap::new();
     let worker = context.options.worker.config.unwrap_or(&empty);
-    let mut violations = tenant.plugin_violations((raw, config), plugin, context.plugins);
+    let mut violations = tenant.plugin_violations(raw, config, plugin, context.plugins);
     violations.extend(tenant.setting_violations(config, plugin.kind(), worker));
     if violations.is_empty() {
         return None;

@@ -51,7 +51,7 @@ pub fn change_group_offsets<C: ClientContext>(
     let options = unsafe { Options::new(rk, change.operation(), timeout) };
     // SAFETY: as above.
     let queue = unsafe { Replies::new(rk) };
-    change.send(client, &name, (&list, &options, &queue));
+    change.send(client, &name, &list, &options, &queue);
     // librdkafka fails a request that is not sent or answered within `timeout`, so the longer wait is only a safeguard.
     let event = queue
         .wait(timeout.saturating_mul(2))
@@ -96,7 +96,9 @@ impl GroupOffsets<'_> {
         self,
         client: &Client<C>,
         group: &CString,
-        (list, options, replies): (&TopicPartitionList, &Options, &Replies),
+        list: &TopicPartitionList,
+        options: &Options,
+        replies: &Replies,
     ) {
         let (rk, list) = (client.native_ptr(), list.ptr());
         let (options, queue) = (options.ptr(), replies.ptr());

@@ -15,7 +15,7 @@ use crate::support::{
 const NEVER_MS: &str = "600000";
 
 /// Creates the consumer of a task.
-async fn member(kafka: &str, connector: &Topic, (task, topic): (u32, &Topic)) -> Box<dyn GroupConsumer> {
+async fn member(kafka: &str, connector: &Topic, task: u32, topic: &Topic) -> Box<dyn GroupConsumer> {
     let owner = ClientOwner {
         connector: Arc::clone(connector),
         task,
@@ -34,12 +34,12 @@ async fn a_task_takes_its_place_over_from_a_run_that_hangs_and_that_run_is_fence
     let topic = topic(&kafka, "taken-over", 1).await;
     let connector = unique("taken-over");
     write(&kafka, &numbered(&topic, 0..10)).await;
-    let mut old = member(&kafka, &connector, (0, &topic)).await;
+    let mut old = member(&kafka, &connector, 0, &topic).await;
     assigned(old.as_mut(), &[&topic]).await;
     assert_eq!(read(old.as_mut(), 10).await.len(), 10);
 
     // The old consumer is not polled, so it neither confirms a rebalance nor leaves.
-    let mut new = member(&kafka, &connector, (0, &topic)).await;
+    let mut new = member(&kafka, &connector, 0, &topic).await;
     assigned(new.as_mut(), &[&topic]).await;
     assert!(numbers(&read(new.as_mut(), 10).await).into_iter().eq(0..10));
 
@@ -91,11 +91,7 @@ async fn a_task_that_takes_its_place_over_reads_topics_that_were_created_meanwhi
 }
 
 /// Creates the consumer of a connector in the Connect cluster `cluster`.
-async fn member_of(
-    kafka: &str,
-    cluster: &str,
-    (connector, topic): (&Topic, &Topic),
-) -> Box<dyn GroupConsumer> {
+async fn member_of(kafka: &str, cluster: &str, connector: &Topic, topic: &Topic) -> Box<dyn GroupConsumer> {
     let clients = clients(kafka, &[("group.id", cluster)]);
     let (owner, subscription) = (owner(connector, &[]), topics(&[topic]));
     clients.consumer(&owner, &subscription).await.unwrap()
@@ -106,9 +102,9 @@ async fn two_clusters_with_a_connector_of_the_same_name_share_its_partitions() {
     let kafka = kafka().await;
     let topic = topic(&kafka, "two-clusters", 2).await;
     let connector = unique("two-clusters");
-    let mut first = member_of(&kafka, "a", (&connector, &topic)).await;
+    let mut first = member_of(&kafka, "a", &connector, &topic).await;
     assert_eq!(assigned(first.as_mut(), &[&topic]).await.len(), 2);
-    let mut second = member_of(&kafka, "b", (&connector, &topic)).await;
+    let mut second = member_of(&kafka, "b", &connector, &topic).await;
     let mut nothing = Vec::new();
     let (revoked, _) = tokio::join!(
         event(first.as_mut()),
@@ -126,9 +122,9 @@ async fn a_task_that_stops_leaves_its_partitions_to_the_others_at_once() {
     let kafka = kafka().await;
     let topic = topic(&kafka, "left", 2).await;
     let connector = unique("left");
-    let mut first = member(&kafka, &connector, (0, &topic)).await;
+    let mut first = member(&kafka, &connector, 0, &topic).await;
     assert_eq!(assigned(first.as_mut(), &[&topic]).await.len(), 2);
-    let mut second = member(&kafka, &connector, (1, &topic)).await;
+    let mut second = member(&kafka, &connector, 1, &topic).await;
     let mut nothing = Vec::new();
     let (revoked, _) = tokio::join!(
         event(first.as_mut()),
@@ -157,11 +153,11 @@ async fn a_task_that_stops_before_it_has_joined_leaves_no_place_behind() {
     let topic = topic(&kafka, "unseen", 1).await;
     let connector = unique("unseen");
     for _ in 0..5 {
-        let mut first = member(&kafka, &connector, (0, &topic)).await;
+        let mut first = member(&kafka, &connector, 0, &topic).await;
         first.close().await;
     }
     // If task 0 were still a member, this join would wait for it indefinitely.
-    let mut second = member(&kafka, &connector, (1, &topic)).await;
+    let mut second = member(&kafka, &connector, 1, &topic).await;
     assert_eq!(assigned(second.as_mut(), &[&topic]).await.len(), 1);
     second.close().await;
 }

@@ -11,7 +11,8 @@ type GroupChange = (TopicPartition, Option<i64>);
 
 pub(super) async fn alter(
     environment: &Environment,
-    (mut connector, config): (Box<dyn SinkConnector>, &ConfigMap),
+    mut connector: Box<dyn SinkConnector>,
+    config: &ConfigMap,
     request: Alteration<'_>,
 ) -> Result<Altered, AlterOffsetsError> {
     let group = SinkGroup {
@@ -24,7 +25,7 @@ pub(super) async fn alter(
     };
     let changes = match &request.change {
         Change::Alter(entries) => input::sink_changes(entries)?,
-        Change::Reset => all_deletions(environment, (&group, config), &request).await?,
+        Change::Reset => all_deletions(environment, &group, config, &request).await?,
     };
     for (partition, _) in &changes {
         let checked = environment.check_topic(&partition.topic, TopicAccess::Read);
@@ -49,7 +50,8 @@ pub(super) async fn alter(
 /// Returns a deletion for every partition in which the group has a committed offset.
 async fn all_deletions(
     environment: &Environment,
-    (group, config): (&SinkGroup, &ConfigMap),
+    group: &SinkGroup,
+    config: &ConfigMap,
     request: &Alteration<'_>,
 ) -> Result<Vec<GroupChange>, AlterOffsetsError> {
     let connector = request.connector;

@@ -19,7 +19,8 @@ const FENCING_FAILED: &str =
 
 pub(super) async fn alter(
     environment: &Environment,
-    (mut connector, config): (Box<dyn SourceConnector>, &ConfigMap),
+    mut connector: Box<dyn SourceConnector>,
+    config: &ConfigMap,
     request: Alteration<'_>,
 ) -> Result<Altered, AlterOffsetsError> {
     let given = match &request.change {

@@ -38,11 +38,12 @@ impl Fences {
     pub(crate) async fn pass(
         &self,
         order: FenceOrder,
-        place: (&dyn KafkaClients, &ClientOwner, &OffsetsInKafka),
+        clients: &dyn KafkaClients,
+        owner: &ClientOwner,
+        settings: &OffsetsInKafka,
     ) -> Result<(), ClientError> {
-        let (_, owner, _) = place;
         let cell = self.cell(&owner.connector, order.task_set);
-        cell.get_or_try_init(|| fence(0..order.below, place))
+        cell.get_or_try_init(|| fence(0..order.below, clients, owner, settings))
             .await
             .copied()
     }
@@ -68,7 +69,9 @@ impl Fences {
 /// When a producer could not be fenced.
 pub(crate) async fn fence(
     tasks: Range<u32>,
-    (clients, owner, settings): (&dyn KafkaClients, &ClientOwner, &OffsetsInKafka),
+    clients: &dyn KafkaClients,
+    owner: &ClientOwner,
+    settings: &OffsetsInKafka,
 ) -> Result<(), ClientError> {
     info!(tasks = tasks.end, "fencing the producers of earlier tasks");
     stream::iter(tasks)

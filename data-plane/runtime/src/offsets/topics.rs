@@ -54,9 +54,8 @@ impl<'a> OffsetsTopics<'a> {
     /// Returns once no producer of an earlier task set can write. Waits while the brokers are unavailable.
     pub(crate) async fn fence(&self, order: FenceOrder) -> Result<(), ClientError> {
         let owner = self.owner("producer.override.");
-        let place = (self.clients, &owner, self.settings);
         retrying("Earlier tasks cannot be fenced", || {
-            self.fences.pass(order, place)
+            self.fences.pass(order, self.clients, &owner, self.settings)
         })
         .await
     }
@@ -64,9 +63,8 @@ impl<'a> OffsetsTopics<'a> {
     /// Fences the tasks with these numbers, even if they have been fenced before.
     pub(crate) async fn fence_tasks(&self, numbers: Range<u32>) -> Result<(), ClientError> {
         let owner = self.owner("producer.override.");
-        let place = (self.clients, &owner, self.settings);
         retrying("Earlier tasks cannot be fenced", || {
-            fences::fence(numbers.clone(), place)
+            fences::fence(numbers.clone(), self.clients, &owner, self.settings)
         })
         .await
     }

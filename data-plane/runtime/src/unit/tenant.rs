@@ -36,7 +36,7 @@ impl Environment {
         if let Some(tenant) = &self.tenant {
             let (config, plugins) = (&resolved.config, &self.plugins);
             let connector = plugins.set.connector(config)?;
-            let mut violations = tenant.plugin_violations((raw, config), &connector, &plugins.set.current());
+            let mut violations = tenant.plugin_violations(raw, config, &connector, &plugins.set.current());
             violations.extend(tenant.setting_violations(config, connector.kind(), &plugins.worker));
             reject(&violations)?;
         }

@@ -78,7 +78,8 @@ impl UsageMeter {
                 let run = run_of(activity)?;
                 Some(task(
                     activity,
-                    (*before.tasks.get(&run)?, *now.tasks.get(&run)?),
+                    *before.tasks.get(&run)?,
+                    *now.tasks.get(&run)?,
                     seconds,
                 ))
             }));
@@ -128,7 +129,7 @@ fn counters(activity: &UnitActivity) -> Counters {
     }
 }
 
-fn task(activity: &UnitActivity, (before, now): (Counters, Counters), seconds: f64) -> Task {
+fn task(activity: &UnitActivity, before: Counters, now: Counters, seconds: f64) -> Task {
     let stats = activity.meter.stats();
     let record_bytes = now.bytes as f64 / now.records.max(1) as f64;
     // A source holds its records until Kafka acknowledges them, and a sink prefetches its backlog.

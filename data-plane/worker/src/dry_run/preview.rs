@@ -69,7 +69,7 @@ pub(crate) fn run(
     check_count("transforms", aliases.len(), MAX_TRANSFORMS)?;
     let (connector, installed) = (catalog.connector(config)?, catalog.current());
     if let Some(tenant) = tenant {
-        reject(&tenant.plugin_violations((config, config), &connector, &installed))?;
+        reject(&tenant.plugin_violations(config, config, &connector, &installed))?;
     }
     let plugins = native_plugins(config, &installed)?;
     let transforms = aliases

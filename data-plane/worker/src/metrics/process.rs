@@ -18,7 +18,7 @@ pub(super) fn write_process(out: &mut dyn Samples, names: Names, metrics: &Metri
     let process = Process::now();
     process.write(out);
     write_as_java(out, &process);
-    write_version(out, names, (&metrics.worker_id, process.began_seconds));
+    write_version(out, names, &metrics.worker_id, process.began_seconds);
     out.family(
         &names.name(ADMIN_CLIENT, "connection-count"),
         Kind::Gauge,
@@ -55,7 +55,7 @@ fn write_as_java(out: &mut dyn Samples, process: &Process) {
     out.sample(&[("gc", Cow::Borrowed("none"))], 0.0);
 }
 
-fn write_version(out: &mut dyn Samples, names: Names, (worker, began): (&str, Option<f64>)) {
+fn write_version(out: &mut dyn Samples, names: Names, worker: &str, began: Option<f64>) {
     // Kafka Connect reports the version for both the worker and its group membership client.
     let ids = [jmx(worker), jmx(&format!("connect-{worker}")).into_owned().into()];
     let client = names.client_keys().0;

@@ -175,7 +175,8 @@ impl Running {
             environment(&outbox),
             Arc::clone(&outbox),
             wanted_seen,
-            (lease_seen, LeaseLost::Stop),
+            lease_seen,
+            LeaseLost::Stop,
             departure.clone(),
         );
         let mut reconciling = JoinSet::new();

@@ -15,11 +15,7 @@ use crate::reconcile::Departure;
 /// move its connectors and tasks elsewhere. Retries until acknowledged, or until the session ends.
 ///
 /// The drain applies only to this process, so a restarted worker gets assignments again.
-pub(super) async fn announce(
-    channel: Channel,
-    (worker_id, process_id): (String, String),
-    departure: Departure,
-) {
+pub(super) async fn announce(channel: Channel, worker_id: String, process_id: String, departure: Departure) {
     departure.begun.cancelled().await;
     let mut client = WorkersClient::new(channel);
     let mut backoff = Backoff::new(FIRST_RECONNECT, MAX_RECONNECT);
@@ -120,7 +116,8 @@ mod tests {
         let departure = Departure::default();
         let announced = announce(
             channel.connect().await.unwrap(),
-            ("w1:8083".to_owned(), "first".to_owned()),
+            "w1:8083".to_owned(),
+            "first".to_owned(),
             departure.clone(),
         );
         tasks.spawn(announced);

@@ -113,7 +113,7 @@ impl Operation {
     }
 
     /// Starts a span for an incoming HTTP request. `route` is the route pattern that the path matched.
-    pub fn http_server(headers: &HeaderMap, method: &Method, (path, route): (&str, Option<String>)) -> Self {
+    pub fn http_server(headers: &HeaderMap, method: &Method, path: &str, route: Option<String>) -> Self {
         // Any other method is a client mistake and could be an arbitrary string.
         let is_known =
             ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"].contains(&method.as_str());

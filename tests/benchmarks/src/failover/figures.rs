@@ -42,7 +42,8 @@ impl Figures {
     /// Adds `more` to the count of an unwanted event. Call it with 0 as well, so that the count is printed.
     pub(super) fn count(
         &mut self,
-        (case, system): (&'static str, &'static str),
+        case: &'static str,
+        system: &'static str,
         what: &'static str,
         more: usize,
     ) {
@@ -128,7 +129,7 @@ mod tests {
         let mut figures = Figures::default();
         for millis in [5, 1, 9] {
             figures.add("worker-stop", "towpath", Duration::from_millis(millis));
-            figures.count(("worker-stop", "towpath"), "repeated", 0);
+            figures.count("worker-stop", "towpath", "repeated", 0);
         }
         assert_eq!(
             serde_json::to_string(&line(&figures.series[0])).unwrap(),

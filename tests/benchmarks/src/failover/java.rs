@@ -37,7 +37,8 @@ impl Java {
     pub(super) async fn start(
         services: &Services,
         folder: &Path,
-        (system, delay): (&'static str, Option<Duration>),
+        system: &'static str,
+        delay: Option<Duration>,
     ) -> Outcome<Self> {
         let command_line = CommandLine::find(services.connect_url())?;
         let settings = std::fs::read_to_string(command_line.properties())?;

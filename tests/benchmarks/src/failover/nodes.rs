@@ -32,7 +32,8 @@ const TASK_STARTED: &str = "task started";
 pub(super) async fn kill_leader(
     towpath: &mut Towpath,
     flow: &Flow,
-    (trial, figures): (usize, &mut Figures),
+    trial: usize,
+    figures: &mut Figures,
 ) -> Outcome<String> {
     let group = &mut towpath.group;
     put_probe(&group.nodes[0].rest).await?;
@@ -63,9 +64,9 @@ pub(super) async fn kill_leader(
     let lost = flow.catch_up(TIMEOUT).await?;
     let restarts = group.logged(TASK_STARTED, PROBE)?.abs_diff(starts);
     figures.add("leader-kill", "towpath", written);
-    figures.count(("leader-kill", "towpath"), "tasks restarted", restarts);
-    figures.count(("leader-kill", "towpath"), "repeated", repeated() - before);
-    figures.count(("leader-kill", "towpath"), "lost", lost);
+    figures.count("leader-kill", "towpath", "tasks restarted", restarts);
+    figures.count("leader-kill", "towpath", "repeated", repeated() - before);
+    figures.count("leader-kill", "towpath", "lost", lost);
     figures.add("leader-kill-record-gap", "towpath", gap);
     group.start_node(leader).await?;
     Ok(format!(
@@ -140,7 +141,8 @@ struct Stream {
 /// would fail in any system.
 pub(super) async fn kill_follower(
     towpath: &mut Towpath,
-    (trial, figures): (usize, &mut Figures),
+    trial: usize,
+    figures: &mut Figures,
 ) -> Outcome<String> {
     let group = &mut towpath.group;
     put_probe(&group.nodes[0].rest).await?;
@@ -173,8 +175,8 @@ pub(super) async fn kill_follower(
         stream.requests.load(Ordering::Relaxed),
     );
     figures.add("follower-kill", "towpath", longest);
-    figures.count(("follower-kill", "towpath"), "failed", failed);
-    figures.count(("follower-kill", "towpath"), "requests", requests);
+    figures.count("follower-kill", "towpath", "failed", failed);
+    figures.count("follower-kill", "towpath", "requests", requests);
     group.start_node(victim).await?;
     Ok(format!(
         "{failed} of {requests} requests failed, the longest took {longest:.1?}"

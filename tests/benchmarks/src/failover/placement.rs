@@ -46,7 +46,7 @@ impl Placement {
 
     /// Picks the next worker, starting at `first`, that runs both a source and a sink, or else the next that runs any
     /// task.
-    pub(super) fn victim(&self, first: usize, (workers, flow): (&[String], &Flow)) -> Outcome<usize> {
+    pub(super) fn victim(&self, first: usize, workers: &[String], flow: &Flow) -> Outcome<usize> {
         let count = workers.len();
         let in_turn = || (first..first + count).map(move |number| number % count);
         let kinds = |number: usize, wanted: &[Kind]| {

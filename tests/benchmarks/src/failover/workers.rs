@@ -34,11 +34,12 @@ pub(super) trait Workers {
 pub(super) async fn kill(
     cluster: &mut impl Workers,
     flow: &Flow,
-    (trial, figures): (usize, &mut Figures),
+    trial: usize,
+    figures: &mut Figures,
 ) -> Outcome<String> {
     let (system, max_wait, ids) = (cluster.system(), cluster.max_wait(), cluster.ids());
     let placement = settled(&cluster.rest_without(0), flow, max_wait).await?;
-    let victim = placement.victim(trial, (&ids, flow))?;
+    let victim = placement.victim(trial, &ids, flow)?;
     let rest = cluster.rest_without(victim);
     let streams = placement.streams_of(&ids[victim], flow);
     flow.catch_up(max_wait).await?;
@@ -63,7 +64,7 @@ pub(super) async fn kill(
     cluster.start(victim).await?;
     settled(&rest, flow, max_wait).await?;
     let lost = flow.catch_up(max_wait).await?;
-    figures.count(("worker-kill", system), "lost", lost);
+    figures.count("worker-kill", system, "lost", lost);
     Ok(format!(
         "{} of {} tasks, sources {source:.1?}, sinks {sink:.1?}, shown as running for {shown:.1?}, lost {lost}",
         streams.len(),
@@ -88,11 +89,12 @@ async fn shown_until(rest: &Rest, worker: &str, killed: Instant) -> Duration {
 pub(super) async fn stop(
     cluster: &mut impl Workers,
     flow: &Flow,
-    (trial, figures): (usize, &mut Figures),
+    trial: usize,
+    figures: &mut Figures,
 ) -> Outcome<String> {
     let (system, max_wait, ids) = (cluster.system(), cluster.max_wait(), cluster.ids());
     let placement = settled(&cluster.rest_without(0), flow, max_wait).await?;
-    let victim = placement.victim(trial, (&ids, flow))?;
+    let victim = placement.victim(trial, &ids, flow)?;
     let streams = placement.streams_of(&ids[victim], flow);
     flow.catch_up(max_wait).await?;
     let repeated = || flow.streams.iter().map(Stream::repeated).sum::<usize>();
@@ -113,8 +115,8 @@ pub(super) async fn stop(
     let lost = flow.catch_up(max_wait).await?;
     let twice = repeated() - before;
     figures.add("worker-stop", system, source.max(sink));
-    figures.count(("worker-stop", system), "repeated", twice);
-    figures.count(("worker-stop", system), "lost", lost);
+    figures.count("worker-stop", system, "repeated", twice);
+    figures.count("worker-stop", system, "lost", lost);
     figures.add("worker-stop-sources", system, source);
     figures.add("worker-stop-sinks", system, sink);
 

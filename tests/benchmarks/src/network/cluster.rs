@@ -40,7 +40,7 @@ impl Cluster {
         };
         let controller = free_port()?;
         for id in 1..=brokers {
-            let broker = cluster.start_broker((id, brokers), controller, folder).await?;
+            let broker = cluster.start_broker(id, brokers, controller, folder).await?;
             cluster.brokers.push(broker);
         }
         for broker in &mut cluster.brokers {
@@ -53,12 +53,7 @@ impl Cluster {
     }
 
     /// Broker 1 is also the controller.
-    async fn start_broker(
-        &self,
-        (id, brokers): (i32, i32),
-        controller: u16,
-        folder: &Path,
-    ) -> Outcome<Broker> {
+    async fn start_broker(&self, id: i32, brokers: i32, controller: u16, folder: &Path) -> Outcome<Broker> {
         let address = || free_port().map(|port| format!("127.0.0.1:{port}"));
         let (direct, behind_plaintext, behind_tls) = (address()?, address()?, address()?);
         let plaintext = Link::to(&behind_plaintext, &self.services).await?;

@@ -25,7 +25,7 @@ impl Meter {
     /// Prints the memory usage at the time that the meter was started.
     pub(super) fn print_memory(&self, case: &str, printer: &Printer) -> Outcome<()> {
         for (name, usage) in &self.before {
-            printer.print((case, name), (megabytes(usage.resident_bytes), "MB"), None)?;
+            printer.print(case, name, megabytes(usage.resident_bytes), "MB", None)?;
         }
         Ok(())
     }
@@ -41,23 +41,29 @@ impl Meter {
             };
             let threads_now = f64::from(u32::try_from(now.threads).unwrap_or(u32::MAX));
             printer.print(
-                (&format!("{case}, memory"), &name),
-                (megabytes(now.resident_bytes), "MB"),
+                &format!("{case}, memory"),
+                &name,
+                megabytes(now.resident_bytes),
+                "MB",
                 memory,
             )?;
             printer.print(
-                (&format!("{case}, peak"), &name),
-                (megabytes(now.peak_resident_bytes), "MB"),
+                &format!("{case}, peak"),
+                &name,
+                megabytes(now.peak_resident_bytes),
+                "MB",
                 None,
             )?;
             printer.print(
-                (&format!("{case}, threads"), &name),
-                (threads_now, "threads"),
+                &format!("{case}, threads"),
+                &name,
+                threads_now,
+                "threads",
                 threads,
             )?;
             if let Some((_, before)) = before {
                 let share = (now.cpu - before.cpu).as_secs_f64() / seconds * 100.0;
-                printer.print((&format!("{case}, CPU"), &name), (share, "%"), None)?;
+                printer.print(&format!("{case}, CPU"), &name, share, "%", None)?;
             }
         }
         Ok(())

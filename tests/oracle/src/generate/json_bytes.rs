@@ -15,7 +15,7 @@ const DAY_MS: i64 = 86_400_000;
 const DAMAGE: [&str; 12] = ["", "\"", "{", "[", ",", "0", "-", "null", "x", "\\", " ", "1.5"];
 
 /// Generates a message for this value.
-pub(super) fn generate(rng: &mut StdRng, (schema, value): (&Json, &Json), has_schemas: bool) -> Json {
+pub(super) fn generate(rng: &mut StdRng, schema: &Json, value: &Json, has_schemas: bool) -> Json {
     let payload = payload(schema, value);
     let is_tombstone = schema.is_null() && value.is_null();
     let text = match (has_schemas, is_tombstone) {
@@ -99,7 +99,7 @@ fn payload(schema: &Json, value: &Json) -> Json {
             .map(|item| payload(&schema["values"], item))
             .collect(),
         Json::Object(members) => match members.iter().next() {
-            Some((tag, inner)) if tag.starts_with('$') => tagged(schema, (tag, inner)),
+            Some((tag, inner)) if tag.starts_with('$') => tagged(schema, tag, inner),
             _ => {
                 let members = members
                     .iter()
@@ -111,7 +111,7 @@ fn payload(schema: &Json, value: &Json) -> Json {
     }
 }
 
-fn tagged(schema: &Json, (tag, inner): (&str, &Json)) -> Json {
+fn tagged(schema: &Json, tag: &str, inner: &Json) -> Json {
     let millis = inner.as_i64().unwrap_or_default();
     match tag {
         "$date" if schema["name"] == "org.apache.kafka.connect.data.Date" => (millis / DAY_MS).into(),

@@ -104,7 +104,7 @@ pub(crate) fn value(schema: Option<&SchemaRef>, json: &Json) -> Result<Value> {
             Value::Array(items.collect::<Result<_>>()?)
         }
         Json::Object(members) => match members.iter().next() {
-            Some((first, inner)) if first.starts_with('$') => tagged(schema, (first, inner), json)?,
+            Some((first, inner)) if first.starts_with('$') => tagged(schema, first, inner, json)?,
             _ => match schema {
                 Some(schema) if schema.kind() == Type::Struct => struct_of(schema, members)?,
                 _ => {
@@ -118,7 +118,7 @@ pub(crate) fn value(schema: Option<&SchemaRef>, json: &Json) -> Result<Value> {
     })
 }
 
-fn tagged(schema: Option<&SchemaRef>, (tag, inner): (&str, &Json), json: &Json) -> Result<Value> {
+fn tagged(schema: Option<&SchemaRef>, tag: &str, inner: &Json, json: &Json) -> Result<Value> {
     Ok(match tag {
         "$struct" => {
             let own = super::read_schema(&json["schema"])?.ok_or_else(|| wrong("schema", json))?;

@@ -282,7 +282,7 @@ impl<'s> Runner<'s> {
             }
             let connector = header(&record, "connector.name");
             if let Some((side, number)) = begins.get(&connector).copied() {
-                self.add_dead_letter(&record, (side, number), batch)?;
+                self.add_dead_letter(&record, side, number, batch)?;
             }
         }
         for (side, number) in begins.into_values() {
@@ -305,7 +305,8 @@ impl<'s> Runner<'s> {
     fn add_dead_letter(
         &self,
         record: &ConsumedRecord,
-        (side, number): (Side, usize),
+        side: Side,
+        number: usize,
         batch: &mut Batch<'_>,
     ) -> Outcome<()> {
         let is_sink = batch.cases[number - batch.first].way == Way::Sink;
@@ -377,11 +378,12 @@ fn input(topic: &str, record: &Json) -> Outcome<OutgoingRecord> {
         let name: Arc<str> = header[0].as_str().unwrap_or_default().into();
         Ok((name, from_json(&header[1])?))
     });
-    let bytes = (from_json(&record["key"])?, from_json(&record["value"])?);
     Ok(outgoing(
         topic,
-        bytes,
-        (record["timestamp"].as_i64(), headers.collect::<Outcome<_>>()?),
+        from_json(&record["key"])?,
+        from_json(&record["value"])?,
+        record["timestamp"].as_i64(),
+        headers.collect::<Outcome<_>>()?,
     ))
 }
 

@@ -84,7 +84,7 @@ impl Topics {
 
     /// Creates a topic by writing a record without headers, and returns a consumer of it.
     pub(crate) async fn follow(&self, topic: &str) -> Outcome<Box<dyn GroupConsumer>> {
-        self.write(&[outgoing(topic, (None, None), (None, Vec::new()))])
+        self.write(&[outgoing(topic, None, None, None, Vec::new())])
             .await?;
         let subscription = Subscription::Topics(vec![topic.to_owned()]);
         Ok(self.clients.consumer(&owner(topic), &subscription).await?)
@@ -134,8 +134,10 @@ fn owner(name: &str) -> ClientOwner {
 /// A record for a topic: key and value, timestamp and headers.
 pub(super) fn outgoing(
     topic: &str,
-    (key, value): (Option<Bytes>, Option<Bytes>),
-    (timestamp, headers): (Option<i64>, Vec<RawHeader>),
+    key: Option<Bytes>,
+    value: Option<Bytes>,
+    timestamp: Option<i64>,
+    headers: Vec<RawHeader>,
 ) -> OutgoingRecord {
     OutgoingRecord {
         topic: topic.into(),

@@ -42,7 +42,8 @@ impl World {
             &self.group,
             number,
             self.seed,
-            (&self.agenda, &self.living),
+            &self.agenda,
+            &self.living,
             &mut self.tasks,
         ));
     }

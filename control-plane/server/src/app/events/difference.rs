@@ -46,7 +46,8 @@ pub(crate) fn described_keys(config_infos_json: &str) -> BTreeMap<String, bool> 
 
 /// Lists the changed keys in the order of the new configuration, followed by the removed keys.
 pub(crate) fn difference(
-    (from, before): (Revision, &ConnectorConfig),
+    from: Revision,
+    before: &ConnectorConfig,
     after: &ConnectorConfig,
     described: &BTreeMap<String, bool>,
 ) -> Difference {
@@ -139,7 +140,7 @@ mod tests {
     /// Formats each change as `key: before > after`.
     fn changes(before: &str, after: &str) -> Vec<String> {
         let described = described_keys(DESCRIBED);
-        let difference = difference((Revision(7), &config(before)), &config(after), &described);
+        let difference = difference(Revision(7), &config(before), &config(after), &described);
         assert_eq!((difference.from, difference.more), (Revision(7), 0));
         let text = |value: Option<String>| value.unwrap_or_else(|| "-".to_owned());
         let changes = difference.changes.into_iter();
@@ -241,7 +242,7 @@ mod tests {
         let keys: Vec<String> = (0..1_000).map(|number| format!("key-{number}")).collect();
         let described = keys.iter().map(|key| (key.clone(), true)).collect();
         let long: ConnectorConfig = keys.iter().map(|key| (key.as_str(), "ü".repeat(500))).collect();
-        let difference = difference((Revision(1), &ConnectorConfig::new()), &long, &described);
+        let difference = difference(Revision(1), &ConnectorConfig::new(), &long, &described);
         let listed = difference.changes.len();
         assert!((10..30).contains(&listed), "{listed}");
         assert_eq!(listed + difference.more as usize, 1_000);

@@ -36,11 +36,7 @@ fn session(worker: &str, session: &str) -> Arc<LiveSession> {
         group_id: String::new(),
         features: Vec::new(),
     };
-    Arc::new(LiveSession::new(
-        (reporter(worker, session), None),
-        offer,
-        outbound,
-    ))
+    Arc::new(LiveSession::new(reporter(worker, session), None, offer, outbound))
 }
 
 fn state(workers: &[(&str, &str)]) -> ClusterState {

@@ -166,7 +166,8 @@ fn clients(cluster: &Guarded) -> Vec<(&'static str, Client)> {
 impl Client {
     async fn over_http2(
         &self,
-        (method, path): (Method, &str),
+        method: Method,
+        path: &str,
         content_type: &str,
         body: Vec<u8>,
     ) -> http::response::Parts {
@@ -193,7 +194,7 @@ impl Client {
         .encode_to_vec();
         let framed = [vec![0, 0, 0, 0, message.len().try_into().unwrap()], message].concat();
         let answer = self
-            .over_http2((Method::POST, path), "application/grpc", framed)
+            .over_http2(Method::POST, path, "application/grpc", framed)
             .await;
         match Status::from_header_map(&answer.headers)?.code() {
             Code::Unauthenticated => Some(401),
@@ -227,7 +228,7 @@ async fn every_operation_lets_in_exactly_whom_the_manual_says() {
                 let path = format!("/towpath.v1.Rest{}", path.trim_end_matches('/'));
                 let body = body.map(|body| body.to_string().into_bytes()).unwrap_or_default();
                 let relayed = client
-                    .over_http2((method.clone(), &path), "application/json", body)
+                    .over_http2(method.clone(), &path, "application/json", body)
                     .await;
                 assert_eq!(
                     refusal(relayed.status),
@@ -269,7 +270,8 @@ async fn only_a_node_can_forward_a_request_for_someone_else() {
         client.headers.insert("towpath-subject", "admin".parse().unwrap());
         let answer = client
             .over_http2(
-                (Method::GET, "/towpath.v1.Rest/admin/audit"),
+                Method::GET,
+                "/towpath.v1.Rest/admin/audit",
                 "application/json",
                 Vec::new(),
             )
@@ -290,7 +292,7 @@ async fn the_rest_port_serves_no_worker_session_and_no_grpc_call_from_a_web_page
         ("/towpath.v1.WorkerSessions/Open", "application/grpc", 404),
     ] {
         let answer = admin
-            .over_http2((Method::POST, path), content_type, vec![0; 5])
+            .over_http2(Method::POST, path, content_type, vec![0; 5])
             .await;
         assert_eq!(answer.status, status, "{path} as {content_type}");
     }

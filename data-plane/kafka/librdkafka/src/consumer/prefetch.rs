@@ -163,7 +163,7 @@ impl Prefetch {
             }
         }
         self.memory.note_read(read, queued);
-        self.depth.note_read((read.records, wanted), queued, now);
+        self.depth.note_read(read.records, wanted, queued, now);
         self.apply_depth();
         let excess = queued.saturating_sub(self.applied_depth);
         if let Some(interval) = self.backoff.note_read(read.records, excess, now) {

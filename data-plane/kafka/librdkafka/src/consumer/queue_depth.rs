@@ -35,7 +35,8 @@ impl QueueDepth {
     /// changes.
     pub(super) fn note_read(
         &mut self,
-        (read, wanted): (usize, usize),
+        read: usize,
+        wanted: usize,
         queued: usize,
         now: Instant,
     ) -> Option<usize> {
@@ -66,7 +67,7 @@ mod tests {
     fn after_reading(depth: &mut QueueDepth, now: &mut Instant, interval_ms: u64) -> Option<usize> {
         let changes = (0..300).filter_map(|_| {
             *now += Duration::from_millis(interval_ms);
-            depth.note_read((500, 500), 1000, *now)
+            depth.note_read(500, 500, 1000, *now)
         });
         changes.last()
     }
@@ -85,6 +86,6 @@ mod tests {
         let mut now = Instant::now();
         let mut depth = QueueDepth::new(20_000, now);
         after_reading(&mut depth, &mut now, 5000);
-        assert_eq!(depth.note_read((10, 500), 0, now), Some(20_000));
+        assert_eq!(depth.note_read(10, 500, 0, now), Some(20_000));
     }
 }

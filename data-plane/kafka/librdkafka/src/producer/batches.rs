@@ -105,13 +105,13 @@ impl BatchProducer {
             let leader = enqueue::describe(&shared.client, &topic.native, timeout)
                 .ok()??
                 .leader;
-            topic_config(&shared.client, (&name, leader), timeout)
+            topic_config(&shared.client, &name, leader, timeout)
         });
         asked.await.ok()?
     }
 }
 
-fn topic_config(client: &Client, (topic, broker): (&str, i32), timeout: Duration) -> Option<TopicConfig> {
+fn topic_config(client: &Client, topic: &str, broker: i32, timeout: Duration) -> Option<TopicConfig> {
     let topic = CString::new(topic).ok()?;
     let operation = sys::rd_kafka_admin_op_t::RD_KAFKA_ADMIN_OP_DESCRIBECONFIGS;
     // SAFETY: the client is borrowed and outlives both the options and the queue.

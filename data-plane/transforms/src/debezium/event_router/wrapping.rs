@@ -82,7 +82,7 @@ impl Wrapping {
             *known = new();
         }
         let columns = &self.columns;
-        let make = |payload: &SchemaRef| value_schema(payload, columns, row.schema(), (topic, version));
+        let make = |payload: &SchemaRef| value_schema(payload, columns, row.schema(), topic, version);
         let schema = known.values.get_or_make(schema, make)?;
         Struct::of(Arc::clone(schema), values)
     }
@@ -101,7 +101,8 @@ fn value_schema(
     payload: &SchemaRef,
     columns: &[AdditionalField],
     row: &Schema,
-    (topic, version): (&str, Option<i32>),
+    topic: &str,
+    version: Option<i32>,
 ) -> Result<SchemaRef> {
     // Insert the topic before the last segment of the table's schema name.
     let name = match row.name().map(|name| name.rsplit_once('.').ok_or(name)) {

@@ -19,7 +19,7 @@ fn headers_of_caller() -> HeaderMap {
 #[tokio::test]
 async fn the_trace_of_a_caller_goes_on_to_those_who_are_called() {
     let headers = headers_of_caller();
-    let answering = Operation::http_server(&headers, &Method::PUT, ("/connectors/a/config", None));
+    let answering = Operation::http_server(&headers, &Method::PUT, "/connectors/a/config", None);
     let mut sent = HeaderMap::new();
     answering
         .run(async { Operation::rpc_client("/towpath.v1.Connectors/PutConfig").write_to(&mut sent) })

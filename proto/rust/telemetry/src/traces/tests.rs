@@ -65,7 +65,8 @@ fn spans_of_commands_and_records_arrive_together_before_the_end_also_at_a_busy_c
     let operation = Operation::http_server(
         &http::HeaderMap::new(),
         &Method::PUT,
-        ("/connectors/a/config", route),
+        "/connectors/a/config",
+        route,
     );
     operation.answered(StatusCode::BAD_GATEWAY);
     drop(operation);
