@@ -63,7 +63,7 @@ pub(crate) use watch::{Event, Watcher};
 pub(crate) use worker_details::WorkerDetails;
 
 /// Timeout for an operation, including the time spent on a worker. The same as in Kafka Connect.
-pub const REQUEST_DEADLINE: std::time::Duration = std::time::Duration::from_secs(90);
+pub(crate) const REQUEST_DEADLINE: std::time::Duration = std::time::Duration::from_secs(90);
 /// Maximum number of log followers. Each keeps one request pending on every worker, and a worker handles 64 at a time.
 const MAX_LOG_FOLLOWERS: usize = 32;
 

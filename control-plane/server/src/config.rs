@@ -14,12 +14,12 @@ use crate::placement::PlacementSettings;
 use crate::security::Security;
 use crate::sessions::Lease;
 
-pub const DEFAULT_REST_ADDRESS: &str = "127.0.0.1:8083";
-pub const DEFAULT_GRPC_ADDRESS: &str = "127.0.0.1:7083";
-pub const DEFAULT_PEER_ADDRESS: &str = "127.0.0.1:7084";
-pub const DEFAULT_LEASE: Duration = Duration::from_secs(3);
+pub(crate) const DEFAULT_REST_ADDRESS: &str = "127.0.0.1:8083";
+pub(crate) const DEFAULT_GRPC_ADDRESS: &str = "127.0.0.1:7083";
+pub(crate) const DEFAULT_PEER_ADDRESS: &str = "127.0.0.1:7084";
+pub(crate) const DEFAULT_LEASE: Duration = Duration::from_secs(3);
 /// How long requests in progress may take after the node was asked to stop.
-pub const DEFAULT_DRAIN_DEADLINE: Duration = Duration::from_secs(10);
+pub(crate) const DEFAULT_DRAIN_DEADLINE: Duration = Duration::from_secs(10);
 
 /// The shortest allowed lease. A shorter one would expire healthy workers that are merely waiting for CPU time.
 const MIN_LEASE: Duration = Duration::from_millis(200);
@@ -92,12 +92,12 @@ pub enum Group {
 #[error(
     "`{entry}` does not describe a member: write NUMBER=HOST:PEER_PORT/GRPC_PORT, for example `1=10.0.0.1:7084/7083`"
 )]
-pub struct MemberError {
+pub(crate) struct MemberError {
     entry: String,
 }
 
 /// Parses `1=HOST:PEER_PORT/GRPC_PORT,2=…`.
-pub fn parse_members(text: &str) -> Result<BTreeMap<NodeId, Member>, MemberError> {
+pub(crate) fn parse_members(text: &str) -> Result<BTreeMap<NodeId, Member>, MemberError> {
     let entries = text.split(',').map(str::trim).filter(|entry| !entry.is_empty());
     entries.map(parse_member).collect()
 }

@@ -30,11 +30,7 @@ mod storage;
 mod tenants;
 mod traces;
 
-pub use app::REQUEST_DEADLINE;
-pub use config::{
-    Config, ConfigError, DEFAULT_DRAIN_DEADLINE, DEFAULT_GRPC_ADDRESS, DEFAULT_LEASE, DEFAULT_PEER_ADDRESS,
-    DEFAULT_REST_ADDRESS, Group, MemberError, Storage, parse_members,
-};
+pub use config::{Config, ConfigError, Group, Storage};
 pub use control_plane::{ControlPlane, RunError, Running};
 pub use guard::{hash_password, new_token};
 pub use placement::{Balance, PlacementSettings};

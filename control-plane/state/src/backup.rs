@@ -11,7 +11,7 @@ use crate::persisted::DecodeError;
 use crate::{ClusterState, Unit};
 
 /// The format version of the header and the body. This build reads this version and older ones.
-pub const BACKUP_VERSION: u32 = 1;
+const BACKUP_VERSION: u32 = 1;
 
 /// The maximum length of the header line.
 const MAX_HEADER_BYTES: usize = 4_096;

@@ -56,7 +56,7 @@ mod state;
 
 pub use apply::cause_in;
 pub use autoscale::{Autoscaler, Autoscaling, LagSample, Scaling};
-pub use backup::{BACKUP_VERSION, BackupError};
+pub use backup::BackupError;
 pub use command::{
     Assignment, Command, Expect, HeldUnit, OffsetChange, OffsetCommit, PinChange, Registration,
     RemovalReason, Replaces, Reporter, RestartFilter, RestartScope, Revocation, TaskTopics, UnitReport,
@@ -77,11 +77,10 @@ pub use outcome::{Applied, ApplyError, Detail, Outcome, Stale};
 pub use parts::{Collected, CommandPart};
 pub use persisted::{DecodeError, FORMAT_VERSION, FormatVersion, Versioned};
 pub use plan::{
-    LiveWorkers, MAX_MOVES_IN_FLIGHT, MAX_UNITS_PER_COMMAND, PlacementError, Policy, Tolerance, WithoutKafka,
-    plan, plan_with,
+    LiveWorkers, MAX_MOVES_IN_FLIGHT, PlacementError, Policy, Tolerance, WithoutKafka, plan, plan_with,
 };
 pub use query::{ConnectorInfo, ConnectorStatus, DesiredUnit, FenceOrder, Release};
-pub use runs::{MAX_RUNS, Run, RunChange, RunOutcome, RunResult, RunStep, Runs, ScheduleCursor};
+pub use runs::{Run, RunChange, RunOutcome, RunResult, RunStep, Runs, ScheduleCursor};
 pub use state::ClusterState;
 
 /// The maximum length of a unit's stored error trace. Longer traces are truncated.

@@ -10,7 +10,7 @@ use towpath_types::ConnectorName;
 use crate::{Caller, Connector, Origin};
 
 /// The maximum number of runs kept per connector.
-pub const MAX_RUNS: usize = 20;
+const MAX_RUNS: usize = 20;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

@@ -58,7 +58,7 @@ pub struct ProviderSettings {
 
 impl ProviderSettings {
     /// Whether it is Kafka's file or directory provider.
-    pub fn reads_files(&self) -> bool {
+    pub(crate) fn reads_files(&self) -> bool {
         let class = self
             .class
             .trim_start_matches("org.apache.kafka.common.config.provider.");

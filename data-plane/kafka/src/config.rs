@@ -77,7 +77,7 @@ impl Settings {
         self.0.remove(name);
     }
 
-    pub fn to_client_config(&self) -> ClientConfig {
+    pub(crate) fn to_client_config(&self) -> ClientConfig {
         self.0
             .iter()
             .map(|(name, value)| (name.clone(), value.clone()))

@@ -5,7 +5,6 @@ pub mod disposition;
 mod record;
 pub mod trace;
 
-pub use disposition::{
-    Disposition, FailureKind, Retries, Tolerance, decide, is_interrupted, should_retry_start,
-};
+pub use disposition::{Disposition, FailureKind, Retries, Tolerance, decide};
+pub(crate) use disposition::{is_interrupted, should_retry_start};
 pub(crate) use record::{RecordFailure, RecordReporter, json};

@@ -114,7 +114,7 @@ pub struct TaskStats {
 
 impl TaskMeter {
     /// Counts a polled or consumed batch. `took` is `None` if the duration is not meaningful.
-    pub fn record_read(&self, records: usize, took: Option<Duration>) {
+    pub(crate) fn record_read(&self, records: usize, took: Option<Duration>) {
         self.read.add_len(records);
         let at = Instant::now();
         let mut windows = self.windows();
@@ -125,7 +125,7 @@ impl TaskMeter {
     }
 
     /// Counts records that Kafka acknowledged or `put` accepted. `took` is the duration, if known.
-    pub fn record_delivered(&self, records: usize, took: Option<Duration>) {
+    pub(crate) fn record_delivered(&self, records: usize, took: Option<Duration>) {
         self.delivered.add_len(records);
         let at = Instant::now();
         let mut windows = self.windows();
@@ -149,7 +149,7 @@ impl TaskMeter {
     }
 
     /// Sets the number of in-flight records.
-    pub fn set_active(&self, records: usize) {
+    pub(crate) fn set_active(&self, records: usize) {
         let records = u64::try_from(records).unwrap_or(u64::MAX);
         if self.active.swap(records, Ordering::Relaxed) != records {
             let mut windows = self.windows();
@@ -194,7 +194,7 @@ impl TaskMeter {
     }
 
     /// Sets the number of partitions assigned to a sink task.
-    pub fn set_partitions(&self, partitions: usize) {
+    pub(crate) fn set_partitions(&self, partitions: usize) {
         let partitions = u64::try_from(partitions).unwrap_or(u64::MAX);
         self.partitions.store(partitions, Ordering::Relaxed);
     }
@@ -218,7 +218,7 @@ impl TaskMeter {
     }
 
     /// Sets a sink task's consumer lag.
-    pub fn set_lag(&self, records: Option<u64>) {
+    pub(crate) fn set_lag(&self, records: Option<u64>) {
         let known = records.map_or(0, |records| records.saturating_add(1));
         self.lag.store(known, Ordering::Relaxed);
     }
@@ -284,7 +284,7 @@ impl Counter {
     }
 
     /// Like [`Self::add`], for a `usize`.
-    pub fn add_len(&self, n: usize) {
+    fn add_len(&self, n: usize) {
         self.add(u64::try_from(n).unwrap_or(u64::MAX));
     }
 

@@ -133,7 +133,7 @@ impl Tracker {
 
     /// Registers an offset without a record. It becomes committable once all records submitted so far have been
     /// acknowledged, whatever their source partition. It is dropped if [`Self::submit`] would return `None`.
-    pub fn submit_offset(&mut self, (partition, offset): Committable) {
+    pub(crate) fn submit_offset(&mut self, (partition, offset): Committable) {
         let Some(token) = self.submit(Some(&partition), Some(offset)) else {
             return;
         };
@@ -148,7 +148,7 @@ impl Tracker {
 
     /// Acknowledges the offsets without a record whose earlier records have all been acknowledged. Call this after each
     /// batch of acknowledgements, because later records of the partition stay queued behind such an offset.
-    pub fn release_barriers(&mut self) {
+    pub(crate) fn release_barriers(&mut self) {
         while let Some(first) = self.barriers.front()
             && first.after.iter().all(|token| self.slot_of(*token).is_none())
         {
@@ -159,7 +159,7 @@ impl Tracker {
     }
 
     /// Returns the source partition and offset of an in-flight record, or `(None, None)` for any other token.
-    pub fn place_of(&self, token: u64) -> SourcePlace {
+    pub(crate) fn place_of(&self, token: u64) -> SourcePlace {
         let Some((index, position)) = self.position_of(token) else {
             return (None, None);
         };
@@ -202,7 +202,7 @@ impl Tracker {
     }
 
     /// Returns whether the record with this token is still unacknowledged.
-    pub fn is_in_flight(&self, token: u64) -> bool {
+    pub(crate) fn is_in_flight(&self, token: u64) -> bool {
         self.position_of(token).is_some()
     }
 
@@ -212,7 +212,7 @@ impl Tracker {
     }
 
     /// Takes the offsets that have advanced since the last call.
-    pub fn take_committable(&mut self) -> Vec<Committable> {
+    pub(crate) fn take_committable(&mut self) -> Vec<Committable> {
         self.release_barriers();
         self.release_idle_queues();
         for queue in &mut self.queues {
@@ -227,7 +227,7 @@ impl Tracker {
     }
 
     /// Restores offsets after a failed commit, unless newer ones have arrived in the meantime.
-    pub fn put_back(&mut self, offsets: Vec<Committable>) {
+    pub(crate) fn put_back(&mut self, offsets: Vec<Committable>) {
         for (partition, offset) in offsets {
             self.settled
                 .entry(PartitionKey(Some(partition)))

@@ -72,7 +72,7 @@ impl Broker {
     ///
     /// # Errors
     /// If the log cannot be read or written.
-    pub fn keep_log(&self, folder: &Path) -> std::io::Result<()> {
+    pub(crate) fn keep_log(&self, folder: &Path) -> std::io::Result<()> {
         std::fs::copy(self.folder.join(NAME).join("log"), folder.join("broker.log")).map(drop)
     }
 

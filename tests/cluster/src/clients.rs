@@ -98,7 +98,7 @@ impl Users {
     }
 
     /// Records in the history that the steady connectors exist with the target state RUNNING.
-    pub fn steady_were_created(&self) {
+    pub(crate) fn steady_were_created(&self) {
         let mut all = self.kept();
         for name in Self::steady() {
             let created = Operation {

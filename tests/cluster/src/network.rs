@@ -127,7 +127,7 @@ impl Network {
             .await
     }
 
-    pub async fn lose_nothing(&self, place: Place) -> Result<(), ShellError> {
+    pub(crate) async fn lose_nothing(&self, place: Place) -> Result<(), ShellError> {
         self.end(
             Impairment::Lossy(place),
             self.rule(place, "flush chain inet faults loss"),
@@ -142,7 +142,7 @@ impl Network {
             .await
     }
 
-    pub async fn full_speed(&self, place: Place) -> Result<(), ShellError> {
+    pub(crate) async fn full_speed(&self, place: Place) -> Result<(), ShellError> {
         self.end(Impairment::Slow(place), self.queue(place, "del", &[]))
             .await
     }

@@ -129,13 +129,13 @@ impl Plan {
     }
 
     /// Whether any fault shifts the clock of this process. Only then does it run with an adjustable clock.
-    pub fn sets_clock_of(&self, place: Place) -> bool {
+    pub(crate) fn sets_clock_of(&self, place: Place) -> bool {
         let sets = |timed: &Timed| matches!(timed.fault, Fault::Jump { place: of, .. } if of == place);
         self.faults.iter().any(sets)
     }
 
     /// Whether any fault fills the disk of this node. Only then does it get a dedicated disk.
-    pub fn fills_disk_of(&self, node: usize) -> bool {
+    pub(crate) fn fills_disk_of(&self, node: usize) -> bool {
         self.faults
             .iter()
             .any(|timed| timed.fault == Fault::FullDisk(node))

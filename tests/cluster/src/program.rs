@@ -151,7 +151,7 @@ impl Program {
 
     /// Allows the process to exit, possibly after a delay, provided that it logs the reason: a node whose disk is full
     /// drains and then stops. If it keeps running, it must behave correctly.
-    pub fn allow_exit(&mut self) {
+    pub(crate) fn allow_exit(&mut self) {
         self.may_end = true;
     }
 
@@ -159,7 +159,7 @@ impl Program {
     ///
     /// # Errors
     /// If the process does not exist.
-    pub fn try_reap(&mut self) -> Result<Option<ProcessExit>, ProgramError> {
+    pub(crate) fn try_reap(&mut self) -> Result<Option<ProcessExit>, ProgramError> {
         let Some(process) = &mut self.process else {
             return Ok(None);
         };

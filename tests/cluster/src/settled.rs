@@ -41,7 +41,7 @@ pub async fn wait(api: &Api, watch: &Watch) -> Result<(), TimedOut> {
 ///
 /// # Errors
 /// On timeout, with a description of what remains.
-pub async fn delete_all(api: &Api, watch: &Watch) -> Result<(), TimedOut> {
+pub(crate) async fn delete_all(api: &Api, watch: &Watch) -> Result<(), TimedOut> {
     let node: &Grpc = &api.grpc[0];
     let look = || async {
         let connectors = node.list().await.map_err(|status| status.to_string())?;
@@ -68,7 +68,7 @@ pub async fn delete_all(api: &Api, watch: &Watch) -> Result<(), TimedOut> {
 ///
 /// # Errors
 /// On timeout, with the groups that still have members.
-pub async fn wait_for_empty_groups(broker: &Broker) -> Result<(), TimedOut> {
+pub(crate) async fn wait_for_empty_groups(broker: &Broker) -> Result<(), TimedOut> {
     let look = || async {
         let groups = broker.tool(&["ConsumerGroupCommand", "--list", "--state"]).await;
         let with_members = members(&groups.map_err(|error: ShellError| error.to_string())?);

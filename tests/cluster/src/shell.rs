@@ -33,7 +33,7 @@ where
 
 /// # Errors
 /// If the command cannot be started or exits with a non-zero status.
-pub async fn output_of(mut command: Command) -> Result<String, ShellError> {
+pub(crate) async fn output_of(mut command: Command) -> Result<String, ShellError> {
     command.kill_on_drop(true);
     let shown = || {
         let words = std::iter::once(command.as_std().get_program()).chain(command.as_std().get_args());

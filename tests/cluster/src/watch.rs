@@ -125,7 +125,7 @@ impl Watch {
         self.lock().runs.clone()
     }
 
-    pub fn frozen_times(&self) -> Vec<Frozen> {
+    pub(crate) fn frozen_times(&self) -> Vec<Frozen> {
         self.lock().frozen.clone()
     }
 

@@ -71,7 +71,7 @@ impl Work {
     }
 
     /// The task of each source of numbers, with the name that its lines carry.
-    pub fn source_tasks(&self) -> impl Iterator<Item = (String, &str)> {
+    pub(crate) fn source_tasks(&self) -> impl Iterator<Item = (String, &str)> {
         let topics = self.inputs.keys().enumerate();
         topics.map(|(index, topic)| (format!("source-{index}-0"), topic.as_str()))
     }
@@ -102,7 +102,7 @@ impl Work {
     ///
     /// # Errors
     /// On timeout, with the missing numbers.
-    pub async fn wait_for_all(&self, written: &Written) -> Result<(), TimedOut> {
+    pub(crate) async fn wait_for_all(&self, written: &Written) -> Result<(), TimedOut> {
         let complete = || async {
             let not_there = self.outputs.iter().flat_map(|output| {
                 let lines = lines_of_file(output);

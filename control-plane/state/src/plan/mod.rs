@@ -35,7 +35,7 @@ use crate::{Assignment, ClusterState, Command, Loads, Revocation};
 pub const MAX_MOVES_IN_FLIGHT: usize = 32;
 
 /// The maximum number of units in one command, which keeps a Raft log entry well below a megabyte.
-pub const MAX_UNITS_PER_COMMAND: usize = 1_000;
+const MAX_UNITS_PER_COMMAND: usize = 1_000;
 
 /// The workers that can currently accept or release units. A registered worker outside this set keeps its units until
 /// it is removed, but gets no new ones.

@@ -90,7 +90,7 @@ impl FailureKind {
 }
 
 /// Returns whether an error of this kind is transient, so that `start` should be retried.
-pub fn should_retry_start(kind: ErrorKind) -> bool {
+pub(crate) fn should_retry_start(kind: ErrorKind) -> bool {
     match kind {
         ErrorKind::Retriable => true,
         ErrorKind::Config | ErrorKind::Data | ErrorKind::External | ErrorKind::Bug => false,
@@ -98,7 +98,7 @@ pub fn should_retry_start(kind: ErrorKind) -> bool {
 }
 
 /// Returns whether the error only means that the plugin host process died. The connector or task then restarts at once.
-pub fn is_interrupted(error: &ConnectorError) -> bool {
+pub(crate) fn is_interrupted(error: &ConnectorError) -> bool {
     let mut next = error.source();
     while let Some(cause) = next {
         if cause.is::<Interruption>() {

@@ -38,7 +38,7 @@ pub fn from_error(error: &ConnectorError) -> String {
 }
 
 /// Formats the trace of a panic, which is reported as a bug.
-pub fn from_panic(unit: &str, payload: &(dyn std::any::Any + Send)) -> String {
+pub(crate) fn from_panic(unit: &str, payload: &(dyn std::any::Any + Send)) -> String {
     let text = payload
         .downcast_ref::<&str>()
         .map(ToString::to_string)

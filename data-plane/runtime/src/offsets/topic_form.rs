@@ -71,7 +71,7 @@ impl TopicOffsets {
     }
 
     /// Returns a partition's offset and, if Towpath wrote it, the epoch of the run that did.
-    pub fn get_with_epoch(&self, partition: &OffsetMap) -> Option<(&OffsetMap, Option<Epoch>)> {
+    pub(crate) fn get_with_epoch(&self, partition: &OffsetMap) -> Option<(&OffsetMap, Option<Epoch>)> {
         let entry = self.entries.get(&canonical(Some(partition)))?;
         Some((&entry.offset, entry.epoch))
     }
@@ -122,7 +122,7 @@ impl TopicOffsets {
 }
 
 /// Returns whether a key may belong to this connector. This is a cheap filter for topics that many connectors share.
-pub fn is_key_of(connector: &str, key: &[u8]) -> bool {
+pub(crate) fn is_key_of(connector: &str, key: &[u8]) -> bool {
     serde_json::from_slice::<(&RawValue, &RawValue)>(key)
         .ok()
         .and_then(|(name, _)| serde_json::from_str::<String>(name.get()).ok())

@@ -63,7 +63,7 @@ impl ErrorPolicy {
 
     /// Returns the delay before retry number `attempt` (starting at 1), or `None` once the timeout has expired.
     /// `elapsed` is the time since the first attempt.
-    pub fn next_retry(&self, attempt: u32, elapsed: Duration) -> Option<Duration> {
+    pub(crate) fn next_retry(&self, attempt: u32, elapsed: Duration) -> Option<Duration> {
         let left = match self.retry_timeout {
             None => Duration::MAX,
             Some(timeout) => timeout.checked_sub(elapsed).filter(|left| !left.is_zero())?,

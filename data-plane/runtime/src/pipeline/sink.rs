@@ -31,7 +31,7 @@ const CONVERTERS: usize = 3;
 
 impl SinkPipeline {
     /// Makes each [`Failure`] include the record and the stage at which a retry resumes.
-    pub fn keep_records(&mut self) {
+    pub(crate) fn keep_records(&mut self) {
         self.transforms.keep_records();
     }
 
@@ -111,7 +111,7 @@ impl SinkPipeline {
     ///
     /// # Errors
     /// The same as [`SinkPipeline::process`].
-    pub fn process_again(
+    pub(crate) fn process_again(
         &mut self,
         consumed: &ConsumedRecord,
         reached: Option<Box<Reached>>,

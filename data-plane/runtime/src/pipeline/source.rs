@@ -67,7 +67,7 @@ impl SourcePipeline {
     /// Lets the Kafka client set the timestamps, which is cheaper than passing one with each record. Call this if the
     /// task uses the current time for every record. Has no effect if there are transforms, which might read the
     /// timestamp.
-    pub fn use_client_timestamps(&mut self) {
+    pub(crate) fn use_client_timestamps(&mut self) {
         self.client_stamps = self.transforms.is_empty();
     }
 
@@ -88,12 +88,12 @@ impl SourcePipeline {
     }
 
     /// Returns whether the pipeline has any transforms.
-    pub fn has_transforms(&self) -> bool {
+    pub(crate) fn has_transforms(&self) -> bool {
         !self.transforms.is_empty()
     }
 
     /// Makes each [`Failure`] include the record and the stage at which a retry resumes.
-    pub fn keep_records(&mut self) {
+    pub(crate) fn keep_records(&mut self) {
         self.transforms.keep_records();
     }
 
@@ -203,7 +203,7 @@ impl SourcePipeline {
     ///
     /// # Errors
     /// The same as [`SourcePipeline::process`].
-    pub fn process_again(&mut self, reached: Reached) -> Result<Option<OutgoingRecord>, Failure> {
+    pub(crate) fn process_again(&mut self, reached: Reached) -> Result<Option<OutgoingRecord>, Failure> {
         let Reached {
             mut record,
             stages_done,

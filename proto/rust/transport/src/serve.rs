@@ -77,7 +77,7 @@ pub struct Server {
 }
 
 impl Protection {
-    pub fn accepts_plain_text(&self) -> bool {
+    fn accepts_plain_text(&self) -> bool {
         self.tls.is_none() || self.allows_plain_text
     }
 

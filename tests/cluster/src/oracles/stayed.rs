@@ -6,7 +6,7 @@ use super::delivered::{Line, repeats};
 use crate::watch::UnitRun;
 
 /// Whether the task was restarted, and always on the same worker.
-pub fn restarted_in_place(runs: &[UnitRun], task: &str) -> bool {
+pub(crate) fn restarted_in_place(runs: &[UnitRun], task: &str) -> bool {
     let runs: Vec<&UnitRun> = runs.iter().filter(|run| run.unit == task).collect();
     let places: BTreeSet<_> = runs.iter().map(|run| run.place).collect();
     runs.len() > 1 && places.len() == 1

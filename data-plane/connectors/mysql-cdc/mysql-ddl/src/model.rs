@@ -30,7 +30,7 @@ pub mod jdbc {
     pub const TIMESTAMP: i32 = 93;
     pub const OTHER: i32 = 1111;
     pub const BLOB: i32 = 2004;
-    pub const TIMESTAMP_WITH_TIMEZONE: i32 = 2014;
+    pub(crate) const TIMESTAMP_WITH_TIMEZONE: i32 = 2014;
 }
 
 /// A table. Debezium's `attributes` are always empty for these databases.

@@ -97,7 +97,7 @@ impl Charset {
         (scheme != Scheme::Binary).then_some(Self { index, scheme })
     }
 
-    pub fn from_collation(id: u16) -> Option<Self> {
+    pub(crate) fn from_collation(id: u16) -> Option<Self> {
         Self::named(charset_of_collation(id)?)
     }
 
