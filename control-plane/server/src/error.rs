@@ -267,12 +267,13 @@ mod tests {
     fn an_invalid_configuration_has_the_layout_that_clients_parse() {
         let lines = vec!["Missing required configuration \"topic\" which has no default value.".to_owned()];
         let error = ApiError::InvalidConfig { count: 1, lines };
-        assert_eq!(
-            error.to_string(),
-            "Connector configuration is invalid and contains the following 1 error(s):\n\
-             Missing required configuration \"topic\" which has no default value.\n\
-             You can also find the above list of errors at the endpoint \
-             `/connector-plugins/{connectorType}/config/validate`"
+        let recorded = towpath_testkit::replay::recorded().unwrap();
+        assert_eq!(recorded[53].body["message"], error.to_string());
+        let lines = vec!["first".to_owned(), "second".to_owned()];
+        let message = ApiError::InvalidConfig { count: 2, lines }.to_string();
+        assert!(
+            message.contains(" 2 error(s):\nfirst\nsecond\nYou can"),
+            "{message}"
         );
         assert_eq!(
             (error.status().as_u16(), error.code()),

@@ -1,21 +1,11 @@
-//! The REST API's views of plugins: the plugin list, and the configuration keys of one plugin.
+//! The REST API's view of a plugin's configuration keys.
 
-use serde::Serialize;
 use towpath_connect::{LookupError, PluginKind};
 use towpath_plugin_catalog::versions::{self, VersionError};
 use towpath_plugin_catalog::{CONNECTOR_VERSION, InstalledPlugin, InstalledPlugins};
 
 use crate::validation::ConfigKeyInfo;
 use crate::validation::framework;
-
-/// An entry of the list of plugins.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct PluginInfo {
-    pub class: &'static str,
-    #[serde(rename = "type")]
-    pub kind: &'static str,
-    pub version: &'static str,
-}
 
 /// An error from listing a plugin's keys. `Display` gives the user-facing message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -69,19 +59,6 @@ const OTHER_KINDS: [(&str, &str); 8] = [
         "ConnectorClientConfigOverridePolicy",
     ),
 ];
-
-/// The plugins in the order of `GET /connector-plugins`.
-pub fn plugin_infos(plugins: &InstalledPlugins, connectors_only: bool) -> Vec<PluginInfo> {
-    plugins
-        .list(connectors_only)
-        .iter()
-        .map(|plugin| PluginInfo {
-            class: plugin.class,
-            kind: plugin.kind().name(),
-            version: plugin.version,
-        })
-        .collect()
-}
 
 /// Returns a plugin's own keys, followed by those that the framework adds to every connector.
 ///

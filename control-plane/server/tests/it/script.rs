@@ -32,7 +32,8 @@ pub(crate) fn plugins() -> Vec<v1::RegisteredPlugin> {
             implementation: "native".into(),
         }
     };
-    listed.iter().map(plugin).collect()
+    // Reversed, so that the server has to sort them to match the recording.
+    listed.iter().rev().map(plugin).collect()
 }
 
 fn names_of(class: &str) -> Vec<String> {

@@ -47,19 +47,6 @@ impl ConfigInfos {
             .filter_map(|config| config.value.as_ref())
             .flat_map(|value| value.errors.iter().map(String::as_str))
     }
-
-    /// Returns the message that rejects the configuration, or `None` if it is valid.
-    pub fn rejection_message(&self) -> Option<String> {
-        if self.error_count == 0 {
-            return None;
-        }
-        let errors: String = self.errors().map(|error| format!("{error}\n")).collect();
-        Some(format!(
-            "Connector configuration is invalid and contains the following {} error(s):\n{errors}You can also find \
-             the above list of errors at the endpoint `/connector-plugins/{{connectorType}}/config/validate`",
-            self.error_count
-        ))
-    }
 }
 
 impl ConfigKeyInfo {

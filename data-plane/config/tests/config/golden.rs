@@ -1,10 +1,11 @@
 //! Replays recorded validation and plugin requests, and compares the responses with those of Kafka Connect 4.3.1:
-//! status, values and field order.
+//! status, values and field order. The control plane formats plugin lists and rejections, and its own replay compares
+//! those; only their content is compared here.
 
 use std::collections::BTreeSet;
 
 use serde_json::{Map, Value, json};
-use towpath_config::plugin_view::{config_keys, plugin_infos};
+use towpath_config::plugin_view::config_keys;
 use towpath_config::validation::ValidationError;
 use towpath_connect::ConfigMap;
 
@@ -53,13 +54,14 @@ fn validated(submitted: &ConfigMap) -> (u64, Value) {
     }
 }
 
-/// Returns the response to creating or updating a connector if its configuration is rejected.
-fn rejection_message(submitted: &ConfigMap) -> Option<(u64, Value)> {
+/// Returns a worker's part of the response that rejects a configuration, or `None` if it is valid.
+fn rejection(submitted: &ConfigMap) -> Option<(u64, Value)> {
     match fixture::run(submitted, submitted, &fixture::worker()) {
-        Ok(validation) => validation
-            .infos
-            .rejection_message()
-            .map(|message| error(400, &message)),
+        Ok(validation) => {
+            let count = validation.infos.error_count;
+            let errors = validation.infos.errors().collect::<Vec<_>>().join("\n");
+            (count > 0).then(|| error(400, &format!("{count} error(s):\n{errors}")))
+        }
         Err(refusal) => Some(refused(&refusal)),
     }
 }
@@ -72,7 +74,8 @@ fn wanted(line: &Line) -> (u64, Value) {
         let message = message
             .trim_start_matches("org.apache.kafka.connect.runtime.rest.errors.BadRequestException: ")
             .trim_start_matches("org.apache.kafka.connect.errors.ConnectException: ")
-            .to_owned();
+            .trim_start_matches("Connector configuration is invalid and contains the following ");
+        let message = message.split("\nYou can also find").next().unwrap().to_owned();
         if status == 500 {
             status = 400;
             answer["error_code"] = json!(400);
@@ -163,8 +166,10 @@ fn recorded_lists_and_keys_of_plugins_are_the_same() {
                 }
             }
             None => {
-                let infos = plugin_infos(&set, !path.contains("connectorsOnly"));
-                (200, serde_json::to_value(infos).unwrap())
+                let listed = set.list(!path.contains("connectorsOnly")).iter().map(|plugin| {
+json!({"class": plugin.class, "type": plugin.kind().name(), "version": plugin.version})
+});
+                (200, listed.collect())
             }
         };
         assert_same(&line, ours, &common);
@@ -229,7 +234,7 @@ fn recorded_configurations_are_accepted_and_refused_alike() {
         let Some(submitted) = submitted(&line).filter(|_| writes) else {
             continue;
         };
-        match (line.status, rejection_message(&submitted)) {
+        match (line.status, rejection(&submitted)) {
             (200 | 201, None) => accepted += 1,
             (200 | 201, Some(ours)) => panic!("line {} is accepted by Kafka Connect: {}", line.n, ours.1),
             // These requests are rejected for their body, media type or name, not their configuration.
@@ -251,5 +256,5 @@ fn a_recorded_patch_that_takes_a_required_key_away_is_refused() {
     let patch = recorded.iter().find(|line| line.n == 131).unwrap();
     let mut patched = config(&before.answer);
     patched.remove("topic");
-    assert_same(patch, rejection_message(&patched).unwrap(), &common());
+    assert_same(patch, rejection(&patched).unwrap(), &common());
 }

@@ -1,6 +1,6 @@
 //! Tests of the plugin list and of the keys listed for one plugin.
 
-use towpath_config::plugin_view::{PluginViewError, config_keys, plugin_infos};
+use towpath_config::plugin_view::{PluginViewError, config_keys};
 
 use crate::fixture::{ROUTER, plugins, plugins_with_odd_ones};
 
@@ -16,11 +16,11 @@ fn refused(plugin: &str, version: Option<&str>) -> (u16, String) {
 
 #[test]
 fn the_list_has_sinks_sources_and_then_the_rest() {
-    let kinds: Vec<_> = plugin_infos(&plugins(), false)
+    let mut seen: Vec<_> = plugins()
+        .list(false)
         .iter()
-        .map(|info| info.kind)
+        .map(|plugin| plugin.kind().name())
         .collect();
-    let mut seen = kinds.clone();
     seen.dedup();
     assert_eq!(
         seen,
@@ -33,7 +33,7 @@ fn the_list_has_sinks_sources_and_then_the_rest() {
             "header_converter"
         ]
     );
-    assert_eq!(plugin_infos(&plugins(), true).len(), 2);
+    assert_eq!(plugins().list(true).len(), 2);
 }
 
 #[test]

@@ -67,15 +67,16 @@ fn the_class_behind_an_alias_and_its_kind_are_told() {
 #[test]
 fn the_refusal_lists_every_error_in_order() {
     let answer = sink(json!({"tasks.max": "abc", "errors.tolerance": "some"}));
+    assert_eq!(answer.0.error_count, 5);
     assert_eq!(
-        answer.0.rejection_message().unwrap(),
-        "Connector configuration is invalid and contains the following 5 error(s):\n\
-         Invalid value abc for configuration tasks.max: Not a number of type INT\n\
-         Invalid value null for configuration tasks.max: Value must be non-null\n\
-         Invalid value some for configuration errors.tolerance: String must be one of: none, all\n\
-         Must configure one of topics or topics.regex\n\
-         Must configure one of topics or topics.regex\n\
-         You can also find the above list of errors at the endpoint `/connector-plugins/{connectorType}/config/validate`"
+        answer.0.errors().collect::<Vec<_>>(),
+        [
+            "Invalid value abc for configuration tasks.max: Not a number of type INT",
+            "Invalid value null for configuration tasks.max: Value must be non-null",
+            "Invalid value some for configuration errors.tolerance: String must be one of: none, all",
+            "Must configure one of topics or topics.regex",
+            "Must configure one of topics or topics.regex",
+        ]
     );
-    assert_eq!(source(json!({})).0.rejection_message(), None);
+    assert_eq!(source(json!({})).0.error_count, 0);
 }
