@@ -200,10 +200,9 @@ mod tests {
 
     #[test]
     fn a_removed_rate_limit_is_shown() {
-        let key = RateLimit::KEYS[0];
         assert_eq!(
-            changes(&format!(r#"{{"{key}":"9"}}"#), "{}"),
-            [format!("{key}: 9 > -")]
+            changes(r#"{"record.rate.limit":"9","byte.rate.limit":"8"}"#, "{}"),
+            ["record.rate.limit: 9 > -", "byte.rate.limit: 8 > -"]
         );
     }
 

@@ -38,11 +38,14 @@ fn keys_of_every_kind_are_found_among_very_many() {
         |n| Value::from(n.to_string().as_str()),
     ];
     for kind in kinds {
-        let map: Map = (0..100_000)
-            .chain(0..100_000)
-            .map(|n| (kind(n), Value::Int32(n)))
+        let map: Map = (0..200_000)
+            .map(|n| (kind(n % 100_000), Value::Int32(n)))
             .collect();
         assert_eq!(map.len(), 100_000);
+        // Each key keeps its first position and has its second value.
+        for (n, entry) in (0..).zip(map) {
+            assert_eq!(entry, (kind(n), Value::Int32(n + 100_000)));
+        }
     }
     let zeros = [0.0, -0.0, f64::NAN, f64::NAN].map(|n| (Value::Float64(n), Value::Null));
     assert_eq!(zeros.into_iter().collect::<Map>().len(), 2);

@@ -7,8 +7,8 @@ use std::time::Duration;
 use towpath_librdkafka::{BatchConsumer, BatchProducer, Message, ReadLimits, TopicPartition};
 
 use crate::support::{
-    BUFFER, Latest, Record, consumer_config, deliver, join, kafka, number, producer_config, read, topic,
-    unique,
+    BUFFER, DEADLINE, Latest, Record, consumer_config, deliver, join, kafka, number, producer_config, read,
+    topic, unique,
 };
 
 /// Writes the records `0..records` to each partition, of 1 kB each and in batches of 16 kB.
@@ -37,6 +37,24 @@ fn by_partition(messages: &[Message]) -> BTreeMap<i32, Vec<u64>> {
     numbers
 }
 
+/// Waits until more than five records are queued, so that the reader never overtakes the broker, however slow that is.
+async fn wait_for_prefetch(consumer: &mut BatchConsumer) {
+    let prefetched = async {
+        loop {
+            // Turns begin after a second of real time, so even a full queue must not be read faster than this.
+            tokio::time::sleep(Duration::from_millis(20)).await;
+            // An empty read updates `buffered_bytes`.
+            consumer.read(ReadLimits::records(0), drop);
+            if consumer.buffered_bytes() >= 10_000 {
+                break;
+            }
+        }
+    };
+    tokio::time::timeout(DEADLINE, prefetched)
+        .await
+        .expect("the queue is refilled");
+}
+
 #[tokio::test]
 async fn a_slow_reader_gets_all_partitions_in_order_before_one_backlog_ends() {
     const RECORDS: u64 = 4000;
@@ -59,8 +77,7 @@ async fn a_slow_reader_gets_all_partitions_in_order_before_one_backlog_ends() {
             by_partition(&messages).keys()
         );
         messages.extend(read(&mut consumer, 1, 5).await);
-        // The time that the sink takes for these records.
-        tokio::time::sleep(Duration::from_millis(20)).await;
+        wait_for_prefetch(&mut consumer).await;
     }
 
     let left = 6 * usize::try_from(RECORDS).unwrap() - messages.len();
