@@ -38,3 +38,40 @@ pub fn release_at_once(is_enabled: bool) {
         mi_option_set(PURGE_DELAY, delay);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::ffi::{CStr, c_char, c_void};
+
+    use super::*;
+
+    // SAFETY: this matches `mimalloc.h`.
+    unsafe extern "C" {
+        fn mi_options_print_out(out: unsafe extern "C" fn(*const c_char, *mut c_void), argument: *mut c_void);
+    }
+
+    unsafe extern "C" fn append(text: *const c_char, listing: *mut c_void) {
+        // SAFETY: mimalloc passes a C string.
+        let text = unsafe { CStr::from_ptr(text) };
+        // SAFETY: this is the `String` of `purge_delay`, which has no other borrow.
+        unsafe { &mut *listing.cast::<String>() }.push_str(&text.to_string_lossy());
+    }
+
+    /// Reads the option by its name, which does not depend on mimalloc's numbering.
+    fn purge_delay() -> c_long {
+        let mut listing = String::new();
+        // SAFETY: `append` expects a `String`, and is called only during this call.
+        unsafe { mi_options_print_out(append, (&raw mut listing).cast()) };
+        let (_, rest) = listing.split_once("option 'purge_delay':").expect(&listing);
+        rest.split_whitespace().next().unwrap().parse().unwrap()
+    }
+
+    #[test]
+    fn release_at_once_clears_and_restores_the_purge_delay() {
+        assert_eq!(purge_delay(), 1000);
+        release_at_once(true);
+        assert_eq!(purge_delay(), 0);
+        release_at_once(false);
+        assert_eq!(purge_delay(), 1000);
+    }
+}
