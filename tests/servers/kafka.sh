@@ -65,7 +65,6 @@ tool() { # CLASS ARG...
         *.*) ;;
         ConsoleConsumer) class=org.apache.kafka.tools.consumer.$class ;;
         ConsumerGroupCommand) class=org.apache.kafka.tools.consumer.group.$class ;;
-        ReadTopic) class=$files/kafka/$class.java ;;
         ConfigCommand) class=kafka.admin.$class ;;
         *) class=org.apache.kafka.tools.$class ;;
     esac

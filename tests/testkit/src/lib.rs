@@ -11,6 +11,8 @@ pub mod ports;
 pub mod process;
 pub mod replay;
 pub mod services;
+#[cfg(feature = "topics")]
+pub mod topics;
 pub mod waiting;
 
 pub use ports::free_port;

@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use reqwest::Method;
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
+use towpath_testkit::topics::Topics;
 use towpath_testkit::{Services, wait_until};
 
 use crate::cluster::{Cluster, exactly_once_lines};
@@ -152,17 +153,11 @@ impl Expected {
 
 /// Returns the topic's committed events up to the last row, as operation, key and `v`.
 async fn events(cluster: &Cluster, topic: &str) -> Vec<(String, i64, i64)> {
-    let file = cluster.file("events.txt");
-    let sink = json!({
-        "connector.class": "FileStreamSink", "file": file, "topics": topic,
-        "value.converter": "org.apache.kafka.connect.storage.StringConverter",
-        "consumer.override.isolation.level": "read_committed", "consumer.override.metadata.max.age.ms": "1000",
-    });
-    cluster.rest.create(&format!("{topic}-events"), sink).await;
+    let topics = Topics::new(&cluster.kafka);
     let last = format!(r#""after":{{"id":{LAST},"#);
     let complete = || async {
-        let text = std::fs::read_to_string(&file).unwrap_or_default();
-        (text.ends_with('\n') && text.contains(&last)).then_some(text)
+        let text = topics.values(topic).await.unwrap().join("\n");
+        text.contains(&last).then_some(text)
     };
     let text = wait_until("the last row", TIMEOUT, complete).await.unwrap();
     let event = |line: &str| {

@@ -4,12 +4,10 @@
 //! settings. The first line has the schemas, and each later line has the key and value of one event. The table started
 //! with three rows. Rows were then inserted, updated and deleted; one was reinserted, and one had its key changed.
 
-use std::process::Stdio;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tokio::io::AsyncWriteExt;
-use towpath_testkit::{Service, Services, repository_root, wait_until_eq};
+use towpath_testkit::{Service, Services, wait_until_eq};
 
 use crate::cluster::Cluster;
 use crate::news::{Index, merge, search};
@@ -20,39 +18,19 @@ const EVENTS: &str = include_str!("change_events.jsonl");
 pub(crate) const SNAPSHOT: usize = 3;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Returns one line per record: the key and value as JsonConverter writes them, separated by a tab.
-pub(crate) fn events() -> Vec<String> {
+/// Returns the keys and values as JsonConverter writes them.
+pub(crate) fn events() -> Vec<(String, Option<String>)> {
     let mut lines = EVENTS
         .lines()
         .map(|line| serde_json::from_str::<Value>(line).unwrap());
     let schemas = lines.next().unwrap();
     let side = |event: &Value, side: &str| match &event[side] {
-        Value::Null => "NULL".to_owned(),
-        payload => json!({ "schema": schemas[side], "payload": payload }).to_string(),
+        Value::Null => None,
+        payload => Some(json!({ "schema": schemas[side], "payload": payload }).to_string()),
     };
     lines
-        .map(|event| format!("{}\t{}\n", side(&event, "key"), side(&event, "value")))
+        .map(|event| (side(&event, "key").unwrap(), side(&event, "value")))
         .collect()
-}
-
-/// Produces records with Apache Kafka's console producer, which can write keys and tombstones.
-pub(crate) async fn produce(topic: &str, records: &[String]) {
-    let mut producer = tokio::process::Command::new(repository_root().join("tests/services"))
-        .args(["kafka-tool", "ConsoleProducer", "--topic", topic])
-        .args([
-            "--reader-property",
-            "parse.key=true",
-            "--reader-property",
-            "null.marker=NULL",
-        ])
-        .stdin(Stdio::piped())
-        .kill_on_drop(true)
-        .spawn()
-        .unwrap();
-    let mut input = producer.stdin.take().unwrap();
-    input.write_all(records.concat().as_bytes()).await.unwrap();
-    drop(input);
-    assert!(producer.wait().await.unwrap().success());
 }
 
 /// Returns the ID, customer, total and status of each document.
@@ -84,7 +62,7 @@ async fn rows_are_inserted_updated_and_deleted_as_in_the_table() {
     let topic = unique_name("shop.shop.orders");
     let events = events();
     let (snapshot, changes) = events.split_at(SNAPSHOT);
-    produce(&topic, snapshot).await;
+    services.topics().write(&topic, snapshot).await.unwrap();
     let mut sink = search(&services, &json!({ "topics": topic }));
     merge(
         &mut sink,
@@ -110,7 +88,7 @@ async fn rows_are_inserted_updated_and_deleted_as_in_the_table() {
         .await
         .unwrap();
 
-    produce(&topic, changes).await;
+    services.topics().write(&topic, changes).await.unwrap();
     let at_the_end = json!([
         [1, "Ada", 13.0, "sent"],
         [2, "Zoë 😀", null, "new"],

@@ -19,7 +19,7 @@ pub(crate) struct Cluster {
     pub(crate) control_plane: Process,
     pub(crate) workers: Vec<Process>,
     pub(crate) folder: TempDir,
-    kafka: String,
+    pub(crate) kafka: String,
     rest_port: u16,
     pub(crate) grpc_port: u16,
     starts: usize,

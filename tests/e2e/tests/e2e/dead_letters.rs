@@ -37,9 +37,7 @@ fn line(number: usize) -> (String, bool) {
 }
 
 pub(crate) async fn records(services: &Services, topic: &str) -> Vec<String> {
-    let arguments = ["ReadTopic", topic];
-    let output = services.tool(Service::Kafka, &arguments).await.unwrap();
-    output.lines().map(str::to_owned).collect()
+    services.topics().values(topic).await.unwrap()
 }
 
 /// The sink's committed offset, or 0 while the only worker is down and the offset cannot be read.

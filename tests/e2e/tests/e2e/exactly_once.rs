@@ -180,22 +180,8 @@ async fn a_lost_control_plane_stops_no_source_that_kafka_fences() {
         cluster.workers[0].wait_for_line("the control plane has not renewed this worker's lease", TIMEOUT);
     log.await.unwrap();
     append(&input, &lines(10..500));
-    let end = || async {
-        let arguments = ["GetOffsetShell", "--topic", &name];
-        services.tool(Service::Kafka, &arguments).await.unwrap()
-    };
     // Transaction markers use up offsets too, so the end offset exceeds the number of lines.
-    let is_there = || async {
-        end()
-            .await
-            .trim()
-            .rsplit(':')
-            .next()
-            .unwrap()
-            .parse::<usize>()
-            .unwrap()
-            >= 500
-    };
+    let is_there = || async { services.topics().end_offset(&name).await.unwrap() >= 500 };
     wait_until("the lines while nobody controls", TIMEOUT, is_there)
         .await
         .unwrap();

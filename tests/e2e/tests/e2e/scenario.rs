@@ -241,12 +241,6 @@ async fn a_connector_that_is_deleted_and_created_again_goes_on_where_it_was() {
     wait_until("the offset of the new last row", LOAD, at_60)
         .await
         .unwrap();
-    let offsets = services
-        .tool(Service::Kafka, &["GetOffsetShell", "--topic", "again-articles"])
-        .await
-        .unwrap();
-    assert!(
-        offsets.contains("again-articles:0:60"),
-        "each row once: {offsets}"
-    );
+    let end = services.topics().end_offset("again-articles").await.unwrap();
+    assert_eq!(end, 60, "each row once");
 }

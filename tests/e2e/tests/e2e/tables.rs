@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use towpath_testkit::{Service, Services, wait_until, wait_until_eq};
 
-use crate::change_events::{SNAPSHOT, events, produce};
+use crate::change_events::{SNAPSHOT, events};
 use crate::cluster::Cluster;
 use crate::news::merge;
 use crate::numbers::{Numbers, connector, unique_name};
@@ -107,7 +107,7 @@ async fn a_table_follows_change_events_without_a_transform() {
     let topic = unique_name("tables.shop.orders");
     let events = events();
     let (snapshot, changes) = events.split_at(SNAPSHOT);
-    produce(&topic, snapshot).await;
+    services.topics().write(&topic, snapshot).await.unwrap();
     let table = format!("orders_{}", std::process::id());
     let json = "org.apache.kafka.connect.json.JsonConverter";
     let how = json!({
@@ -130,7 +130,7 @@ async fn a_table_follows_change_events_without_a_transform() {
     wait_until_eq("the rows of the snapshot", TIMEOUT, at_the_start.to_owned(), rows)
         .await
         .unwrap();
-    produce(&topic, changes).await;
+    services.topics().write(&topic, changes).await.unwrap();
     let at_the_end = "1|Ada|13.00|sent\n2|Zoë 😀||new\n5|Barbara|7.25|new\n40|Linus|99.99|new";
     let done = wait_until_eq(
         "the rows as they are in the end",

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures::future::{join, try_join};
 use serde_json::{Value as Json, json};
+use towpath_testkit::topics::Message as _;
 
 use super::capture::{Capture, Output};
 use super::database::Database;
@@ -169,8 +170,8 @@ impl<'s> Runner<'s> {
         let only_tables = capture.config["schema.history.internal.store.only.captured.tables.ddl"] == "true";
         let mut output = capture.close().await;
         if let Some(history) = history {
-            for record in self.topics.read(&history, |topic| topic == history).await? {
-                let payload: Json = serde_json::from_slice(record.value.as_deref().unwrap_or_default())?;
+            for record in self.topics.read(|topic| topic == history).await? {
+                let payload: Json = serde_json::from_slice(record.payload().unwrap_or_default())?;
                 if only_tables && payload["tableChanges"] == json!([]) {
                     continue;
                 }

@@ -8,7 +8,8 @@ use std::time::Duration;
 use futures::{StreamExt, TryStreamExt, stream};
 use serde_json::{Value as Json, json};
 use tokio::time::{Instant, sleep};
-use towpath_kafka_api::{ConsumedRecord, OutgoingRecord};
+use towpath_kafka_api::OutgoingRecord;
+use towpath_testkit::topics::{Headers, Message as _, OwnedMessage};
 
 use super::journal::Journal;
 use super::outcome::{CaseOutcome, RecordError};
@@ -271,11 +272,10 @@ impl<'s> Runner<'s> {
             .flat_map(|number| Side::BOTH.map(|side| (self.name(side.letter(), number), (side, number))))
             .collect();
         let of_topic = |topic: &str| topic.get(..11).and_then(|begin| begins.get(begin)).copied();
-        let reader = format!("reader-{}", self.name('c', batch.first));
         let wanted =
             |topic: &str| letters.iter().any(|letters| letters == topic) || of_topic(topic).is_some();
-        for record in self.topics.read(&reader, wanted).await? {
-            if let Some((side, number)) = of_topic(&record.topic) {
+        for record in self.topics.read(wanted).await? {
+            if let Some((side, number)) = of_topic(record.topic()) {
                 let written = self.common(side, number, &as_json(&record, |_| true))?;
                 batch.outcome(side, number).written.push(written);
                 continue;
@@ -304,7 +304,7 @@ impl<'s> Runner<'s> {
 
     fn add_dead_letter(
         &self,
-        record: &ConsumedRecord,
+        record: &OwnedMessage,
         side: Side,
         number: usize,
         batch: &mut Batch<'_>,
@@ -388,25 +388,27 @@ fn input(topic: &str, record: &Json) -> Outcome<OutgoingRecord> {
 }
 
 /// Reads a dead letter's context header as text.
-fn header(record: &ConsumedRecord, name: &str) -> String {
-    let found = record
-        .headers
-        .iter()
-        .find(|(key, _)| key.strip_prefix(ERRORS) == Some(name));
-    let value = found.and_then(|(_, value)| value.as_ref());
+fn header(record: &OwnedMessage, name: &str) -> String {
+    let mut headers = record.headers().into_iter().flat_map(Headers::iter);
+    let found = headers.find(|header| header.key.strip_prefix(ERRORS) == Some(name));
+    let value = found.and_then(|header| header.value);
     value.map_or_else(
         || "null".to_owned(),
         |value| String::from_utf8_lossy(value).into_owned(),
     )
 }
 
-fn as_json(record: &ConsumedRecord, wanted: impl Fn(&str) -> bool) -> Json {
-    let headers = record.headers.iter().filter(|(name, _)| wanted(name));
+fn as_json(record: &OwnedMessage, wanted: impl Fn(&str) -> bool) -> Json {
+    let headers = record
+        .headers()
+        .into_iter()
+        .flat_map(Headers::iter)
+        .filter(|header| wanted(header.key));
     json!({
-        "topic": &*record.topic,
-        "key": to_json(record.key.as_ref()),
-        "value": to_json(record.value.as_ref()),
-        "headers": headers.map(|(name, value)| json!([&**name, to_json(value.as_ref())])).collect::<Vec<_>>(),
-        "timestamp": record.timestamp,
+        "topic": record.topic(),
+        "key": to_json(record.key()),
+        "value": to_json(record.payload()),
+        "headers": headers.map(|header| json!([header.key, to_json(header.value)])).collect::<Vec<_>>(),
+        "timestamp": record.timestamp().to_millis(),
     })
 }

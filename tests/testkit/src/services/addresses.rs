@@ -54,6 +54,11 @@ impl Services {
         self.get("KAFKA_BOOTSTRAP")
     }
 
+    #[cfg(feature = "topics")]
+    pub fn topics(&self) -> crate::topics::Topics {
+        crate::topics::Topics::new(self.kafka_bootstrap())
+    }
+
     /// `host:port` of the secure Kafka's listener that verifies OAUTHBEARER tokens and enforces their expiry.
     pub fn kafka_with_tokens(&self) -> &str {
         self.get("KAFKA_SECURE_TOKENS")

@@ -6,10 +6,15 @@ mod examples;
 
 /// Heavy crates, and the only packages that may depend on them.
 const OWNERS: [(&str, &[&str]); 5] = [
-    // The benchmarks observe Kafka without the client that they measure.
+    // Benchmarks and tests observe Kafka independently of Towpath's client.
     (
         "rdkafka",
-        &["towpath-kafka", "towpath-librdkafka", "towpath-benchmarks"],
+        &[
+            "towpath-kafka",
+            "towpath-librdkafka",
+            "towpath-benchmarks",
+            "towpath-testkit",
+        ],
     ),
     ("rdkafka-sys", &["towpath-kafka", "towpath-librdkafka"]),
     ("openraft", &["towpath-raft"]),

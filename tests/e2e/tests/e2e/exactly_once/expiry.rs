@@ -16,14 +16,6 @@ fn one_transaction() -> serde_json::Value {
     })
 }
 
-/// Whether Kafka has aborted the transaction of the connector's task.
-async fn is_over(services: &Services, connector: &str) -> bool {
-    let id = format!("e2e-{connector}-0");
-    let arguments = ["TransactionsCommand", "describe", "--transactional-id", &id];
-    let described = services.tool(Service::Kafka, &arguments).await.unwrap();
-    described.contains("CompleteAbort")
-}
-
 /// Starts a cluster, freezes its worker after it has sent records, and waits until Kafka aborts the transaction.
 async fn frozen(services: &Services, name: &str, arguments: &'static [&'static str]) -> Cluster {
     let topic = format!("{name}-offsets");
@@ -35,25 +27,15 @@ async fn frozen(services: &Services, name: &str, arguments: &'static [&'static s
     crate::news::merge(&mut config, one_transaction());
     cluster.rest.create(name, config).await;
     cluster.rest.wait_running(name, 1).await;
-    let is_sent = || async {
-        let arguments = ["GetOffsetShell", "--topic", name];
-        let end = services
-            .tool(Service::Kafka, &arguments)
-            .await
-            .unwrap_or_default();
-        // The end offset includes the abort marker if Kafka aborted before the tool ran.
-        end.trim().ends_with(":100") || end.trim().ends_with(":101")
-    };
+    // The end offset includes the abort marker if Kafka has already aborted the transaction.
+    let is_sent = || async { matches!(services.topics().end_offset(name).await, Ok(100 | 101)) };
     // The records are in Kafka but uncommitted, so `read_committed` consumers do not see them.
     wait_until("the lines to be sent", TIMEOUT, is_sent)
         .await
         .unwrap();
     cluster.workers[0].pause().unwrap();
-    wait_until("Kafka to abort the transaction", TIMEOUT, || {
-        is_over(services, name)
-    })
-    .await
-    .unwrap();
+    // The read waits for the transaction to end, and an aborted one leaves nothing.
+    assert!(committed(services, name).await.is_empty());
     cluster
 }
 

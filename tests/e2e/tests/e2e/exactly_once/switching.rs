@@ -71,15 +71,7 @@ async fn what_a_killed_worker_had_committed_to_kafka_is_not_read_again_by_an_at_
 async fn sinks_run_although_the_offsets_topic_is_unfit_for_exactly_once() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let name = unique("eos-unfit");
-    let create = [
-        "TopicCommand",
-        "--create",
-        "--topic",
-        &name,
-        "--config",
-        "cleanup.policy=delete",
-    ];
-    services.tool(Service::Kafka, &create).await.unwrap();
+    services.topics().create(&name, 1, "delete").await.unwrap();
     let cluster = Cluster::start_exactly_once(services.kafka_bootstrap(), &name).await;
     let sink = crate::numbers::connector("FileStreamSink", &cluster.file("out.txt"), ("topics", &name));
     cluster.rest.create(&name, sink).await;

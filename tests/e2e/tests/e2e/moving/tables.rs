@@ -1,29 +1,9 @@
 //! Tests a JDBC source that resumes from offsets written by Kafka Connect.
 
-use std::io::Write as _;
-use std::process::{Command, Stdio};
-
 use serde_json::json;
 use towpath_testkit::{Service, Services, wait_until};
 
 use super::{Machine, TIMEOUT};
-
-/// Writes offset records in the format of Confluent's connector, given as one `KEY|VALUE` per line.
-fn write_offsets(topic: &str, records: &str) {
-    let mut command = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../services"));
-    command.args(["kafka-tool", "ConsoleProducer", "--topic", topic]);
-    command.args([
-        "--reader-property",
-        "parse.key=true",
-        "--reader-property",
-        "key.separator=|",
-    ]);
-    let mut producer = command.stdin(Stdio::piped()).spawn().unwrap();
-    let mut input = producer.stdin.take().unwrap();
-    input.write_all(records.as_bytes()).unwrap();
-    drop(input);
-    assert!(producer.wait().unwrap().success());
-}
 
 /// Some versions of the connector prefix the table name with the database name, following their driver.
 #[tokio::test(flavor = "multi_thread")]
@@ -38,16 +18,17 @@ async fn tables_are_copied_from_the_rows_on_that_kafka_connect_has_not_read() {
         services.tool(Service::Postgres, &["-c", &sql]).await.unwrap();
     }
     let offsets = format!("{name}-offsets");
-    let mut topic = vec!["TopicCommand", "--create", "--topic", &offsets];
-    topic.extend(["--partitions", "5", "--config", "cleanup.policy=compact"]);
-    services.tool(Service::Kafka, &topic).await.unwrap();
-    write_offsets(
-        &offsets,
-        &format!(
-            "[\"{name}\",{{\"protocol\":\"1\",\"table\":\"public.{orders}\"}}]|{{\"incrementing\":3}}\n\
-             [\"{name}\",{{\"protocol\":\"1\",\"table\":\"app.public.{customers}\"}}]|{{\"incrementing\":4}}\n"
-        ),
-    );
+    services.topics().create(&offsets, 5, "compact").await.unwrap();
+    // Offset records in the format of Confluent's connector.
+    let records = [
+        (format!("public.{orders}"), 3),
+        (format!("app.public.{customers}"), 4),
+    ]
+    .map(|(table, id)| {
+        let key = json!([name, {"protocol": "1", "table": table}]);
+        (key.to_string(), Some(json!({"incrementing": id}).to_string()))
+    });
+    services.topics().write(&offsets, &records).await.unwrap();
 
     let mut machine = Machine::new(services.kafka_bootstrap(), &name);
     machine.start_towpath().await;
@@ -63,10 +44,9 @@ async fn tables_are_copied_from_the_rows_on_that_kafka_connect_has_not_read() {
         "topic.creation.default.replication.factor": "1",
     });
     machine.rest.create(&name, config).await;
-    for (table, expected) in [(&orders, "4\n5\n"), (&customers, "5\n")] {
-        let arguments = ["ReadTopic", table];
+    for (table, expected) in [(&orders, &["4", "5"][..]), (&customers, &["5"])] {
         let copied = || async {
-            let seen = services.tool(Service::Kafka, &arguments).await;
+            let seen = services.topics().values(table).await;
             seen.is_ok_and(|seen| seen == expected)
         };
         let waited = wait_until("the rows that were not read yet", TIMEOUT, copied).await;

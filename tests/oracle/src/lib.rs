@@ -1,1 +1,0 @@
-//! Runs Kafka Connect and Towpath side by side on the same cases and compares the results.

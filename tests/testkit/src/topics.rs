@@ -1,0 +1,163 @@
+//! Creates, writes and reads topics with plain rdkafka clients, independently of Towpath's own.
+
+use std::time::{Duration, Instant};
+
+use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
+use rdkafka::consumer::{BaseConsumer, Consumer as _};
+use rdkafka::error::{KafkaError, KafkaResult};
+pub use rdkafka::message::{Headers, Message, OwnedMessage};
+use rdkafka::producer::{FutureProducer, FutureRecord};
+use rdkafka::{ClientConfig, Offset, TopicPartitionList};
+
+/// Longer than a transaction may stay open by default.
+const TIMEOUT: Duration = Duration::from_secs(90);
+const POLL_TIMEOUT: Duration = Duration::from_millis(20);
+
+/// Topics could not be read.
+#[derive(Debug, thiserror::Error)]
+pub enum ReadError {
+    #[error(transparent)]
+    Kafka(#[from] KafkaError),
+    #[error("timed out reading topic \"{topic}\" up to offset {end}; a transaction may still be open")]
+    TimedOut { topic: String, end: i64 },
+}
+
+/// The topics of one Kafka cluster.
+#[derive(Clone, Debug)]
+pub struct Topics {
+    config: ClientConfig,
+}
+
+/// The offsets of a partition that is not empty.
+struct Extent {
+    topic: String,
+    partition: i32,
+    start: i64,
+    end: i64,
+}
+
+impl Topics {
+    pub fn new(bootstrap: &str) -> Self {
+        let mut config = ClientConfig::new();
+        config.set("bootstrap.servers", bootstrap);
+        Self { config }
+    }
+
+    pub async fn create(&self, topic: &str, partitions: i32, cleanup_policy: &str) -> KafkaResult<()> {
+        let admin: AdminClient<_> = self.config.create()?;
+        let topic = NewTopic::new(topic, partitions, TopicReplication::Fixed(1))
+            .set("cleanup.policy", cleanup_policy);
+        for result in admin.create_topics([&topic], &AdminOptions::new()).await? {
+            result.map_err(|(_, code)| KafkaError::AdminOp(code))?;
+        }
+        Ok(())
+    }
+
+    /// Writes keys and values in order, to the partitions that Java's producer would choose.
+    pub async fn write(&self, topic: &str, records: &[(String, Option<String>)]) -> KafkaResult<()> {
+        let producer: FutureProducer = self
+            .config
+            .clone()
+            .set("partitioner", "murmur2_random")
+            .create()?;
+        for (key, value) in records {
+            let mut record = FutureRecord::to(topic).key(key);
+            record.payload = value.as_ref();
+            producer.send(record, TIMEOUT).await.map_err(|(error, _)| error)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the sum of a topic's end offsets, which count uncommitted records and transaction markers too.
+    pub async fn end_offset(&self, topic: &str) -> KafkaResult<i64> {
+        let (this, topics) = (self.clone(), [topic.to_owned()]);
+        let extents = blocking(move || this.extents(&topics)).await?;
+        Ok(extents.iter().map(|extent| extent.end).sum())
+    }
+
+    /// Reads the committed records up to where the topics end now, and waits for open transactions. The result is
+    /// ordered by topic, partition and offset. A missing topic counts as empty.
+    pub async fn read(&self, topics: Vec<String>) -> Result<Vec<OwnedMessage>, ReadError> {
+        let this = self.clone();
+        let mut records = blocking(move || this.read_extents(this.extents(&topics)?)).await?;
+        records.sort_by(|a, b| (a.topic(), a.partition()).cmp(&(b.topic(), b.partition())));
+        Ok(records)
+    }
+
+    /// [Reads](Self::read) a topic's values as text. A tombstone is `null`.
+    pub async fn values(&self, topic: &str) -> Result<Vec<String>, ReadError> {
+        let text =
+            |record: &OwnedMessage| String::from_utf8_lossy(record.payload().unwrap_or(b"null")).into_owned();
+        Ok(self
+            .read(vec![topic.to_owned()])
+            .await?
+            .iter()
+            .map(text)
+            .collect())
+    }
+
+    fn extents(&self, topics: &[String]) -> KafkaResult<Vec<Extent>> {
+        let consumer: BaseConsumer = self
+            .config
+            .clone()
+            .set("isolation.level", "read_uncommitted")
+            .create()?;
+        let mut extents = Vec::new();
+        for topic in topics {
+            for partition in consumer.fetch_metadata(Some(topic), TIMEOUT)?.topics()[0].partitions() {
+                let (topic, partition) = (topic.clone(), partition.id());
+                let (start, end) = consumer.fetch_watermarks(&topic, partition, TIMEOUT)?;
+                extents.extend((start < end).then_some(Extent {
+                    topic,
+                    partition,
+                    start,
+                    end,
+                }));
+            }
+        }
+        Ok(extents)
+    }
+
+    fn read_extents(&self, mut unread: Vec<Extent>) -> Result<Vec<OwnedMessage>, ReadError> {
+        let mut config = self.config.clone();
+        // librdkafka needs a group ID to assign partitions. The group is never joined.
+        config
+            .set("group.id", "testkit")
+            .set("enable.auto.commit", "false");
+        let consumer: BaseConsumer = config.set("fetch.wait.max.ms", "20").create()?;
+        let mut starts = TopicPartitionList::new();
+        for extent in &unread {
+            starts.add_partition_offset(&extent.topic, extent.partition, Offset::Offset(extent.start))?;
+        }
+        consumer.assign(&starts)?;
+        let (mut records, deadline) = (Vec::new(), Instant::now() + TIMEOUT);
+        while let Some(Extent {
+            topic,
+            partition,
+            end,
+            ..
+        }) = unread.pop()
+        {
+            let is_read = |positions: TopicPartitionList| {
+                let position = positions.find_partition(&topic, partition);
+                position.and_then(|position| position.offset().to_raw()) >= Some(end)
+            };
+            while !is_read(consumer.position()?) {
+                if Instant::now() > deadline {
+                    return Err(ReadError::TimedOut { topic, end });
+                }
+                // Asking for the positions costs more than a record does.
+                for record in std::iter::from_fn(|| consumer.poll(POLL_TIMEOUT)).take(1000) {
+                    records.push(record?.detach());
+                }
+            }
+        }
+        Ok(records)
+    }
+}
+
+async fn blocking<T: Send + 'static>(call: impl FnOnce() -> T + Send + 'static) -> T {
+    tokio::task::spawn_blocking(call)
+        .await
+        .expect("Kafka calls do not panic")
+}
