@@ -42,33 +42,34 @@ impl Cluster {
 
     /// Like [`Self::start`], with extra control plane arguments.
     pub(crate) async fn start_with(kafka: &str, workers: usize, arguments: &'static [&'static str]) -> Self {
-        Self::launch(kafka, workers, (arguments, String::new())).await
+        Self::launch_in(Vec::new(), kafka, workers, arguments, String::new()).await
     }
 
     /// Starts a cluster with one worker, which gets extra configuration lines.
     pub(crate) async fn start_with_lines(kafka: &str, lines: String) -> Self {
-        Self::launch(kafka, 1, (&[], lines)).await
+        Self::launch_in(Vec::new(), kafka, 1, &[], lines).await
     }
 
     /// Starts a cluster with one worker, setting these environment variables for all processes.
     pub(crate) async fn start_in(kafka: &str, environment: Environment) -> Self {
-        Self::launch_in(environment, kafka, 1, (&[], String::new())).await
+        Self::launch_in(environment, kafka, 1, &[], String::new()).await
     }
 
     /// Starts a cluster with one worker whose sources deliver exactly once and store their offsets in `offsets_topic`.
     pub(crate) async fn start_exactly_once(kafka: &str, offsets_topic: &str) -> Self {
-        Self::start_exactly_once_with(kafka, ("enabled", offsets_topic), &[]).await
+        Self::start_exactly_once_with(kafka, "enabled", offsets_topic, &[]).await
     }
 
     /// Starts a cluster with one worker that has the given `exactly.once.source.support`, and extra control plane
     /// arguments.
     pub(crate) async fn start_exactly_once_with(
         kafka: &str,
-        (support, offsets_topic): (&str, &str),
+        support: &str,
+        offsets_topic: &str,
         arguments: &'static [&'static str],
     ) -> Self {
         let lines = exactly_once_lines(support, offsets_topic);
-        Self::launch(kafka, 1, (arguments, lines)).await
+        Self::launch_in(Vec::new(), kafka, 1, arguments, lines).await
     }
 
     /// Changes the exactly-once settings for workers that start after this call.
@@ -76,24 +77,17 @@ impl Cluster {
         self.worker_lines = exactly_once_lines(support, offsets_topic);
     }
 
-    async fn launch(kafka: &str, workers: usize, settings: (&'static [&'static str], String)) -> Self {
-        Self::launch_in(Vec::new(), kafka, workers, settings).await
-    }
-
     pub(crate) async fn launch_in(
         environment: Environment,
         kafka: &str,
         workers: usize,
-        (arguments, worker_lines): (&'static [&'static str], String),
+        arguments: &'static [&'static str],
+        worker_lines: String,
     ) -> Self {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let (rest_port, grpc_port) = (free_port().unwrap(), free_port().unwrap());
-        let control_plane = spawn_control_plane(
-            folder.path(),
-            (rest_port, grpc_port),
-            (0, arguments),
-            &environment,
-        );
+        let control_plane =
+            spawn_control_plane(folder.path(), rest_port, grpc_port, 0, arguments, &environment);
         let rest = Rest::new(format!("http://127.0.0.1:{rest_port}"));
         let mut cluster = Self {
             rest,
@@ -156,11 +150,12 @@ impl Cluster {
     /// Restarts the node with its existing data.
     pub(crate) async fn start_control_plane(&mut self) {
         self.starts += 1;
-        let ports = (self.rest_port, self.grpc_port);
         self.control_plane = spawn_control_plane(
             self.folder.path(),
-            ports,
-            (self.starts, self.arguments),
+            self.rest_port,
+            self.grpc_port,
+            self.starts,
+            self.arguments,
             &self.environment,
         );
         self.wait_plugins().await;
@@ -283,8 +278,10 @@ pub(crate) fn exactly_once_lines(support: &str, offsets_topic: &str) -> String {
 
 fn spawn_control_plane(
     folder: &Path,
-    (rest, grpc): (u16, u16),
-    (start, arguments): (usize, &[&str]),
+    rest: u16,
+    grpc: u16,
+    start: usize,
+    arguments: &[&str],
     environment: &Environment,
 ) -> Process {
     let mut command = Command::new(binary("towpath-control-plane").expect("tests/run builds the binaries"));

@@ -51,10 +51,10 @@ impl Group {
             .map(|([_, grpc, peer], number)| format!("{number}=127.0.0.1:{peer}/{grpc}"))
             .collect();
         let arguments = vec![format!("--initial-members={}", members.join(","))];
-        let numbered = ports.iter().zip(1..);
+        let (number, ports) = ports.iter().zip(1..);
         let nodes = numbered.map(|(ports, number)| {
             let command = limited(limit(number));
-            spawn_node(command, folder.path(), (number, *ports), &arguments)
+            spawn_node(command, folder.path(), number, *ports, &arguments)
         });
         let nodes = nodes.collect();
         let worker = spawn_worker(folder.path(), kafka, &ports);
@@ -73,7 +73,7 @@ impl Group {
     /// Starts an additional local node with these arguments.
     pub(crate) fn spawn(&self, number: usize, arguments: &[String]) -> Node {
         let ports = [(); 3].map(|()| free_port().unwrap());
-        spawn_node(control_plane(), self.folder.path(), (number, ports), arguments)
+        spawn_node(control_plane(), self.folder.path(), number, ports, arguments)
     }
 
     /// Restarts a node that has exited, with its existing data.
@@ -99,7 +99,7 @@ impl Group {
     }
 
     fn start_again(&mut self, index: usize, numbered: (usize, Ports), arguments: &[String]) {
-        self.nodes[index] = spawn_node(control_plane(), self.folder.path(), numbered, arguments);
+        self.nodes[index] = spawn_node(control_plane(), self.folder.path(), number, ports, arguments);
     }
 
     /// The leader's index in `nodes`.
@@ -177,7 +177,8 @@ fn limited(blocks: Option<u32>) -> Command {
 fn spawn_node(
     mut command: Command,
     folder: &Path,
-    (number, ports): (usize, Ports),
+    number: usize,
+    ports: Ports,
     arguments: &[String],
 ) -> Node {
     let [rest, grpc, peer] = ports;

@@ -16,7 +16,7 @@ const SERVERS: [Service; 3] = [Service::Kafka, Service::MariaDb, Service::OpenSe
 async fn rows_of_a_table_become_documents_of_a_search_engine() {
     let services = Services::require(&SERVERS).await.unwrap();
     let cluster = Cluster::start(services.kafka_bootstrap(), 1).await;
-    articles_become_documents(&services, &cluster, ("news", "article")).await;
+    articles_become_documents(&services, &cluster, "news", "article").await;
     console_consumer_reads_the_topic(&services).await;
 }
 
@@ -33,15 +33,11 @@ async fn with_avro_in_the_worker_s_file_the_documents_are_the_same() {
         )
     });
     let cluster = Cluster::start_with_lines(services.kafka_bootstrap(), lines.concat()).await;
-    articles_become_documents(&services, &cluster, ("news_avro", "avro-article")).await;
+    articles_become_documents(&services, &cluster, "news_avro", "avro-article").await;
 }
 
 /// `article` is the prefix of the connector and topic names.
-async fn articles_become_documents(
-    services: &Services,
-    cluster: &Cluster,
-    (database, article): (&str, &str),
-) {
+async fn articles_become_documents(services: &Services, cluster: &Cluster, database: &str, article: &str) {
     let news = News::create(services, database, 10_000).await;
     let rest = &cluster.rest;
     let prefix = format!("{article}-events-");

@@ -162,7 +162,7 @@ async fn secrets_are_only_where_the_user_wrote_them() {
     let mut environment = exporting_to(&services.otelcol().grpc);
     environment.push(("TOWPATH_LOG", "trace".to_owned()));
     let lines = worker_lines(&services, &["debezium-postgres"]).await + PROVIDER;
-    let mut cluster = Cluster::launch_in(environment, services.kafka_bootstrap(), 1, (&[], lines)).await;
+    let mut cluster = Cluster::launch_in(environment, services.kafka_bootstrap(), 1, &[], lines).await;
     let [topic, failing, tolerating, errors] =
         ["lines", "failing", "tolerating", "errors"].map(|name| unique_name(&format!("marked-{name}")));
     let endpoint = Endpoint::start().await;

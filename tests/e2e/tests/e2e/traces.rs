@@ -35,10 +35,10 @@ pub(crate) struct Span {
 
 /// Environment variables that make a process export its traces over gRPC with a short delay.
 pub(crate) fn exporting_to(collector: &str) -> Environment {
-    exporting((collector, "grpc"))
+    exporting(collector, "grpc")
 }
 
-fn exporting((collector, protocol): (&str, &str)) -> Environment {
+fn exporting(collector: &str, protocol: &str) -> Environment {
     vec![
         ("OTEL_EXPORTER_OTLP_ENDPOINT", collector.to_owned()),
         ("OTEL_EXPORTER_OTLP_PROTOCOL", protocol.to_owned()),
@@ -140,7 +140,7 @@ async fn one_trace_leads_from_kcctl_apply_to_the_running_task_and_its_plugin() {
     // The log level must not switch traces off.
     environment.push(("TOWPATH_LOG", "warn".to_owned()));
     let mut cluster =
-        Cluster::launch_in(environment, services.kafka_bootstrap(), 0, (&[], String::new())).await;
+        Cluster::launch_in(environment, services.kafka_bootstrap(), 0, &[], String::new()).await;
     cluster.add_custom_worker("examples/own_transform").await;
     // The name must differ from that of any other run on this collector.
     let name = format!("traced-apply-{}", std::process::id());
@@ -188,7 +188,7 @@ async fn the_trace_of_any_http_client_goes_on_when_it_changes_a_connector() {
         .await
         .unwrap();
     let collector = services.otelcol();
-    let environment = exporting((&collector.http, "http/protobuf"));
+    let environment = exporting(&collector.http, "http/protobuf");
     let cluster = Cluster::start_in(services.kafka_bootstrap(), environment).await;
     let mut config = file_source(&cluster, "traced-put");
     cluster.rest.create("traced-put", config.clone()).await;

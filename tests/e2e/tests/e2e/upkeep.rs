@@ -34,7 +34,7 @@ impl Writer {
         let (stop, stopped) = watch::channel(false);
         let written = Arc::new(AtomicUsize::new(0));
         let mut writing = JoinSet::new();
-        writing.spawn(write(nodes, config, (Arc::clone(&written), stopped)));
+        writing.spawn(write(nodes, config, Arc::clone(&written), stopped));
         Self {
             offered,
             written,
@@ -67,7 +67,8 @@ impl Writer {
 async fn write(
     nodes: watch::Receiver<Vec<Rest>>,
     config: Value,
-    (written, stopped): (Arc<AtomicUsize>, watch::Receiver<bool>),
+    written: Arc<AtomicUsize>,
+    stopped: watch::Receiver<bool>,
 ) -> usize {
     let mut count = 0;
     while !*stopped.borrow() {

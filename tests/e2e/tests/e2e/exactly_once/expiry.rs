@@ -19,8 +19,8 @@ fn one_transaction() -> serde_json::Value {
 /// Starts a cluster, freezes its worker after it has sent records, and waits until Kafka aborts the transaction.
 async fn frozen(services: &Services, name: &str, arguments: &'static [&'static str]) -> Cluster {
     let topic = format!("{name}-offsets");
-    let place = ("enabled", topic.as_str());
-    let cluster = Cluster::start_exactly_once_with(services.kafka_bootstrap(), place, arguments).await;
+    let cluster =
+        Cluster::start_exactly_once_with(services.kafka_bootstrap(), "enabled", &topic, arguments).await;
     let input = cluster.file("in.txt");
     std::fs::write(&input, lines(0..100)).unwrap();
     let mut config = source(&input, name);

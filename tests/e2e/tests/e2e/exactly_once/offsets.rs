@@ -45,8 +45,8 @@ async fn alter_and_reset(support: &str) {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let name = unique(&format!("alter-{support}"));
     let topic = format!("{name}-offsets");
-    let place = (support, topic.as_str());
-    let mut cluster = Cluster::start_exactly_once_with(services.kafka_bootstrap(), place, &[]).await;
+    let mut cluster =
+        Cluster::start_exactly_once_with(services.kafka_bootstrap(), support, &topic, &[]).await;
     let input = cluster.file("in.txt");
     std::fs::write(&input, lines(0..10)).unwrap();
     cluster.rest.create(&name, source(&input, &name)).await;

@@ -14,8 +14,8 @@ async fn a_source_goes_on_where_it_was_whichever_way_its_worker_is_configured_ne
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let name = unique("eos-switch");
     let topic = format!("{name}-offsets");
-    let place = ("disabled", topic.as_str());
-    let mut cluster = Cluster::start_exactly_once_with(services.kafka_bootstrap(), place, &[]).await;
+    let mut cluster =
+        Cluster::start_exactly_once_with(services.kafka_bootstrap(), "disabled", &topic, &[]).await;
     let input = cluster.file("in.txt");
     let mut count = STEP;
     std::fs::write(&input, lines(0..count)).unwrap();

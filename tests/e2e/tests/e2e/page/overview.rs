@@ -124,9 +124,9 @@ async fn connectors_are_found_by_class_and_topic_and_changed_in_bulk() {
 async fn a_worker_shows_its_zone_and_budget_and_is_drained_and_undrained() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let lines = "worker.memory.budget.bytes=4000000000".to_owned();
-    let settings = (&["--zone-label", "number"][..], lines);
+    let arguments = &["--zone-label", "number"];
     let (mut cluster, browser) = tokio::join!(
-        Cluster::launch_in(Vec::new(), services.kafka_bootstrap(), 1, settings),
+        Cluster::launch_in(Vec::new(), services.kafka_bootstrap(), 1, arguments, lines),
         Browser::start()
     );
     cluster.rest.create("orders", file_source(&cluster)).await;
