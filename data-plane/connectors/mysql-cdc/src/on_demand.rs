@@ -13,14 +13,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use towpath_cdc::requests::Unreadable;
-use towpath_cdc::{Batch, Marker, TableId};
+use towpath_cdc::requests::{Chunk, Unreadable};
+use towpath_cdc::{Batch, CommonState, Marker, TableId};
 use towpath_connect::Result;
 use towpath_mysql_history::Schemas;
 use tracing::warn;
 
 pub(crate) use self::backfills::check_backfills;
-use self::chunks::{Chunk, Reader, Rows};
+use self::chunks::{Reader, Rows};
 use crate::database::Database;
 use crate::records::{Origin, Records};
 use crate::settings::Settings;
@@ -33,7 +33,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How long the stream waits for logged transactions to become visible.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The state that belongs to one stream. What has to outlive it is in `Records::requests`.
+/// The state that belongs to one stream. What has to outlive it is in `CommonState::requests`.
 pub(crate) struct OnDemand {
     settings: Arc<Settings>,
     /// Open while there are requests.
@@ -87,12 +87,9 @@ impl OnDemand {
         batch: &mut Batch,
         mut deadline: Instant,
     ) -> Result<Option<Interruption>> {
-        state
-            .records
-            .requests
-            .poll_file(&self.settings.common.signals)
-            .await;
-        if !state.records.requests.has_work() {
+        let requests = &mut state.records.common.requests;
+        requests.poll_file(&self.settings.common.signals).await;
+        if !requests.has_work() {
             self.reader = None;
             if let Some(database) = self.database.take() {
                 database.connection.close().await;
@@ -126,7 +123,7 @@ impl OnDemand {
                 .await
             {
                 Ok(is_ready) => is_ready,
-                Err(unreadable) => self.skip(unreadable, state.records).map(|()| false)?,
+                Err(unreadable) => self.skip(unreadable, &mut state.records.common).map(|()| false)?,
             };
             if self.step.is_some() {
                 if !stream.is_at_gate(state.records)
@@ -142,10 +139,10 @@ impl OnDemand {
                     return Ok(Some(Interruption::Blocking(declared)));
                 }
             }
-            state.records.notifier.flush(batch)?;
+            let common = &mut state.records.common;
+            common.notifier.flush(batch)?;
             let now = Instant::now();
-            if batch.is_full() || now >= deadline || now < self.retry_at || !state.records.requests.has_work()
-            {
+            if batch.is_full() || now >= deadline || now < self.retry_at || !common.requests.has_work() {
                 break;
             }
         }
@@ -196,17 +193,23 @@ impl OnDemand {
             step.barrier = None;
         }
         if let (Work::Read, Some(reader)) = (&step.work, &mut self.reader) {
-            let cursor = &mut state.records.requests.cursor;
-            match reader.read(database, state.schemas.options(), cursor).await? {
+            let (common, options) = (&mut state.records.common, state.schemas.options());
+            match reader
+                .read(database, options, &mut common.requests.cursor)
+                .await?
+            {
                 Chunk::Rows(rows) => {
                     step.work = Work::Emit(rows);
                     return Ok(true);
                 }
-                Chunk::Empty => self.finish_table("EMPTY", state.records),
+                Chunk::Empty => {
+                    common.requests.finish_table("EMPTY", &mut common.notifier);
+                    self.reader = None;
+                }
                 Chunk::Altered => self.reader = None,
                 Chunk::TooLarge => {}
                 Chunk::Locked => {
-                    state.records.requests.report_lock();
+                    common.requests.report_lock();
                     self.retry_at = Instant::now() + RETRY_DELAY;
                 }
             }
@@ -221,18 +224,14 @@ impl OnDemand {
         database: &mut Database,
         state: &mut State<'_>,
     ) -> Result<Option<Work>, Unreadable> {
-        let Records {
-            requests,
-            notifier,
-            position,
-            ..
-        } = &mut *state.records;
+        let Records { common, position, .. } = &mut *state.records;
+        let requests = &mut common.requests;
         let options = state.schemas.options();
         if !requests.signals.is_empty() {
             let (tables, signals) = (captured_tables(database).await?, &self.settings.common.signals);
             let tables = tables.iter().filter(|id| !signals.is_table(id));
             let captured: Vec<_> = tables.map(TableId::to_string).collect();
-            requests.carry_out(&captured, &position.to_string(), notifier);
+            requests.carry_out(&captured, &position.to_string(), &mut common.notifier);
             if requests.cursor.signature.is_none() {
                 self.reader = None;
             }
@@ -255,20 +254,19 @@ impl OnDemand {
     }
 
     /// Ends the first request, or counts an attempt if the error is transient. A faulty request must not stop the stream.
-    fn skip(&mut self, unreadable: Unreadable, records: &mut Records) -> Result<()> {
-        let requests = &mut records.requests;
-        if self.step.take().is_none() && !requests.signals.is_empty() {
+    fn skip(&mut self, unreadable: Unreadable, common: &mut CommonState) -> Result<()> {
+        if self.step.take().is_none() && !common.requests.signals.is_empty() {
             return Err(unreadable.error);
         }
-        if !requests.blocking.is_empty() {
-            return requests.end_blocking(Err(unreadable.error), &mut records.notifier, &records.metrics);
+        if !common.requests.blocking.is_empty() {
+            return common.end_blocking(Err(unreadable.error));
         }
-        self.skip_table(unreadable, records)
+        self.skip_table(unreadable, common)
     }
 
-    fn skip_table(&mut self, unreadable: Unreadable, records: &mut Records) -> Result<()> {
+    fn skip_table(&mut self, unreadable: Unreadable, common: &mut CommonState) -> Result<()> {
         self.reader = None;
-        records.requests.fail_table(unreadable, &mut records.notifier)
+        common.requests.fail_table(unreadable, &mut common.notifier)
     }
 
     /// Does the work at the gate. Returns the definitions for a blocking snapshot if that is the work.
@@ -280,7 +278,7 @@ impl OnDemand {
             Work::Blocking(live) => return Ok(Some(Declared::new(&live, state.schemas))),
             Work::Open(live) => {
                 if let Err(unreadable) = self.open(*live, state.records, state.schemas) {
-                    self.skip_table(unreadable, state.records)?;
+                    self.skip_table(unreadable, &mut state.records.common)?;
                 }
             }
             Work::Emit(ref mut rows) => {
@@ -296,12 +294,12 @@ impl OnDemand {
     }
 
     fn open(&mut self, live: LiveTable, records: &mut Records, schemas: &Schemas) -> Result<(), Unreadable> {
-        let Some(request) = records.requests.queue.first() else {
+        let Some(request) = records.common.requests.queue.first() else {
             return Ok(());
         };
         let declared = Declared::new(std::slice::from_ref(&live), schemas);
         let reader = Reader::new(live, &declared, request, &self.settings, records.source.schema())?;
-        if reader.bind(&mut records.requests.cursor) {
+        if reader.bind(&mut records.common.requests.cursor) {
             warn!(
                 table = request.name,
                 "the stored position does not fit the table's key, so the table is read from its start"
@@ -316,41 +314,12 @@ impl OnDemand {
         let Some(reader) = &self.reader else {
             return Ok(true);
         };
-        let mut last = None;
-        while !batch.is_full()
-            && let Some(row) = chunk.rows.next()
-        {
-            let converted = reader.captured.row_from_text(row.cells(), row.buffer());
-            let source = records.row_source(&reader.captured, Marker::Incremental)?;
-            if !records
-                .emitter
-                .emit_read(&reader.captured.layout, converted, source, batch)?
-            {
-                *records.requests.cursor.skipped_rows.get_or_insert(0) += 1;
-            }
-            batch.add_bytes(row.byte_len());
-            records.requests.cursor.rows += 1;
-            last = Some(row);
-        }
-        let is_done = chunk.rows.as_slice().is_empty();
-        if let Some(row) = last {
-            reader.advance(&mut records.requests.cursor, &row, chunk);
-            records.requests.refresh();
-            batch.set_offset(records.offset());
-            if is_done {
-                records
-                    .requests
-                    .report_chunk(&reader.captured.layout.name, &mut records.notifier);
-            }
-        }
+        let source = records.row_source(&reader.captured, Marker::Incremental)?;
+        let (common, position) = (&mut records.common, records.position.to_offset());
+        let is_done = common.emit_chunk(reader, chunk, &source, position, batch)?;
         if is_done && chunk.is_last {
-            self.finish_table("SUCCEEDED", records);
+            self.reader = None;
         }
         Ok(is_done)
-    }
-
-    fn finish_table(&mut self, status: &str, records: &mut Records) {
-        records.requests.finish_table(status, &mut records.notifier);
-        self.reader = None;
     }
 }

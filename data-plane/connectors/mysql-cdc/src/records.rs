@@ -1,10 +1,7 @@
 //! Builds the records of changes, with the binlog's `source` block and with offsets.
 
-use std::sync::Arc;
-
 use bytestring::ByteString;
-use towpath_cdc::requests::Requests;
-use towpath_cdc::{Batch, Change, Emitter, Marker, Metrics, Notifier, SourceBlock, intern};
+use towpath_cdc::{Batch, Change, CommonState, Marker, SourceBlock, intern};
 use towpath_connect::{ConnectorError, OffsetMap, Result, Schema, Type, Value};
 use towpath_mysql_history::{SchemaChange, Schemas};
 
@@ -16,11 +13,8 @@ use crate::settings::Settings;
 pub(crate) struct Records {
     pub(crate) position: Position,
     pub(crate) origin: Origin,
-    pub(crate) emitter: Emitter,
+    pub(crate) common: CommonState,
     pub(crate) source: SourceBlock,
-    pub(crate) requests: Requests,
-    pub(crate) notifier: Notifier,
-    pub(crate) metrics: Arc<Metrics>,
 }
 
 /// Where the next record comes from, as its `source` block shows it.
@@ -61,38 +55,25 @@ impl Records {
             ("query", Schema::optional(Type::String)),
         ];
         let source = SourceBlock::new(&settings.common, settings.class.name(), &fields)?;
-        let mut emitter = Emitter::new(&settings.common, &source)?;
-        emitter.keeps_key_changes = true;
+        let mut common = CommonState::new(&settings.common, &source, settings.class.name())?;
+        common.emitter.keeps_key_changes = true;
         Ok(Self {
             origin: Origin::of_snapshot(&position),
             position,
-            emitter,
+            common,
             source,
-            requests: Requests::default(),
-            notifier: Notifier::new(&settings.common)?,
-            metrics: Arc::new(Metrics::new(
-                settings.class.name(),
-                &settings.common.naming.prefix,
-                &settings.common.metric_tags,
-            )),
         })
     }
 
     /// The offset from which to continue after everything that has been emitted.
     pub(crate) fn offset(&self) -> OffsetMap {
-        self.requests.store(&self.emitter, self.position.to_offset())
+        self.common.offset(self.position.to_offset())
     }
 
     /// Adds the records of a change, without an offset.
-    pub(crate) fn emit(
-        &mut self,
-        table: &Captured,
-        change: Change,
-        marker: Marker,
-        batch: &mut Batch,
-    ) -> Result<()> {
-        let source = self.row_source(table, marker)?;
-        self.emitter.emit(&table.layout, change, source, batch)
+    pub(crate) fn emit(&mut self, table: &Captured, change: Change, batch: &mut Batch) -> Result<()> {
+        let source = self.row_source(table, Marker::Streamed)?;
+        self.common.emitter.emit(&table.layout, change, source, batch)
     }
 
     /// The `source` block of a row of the table.
@@ -117,7 +98,7 @@ impl Records {
         };
         let source = self.source_block(intern(database), tables, marker)?;
         if let Some(record) = schemas.record(change, source)? {
-            batch.push(self.emitter.with_context_headers(record));
+            batch.push(self.common.emitter.with_context_headers(record));
         }
         Ok(())
     }
@@ -126,7 +107,7 @@ impl Records {
     #[cold]
     pub(crate) fn skip_change(&mut self, error: ConnectorError) -> Result<()> {
         let position = format!("{}:{}", self.origin.file, self.origin.pos);
-        self.emitter.skip_change(error, &position)
+        self.common.emitter.skip_change(error, &position)
     }
 
     fn source_block(&self, database: ByteString, table: Value, marker: Marker) -> Result<Value> {

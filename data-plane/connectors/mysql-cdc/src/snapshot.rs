@@ -16,7 +16,7 @@ use std::collections::VecDeque;
 use async_trait::async_trait;
 use tokio::time::Instant;
 use towpath_cdc::snapshot::{PartReader, Parts, Progress, Range, Readers, Received, RowSink};
-use towpath_cdc::{Batch, Marker, TableId};
+use towpath_cdc::{Batch, CommonState, Marker, TableId};
 use towpath_connect::{ConnectorError, OffsetMap, Result};
 use towpath_mysql_history::{SchemaChange, Schemas, read_tables};
 use towpath_mysql_wire::{Connection, Error, Fetched, TextRow};
@@ -83,7 +83,7 @@ impl RowSink<TextRow> for Sink<'_> {
         }
         let (table, Output { records, batch, .. }) = (&self.tables[table], &mut self.output);
         let source = records.row_source(&table.captured, marker)?;
-        let emitter = &mut records.emitter;
+        let emitter = &mut records.common.emitter;
         if emitter.emit_read(&table.captured.layout, table.convert(row), source, batch)? {
             batch.set_offset(self.offset.clone());
         }
@@ -110,7 +110,7 @@ impl Snapshot {
         let estimates = listed
             .iter()
             .map(|table| u64::try_from(table.estimated_rows).unwrap_or_default());
-        parts.report_start(&records.metrics, estimates.fold(0, u64::saturating_add));
+        parts.report_start(&records.common.metrics, estimates.fold(0, u64::saturating_add));
         let View {
             mut connections,
             lock,
@@ -171,8 +171,8 @@ impl Snapshot {
             .progress(&|table, row| self.tables[table].key.as_ref()?.of(row))
     }
 
-    pub(crate) fn report(&self, records: &mut Records) {
-        self.readers.parts.report(&records.metrics, &mut records.notifier);
+    pub(crate) fn report(&self, common: &mut CommonState) {
+        self.readers.parts.report(&common.metrics, &mut common.notifier);
     }
 
     pub(crate) async fn close(self) {

@@ -62,6 +62,7 @@ impl Messages {
         let mut values = vec!["m".into(), Value::Int64(towpath_clock::now_ms()), source];
         if let Some(collection) = &self.collection {
             let block = records
+                .common
                 .emitter
                 .transactions
                 .as_mut()

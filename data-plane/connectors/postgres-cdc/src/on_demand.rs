@@ -12,14 +12,14 @@ pub(crate) mod visibility;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use towpath_cdc::requests::Unreadable;
+use towpath_cdc::requests::{Chunk, ChunkRows, Unreadable};
 use towpath_cdc::{Batch, Marker};
 use towpath_connect::Result;
 use towpath_postgres_wire::{Lsn, Tuple};
 use tracing::warn;
 
 pub(crate) use self::backfills::check_backfills;
-use self::chunks::{Chunk, Reader};
+use self::chunks::Reader;
 use self::visibility::Until;
 use crate::records::Records;
 use crate::stream::Stream;
@@ -32,7 +32,7 @@ const STALL_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a snapshot waits for transactions before that is logged.
 const WAIT_WARNING: Duration = Duration::from_secs(30);
 
-/// The state that belongs to one stream. What has to outlive it is in `Records::requests`.
+/// The state that belongs to one stream. What has to outlive it is in `CommonState::requests`.
 #[derive(Default)]
 pub(crate) struct OnDemand {
     reader: Option<Reader>,
@@ -45,8 +45,7 @@ pub(crate) struct OnDemand {
 
 /// A chunk that waits for its place in the stream, or is being emitted.
 struct Window {
-    rows: std::vec::IntoIter<Tuple>,
-    is_last: bool,
+    chunk: ChunkRows<Tuple>,
     is_due: bool,
     may_stall: bool,
     /// The stream's position, and when it got there.
@@ -62,11 +61,9 @@ impl OnDemand {
         batch: &mut Batch,
         deadline: Instant,
     ) -> Result<bool> {
-        records
-            .requests
-            .poll_file(&stream.database.settings.common.signals)
-            .await;
-        while records.requests.has_work() {
+        let signals = &stream.database.settings.common.signals;
+        records.common.requests.poll_file(signals).await;
+        while records.common.requests.has_work() {
             if self.window.is_some() {
                 if !self.is_window_due(stream, records, batch, deadline).await?
                     || !self.emit(records, batch)?
@@ -87,7 +84,7 @@ impl OnDemand {
             } else if Box::pin(self.step(stream, records)).await? {
                 return Ok(true);
             }
-            records.notifier.flush(batch)?;
+            records.common.notifier.flush(batch)?;
             if batch.is_full() || Instant::now() >= deadline {
                 return Ok(false);
             }
@@ -99,7 +96,7 @@ impl OnDemand {
     /// Does the next piece of work between two transactions. Returns whether a blocking snapshot can start now.
     async fn step(&mut self, stream: &mut Stream, records: &mut Records) -> Result<bool> {
         let (database, gate) = (&mut stream.database, stream.gate.get_or_insert_default());
-        if !records.requests.signals.is_empty() {
+        if !records.common.requests.signals.is_empty() {
             let (tables, signals) = (
                 database.captured_tables().await?,
                 &database.settings.common.signals,
@@ -107,17 +104,16 @@ impl OnDemand {
             let tables = tables.iter().filter(|table| !signals.is_table(&table.id));
             let captured: Vec<_> = tables.map(|table| table.id.to_string()).collect();
             let position = records.position.lsn.to_string();
-            records
-                .requests
-                .carry_out(&captured, &position, &mut records.notifier);
+            let (requests, notifier) = (&mut records.common.requests, &mut records.common.notifier);
+            requests.carry_out(&captured, &position, notifier);
             // A cancellation can put another blocking snapshot first.
             self.is_blocking_prepared = false;
-            if records.requests.cursor.signature.is_none() {
+            if requests.cursor.signature.is_none() {
                 self.reader = None;
             }
             return Ok(false);
         }
-        if let Some(request) = records.requests.blocking.first() {
+        if let Some(request) = records.common.requests.blocking.first() {
             if !self.is_blocking_prepared {
                 let tables = database.captured_tables().await?.into_iter();
                 let wanted = tables.filter(|table| request.tables.contains(&table.id.to_string()));
@@ -129,7 +125,8 @@ impl OnDemand {
         }
         if let Err(unreadable) = self.read_chunk(stream, records).await {
             self.reader = None;
-            records.requests.fail_table(unreadable, &mut records.notifier)?;
+            let common = &mut records.common;
+            common.requests.fail_table(unreadable, &mut common.notifier)?;
         }
         Ok(false)
     }
@@ -150,9 +147,9 @@ impl OnDemand {
     }
 
     async fn read_chunk(&mut self, stream: &mut Stream, records: &mut Records) -> Result<(), Unreadable> {
-        if let (None, Some(collection)) = (&self.reader, records.requests.queue.first()) {
+        if let (None, Some(collection)) = (&self.reader, records.common.requests.queue.first()) {
             let reader = Reader::open(&mut stream.database, collection, records.source.schema()).await?;
-            if reader.bind(&mut records.requests.cursor) {
+            if reader.bind(&mut records.common.requests.cursor) {
                 warn!(
                     table = collection.name,
                     "the stored position does not fit the table's key, so the table is read from its start"
@@ -165,29 +162,25 @@ impl OnDemand {
         let (true, Some(reader)) = (self.await_visibility(stream).await?, &mut self.reader) else {
             return Ok(());
         };
-        match reader
-            .read(&mut stream.database, &mut records.requests.cursor)
-            .await?
-        {
-            Chunk::Rows {
-                rows,
-                horizon,
-                is_last,
-            } => {
+        let (database, common) = (&mut stream.database, &mut records.common);
+        match reader.read(database, &mut common.requests.cursor).await? {
+            Chunk::Rows((chunk, horizon)) => {
                 self.window = Some(Window {
-                    rows: rows.into_iter(),
-                    is_last,
+                    chunk,
                     is_due: false,
                     may_stall: horizon.may_split_record(),
                     seen: (records.position.resume, Instant::now()),
                 });
                 stream.gate.get_or_insert_default().until = Until::Horizon(horizon);
             }
-            Chunk::Empty => self.finish_table("EMPTY", records),
+            Chunk::Empty => {
+                common.requests.finish_table("EMPTY", &mut common.notifier);
+                self.reader = None;
+            }
             Chunk::Altered => self.reader = None,
             Chunk::TooLarge => {}
             Chunk::Locked => {
-                records.requests.report_lock();
+                common.requests.report_lock();
                 self.retry_at = Some(Instant::now() + RETRY_DELAY * 10);
             }
         }
@@ -222,41 +215,12 @@ impl OnDemand {
             return Ok(true);
         };
         (records.position.time, records.origin) = (towpath_clock::now_ms().saturating_mul(1000), None);
-        let mut last = None;
-        while !batch.is_full()
-            && let Some(row) = window.rows.next()
-        {
-            let converted = reader.captured.row(&row);
-            let source = records.source_block(&reader.captured.names, Marker::Incremental)?;
-            if !records
-                .emitter
-                .emit_read(&reader.captured.layout, converted, source, batch)?
-            {
-                *records.requests.cursor.skipped_rows.get_or_insert(0) += 1;
-            }
-            batch.add_bytes(row.byte_len());
-            records.requests.cursor.rows += 1;
-            last = Some(row);
-        }
-        let is_done = window.rows.as_slice().is_empty();
-        if let Some(row) = last {
-            reader.advance(&mut records.requests.cursor, &row, is_done);
-            records.requests.refresh();
-            batch.set_offset(records.offset());
-            if is_done {
-                records
-                    .requests
-                    .report_chunk(&reader.captured.layout.name, &mut records.notifier);
-            }
-        }
-        if is_done && self.window.take().is_some_and(|window| window.is_last) {
-            self.finish_table("SUCCEEDED", records);
+        let source = records.source_block(&reader.captured.names, Marker::Incremental)?;
+        let (common, position) = (&mut records.common, records.position.to_offset());
+        let is_done = common.emit_chunk(reader, &mut window.chunk, &source, position, batch)?;
+        if is_done && self.window.take().is_some_and(|window| window.chunk.is_last) {
+            self.reader = None;
         }
         Ok(is_done)
-    }
-
-    fn finish_table(&mut self, status: &str, records: &mut Records) {
-        records.requests.finish_table(status, &mut records.notifier);
-        self.reader = None;
     }
 }

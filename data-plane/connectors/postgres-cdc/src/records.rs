@@ -1,10 +1,7 @@
 //! Builds the records of changes, with PostgreSQL's `source` block and with offsets.
 
-use std::sync::Arc;
-
 use bytestring::ByteString;
-use towpath_cdc::requests::Requests;
-use towpath_cdc::{Batch, Change, Emitter, Marker, Metrics, Notifier, SourceBlock, intern};
+use towpath_cdc::{Batch, Change, CommonState, Marker, SourceBlock, intern};
 use towpath_connect::{OffsetMap, Result, Schema, Type, Value};
 use towpath_postgres_wire::Lsn;
 
@@ -15,11 +12,8 @@ use crate::settings::Settings;
 /// The state that outlives a connection: what has been emitted, and how to emit more.
 pub(crate) struct Records {
     pub(crate) position: Position,
-    pub(crate) emitter: Emitter,
+    pub(crate) common: CommonState,
     pub(crate) source: SourceBlock,
-    pub(crate) requests: Requests,
-    pub(crate) notifier: Notifier,
-    pub(crate) metrics: Arc<Metrics>,
     /// The replication origin of the current transaction.
     pub(crate) origin: Option<(ByteString, Lsn)>,
     database: ByteString,
@@ -47,15 +41,8 @@ impl Records {
         let source = SourceBlock::new(&settings.common, "postgresql", &fields)?;
         Ok(Self {
             position,
-            emitter: Emitter::new(&settings.common, &source)?,
+            common: CommonState::new(&settings.common, &source, "postgres")?,
             source,
-            requests: Requests::default(),
-            notifier: Notifier::new(&settings.common)?,
-            metrics: Arc::new(Metrics::new(
-                "postgres",
-                &settings.common.naming.prefix,
-                &settings.common.metric_tags,
-            )),
             origin: None,
             database: intern(settings.connection.database()),
             has_origin_fields,
@@ -65,24 +52,18 @@ impl Records {
 
     /// The offset from which to continue after everything that has been emitted.
     pub(crate) fn offset(&self) -> OffsetMap {
-        self.requests.store(&self.emitter, self.position.to_offset())
+        self.common.offset(self.position.to_offset())
     }
 
     /// Adds the records of a change at the current position, without an offset.
-    pub(crate) fn emit(
-        &mut self,
-        table: &Captured,
-        change: Change,
-        marker: Marker,
-        batch: &mut Batch,
-    ) -> Result<()> {
-        let source = self.source_block(&table.names, marker)?;
-        self.emitter.emit(&table.layout, change, source, batch)
+    pub(crate) fn emit(&mut self, table: &Captured, change: Change, batch: &mut Batch) -> Result<()> {
+        let source = self.source_block(&table.names, Marker::Streamed)?;
+        self.common.emitter.emit(&table.layout, change, source, batch)
     }
 
     /// Gives the next transaction metadata the id `xid:lsn` of the current position.
     pub(crate) fn label_transaction(&mut self) {
-        if let (Some(transactions), Some(xid)) = (&mut self.emitter.transactions, self.position.xid) {
+        if let (Some(transactions), Some(xid)) = (&mut self.common.emitter.transactions, self.position.xid) {
             transactions.set_label(format!("{xid}:{}", signed(self.position.lsn)));
         }
     }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use tokio::time::Instant;
 use towpath_cdc::snapshot::{PartReader, Parts, Progress, Range, Readers, Received, RowSink};
-use towpath_cdc::{Batch, Marker};
+use towpath_cdc::{Batch, CommonState, Marker};
 use towpath_connect::{ConnectorError, OffsetMap, Result};
 use towpath_postgres_wire::{Connection, Error, Fetched, Tuple, quote_literal};
 
@@ -42,7 +42,7 @@ impl RowSink<Tuple> for Output<'_> {
     fn emit(&mut self, table: usize, row: &Tuple, marker: Marker) -> Result<()> {
         let table = &self.tables[table];
         let source = self.records.source_block(&table.captured.names, marker)?;
-        let emitter = &mut self.records.emitter;
+        let emitter = &mut self.records.common.emitter;
         if emitter.emit_read(&table.captured.layout, table.convert(row), source, self.batch)? {
             self.batch.set_offset(self.offset.clone());
         }
@@ -84,7 +84,7 @@ impl Snapshot {
         let estimates = tables
             .iter()
             .map(|table| u64::try_from(table.estimated_rows).unwrap_or_default());
-        parts.report_start(&records.metrics, estimates.fold(0, u64::saturating_add));
+        parts.report_start(&records.common.metrics, estimates.fold(0, u64::saturating_add));
         let count = settings.common.snapshot.connections.min(parts.count());
         let mut connections = Vec::new();
         if count > 1 {
@@ -140,8 +140,8 @@ impl Snapshot {
             .progress(&|table, row| self.tables[table].key.as_ref()?.of(row))
     }
 
-    pub(crate) fn report(&self, records: &mut Records) {
-        self.readers.parts.report(&records.metrics, &mut records.notifier);
+    pub(crate) fn report(&self, common: &mut CommonState) {
+        self.readers.parts.report(&common.metrics, &mut common.notifier);
     }
 
     pub(crate) async fn close(self) {

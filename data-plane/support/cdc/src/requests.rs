@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use towpath_connect::{ConnectorError, OffsetMap, OffsetValue, Result};
 
-pub use self::chunk::{ChunkBuffer, null_in_key, too_many_ties};
+pub use self::chunk::{Chunk, ChunkBuffer, ChunkReader, ChunkRows, null_in_key, too_many_ties};
 pub use self::incremental::Unreadable;
 use crate::Emitter;
 use crate::java_key::{self, JavaType};
@@ -86,7 +86,7 @@ pub struct Cursor {
     pub rows: usize,
     /// How many of `rows` could not be converted, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub skipped_rows: Option<usize>,
+    skipped_rows: Option<usize>,
     /// `after` and `maximum` in Debezium's form.
     #[serde(skip)]
     serialized: Option<[String; 2]>,

@@ -4,7 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use towpath_cdc::java_key::JavaType;
-use towpath_cdc::requests::{ChunkBuffer, Collection, Cursor, Unreadable, null_in_key, too_many_ties};
+use towpath_cdc::requests::{
+    Chunk, ChunkBuffer, ChunkReader, ChunkRows, Collection, Cursor, Unreadable, null_in_key, too_many_ties,
+};
+use towpath_cdc::{Layout, Row};
 use towpath_connect::{ConnectorError, ErrorKind, Result, SchemaRef};
 use towpath_mysql_ddl::Options;
 use towpath_mysql_wire::{Connection, Error, Fetched, TextRow};
@@ -40,26 +43,11 @@ pub(super) struct Reader {
     is_checked: bool,
     /// The number of rows that the next query asks for.
     size: usize,
-}
-
-pub(super) struct Rows {
-    pub(super) rows: std::vec::IntoIter<TextRow>,
-    pub(super) is_last: bool,
-    /// The key at which the chunk ends, if several rows can share one.
+    /// The key at which the latest chunk ends, if several rows can share one.
     through: Option<Vec<String>>,
 }
 
-pub(super) enum Chunk {
-    Rows(Rows),
-    /// No row matches the request.
-    Empty,
-    /// The table must be described again.
-    Altered,
-    /// The rows took too much memory, and the next query asks for fewer.
-    TooLarge,
-    /// Another session holds an exclusive lock, or waits for one.
-    Locked,
-}
+pub(super) type Rows = ChunkRows<TextRow>;
 
 enum ReadError {
     Statement(Error),
@@ -98,14 +86,29 @@ pub(super) async fn find(
     let mut tables = captured_tables(database).await?;
     tables.retain(|id| !request.is_unmatched && id.to_string() == request.name);
     let found = describe(&mut database.connection, options, &tables).await?.pop();
-    found.ok_or_else(|| Unreadable {
-        status: "UNKNOWN_SCHEMA",
-        error: ConnectorError::config(format!(
-            "the table {} does not exist or is not captured; write it as `database.table`, and check `table.include.list` \
-             and `database.include.list`",
-            request.name
-        )),
-    })
+    found.ok_or_else(|| request.not_found("database"))
+}
+
+impl ChunkReader<TextRow> for Reader {
+    fn layout(&self) -> &Layout {
+        &self.captured.layout
+    }
+
+    fn convert(&self, row: &TextRow) -> (Result<Row>, usize) {
+        let converted = self.captured.row_from_text(row.cells(), row.buffer());
+        (converted, row.byte_len())
+    }
+
+    fn advance(&self, cursor: &mut Cursor, row: &TextRow, ends_chunk: bool) {
+        let key = if self.is_unique {
+            self.key.of(row)
+        } else {
+            self.through.clone().filter(|_| ends_chunk)
+        };
+        if let Some(key) = key {
+            cursor.advance(key, self.java_types.as_deref());
+        }
+    }
 }
 
 impl Reader {
@@ -142,6 +145,7 @@ impl Reader {
             // The line break ends a comment.
             filter: format!("({}\n)", condition.unwrap_or("TRUE")),
             size: settings.common.signals.chunk_size,
+            through: None,
             captured,
             live,
             key,
@@ -154,18 +158,6 @@ impl Reader {
             &format!("{}: {}", self.captured.table.id, self.key.signature),
             self.java_types.as_deref(),
         )
-    }
-
-    /// Moves the cursor past a row of the chunk. Rows that share a key are in one chunk, so such a key counts only at its end.
-    pub(super) fn advance(&self, cursor: &mut Cursor, row: &TextRow, chunk: &Rows) {
-        let key = if self.is_unique {
-            self.key.of(row)
-        } else {
-            chunk.through.clone().filter(|_| chunk.rows.as_slice().is_empty())
-        };
-        if let Some(key) = key {
-            cursor.advance(key, self.java_types.as_deref());
-        }
     }
 
     /// Fails if the user may not read the table or the condition is invalid.
@@ -187,7 +179,7 @@ impl Reader {
         database: &mut Database,
         options: &Options,
         cursor: &mut Cursor,
-    ) -> Result<Chunk> {
+    ) -> Result<Chunk<Rows>> {
         database.connection.query("START TRANSACTION READ ONLY").await?;
         let outcome = match self.try_read(database, options, cursor).await {
             Ok(chunk) => Ok(chunk),
@@ -221,7 +213,7 @@ impl Reader {
         database: &mut Database,
         options: &Options,
         cursor: &mut Cursor,
-    ) -> Result<Chunk, ReadError> {
+    ) -> Result<Chunk<Rows>, ReadError> {
         let (id, connection) = (&self.live.definition.id, &mut database.connection);
         match connection.query(&lock_definition(id)).await {
             Err(error) if is_table_missing(&error) => return Ok(Chunk::Altered),
@@ -256,7 +248,7 @@ impl Reader {
         database: &mut Database,
         after: Option<&[String]>,
         maximum: &[String],
-    ) -> Result<Chunk, ReadError> {
+    ) -> Result<Chunk<Rows>, ReadError> {
         let (table, filter) = (quoted(&self.captured.table.id), &self.filter);
         let (key, size, connection) = (self.key.list(), self.size, &mut database.connection);
         let rest = |through: &[String]| {
@@ -294,13 +286,13 @@ impl Reader {
                 Err(too_many_ties(&self.captured.table.id, &key).into())
             };
         }
+        self.through = Some(bound.as_deref().unwrap_or(maximum).to_vec());
         Ok(Chunk::Rows(Rows {
             is_last: if self.is_unique {
                 !is_cut && rows.len() < size
             } else {
                 bound.is_none()
             },
-            through: bound.or_else(|| Some(maximum.to_vec())),
             rows: rows.into_iter(),
         }))
     }

@@ -137,7 +137,7 @@ impl Decoder {
             Body::RowsQuery(sql) if self.settings.includes_query => records.origin.query = Value::string(sql),
             Body::Rows(rows) => return self.start_rows(rows, state),
             Body::Xid | Body::XaPrepare => self.transaction.commit(event.next_position, records, batch)?,
-            Body::Heartbeat => records.metrics.set_log_time(None),
+            Body::Heartbeat => records.common.metrics.set_log_time(None),
             Body::Incident(_) if self.is_before_position(records) => {}
             Body::Incident(message) => {
                 records.skip_change(ConnectorError::data(format!(
@@ -198,7 +198,7 @@ impl Decoder {
                 RowsKind::Update => Operation::Update,
                 RowsKind::Delete => Operation::Delete,
             };
-            let is_skipped = records.emitter.skips(operation);
+            let is_skipped = records.common.emitter.skips(operation);
             match state.tables.of_map(rows.table(), state.schemas)? {
                 Found::Captured(table)
                     if !is_skipped || (table.has_signals && operation == Operation::Create) =>
@@ -207,7 +207,7 @@ impl Decoder {
                     return Ok(None);
                 }
                 Found::Unknown(id) => return Ok(Some(id)),
-                Found::Captured(_) | Found::Skipped => records.emitter.counts.filtered += 1,
+                Found::Captured(_) | Found::Skipped => records.common.emitter.counts.filtered += 1,
             }
         }
         self.transaction.finish_step(&mut records.position);
@@ -308,7 +308,7 @@ impl Decoder {
             for id in applied
                 .truncated
                 .into_iter()
-                .filter(|_| !records.emitter.skips(Operation::Truncate))
+                .filter(|_| !records.common.emitter.skips(Operation::Truncate))
             {
                 match state.tables.of_id(id, state.schemas)? {
                     Found::Captured(table) => truncated.push(table),
@@ -320,7 +320,7 @@ impl Decoder {
             let time_us = records.origin.time_us;
             records.origin.time_us -= time_us % 1000;
             for table in truncated {
-                records.emit(&table, Change::Truncate, Marker::Streamed, batch)?;
+                records.emit(&table, Change::Truncate, batch)?;
             }
             for change in &applied.changes {
                 records.emit_schema_change(state.schemas, change, Marker::Streamed, batch)?;

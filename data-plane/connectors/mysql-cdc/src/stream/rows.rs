@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use towpath_cdc::signals::Signal;
-use towpath_cdc::{Batch, Change, Marker};
+use towpath_cdc::{Batch, Change};
 use towpath_connect::{ConnectorError, Result};
 use towpath_mysql_wire::{Image, Rows, RowsKind};
 
@@ -58,9 +58,10 @@ impl PendingRows {
                     if self.table.has_signals
                         && let Change::Create(row) = &change
                     {
-                        records.requests.receive(Vec::from_iter(Signal::from_row(row)));
+                        let signals = Vec::from_iter(Signal::from_row(row));
+                        records.common.requests.receive(signals);
                     }
-                    records.emit(&self.table, change, Marker::Streamed, batch)?;
+                    records.emit(&self.table, change, batch)?;
                 }
                 Err(error) => records.skip_change(error)?,
             }

@@ -84,7 +84,7 @@ impl Transaction {
                 .zip(gtid)
                 .is_none_or(|(stored, found)| stored == found);
         if !is_resumed {
-            if let (Some(transactions), Some(_)) = (&mut records.emitter.transactions, position.done) {
+            if let (Some(transactions), Some(_)) = (&mut records.common.emitter.transactions, position.done) {
                 transactions.reset();
             }
             position.move_to(&self.file, pos);
@@ -101,12 +101,8 @@ impl Transaction {
             step: 0,
             repeated: position.done,
         });
-        if let Some(transactions) = records
-            .emitter
-            .transactions
-            .as_mut()
-            .filter(|_| opening != Opening::Standalone)
-        {
+        let transactions = &mut records.common.emitter.transactions;
+        if let Some(transactions) = transactions.as_mut().filter(|_| opening != Opening::Standalone) {
             let by_position = || format!("file={},pos={pos}", self.file);
             let id = position.gtid.as_deref().map_or_else(by_position, str::to_owned);
             transactions.set_label(id.clone());
@@ -160,15 +156,10 @@ impl Transaction {
 
     /// Ends the current group at `end`.
     pub(super) fn commit(&mut self, end: u64, records: &mut Records, batch: &mut Batch) -> Result<()> {
-        records.metrics.set_log_time(Some(records.origin.time_us / 1000));
-        let Records {
-            position,
-            origin,
-            emitter,
-            ..
-        } = records;
+        let (position, origin, common) = (&mut records.position, &mut records.origin, &mut records.common);
+        common.metrics.set_log_time(Some(origin.time_us / 1000));
         if matches!(self.opening(), Some(Opening::Begin | Opening::Xa))
-            && let Some(transactions) = &mut emitter.transactions
+            && let Some(transactions) = &mut common.emitter.transactions
             && let Some(record) = transactions.end(origin.time_us / 1000)?
         {
             batch.push(record);

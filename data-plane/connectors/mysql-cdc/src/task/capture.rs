@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 use towpath_cdc::requests::Requests;
 use towpath_cdc::snapshot::Progress;
-use towpath_cdc::{Batch, Heartbeats, Metrics, SnapshotWhen, TableId};
+use towpath_cdc::{Batch, Metrics, SnapshotWhen, TableId};
 use towpath_connect::source::SourceActivity;
 use towpath_connect::{ConnectorError, ErrorKind, OffsetMap, Result, SourceTaskContext};
 use towpath_mysql_history::{SchemaChange, Schemas, Scope};
@@ -42,7 +42,6 @@ pub(super) struct Capture {
     delayed_until: Instant,
     /// A snapshot's schema change events that have not been emitted.
     definitions: VecDeque<SchemaChange>,
-    heartbeats: Option<Heartbeats>,
     phase: Phase,
 }
 
@@ -94,7 +93,7 @@ impl Capture {
             None => Position::at(database.snapshot_position().await?),
         };
         let mut records = Records::new(&settings, position)?;
-        records.requests = Requests::restore(&mut records.emitter, stored)?;
+        records.common.requests = Requests::restore(&mut records.common.emitter, stored)?;
         let scope = scope(&mut database, &records).await?;
         let mut schemas = Schemas::open(&settings.history, scope, context.topic_logs()).await?;
         let snapshot = Progress::at_start(common.snapshot.mode.when, stored);
@@ -103,9 +102,8 @@ impl Capture {
             Some(stored) => (!schemas.recover(stored).await?).then_some(Pending::Rebuild),
         };
         let is_in_snapshot = snapshot.is_some() || matches!(pending, Some(Pending::Snapshot));
-        records
-            .notifier
-            .snapshot(if is_in_snapshot { "STARTED" } else { "SKIPPED" });
+        let status = if is_in_snapshot { "STARTED" } else { "SKIPPED" };
+        records.common.notifier.snapshot(status);
         let delay = if is_in_snapshot {
             common.snapshot.delay
         } else {
@@ -120,7 +118,6 @@ impl Capture {
             snapshot,
             delayed_until: Instant::now() + delay,
             definitions: VecDeque::new(),
-            heartbeats: Heartbeats::new(common)?,
             phase: Phase::Disconnected,
             settings,
         };
@@ -137,7 +134,7 @@ impl Capture {
             Phase::Streaming(stream, _) if stream.has_backlog(&self.records) => {
                 SourceActivity::Busy("reading the binlog")
             }
-            Phase::Streaming(..) if self.records.requests.has_work() => {
+            Phase::Streaming(..) if self.records.common.requests.has_work() => {
                 SourceActivity::Busy("taking a snapshot")
             }
             Phase::Streaming(..) | Phase::Finished => SourceActivity::Idle,
@@ -145,7 +142,7 @@ impl Capture {
     }
 
     pub(super) fn metrics(&self) -> Arc<Metrics> {
-        Arc::clone(&self.records.metrics)
+        Arc::clone(&self.records.common.metrics)
     }
 
     /// The offset from which to continue after everything that has been emitted.
@@ -192,7 +189,7 @@ impl Capture {
             );
             self.snapshot = (mode.when != SnapshotWhen::Never).then(Progress::default);
             (self.pending, self.is_in_snapshot) = (Some(Pending::Snapshot), true);
-            self.records.notifier.snapshot("STARTED");
+            self.records.common.notifier.snapshot("STARTED");
         }
         database.connection.close().await;
         Ok(())
@@ -240,23 +237,13 @@ impl Capture {
     /// Adds records to the batch. They are valid even if an error is returned.
     pub(super) async fn read(&mut self, batch: &mut Batch, deadline: Instant) -> Result<()> {
         let outcome = self.read_phase(batch, deadline).await;
-        if self.is_in_snapshot
-            && outcome
-                .as_ref()
-                .is_err_and(|error| error.kind() != ErrorKind::Retriable)
-        {
-            self.records.notifier.snapshot("ABORTED");
-        }
-        let outcome = outcome.and(self.records.notifier.flush(batch));
+        let (common, time_us) = (&mut self.records.common, self.records.origin.time_us);
+        let outcome = common.end_read(outcome, self.is_in_snapshot, time_us, batch);
         if outcome.is_err() {
             self.phase = Phase::Disconnected;
         }
-        self.records
-            .metrics
-            .set_events(self.records.emitter.counts, self.records.origin.time_us / 1000);
-        self.records
-            .metrics
-            .set_connected(matches!(self.phase, Phase::Streaming(..)));
+        let is_streaming = matches!(self.phase, Phase::Streaming(..));
+        common.metrics.set_connected(is_streaming);
         outcome
     }
 
@@ -274,13 +261,12 @@ impl Capture {
             }
             Phase::Finished => sleep_until(deadline).await,
             Phase::Streaming(stream, on_demand) => {
-                let due_at = self.heartbeats.as_ref().map(Heartbeats::due_at);
+                let deadline = self.records.common.wake_at(deadline);
                 let mut state = State {
                     records: &mut self.records,
                     schemas: &mut self.schemas,
                     tables: &mut self.tables,
                 };
-                let deadline = due_at.map_or(deadline, |due| due.min(deadline));
                 if let Some(interruption) = on_demand.read(stream, &mut state, batch, deadline).await? {
                     mem::replace(&mut self.phase, Phase::Disconnected).close().await;
                     match interruption {
@@ -292,12 +278,7 @@ impl Capture {
                         }
                     }
                 }
-                if let Some(heartbeats) = self
-                    .heartbeats
-                    .as_mut()
-                    .filter(|beats| Instant::now() >= beats.due_at())
-                {
-                    batch.push(heartbeats.beat()?);
+                if self.records.common.beat_if_due(batch)? {
                     Box::pin(run_heartbeat_query(&self.settings)).await?;
                 }
             }

@@ -1,9 +1,11 @@
 //! Reads a table in chunks, in key order.
 
 use tokio::time::Instant;
-use towpath_cdc::Column;
 use towpath_cdc::java_key::JavaType;
-use towpath_cdc::requests::{ChunkBuffer, Collection, Cursor, Unreadable, null_in_key, too_many_ties};
+use towpath_cdc::requests::{
+    Chunk, ChunkBuffer, ChunkReader, ChunkRows, Collection, Cursor, Unreadable, null_in_key, too_many_ties,
+};
+use towpath_cdc::{Column, Layout, Row};
 use towpath_connect::{ConnectorError, Result, SchemaRef};
 use towpath_postgres_wire::{Connection, Error, Fetched, Tuple, quote_identifier, quote_literal};
 
@@ -36,20 +38,25 @@ pub(super) struct Reader {
     size: usize,
 }
 
-pub(super) enum Chunk {
-    Rows {
-        rows: Vec<Tuple>,
-        horizon: Horizon,
-        is_last: bool,
-    },
-    /// No row matches the request.
-    Empty,
-    /// The table must be described again.
-    Altered,
-    /// The rows took too much memory, and the next query asks for fewer.
-    TooLarge,
-    /// Another session holds an exclusive lock.
-    Locked,
+/// The rows of a chunk, and the transactions that its query saw.
+type Rows = (ChunkRows<Tuple>, Horizon);
+
+impl ChunkReader<Tuple> for Reader {
+    fn layout(&self) -> &Layout {
+        &self.captured.layout
+    }
+
+    fn convert(&self, row: &Tuple) -> (Result<Row>, usize) {
+        (self.captured.row(row), row.byte_len())
+    }
+
+    fn advance(&self, cursor: &mut Cursor, row: &Tuple, ends_chunk: bool) {
+        if (ends_chunk || self.key == self.captured.table.key)
+            && let Some(key) = self.key.iter().map(|&index| parsed(row, index)).collect()
+        {
+            cursor.advance(key, self.java_types.as_deref());
+        }
+    }
 }
 
 impl Reader {
@@ -59,13 +66,7 @@ impl Reader {
         source: &SchemaRef,
     ) -> Result<Self, Unreadable> {
         let (settings, name) = (database.settings.clone(), &request.name);
-        let unknown = || Unreadable {
-            status: "UNKNOWN_SCHEMA",
-            error: ConnectorError::config(format!(
-                "the table {name} does not exist or is not captured; write it as `schema.table`, and check \
-                 `table.include.list` and `schema.include.list`"
-            )),
-        };
+        let unknown = || request.not_found("schema");
         let mut tables = database.captured_tables().await?.into_iter();
         let listed = tables
             .find(|table| !request.is_unmatched && table.id.to_string() == *name)
@@ -111,15 +112,6 @@ impl Reader {
         cursor.bind(&format!("{}: {columns}", self.oid), self.java_types.as_deref())
     }
 
-    /// Moves the cursor past a row. Rows that share a key are in one chunk, so such a key counts only at its end.
-    pub(super) fn advance(&self, cursor: &mut Cursor, row: &Tuple, ends_chunk: bool) {
-        if (ends_chunk || self.key == self.captured.table.key)
-            && let Some(key) = self.key.iter().map(|&index| parsed(row, index)).collect()
-        {
-            cursor.advance(key, self.java_types.as_deref());
-        }
-    }
-
     fn key_columns(&self) -> impl Iterator<Item = &Column> {
         self.key.iter().map(|&index| &self.captured.table.columns[index])
     }
@@ -140,7 +132,7 @@ impl Reader {
         }
     }
 
-    pub(super) async fn read(&mut self, database: &mut Database, cursor: &mut Cursor) -> Result<Chunk> {
+    pub(super) async fn read(&mut self, database: &mut Database, cursor: &mut Cursor) -> Result<Chunk<Rows>> {
         let (began, limit) = (Instant::now(), database.settings.query_timeout.for_statements());
         let has_timed_out = |error: &Error| {
             error.code() == Some(QUERY_CANCELED) && !limit.is_zero() && began.elapsed() >= limit
@@ -170,7 +162,7 @@ impl Reader {
         &mut self,
         database: &mut Database,
         cursor: &mut Cursor,
-    ) -> Result<Result<Chunk>, Error> {
+    ) -> Result<Result<Chunk<Rows>>, Error> {
         let (id, filter) = (&self.captured.table.id, &self.filter);
         let table = quoted(id);
         let may_be_null = |column: &Column| column.schema.as_ref().is_none_or(|schema| schema.is_optional());
@@ -220,11 +212,9 @@ impl Reader {
                 Err(too_many_ties(id, &self.key_list("")))
             });
         }
-        Ok(Horizon::parse(header.as_ref()).map(|horizon| Chunk::Rows {
-            is_last: !is_cut && rows.len() < size,
-            rows,
-            horizon,
-        }))
+        let (is_last, rows) = (!is_cut && rows.len() < size, rows.into_iter());
+        let rows = ChunkRows { rows, is_last };
+        Ok(Horizon::parse(header.as_ref()).map(|horizon| Chunk::Rows((rows, horizon))))
     }
 
     fn select(&self, cursor: &Cursor) -> String {

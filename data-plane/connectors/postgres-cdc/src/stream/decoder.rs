@@ -100,7 +100,7 @@ impl Decoder {
                     Ok(Change::Delete(table.row(&old)?))
                 })?;
             }
-            Message::Truncate { .. } if records.emitter.skips(Operation::Truncate) => {}
+            Message::Truncate { .. } if records.common.emitter.skips(Operation::Truncate) => {}
             Message::Truncate { relations } => {
                 for relation in relations {
                     self.change(Kind::Truncate, lsn, relation, records, batch, &|_| {
@@ -139,7 +139,7 @@ impl Decoder {
         }
         records.position.begin(lsn, xid, time);
         records.label_transaction();
-        if let Some(transactions) = &mut records.emitter.transactions
+        if let Some(transactions) = &mut records.common.emitter.transactions
             && let Some(record) = transactions.begin(&xid.to_string(), time.div_euclid(1000))?
         {
             batch.push(record);
@@ -150,9 +150,9 @@ impl Decoder {
     fn commit(&mut self, end: Lsn, time: i64, records: &mut Records, batch: &mut Batch) -> Result<()> {
         (self.is_in_transaction, self.repeated) = (false, None);
         records.position.commit(Kind::Commit, end);
-        records.emitter.counts.transactions += 1;
+        records.common.emitter.counts.transactions += 1;
         records.label_transaction();
-        if let Some(transactions) = &mut records.emitter.transactions
+        if let Some(transactions) = &mut records.common.emitter.transactions
             && let Some(record) = transactions.end(time.div_euclid(1000))?
         {
             batch.push(record);
@@ -191,7 +191,7 @@ impl Decoder {
             return Ok(false);
         };
         let Some(table) = self.relations.get(relation)? else {
-            records.emitter.counts.filtered += 1;
+            records.common.emitter.counts.filtered += 1;
             records.position.change(kind, lsn, count);
             return Ok(false);
         };
@@ -199,7 +199,7 @@ impl Decoder {
         let change = match convert(table) {
             Ok(change) => change,
             Err(error) => {
-                records.emitter.skip_change(error, &lsn.to_string())?;
+                records.common.emitter.skip_change(error, &lsn.to_string())?;
                 records.position.change(kind, lsn, count);
                 return Ok(true);
             }
@@ -208,10 +208,11 @@ impl Decoder {
         if table.has_signals
             && let Change::Create(row) = &change
         {
-            records.requests.receive(Vec::from_iter(Signal::from_row(row)));
+            let signals = Vec::from_iter(Signal::from_row(row));
+            records.common.requests.receive(signals);
         }
         records.label_transaction();
-        records.emit(table, change, Marker::Streamed, batch)?;
+        records.emit(table, change, batch)?;
         Ok(false)
     }
 
@@ -233,9 +234,8 @@ impl Decoder {
         };
         records.label_transaction();
         let source = records.source_block(&table.names, Marker::Streamed)?;
-        records
-            .emitter
-            .emit_without_new_row(&table.layout, rows, source, batch)
+        let emitter = &mut records.common.emitter;
+        emitter.emit_without_new_row(&table.layout, rows, source, batch)
     }
 
     fn message(
@@ -259,8 +259,8 @@ impl Decoder {
         if self.message_prefixes.admits(prefix) {
             records.label_transaction();
             batch.push(self.messages.record(prefix, content, records)?);
-            records.emitter.counts.streamed += 1;
-            records.emitter.counts.messages += 1;
+            records.common.emitter.counts.streamed += 1;
+            records.common.emitter.counts.messages += 1;
         }
         Ok(())
     }

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use tokio::time::{Instant, sleep_until};
 use towpath_cdc::requests::Requests;
 use towpath_cdc::snapshot::Progress;
-use towpath_cdc::{Batch, Heartbeats, Metrics, SnapshotWhen};
+use towpath_cdc::{Batch, Metrics, SnapshotWhen};
 use towpath_connect::source::SourceActivity;
-use towpath_connect::{ConnectorError, ErrorKind, OffsetMap, Result};
+use towpath_connect::{ConnectorError, OffsetMap, Result};
 use towpath_postgres_wire::Lsn;
 use tracing::{info, warn};
 
@@ -30,7 +30,6 @@ pub(super) struct Capture {
     has_position: bool,
     /// The progress of the snapshot, unless that is complete or not wanted.
     snapshot: Option<Progress>,
-    heartbeats: Option<Heartbeats>,
     /// The position of the newest offset that is durably stored.
     durable: Option<Lsn>,
     phase: Phase,
@@ -67,11 +66,10 @@ impl Capture {
             &settings,
             position.clone().unwrap_or_else(|| Position::at(Lsn(0))),
         )?;
-        records.requests = Requests::restore(&mut records.emitter, stored)?;
+        records.common.requests = Requests::restore(&mut records.common.emitter, stored)?;
         let snapshot = Progress::at_start(settings.common.snapshot.mode.when, stored);
-        records
-            .notifier
-            .snapshot(if snapshot.is_some() { "STARTED" } else { "SKIPPED" });
+        let status = if snapshot.is_some() { "STARTED" } else { "SKIPPED" };
+        records.common.notifier.snapshot(status);
         let delay = snapshot
             .as_ref()
             .map(|_| settings.common.snapshot.delay)
@@ -80,7 +78,6 @@ impl Capture {
             records,
             has_position: position.is_some(),
             snapshot,
-            heartbeats: Heartbeats::new(&settings.common)?,
             // The stored offset may not have reached the offsets topic yet, so only a commit advances the slot.
             durable: None,
             phase: Phase::Disconnected,
@@ -97,7 +94,7 @@ impl Capture {
             Phase::Streaming(stream, _) if stream.has_backlog(&self.records) => {
                 SourceActivity::Busy("reading the write-ahead log")
             }
-            Phase::Streaming(..) if self.records.requests.has_work() => {
+            Phase::Streaming(..) if self.records.common.requests.has_work() => {
                 SourceActivity::Busy("taking a snapshot")
             }
             Phase::Streaming(..) | Phase::Finished => SourceActivity::Idle,
@@ -105,7 +102,7 @@ impl Capture {
     }
 
     pub(super) fn metrics(&self) -> Arc<Metrics> {
-        Arc::clone(&self.records.metrics)
+        Arc::clone(&self.records.common.metrics)
     }
 
     /// The offset from which to continue after everything that has been emitted.
@@ -243,24 +240,13 @@ impl Capture {
             Box::pin(self.connect()).await?;
         }
         let outcome = self.read_phase(batch, deadline).await;
-        if outcome
-            .as_ref()
-            .is_err_and(|error| error.kind() != ErrorKind::Retriable)
-            && self.snapshot.is_some()
-        {
-            self.records.notifier.snapshot("ABORTED");
-        }
-        let outcome = outcome.and(self.records.notifier.flush(batch));
+        let (common, time_us) = (&mut self.records.common, self.records.position.time);
+        let outcome = common.end_read(outcome, self.snapshot.is_some(), time_us, batch);
         if outcome.is_err() {
             self.phase = Phase::Disconnected;
         }
-        self.records.metrics.set_events(
-            self.records.emitter.counts,
-            self.records.position.time.div_euclid(1000),
-        );
-        self.records
-            .metrics
-            .set_connected(matches!(self.phase, Phase::Streaming(..)));
+        let is_streaming = matches!(self.phase, Phase::Streaming(..));
+        common.metrics.set_connected(is_streaming);
         outcome
     }
 
@@ -275,43 +261,31 @@ impl Capture {
             Phase::Snapshot(snapshot) => {
                 let outcome = snapshot.read(&mut self.records, batch, &offset, deadline).await;
                 self.snapshot = Some(snapshot.progress());
-                snapshot.report(&mut self.records);
+                snapshot.report(&mut self.records.common);
                 if outcome? {
                     self.finish_snapshot(batch).await?;
                 }
             }
             Phase::Blocking(snapshot) => {
                 let outcome = snapshot.read(&mut self.records, batch, &offset, deadline).await;
-                self.records.requests.save_blocking(&snapshot.progress());
-                snapshot.report(&mut self.records);
+                self.records.common.requests.save_blocking(&snapshot.progress());
+                snapshot.report(&mut self.records.common);
                 if !matches!(outcome, Ok(false)) {
-                    self.end_blocking(outcome.map(drop))?;
+                    self.records.common.end_blocking(outcome.map(drop))?;
                     mem::replace(&mut self.phase, Phase::Disconnected).close().await;
                 }
             }
             Phase::Streaming(stream, on_demand) => {
-                let due_at = self.heartbeats.as_ref().map(Heartbeats::due_at);
-                let is_blocking_due = on_demand
-                    .read(
-                        stream,
-                        &mut self.records,
-                        batch,
-                        due_at.map_or(deadline, |due| due.min(deadline)),
-                    )
-                    .await?;
-                if let Some(heartbeats) = self
-                    .heartbeats
-                    .as_mut()
-                    .filter(|beats| Instant::now() >= beats.due_at())
-                {
-                    batch.push(heartbeats.beat()?);
+                let deadline = self.records.common.wake_at(deadline);
+                let is_blocking_due = on_demand.read(stream, &mut self.records, batch, deadline).await?;
+                if self.records.common.beat_if_due(batch)? {
                     run_heartbeat_query(&mut stream.database).await?;
                 }
                 if is_blocking_due {
                     mem::replace(&mut self.phase, Phase::Disconnected).close().await;
                     match Box::pin(self.start_blocking()).await {
                         Ok(snapshot) => self.phase = Phase::Blocking(Box::new(snapshot)),
-                        Err(error) => self.end_blocking(Err(error))?,
+                        Err(error) => self.records.common.end_blocking(Err(error))?,
                     }
                 }
             }
@@ -322,29 +296,18 @@ impl Capture {
     /// Starts or resumes the first blocking snapshot.
     async fn start_blocking(&mut self) -> Result<Snapshot> {
         let (mut settings, records) = (Settings::clone(&self.settings), &mut self.records);
-        let progress = records
-            .requests
-            .start_blocking(&mut settings.common.snapshot, &mut records.notifier)?;
+        let (requests, notifier) = (&records.common.requests, &mut records.common.notifier);
+        let progress = requests.start_blocking(&mut settings.common.snapshot, notifier)?;
         (records.position.time, records.origin) = (towpath_clock::now_ms().saturating_mul(1000), None);
         let database = Database::open(&Arc::new(settings)).await?;
         Snapshot::start(database, None, &progress, records).await
     }
 
-    fn end_blocking(&mut self, outcome: Result<()>) -> Result<()> {
-        self.records
-            .requests
-            .end_blocking(outcome, &mut self.records.notifier, &self.records.metrics)
-    }
-
     async fn finish_snapshot(&mut self, batch: &mut Batch) -> Result<()> {
         info!("the snapshot is complete");
-        self.records.metrics.complete_snapshot();
-        self.records.notifier.snapshot("COMPLETED");
         self.snapshot = None;
         self.delayed_until = Instant::now() + self.settings.common.snapshot.streaming_delay;
-        if let Some(heartbeats) = &mut self.heartbeats {
-            batch.push(heartbeats.beat()?);
-        }
+        self.records.common.complete_snapshot(batch)?;
         mem::replace(&mut self.phase, Phase::Disconnected).close().await;
         Ok(())
     }

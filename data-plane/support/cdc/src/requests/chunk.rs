@@ -1,11 +1,45 @@
-//! Collects the rows of an incremental snapshot's chunk, with bounded memory.
+//! Collects the rows of an incremental snapshot's chunk, with bounded memory, and emits them.
 
-use towpath_connect::ConnectorError;
+use towpath_connect::{ConnectorError, OffsetMap, Result, Value};
 
-use crate::TableId;
+use super::Cursor;
+use crate::{Batch, CommonState, Layout, Row, TableId};
 
 /// A chunk ends with the row that reaches this size. Queries aim for half of it, so that few have to be abandoned.
 const MAX_BYTES: usize = 16 << 20;
+
+/// The outcome of a chunk's query.
+#[derive(Debug)]
+pub enum Chunk<T> {
+    Rows(T),
+    /// No row matches the request.
+    Empty,
+    /// The table must be described again.
+    Altered,
+    /// The rows took too much memory, and the next query asks for fewer.
+    TooLarge,
+    /// Another session holds an exclusive lock, or waits for one.
+    Locked,
+}
+
+/// The rows of a chunk that have not been emitted.
+#[derive(Debug)]
+pub struct ChunkRows<R> {
+    pub rows: std::vec::IntoIter<R>,
+    /// Whether the table ends with this chunk.
+    pub is_last: bool,
+}
+
+/// Interprets the rows of the table that is being read. `R` is a row as the database sends it.
+pub trait ChunkReader<R> {
+    fn layout(&self) -> &Layout;
+
+    /// Also returns the size of `row` in bytes.
+    fn convert(&self, row: &R) -> (Result<Row>, usize);
+
+    /// Moves the cursor past a row. Rows that share a key are in one chunk, so such a key counts only at its end.
+    fn advance(&self, cursor: &mut Cursor, row: &R, ends_chunk: bool);
+}
 
 #[derive(Debug)]
 pub struct ChunkBuffer<R> {
@@ -39,6 +73,48 @@ impl<R> ChunkBuffer<R> {
     pub fn next_size(&self, limit: usize) -> usize {
         let fitting = self.rows.len().saturating_mul(MAX_BYTES / 2) / self.bytes.max(1);
         fitting.min(limit).max(1)
+    }
+}
+
+impl CommonState {
+    /// Emits rows until the batch is full, and returns whether none is left. The last chunk finishes its table.
+    ///
+    /// # Errors
+    /// If a row cannot be converted and may not be skipped.
+    pub fn emit_chunk<R>(
+        &mut self,
+        reader: &impl ChunkReader<R>,
+        chunk: &mut ChunkRows<R>,
+        source: &Value,
+        position: OffsetMap,
+        batch: &mut Batch,
+    ) -> Result<bool> {
+        let (layout, cursor) = (reader.layout(), &mut self.requests.cursor);
+        let mut last = None;
+        while !batch.is_full()
+            && let Some(row) = chunk.rows.next()
+        {
+            let (converted, bytes) = reader.convert(&row);
+            if !self.emitter.emit_read(layout, converted, source.clone(), batch)? {
+                *cursor.skipped_rows.get_or_insert(0) += 1;
+            }
+            batch.add_bytes(bytes);
+            cursor.rows += 1;
+            last = Some(row);
+        }
+        let is_done = chunk.rows.as_slice().is_empty();
+        if let Some(row) = last {
+            reader.advance(cursor, &row, is_done);
+            self.requests.refresh();
+            batch.set_offset(self.offset(position));
+            if is_done {
+                self.requests.report_chunk(&layout.name, &mut self.notifier);
+            }
+        }
+        if is_done && chunk.is_last {
+            self.requests.finish_table("SUCCEEDED", &mut self.notifier);
+        }
+        Ok(is_done)
     }
 }
 

@@ -33,6 +33,18 @@ impl From<ConnectorError> for Unreadable {
 }
 
 impl Collection {
+    /// The error for a table that was not found. `namespace` is `schema` or `database`.
+    pub fn not_found(&self, namespace: &str) -> Unreadable {
+        Unreadable {
+            status: "UNKNOWN_SCHEMA",
+            error: ConnectorError::config(format!(
+                "the table {} does not exist or is not captured; write it as `{namespace}.table`, and check \
+                 `table.include.list` and `{namespace}.include.list`",
+                self.name
+            )),
+        }
+    }
+
     /// The columns by which Debezium orders the table.
     ///
     /// # Errors

@@ -89,9 +89,8 @@ impl Capture {
     /// Starts or resumes the first blocking snapshot. The stream must have stopped at a position that queries see.
     pub(super) async fn start_blocking(&mut self, declared: &Declared) -> Result<()> {
         let (mut settings, records) = (Settings::clone(&self.settings), &mut self.records);
-        let progress = records
-            .requests
-            .start_blocking(&mut settings.common.snapshot, &mut records.notifier)?;
+        let (requests, notifier) = (&records.common.requests, &mut records.common.notifier);
+        let progress = requests.start_blocking(&mut settings.common.snapshot, notifier)?;
         records.origin = Origin::of_snapshot(&records.position);
         let mut database = Database::open(&Arc::new(settings)).await?;
         let view = View::current(&mut database).await?;
@@ -111,9 +110,7 @@ impl Capture {
 
     pub(super) fn end_blocking(&mut self, outcome: Result<()>) -> Result<()> {
         self.definitions.clear();
-        self.records
-            .requests
-            .end_blocking(outcome, &mut self.records.notifier, &self.records.metrics)
+        self.records.common.end_blocking(outcome)
     }
 
     pub(super) async fn read_snapshot(&mut self, batch: &mut Batch, deadline: Instant) -> Result<()> {
@@ -122,7 +119,7 @@ impl Capture {
         if let Some(progress) = &self.snapshot {
             progress.store(self.settings.common.modes.release, &[], &mut offset);
         }
-        self.records.notifier.flush(batch)?;
+        self.records.common.notifier.flush(batch)?;
         let mut output = Output {
             records: &mut self.records,
             schemas: &self.schemas,
@@ -133,15 +130,15 @@ impl Capture {
             Phase::Snapshot(snapshot) => {
                 let outcome = snapshot.read(output, &offset, deadline).await;
                 self.snapshot = Some(snapshot.progress());
-                snapshot.report(&mut self.records);
+                snapshot.report(&mut self.records.common);
                 if outcome? {
                     self.finish_snapshot(batch).await?;
                 }
             }
             Phase::Blocking(snapshot) => {
                 let outcome = snapshot.read(output, &offset, deadline).await;
-                self.records.requests.save_blocking(&snapshot.progress());
-                snapshot.report(&mut self.records);
+                self.records.common.requests.save_blocking(&snapshot.progress());
+                snapshot.report(&mut self.records.common);
                 if !matches!(outcome, Ok(false)) {
                     self.end_blocking(outcome.map(drop))?;
                     mem::replace(&mut self.phase, Phase::Disconnected).close().await;
@@ -150,7 +147,7 @@ impl Capture {
             _ => {
                 if output.emit_definitions()? {
                     output.emit_definition(Marker::Last)?;
-                    self.records.metrics.start_snapshot(Vec::new(), 0, 0);
+                    self.records.common.metrics.start_snapshot(Vec::new(), 0, 0);
                     self.finish_snapshot(batch).await?;
                 }
             }
@@ -160,13 +157,9 @@ impl Capture {
 
     async fn finish_snapshot(&mut self, batch: &mut Batch) -> Result<()> {
         info!("the snapshot is complete");
-        self.records.metrics.complete_snapshot();
-        self.records.notifier.snapshot("COMPLETED");
         (self.snapshot, self.is_in_snapshot) = (None, false);
         self.delayed_until = Instant::now() + self.settings.common.snapshot.streaming_delay;
-        if let Some(heartbeats) = &mut self.heartbeats {
-            batch.push(heartbeats.beat()?);
-        }
+        self.records.common.complete_snapshot(batch)?;
         mem::replace(&mut self.phase, Phase::Disconnected).close().await;
         Ok(())
     }

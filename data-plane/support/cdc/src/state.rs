@@ -1,0 +1,84 @@
+//! The state of a capture that outlives a connection and does not depend on the database.
+
+use std::sync::Arc;
+
+use tokio::time::Instant;
+use towpath_connect::{ConnectorError, ErrorKind, OffsetMap, Result};
+
+use crate::requests::Requests;
+use crate::{Batch, CommonSettings, Emitter, Heartbeats, Metrics, Notifier, SourceBlock};
+
+#[derive(Debug)]
+pub struct CommonState {
+    pub emitter: Emitter,
+    pub requests: Requests,
+    pub notifier: Notifier,
+    pub metrics: Arc<Metrics>,
+    heartbeats: Option<Heartbeats>,
+}
+
+impl CommonState {
+    /// `plugin` is the connector's name in Debezium's metrics.
+    pub fn new(settings: &CommonSettings, source: &SourceBlock, plugin: &str) -> Result<Self> {
+        let metrics = Metrics::new(plugin, &settings.naming.prefix, &settings.metric_tags);
+        Ok(Self {
+            emitter: Emitter::new(settings, source)?,
+            requests: Requests::default(),
+            notifier: Notifier::new(settings)?,
+            metrics: Arc::new(metrics),
+            heartbeats: Heartbeats::new(settings)?,
+        })
+    }
+
+    /// Adds the transaction and the requests to the offset of a log position.
+    #[inline]
+    pub fn offset(&self, position: OffsetMap) -> OffsetMap {
+        self.requests.store(&self.emitter, position)
+    }
+
+    /// The earlier of `deadline` and the time of the next heartbeat.
+    pub fn wake_at(&self, deadline: Instant) -> Instant {
+        deadline.min(self.heartbeats.as_ref().map_or(deadline, Heartbeats::due_at))
+    }
+
+    /// Adds a heartbeat if one is due, and returns whether it did.
+    pub fn beat_if_due(&mut self, batch: &mut Batch) -> Result<bool> {
+        match &mut self.heartbeats {
+            Some(heartbeats) if Instant::now() >= heartbeats.due_at() => batch.push(heartbeats.beat()?),
+            _ => return Ok(false),
+        }
+        Ok(true)
+    }
+
+    /// Reports the end of the initial snapshot.
+    pub fn complete_snapshot(&mut self, batch: &mut Batch) -> Result<()> {
+        self.metrics.complete_snapshot();
+        self.notifier.snapshot("COMPLETED");
+        if let Some(heartbeats) = &mut self.heartbeats {
+            batch.push(heartbeats.beat()?);
+        }
+        Ok(())
+    }
+
+    /// See [`Requests::end_blocking`].
+    pub fn end_blocking(&mut self, outcome: Result<()>) -> Result<()> {
+        self.requests
+            .end_blocking(outcome, &mut self.notifier, &self.metrics)
+    }
+
+    /// Publishes the counts and notifications of a read, and passes its outcome on. `time_us` is the last event's.
+    pub fn end_read(
+        &mut self,
+        outcome: Result<()>,
+        is_in_snapshot: bool,
+        time_us: i64,
+        batch: &mut Batch,
+    ) -> Result<()> {
+        let is_permanent = |error: &ConnectorError| error.kind() != ErrorKind::Retriable;
+        if is_in_snapshot && outcome.as_ref().is_err_and(is_permanent) {
+            self.notifier.snapshot("ABORTED");
+        }
+        self.metrics.set_events(self.emitter.counts, time_us / 1000);
+        outcome.and(self.notifier.flush(batch))
+    }
+}
