@@ -9,7 +9,7 @@ use towpath_database::mysql::options::session_variables;
 
 use crate::Flavor;
 use crate::cursor::{Cursor, DecodeError, text};
-use crate::error::Error;
+use crate::error::{self, Error};
 use crate::login::{self, Session};
 use crate::packets::{EOF, ERROR, OK};
 use crate::row::TextRow;
@@ -270,7 +270,7 @@ impl Connection {
         match (self.phase, packet) {
             (_, [ERROR, ..]) => {
                 (self.phase, self.unanswered) = (Phase::Head, self.unanswered - 1);
-                return Err(Error::from_packet(packet));
+                return Err(error::from_packet(packet));
             }
             (Phase::Head, [OK, ..]) => {
                 let _marker_affected_rows_and_insert_id = (cursor.u8()?, cursor.packed()?, cursor.packed()?);

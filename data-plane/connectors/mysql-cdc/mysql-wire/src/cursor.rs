@@ -24,48 +24,13 @@ pub(crate) enum DecodeError {
 pub(crate) struct Cursor<'a>(pub(crate) &'a [u8]);
 
 impl<'a> Cursor<'a> {
-    #[inline]
-    pub(crate) fn array<const N: usize>(&mut self) -> Result<[u8; N], DecodeError> {
-        let (head, rest) = self.0.split_first_chunk().ok_or(DecodeError::Truncated)?;
-        self.0 = rest;
-        Ok(*head)
-    }
-
-    #[inline]
-    pub(crate) fn u8(&mut self) -> Result<u8, DecodeError> {
-        self.array().map(u8::from_le_bytes)
-    }
-
-    #[inline]
-    pub(crate) fn u16(&mut self) -> Result<u16, DecodeError> {
-        self.array().map(u16::from_le_bytes)
-    }
-
-    #[inline]
-    pub(crate) fn u32(&mut self) -> Result<u32, DecodeError> {
-        self.array().map(u32::from_le_bytes)
-    }
-
-    #[inline]
-    pub(crate) fn u64(&mut self) -> Result<u64, DecodeError> {
-        self.array().map(u64::from_le_bytes)
-    }
+    towpath_database::cursor_methods!(DecodeError, from_le_bytes, u64);
 
     /// Reads an integer of at most 8 bytes.
     #[inline]
     pub(crate) fn uint(&mut self, width: u8) -> Result<u64, DecodeError> {
         let bytes = self.bytes(width.into())?.iter().rev();
         Ok(bytes.fold(0, |value, byte| value << 8 | u64::from(*byte)))
-    }
-
-    #[inline]
-    pub(crate) fn bytes(&mut self, length: u64) -> Result<&'a [u8], DecodeError> {
-        let parts = usize::try_from(length)
-            .ok()
-            .and_then(|length| self.0.split_at_checked(length));
-        let (head, rest) = parts.ok_or(DecodeError::Truncated)?;
-        self.0 = rest;
-        Ok(head)
     }
 
     /// Reads a length of `width` bytes, and then that many bytes.
@@ -100,24 +65,6 @@ impl<'a> Cursor<'a> {
         match (1..=8_u8).find(|width| first >> (width - 1) & 1 == 0) {
             Some(width) => Ok(self.uint(width)? >> width),
             None => self.u8().and_then(|_| self.u64()),
-        }
-    }
-
-    /// Reads up to a zero byte, and skips that byte.
-    pub(crate) fn terminated(&mut self) -> Result<&'a [u8], DecodeError> {
-        let end = self.0.iter().position(|byte| *byte == 0);
-        let (head, rest) = self.0.split_at(end.ok_or(DecodeError::Truncated)?);
-        self.0 = &rest[1..];
-        Ok(head)
-    }
-
-    /// Checks that everything has been read.
-    #[inline]
-    pub(crate) fn finish(&self) -> Result<(), DecodeError> {
-        if self.0.is_empty() {
-            Ok(())
-        } else {
-            Err(DecodeError::TrailingBytes)
         }
     }
 }

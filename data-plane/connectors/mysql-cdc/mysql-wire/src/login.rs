@@ -16,7 +16,7 @@ use towpath_database::socket::{self, HandshakeError};
 use towpath_database::tls::{self, TlsMode};
 
 use crate::cursor::{Cursor, DecodeError, text};
-use crate::error::{Error, SSL_MODE};
+use crate::error::{self, Error, SSL_MODE};
 use crate::packets::{EOF, ERROR, Inbox, OK, Transport, frame};
 use crate::settings::Settings;
 
@@ -61,7 +61,7 @@ pub(crate) async fn open(settings: &Settings) -> Result<Session, Error> {
         let attempt = Box::pin(open_address(settings, address));
         failure = match timeout(settings.connect_timeout, attempt).await {
             Ok(Err(error)) if error.is_transient() && error.code().is_none() => error,
-            Ok(result) => return result.map_err(Error::during_login),
+            Ok(result) => return result.map_err(error::during_login),
             Err(_) => unreachable_server(&format_args!(
                 "no answer within {} ms (`connect.timeout.ms`)",
                 settings.connect_timeout.as_millis()
@@ -105,7 +105,9 @@ pub(crate) async fn open_address(settings: &Settings, address: SocketAddr) -> Re
             _ => {
                 capabilities |= CapabilityFlags::CLIENT_SSL;
                 // The files are read for each connection, so renewed certificates are picked up.
-                let connector = tls::connector(&settings.tls).await?;
+                let connector = tls::connector(&settings.tls)
+                    .await
+                    .map_err(error::from_property)?;
                 request_tls(&mut socket, capabilities).await?;
                 match socket::handshake(socket, &connector, mode, &settings.host).await {
                     Ok(stream) => Transport::new(Box::new(stream)),
@@ -118,7 +120,7 @@ pub(crate) async fn open_address(settings: &Settings, address: SocketAddr) -> Re
                         mode = TlsMode::Off;
                         continue;
                     }
-                    Err(error) => return Err(error.into()),
+                    Err(error) => return Err(error::from_handshake(error)),
                 }
             }
         };
@@ -140,7 +142,7 @@ async fn read_greeting(socket: &mut TcpStream) -> Result<Bytes, Error> {
             return Err(not_mysql());
         }
         match inbox.try_next() {
-            Some(packet) if packet.first() == Some(&ERROR) => return Err(Error::from_packet(&packet)),
+            Some(packet) if packet.first() == Some(&ERROR) => return Err(error::from_packet(&packet)),
             Some(packet) if inbox.is_empty() => return Ok(packet),
             Some(_) => return Err(not_mysql()),
             None => {}
@@ -155,7 +157,7 @@ async fn request_tls(socket: &mut TcpStream, capabilities: CapabilityFlags) -> R
     socket
         .write_all(&outbox)
         .await
-        .map_err(|error| Error::from_io(&error))
+        .map_err(|error| error::from_io(&error))
 }
 
 async fn authenticate(
@@ -194,7 +196,7 @@ async fn authenticate(
         let packet = transport.next().await?;
         let answer = match &packet[..] {
             [OK, ..] => return Ok(()),
-            [ERROR, ..] => return Err(Error::from_packet(&packet)),
+            [ERROR, ..] => return Err(error::from_packet(&packet)),
             [EOF, request @ ..] => Some(exchange.switch(request).await?),
             // The first releases of MariaDB's `parsec` omit the marker.
             [MORE_DATA, data @ ..] | data => exchange.proceed(data).await?,

@@ -4,7 +4,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncWriteExt};
 use towpath_database::socket::{self, Stream};
 
-use crate::error::Error;
+use crate::error::{self, Error};
 
 /// The first bytes of the server's packets.
 pub(crate) const OK: u8 = 0;
@@ -75,7 +75,7 @@ impl Inbox {
                 "lost the connection to the database: the server closed it",
             )),
             Ok(_) => Ok(()),
-            Err(error) => Err(Error::from_io(&error)),
+            Err(error) => Err(error::from_io(&error)),
         }
     }
 }
@@ -121,7 +121,7 @@ impl Transport {
 
     /// Sends the queued packets. If the future is dropped, the unsent part stays queued, so no packet is cut short.
     pub(crate) async fn flush(&mut self) -> Result<(), Error> {
-        let failed = |error| Error::from_io(&error);
+        let failed = |error| error::from_io(&error);
         self.stream
             .write_all_buf(&mut self.outbox)
             .await

@@ -10,7 +10,7 @@ use crate::Flavor;
 use crate::binlog::{Decoder, Event};
 use crate::connection::{CLOSE_TIMEOUT, Connection, timed_out};
 use crate::cursor::DecodeError;
-use crate::error::Error;
+use crate::error::{self, Error};
 use crate::gtid::GtidSet;
 use crate::packets::{EOF, ERROR, OK, Transport};
 use crate::quote::quote_literal;
@@ -68,7 +68,7 @@ impl Connection {
         } else {
             "SHOW MASTER STATUS"
         };
-        let rows = self.query(sql).await.map_err(Error::during_replication)?;
+        let rows = self.query(sql).await.map_err(error::during_replication)?;
         let Some(row) = rows.first() else {
             return Ok(None);
         };
@@ -95,7 +95,7 @@ impl Connection {
     /// position.
     pub async fn mariadb_gtids_at(&mut self, file: &str, position: u64) -> Result<Option<GtidSet>, Error> {
         let sql = format!("SELECT BINLOG_GTID_POS({}, {position})", quote_literal(file));
-        let text = self.query_value(&sql).await.map_err(Error::during_replication)?;
+        let text = self.query_value(&sql).await.map_err(error::during_replication)?;
         text.map(|text| GtidSet::parse(Flavor::MariaDb, &text))
             .transpose()
     }
@@ -233,7 +233,7 @@ impl BinlogReader {
             };
             match packet.first() {
                 Some(&OK) => packet.advance(1),
-                Some(&ERROR) => return Err(Error::from_packet(&packet).during_replication()),
+                Some(&ERROR) => return Err(error::during_replication(error::from_packet(&packet))),
                 Some(&EOF) => return Err(Error::transient("the server ended the binlog stream")),
                 _ => return Err(DecodeError::Invalid("header").into()),
             }

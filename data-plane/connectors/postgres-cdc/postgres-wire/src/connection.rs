@@ -9,7 +9,7 @@ use towpath_database::postgres::options::ServerKind;
 use towpath_database::tls::{self, TlsMode};
 
 use crate::cursor::Cursor;
-use crate::error::{Error, Report};
+use crate::error::{self, Error, Report};
 use crate::inbox::Frame;
 use crate::login::{self, Session};
 use crate::replication::{self, ReplicationReader, StatusWriter};
@@ -102,7 +102,11 @@ impl Connection {
         // The files are read for each connection, so renewed certificates are picked up.
         let tls = match settings.tls.mode {
             TlsMode::Off => None,
-            _ => Some(tls::connector(&settings.tls).await?),
+            _ => Some(
+                tls::connector(&settings.tls)
+                    .await
+                    .map_err(error::from_property)?,
+            ),
         };
         let mut failure = Error::transient("the host name has no address");
         for address in transport::resolve(host, settings).await? {
@@ -268,7 +272,7 @@ impl Connection {
             b'N' => Report::parse(&frame.body).log(),
             // A completed or empty statement, a changed parameter, a notification, or the output of `COPY TO`.
             b'C' | b'I' | b'S' | b'A' | b'H' | b'd' | b'c' => {}
-            other => return Err(Error::unexpected(other)),
+            other => return Err(error::unexpected(other)),
         }
         Ok(())
     }

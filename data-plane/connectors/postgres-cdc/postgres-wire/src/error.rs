@@ -1,10 +1,8 @@
-//! The client's error, and whether a new connection or a retry can fix it.
+//! Classifies the client's errors, and adds advice to them.
 
-use std::fmt::Display;
 use std::io;
 
-use towpath_connect::ConnectorError;
-use towpath_connect::error::ErrorKind;
+use towpath_database::ClientError;
 use towpath_database::postgres::sqlstate;
 use towpath_database::properties::PropertyError;
 use towpath_database::tls;
@@ -12,121 +10,55 @@ use towpath_database::tls;
 use crate::cursor::{Cursor, DecodeError};
 
 /// An error from the server, the network or the decoder. The message contains no password and no row.
-#[derive(Clone, Debug, thiserror::Error)]
-#[error("{}", .0.message)]
-pub struct Error(Box<Details>);
+pub type Error = ClientError<String>;
 
-#[derive(Clone, Debug)]
-struct Details {
-    kind: ErrorKind,
-    message: String,
-    code: Option<String>,
-    key: Option<&'static str>,
+#[cold]
+pub(crate) fn unexpected(tag: u8) -> Error {
+    DecodeError::Unknown("type", tag).into()
 }
 
-impl Error {
-    /// The SQLSTATE, if the server reported the error.
-    pub fn code(&self) -> Option<&str> {
-        self.0.code.as_deref()
-    }
-
-    /// Whether the same operation may succeed later, on a new connection.
-    pub fn is_transient(&self) -> bool {
-        self.0.kind == ErrorKind::Retriable
-    }
-
-    /// The configuration key that most likely caused a failure to connect. A transient error has a key only if the host
-    /// name does not exist, which is a typo in a new configuration but an outage for a running task.
-    pub fn key(&self) -> Option<&'static str> {
-        self.0.key
-    }
-
-    fn new(kind: ErrorKind, message: String) -> Self {
-        Self(Box::new(Details {
-            kind,
-            message,
-            code: None,
-            key: None,
-        }))
-    }
-
-    pub(crate) fn transient(message: impl Into<String>) -> Self {
-        Self::new(ErrorKind::Retriable, message.into())
-    }
-
-    pub(crate) fn permanent(message: impl Into<String>) -> Self {
-        Self::new(ErrorKind::External, message.into())
-    }
-
-    /// Creates a permanent error that a change to `key` can fix.
-    pub(crate) fn setting(key: &'static str, message: impl Into<String>) -> Self {
-        Self::new(ErrorKind::Config, message.into()).with_key(key)
-    }
-
-    pub(crate) fn with_key(mut self, key: &'static str) -> Self {
-        self.0.key = Some(key);
-        self
-    }
-
-    pub(crate) fn with_context(mut self, context: impl Display) -> Self {
-        self.0.message = format!("{context}: {}", self.0.message);
-        self
-    }
-
-    fn with_advice(mut self, advice: &str) -> Self {
-        self.0.message = format!("{}; {advice}", self.0.message);
-        self
-    }
-
-    #[cold]
-    pub(crate) fn unexpected(tag: u8) -> Self {
-        DecodeError::Unknown("type", tag).into()
-    }
-
-    /// Classifies a failed read or write. With TLS 1.3, that is where a rejected client certificate shows.
-    #[cold]
-    pub(crate) fn from_io(error: &io::Error) -> Self {
-        match tls::certificate_rejection(error) {
-            Some(reason) => Self::setting(
-                "database.sslcert",
-                format!(
-                    "the server rejected the client certificate ({reason}); check `database.sslcert` and `database.sslkey`"
-                ),
+/// Classifies a failed read or write. With TLS 1.3, that is where a rejected client certificate shows.
+#[cold]
+pub(crate) fn from_io(error: &io::Error) -> Error {
+    match tls::certificate_rejection(error) {
+        Some(reason) => Error::setting(
+            "database.sslcert",
+            format!(
+                "the server rejected the client certificate ({reason}); check `database.sslcert` and `database.sslkey`"
             ),
-            None => Self::transient(format!("lost the connection to PostgreSQL: {error}")),
+        ),
+        None => Error::transient(format!("lost the connection to PostgreSQL: {error}")),
+    }
+}
+
+/// Adds advice to an error that the server reported during login.
+pub(crate) fn during_login(error: Error) -> Error {
+    // PgBouncer reports all of its errors as protocol violations.
+    let is_from_pooler = |words| error.code() == Some("08P01") && error.to_string().contains(words);
+    let (key, advice) = match error.code().unwrap_or_default() {
+        code if code == "28P01" || is_from_pooler("authentication failed") => (
+            "database.password",
+            "check `database.user` and `database.password`",
+        ),
+        "28000" => (
+            "database.user",
+            "check `database.user`, `database.sslmode`, the client certificate and the server's `pg_hba.conf`",
+        ),
+        code if code == "3D000" || is_from_pooler("no such database") => {
+            ("database.dbname", "check `database.dbname`")
         }
-    }
-
-    /// Adds advice to an error that the server reported during login.
-    pub(crate) fn during_login(mut self) -> Self {
-        // PgBouncer reports all of its errors as protocol violations.
-        let is_from_pooler = |words| self.code() == Some("08P01") && self.0.message.contains(words);
-        let (key, advice) = match self.code().unwrap_or_default() {
-            code if code == "28P01" || is_from_pooler("authentication failed") => (
-                "database.password",
-                "check `database.user` and `database.password`",
-            ),
-            "28000" => (
-                "database.user",
-                "check `database.user`, `database.sslmode`, the client certificate and the server's `pg_hba.conf`",
-            ),
-            code if code == "3D000" || is_from_pooler("no such database") => {
-                ("database.dbname", "check `database.dbname`")
-            }
-            "42501" => (
-                "database.user",
-                "the user needs the CONNECT privilege on the database, and the REPLICATION attribute to read changes",
-            ),
-            _ if is_from_pooler("unsupported startup parameter") => (
-                "database.hostname",
-                "connect to PostgreSQL directly, not through a connection pooler",
-            ),
-            "53300" => return self.with_advice("close other connections, or raise the limit on the server"),
-            _ => return self,
-        };
-        self.0.kind = ErrorKind::Config;
-        self.with_key(key).with_advice(advice)
-    }
+        "42501" => (
+            "database.user",
+            "the user needs the CONNECT privilege on the database, and the REPLICATION attribute to read changes",
+        ),
+        _ if is_from_pooler("unsupported startup parameter") => (
+            "database.hostname",
+            "connect to PostgreSQL directly, not through a connection pooler",
+        ),
+        "53300" => return error.with_advice("close other connections, or raise the limit on the server"),
+        _ => return error,
+    };
+    error.into_setting(key).with_advice(advice)
 }
 
 /// The fields of an `ErrorResponse` or `NoticeResponse`.
@@ -190,13 +122,7 @@ impl From<Report> for Error {
                 message = format!("{message}; {label}: {}", text.trim_end_matches('.'));
             }
         }
-        let mut error = if report.is_transient() {
-            Self::transient(message)
-        } else {
-            Self::permanent(message)
-        };
-        error.0.code = Some(report.code);
-        error
+        Self::from_server(report.code.clone(), report.is_transient(), message)
     }
 }
 
@@ -209,20 +135,12 @@ impl From<DecodeError> for Error {
     }
 }
 
-impl From<PropertyError> for Error {
-    fn from(error: PropertyError) -> Self {
-        let key = match error.property {
-            Some("sslrootcert") => "database.sslrootcert",
-            Some("sslcert") => "database.sslcert",
-            Some("sslkey") => "database.sslkey",
-            _ => "database.sslmode",
-        };
-        Self::setting(key, error.message)
-    }
-}
-
-impl From<Error> for ConnectorError {
-    fn from(error: Error) -> Self {
-        Self::new(error.0.kind, error.0.message)
-    }
+pub(crate) fn from_property(error: PropertyError) -> Error {
+    let key = match error.property {
+        Some("sslrootcert") => "database.sslrootcert",
+        Some("sslcert") => "database.sslcert",
+        Some("sslkey") => "database.sslkey",
+        _ => "database.sslmode",
+    };
+    Error::setting(key, error.message)
 }

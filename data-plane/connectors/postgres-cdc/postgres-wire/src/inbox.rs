@@ -4,7 +4,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::AsyncRead;
 use towpath_database::socket;
 
-use crate::error::Error;
+use crate::error::{self, Error};
 
 /// A type byte, and a length that counts itself.
 const HEADER_BYTES: usize = 5;
@@ -59,7 +59,7 @@ impl Inbox {
                 "lost the connection to PostgreSQL: the server closed it",
             )),
             Ok(_) => Ok(()),
-            Err(error) => Err(Error::from_io(&error)),
+            Err(error) => Err(error::from_io(&error)),
         }
     }
 

@@ -10,7 +10,7 @@ use towpath_database::postgres::options::ChannelBinding;
 use towpath_database::tls::TlsMode;
 
 use crate::cursor::Cursor;
-use crate::error::{Error, Report};
+use crate::error::{self, Error, Report};
 use crate::settings::Settings;
 use crate::transport::{Route, Transport, not_postgres};
 
@@ -109,7 +109,7 @@ async fn start(
             }
             b'K' => session.cancel_key = Some((cursor.u32()?.cast_signed(), cursor.u32()?.cast_signed())),
             b'Z' => return Ok(session),
-            other => return Err(Error::unexpected(other)),
+            other => return Err(error::unexpected(other)),
         }
     }
 }
@@ -119,7 +119,7 @@ async fn next(transport: &mut Transport) -> Result<(u8, Bytes), Error> {
     loop {
         let frame = transport.next().await?;
         match frame.tag {
-            b'E' => return Err(Error::from(Report::parse(&frame.body)).during_login()),
+            b'E' => return Err(error::during_login(Report::parse(&frame.body).into())),
             b'N' => Report::parse(&frame.body).log(),
             tag => return Ok((tag, frame.body)),
         }
@@ -131,7 +131,7 @@ async fn exchange(transport: &mut Transport) -> Result<(u32, Bytes), Error> {
     transport.flush().await?;
     match next(transport).await? {
         (b'R', body) => Ok((Cursor(&body).u32()?, body.slice(size_of::<u32>()..))),
-        (other, _) => Err(Error::unexpected(other)),
+        (other, _) => Err(error::unexpected(other)),
     }
 }
 

@@ -10,7 +10,7 @@ use towpath_database::socket::Stream;
 
 use crate::connection::CLOSE_TIMEOUT;
 use crate::cursor::{Cursor, DecodeError};
-use crate::error::{Error, Report};
+use crate::error::{self, Error, Report};
 use crate::inbox::{Frame, Inbox};
 use crate::lsn::Lsn;
 use crate::pgoutput::{self, Message, POSTGRES_EPOCH_MICROS};
@@ -148,7 +148,7 @@ fn end_of_stream(frame: &Frame) -> Option<Error> {
             None
         }
         b'S' => None,
-        other => Some(Error::unexpected(other)),
+        other => Some(error::unexpected(other)),
     }
 }
 

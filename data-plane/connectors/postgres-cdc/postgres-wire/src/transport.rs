@@ -14,7 +14,7 @@ use towpath_database::lookup::is_unknown_host;
 use towpath_database::socket::{self, HandshakeError, Stream};
 use towpath_database::tls::TlsMode;
 
-use crate::error::Error;
+use crate::error::{self, Error};
 use crate::inbox::{Frame, Inbox};
 use crate::settings::{Host, Settings};
 
@@ -75,7 +75,7 @@ impl Transport {
         };
         match request_tls(&mut socket)
             .await
-            .map_err(|error| Error::from_io(&error))?
+            .map_err(|error| error::from_io(&error))?
         {
             b'S' => {
                 let stream = socket::handshake(socket, connector, route.tls_mode, &route.host_name).await;
@@ -132,7 +132,7 @@ pub(crate) async fn flush(
     stream: &mut (impl AsyncWrite + Unpin),
     outbox: &mut BytesMut,
 ) -> Result<(), Error> {
-    let failed = |error| Error::from_io(&error);
+    let failed = |error| error::from_io(&error);
     stream.write_all_buf(outbox).await.map_err(failed)?;
     stream.flush().await.map_err(failed)
 }
