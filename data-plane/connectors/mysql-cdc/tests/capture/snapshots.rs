@@ -58,9 +58,11 @@ pub(crate) fn markers(records: &[SourceRecord]) -> Vec<String> {
             .or(value["source"]["table"].as_str())
             .unwrap();
         let marker = value["source"]["snapshot"].as_str().unwrap_or("false");
-        format!("{} {marker}", name.split(' ').next().unwrap())
+        // The stream publishes the statements that other tests run without a current database.
+        let is_foreign = marker == "false" && value["databaseName"] == "";
+        (!is_foreign).then(|| format!("{} {marker}", name.split(' ').next().unwrap()))
     };
-    records.iter().map(marker).collect()
+    records.iter().filter_map(marker).collect()
 }
 
 pub(crate) fn count_reads(records: &[SourceRecord]) -> usize {

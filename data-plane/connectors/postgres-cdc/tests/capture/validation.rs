@@ -31,7 +31,7 @@ impl Fixture {
     async fn on(services: &Services, test: &str) -> Self {
         let (server, name) = (
             services.postgres(),
-            format!("validation_{test}_{}", std::process::id()),
+            format!("validation_{test}_{}", towpath_testkit::process_tag()),
         );
         let mut config = ConfigMap::new();
         config.insert("database.hostname", server.host);
@@ -105,12 +105,10 @@ impl Fixture {
         assert_eq!(self.validate(overrides).await, Outcome::default());
     }
 
-    async fn remove(mut self) {
+    /// `DROP DATABASE` waits for every session of the server, and meanwhile blocks other tests' new slots.
+    async fn drop_slots(mut self) {
         self.run("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE database = '@'")
             .await;
-        self.admin = superuser(&self.config, "postgres").await;
-        self.run("DROP DATABASE @ WITH (FORCE)").await;
-        self.run("DROP ROLE @").await;
     }
 }
 
@@ -183,7 +181,7 @@ async fn one_answer_names_every_missing_privilege_and_its_sql_fixes_them() {
     ] {
         assert_eq!(db.validate(&[config[0], harmless]).await, Outcome::default());
     }
-    db.remove().await;
+    db.drop_slots().await;
 }
 
 #[tokio::test]
@@ -230,7 +228,7 @@ async fn each_publication_mode_needs_its_own_rights() {
         &db.validate(&[filtered, (PUBLICATION, "everything")]).await.errors,
         &[(MODE, "is for all tables")],
     );
-    db.remove().await;
+    db.drop_slots().await;
 }
 
 #[tokio::test]
@@ -300,7 +298,7 @@ async fn the_named_tables_are_exactly_those_whose_updates_the_server_refuses() {
     );
     db.follow_advice(&only_parent).await;
     db.follow_advice(&[]).await;
-    db.remove().await;
+    db.drop_slots().await;
 }
 
 #[tokio::test]
@@ -366,7 +364,7 @@ async fn mistakes_in_filters_logins_and_slots_are_reported_on_their_keys() {
         &[("slot.name", "`test_decoding`")],
     );
     db.follow_advice(&[]).await;
-    db.remove().await;
+    db.drop_slots().await;
 }
 
 #[tokio::test]
@@ -421,7 +419,7 @@ async fn an_identity_index_without_the_primary_key_gives_a_warning() {
     let warnings = fixture.validate(&[]).await.warnings;
     assert_findings(&warnings, &[(PUBLICATION, "columns: public.partial; run")]);
     fixture.follow_advice(&[]).await;
-    fixture.remove().await;
+    fixture.drop_slots().await;
 }
 
 #[tokio::test]
@@ -448,5 +446,5 @@ async fn changes_that_would_be_lost_give_warnings() {
             (TABLES, "do not match: public.child;"),
         ],
     );
-    db.remove().await;
+    db.drop_slots().await;
 }

@@ -92,7 +92,7 @@ async fn mysql_gives_the_definitions_that_its_unread_binlog_does_not_change() {
 #[tokio::test]
 async fn an_unreadable_table_is_an_error_only_if_it_is_captured() {
     let services = Services::require(&[Service::MariaDb]).await.unwrap();
-    let name = format!("restricted_{}", std::process::id());
+    let name = format!("restricted_{}", towpath_testkit::process_tag());
     let administer = async |sql: &str| {
         services
             .tool(Service::MariaDb, &["-e", &sql.replace("NAME", &name)])
@@ -127,9 +127,9 @@ async fn an_unreadable_table_is_an_error_only_if_it_is_captured() {
 }
 
 async fn check_live_definitions(server: Settings, flavor: Flavor) {
-    let server_id = 700_000 + std::process::id();
+    let server_id = towpath_testkit::process_tag();
     let mut history = History::new(flavor, &[ONLY_TABLES]);
-    history.database = format!("history_{}", std::process::id());
+    history.database = format!("history_{}", towpath_testkit::process_tag());
     let mut connection = Connection::open(&server).await.unwrap();
     let setup = [
         &format!("CREATE DATABASE {} CHARSET latin1", history.database),

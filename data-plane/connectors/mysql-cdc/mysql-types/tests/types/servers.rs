@@ -47,7 +47,7 @@ impl Database {
             name: position.file,
             position: position.position,
         };
-        let name = format!("types_{test}_{}", std::process::id());
+        let name = format!("types_{test}_{}", towpath_testkit::process_tag());
         let mut database = Self {
             name: name.clone(),
             settings,

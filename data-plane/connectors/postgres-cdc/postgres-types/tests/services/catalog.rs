@@ -71,7 +71,6 @@ async fn the_key_is_the_one_that_debezium_picks() {
         let streamed = relations(&mut database, &mut catalog, "INSERT INTO t VALUES (1, 2, 3)").await;
         assert_eq!(key(&streamed[0]), expected, "{statements}");
     }
-    database.remove().await;
 }
 
 #[tokio::test]
@@ -111,7 +110,6 @@ async fn tables_are_listed_and_dropped_ones_are_not_described() {
         .map(|d| (d.table.id.name.as_str(), d.converters.len()))
         .collect();
     assert_eq!(widths, [("child", 1), ("empty", 0), ("parent", 1)]);
-    database.remove().await;
 }
 
 #[tokio::test]
@@ -146,7 +144,6 @@ async fn a_change_keeps_its_key_after_later_ddl() {
             "{ddl}"
         );
     }
-    database.remove().await;
 }
 
 #[tokio::test]
@@ -164,5 +161,4 @@ async fn describing_a_relation_reloads_its_enums() {
     let after = &relations(&mut database, &mut catalog, "INSERT INTO t VALUES ('y')").await[0].converters[0];
     assert!(after.knows_label(Cell::Text(b"y")));
     assert_eq!(after.schema().parameter("allowed"), Some("y,x"));
-    database.remove().await;
 }

@@ -17,18 +17,15 @@ pub(crate) struct Database {
 }
 
 impl Database {
+    /// The database is never dropped:
+    /// `DROP DATABASE` waits for every session of the server, and meanwhile blocks other tests' new slots.
     pub(crate) async fn create(test: &str) -> Self {
-        let name = format!("types_{test}_{}", std::process::id());
+        let name = format!("types_{test}_{}", towpath_testkit::process_tag());
         administer(&format!("CREATE DATABASE {name}")).await;
         let connection = Connection::open(&settings(&name).await).await.unwrap();
         let mut database = Self { name, connection };
         database.run("CREATE PUBLICATION everything FOR ALL TABLES").await;
         database
-    }
-
-    pub(crate) async fn remove(self) {
-        self.connection.close().await;
-        administer(&format!("DROP DATABASE {} WITH (FORCE)", self.name)).await;
     }
 
     pub(crate) async fn run(&mut self, sql: &str) {

@@ -70,5 +70,4 @@ async fn parsers_agree_with_the_server() {
             );
         }
     }
-    database.remove().await;
 }

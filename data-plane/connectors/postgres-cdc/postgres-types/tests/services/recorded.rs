@@ -36,7 +36,6 @@ async fn snapshots_and_streams_have_the_recorded_schemas_and_values() {
             ));
         }
     }
-    database.remove().await;
     assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
 }
 

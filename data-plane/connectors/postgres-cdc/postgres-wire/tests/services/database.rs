@@ -40,21 +40,14 @@ pub(crate) async fn value(connection: &mut Connection, sql: &str) -> String {
     rows[0].text(0).unwrap().to_owned()
 }
 
-/// Creates a database whose name is unique to this test and process.
+/// Creates a database whose name is unique to this test and process. It is never dropped:
+/// `DROP DATABASE` waits for every session of the server, and meanwhile blocks other tests' new slots.
 pub(crate) async fn create(test: &str) -> String {
-    let name = format!("wire_{test}_{}", std::process::id());
+    let name = format!("wire_{test}_{}", towpath_testkit::process_tag());
     open(&[])
         .await
         .query(&format!("CREATE DATABASE {name}"))
         .await
         .unwrap();
     name
-}
-
-pub(crate) async fn remove(name: &str) {
-    open(&[])
-        .await
-        .query(&format!("DROP DATABASE {name} WITH (FORCE)"))
-        .await
-        .unwrap();
 }

@@ -166,7 +166,6 @@ async fn a_terminated_session_and_too_many_connections_are_transient() {
         .await
         .unwrap_err();
     assert_eq!((error.code(), error.is_transient()), (Some("53300"), true));
-    database::remove(&name).await;
 }
 
 #[tokio::test]

@@ -175,5 +175,4 @@ async fn a_session_receives_every_message_type_and_advances_the_slot() {
     wait_until("the slot to be released", DEADLINE, dropped)
         .await
         .unwrap();
-    database::remove(&name).await;
 }
