@@ -28,6 +28,8 @@ mod state;
 mod table;
 mod task;
 pub mod temporal;
+#[cfg(test)]
+mod tests;
 pub mod text;
 mod timeout;
 mod transactions;

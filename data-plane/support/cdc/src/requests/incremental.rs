@@ -164,26 +164,14 @@ impl Requests {
 
 #[cfg(test)]
 mod tests {
-    use towpath_connect::{ConfigDef, ConfigMap, OffsetMap};
-    use towpath_connector_kit::{ConnectorClass, Values};
+    use towpath_connect::OffsetMap;
 
     use super::*;
-    use crate::CommonSettings;
-
-    #[derive(Clone, Copy)]
-    struct Class;
-
-    impl ConnectorClass for Class {
-        fn keys(self) -> ConfigDef {
-            crate::keys::define(ConfigDef::new(), "adaptive")
-        }
-    }
+    use crate::tests::settings;
 
     #[tokio::test(start_paused = true)]
     async fn a_table_is_skipped_after_ten_transient_errors_without_progress() {
-        let config = ConfigMap::from_iter([("topic.prefix", "db")]);
-        let settings = CommonSettings::read(&Values::parse(Class, &config).unwrap(), "schema").unwrap();
-        let mut notifier = Notifier::new(&settings).unwrap();
+        let mut notifier = Notifier::new(&settings("")).unwrap();
         let queue = r#"[{"incremental_snapshot_collections_id": "a.t"}, {"incremental_snapshot_collections_id": "a.u"}]"#;
         let mut requests =
             Requests::from_offset(&OffsetMap::new().with("incremental_snapshot_collections", queue)).unwrap();
