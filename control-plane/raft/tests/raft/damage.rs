@@ -7,7 +7,7 @@ use std::path::Path;
 use tempfile::TempDir;
 use towpath_raft::{ClusterStore as _, RaftStore, Reads as _};
 
-use crate::support::{config, must_put, open};
+use crate::support::{config, must_put, open, wait_for_unlock};
 
 const CONNECTORS: usize = 120;
 
@@ -21,6 +21,7 @@ async fn written() -> TempDir {
         must_put(&store, &format!("c{number}"), &"x".repeat(3_000)).await;
     }
     store.shutdown().await;
+    wait_for_unlock(dir.path());
     dir
 }
 
@@ -58,7 +59,7 @@ async fn started(dir: &Path) -> Result<usize, String> {
     count
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_node_whose_log_is_damaged_does_not_start_with_less_than_it_acknowledged() {
     let original = written().await;
     let length = file(original.path()).metadata().unwrap().len();
@@ -85,7 +86,7 @@ async fn a_node_whose_log_is_damaged_does_not_start_with_less_than_it_acknowledg
     assert!(refused > PLACES / 2, "{refused} of {PLACES} refused");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_node_whose_log_was_cut_off_does_not_start() {
     let dir = written().await;
     let length = file(dir.path()).metadata().unwrap().len();
@@ -100,7 +101,7 @@ async fn a_node_whose_log_was_cut_off_does_not_start() {
     assert!(reason.contains("under a new number with `--join`"), "{reason}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn an_untouched_copy_starts() {
     let dir = written().await;
     assert_eq!(started(copied(dir.path()).path()).await, Ok(CONNECTORS));

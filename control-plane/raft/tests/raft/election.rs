@@ -7,10 +7,10 @@ use towpath_raft::ClusterStore as _;
 use crate::group::Group;
 use crate::support::{must_put, wait_until};
 
-/// A wait of three election timeouts.
+/// A wait of several election timeouts.
 const LONG: Duration = Duration::from_secs(6);
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_is_alone_in_hearing_nothing_disturbs_nobody() {
     let mut group = Group::of_three(|_| {}).await;
     let leader = group.leader().await;
@@ -27,7 +27,7 @@ async fn a_node_that_is_alone_in_hearing_nothing_disturbs_nobody() {
     group.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn the_node_with_less_of_the_log_leaves_the_lead_to_the_other() {
     let mut group = Group::of_three(|_| {}).await;
     let leader = group.leader().await;
@@ -41,7 +41,7 @@ async fn the_node_with_less_of_the_log_leaves_the_lead_to_the_other() {
         must_put(group.store(leader), "orders", &number.to_string()).await;
     }
     group.kill(leader).await;
-    group.hear_again(behind).await;
+    group.hear_again(behind);
     wait_until("the node that has everything to lead", async || {
         group.store(ahead).metrics().borrow().is_leader()
     })
@@ -51,7 +51,7 @@ async fn the_node_with_less_of_the_log_leaves_the_lead_to_the_other() {
     group.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn nodes_that_do_not_know_the_question_vote_as_ever() {
     let mut group = Group::of_mixed(3, |_| {}, |id| if id == 1 { &[] } else { &["Canvass"] }).await;
     for _ in 0..2 {

@@ -1,41 +1,39 @@
-//! A test group of nodes connected over loopback sockets, and basic replication tests.
+//! A test group of nodes connected over an in-memory network, and basic replication tests.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tempfile::TempDir;
-use tokio::net::TcpListener;
 use tokio::task::JoinSet;
-use tokio_stream::wrappers::TcpListenerStream;
-use tokio_util::sync::CancellationToken;
-use tonic::transport::Server;
+use tonic::transport::{Channel, Server};
 use towpath_raft::{ClusterStore as _, Member, RaftConfig, RaftStore, Reads as _, StoreError};
+use towpath_transport::Dialer;
 use towpath_types::NodeId;
 
-use crate::support::{must_put, put, show_logs, value, wait_until};
+use crate::network::{Listener, Network};
+use crate::support::{must_put, put, show_logs, value, wait_for_unlock, wait_until};
 
-pub(crate) struct Node {
+struct Node {
     config: RaftConfig,
-    store: Arc<RaftStore>,
+    store: RaftStore,
     server: JoinSet<()>,
-    stop: CancellationToken,
 }
 
 impl Node {
-    pub(crate) async fn start(config: RaftConfig, listener: TcpListener) -> Self {
-        Self::start_without(config, listener, &[]).await
+    /// Starts a node. To simulate an older version, it does not implement the `unknown` RPCs.
+    async fn start(config: RaftConfig, listener: Listener, unknown: &'static [&'static str]) -> Self {
+        wait_for_unlock(&config.dir);
+        let mut node = Self {
+            store: RaftStore::open(config.clone()).await.unwrap(),
+            config,
+            server: JoinSet::new(),
+        };
+        node.serve(listener, unknown);
+        node
     }
 
-    /// Starts a node that simulates an older version, which does not implement the `unknown` RPCs.
-    pub(crate) async fn start_without(
-        config: RaftConfig,
-        listener: TcpListener,
-        unknown: &'static [&'static str],
-    ) -> Self {
-        let store = Arc::new(RaftStore::open(config.clone()).await.unwrap());
-        let stop = CancellationToken::new();
-        let mut server = JoinSet::new();
+    fn serve(&mut self, listener: Listener, unknown: &'static [&'static str]) {
         let forget = move |mut request: http::Request<tonic::body::Body>| {
             if unknown
                 .iter()
@@ -47,15 +45,9 @@ impl Node {
         };
         let serving = Server::builder()
             .layer(tower::util::MapRequestLayer::new(forget))
-            .add_service(store.peer_service())
-            .serve_with_incoming_shutdown(TcpListenerStream::new(listener), stop.clone().cancelled_owned());
-        server.spawn(async move { serving.await.unwrap() });
-        Self {
-            config,
-            store,
-            server,
-            stop,
-        }
+            .add_service(self.store.peer_service())
+            .serve_with_incoming(listener);
+        self.server.spawn(async move { serving.await.unwrap() });
     }
 
     /// Stops both the server and the store, and returns the configuration for a restart.
@@ -68,6 +60,7 @@ impl Node {
 
 pub(crate) struct Group {
     nodes: BTreeMap<u64, Node>,
+    network: Arc<Network>,
     _dirs: Vec<TempDir>,
 }
 
@@ -89,10 +82,10 @@ impl Group {
         let mut group = Self::of_none();
         let mut members = BTreeMap::new();
         for id in 1..=count {
-            let (mut config, listener) = group.prepare(id).await;
+            let (mut config, listener) = group.prepare(id);
             members.insert(NodeId(id), config.member.clone());
             adjust(&mut config);
-            let node = Node::start_without(config, listener, unknown(id)).await;
+            let node = Node::start(config, listener, unknown(id)).await;
             group.nodes.insert(id, node);
         }
         group.nodes[&1].store.form_group(members).await.unwrap();
@@ -100,36 +93,42 @@ impl Group {
     }
 
     pub(crate) fn of_none() -> Self {
+        Self::on(Network::default())
+    }
+
+    pub(crate) fn on(network: Network) -> Self {
         show_logs();
         Self {
             nodes: BTreeMap::new(),
+            network: Arc::new(network),
             _dirs: Vec::new(),
         }
     }
 
     /// Creates a node's configuration and listener without starting it.
-    pub(crate) async fn prepare(&mut self, id: u64) -> (RaftConfig, TcpListener) {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    pub(crate) fn prepare(&mut self, id: u64) -> (RaftConfig, Listener) {
         let member = Member {
-            peer_address: listener.local_addr().unwrap().to_string(),
+            peer_address: format!("node-{id}:7084"),
             api_address: format!("api-of-node-{id}"),
         };
+        let listener = self.network.listen(&member.peer_address);
         let dir = TempDir::new().unwrap();
         let mut config = RaftConfig::new(NodeId(id), member, dir.path());
+        config.dialer = Dialer::in_memory(self.network.clone());
         self._dirs.push(dir);
-        // Use generous timeouts, because the nodes share a machine with other workloads.
-        config.timing.heartbeat = Duration::from_millis(300);
-        config.timing.election_timeout = Duration::from_millis(2_000);
         (config, listener)
     }
 
-    pub(crate) async fn start(&mut self, (config, listener): (RaftConfig, TcpListener)) {
+    /// Starts a node that [`Self::prepare`] returned.
+    pub(crate) async fn start(&mut self, (config, listener): (RaftConfig, Listener)) {
         let id = config.node.get();
-        self.nodes.insert(id, Node::start(config, listener).await);
+        self.nodes.insert(id, Node::start(config, listener, &[]).await);
     }
 
-    pub(crate) fn peer_address(&self, id: u64) -> &str {
-        &self.nodes[&id].config.member.peer_address
+    pub(crate) async fn connect(&self, id: u64) -> Channel {
+        let RaftConfig { dialer, member, .. } = &self.nodes[&id].config;
+        let endpoint = dialer.endpoint(&member.peer_address).unwrap();
+        dialer.connect(&endpoint).await.unwrap()
     }
 
     pub(crate) fn store(&self, id: u64) -> &RaftStore {
@@ -163,7 +162,7 @@ impl Group {
     pub(crate) async fn everywhere(&self, name: &str, expected: &str) {
         for node in self.nodes.values() {
             wait_until("replication", async || {
-                value(&*node.store, name).as_deref() == Some(expected)
+                value(&node.store, name).as_deref() == Some(expected)
             })
             .await;
         }
@@ -171,23 +170,9 @@ impl Group {
 
     /// Starts a single-node group and waits until the node is the leader.
     pub(crate) async fn of_one() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let member = Member {
-            peer_address: listener.local_addr().unwrap().to_string(),
-            api_address: "api-of-node-1".to_owned(),
-        };
-        let dir = TempDir::new().unwrap();
-        let node = Node::start(RaftConfig::new(NodeId(1), member.clone(), dir.path()), listener).await;
-        node.store.form_group([(NodeId(1), member)].into()).await.unwrap();
-        let mut group = Self::of_none();
-        group.add(node, dir);
+        let group = Self::with_size(1, |_| {}).await;
         group.leader().await;
         group
-    }
-
-    pub(crate) fn add(&mut self, node: Node, dir: TempDir) {
-        self.nodes.insert(node.config.node.get(), node);
-        self._dirs.push(dir);
     }
 
     pub(crate) fn others(&self, than: u64) -> Vec<u64> {
@@ -205,45 +190,27 @@ impl Group {
 
     /// Stops the node's server. The node can still connect to the others.
     pub(crate) async fn deafen(&mut self, id: u64) {
-        let node = self.nodes.get_mut(&id).unwrap();
-        node.stop.cancel();
-        node.server.join_next().await.unwrap().unwrap();
+        self.nodes.get_mut(&id).unwrap().server.shutdown().await;
     }
 
-    pub(crate) async fn hear_again(&mut self, id: u64) {
+    pub(crate) fn hear_again(&mut self, id: u64) {
         let node = self.nodes.get_mut(&id).unwrap();
-        let listener = TcpListener::bind(&node.config.member.peer_address).await.unwrap();
-        node.stop = CancellationToken::new();
-        let serving = Server::builder()
-            .add_service(node.store.peer_service())
-            .serve_with_incoming_shutdown(
-                TcpListenerStream::new(listener),
-                node.stop.clone().cancelled_owned(),
-            );
-        node.server.spawn(async move { serving.await.unwrap() });
+        node.serve(self.network.listen(&node.config.member.peer_address), &[]);
     }
 
     pub(crate) async fn restart(&mut self, config: RaftConfig) {
-        let mut listener = None;
-        wait_until("the port is free", async || {
-            listener = TcpListener::bind(&config.member.peer_address).await.ok();
-            listener.is_some()
-        })
-        .await;
-        let id = config.node.get();
-        self.nodes
-            .insert(id, Node::start(config, listener.unwrap()).await);
+        let listener = self.network.listen(&config.member.peer_address);
+        self.start((config, listener)).await;
     }
 
     pub(crate) async fn stop(self) {
         for (_, node) in self.nodes {
-            node.stop.cancel();
             node.kill().await;
         }
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn three_nodes_elect_replicate_and_go_on_without_their_leader() {
     let mut group = Group::of_three(|_| {}).await;
     let first = group.leader().await;
@@ -256,15 +223,7 @@ async fn three_nodes_elect_replicate_and_go_on_without_their_leader() {
     let second = group.leader().await;
     assert_ne!(second, first);
     group.put("c9", "2").await;
-    // The other survivor can start a second election just after the first, so only `NotLeader` is retried.
-    let mut count = None;
-    wait_until("a read from the leader", async || {
-        let leader = group.store(group.leader().await);
-        count = Some(leader.read(|state| state.list().len()).await);
-        !matches!(count, Some(Err(StoreError::NotLeader { .. })))
-    })
-    .await;
-    assert_eq!(count, Some(Ok(10)));
+    assert_eq!(group.store(second).read(|state| state.list().len()).await, Ok(10));
 
     // The killed node restarts with its disk, becomes a follower and catches up.
     group.restart(dead).await;
@@ -272,7 +231,7 @@ async fn three_nodes_elect_replicate_and_go_on_without_their_leader() {
     group.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_follower_names_the_leader_and_reads_only_what_it_has() {
     let group = Group::of_three(|_| {}).await;
     let leader = group.leader().await;
@@ -299,7 +258,7 @@ async fn a_follower_names_the_leader_and_reads_only_what_it_has() {
     group.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn without_a_majority_nothing_is_acknowledged_and_nothing_hangs() {
     let mut group = Group::of_three(|config| config.timing.quorum = Duration::from_secs(1)).await;
     let leader = group.leader().await;
@@ -341,7 +300,7 @@ async fn without_a_majority_nothing_is_acknowledged_and_nothing_hangs() {
     group.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_missed_what_was_purged_gets_a_snapshot() {
     let mut group = Group::of_three(|config| {
         config.log.snapshot_every = 20;

@@ -46,17 +46,17 @@ async fn hands_over(nodes: u64) {
     group.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_leader_of_three_hands_over_without_anybody_waiting_for_a_timeout() {
     hands_over(3).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_leader_of_five_hands_over_without_anybody_waiting_for_a_timeout() {
     hands_over(5).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_leader_hands_over_though_one_follower_is_dead() {
     let mut group = Group::with_size(3, without_timeouts).await;
     let first = group.leader().await;
@@ -71,7 +71,7 @@ async fn a_leader_hands_over_though_one_follower_is_dead() {
     group.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn proposals_that_were_made_before_a_hand_over_are_decided_and_later_ones_refused_undone() {
     let group = Group::with_size(3, without_timeouts).await;
     let first = group.leader().await;
@@ -109,7 +109,7 @@ async fn proposals_that_were_made_before_a_hand_over_are_decided_and_later_ones_
     group.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_has_nobody_to_hand_over_to_goes_on_until_its_shutdown() {
     let group = Group::of_one().await;
     group.store(1).hand_over().await;

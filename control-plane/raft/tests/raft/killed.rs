@@ -38,7 +38,7 @@ fn acknowledged(child: &mut Child, count: usize) -> Vec<String> {
     lines.map_while(Result::ok).take(count).collect()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn nothing_acknowledged_is_lost_by_a_sigkill() {
     const ROUNDS: u64 = 5;
     let dir = TempDir::new().unwrap();
@@ -61,7 +61,7 @@ async fn nothing_acknowledged_is_lost_by_a_sigkill() {
     assert!(all.len() > 500);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_full_disk_stops_the_node_with_a_reason_and_loses_nothing_acknowledged() {
     let dir = TempDir::new().unwrap();
     // A file size limit (in 512-byte blocks) simulates a full disk: writes fail in the same way.

@@ -1,4 +1,7 @@
-//! Integration tests of the store as the server uses it, with real files and sockets.
+//! Integration tests of the store as the server uses it, with real files, an in-memory network and a paused clock.
+//!
+//! The clock advances only when every task waits and no `spawn_blocking` call runs. Computation and disk access
+//! therefore take no time, and a busy machine cannot cause a timeout.
 
 #![cfg(test)]
 
@@ -9,6 +12,7 @@ mod handover;
 mod killed;
 mod long;
 mod members;
+mod network;
 mod restoring;
 mod single;
 mod slow_link;

@@ -1,23 +1,17 @@
 //! Tests of adding and removing nodes.
 
 use tempfile::TempDir;
-use tokio::net::TcpListener;
-use towpath_raft::{ClusterStore as _, Member, RaftConfig, RaftStore, StoreError};
+use towpath_raft::{ClusterStore as _, Member, RaftStore, StoreError};
 use towpath_types::NodeId;
 
-use crate::group::{Group, Node};
+use crate::group::Group;
 use crate::support::{config, must_put, open, wait_until};
 
 /// Starts a node that is not in a group yet.
 async fn newcomer(group: &mut Group, id: u64) -> Member {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let member = Member {
-        peer_address: listener.local_addr().unwrap().to_string(),
-        api_address: format!("api-of-node-{id}"),
-    };
-    let dir = TempDir::new().unwrap();
-    let config = RaftConfig::new(NodeId(id), member.clone(), dir.path());
-    group.add(Node::start(config, listener).await, dir);
+    let (config, listener) = group.prepare(id);
+    let member = config.member.clone();
+    group.start((config, listener)).await;
     member
 }
 
@@ -26,7 +20,7 @@ fn voters(store: &RaftStore) -> Vec<u64> {
     members.map(|member| member.node.get()).collect()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_dead_node_is_replaced_and_its_substitute_counts_for_the_majority() {
     let mut group = Group::of_three(|_| {}).await;
     let leader = group.leader().await;
@@ -53,17 +47,13 @@ async fn a_dead_node_is_replaced_and_its_substitute_counts_for_the_majority() {
     group.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_does_not_respond_gets_no_vote() {
-    let group = Group::of_three(|_| {}).await;
+    let mut group = Group::of_three(|_| {}).await;
+    let (config, _never_served) = group.prepare(4);
     let store = group.store(group.leader().await);
-    let never_served = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let member = Member {
-        peer_address: never_served.local_addr().unwrap().to_string(),
-        api_address: "api-of-node-4".to_owned(),
-    };
     tokio::select! {
-        added = store.add_member(NodeId(4), member) => panic!("the call ended with {added:?}"),
+        added = store.add_member(NodeId(4), config.member) => panic!("the call ended with {added:?}"),
         () = wait_until("node 4 is silent", async || silent(store) == [4]) => {}
     }
     assert_eq!(voters(store), [1, 2, 3]);
@@ -77,7 +67,7 @@ fn silent(store: &RaftStore) -> Vec<u64> {
     members.map(|member| member.node.get()).collect()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_does_not_answer_is_silent_until_it_is_back() {
     let mut group = Group::of_three(|_| {}).await;
     let leader = group.leader().await;
@@ -87,7 +77,7 @@ async fn a_node_that_does_not_answer_is_silent_until_it_is_back() {
         silent(group.store(leader)) == [away]
     })
     .await;
-    group.hear_again(away).await;
+    group.hear_again(away);
     wait_until("the node is back", async || {
         silent(group.store(leader)).is_empty()
     })
@@ -95,7 +85,7 @@ async fn a_node_that_does_not_answer_is_silent_until_it_is_back() {
     group.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_group_of_one_grows_to_three_and_goes_on_without_its_first_node() {
     let mut group = Group::of_one().await;
     must_put(group.store(1), "orders", "1").await;
@@ -109,7 +99,7 @@ async fn a_group_of_one_grows_to_three_and_goes_on_without_its_first_node() {
     group.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn what_cannot_become_of_the_members_is_refused_with_the_reason() {
     let dir = TempDir::new().unwrap();
     let store = open(dir.path()).await;
@@ -131,7 +121,7 @@ async fn what_cannot_become_of_the_members_is_refused_with_the_reason() {
     store.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn five_nodes_go_on_without_two_and_become_three() {
     let mut group = Group::with_size(5, |_| {}).await;
     let leader = group.leader().await;
@@ -158,7 +148,7 @@ async fn five_nodes_go_on_without_two_and_become_three() {
     group.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn nobody_is_taken_out_whom_the_majority_needs() {
     let mut group = Group::of_three(|_| {}).await;
     let leader = group.leader().await;
@@ -190,7 +180,7 @@ async fn nobody_is_taken_out_whom_the_majority_needs() {
     group.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_live_follower_is_taken_out_and_does_not_come_back() {
     let mut group = Group::of_three(|_| {}).await;
     let leader = group.leader().await;
@@ -205,7 +195,7 @@ async fn a_live_follower_is_taken_out_and_does_not_come_back() {
     group.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_leader_that_takes_itself_out_is_followed_by_another_one() {
     let mut group = Group::of_three(|_| {}).await;
     let leader = group.leader().await;

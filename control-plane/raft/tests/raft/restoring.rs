@@ -9,7 +9,7 @@ use towpath_state::ClusterState;
 use towpath_types::NodeId;
 
 use crate::group::Group;
-use crate::support::{config, must_put, open, put, value, wait_until};
+use crate::support::{config, must_put, open, put, value, wait_for_unlock, wait_until};
 
 /// A wait long enough for several elections and heartbeats.
 const SETTLED: Duration = Duration::from_secs(5);
@@ -22,7 +22,7 @@ fn saved() -> ClusterState {
     state
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_node_begins_with_the_state_and_goes_on_from_there() {
     let dir = TempDir::new().unwrap();
     let config = config(dir.path());
@@ -38,13 +38,14 @@ async fn a_node_begins_with_the_state_and_goes_on_from_there() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_state_is_restored_into_an_empty_directory_only() {
     let dir = TempDir::new().unwrap();
     let store = open(dir.path()).await;
     must_put(&store, "orders", "1").await;
     store.shutdown().await;
     drop(store);
+    wait_for_unlock(dir.path());
     let config = config(dir.path());
     let members = BTreeMap::from([(NodeId(1), config.member.clone())]);
     let refused = RaftStore::restore(&config, &members, saved()).await.unwrap_err();
@@ -60,7 +61,7 @@ async fn a_state_is_restored_into_an_empty_directory_only() {
     store.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_is_none_of_the_members_is_refused() {
     let dir = TempDir::new().unwrap();
     let config = config(dir.path());
@@ -69,7 +70,7 @@ async fn a_node_that_is_none_of_the_members_is_refused() {
     assert!(matches!(refused, OpenError::NotAMember { .. }), "{refused}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_backup_is_for_the_first_of_the_members_only() {
     let dir = TempDir::new().unwrap();
     let mut config = config(dir.path());
@@ -88,14 +89,10 @@ async fn a_backup_is_for_the_first_of_the_members_only() {
     RaftStore::restore(&config, &alone, saved()).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn the_first_of_three_has_the_backup_and_the_others_get_it_from_there() {
     let mut group = Group::of_none();
-    let [first, second, third] = [
-        group.prepare(1).await,
-        group.prepare(2).await,
-        group.prepare(3).await,
-    ];
+    let [first, second, third] = [group.prepare(1), group.prepare(2), group.prepare(3)];
     let members = [&first, &second, &third].map(|(config, _)| (config.node, config.member.clone()));
     RaftStore::restore(&first.0, &members.into(), saved())
         .await
@@ -113,14 +110,10 @@ async fn the_first_of_three_has_the_backup_and_the_others_get_it_from_there() {
 }
 
 /// Simulates members that were started with different member lists.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn two_nodes_that_begin_a_group_each_are_not_taken_for_one() {
     let mut group = Group::of_none();
-    let [first, second, third] = [
-        group.prepare(1).await,
-        group.prepare(2).await,
-        group.prepare(3).await,
-    ];
+    let [first, second, third] = [group.prepare(1), group.prepare(2), group.prepare(3)];
     let all = [&first, &second, &third].map(|(config, _)| (config.node, config.member.clone()));
     let without_first = BTreeMap::from([all[1].clone(), all[2].clone()]);
     RaftStore::restore(&second.0, &without_first, saved())
@@ -148,7 +141,7 @@ async fn two_nodes_that_begin_a_group_each_are_not_taken_for_one() {
     group.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn the_state_is_recovered_from_the_snapshot_and_the_log_after_it() {
     let dir = TempDir::new().unwrap();
     let config = config(dir.path());
@@ -164,6 +157,7 @@ async fn the_state_is_recovered_from_the_snapshot_and_the_log_after_it() {
     assert!(matches!(in_use, OpenError::Disk(_)), "{in_use}");
     store.shutdown().await;
     drop(store);
+    wait_for_unlock(dir.path());
 
     assert!(recover_state(dir.path()).await.unwrap() == expected);
     let store = open(dir.path()).await;
@@ -174,7 +168,7 @@ async fn the_state_is_recovered_from_the_snapshot_and_the_log_after_it() {
     store.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_directory_without_a_state_is_not_recovered_as_an_empty_cluster() {
     let dir = TempDir::new().unwrap();
     let mistyped = dir.path().join("mistyped");
@@ -185,6 +179,7 @@ async fn a_directory_without_a_state_is_not_recovered_as_an_empty_cluster() {
     let never_joined = RaftStore::open(config(dir.path())).await.unwrap();
     never_joined.shutdown().await;
     drop(never_joined);
+    wait_for_unlock(dir.path());
     let refused = recover_state(dir.path()).await.unwrap_err();
     assert!(matches!(refused, OpenError::NoState { .. }), "{refused}");
 }

@@ -8,9 +8,9 @@ use towpath_raft::{ClusterStore, MemoryStore, Reads as _, Role, StoreError};
 use towpath_state::{Applied, ApplyError, Detail};
 use towpath_types::{ConnectorName, NodeId, Revision};
 
-use crate::support::{config, must_put, open, put, value, wait_until};
+use crate::support::{config, must_put, open, open_with, put, value, wait_until};
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_proposal_is_applied_and_its_outcome_answered() {
     let dir = TempDir::new().unwrap();
     let stores: [Arc<dyn ClusterStore>; 2] =
@@ -45,7 +45,7 @@ async fn a_proposal_is_applied_and_its_outcome_answered() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_restarted_node_knows_what_it_knew_and_leads_again() {
     let dir = TempDir::new().unwrap();
     let store = open(dir.path()).await;
@@ -61,15 +61,13 @@ async fn a_restarted_node_knows_what_it_knew_and_leads_again() {
     store.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn the_log_is_purged_after_a_snapshot_and_both_together_are_the_state() {
     let dir = TempDir::new().unwrap();
     let mut config = config(dir.path());
     config.log.snapshot_every = 50;
     config.log.keep = 5;
-    let store = towpath_raft::RaftStore::open_single(config.clone())
-        .await
-        .unwrap();
+    let store = open_with(config.clone()).await;
     let metrics = store.metrics();
     let mut number = 0;
     wait_until("a second snapshot and a purge", async || {
@@ -89,7 +87,7 @@ async fn the_log_is_purged_after_a_snapshot_and_both_together_are_the_state() {
     );
     store.shutdown().await;
     drop(store);
-    let store = towpath_raft::RaftStore::open_single(config).await.unwrap();
+    let store = open_with(config).await;
     assert!(store.read(|state| *state == before).await.unwrap());
     let metrics = store.metrics().borrow().clone();
     assert!(
@@ -99,7 +97,7 @@ async fn the_log_is_purged_after_a_snapshot_and_both_together_are_the_state() {
     store.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn proposals_that_wait_together_share_entries_of_the_log() {
     const PROPOSALS: u64 = 500;
     let dir = TempDir::new().unwrap();
@@ -122,7 +120,7 @@ async fn proposals_that_wait_together_share_entries_of_the_log() {
     store.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn two_hundred_connectors_are_created_one_after_the_other() {
     let dir = TempDir::new().unwrap();
     let store = open(dir.path()).await;
@@ -137,15 +135,13 @@ async fn two_hundred_connectors_are_created_one_after_the_other() {
     store.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn large_commands_survive_and_leave_no_files_beside_the_log() {
     let dir = TempDir::new().unwrap();
     let mut config = config(dir.path());
     config.log.snapshot_every = 8;
     config.log.keep = 2;
-    let store = towpath_raft::RaftStore::open_single(config.clone())
-        .await
-        .unwrap();
+    let store = open_with(config.clone()).await;
     let megabyte = "ü".repeat(512 * 1024);
     for number in 0..12 {
         must_put(
@@ -162,13 +158,13 @@ async fn large_commands_survive_and_leave_no_files_beside_the_log() {
     // sled syncs its log, but not the separate blob files in which it stores large pages.
     let blobs = std::fs::read_dir(dir.path().join("blobs")).unwrap().count();
     assert_eq!(blobs, 0);
-    let store = towpath_raft::RaftStore::open_single(config).await.unwrap();
+    let store = open_with(config).await;
     store.ensure_linearizable().await.unwrap();
     assert_eq!(value(&store, "c2"), Some(format!("11{megabyte}")));
     store.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_data_directory_belongs_to_one_node_at_a_time() {
     let dir = TempDir::new().unwrap();
     let store = open(dir.path()).await;

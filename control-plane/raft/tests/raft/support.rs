@@ -1,13 +1,14 @@
 //! Test helpers for building commands and waiting for a condition.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use tokio::time::Instant;
 use towpath_raft::{ClusterStore, Member, RaftConfig, RaftStore, Reads as _};
 use towpath_state::{Command, Expect};
 use towpath_types::{ConnectorConfig, ConnectorKind, ConnectorName, NodeId, TargetState};
 
-/// How long to wait for a condition. Generous, because test machines are sometimes slow.
+/// How long to wait for a condition.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
 
 const POLL: Duration = Duration::from_millis(10);
@@ -28,7 +29,22 @@ pub(crate) fn config(dir: &Path) -> RaftConfig {
 }
 
 pub(crate) async fn open(dir: &Path) -> RaftStore {
-    RaftStore::open_single(config(dir)).await.unwrap()
+    open_with(config(dir)).await
+}
+
+pub(crate) async fn open_with(config: RaftConfig) -> RaftStore {
+    wait_for_unlock(&config.dir);
+    RaftStore::open_single(config).await.unwrap()
+}
+
+/// Blocks until sled's threads have released a closed database. The store waits for that too, but on a paused clock
+/// its timeout expires at once.
+pub(crate) fn wait_for_unlock(dir: &Path) {
+    if let Ok(file) = std::fs::File::open(dir.join("db")) {
+        let (sender, unlocked) = std::sync::mpsc::channel();
+        std::thread::spawn(move || sender.send(file.lock().and_then(|()| file.unlock())));
+        unlocked.recv_timeout(DEADLINE).unwrap().unwrap();
+    }
 }
 
 pub(crate) fn put(name: &str, value: &str) -> Command {

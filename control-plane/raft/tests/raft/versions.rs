@@ -31,7 +31,7 @@ fn unpacked() -> TempDir {
     dir
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_data_directory_of_version_1_is_read_and_written_on() {
     let dir = unpacked();
     let store = open(dir.path()).await;
@@ -49,11 +49,10 @@ async fn a_data_directory_of_version_1_is_read_and_written_on() {
     store.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn messages_of_a_newer_format_are_refused_with_what_to_do() {
     let group = Group::of_one().await;
-    let address = format!("http://{}", group.peer_address(1));
-    let mut newer = RaftPeersClient::connect(address).await.unwrap();
+    let mut newer = RaftPeersClient::new(group.connect(1).await);
     let message = PeerRequest {
         format_version: 2,
         target: 1,
@@ -91,7 +90,7 @@ async fn events_after(store: &RaftStore, value: &str) -> u64 {
     store.read_local(ClusterState::last_event)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn events_are_kept_by_all_nodes_or_by_none() {
     let group = Group::of_three(|_| {}).await;
     let leader = group.store(group.leader().await);
@@ -116,7 +115,7 @@ async fn events_are_kept_by_all_nodes_or_by_none() {
     group.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_leader_can_be_stopped_though_the_others_do_not_know_what_a_hand_over_is() {
     let older = |id: u64| -> &'static [&'static str] { if id == 1 { &[] } else { &["/HandOver"] } };
     let mut group = Group::of_mixed(3, |_: &mut RaftConfig| {}, older).await;

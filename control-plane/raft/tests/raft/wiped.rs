@@ -37,7 +37,7 @@ fn assert_told(text: &str, node: u64) {
     assert!(text.contains(&format!("`kcctl cluster remove {node}`")), "{text}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn what_a_wiped_node_had_acknowledged_is_not_lost_with_the_other_that_has_it() {
     let mut group = Group::of_three(|_| {}).await;
     let first = group.leader().await;
@@ -74,14 +74,10 @@ async fn what_a_wiped_node_had_acknowledged_is_not_lost_with_the_other_that_has_
 }
 
 /// No surviving node has ever seen the wiped node's old disk ID.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_node_without_a_log_elects_nobody_who_may_lack_what_it_has_lost() {
     let mut group = Group::of_none();
-    let nodes = [
-        group.prepare(1).await,
-        group.prepare(2).await,
-        group.prepare(3).await,
-    ];
+    let nodes = [group.prepare(1), group.prepare(2), group.prepare(3)];
     let members = nodes
         .each_ref()
         .map(|(config, _)| (config.node, config.member.clone()));
@@ -109,7 +105,7 @@ async fn a_node_without_a_log_elects_nobody_who_may_lack_what_it_has_lost() {
     group.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_number_that_was_taken_out_can_be_given_to_an_empty_node() {
     let mut group = Group::of_three(|_| {}).await;
     let leader = group.leader().await;
@@ -134,7 +130,7 @@ async fn a_number_that_was_taken_out_can_be_given_to_an_empty_node() {
     group.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_leader_does_not_fill_a_wiped_node_and_goes_on() {
     let mut group = Group::of_three(|_| {}).await;
     let leader = group.leader().await;
@@ -154,7 +150,7 @@ async fn a_leader_does_not_fill_a_wiped_node_and_goes_on() {
     group.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_wiped_node_finds_out_at_its_start_and_says_what_to_do() {
     let mut group = Group::of_three(|_| {}).await;
     let leader = group.leader().await;
@@ -173,7 +169,7 @@ async fn a_wiped_node_finds_out_at_its_start_and_says_what_to_do() {
     group.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_wiped_node_that_asks_to_join_under_its_old_number_is_refused_and_under_a_new_one_taken_in() {
     let mut group = Group::of_three(|_| {}).await;
     let leader = group.leader().await;
@@ -205,14 +201,10 @@ async fn a_wiped_node_that_asks_to_join_under_its_old_number_is_refused_and_unde
     group.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_starts_for_the_first_time_when_the_group_is_old_is_taken_in() {
     let mut group = Group::of_none();
-    let nodes = [
-        group.prepare(1).await,
-        group.prepare(2).await,
-        group.prepare(3).await,
-    ];
+    let nodes = [group.prepare(1), group.prepare(2), group.prepare(3)];
     let members = nodes
         .each_ref()
         .map(|(config, _)| (config.node, config.member.clone()));

@@ -25,19 +25,21 @@ use crate::worker::{ScriptedWorker, WorkerOptions};
 
 /// A lease long enough that no worker expires during a test.
 const LONG_LEASE: Duration = Duration::from_secs(600);
+/// Long enough that a busy machine causes no election. `towpath-raft` tests elections, on a paused clock.
+const LONG_ELECTION_TIMEOUT: Duration = Duration::from_secs(20);
 /// The index of the node that forms the group, and so leads it.
 const LEADER: usize = 0;
 
 struct Node {
     rest: SocketAddr,
     grpc: SocketAddr,
+    task: JoinSet<Result<(), RunError>>,
+    shutdown: CancellationToken,
 }
 
 struct Trio {
     nodes: Vec<Node>,
     members: BTreeMap<NodeId, Member>,
-    running: JoinSet<Result<(), RunError>>,
-    shutdown: CancellationToken,
     _folder: TempDir,
 }
 
@@ -56,9 +58,9 @@ impl Trio {
         };
         let mut members: BTreeMap<NodeId, Member> = (1..).map(NodeId).zip(ports.iter().map(member)).collect();
         members.insert(NodeId(1), leader(member(&ports[LEADER])));
-        let shutdown = CancellationToken::new();
-        let (mut nodes, mut running) = (Vec::new(), JoinSet::new());
-        for (number, [peer, grpc]) in (1..).zip(ports) {
+        let mut nodes = Vec::new();
+        // The leader starts last, so that its first election succeeds.
+        for (number, [peer, grpc]) in [1, 2, 3].into_iter().zip(ports).rev() {
             let config = Config {
                 rest_address: "127.0.0.1:0".to_owned(),
                 grpc_address: format!("127.0.0.1:{grpc}"),
@@ -70,30 +72,35 @@ impl Trio {
                     group: Group::Members(members.clone()),
                 },
                 lease: LONG_LEASE,
+                election_timeout: LONG_ELECTION_TIMEOUT,
                 ..Config::in_memory()
             };
-            let node = ControlPlane::start(config, shutdown.clone()).await.unwrap();
+            let shutdown = CancellationToken::new();
+            let running = ControlPlane::start(config, shutdown.clone()).await.unwrap();
+            let mut task = JoinSet::new();
+            let (rest, grpc) = (running.rest_address, running.grpc_address);
+            task.spawn(running.join());
             nodes.push(Node {
-                rest: node.rest_address,
-                grpc: node.grpc_address,
+                rest,
+                grpc,
+                task,
+                shutdown,
             });
-            running.spawn(node.join());
         }
+        nodes.reverse();
         let trio = Self {
             nodes,
             members,
-            running,
-            shutdown,
             _folder: folder,
         };
-        wait_until("the leader to lead", DEADLINE, || trio.is_led())
+        wait_until("the leader to lead", DEADLINE, || trio.is_led(LEADER))
             .await
             .unwrap();
         trio
     }
 
-    async fn is_led(&self) -> bool {
-        let channel = Endpoint::from_shared(format!("http://{}", self.nodes[LEADER].grpc)).unwrap();
+    async fn is_led(&self, node: usize) -> bool {
+        let channel = Endpoint::from_shared(format!("http://{}", self.nodes[node].grpc)).unwrap();
         let mut members = MembersClient::new(channel.connect().await.unwrap());
         let Ok(listed) = members.list(v1::ListMembersRequest {}).await else {
             return false;
@@ -140,10 +147,11 @@ impl Trio {
         listed.workers.into_iter().map(state).collect()
     }
 
-    async fn stop(mut self) {
-        self.shutdown.cancel();
-        while let Some(ended) = self.running.join_next().await {
-            ended.unwrap().unwrap();
+    /// Stops the leader last, so that it does not wait for a successor that is stopping too.
+    async fn stop(self) {
+        for mut node in self.nodes.into_iter().rev() {
+            node.shutdown.cancel();
+            node.task.join_next().await.unwrap().unwrap().unwrap();
         }
     }
 }
@@ -153,6 +161,12 @@ impl Trio {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_has_lost_its_data_directory_does_not_start_under_its_number() {
     let trio = Trio::start().await;
+    // The group knows a node's disk only after that node has responded to the leader.
+    for node in 1..3 {
+        wait_until("the node to follow", DEADLINE, || trio.is_led(node))
+            .await
+            .unwrap();
+    }
     for number in 2..=3 {
         let empty = tempfile::tempdir().unwrap();
         let config = Config {
@@ -166,6 +180,7 @@ async fn a_node_that_has_lost_its_data_directory_does_not_start_under_its_number
                 group: Group::Members(trio.members.clone()),
             },
             lease: LONG_LEASE,
+            election_timeout: LONG_ELECTION_TIMEOUT,
             ..Config::in_memory()
         };
         let refused = ControlPlane::start(config, CancellationToken::new()).await;

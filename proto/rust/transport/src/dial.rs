@@ -8,6 +8,7 @@ use std::task::{Context, Poll};
 use http::Uri;
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
+use tokio::io::DuplexStream;
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 use tokio_rustls::TlsConnector;
@@ -28,8 +29,20 @@ pub fn is_not_grpc(status: &tonic::Status) -> bool {
 #[derive(Debug, Clone, Default)]
 pub struct Dialer(Option<Connector>);
 
+/// A replacement for TCP within one process, for tests on a paused clock.
+pub trait MemoryNetwork: std::fmt::Debug + Send + Sync {
+    /// Opens a connection to `host:port`.
+    fn connect(&self, address: &str) -> io::Result<DuplexStream>;
+}
+
 #[derive(Debug, Clone)]
-struct Connector {
+enum Connector {
+    Tls(TlsClient),
+    Memory(Arc<dyn MemoryNetwork>),
+}
+
+#[derive(Debug, Clone)]
+struct TlsClient {
     tls: Tls,
     accepts: Accepts,
 }
@@ -44,30 +57,30 @@ enum Accepts {
 impl Dialer {
     /// A dialer for clients, which may connect through a gateway. Accepts any trusted certificate for the host.
     pub fn to_server(tls: Tls) -> Self {
-        Self(Some(Connector {
-            tls,
-            accepts: Accepts::AnyServer,
-        }))
+        Self::with_tls(tls, Accepts::AnyServer)
     }
 
     /// A dialer for workers and nodes. The server must also present a node certificate.
     pub fn to_node(tls: Tls) -> Self {
-        Self(Some(Connector {
-            tls,
-            accepts: Accepts::Node,
-        }))
+        Self::with_tls(tls, Accepts::Node)
     }
 
     /// A dialer for migrating a cluster to TLS. Falls back to plain text if a node has no TLS yet.
     pub fn to_node_or_plain_text(tls: Tls) -> Self {
-        Self(Some(Connector {
-            tls,
-            accepts: Accepts::NodeOrPlainText,
-        }))
+        Self::with_tls(tls, Accepts::NodeOrPlainText)
+    }
+
+    fn with_tls(tls: Tls, accepts: Accepts) -> Self {
+        Self(Some(Connector::Tls(TlsClient { tls, accepts })))
+    }
+
+    /// A dialer that connects through `network`, without TLS.
+    pub fn in_memory(network: Arc<dyn MemoryNetwork>) -> Self {
+        Self(Some(Connector::Memory(network)))
     }
 
     pub fn has_tls(&self) -> bool {
-        self.0.is_some()
+        matches!(self.0, Some(Connector::Tls(_)))
     }
 
     /// Creates an endpoint for `host:port` or a URL. Set its timeouts, then pass it to [`Self::connect`] or
@@ -99,6 +112,18 @@ impl Dialer {
 }
 
 impl Connector {
+    async fn open(self, uri: Uri) -> io::Result<Stream> {
+        match self {
+            Self::Tls(client) => client.open(uri).await,
+            Self::Memory(network) => {
+                let address = uri.authority().ok_or(io::ErrorKind::InvalidInput)?;
+                Ok(Stream::new(network.connect(address.as_str())?, None))
+            }
+        }
+    }
+}
+
+impl TlsClient {
     async fn open(self, uri: Uri) -> io::Result<Stream> {
         let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
         let port = uri.port_u16().unwrap_or(HTTPS_PORT);

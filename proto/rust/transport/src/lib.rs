@@ -14,7 +14,7 @@ mod tls;
 mod upload;
 
 pub use authority::{Authority, AuthorityError, CertificateRequest, PrivateKey};
-pub use dial::{Dialer, is_not_grpc};
+pub use dial::{Dialer, MemoryNetwork, is_not_grpc};
 pub use join_token::{JoinToken, JoinTokenError};
 pub use passwords::{BasicLogin, PasswordFile};
 pub use reload::{Reloading, SettingError};

@@ -1,0 +1,76 @@
+//! An in-memory network for gRPC. A paused clock would skip ahead while a message is in a real socket.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use futures::future::join;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, ReadHalf, WriteHalf, duplex, split};
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tokio_stream::wrappers::ReceiverStream;
+use towpath_transport::MemoryNetwork;
+
+const BACKLOG: usize = 128;
+const BUFFER_BYTES: usize = 1024 * 1024;
+const PACKET_BYTES: usize = 16 * 1024;
+
+/// Limits a connection to 16 MB/s. It also lets all disk work finish before the next packet arrives, and keeps the
+/// clock moving while nodes exchange messages without a pause.
+const DELAY_PER_PACKET: Duration = Duration::from_millis(1);
+
+/// The incoming connections of one address. Dropping it also breaks those that it has accepted.
+pub(crate) type Listener = ReceiverStream<io::Result<DuplexStream>>;
+
+#[derive(Debug, Default)]
+pub(crate) struct Network {
+    delay_per_byte: Duration,
+    listeners: Mutex<BTreeMap<String, mpsc::Sender<io::Result<DuplexStream>>>>,
+    connections: Mutex<JoinSet<()>>,
+}
+
+impl Network {
+    pub(crate) fn with_delay_per_byte(delay_per_byte: Duration) -> Self {
+        Self {
+            delay_per_byte,
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn listen(&self, address: &str) -> Listener {
+        let (sender, receiver) = mpsc::channel(BACKLOG);
+        self.listeners.lock().unwrap().insert(address.to_owned(), sender);
+        Listener::new(receiver)
+    }
+}
+
+impl MemoryNetwork for Network {
+    fn connect(&self, address: &str) -> io::Result<DuplexStream> {
+        let listener = self.listeners.lock().unwrap()[address].clone();
+        let ((client, client_link), (server, server_link)) = (duplex(BUFFER_BYTES), duplex(BUFFER_BYTES));
+        if listener.try_send(Ok(server)).is_err() {
+            return Err(io::ErrorKind::ConnectionRefused.into());
+        }
+        let ((from_client, to_client), (from_server, to_server)) = (split(client_link), split(server_link));
+        let requests = relay(from_client, to_server, self.delay_per_byte);
+        let responses = relay(from_server, to_client, self.delay_per_byte);
+        self.connections.lock().unwrap().spawn(async move {
+            tokio::select! { biased; () = listener.closed() => {}, _ = join(requests, responses) => {} }
+        });
+        Ok(client)
+    }
+}
+
+async fn relay(
+    mut from: ReadHalf<DuplexStream>,
+    mut to: WriteHalf<DuplexStream>,
+    delay_per_byte: Duration,
+) -> io::Result<()> {
+    let mut packet = vec![0; PACKET_BYTES];
+    while let count @ 1.. = from.read(&mut packet).await? {
+        tokio::time::sleep(DELAY_PER_PACKET + delay_per_byte * u32::try_from(count).unwrap()).await;
+        to.write_all(&packet[..count]).await?;
+    }
+    to.shutdown().await
+}
