@@ -8,7 +8,7 @@ readonly apicurio_version=3.3.3
 apicurio_home="$TOWPATH_CACHE/apicurio-$apicurio_version"
 
 fetch() {
-    need_command mvn maven
+    need_maven
     need_command curl curl ca-certificates
     need_jdk 21 >/dev/null
     build_once "$apicurio_home" apicurio_archive

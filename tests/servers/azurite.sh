@@ -8,7 +8,7 @@ readonly azurite_version=3.35.0
 azurite_home="$TOWPATH_CACHE/azurite-$azurite_version"
 
 fetch() {
-    need_command npm npm
+    need_node
     need_command curl curl ca-certificates
     build_once "$azurite_home" azurite_program
 }

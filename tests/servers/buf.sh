@@ -7,7 +7,7 @@ readonly buf_version=1.75.0
 buf_home="$TOWPATH_CACHE/buf-$buf_version"
 
 fetch() {
-    need_command npm npm
+    need_node
     build_once "$buf_home" buf_program
 }
 
@@ -15,10 +15,7 @@ buf_program() { # FOLDER
     npm install --prefix "$1" --ignore-scripts --no-audit --no-fund "@bufbuild/buf@$buf_version"
 }
 
-launch() { die "is no server: use \`tests/services buf-tool\`"; }
-
 tool() { # BUF_ARG...
-    mkdir -p "$TOWPATH_CACHE" "$TOWPATH_SERVICES_DIR"
     fetch
     exec "$buf_home/node_modules/.bin/buf" "$@"
 }

@@ -6,7 +6,7 @@ about="Checkstyle; fetched, not started"
 checkstyle_home=$(cache_folder checkstyle "$files/checkstyle/pom.xml")
 
 fetch() {
-    need_command mvn maven
+    need_maven
     JAVA_HOME=$(need_jdk 17)
     export JAVA_HOME
     build_once "$checkstyle_home" checkstyle_jars
@@ -14,10 +14,7 @@ fetch() {
 
 checkstyle_jars() { maven_jars "$files/checkstyle/pom.xml" "$1"; } # FOLDER
 
-launch() { die "is no server: use \`tests/services checkstyle-tool\`"; }
-
 tool() { # CHECKSTYLE_ARG...
-    mkdir -p "$TOWPATH_CACHE" "$TOWPATH_SERVICES_DIR"
     fetch
     exec "$JAVA_HOME/bin/java" -XX:TieredStopAtLevel=1 -cp "$checkstyle_home/lib/*" com.puppycrawl.tools.checkstyle.Main "$@"
 }

@@ -7,7 +7,7 @@ readonly fake_gcs_version=1.56.1
 fake_gcs_home="$TOWPATH_CACHE/fake-gcs-$fake_gcs_version"
 
 fetch() {
-    need_command go golang-go
+    need_go
     need_command curl curl ca-certificates
     build_once "$fake_gcs_home" fake_gcs_program
 }

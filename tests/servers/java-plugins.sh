@@ -11,7 +11,7 @@ java_connectors=$(cache_folder java-connectors "$files/java-plugins/pom.xml")
 own_plugins=$(cache_folder java-own-plugins "$files"/java-plugins/*.java)
 
 fetch() {
-    need_command mvn maven
+    need_maven
     JAVA_HOME=$(need_jdk 17)
     export JAVA_HOME
     build_once "$java_host" build_java_host
@@ -57,10 +57,7 @@ plugin_path() { # NAME...
 
 link_chosen() { cp -al "${chosen[@]}" "$1"; } # FOLDER
 
-launch() { die "is no server: use \`tests/services fetch java-plugins\`"; }
-
 tool() { # host | plugins [NAME...] | java
-    mkdir -p "$TOWPATH_CACHE" "$TOWPATH_SERVICES_DIR"
     fetch
     case ${1:-} in
         host) echo "$java_host" ;;

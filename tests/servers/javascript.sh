@@ -6,7 +6,7 @@ about="ESLint and tsc; fetched, not started"
 javascript_home=$(cache_folder javascript "$files/javascript/package.json")
 
 fetch() {
-    need_command npm npm
+    need_node
     build_once "$javascript_home" javascript_tools
 }
 
@@ -15,12 +15,9 @@ javascript_tools() { # FOLDER
     npm install --prefix "$1" --ignore-scripts --no-audit --no-fund
 }
 
-launch() { die "is no server: use \`tests/services javascript-tool\`"; }
-
 # Runs ESLint on the files, and tsc on those outside a `tests` folder. Paths are relative to the repository's root.
 # The tools work on a copy, because tsc also checks imported files, and only a comment in a file can exempt it.
 tool() { # FILE...
-    mkdir -p "$TOWPATH_CACHE" "$TOWPATH_SERVICES_DIR"
     fetch
     local copy file status=0
     copy=$(mktemp -d)

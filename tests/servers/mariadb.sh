@@ -5,6 +5,7 @@
 
 about="MariaDB, root or app/secret"
 
+PATH=$PATH:/usr/sbin # for users other than root
 server_id=1
 read -r -a further_options <<<"${TOWPATH_MYSQL_OPTIONS:-}"
 

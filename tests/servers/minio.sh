@@ -4,28 +4,14 @@
 
 about="MinIO"
 
-minio_home="$TOWPATH_CACHE/minio-1"
-
 fetch() {
     need_command curl curl ca-certificates
-    command -v micromamba >/dev/null || need_command go golang-go
-    build_once "$minio_home" minio_program
-}
-
-# Building takes minutes. The two sources have no version in common.
-minio_program() { # FOLDER
-    if command -v micromamba >/dev/null; then
-        micromamba create -y -q -p "$1/conda" -c conda-forge minio-server=2025.01.20.14.49.07 &&
-            ln -s conda/bin/minio "$1/minio"
-    else
-        GOBIN=$1 CGO_ENABLED=0 GOFLAGS="-trimpath -buildvcs=false" \
-            go install -tags kqueue -ldflags '-s -w' github.com/minio/minio@v0.0.0-20260212201848-7aac2a2c5b7c
-    fi
+    conda_tool minio-server 2025.01.20.14.49.07
 }
 
 launch() {
     command=(env MINIO_ROOT_USER=towpath MINIO_ROOT_PASSWORD=towpath-secret MINIO_UPDATE=off MINIO_BROWSER=off MINIO_CI_CD=1
-        "$minio_home/minio" server --address "127.0.0.1:$(port main)" --certs-dir "$data/certs" --quiet "$data/objects")
+        minio server --address "127.0.0.1:$(port main)" --certs-dir "$data/certs" --quiet "$data/objects")
 }
 
 ready() { curl -sf "http://127.0.0.1:$(port main)/minio/health/cluster"; }

@@ -4,7 +4,6 @@
 # TOWPATH_MYSQL_OPTIONS holds further options, separated by spaces, which override the ones here.
 
 about="MySQL, root or app/secret"
-discard_signal=KILL # after TERM it waits ten seconds for readers of its binary log
 
 mysql_home="$TOWPATH_CACHE/mysql-8.4"
 server_id=1

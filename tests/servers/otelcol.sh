@@ -8,7 +8,7 @@ ports=(main http health)
 otelcol_home=$(cache_folder otelcol "$files"/otelcol/*)
 
 fetch() {
-    need_command go golang-go
+    need_go
     need_command curl curl ca-certificates
     build_once "$otelcol_home" otelcol_program
 }

@@ -6,6 +6,7 @@
 
 about="PostgreSQL, app/secret"
 stop_signal=INT # ends open sessions; TERM would wait for them
+discard_signal=QUIT # KILL would leave its shared memory behind
 
 postgres_version=${TOWPATH_POSTGRES_VERSION:-}
 postgres_home="$TOWPATH_CACHE/postgres-$postgres_version"
@@ -24,7 +25,7 @@ postgres_bin() {
 
 fetch() {
     if [[ -n $postgres_version ]]; then
-        build_once "$postgres_home" postgres_packages
+        build_once "$postgres_home" conda_packages "postgresql=$postgres_version"
     elif ! postgres_bin >/dev/null; then
         # Debian would make and start a server of its own; this asks it not to.
         install_packages postgresql-common
@@ -34,13 +35,9 @@ fetch() {
     need_command psql postgresql-client
 }
 
-postgres_packages() { # FOLDER
-    conda_packages "$1" "postgresql=$postgres_version" && micromamba env export -p "$1/env" --explicit >"$1/packages.txt"
-}
-
 # The programs contain their own path, and the user nobody cannot enter root's cache, so they are installed again here.
 prepare_folder() {
-    if [[ -n $postgres_version ]]; then conda_packages "$data" --file "$postgres_home/packages.txt" || return; fi
+    if [[ -n $postgres_version ]]; then conda_packages "$data" "postgresql=$postgres_version" || return; fi
     if is_root; then chown nobody "$data"; fi
 }
 

@@ -10,8 +10,8 @@ protoc_home=$(cache_folder protoc "$files/protoc/pom.xml" "$go_example/go.mod")
 use_go() { export CGO_ENABLED=0 GOFLAGS="-trimpath -buildvcs=false"; }
 
 fetch() {
-    need_command go golang-go
-    need_command mvn maven
+    need_go
+    need_maven
     use_go
     build_once "$protoc_home" protoc_programs
 }
@@ -26,11 +26,8 @@ protoc_programs() { # FOLDER
     GOBIN="$1/bin" go install tool && go build google.golang.org/grpc
 }
 
-launch() { die "is no server: use \`tests/services protoc-tool\`"; }
-
 # Runs a command with protoc and its plugins on the PATH.
 tool() { # COMMAND...
-    mkdir -p "$TOWPATH_CACHE" "$TOWPATH_SERVICES_DIR"
     fetch
     PATH="$protoc_home/bin:$PATH" exec "$@"
 }

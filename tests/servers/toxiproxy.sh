@@ -8,7 +8,7 @@ readonly toxiproxy_version=2.12.0
 toxiproxy_home="$TOWPATH_CACHE/toxiproxy-$toxiproxy_version"
 
 fetch() {
-    need_command go golang-go
+    need_go
     need_command curl curl ca-certificates
     build_once "$toxiproxy_home" toxiproxy_program
 }

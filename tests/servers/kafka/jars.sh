@@ -4,7 +4,7 @@
 kafka_home=$(cache_folder kafka "$files/kafka/pom.xml")
 
 fetch() {
-    need_command mvn maven
+    need_maven
     need_jdk 17 >/dev/null
     build_once "$kafka_home" kafka_jars
 }

@@ -1,6 +1,6 @@
 # shellcheck shell=bash
-# Where servers come from: Debian packages, Maven jars kept in the cache outside the checkout, and JDKs that are
-# already on the machine.
+# Where servers and tools come from: Debian packages, and a cache outside the checkout for Maven jars and for packages
+# from conda-forge and PyPI.
 
 is_root() { [[ $EUID -eq 0 ]]; }
 
@@ -35,7 +35,8 @@ jdk_version() { # JAVA_HOME: its major version, if it is a whole JDK
 # The oldest JDK on this machine that is new enough: it is the one that the servers' authors tested longest.
 find_jdk() { # OLDEST_VERSION
     local home version best="" best_version=9999
-    for home in "${JAVA_HOME:-/nonexistent}" /usr/lib/jvm/* /opt/*jdk* /opt/java/* "$HOME"/.sdkman/candidates/java/*; do
+    for home in "${JAVA_HOME:-/nonexistent}" /usr/lib/jvm/* /opt/*jdk* /opt/java/* "$HOME"/.sdkman/candidates/java/* \
+        "$TOWPATH_CACHE"/openjdk-*[0-9]/env/lib/jvm; do
         version=$(jdk_version "$home") || continue
         if ((version >= $1 && version < best_version)); then
             best=$home best_version=$version
@@ -44,21 +45,26 @@ find_jdk() { # OLDEST_VERSION
     [[ -n $best ]] && echo "$best"
 }
 
-# Prints the home of a JDK of this version or newer; as root, Debian's own is installed when there is none.
+# Prints the home of a JDK of this version or newer.
 need_jdk() { # OLDEST_VERSION
-    local package
     find_jdk "$1" && return
-    if is_root; then
-        say "installing a JDK of version $1 or newer"
-        for package in default-jdk-headless "openjdk-$1-jdk-headless"; do
-            (install_packages "$package") 2>/dev/null || continue
-            find_jdk "$1" && return
-        done
-    fi
-    die "needs a JDK of version $1 or newer: install one under /usr/lib/jvm or set JAVA_HOME (found: $(
-        find_jdk 1 || echo none
-    ))"
+    # Debian's JDK is preferred, because Maven then trusts the machine's certificate authorities.
+    if is_root && (install_packages default-jdk-headless) && find_jdk "$1"; then return; fi
+    conda_tool openjdk 21 && find_jdk "$1"
 }
+
+need_maven() {
+    command -v mvn >/dev/null && return
+    if is_root; then install_packages maven default-jdk-headless; else conda_tool maven 3.9; fi
+    JAVA_HOME=$(need_jdk 17)
+    export JAVA_HOME
+}
+
+is_at_least() { printf '%s\n' "$@" | sort --version-sort --check=quiet; } # OLDEST_VERSION VERSION
+
+# Debian 12's Go and Node.js are too old.
+need_go() { is_at_least go1.26 "$(go env GOVERSION 2>/dev/null)" || conda_tool go-nocgo 1.26; }
+need_node() { { command -v npm >/dev/null && is_at_least v20 "$(node --version)"; } || conda_tool nodejs 22; }
 
 # The cache folder for what is made out of these files; another content is another folder.
 cache_folder() { # NAME FILE...
@@ -68,8 +74,8 @@ cache_folder() { # NAME FILE...
     echo "$TOWPATH_CACHE/$name-${sum:0:12}"
 }
 
-# Runs `BUILD FOLDER` once for this folder, whoever asks at the same time. What a build leaves half done is never seen.
-build_once() { # FOLDER BUILD
+# Runs `BUILD FOLDER ARG...` once for this folder, whoever asks at the same time. What a build leaves half done is never seen.
+build_once() { # FOLDER BUILD ARG...
     [[ -d $1 ]] && return
     (
         flock 8
@@ -79,7 +85,7 @@ build_once() { # FOLDER BUILD
         say "fetching into $1"
         rm -rf "$1.partial"
         mkdir -p "$1.partial"
-        "$2" "$1.partial" >"$1.log" 2>&1 8>&- || die_with_log "could not be fetched or built" "$1.log"
+        "$2" "$1.partial" "${@:3}" >"$1.log" 2>&1 8>&- || die_with_log "could not be fetched or built" "$1.log"
         mv "$1.partial" "$1"
         say "fetched after $(seconds_since "$started")"
     ) 8>>"$1.lock"
@@ -91,8 +97,28 @@ maven_jars() { # POM FOLDER
     mvn -q -B -f "$2/pom.xml" dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory="$2/lib"
 }
 
-# Installs programs from conda-forge into FOLDER/env/bin.
+pip_packages() { # FOLDER PIP_ARG...
+    python3 -m pip --version || install_packages python3-pip
+    python3 -m pip install --quiet --no-compile --target "$@"
+}
+
+# Installs programs from conda-forge into FOLDER/env/bin. Without micromamba, it uses the conda project's library.
 conda_packages() { # FOLDER PACKAGE...
-    command -v micromamba >/dev/null || echo "micromamba is needed to install these packages from conda-forge: ${*:2}"
-    micromamba create -y -p "$1/env" --override-channels -c conda-forge "${@:2}"
+    local rattler=$TOWPATH_CACHE/py-rattler-0.30.0
+    if command -v micromamba >/dev/null; then
+        micromamba create -y -p "$1/env" --override-channels -c conda-forge "${@:2}"
+    else
+        build_once "$rattler" pip_packages "py-rattler==${rattler##*-}" &&
+            PYTHONPATH=$rattler python3 "$files/launcher/conda_install.py" "$1/env" "${@:2}"
+    fi
+}
+
+# Installs a package from conda-forge into the cache, and puts its programs on the PATH.
+conda_tool() { # PACKAGE VERSION
+    build_once "$TOWPATH_CACHE/$1-$2" conda_packages "$1=$2" && PATH=$TOWPATH_CACHE/$1-$2/env/bin:$PATH
+}
+
+# conda-forge's build saves some minutes of compiling.
+cargo_plugin() { # FOLDER CRATE VERSION
+    conda_packages "$1" "$2=$3" || cargo install --locked --debug --root "$1/env" "$2@$3"
 }

@@ -5,7 +5,7 @@
 #   needs=()          services that must be ready before it starts
 #   ports=(main)      labels of the ports it listens on
 #   stop_signal       what asks it to end (TERM)
-#   discard_signal    what ends it before its data is deleted (the same)
+#   discard_signal    what ends it before its data is deleted (KILL)
 #   start_deadline_s  how long it may take to be ready (180)
 #   fetch             gets packages, jars and tools; quick when they are there
 #   prepare           makes what a first start needs in $data
@@ -25,8 +25,9 @@ load() { # NAME
     dir="$TOWPATH_SERVICES_DIR/$service"
     data="$dir/data"
     log="$dir/log"
-    about="" needs=() ports=(main) stop_signal=TERM discard_signal="" start_deadline_s=180
+    about="" needs=() ports=(main) stop_signal=TERM discard_signal=KILL start_deadline_s=180
     prepare() { :; }
+    launch() { die "is not a server: use \`tests/services fetch $service\`"; }
     populate() { :; }
     tool() { die "has no command-line client here"; }
     # shellcheck source=/dev/null
@@ -55,6 +56,7 @@ start() {
         say "runs already"
         return
     fi
+    rm -f "$dir/env"
     fetch
     local label began
     for label in "${ports[@]}"; do choose_port "$label"; done
@@ -66,7 +68,9 @@ start() {
     spawn "${command[@]}"
     await_ready
     once populated populate
-    addresses >"$dir/env"
+    # Tests take this file to mean that the server is ready.
+    addresses >"$dir/env.new"
+    mv "$dir/env.new" "$dir/env"
     say "ready after $(seconds_since "$began") on port $(port "${ports[0]}")"
 }
 
@@ -113,7 +117,7 @@ restart() {
 
 # Stops the service and forgets it: its data, its ports, its log.
 discard() {
-    stop_signal=${discard_signal:-$stop_signal}
+    stop_signal=$discard_signal
     stop
     release_ports
     rm -rf "$dir"

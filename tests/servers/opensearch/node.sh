@@ -4,7 +4,7 @@
 opensearch_home=$(cache_folder opensearch "$files"/opensearch/{pom.xml,OsNode.java,log4j2.properties})
 
 fetch() {
-    need_command mvn maven
+    need_maven
     need_command curl curl ca-certificates
     need_jdk 21 >/dev/null
     build_once "$opensearch_home" opensearch_node
