@@ -19,6 +19,9 @@ pub use addresses::{Collector, Database, SecureKafka, SecureSearch};
 /// The timeout for a `tests/services` command. It is long because the first start of a server downloads it.
 const COMMAND_DEADLINE: Duration = Duration::from_secs(15 * 60);
 
+/// The folder in which `tests/services` records each successful installation, during `tests/run` only.
+const INSTALLED: &str = "installed";
+
 const MYSQL_OPTIONS: &str = "TOWPATH_MYSQL_OPTIONS";
 
 /// A server that `tests/services` knows.
@@ -34,14 +37,14 @@ pub enum Service {
     MariaDb,
     /// A replica of `MariaDb`, which it starts too. For [private](Services::private) servers.
     MariaDbReplica,
-    /// MySQL 8.4 with GTIDs. It is optional.
+    /// MySQL 8.4 with GTIDs.
     MySql,
     /// A replica of `MySql`, which it starts too. For [private](Services::private) servers.
     MySqlReplica,
     Postgres,
     /// The primary of `PostgresStandby`.
     PostgresPrimary,
-    /// A standby that can take over logical slots. It is optional, and starts `PostgresPrimary` too.
+    /// A standby that can take over logical slots. It starts `PostgresPrimary` too.
     PostgresStandby,
     OpenSearch,
     /// OpenSearch behind TLS and basic authentication.
@@ -60,6 +63,12 @@ pub enum Service {
     Objects,
     /// Not a server: Java connectors and the host that runs them. Its tool prints their locations.
     JavaPlugins,
+    /// Not a server: the browser and its WebDriver.
+    Chromium,
+    /// Not a server: Python's gRPC libraries.
+    Python,
+    /// Not a server: protoc with its Go and Java plugins.
+    Protoc,
 }
 
 impl Service {
@@ -88,6 +97,9 @@ impl Service {
             Self::FakeGcs => "fake-gcs",
             Self::Objects => "objects",
             Self::JavaPlugins => "java-plugins",
+            Self::Chromium => "chromium",
+            Self::Python => "python",
+            Self::Protoc => "protoc",
         }
     }
 }
@@ -130,41 +142,56 @@ pub struct Services {
 }
 
 impl Services {
-    /// Returns the servers that all tests share. `tests/run` starts them and exports their addresses. Any that are
-    /// missing from the environment are started here, and keep running until `tests/services down`.
+    /// Returns the servers that all tests share, and starts those that are not running. They keep running until
+    /// `tests/run` ends, or until `tests/services down`.
     ///
     /// Stopping a shared server disturbs every other test, so use [`Services::private`] for that.
     pub async fn require(needed: &[Service]) -> Result<Self, ServicesError> {
-        let mut services = Self {
-            folder: shared_folder(),
-            addresses: addresses::of_environment(),
-            private: None,
-            configuration: None,
-        };
-        if !needed
-            .iter()
-            .all(|service| addresses::are_known(&services.addresses, *service))
-        {
-            services.up(needed).await?;
-        }
+        let mut services = Self::shared();
+        services.up(needed).await?;
         Ok(services)
     }
 
-    /// Installs optional servers, and returns whether that was possible. If not, `test` must return without running,
-    /// and `tests/run` lists it at its end.
-    pub async fn available(test: &str, needed: &[Service]) -> Result<bool, ServicesError> {
+    /// Installs servers or tools. If that is impossible in a test of `tests/run`, the test ends here, and is listed as
+    /// not run.
+    pub async fn install(needed: &[Service]) -> Result<(), ServicesError> {
+        if let Some(test) = std::env::var_os("NEXTEST_TEST_NAME")
+            && Self::shared().folder.join(INSTALLED).is_dir()
+            && !Self::available(&test.to_string_lossy(), needed).await?
+        {
+            #[expect(
+                clippy::disallowed_methods,
+                reason = "the test has its own process, and no other way to be skipped"
+            )]
+            std::process::exit(0);
+        }
+        Ok(())
+    }
+
+    /// Like [`Self::install`], for a test that can continue without the servers. `part` names what is then not run.
+    pub async fn available(part: &str, needed: &[Service]) -> Result<bool, ServicesError> {
+        let shared = Self::shared();
         let names = needed.iter().map(|service| service.name());
-        let arguments: Vec<&str> = ["available", test].into_iter().chain(names).collect();
-        let shared = Self {
-            folder: shared_folder(),
-            addresses: BTreeMap::new(),
-            private: None,
-            configuration: None,
-        };
+        if names
+            .clone()
+            .all(|name| shared.folder.join(INSTALLED).join(name).exists())
+        {
+            return Ok(true);
+        }
+        let arguments: Vec<&str> = ["available", part].into_iter().chain(names).collect();
         match shared.run(&arguments).await {
             Ok(_) => Ok(true),
             Err(ServicesError::Refused { output, .. }) if output.contains("not run: ") => Ok(false),
             Err(error) => Err(error),
+        }
+    }
+
+    fn shared() -> Self {
+        Self {
+            folder: shared_folder(),
+            addresses: BTreeMap::new(),
+            private: None,
+            configuration: None,
         }
     }
 
@@ -233,6 +260,7 @@ impl Services {
 
     /// Runs the server's own command-line client and returns what it printed to standard output.
     pub async fn tool(&self, service: Service, arguments: &[&str]) -> Result<String, ServicesError> {
+        Self::install(&[service]).await?;
         let command = format!("{}-tool", service.name());
         let output = self.run(&[&[command.as_str()], arguments].concat()).await?;
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
@@ -240,9 +268,16 @@ impl Services {
 
     async fn up(&mut self, needed: &[Service]) -> Result<(), ServicesError> {
         let names = needed.iter().map(|service| service.name());
-        let arguments: Vec<&str> = std::iter::once("up").chain(names).collect();
-        self.run(&arguments).await?;
-        self.addresses = addresses::of_file(&self.folder.join("env"))?;
+        // Hundreds of tests come here, and the script takes longer than many of them.
+        if !names.clone().all(|name| is_ready(&self.folder.join(name))) {
+            Self::install(needed).await?;
+            let arguments: Vec<&str> = std::iter::once("up").chain(names).collect();
+            self.run(&arguments).await?;
+        }
+        self.addresses = addresses::read(&self.folder).map_err(|source| ServicesError::Addresses {
+            file: self.folder.clone(),
+            source,
+        })?;
         Ok(())
     }
 
@@ -290,6 +325,13 @@ impl Drop for Services {
                 .ok();
         }
     }
+}
+
+/// Whether the server in this folder has published its addresses, and its process still exists.
+fn is_ready(folder: &Path) -> bool {
+    let process = std::fs::read_to_string(folder.join("pid")).unwrap_or_default();
+    let exists = |(pid, _start_time)| Path::new("/proc").join(pid).exists();
+    folder.join("env").exists() && process.split_once(' ').is_some_and(exists)
 }
 
 fn launcher() -> PathBuf {

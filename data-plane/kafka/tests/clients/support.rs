@@ -26,7 +26,7 @@ pub(crate) fn unique(name: &str) -> Topic {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     format!(
         "{name}-{}-{}",
-        std::process::id(),
+        towpath_testkit::process_tag(),
         NEXT.fetch_add(1, Ordering::Relaxed)
     )
     .into()

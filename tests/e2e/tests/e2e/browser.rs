@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use towpath_testkit::{Process, free_port, wait_until};
+use towpath_testkit::{Process, Service, Services, free_port, wait_until};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const ELEMENT: &str = "element-6066-11e4-a52e-4f735466cecf";
@@ -27,6 +27,7 @@ pub(crate) struct Browser {
 
 impl Browser {
     pub(crate) async fn start() -> Self {
+        Services::install(&[Service::Chromium]).await.unwrap();
         let (folder, port) = (tempfile::tempdir().unwrap(), free_port().unwrap());
         let mut command = Command::new("chromedriver");
         command.arg(format!("--port={port}")).env("TMPDIR", folder.path());

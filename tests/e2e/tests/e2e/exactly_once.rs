@@ -16,6 +16,7 @@ use towpath_testkit::{Service, Services, wait_until};
 
 use crate::cluster::Cluster;
 use crate::files::append;
+use crate::numbers::unique_name;
 use crate::rest::Rest;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -37,10 +38,6 @@ fn source(file: &Path, topic: &str) -> Value {
 }
 
 /// A name that no earlier run on the same servers has used.
-fn unique(name: &str) -> String {
-    format!("{name}-{}", std::process::id())
-}
-
 fn lines(numbers: std::ops::Range<usize>) -> String {
     numbers.fold(String::new(), |mut text, number| {
         writeln!(text, "{number}").expect("a string takes everything");
@@ -96,7 +93,7 @@ pub(crate) fn setting(name: &str, default: usize) -> usize {
 async fn copy_and_kill(name: &str, count: usize, more: Value) {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let kafka = services.kafka_bootstrap();
-    let name = unique(name);
+    let name = unique_name(name);
     let mut cluster = Cluster::start_exactly_once(kafka, &format!("{name}-offsets")).await;
     let input = cluster.file("in.txt");
     let mut text = String::new();
@@ -135,7 +132,7 @@ async fn worker_of(rest: &Rest, connector: &str) -> usize {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_worker_that_was_frozen_in_the_middle_of_its_work_repeats_nothing() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
-    let name = unique("eos-frozen");
+    let name = unique_name("eos-frozen");
     let offsets_topic = format!("{name}-offsets");
     let mut cluster = Cluster::start_exactly_once(services.kafka_bootstrap(), &offsets_topic).await;
     cluster.add_worker();
@@ -168,7 +165,7 @@ async fn a_worker_that_was_frozen_in_the_middle_of_its_work_repeats_nothing() {
 async fn a_lost_control_plane_stops_no_source_that_kafka_fences() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let kafka = services.kafka_bootstrap();
-    let name = unique("eos-static");
+    let name = unique_name("eos-static");
     let mut cluster = Cluster::start_exactly_once(kafka, &format!("{name}-offsets")).await;
     let input = cluster.file("in.txt");
     std::fs::write(&input, lines(0..10)).unwrap();

@@ -141,7 +141,7 @@ async fn wait_lines(machine: &Machine, output: &Path, count: usize) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_source_and_a_sink_go_over_to_towpath_and_back_and_come_again() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
-    let name = format!("moving-{}", std::process::id());
+    let name = format!("moving-{}", towpath_testkit::process_tag());
     let mut machine = Machine::new(services.kafka_bootstrap(), &name);
     let (input, output) = (
         machine.folder.path().join("in.txt"),
@@ -184,7 +184,7 @@ async fn a_source_and_a_sink_go_over_to_towpath_and_back_and_come_again() {
 #[tokio::test(flavor = "multi_thread")]
 async fn two_workers_run_from_files_that_differ_in_listeners_only() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
-    let name = format!("listeners-{}", std::process::id());
+    let name = format!("listeners-{}", towpath_testkit::process_tag());
     let mut machine = Machine::new(services.kafka_bootstrap(), &name);
     let file = machine.folder.path().join("worker.properties");
     // Remove the admin listener, which Kafka Connect's configuration files do not have.

@@ -106,7 +106,7 @@ impl Arrivals {
 
 /// Makes a name unique to this test run, because the topics and groups of earlier runs remain in the shared Kafka.
 pub(crate) fn unique_name(name: &str) -> String {
-    format!("{name}-{}", std::process::id())
+    format!("{name}-{}", towpath_testkit::process_tag())
 }
 
 /// The configuration of a file connector with one task.

@@ -54,8 +54,8 @@ async fn no_number_is_lost_or_doubled_when_the_worker_is_killed() {
     let source = connector("FileStreamSource", &input, ("topic", &topic));
     cluster.rest.create("numbers", source).await;
     let text = "org.apache.kafka.connect.storage.StringConverter";
-    let by_key = format!("by_key_{}", std::process::id());
-    let by_offset = format!("by_offset_{}", std::process::id());
+    let by_key = format!("by_key_{}", towpath_testkit::process_tag());
+    let by_offset = format!("by_offset_{}", towpath_testkit::process_tag());
     for (table, how) in [
         (&by_key, json!({ "insert.mode": "upsert", "pk.mode": "kafka" })),
         (
@@ -108,7 +108,7 @@ async fn a_table_follows_change_events_without_a_transform() {
     let events = events();
     let (snapshot, changes) = events.split_at(SNAPSHOT);
     services.topics().write(&topic, snapshot).await.unwrap();
-    let table = format!("orders_{}", std::process::id());
+    let table = format!("orders_{}", towpath_testkit::process_tag());
     let json = "org.apache.kafka.connect.json.JsonConverter";
     let how = json!({
         "insert.mode": "upsert", "pk.mode": "record_key", "delete.enabled": "true",

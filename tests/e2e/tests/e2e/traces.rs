@@ -143,7 +143,7 @@ async fn one_trace_leads_from_kcctl_apply_to_the_running_task_and_its_plugin() {
         Cluster::launch_in(environment, services.kafka_bootstrap(), 0, &[], String::new()).await;
     cluster.add_custom_worker("examples/own_transform").await;
     // The name must differ from that of any other run on this collector.
-    let name = format!("traced-apply-{}", std::process::id());
+    let name = format!("traced-apply-{}", towpath_testkit::process_tag());
     let mut config = file_source(&cluster, &name);
     config["transforms"] = json!("grep");
     config["transforms.grep.type"] = json!("com.example.Grep");
@@ -195,7 +195,10 @@ async fn the_trace_of_any_http_client_goes_on_when_it_changes_a_connector() {
     cluster.rest.wait_running("traced-put", 1).await;
     config["batch.size"] = json!("7");
     // The trace ID must differ from that of any other run on this collector.
-    let (trace, parent) = (format!("{:032x}", std::process::id()), "b7ad6b7169203331");
+    let (trace, parent) = (
+        format!("{:032x}", towpath_testkit::process_tag()),
+        "b7ad6b7169203331",
+    );
 
     let answer = reqwest::Client::new()
         .put(format!("{}/connectors/traced-put/config", cluster.rest.base))

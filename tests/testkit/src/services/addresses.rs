@@ -1,9 +1,9 @@
-//! The servers' addresses, read from the variables that `tests/services env` exports.
+//! The servers' addresses, which are the variables that `tests/services env` exports.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use super::{Service, Services, ServicesError};
+use super::{Service, Services};
 
 /// A database server and a user who may do everything a test needs.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -175,62 +175,16 @@ impl Services {
     }
 }
 
-fn variables(service: Service) -> &'static [&'static str] {
-    match service {
-        Service::Kafka => &["KAFKA_BOOTSTRAP"],
-        Service::KafkaSecure => &["KAFKA_SECURE_SASL", "KAFKA_SECURE_TLS", "KAFKA_SECURE_KEYS"],
-        Service::Kdc => &["KDC_FOLDER"],
-        Service::Connect => &["CONNECT_URL"],
-        Service::MariaDb => &["MARIADB_HOST", "MARIADB_PORT", "MARIADB_USER", "MARIADB_PASSWORD"],
-        Service::MariaDbReplica => &["MARIADB_REPLICA_PORT"],
-        Service::MySql => &["MYSQL_HOST", "MYSQL_PORT", "MYSQL_USER", "MYSQL_PASSWORD"],
-        Service::MySqlReplica => &["MYSQL_REPLICA_PORT"],
-        Service::Postgres => &[
-            "POSTGRES_HOST",
-            "POSTGRES_PORT",
-            "POSTGRES_USER",
-            "POSTGRES_PASSWORD",
-        ],
-        Service::PostgresPrimary => &["POSTGRES_PRIMARY_PORT"],
-        Service::PostgresStandby => &["POSTGRES_STANDBY_PORT"],
-        Service::OpenSearch => &["OPENSEARCH_URL"],
-        Service::OpenSearchSecure => &[
-            "OPENSEARCH_SECURE_URL",
-            "OPENSEARCH_SECURE_USER",
-            "OPENSEARCH_SECURE_PASSWORD",
-            "OPENSEARCH_SECURE_CA",
-        ],
-        Service::Apicurio => &["SCHEMA_REGISTRY_URL"],
-        Service::Otelcol => &["OTELCOL_GRPC", "OTELCOL_HTTP", "OTELCOL_RECEIVED"],
-        Service::Prometheus => &["PROMETHEUS_URL", "PROMETHEUS_FOLDER"],
-        Service::Toxiproxy => &["TOXIPROXY_URL"],
-        Service::Minio => &["MINIO_URL"],
-        Service::Azurite => &["AZURITE_URL"],
-        Service::FakeGcs => &["FAKE_GCS_URL"],
-        Service::Objects | Service::JavaPlugins => &[],
+/// Reads the `NAME=value` lines of every server that has started in this folder.
+pub(super) fn read(folder: &Path) -> std::io::Result<BTreeMap<String, String>> {
+    let mut addresses = BTreeMap::new();
+    for entry in std::fs::read_dir(folder)? {
+        let file = entry?.path().join("env");
+        if file.exists() {
+            let text = std::fs::read_to_string(file)?;
+            let pairs = text.lines().filter_map(|line| line.split_once('='));
+            addresses.extend(pairs.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        }
     }
-}
-
-pub(super) fn are_known(addresses: &BTreeMap<String, String>, service: Service) -> bool {
-    variables(service)
-        .iter()
-        .all(|variable| addresses.contains_key(*variable))
-}
-
-pub(super) fn of_environment() -> BTreeMap<String, String> {
-    std::env::vars_os()
-        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
-        .collect()
-}
-
-/// Reads a file with one `NAME=value` per line.
-pub(super) fn of_file(file: &Path) -> Result<BTreeMap<String, String>, ServicesError> {
-    let text = std::fs::read_to_string(file).map_err(|source| ServicesError::Addresses {
-        file: file.to_owned(),
-        source,
-    })?;
-    let pairs = text.lines().filter_map(|line| line.split_once('='));
-    Ok(pairs
-        .map(|(name, value)| (name.to_owned(), value.to_owned()))
-        .collect())
+    Ok(addresses)
 }

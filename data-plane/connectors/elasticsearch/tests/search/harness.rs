@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use serde_json::{Value as Json, json};
-use tokio::sync::{Semaphore, SemaphorePermit};
 use towpath_connect::error::Chain;
 use towpath_connect::{
     ConfigMap, ConnectRecord, ConnectorError, ErrorKind, Map, PluginFactory, Result, SinkConnector,
@@ -13,25 +12,17 @@ use towpath_testkit::{Service, Services};
 
 pub(crate) const DEADLINE: Duration = Duration::from_secs(90);
 
-/// Limits how many tests use the shared server concurrently. More would only contend for the server and its disk.
-static TURNS: Semaphore = Semaphore::const_new(4);
-
 /// The shared search engine, and an index that belongs to one test.
 pub(crate) struct Search {
     pub(crate) url: String,
     pub(crate) index: String,
     http: reqwest::Client,
-    _turn: Option<SemaphorePermit<'static>>,
 }
 
 impl Search {
     pub(crate) async fn shared(test: &str) -> Self {
-        let turn = TURNS.acquire().await.unwrap();
         let services = Services::require(&[Service::OpenSearch]).await.unwrap();
-        Self {
-            _turn: Some(turn),
-            ..Self::at(services.opensearch_url(), test)
-        }
+        Self::at(services.opensearch_url(), test)
     }
 
     pub(crate) fn at(url: &str, test: &str) -> Self {
@@ -40,7 +31,6 @@ impl Search {
             // The name is random because the server may still have indexes from earlier runs.
             index: format!("{test}-{:08x}", rand::random::<u32>()),
             http: reqwest::Client::new(),
-            _turn: None,
         }
     }
 

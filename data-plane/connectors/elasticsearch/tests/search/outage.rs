@@ -1,7 +1,6 @@
 //! Tests that the sink recovers from a search engine outage automatically, without losing or duplicating documents.
 
 use serde_json::json;
-use tokio::sync::Mutex;
 use towpath_connect::{ErrorKind, SinkRecord, Value};
 use towpath_testkit::{Service, Services};
 
@@ -9,12 +8,8 @@ use crate::harness::{Search, Sink, numbered, object, record};
 
 const SERVER: &[Service] = &[Service::OpenSearch];
 
-/// Lets only one test at a time run its own server, because each test starts a JVM twice.
-static ALONE: Mutex<()> = Mutex::const_new(());
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_search_engine_that_is_killed_under_load_gets_everything_once_it_is_back() {
-    let _alone = ALONE.lock().await;
     let services = Services::private(SERVER).await.unwrap();
     let search = Search::at(services.opensearch_url(), "killed");
     let config = search.config(&[
@@ -50,7 +45,6 @@ async fn a_search_engine_that_is_killed_under_load_gets_everything_once_it_is_ba
 
 #[tokio::test(flavor = "multi_thread")]
 async fn while_it_is_away_as_much_is_held_as_allowed_and_then_put_waits() {
-    let _alone = ALONE.lock().await;
     let services = Services::private(SERVER).await.unwrap();
     let search = Search::at(services.opensearch_url(), "pressure");
     let limits = [
@@ -103,7 +97,6 @@ async fn while_it_is_away_as_much_is_held_as_allowed_and_then_put_waits() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_task_starts_while_the_search_engine_is_away_and_goes_to_another_address() {
-    let _alone = ALONE.lock().await;
     let services = Services::private(SERVER).await.unwrap();
     let search = Search::at(services.opensearch_url(), "away");
     // Nothing listens at the first address.

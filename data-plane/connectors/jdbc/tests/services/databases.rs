@@ -16,7 +16,7 @@ static NUMBER: AtomicUsize = AtomicUsize::new(0);
 fn unique_name() -> String {
     format!(
         "jdbc_{}_{}",
-        std::process::id(),
+        towpath_testkit::process_tag(),
         NUMBER.fetch_add(1, Ordering::Relaxed)
     )
 }

@@ -150,7 +150,7 @@ pub(crate) fn unique(name: &str) -> Arc<str> {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     format!(
         "{name}-{}-{}",
-        std::process::id(),
+        towpath_testkit::process_tag(),
         NEXT.fetch_add(1, Ordering::Relaxed)
     )
     .into()

@@ -4,7 +4,7 @@ use reqwest::Method;
 use serde_json::json;
 use towpath_testkit::{Service, Services, wait_until};
 
-use super::{TIMEOUT, committed, lines, source, unique, wait_position};
+use super::{TIMEOUT, committed, lines, source, unique_name, wait_position};
 use crate::cluster::Cluster;
 
 /// Settings that keep one transaction open until the task is paused, which is longer than the transaction timeout.
@@ -42,7 +42,7 @@ async fn frozen(services: &Services, name: &str, arguments: &'static [&'static s
 #[tokio::test(flavor = "multi_thread")]
 async fn a_task_whose_transaction_has_expired_fails_with_advice_and_repeats_nothing_when_it_is_restarted() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
-    let name = unique("eos-expired");
+    let name = unique_name("eos-expired");
     // A long lease, so that the frozen worker is not declared dead.
     let cluster = frozen(&services, &name, &["--lease-ms=600000"]).await;
     cluster.workers[0].resume().unwrap();
@@ -74,7 +74,7 @@ async fn a_task_whose_transaction_has_expired_fails_with_advice_and_repeats_noth
 #[tokio::test(flavor = "multi_thread")]
 async fn a_worker_that_was_taken_for_dead_meanwhile_begins_anew_and_repeats_nothing() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
-    let name = unique("eos-late");
+    let name = unique_name("eos-late");
     let cluster = frozen(&services, &name, &[]).await;
     let is_dead = || async {
         let states = cluster.rest.states(&name).await;

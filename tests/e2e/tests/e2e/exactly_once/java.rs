@@ -5,7 +5,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use towpath_testkit::{Service, Services, wait_until};
 
-use super::{TIMEOUT, committed, lines, source, stop, unique, wait_position};
+use super::{TIMEOUT, committed, lines, source, stop, unique_name, wait_position};
 use crate::cluster::Cluster;
 use crate::rest::Rest;
 
@@ -20,8 +20,8 @@ async fn a_source_goes_over_from_the_java_runtime_and_back_without_a_duplicate()
 /// The two workers share only the connector's own offsets topic.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_source_with_an_offsets_topic_of_its_own_goes_over_with_it() {
-    let own = json!({ "offsets.storage.topic": unique("eos-java-own-offsets") });
-    round_trip("eos-java-own", &unique("eos-java-own-worker"), own).await;
+    let own = json!({ "offsets.storage.topic": unique_name("eos-java-own-offsets") });
+    round_trip("eos-java-own", &unique_name("eos-java-own-worker"), own).await;
 }
 
 async fn round_trip(name: &str, offsets_topic: &str, more: Value) {
@@ -30,7 +30,7 @@ async fn round_trip(name: &str, offsets_topic: &str, more: Value) {
         .unwrap();
     let java = Rest::new(services.connect_url().to_owned());
     let cluster = Cluster::start_exactly_once(services.kafka_bootstrap(), offsets_topic).await;
-    let name = unique(name);
+    let name = unique_name(name);
     let path = format!("/connectors/{name}");
     let input = cluster.file("in.txt");
     let mut config = source(&input, &name);

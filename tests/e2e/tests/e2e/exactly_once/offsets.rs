@@ -6,7 +6,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use towpath_testkit::{Service, Services, wait_until};
 
-use super::{STRING, TIMEOUT, committed, lines, source, stop, unique, wait_position};
+use super::{STRING, TIMEOUT, committed, lines, source, stop, unique_name, wait_position};
 use crate::cluster::Cluster;
 use crate::rest::Rest;
 
@@ -43,7 +43,7 @@ fn at(file: &Path, line: usize) -> (Value, Value) {
 /// Copies ten lines, rewinds to line 7, copies ten more, and then resets the offsets and copies everything again.
 async fn alter_and_reset(support: &str) {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
-    let name = unique(&format!("alter-{support}"));
+    let name = unique_name(&format!("alter-{support}"));
     let topic = format!("{name}-offsets");
     let mut cluster =
         Cluster::start_exactly_once_with(services.kafka_bootstrap(), support, &topic, &[]).await;
@@ -96,7 +96,7 @@ async fn an_at_least_once_source_goes_on_from_where_the_user_has_set_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_sink_goes_on_from_where_the_user_has_set_its_group() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
-    let name = unique("alter-sink");
+    let name = unique_name("alter-sink");
     let cluster = Cluster::start(services.kafka_bootstrap(), 1).await;
     let (input, output) = (cluster.file("in.txt"), cluster.file("out.txt"));
     std::fs::write(&input, lines(0..10)).unwrap();

@@ -2,7 +2,7 @@
 
 use towpath_testkit::{Service, Services};
 
-use super::{committed, lines, source, unique, wait_position};
+use super::{committed, lines, source, unique_name, wait_position};
 use crate::cluster::Cluster;
 use crate::files::append;
 
@@ -12,7 +12,7 @@ const STEP: usize = 2_000;
 #[tokio::test(flavor = "multi_thread")]
 async fn a_source_goes_on_where_it_was_whichever_way_its_worker_is_configured_next() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
-    let name = unique("eos-switch");
+    let name = unique_name("eos-switch");
     let topic = format!("{name}-offsets");
     let mut cluster =
         Cluster::start_exactly_once_with(services.kafka_bootstrap(), "disabled", &topic, &[]).await;
@@ -48,7 +48,7 @@ async fn a_source_goes_on_where_it_was_whichever_way_its_worker_is_configured_ne
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_killed_worker_had_committed_to_kafka_is_not_read_again_by_an_at_least_once_source() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
-    let name = unique("eos-back");
+    let name = unique_name("eos-back");
     let topic = format!("{name}-offsets");
     let mut cluster = Cluster::start_exactly_once(services.kafka_bootstrap(), &topic).await;
     let input = cluster.file("in.txt");
@@ -70,7 +70,7 @@ async fn what_a_killed_worker_had_committed_to_kafka_is_not_read_again_by_an_at_
 #[tokio::test(flavor = "multi_thread")]
 async fn sinks_run_although_the_offsets_topic_is_unfit_for_exactly_once() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
-    let name = unique("eos-unfit");
+    let name = unique_name("eos-unfit");
     services.topics().create(&name, 1, "delete").await.unwrap();
     let cluster = Cluster::start_exactly_once(services.kafka_bootstrap(), &name).await;
     let sink = crate::numbers::connector("FileStreamSink", &cluster.file("out.txt"), ("topics", &name));

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use towpath_testkit::{Service, Services, wait_until};
 
-use super::{STRING, TIMEOUT, committed, unique};
+use super::{STRING, TIMEOUT, committed, unique_name};
 use crate::cluster::Cluster;
 use crate::news::{News, merge};
 
@@ -28,7 +28,7 @@ impl Copy {
             .await
             .unwrap();
         let database = name.replace('-', "_");
-        let name = unique(name);
+        let name = unique_name(name);
         let news = News::create(&services, &database, ROWS).await;
         for table in &TABLES[1..] {
             news.create_table(&services, table).await;

@@ -21,7 +21,7 @@ fn source(services: &Services, kafka: &str, name: &str) -> Value {
         "database.port": mariadb.port.to_string(),
         "database.user": "cdc",
         "database.password": mariadb.password,
-        "database.server.id": (std::process::id() + 1).to_string(),
+        "database.server.id": (towpath_testkit::process_tag() + 1).to_string(),
         "database.include.list": name,
         "topic.prefix": name,
         "schema.history.internal.kafka.bootstrap.servers": kafka,

@@ -11,7 +11,7 @@ async fn tables_are_copied_from_the_rows_on_that_kafka_connect_has_not_read() {
     let services = Services::require(&[Service::Kafka, Service::Postgres])
         .await
         .unwrap();
-    let name = format!("moving_tables_{}", std::process::id());
+    let name = format!("moving_tables_{}", towpath_testkit::process_tag());
     let [orders, customers] = ["orders", "customers"].map(|table| format!("{name}_{table}"));
     for table in [&orders, &customers] {
         let sql = format!("CREATE TABLE {table} AS SELECT id FROM generate_series(1, 5) AS id");

@@ -28,6 +28,9 @@ fn run_with_generators(shell: &Shell, script: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_examples_of_the_grpc_guide_run_with_tls_and_a_token() {
+    Services::install(&[Service::Python, Service::Protoc])
+        .await
+        .unwrap();
     let (shell, ports) = (Shell::new().await, ports());
     let setup = r#"towpath certs
         towpath credentials token > team.token

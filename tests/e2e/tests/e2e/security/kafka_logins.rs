@@ -56,7 +56,7 @@ impl Shell {
 
     /// Copies the file `NAME.in` to `NAME.out` through a topic, with two new connectors.
     async fn copy_through_kafka(&self, port: u16, name: &str) {
-        let topic = format!("logins-{}-{port}-{name}", std::process::id());
+        let topic = format!("logins-{}-{port}-{name}", towpath_testkit::process_tag());
         self.write(&format!("{name}.in"), "one\ntwo\n");
         let source = serde_json::json!({
             "connector.class": "FileStreamSource", "file": format!("{name}.in"), "topic": topic,
