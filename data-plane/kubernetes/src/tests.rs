@@ -2,56 +2,38 @@
 
 use std::sync::{Arc, Mutex};
 
-use axum::http::{HeaderMap, StatusCode, Uri};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::runtime::Runtime;
 use towpath_connect::ErrorKind;
+use towpath_testkit::http::{Mock, Request, Response, reply_json};
 
 use super::*;
 
-/// Gives every request the same response. It has its own runtime, so that tests can pause their clock.
+/// Gives every request the same response.
 struct MockApi {
-    url: String,
-    response: Arc<Mutex<(StatusCode, Value)>>,
-    /// Each request as `PATH AUTHORIZATION`.
-    requests: Arc<Mutex<Vec<String>>>,
+    server: Mock,
+    response: Arc<Mutex<Response>>,
     service_account: TempDir,
-    runtime: Option<Runtime>,
 }
 
 impl MockApi {
     fn start(object: Value) -> Self {
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        listener.set_nonblocking(true).unwrap();
-        let url = format!("http://{}", listener.local_addr().unwrap());
-        let response = Arc::new(Mutex::new((StatusCode::OK, object)));
-        let requests = Arc::<Mutex<Vec<String>>>::default();
-        let (current, seen) = (Arc::clone(&response), Arc::clone(&requests));
-        let routes = axum::Router::new().fallback(move |uri: Uri, headers: HeaderMap| async move {
-            let token = headers["authorization"].to_str().unwrap();
-            seen.lock().unwrap().push(format!("{uri} {token}"));
-            let (status, body) = current.lock().unwrap().clone();
-            (status, body.to_string())
-        });
-        let runtime = Runtime::new().unwrap();
-        runtime.spawn(async { axum::serve(tokio::net::TcpListener::from_std(listener)?, routes).await });
+        let response = Arc::new(Mutex::new(reply_json(200, object)));
+        let current = Arc::clone(&response);
         let service_account = TempDir::new().unwrap();
         std::fs::write(service_account.path().join("token"), "first\n").unwrap();
         std::fs::write(service_account.path().join("namespace"), "home\n").unwrap();
         Self {
-            url,
+            server: Mock::start(move |_| current.lock().unwrap().clone()),
             response,
-            requests,
             service_account,
-            runtime: Some(runtime),
         }
     }
 
     fn provider(&self, kind: Kind, params: &ConfigMap) -> KubernetesConfigProvider {
         let file = |name| Some(self.service_account.path().join(name).display().to_string());
         let settings = ApiSettings::from_environment(|name| match name {
-            "KUBERNETES_MASTER" => Some(self.url.clone()),
+            "KUBERNETES_MASTER" => Some(self.server.url.clone()),
             "KUBERNETES_AUTH_SERVICEACCOUNT_TOKEN" => file("token"),
             "KUBENAMESPACE" => file("namespace"),
             _ => None,
@@ -64,19 +46,16 @@ impl MockApi {
     }
 
     /// Changes the response, and expires the cached one.
-    async fn respond(&self, status: StatusCode, body: Value) {
-        *self.response.lock().unwrap() = (status, body);
+    async fn respond(&self, status: u16, body: Value) {
+        *self.response.lock().unwrap() = reply_json(status, body);
         tokio::time::advance(cache::MAX_AGE).await;
     }
 
+    /// Each request as `PATH AUTHORIZATION`.
     fn requests(&self) -> Vec<String> {
-        self.requests.lock().unwrap().clone()
-    }
-}
-
-impl Drop for MockApi {
-    fn drop(&mut self) {
-        self.runtime.take().unwrap().shutdown_background();
+        let text =
+            |request: &Request| format!("{} {}", request.uri, request.header("authorization").unwrap());
+        self.server.requests().iter().map(text).collect()
     }
 }
 
@@ -97,7 +76,7 @@ async fn a_secret_is_read_on_demand_with_the_current_token_and_shared_for_a_seco
         assert_eq!(value(&provider, path, "password").unwrap(), "old");
     }
     std::fs::write(api.service_account.path().join("token"), "second").unwrap();
-    api.respond(StatusCode::OK, secret("bmV3")).await;
+    api.respond(200, secret("bmV3")).await;
     assert_eq!(value(&provider, "db", "password").unwrap(), "new");
     let expected =
         ["first", "second"].map(|token| format!("/api/v1/namespaces/home/secrets/db Bearer {token}"));
@@ -165,19 +144,16 @@ async fn the_last_values_outlast_an_outage_but_not_a_refusal() {
     let api = MockApi::start(secret("b2xk"));
     let provider = api.secrets();
     value(&provider, "db", "password").unwrap();
-    api.respond(StatusCode::SERVICE_UNAVAILABLE, json!({})).await;
+    api.respond(503, json!({})).await;
     assert_eq!(value(&provider, "db", "password").unwrap(), "old");
     let error = value(&provider, "other", "password").unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Retriable);
 
     for (status, reason) in [
-        (
-            StatusCode::FORBIDDEN,
-            "resources: [secrets], resourceNames: [db], verbs: [get]",
-        ),
-        (StatusCode::NOT_FOUND, "it does not exist"),
-        (StatusCode::UNAUTHORIZED, "rejected the token"),
-        (StatusCode::OK, "is not such an object"),
+        (403, "resources: [secrets], resourceNames: [db], verbs: [get]"),
+        (404, "it does not exist"),
+        (401, "rejected the token"),
+        (200, "is not such an object"),
     ] {
         api.respond(status, json!({ "kind": "Status" })).await;
         let error = value(&provider, "db", "password").unwrap_err();

@@ -41,7 +41,7 @@ pub(crate) async fn run(args: &Args) -> Outcome<()> {
     let services = Services::private(&[Service::Kafka]).await?;
     let folder = tempfile::Builder::new().prefix("towpath-bench-").tempdir()?;
     let topics = Topics::new(services.kafka_bootstrap())?;
-    let endpoint = Endpoint::start().await?;
+    let endpoint = Endpoint::start();
     if args.only != Some(Part::Memory) {
         rates::run(&topics, &endpoint, folder.path()).await?;
     }

@@ -95,7 +95,7 @@ pub(crate) async fn compare(
         ..common.clone()
     };
     let systems = Systems::start(place).await?;
-    let runner = Runner::new(&systems, Registry::start().await?);
+    let runner = Runner::new(&systems, Registry::start());
     let mut summaries = Vec::new();
     for dialect in dialects {
         summaries.push(compare_area(&runner, dialect, seed, count, shrinks).await?);

@@ -4,6 +4,7 @@
 
 pub mod cdc;
 pub mod conformance;
+pub mod http;
 pub mod linearizable;
 pub mod link;
 pub mod objects;
@@ -21,6 +22,13 @@ pub use services::{Service, Services};
 pub use waiting::{TimedOut, wait_until, wait_until_eq};
 
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
+
+/// A number that distinguishes this process's topics and tables on a shared server. Process IDs repeat within a run.
+pub fn process_tag() -> u32 {
+    static TAG: LazyLock<u32> = LazyLock::new(|| rand::random_range(1 << 20..1 << 31));
+    *TAG
+}
 
 /// The root of the checkout that this crate was built in.
 pub fn repository_root() -> PathBuf {

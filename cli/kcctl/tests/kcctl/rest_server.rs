@@ -1,47 +1,32 @@
 //! A small HTTP server that returns canned responses and records the requests it receives.
 
 use std::collections::{HashMap, VecDeque};
-use std::io::{BufRead, BufReader, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
 use serde_json::Value;
+use tokio::sync::watch;
+use towpath_testkit::http::{Mock, Options, Request, Response, reply_json};
 
 use crate::recording::{Recorded, recorded};
 
 /// Like Towpath, reject a longer body as soon as the headers have been read.
-const MAX_BODY_BYTES: usize = 10 * 1024 * 1024;
+const MAX_BODY_BYTES: u64 = 10 * 1024 * 1024;
 /// How long a gated request waits for concurrent requests.
 const GATE_DEADLINE: Duration = Duration::from_secs(20);
 
 pub(crate) struct RestServer {
-    address: SocketAddr,
-    shared: Arc<Shared>,
-}
-
-#[derive(Default)]
-struct Shared {
-    state: Mutex<State>,
-    changed: Condvar,
+    mock: Mock,
+    state: watch::Sender<State>,
 }
 
 #[derive(Default)]
 struct State {
     /// Responses by `METHOD /path?query`. The last one is repeated indefinitely.
-    answers: HashMap<String, VecDeque<Answer>>,
-    asked: Vec<Asked>,
+    answers: HashMap<String, VecDeque<Response>>,
     /// The number of connector changes that must be in flight concurrently before the server responds to any.
     gate: usize,
     in_flight: usize,
     most_in_flight: usize,
-    stopping: bool,
-}
-
-#[derive(Clone)]
-struct Answer {
-    status: u16,
-    body: String,
 }
 
 #[derive(Debug, Clone)]
@@ -53,20 +38,15 @@ pub(crate) struct Asked {
 
 impl RestServer {
     pub(crate) fn start() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = listener.local_addr().unwrap();
-        let shared = Arc::new(Shared::default());
-        let accepting = Arc::clone(&shared);
-        std::thread::spawn(move || {
-            for stream in listener.incoming() {
-                let serving = Arc::clone(&accepting);
-                if serving.state.lock().unwrap().stopping {
-                    return;
-                }
-                std::thread::spawn(move || serving.serve(&stream.unwrap()));
-            }
-        });
-        Self { address, shared }
+        let too_large = r#"{"error_code":413,"message":"HTTP 413 Request Entity Too Large"}"#;
+        let options = Options {
+            body_limit: Some((MAX_BODY_BYTES, reply_json(413, too_large))),
+            ..Options::default()
+        };
+        let state = watch::Sender::new(State::default());
+        let shared = state.clone();
+        let mock = Mock::with_options(options, move |request| respond(shared.clone(), line(&request)));
+        Self { mock, state }
     }
 
     /// Starts a server with the given recorded responses, plus the one for the server version.
@@ -90,36 +70,33 @@ impl RestServer {
 
     /// Queues another response for `request`.
     pub(crate) fn answer(&self, request: &str, status: u16, body: &str) -> &Self {
-        let answer = Answer {
-            status,
-            body: body.to_owned(),
-        };
-        self.shared
-            .state
-            .lock()
-            .unwrap()
-            .answers
-            .entry(request.to_owned())
-            .or_default()
-            .push_back(answer);
+        self.state.send_modify(|state| {
+            let answers = state.answers.entry(request.to_owned()).or_default();
+            answers.push_back(reply_json(status, body));
+        });
         self
     }
 
     /// Makes connector changes block until `at_once` of them are in flight concurrently.
     pub(crate) fn gate(&self, at_once: usize) {
-        self.shared.state.lock().unwrap().gate = at_once;
+        self.state.send_modify(|state| state.gate = at_once);
     }
 
     pub(crate) fn most_in_flight(&self) -> usize {
-        self.shared.state.lock().unwrap().most_in_flight
+        self.state.borrow().most_in_flight
     }
 
     pub(crate) fn url(&self) -> String {
-        format!("http://{}", self.address)
+        self.mock.url.clone()
     }
 
     pub(crate) fn asked(&self) -> Vec<Asked> {
-        self.shared.state.lock().unwrap().asked.clone()
+        let asked = |request: &Request| Asked {
+            request: line(request),
+            authorization: request.header("authorization").map(str::to_owned),
+            body: request.text().to_owned(),
+        };
+        self.mock.requests().iter().map(asked).collect()
     }
 
     /// The requests that changed something, in order.
@@ -131,109 +108,28 @@ impl RestServer {
     }
 }
 
-impl Drop for RestServer {
-    fn drop(&mut self) {
-        self.shared.state.lock().unwrap().stopping = true;
-        // Wake up the accept thread.
-        let _woken = TcpStream::connect(self.address);
-    }
+fn line(request: &Request) -> String {
+    // Kafka Connect ignores this parameter, and the recorded requests lack it.
+    request.line().trim_end_matches("?warnings=true").to_owned()
 }
 
-impl Shared {
-    fn serve(&self, stream: &TcpStream) {
-        let mut reader = BufReader::new(stream);
-        let mut writer = stream;
-        while let Some(head) = read_head(&mut reader) {
-            if head.length > MAX_BODY_BYTES {
-                let body = r#"{"error_code":413,"message":"HTTP 413 Request Entity Too Large"}"#;
-                let length = body.len();
-                let text = format!("HTTP/1.1 413 -\r\nContent-Length: {length}\r\n\r\n{body}");
-                // Closing with unread bytes resets the connection of a client that is still writing.
-                let _gone = writer.write_all(text.as_bytes());
-                return;
-            }
-            let Some(asked) = read_body(&mut reader, head) else {
-                return;
-            };
-            let answer = self.answer(asked);
-            let text = format!(
-                "HTTP/1.1 {} -\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{}",
-                answer.status,
-                answer.body.len(),
-                answer.body
-            );
-            if writer.write_all(text.as_bytes()).is_err() {
-                return;
-            }
-        }
-    }
-
-    fn answer(&self, asked: Asked) -> Answer {
-        let mut state = self.state.lock().unwrap();
-        let request = asked.request.clone();
-        let changes = request.starts_with("POST /connectors") || request.ends_with("/config");
-        state.asked.push(asked);
-        if changes {
+async fn respond(state: watch::Sender<State>, line: String) -> Response {
+    if line.starts_with("POST /connectors") || line.ends_with("/config") {
+        state.send_modify(|state| {
             state.in_flight += 1;
             state.most_in_flight = state.most_in_flight.max(state.in_flight);
-            self.changed.notify_all();
-            let (passed, waited) = self
-                .changed
-                .wait_timeout_while(state, GATE_DEADLINE, |state| state.most_in_flight < state.gate)
-                .unwrap();
-            assert!(!waited.timed_out(), "requests come one by one");
-            state = passed;
-            state.in_flight -= 1;
-        }
-        let unknown = Answer {
-            status: 404,
-            body: r#"{"error_code":404,"message":"HTTP 404 Not Found"}"#.into(),
-        };
-        match state.answers.get_mut(&request) {
-            Some(answers) if answers.len() > 1 => answers.pop_front().unwrap(),
-            Some(answers) => answers.front().cloned().unwrap_or(unknown),
-            None => unknown,
-        }
+        });
+        let mut changes = state.subscribe();
+        let opened = changes.wait_for(|state| state.most_in_flight >= state.gate);
+        let is_open = tokio::time::timeout(GATE_DEADLINE, opened).await.is_ok();
+        assert!(is_open, "requests come one by one");
+        state.send_modify(|state| state.in_flight -= 1);
     }
-}
-
-struct Head {
-    request: String,
-    authorization: Option<String>,
-    length: usize,
-}
-
-fn read_head(reader: &mut impl BufRead) -> Option<Head> {
-    let mut line = String::new();
-    reader.read_line(&mut line).ok().filter(|&bytes| bytes > 0)?;
-    let mut words = line.split_whitespace();
-    // Kafka Connect ignores this parameter, and the recorded requests lack it.
-    let (method, target) = (words.next()?, words.next()?.trim_end_matches("?warnings=true"));
-    let mut head = Head {
-        request: format!("{method} {target}"),
-        authorization: None,
-        length: 0,
-    };
-    loop {
-        let mut header = String::new();
-        reader.read_line(&mut header).ok()?;
-        let Some((name, value)) = header.trim_end().split_once(": ") else {
-            return Some(head);
-        };
-        match name.to_ascii_lowercase().as_str() {
-            "content-length" => head.length = value.parse().ok()?,
-            "authorization" => head.authorization = Some(value.to_owned()),
-            _ => {}
-        }
-    }
-}
-
-fn read_body(reader: &mut impl BufRead, head: Head) -> Option<Asked> {
-    let mut body = vec![0; head.length];
-    reader.read_exact(&mut body).ok()?;
-    Some(Asked {
-        request: head.request,
-        authorization: head.authorization,
-        body: String::from_utf8(body).ok()?,
-    })
+    let mut response = reply_json(404, r#"{"error_code":404,"message":"HTTP 404 Not Found"}"#);
+    state.send_modify(|state| match state.answers.get_mut(&line) {
+        Some(answers) if answers.len() > 1 => response = answers.pop_front().unwrap(),
+        Some(answers) => response = answers[0].clone(),
+        None => {}
+    });
+    response
 }

@@ -125,7 +125,8 @@ impl Guarded {
         files.write("ca", &files.authority.certificate_pem());
         files.write("crl", &files.authority.empty_revocation_list().unwrap());
         files.write("passwords", "legacy: legacy-password\nmachine: forgotten\n");
-        let provider = Provider::start(files.tls(Some("worker:provider"))).await;
+        files.issue("worker:provider", unix_seconds() + 3_600);
+        let provider = Provider::start(&files.path("worker:provider"));
         files.write("access", &build_access(&files, &provider).to_string());
         let peer = SocketAddr::from(([127, 0, 0, 1], free_port().unwrap()));
         let config = Config {

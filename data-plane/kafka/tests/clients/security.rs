@@ -1,13 +1,8 @@
 //! Tests for TLS and SASL, against a Kafka that requires them.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpListener;
-use tokio::task::JoinSet;
 use towpath_kafka::RdKafkaClients;
 use towpath_kafka_api::{ClientError, KafkaClients};
+use towpath_testkit::http::{Mock, reply_json};
 use towpath_testkit::services::SecureKafka;
 use towpath_testkit::{Service, Services};
 
@@ -92,28 +87,9 @@ async fn a_name_and_a_password_over_tls_are_enough() {
 #[tokio::test]
 async fn tokens_come_from_the_endpoint_with_the_id_and_the_secret() {
     let kafka = secure().await;
-    let endpoint = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}/token", endpoint.local_addr().unwrap());
-    let requests = Arc::new(AtomicUsize::new(0));
-    let counted = Arc::clone(&requests);
-    let mut served = JoinSet::new();
-    served.spawn(async move {
-        loop {
-            let (mut connection, _) = endpoint.accept().await.unwrap();
-            let mut request = vec![0; 4096];
-            let count = connection.read(&mut request).await.unwrap();
-            let request = String::from_utf8_lossy(&request[..count]).into_owned();
-            // "id:secret" in Base64.
-            assert!(request.contains("authorization: Basic aWQ6c2VjcmV0"), "{request}");
-            counted.fetch_add(1, Ordering::SeqCst);
-            let body = format!(r#"{{"access_token":"{TOKEN}","token_type":"bearer","expires_in":3600}}"#);
-            let answer = format!(
-                "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{body}",
-                body.len()
-            );
-            connection.write_all(answer.as_bytes()).await.unwrap();
-        }
-    });
+    let body = format!(r#"{{"access_token":"{TOKEN}","token_type":"bearer","expires_in":3600}}"#);
+    let endpoint = Mock::start(move |_| reply_json(200, &body));
+    let url = format!("{}/token", endpoint.url);
     let jaas = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required clientId=\"id\" \
                 clientSecret=\"secret\";";
     let clients = sasl(
@@ -123,19 +99,19 @@ async fn tokens_come_from_the_endpoint_with_the_id_and_the_secret() {
         &[("sasl.oauthbearer.token.endpoint.url", &url)],
     );
     works(&clients).await;
-    let before = requests.load(Ordering::SeqCst);
+    let before = endpoint.requests().len();
     for _ in 0..3 {
         clients.cluster_id().await.unwrap();
     }
     assert_eq!(
-        requests.load(Ordering::SeqCst),
+        endpoint.requests().len(),
         before,
         "health checks reuse their token"
     );
-    assert!(
-        served.try_join_next().is_none(),
-        "the endpoint saw only proper requests"
-    );
+    for request in endpoint.requests() {
+        // "id:secret" in Base64.
+        assert_eq!(request.headers["authorization"], "Basic aWQ6c2VjcmV0");
+    }
 }
 
 #[tokio::test]

@@ -47,7 +47,7 @@ impl Setup {
         let setup = Self {
             case,
             broker: services.kafka_with_tokens().to_owned(),
-            issuer: Issuer::start(case.issuer, &keys).await,
+            issuer: Issuer::start(case.issuer, &keys),
             keys,
             home: tempfile::tempdir().unwrap(),
         };
@@ -60,7 +60,7 @@ impl Setup {
     }
 
     fn fill(&self, text: &str) -> String {
-        text.replace("{issuer}", &format!("127.0.0.1:{}", self.issuer.port))
+        text.replace("{issuer}", &self.issuer.server.address.to_string())
             .replace("{home}", self.home.path().to_str().unwrap())
             .replace("{keys}", self.keys.to_str().unwrap())
             .replace("{rsa}", &serde_json::to_string(RSA_KEY).unwrap())

@@ -5,12 +5,11 @@ mod oauth;
 
 use std::sync::Mutex;
 
-use axum::http::{HeaderMap, StatusCode, Uri};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use reqsign_core::StaticEnv;
 use serde_json::{Value as Json, json};
-use tokio::task::JoinSet;
+use towpath_testkit::http::{Mock as Server, Request, Response, reply};
 
 use super::*;
 
@@ -19,52 +18,40 @@ type Pairs<'a> = &'a [(&'a str, &'a str)];
 /// A server that records its requests. In all texts that it is given, `{mock}` stands for its `host:port`, and `{home}`
 /// for its folder.
 struct Mock {
-    address: String,
+    server: Server,
     home: tempfile::TempDir,
-    /// Each request as `URI|Authorization header|body`.
-    requests: Arc<Mutex<Vec<String>>>,
-    response: Arc<Mutex<(u16, String)>>,
-    _serving: JoinSet<std::io::Result<()>>,
+    response: Arc<Mutex<Response>>,
 }
 
 impl Mock {
-    async fn start() -> Self {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap().to_string();
-        let requests = Arc::<Mutex<Vec<String>>>::default();
+    fn start() -> Self {
         let token = json!({"access_token": "opaque", "expires_in": 3600});
-        let response = Arc::new(Mutex::new((200, token.to_string())));
-        let (log, next) = (Arc::clone(&requests), Arc::clone(&response));
-        let respond = move |uri: Uri, headers: HeaderMap, body: String| {
-            let authorization = headers
-                .get("authorization")
-                .map_or("", |value| value.to_str().unwrap());
-            log.lock().unwrap().push(format!("{uri}|{authorization}|{body}"));
-            let (status, body) = next.lock().unwrap().clone();
-            std::future::ready((StatusCode::from_u16(status).unwrap(), body))
-        };
-        let mut serving = JoinSet::new();
-        serving.spawn(axum::serve(listener, axum::Router::new().fallback(respond)).into_future());
+        let response = Arc::new(Mutex::new(reply(200, token.to_string())));
+        let next = Arc::clone(&response);
         Self {
-            address,
+            server: Server::start(move |_| next.lock().unwrap().clone()),
             home: tempfile::tempdir().unwrap(),
-            requests,
             response,
-            _serving: serving,
         }
     }
 
     fn respond(&self, status: u16, body: &str) {
-        *self.response.lock().unwrap() = (status, body.to_owned());
+        *self.response.lock().unwrap() = reply(status, body);
     }
 
+    /// Each request as `URI|Authorization header|body`.
     fn take_requests(&self) -> Vec<String> {
-        std::mem::take(&mut self.requests.lock().unwrap())
+        let text = |request: &Request| {
+            let authorization = request.header("authorization").unwrap_or_default();
+            format!("{}|{authorization}|{}", request.uri, request.text())
+        };
+        self.server.take_requests().iter().map(text).collect()
     }
 
     fn fill(&self, text: &str) -> String {
         let home = self.home.path().to_str().unwrap();
-        text.replace("{mock}", &self.address).replace("{home}", home)
+        text.replace("{mock}", &self.server.address.to_string())
+            .replace("{home}", home)
     }
 
     fn write(&self, name: &str, text: &str) {

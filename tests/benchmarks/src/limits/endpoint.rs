@@ -5,11 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::task::JoinSet;
-
-use crate::Outcome;
+use towpath_testkit::http::{Mock, Options, reply};
 
 /// What the sink of one topic has delivered.
 #[derive(Default)]
@@ -28,34 +24,31 @@ impl Topics {
 }
 
 pub(super) struct Endpoint {
-    port: u16,
     topics: Arc<Topics>,
-    _server: JoinSet<()>,
+    server: Mock,
 }
 
 impl Endpoint {
-    pub(super) async fn start() -> Outcome<Self> {
-        let listener = TcpListener::bind("127.0.0.1:0").await?;
-        let (port, topics) = (listener.local_addr()?.port(), Arc::<Topics>::default());
-        let (mut server, shared) = (JoinSet::new(), Arc::clone(&topics));
-        server.spawn(async move {
-            let mut connections = JoinSet::new();
-            while let Ok((stream, _)) = listener.accept().await {
-                connections.spawn(serve(stream, Arc::clone(&shared)));
-            }
+    pub(super) fn start() -> Self {
+        let topics = Arc::<Topics>::default();
+        let shared = Arc::clone(&topics);
+        let options = Options {
+            discards_requests: true,
+            ..Options::default()
+        };
+        let server = Mock::with_options(options, move |request| {
+            let topic = request.uri.path().trim_start_matches('/').to_owned();
+            let delay = note(shared.lock().entry(topic).or_default(), &request.body);
+            delay.map_or_else(|| reply(400, ""), |delay| reply(200, "").after(delay))
         });
-        Ok(Self {
-            port,
-            topics,
-            _server: server,
-        })
+        Self { topics, server }
     }
 
     /// Returns the configuration of a sink that sends a topic here.
     pub(super) fn sink(&self, topic: &str, tasks: u16) -> Value {
         json!({
             "connector.class": "io.confluent.connect.http.HttpSinkConnector", "tasks.max": tasks.to_string(),
-            "topics": topic, "http.api.url": format!("http://127.0.0.1:{}/{topic}", self.port),
+            "topics": topic, "http.api.url": format!("{}/{topic}", self.server.url),
             "batch.max.size": "100", "batch.separator": ",",
         })
     }
@@ -66,32 +59,6 @@ impl Endpoint {
 
     pub(super) fn count(&self, topic: &str) -> usize {
         self.with(topic, |received| received.arrivals.len())
-    }
-}
-
-/// Answers the requests of one connection until it is closed.
-async fn serve(stream: TcpStream, topics: Arc<Topics>) -> Option<()> {
-    let mut stream = BufReader::new(stream);
-    loop {
-        let mut head = String::new();
-        while !head.ends_with("\r\n\r\n") {
-            stream.read_line(&mut head).await.ok().filter(|read| *read > 0)?;
-        }
-        let head = head.to_ascii_lowercase();
-        let topic = head.split(' ').nth(1)?.trim_start_matches('/');
-        let length = head
-            .lines()
-            .find_map(|line| line.strip_prefix("content-length:"))?;
-        let mut body = vec![0; length.trim().parse().ok()?];
-        stream.read_exact(&mut body).await.ok()?;
-        let delay = note(topics.lock().entry(topic.to_owned()).or_default(), &body)?;
-        if !delay.is_zero() {
-            tokio::time::sleep(delay).await;
-        }
-        stream
-            .write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n")
-            .await
-            .ok()?;
     }
 }
 

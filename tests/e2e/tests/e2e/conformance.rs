@@ -3,10 +3,9 @@
 
 use std::time::Duration;
 
-use axum::http::StatusCode;
-use reqwest::Method;
+use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
-use tokio::task::JoinSet;
+use towpath_testkit::http::{Mock, reply};
 use towpath_testkit::objects::{Directory, Store};
 use towpath_testkit::{Service, Services, wait_until, wait_until_eq};
 
@@ -27,8 +26,7 @@ struct Destinations {
     services: Services,
     topic: String,
     /// An HTTP endpoint that responds with 401 to every request.
-    endpoint: String,
-    _serving: JoinSet<std::io::Result<()>>,
+    endpoint: Mock,
 }
 
 impl Destinations {
@@ -38,11 +36,6 @@ impl Destinations {
             .unwrap();
         let lines = worker_lines(&services, &["picky"]).await;
         let cluster = Cluster::start_with_lines(services.kafka_bootstrap(), lines).await;
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let endpoint = format!("http://{}/", listener.local_addr().unwrap());
-        let routes = axum::Router::new().fallback(async || StatusCode::UNAUTHORIZED);
-        let mut serving = JoinSet::new();
-        serving.spawn(axum::serve(listener, routes).into_future());
         let topic = unique_name(name);
         let index = format!("{}/{topic}", services.opensearch_url());
         let client = reqwest::Client::new();
@@ -55,8 +48,7 @@ impl Destinations {
             cluster,
             services,
             topic,
-            endpoint,
-            _serving: serving,
+            endpoint: Mock::start(|_| reply(401, "")),
         }
     }
 
@@ -89,9 +81,9 @@ impl Destinations {
                 "max.retries": "0",
             }),
             "HttpSinkConnector" if class.starts_with("io.aiven.") => {
-                json!({"http.url": self.endpoint, "http.authorization.type": "none", "max.retries": "0"})
+                json!({"http.url": self.endpoint.url, "http.authorization.type": "none", "max.retries": "0"})
             }
-            "HttpSinkConnector" => json!({"http.api.url": self.endpoint, "max.retries": "0"}),
+            "HttpSinkConnector" => json!({"http.api.url": self.endpoint.url, "max.retries": "0"}),
             "S3SinkConnector" => unusable_format(Store::S3).await,
             "GcsSinkConnector" => unusable_format(Store::GcsOnMinio).await,
             "AzureBlobStorageSinkConnector" => unusable_format(Store::Azure).await,

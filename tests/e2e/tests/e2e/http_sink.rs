@@ -1,12 +1,9 @@
 //! Sends generated orders through Kafka to an HTTP server that throttles, fails and rejects some of them.
 
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use axum::http::StatusCode;
-use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
-use tokio::task::JoinSet;
+use towpath_testkit::http::{Mock, Request, Response, reply};
 use towpath_testkit::{Service, Services, wait_until_eq};
 
 use crate::cluster::Cluster;
@@ -29,18 +26,13 @@ fn order_id(json: &str) -> u64 {
         .unwrap()
 }
 
-async fn answer(seen: Arc<Mutex<Vec<u64>>>, body: String) -> Response {
-    let id = order_id(&body);
-    let is_new = !seen.lock().unwrap().contains(&id);
-    seen.lock().unwrap().push(id);
-    if SLOW.contains(&id) {
-        tokio::time::sleep(Duration::from_secs(1)).await;
-    }
-    match id {
-        THROTTLED if is_new => (StatusCode::TOO_MANY_REQUESTS, [("retry-after", "2")]).into_response(),
-        FLAKY if is_new => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
-        _ if REFUSED.contains(&id) => (StatusCode::BAD_REQUEST, format!("refused {id}")).into_response(),
-        _ => id.to_string().into_response(),
+fn answer(request: Request) -> Response {
+    match order_id(request.text()) {
+        THROTTLED if request.repeats == 0 => reply(429, "").header("retry-after", "2"),
+        FLAKY if request.repeats == 0 => reply(500, ""),
+        id if REFUSED.contains(&id) => reply(400, format!("refused {id}")),
+        id if SLOW.contains(&id) => reply(200, id.to_string()).after(Duration::from_secs(1)),
+        id => reply(200, id.to_string()),
     }
 }
 
@@ -63,13 +55,8 @@ async fn values(cluster: &Cluster, topic: &str, count: usize) -> Vec<String> {
 async fn generated_orders_arrive_in_order_or_become_dead_letters() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let cluster = Cluster::start(services.kafka_bootstrap(), 1).await;
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}/orders/${{key}}", listener.local_addr().unwrap());
-    let seen = Arc::<Mutex<Vec<u64>>>::default();
-    let log = Arc::clone(&seen);
-    let routes = axum::Router::new().fallback(move |body: String| answer(log, body));
-    let mut serving = JoinSet::new();
-    serving.spawn(axum::serve(listener, routes).into_future());
+    let server = Mock::start(answer);
+    let url = format!("{}/orders/${{key}}", server.url);
 
     let [topic, sink, dead, results, errors] =
         ["orders", "sink", "dead", "results", "errors"].map(|name| unique_name(&format!("http-{name}")));
@@ -105,7 +92,8 @@ async fn generated_orders_arrive_in_order_or_become_dead_letters() {
 
     let mut requests: Vec<u64> = (0..ORDERS).chain([THROTTLED, FLAKY]).collect();
     requests.sort_unstable();
-    assert_eq!(*seen.lock().unwrap(), requests);
+    let seen = Vec::from_iter(server.requests().iter().map(|request| order_id(request.text())));
+    assert_eq!(seen, requests);
     let accepted: Vec<String> = (0..ORDERS)
         .filter(|id| !REFUSED.contains(id))
         .map(|id| id.to_string())

@@ -5,11 +5,10 @@ use std::collections::HashSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use axum::body::{Bytes, to_bytes};
-use axum::extract::Request;
-use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
+use reqwest::Method;
+use reqwest::header::HeaderValue;
 use serde_json::json;
-use tokio::task::JoinSet;
+use towpath_testkit::http::{Mock, Options, Request, Response};
 use towpath_testkit::objects::{Directory, Store};
 use towpath_testkit::{Service, Services, wait_until, wait_until_eq};
 
@@ -32,39 +31,28 @@ struct Relay {
     limit: usize,
 }
 
-async fn forward(relay: Arc<Mutex<Relay>>, request: Request) -> (StatusCode, HeaderMap, Bytes) {
-    let (request, body) = request.into_parts();
-    let mut url = format!("{}{}", relay.lock().unwrap().origin, request.uri);
+async fn forward(relay: Arc<Mutex<Relay>>, mut request: Request) -> Response {
+    let (origin, uri) = (relay.lock().unwrap().origin.clone(), request.uri.to_string());
     // fake-gcs-server supports XML API uploads only for signed URLs, and its responses have no ETag.
     if relay.lock().unwrap().store == Store::FakeGcs {
-        url += "?X-Goog-Algorithm=none";
+        request.uri = format!("{uri}?X-Goog-Algorithm=none").parse().unwrap();
     }
-    let Ok(body) = to_bytes(body, usize::MAX).await else {
-        return (StatusCode::BAD_REQUEST, HeaderMap::new(), Bytes::new());
-    };
     let is_lookup = request.method == Method::HEAD;
-    let onward = reqwest::Client::new()
-        .request(request.method, &url)
-        .headers(request.headers)
-        .body(body);
-    let answer = onward.send().await.unwrap();
-    let (is_withheld, is_slow) = {
-        let mut relay = relay.lock().unwrap();
-        if !is_lookup {
-            relay.stored.insert(url);
-        }
-        (relay.stored.len() >= relay.limit, relay.stored.len() == 1)
-    };
-    // Makes the sink fall behind once, so that it pauses and resumes its partitions.
-    if is_slow {
-        tokio::time::sleep(Duration::from_secs(1)).await;
+    let mut response = request.forward(origin).await;
+    response
+        .headers
+        .entry("etag")
+        .or_insert(HeaderValue::from_static("none"));
+    let mut relay = relay.lock().unwrap();
+    if !is_lookup {
+        relay.stored.insert(uri);
     }
-    if is_withheld {
-        std::future::pending::<()>().await;
+    match relay.stored.len() {
+        count if count >= relay.limit => Response::never(),
+        // Makes the sink fall behind once, so that it pauses and resumes its partitions.
+        1 => response.after(Duration::from_secs(1)),
+        _ => response,
     }
-    let mut headers = answer.headers().clone();
-    headers.entry("etag").or_insert(HeaderValue::from_static("none"));
-    (answer.status(), headers, answer.bytes().await.unwrap())
 }
 
 /// Waits until the connector's committed offsets add up to `total`.
@@ -111,10 +99,8 @@ async fn copy_and_kill(store: Store, count: usize, schedule_ms: Option<u32>) {
     let mut expected = fill(&cluster, &topics[0], 0, count / 2).await;
     expected.extend(fill(&cluster, &topics[1], 1, count / 2).await);
 
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut url = reqwest::Url::parse(&directory.url).unwrap();
     let origin = url.origin().ascii_serialization();
-    url.set_port(Some(listener.local_addr().unwrap().port())).unwrap();
     let relay = Arc::new(Mutex::new(Relay {
         store,
         origin,
@@ -122,14 +108,12 @@ async fn copy_and_kill(store: Store, count: usize, schedule_ms: Option<u32>) {
         limit: OBJECTS_BETWEEN_KILLS,
     }));
     let shared = Arc::clone(&relay);
-    let mut serving = JoinSet::new();
-    serving.spawn(
-        axum::serve(
-            listener,
-            axum::Router::new().fallback(move |request| forward(shared, request)),
-        )
-        .into_future(),
-    );
+    let options = Options {
+        discards_requests: true,
+        ..Options::default()
+    };
+    let server = Mock::with_options(options, move |request| forward(Arc::clone(&shared), request));
+    url.set_port(Some(server.address.port())).unwrap();
 
     let mut sink = directory.config();
     let more = json!({

@@ -2,13 +2,11 @@
 //! contain a marker string. The test then searches for the marker in everything that the cluster shows or stores.
 
 use std::path::Path;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use axum::http::{HeaderMap, StatusCode};
 use reqwest::Method;
 use serde_json::{Value, json};
-use tokio::task::JoinSet;
+use towpath_testkit::http::{Mock, Request, reply};
 use towpath_testkit::{Service, Services, wait_until};
 
 use crate::cluster::Cluster;
@@ -26,49 +24,33 @@ const PROVIDER: &str = "config.providers=file\nconfig.providers.file.class=FileC
 
 /// A server that refuses the record `bad`, and quotes the client's credentials when it does.
 struct Endpoint {
-    url: String,
-    /// The received requests, each as `BODY AUTHORIZATION`.
-    requests: Arc<Mutex<Vec<String>>>,
-    _serving: JoinSet<std::io::Result<()>>,
+    server: Mock,
 }
 
 impl Endpoint {
-    async fn start() -> Self {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url = format!("http://{}/", listener.local_addr().unwrap());
-        let requests = Arc::<Mutex<Vec<String>>>::default();
-        let seen = Arc::clone(&requests);
-        let routes = axum::Router::new().fallback(move |headers: HeaderMap, body: String| async move {
-            let login = headers["authorization"].to_str().unwrap();
-            seen.lock().unwrap().push(format!("{body} {login}"));
-            let status = if body == "bad" {
-                StatusCode::BAD_REQUEST
-            } else {
-                StatusCode::OK
-            };
-            (status, format!("you sent {login}"))
+    fn start() -> Self {
+        let server = Mock::start(|request| {
+            let status = if request.body == "bad" { 400 } else { 200 };
+            let login = request.header("authorization").unwrap();
+            reply(status, format!("you sent {login}"))
         });
-        let mut serving = JoinSet::new();
-        serving.spawn(axum::serve(listener, routes).into_future());
-        Self {
-            url,
-            requests,
-            _serving: serving,
-        }
+        Self { server }
     }
 
     fn sink(&self, topic: &str, token: &str) -> Value {
         json!({
-            "connector.class": "HttpSink", "topics": topic, "http.api.url": self.url,
+            "connector.class": "HttpSink", "topics": topic, "http.api.url": self.server.url,
             "headers": format!("Authorization: Bearer {token}"), "max.retries": "0",
             "key.converter": "StringConverter", "value.converter": "StringConverter",
         })
     }
 
+    /// Returns the requests, each as `BODY AUTHORIZATION`, once there are `count` of them.
     async fn wait_for(&self, count: usize) -> Vec<String> {
-        let have_come = || async { self.requests.lock().unwrap().len() >= count };
+        let have_come = || async { self.server.requests().len() >= count };
         wait_until("the requests", TIMEOUT, have_come).await.unwrap();
-        self.requests.lock().unwrap().clone()
+        let text = |seen: &Request| format!("{} {}", seen.text(), seen.header("authorization").unwrap());
+        self.server.requests().iter().map(text).collect()
     }
 }
 
@@ -100,7 +82,10 @@ fn assert_absent(markers: &[&str], place: &str, text: &str) {
 
 /// A native and a Java connector that log in with a marked name and password. Databases quote the name in their errors.
 async fn database_connectors(cluster: &Cluster, services: &Services, topic: &str) -> [(String, Value); 2] {
-    let (user, postgres) = (format!("{PROVIDED}{}", std::process::id()), services.postgres());
+    let (user, postgres) = (
+        format!("{PROVIDED}{}", towpath_testkit::process_tag()),
+        services.postgres(),
+    );
     let secrets = format!("user={user}\ntoken={PROVIDED}-token\n");
     std::fs::write(cluster.file("secrets"), secrets).unwrap();
     let create = format!("CREATE ROLE \"{user}\" LOGIN SUPERUSER PASSWORD '{CLEAR}-db'");
@@ -165,7 +150,7 @@ async fn secrets_are_only_where_the_user_wrote_them() {
     let mut cluster = Cluster::launch_in(environment, services.kafka_bootstrap(), 1, &[], lines).await;
     let [topic, failing, tolerating, errors] =
         ["lines", "failing", "tolerating", "errors"].map(|name| unique_name(&format!("marked-{name}")));
-    let endpoint = Endpoint::start().await;
+    let endpoint = Endpoint::start();
     let mut connectors = Vec::from(database_connectors(&cluster, &services, &topic).await);
     let token = reference(&cluster, "token");
     let nowhere = cluster.file("missing").join(&token);
@@ -228,7 +213,7 @@ async fn a_changed_secret_reaches_a_running_task_unless_reload_is_off() {
     let topic = unique_name("rotated");
     std::fs::write(cluster.file("secrets"), "token=old").unwrap();
     produce(&cluster, &topic, "one\n").await;
-    let (keeping, following) = (Endpoint::start().await, Endpoint::start().await);
+    let (keeping, following) = (Endpoint::start(), Endpoint::start());
     for (endpoint, reload) in [(&keeping, "none"), (&following, "restart")] {
         let mut sink = endpoint.sink(&topic, &reference(&cluster, "token"));
         sink["config.action.reload"] = reload.into();
@@ -262,19 +247,16 @@ async fn a_changed_secret_reaches_a_running_task_unless_reload_is_off() {
 #[tokio::test(flavor = "multi_thread")]
 async fn connectors_reach_only_the_allowed_hosts() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
-    let (allowed, other) = (Endpoint::start().await, Endpoint::start().await);
-    let lines = format!(
-        "connector.allowed.hosts={}",
-        allowed.url.replace("http://", "").replace('/', "")
-    );
+    let (allowed, other) = (Endpoint::start(), Endpoint::start());
+    let lines = format!("connector.allowed.hosts={}", allowed.server.address);
     let cluster = Cluster::start_with_lines(services.kafka_bootstrap(), lines).await;
     let topic = unique_name("allowed-hosts");
     produce(&cluster, &topic, "one\n").await;
     let changes = [
-        json!({ "http.api.url": other.url }),
-        json!({ "connector.class": "JdbcSink", "connection.url": other.url.replace("http", "jdbc:postgresql") }),
-        json!({ "connector.class": "ElasticsearchSink", "connection.url": other.url }),
-        json!({ "value.converter": "io.confluent.connect.avro.AvroConverter", "value.converter.schema.registry.url": other.url }),
+        json!({ "http.api.url": other.server.url }),
+        json!({ "connector.class": "JdbcSink", "connection.url": format!("jdbc:postgresql://{}/", other.server.address) }),
+        json!({ "connector.class": "ElasticsearchSink", "connection.url": other.server.url }),
+        json!({ "value.converter": "io.confluent.connect.avro.AvroConverter", "value.converter.schema.registry.url": other.server.url }),
     ];
     for (number, change) in changes.into_iter().enumerate() {
         let (name, mut config) = (format!("{topic}-{number}"), allowed.sink(&topic, "t"));

@@ -6,13 +6,10 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use axum::routing::get;
-use axum::{Json, Router};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use reqwest::Method;
 use serde_json::json;
-use tokio::net::TcpListener;
-use tokio::task::JoinSet;
+use towpath_testkit::http::{Mock, reply, reply_json};
 use towpath_testkit::process::children_of;
 use towpath_testkit::{Process, Service, Services, binary, free_port, repository_root};
 use towpath_testkit::{wait_until, wait_until_eq};
@@ -25,25 +22,23 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const GENERATED: &str = include_str!("strimzi/kafka-connect.properties");
 const LOG4J: &str = "custom-config/log4j2.properties";
 
-/// Serves the two Secrets that the operator's file refers to, and returns the server's URL.
-async fn serve_secrets(authority: &Path, tasks: &mut JoinSet<()>) -> String {
+/// Serves the two Secrets that the operator's file refers to.
+fn serve_secrets(authority: &Path) -> Mock {
     let secret = |key: &str, value: &[u8]| {
         let object = json!({ "kind": "Secret", "data": { key: BASE64_STANDARD.encode(value) } });
-        get(move || async move { Json(object) })
+        reply_json(200, object)
     };
-    let routes = Router::new()
-        .route(
-            "/api/v1/namespaces/team/secrets/bob",
-            secret("password", b"bob-secret"),
-        )
-        .route(
-            "/api/v1/namespaces/team/secrets/shop-connect-tls-trusted-certs",
-            secret("ca.crt", &fs::read(authority).unwrap()),
-        );
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
-    tasks.spawn(async move { axum::serve(listener, routes).await.unwrap() });
-    url
+    let authority = fs::read(authority).unwrap();
+    Mock::start(move |request| {
+        match request
+            .line()
+            .strip_prefix("GET /api/v1/namespaces/team/secrets/")
+        {
+            Some("bob") => secret("password", b"bob-secret"),
+            Some("shop-connect-tls-trusted-certs") => secret("ca.crt", &authority),
+            _ => reply(404, ""),
+        }
+    })
 }
 
 /// Lays out the pod's files in `home`, and returns the container's command.
@@ -103,12 +98,9 @@ async fn the_start_script_runs_a_worker_for_a_tls_and_scram_cluster() {
         .replace("@BROKER@", &broker.sasl)
         .replace("@NODES@", &format!("127.0.0.1:{}", cluster.grpc_port));
     let home = cluster.file("pod");
-    let mut tasks = JoinSet::new();
+    let api = serve_secrets(&broker.keys.join("ca.pem"));
     let mut command = pod(&home, &configuration);
-    command.env(
-        "KUBERNETES_MASTER",
-        serve_secrets(&broker.keys.join("ca.pem"), &mut tasks).await,
-    );
+    command.env("KUBERNETES_MASTER", &api.url);
     let leftover = home.join("tmp/libzstd-jni-1.so");
     fs::write(&leftover, "").unwrap();
     cluster

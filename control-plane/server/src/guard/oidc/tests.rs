@@ -2,17 +2,12 @@
 
 use std::sync::{Arc, Mutex};
 
-use axum::response::Redirect;
-use axum::routing::get;
-use axum::{Json, Router};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair as _};
 use serde_json::json;
-use tokio::task::JoinSet;
-use tokio_util::sync::CancellationToken;
-use towpath_transport::{Protection, Server};
+use towpath_testkit::http::{Mock, reply, reply_json};
 
 use super::key_set::is_safe_redirect;
 use super::*;
@@ -60,36 +55,27 @@ fn merged(mut base: Value, changes: Value) -> Value {
 }
 
 struct Provider {
-    url: String,
     key: Key,
     served: Arc<Mutex<Value>>,
-    _server: JoinSet<()>,
+    server: Mock,
 }
 
 impl Provider {
-    async fn start() -> Self {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url = format!("http://{}", listener.local_addr().unwrap());
+    fn start() -> Self {
         let key = Key::new("first");
         let served = Arc::new(Mutex::new(json!([key.jwk()])));
         let keys = Arc::clone(&served);
-        let answer = move || std::future::ready(Json(json!({"keys": *keys.lock().unwrap()})));
-        let routes: Router = Router::new()
-            .route("/keys", get(answer))
-            .route("/moved", get(|| async { Redirect::temporary("/keys") }))
-            .route("/loop", get(|| async { Redirect::temporary("/loop") }));
-        let mut server = JoinSet::new();
-        server.spawn(Server::new(routes, Protection::default()).run(listener, CancellationToken::new()));
-        Self {
-            url,
-            key,
-            served,
-            _server: server,
-        }
+        let server = Mock::start(move |request| match request.line().as_str() {
+            "GET /keys" => reply_json(200, json!({"keys": *keys.lock().unwrap()})),
+            "GET /moved" => reply(307, "").header("location", "/keys"),
+            "GET /loop" => reply(307, "").header("location", "/loop"),
+            _ => reply(404, ""),
+        });
+        Self { key, served, server }
     }
 
     fn oidc(&self, changes: Value) -> Oidc {
-        let url = format!("{}/keys", self.url);
+        let url = format!("{}/keys", self.server.url);
         let settings =
             json!({"issuer": "idp", "audience": "towpath", "jwks_url": url, "groups": {"ops": ["admin"]}});
         let settings = serde_yaml_ng::from_str(&merged(settings, changes).to_string()).unwrap();
@@ -105,7 +91,7 @@ impl Provider {
 
 #[tokio::test]
 async fn entries_of_the_key_set_that_are_not_understood_are_skipped() {
-    let provider = Provider::start().await;
+    let provider = Provider::start();
     let with_null_member = merged(provider.key.jwk(), json!({"n": null, "alg": null}));
     *provider.served.lock().unwrap() = json!([null, 7, {"kty": "RSA", "n": 1}, with_null_member]);
     provider.login(json!({}), json!({})).await.unwrap();
@@ -113,8 +99,8 @@ async fn entries_of_the_key_set_that_are_not_understood_are_skipped() {
 
 #[tokio::test]
 async fn redirects_are_followed_but_not_for_ever_and_not_out_of_tls() {
-    let provider = Provider::start().await;
-    let at = |path: &str| json!({"jwks_url": format!("{}/{path}", provider.url)});
+    let provider = Provider::start();
+    let at = |path: &str| json!({"jwks_url": format!("{}/{path}", provider.server.url)});
     provider.login(at("moved"), json!({})).await.unwrap();
     let looped = provider.login(at("loop"), json!({})).await;
     assert!(matches!(looped, Err(Denial::Unchecked(_))), "{looped:?}");
@@ -134,7 +120,7 @@ async fn redirects_are_followed_but_not_for_ever_and_not_out_of_tls() {
 
 #[tokio::test]
 async fn a_new_key_is_accepted_right_after_a_retired_one_was_refused() {
-    let provider = Provider::start().await;
+    let provider = Provider::start();
     let oidc = provider.oidc(json!({}));
     let token = |key: &Key| key.token(json!({}), json!({}));
     let retired = oidc.identify(&token(&Key::new("retired"))).await;
@@ -146,7 +132,7 @@ async fn a_new_key_is_accepted_right_after_a_retired_one_was_refused() {
 
 #[tokio::test]
 async fn tokens_for_another_purpose_are_refused() {
-    let provider = Provider::start().await;
+    let provider = Provider::start();
     let oidc = provider.oidc(json!({}));
     for (header, claims, refusal) in [
         (
@@ -183,7 +169,7 @@ async fn tokens_for_another_purpose_are_refused() {
 
 #[tokio::test]
 async fn any_listed_issuer_and_audience_is_accepted() {
-    let provider = Provider::start().await;
+    let provider = Provider::start();
     let settings = json!({"issuer": ["v1", "v2"], "audience": ["api://towpath", 2_345_678_901_u64]});
     for (issuer, audience, expected) in [
         ("v1", "api://towpath", true),
@@ -200,7 +186,7 @@ async fn any_listed_issuer_and_audience_is_accepted() {
 
 #[tokio::test]
 async fn the_user_is_named_by_the_first_claim_that_the_token_has() {
-    let provider = Provider::start().await;
+    let provider = Provider::start();
     for (setting, claims, expected) in [
         (
             json!("preferred_username"),
@@ -221,7 +207,7 @@ async fn the_user_is_named_by_the_first_claim_that_the_token_has() {
 
 #[tokio::test]
 async fn a_claim_path_may_contain_a_client_id_with_dots() {
-    let provider = Provider::start().await;
+    let provider = Provider::start();
     let settings = json!({"groups_claim": "resource_access.connect.example.com.roles"});
     for (client, expected) in [("connect.example.com", true), ("connect", false)] {
         let claims = json!({"resource_access": {client: {"roles": ["ops"]}}});
@@ -232,7 +218,7 @@ async fn a_claim_path_may_contain_a_client_id_with_dots() {
 
 #[tokio::test]
 async fn group_overage_is_explained_unless_another_claim_gives_a_role() {
-    let provider = Provider::start().await;
+    let provider = Provider::start();
     let claims = json!({"groups": null, "_claim_names": {"groups": "src1"}, "roles": ["ops"]});
     let denial = provider.login(json!({}), claims.clone()).await.unwrap_err();
     assert_eq!(denial.codes().0, http::StatusCode::FORBIDDEN);

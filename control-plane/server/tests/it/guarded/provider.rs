@@ -2,12 +2,11 @@
 
 mod endpoints;
 
+use std::path::Path;
 use std::sync::Arc;
 
 use serde_json::Value;
-use tokio::task::JoinSet;
-use tokio_util::sync::CancellationToken;
-use towpath_transport::{Protection, Server, Tls};
+use towpath_testkit::http::Mock;
 
 pub(super) use self::endpoints::CLIENT_SECRET;
 use self::endpoints::{Endpoints, new_key};
@@ -18,22 +17,14 @@ pub(super) const REDIRECT_URL: &str = "https://proxy.invalid/connect/ui";
 pub(super) struct Provider {
     pub(super) url: String,
     endpoints: Arc<Endpoints>,
-    _server: JoinSet<()>,
+    _server: Mock,
 }
 
 impl Provider {
-    pub(super) async fn start(tls: Tls) -> Self {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url = format!("https://{}", listener.local_addr().unwrap());
-        let endpoints = Endpoints::new(&url, REDIRECT_URL);
-        let protection = Protection {
-            tls: Some(tls),
-            ..Protection::default()
-        };
-        let mut server = JoinSet::new();
-        server.spawn(Server::new(endpoints.router(), protection).run(listener, CancellationToken::new()));
+    pub(super) fn start(identity: &Path) -> Self {
+        let (server, endpoints) = Endpoints::serve(REDIRECT_URL, Some(identity));
         Self {
-            url,
+            url: server.url.clone(),
             endpoints,
             _server: server,
         }

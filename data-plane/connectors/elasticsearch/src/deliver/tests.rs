@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use towpath_connect::error::Chain;
 use towpath_connect::{ConfigMap, ConnectRecord, SinkRecord, TimestampType, TopicPartitionOffsets, Value};
+use towpath_testkit::http::{Mock, reply};
 
 use super::*;
 use crate::bulk::{Action, Entry, Operation};
@@ -265,39 +265,18 @@ async fn what_a_later_record_has_replaced_is_not_sent_again() {
     assert_eq!(fixture.decided(), 100);
 }
 
-/// Serves these responses in order, one per connection.
-async fn serve(listener: &tokio::net::TcpListener, answers: &[HttpResponse]) {
-    for answer in answers {
-        let (mut connection, _) = listener.accept().await.unwrap();
-        let mut request = Vec::new();
-        while !request.ends_with(b"{}\n") {
-            connection.read_buf(&mut request).await.unwrap();
-        }
-        let head = format!(
-            "HTTP/1.1 {} X\r\nconnection: close\r\ncontent-length: {}\r\n\r\n",
-            answer.status,
-            answer.body.len()
-        );
-        connection.write_all(head.as_bytes()).await.unwrap();
-        connection.write_all(&answer.body).await.unwrap();
-    }
-}
-
 #[tokio::test]
 async fn an_entry_that_meets_something_broken_is_tried_as_often_as_configured() {
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
-    let keys = [
-        ("connection.url", url.as_str()),
-        ("max.retries", "2"),
-        ("retry.backoff.ms", "1"),
-    ];
     for (last, succeeds) in [(200, true), (500, false)] {
-        let mut fixture = Fixture::new(&keys);
+        let server = Mock::start(move |request| reply(200, items(&[[500, 500, last][request.repeats]]).body));
+        let mut fixture = Fixture::new(&[
+            ("connection.url", &server.url),
+            ("max.retries", "2"),
+            ("retry.backoff.ms", "1"),
+        ]);
         let bulk = fixture.bulk(1);
-        let answers = [items(&[500]), items(&[500]), items(&[last])];
-        let run = fixture.delivery().run(bulk);
-        let (written, ()) = tokio::join!(run, serve(&listener, &answers));
+        let written = fixture.delivery().run(bulk).await;
+        assert_eq!(server.requests().len(), 3);
         if succeeds {
             written.unwrap();
             assert_eq!(fixture.decided(), 100);

@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
-use axum::http::StatusCode;
 use serde_json::json;
-use tokio::task::JoinSet;
 use towpath_connect::{ConfigMap, SinkRecord};
 use towpath_testkit::conformance;
+use towpath_testkit::http::{Mock, reply};
 
 use crate::harness::{Search, numbered, object};
 
@@ -94,19 +93,12 @@ async fn a_missing_mapping_or_an_impossible_index_name_is_a_broken_pipeline() {
 
 #[tokio::test]
 async fn a_proxy_that_refuses_every_bulk_is_a_broken_pipeline() {
-    for status in [
-        StatusCode::BAD_REQUEST,
-        StatusCode::UNAUTHORIZED,
-        StatusCode::NOT_FOUND,
-    ] {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let search = Search::at(&format!("http://{}", listener.local_addr().unwrap()), "proxy");
-        let refuse = axum::routing::post(move |_body: String| async move { (status, "<html>No</html>") });
-        let routes = axum::Router::new()
-            .route("/_bulk", refuse)
-            .fallback(|| async { "{}" });
-        let mut serving = JoinSet::new();
-        serving.spawn(axum::serve(listener, routes).into_future());
+    for status in [400, 401, 404] {
+        let proxy = Mock::start(move |request| match request.uri.path() {
+            "/_bulk" => reply(status, "<html>No</html>"),
+            _ => reply(200, "{}"),
+        });
+        let search = Search::at(&proxy.url, "proxy");
         assert_broken(&search.config(&[]), &search.index).await;
     }
 }

@@ -7,7 +7,7 @@ use crate::harness::{Server, aiven, confluent};
 #[tokio::test]
 async fn the_sinks_conform() {
     for plugin in towpath_http::plugins() {
-        let server = Server::accepting().await;
+        let server = Server::accepting();
         let config = server.config(&[("batching.enabled", "true"), ("batch.max.size", "7")]);
         let written = async || {
             let all = server.bodies().concat();
@@ -29,7 +29,7 @@ async fn typical_configurations_are_accepted() {
 
 #[tokio::test]
 async fn validation_names_the_key_but_not_its_value_and_sends_nothing() {
-    let server = Server::accepting().await;
+    let server = Server::accepting();
     for (key, value, blamed) in [
         ("http.api.url", "ftp://api.invalid/hush", None),
         ("http.api.url", "http://api.invalid${key}/hush", None),

@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use towpath_connect::{ErrorKind, Value};
 use towpath_testkit::conformance;
+use towpath_testkit::http::{Response, reply};
 
-use crate::harness::{
-    Keys, Server, aiven, confluent, failure, partition, records, reply, reply_with, reported_offsets,
-};
+use crate::harness::{Keys, Server, aiven, confluent, failure, partition, records, reported_offsets};
 
 const DEAD_LETTERS: Keys<'_> = &[
     ("errors.tolerance", "all"),
@@ -15,16 +14,15 @@ const DEAD_LETTERS: Keys<'_> = &[
 ];
 
 /// Starts a server that chooses its response based on the request body.
-async fn scripted_server() -> Server {
-    Server::start(|seen| match (seen.body.as_str(), seen.repeats) {
-        ("throttled", 0) => reply_with(429, ("retry-after", "1")),
-        ("closed", _) => reply_with(503, ("retry-after", "600")),
+fn scripted_server() -> Server {
+    Server::start(|seen| match (seen.text(), seen.repeats) {
+        ("throttled", 0) => reply(429, "").header("retry-after", "1"),
+        ("closed", _) => reply(503, "").header("retry-after", "600"),
         ("flaky", 0 | 1) | ("broken", _) => reply(500, ""),
         ("bad", _) => reply(400, "no such customer"),
-        ("silent", _) | ("lost", 0) => None,
+        ("silent", _) | ("lost", 0) => Response::never(),
         _ => reply(200, "thanks"),
     })
-    .await
 }
 
 #[tokio::test]
@@ -35,7 +33,7 @@ async fn each_record_arrives_waits_or_is_dead_lettered_in_order() {
     ]
     .concat();
     for plugin in [confluent(), aiven()] {
-        let server = scripted_server().await;
+        let server = scripted_server();
         let run = server
             .deliver(
                 plugin,
@@ -58,7 +56,7 @@ async fn each_record_arrives_waits_or_is_dead_lettered_in_order() {
 
 #[tokio::test]
 async fn a_request_without_an_answer_is_repeated() {
-    let server = scripted_server().await;
+    let server = scripted_server();
     let keys = [("http.request.timeout.ms", "300"), ("max.retries", "1000")];
     server.deliver(confluent(), &keys, &records(&["lost"])).await;
     assert_eq!(server.bodies()[..2], ["lost", "lost"]);
@@ -66,7 +64,7 @@ async fn a_request_without_an_answer_is_repeated() {
 
 #[tokio::test]
 async fn a_record_that_is_never_answered_is_dead_lettered() {
-    let server = scripted_server().await;
+    let server = scripted_server();
     let keys = [
         DEAD_LETTERS,
         &[("http.request.timeout.ms", "100"), ("max.retries", "1")],
@@ -83,7 +81,7 @@ async fn a_record_that_is_never_answered_is_dead_lettered() {
 #[tokio::test]
 async fn without_a_dead_letter_topic_the_task_fails_and_commits_only_what_came_before() {
     for tolerance in ["none", "all"] {
-        let server = scripted_server().await;
+        let server = scripted_server();
         let keys = [
             ("errors.tolerance", tolerance),
             ("max.retries", "0"),
@@ -105,7 +103,7 @@ async fn without_a_dead_letter_topic_the_task_fails_and_commits_only_what_came_b
 
 #[tokio::test]
 async fn during_a_long_wait_the_task_says_why_and_commits_what_is_done() {
-    let server = scripted_server().await;
+    let server = scripted_server();
     let mut run = server
         .sink(confluent(), &[], &records(&["first", "closed"]))
         .await;
@@ -128,7 +126,7 @@ async fn during_a_long_wait_the_task_says_why_and_commits_what_is_done() {
 
 #[tokio::test]
 async fn a_slow_server_pauses_reading_until_the_queue_has_room() {
-    let server = scripted_server().await;
+    let server = scripted_server();
     let mut run = server
         .sink(
             confluent(),
@@ -150,7 +148,7 @@ async fn a_slow_server_pauses_reading_until_the_queue_has_room() {
 
 #[tokio::test]
 async fn responses_and_errors_go_to_their_topics() {
-    let server = scripted_server().await;
+    let server = scripted_server();
     let keys = [
         ("behavior.on.error", "log"),
         ("max.retries", "0"),
@@ -182,16 +180,15 @@ async fn responses_and_errors_go_to_their_topics() {
 
 #[tokio::test]
 async fn only_redirects_that_keep_the_server_and_the_body_are_followed() {
-    let elsewhere = Server::accepting().await;
-    let other_url = elsewhere.url.clone();
-    let server = Server::start(move |seen| match seen.body.as_str() {
-        _ if seen.line.ends_with("/new") => reply(200, ""),
-        "moved" => reply_with(307, ("location", "/new")),
-        "as get" => reply_with(302, ("location", "/new")),
-        "loop" => reply_with(308, ("location", "/")),
-        _ => reply_with(307, ("location", &other_url)),
-    })
-    .await;
+    let elsewhere = Server::accepting();
+    let other_url = elsewhere.mock.url.clone();
+    let server = Server::start(move |seen| match seen.text() {
+        _ if seen.line().ends_with("/new") => reply(200, ""),
+        "moved" => reply(307, "").header("location", "/new"),
+        "as get" => reply(302, "").header("location", "/new"),
+        "loop" => reply(308, "").header("location", "/"),
+        _ => reply(307, "").header("location", &other_url),
+    });
     let run = server
         .deliver(
             confluent(),
@@ -218,8 +215,8 @@ async fn an_endpoint_that_refuses_every_request_is_a_broken_pipeline() {
             // The TLS handshake fails, so there is no connection.
             (200, "TLS"),
         ] {
-            let server = Server::start(move |_| reply(status, "")).await;
-            let url = url.replace("TLS", &server.url.replace("http:", "https:"));
+            let server = Server::start(move |_| reply(status, ""));
+            let url = url.replace("TLS", &server.mock.url.replace("http:", "https:"));
             let config = server.config(&[("http.api.url", &url), ("http.url", &url), ("max.retries", "0")]);
             let outcome = conformance::broken_pipeline(&plugin, &config, &records(&["a", "b"])).await;
             assert!(outcome.is_ok(), "{status}: {outcome:?}");
@@ -229,12 +226,11 @@ async fn an_endpoint_that_refuses_every_request_is_a_broken_pipeline() {
 
 #[tokio::test]
 async fn a_refused_body_a_missing_resource_and_a_tombstone_are_bad_records() {
-    let server = Server::start(|seen| match seen.body.as_str() {
+    let server = Server::start(|seen| match seen.text() {
         "bad" => reply(400, ""),
         "missing" => reply(404, ""),
         _ => reply(200, ""),
-    })
-    .await;
+    });
     let config = server.config(&[
         ("http.api.url", "SERVER/${key}"),
         ("http.url", "SERVER/${key}"),
@@ -253,7 +249,7 @@ async fn a_refused_body_a_missing_resource_and_a_tombstone_are_bad_records() {
 
 #[tokio::test]
 async fn the_response_body_is_in_the_error_if_the_user_allows_it() {
-    let server = scripted_server().await;
+    let server = scripted_server();
     for (allows, expected) in [
         ("true", "no such customer"),
         ("false", "to see the response body"),
@@ -267,8 +263,8 @@ async fn the_response_body_is_in_the_error_if_the_user_allows_it() {
 
 #[tokio::test]
 async fn a_name_with_only_disallowed_addresses_gets_no_request_and_skips_no_record() {
-    let server = Server::accepting().await;
-    let url = server.url.replace("127.0.0.1", "localhost");
+    let server = Server::accepting();
+    let url = server.mock.url.replace("127.0.0.1", "localhost");
     let keys = [
         ("http.api.url", url.as_str()),
         ("connection.disallow.local.ips", "true"),
@@ -297,7 +293,7 @@ async fn every_skipped_record_is_logged_with_log_and_none_with_ignore() {
             .with_ansi(false)
             .with_writer(log.reopen().unwrap());
         let _guard = tracing::subscriber::set_default(subscriber.finish());
-        let server = scripted_server().await;
+        let server = scripted_server();
         let keys = [("behavior.on.error", behavior), ("max.retries", "0")];
         server
             .deliver(confluent(), &keys, &records(&["bad", "good", "bad"]))

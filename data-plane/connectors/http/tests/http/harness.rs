@@ -1,83 +1,31 @@
-//! A mock HTTP server that records its requests, and helpers that create test records.
+//! Runs sinks against a mock HTTP server, and creates test records.
 
-use std::sync::{Arc, Mutex};
-
-use axum::http::{HeaderMap, Method, StatusCode, Uri};
-use axum::response::{IntoResponse, Response};
-use tokio::task::JoinSet;
-use tokio::time::Instant;
 use towpath_connect::{ConfigMap, ConnectRecord, Plugin, SinkRecord, TimestampType, TopicPartition, Value};
 use towpath_testkit::conformance::{SinkRun, Violation};
+use towpath_testkit::http::{Mock, Request, Response, reply};
 
 pub(crate) type Keys<'a> = &'a [(&'a str, &'a str)];
 
-#[derive(Clone)]
-pub(crate) struct Seen {
-    /// The request method and URI, such as `POST /events`.
-    pub(crate) line: String,
-    pub(crate) headers: HeaderMap,
-    pub(crate) body: String,
-    /// How many earlier requests had the same body.
-    pub(crate) repeats: usize,
-    pub(crate) at: Instant,
-}
-
 pub(crate) struct Server {
-    pub(crate) url: String,
-    seen: Arc<Mutex<Vec<Seen>>>,
-    _serving: JoinSet<()>,
+    pub(crate) mock: Mock,
 }
 
 impl Server {
-    /// Starts a server that responds with `answer`. If `answer` returns `None`, the request gets no response.
-    pub(crate) async fn start(
-        answer: impl Fn(&Seen) -> Option<Response> + Clone + Send + Sync + 'static,
-    ) -> Self {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url = format!("http://{}", listener.local_addr().unwrap());
-        let seen = Arc::<Mutex<Vec<Seen>>>::default();
-        let log = Arc::clone(&seen);
-        let handle = move |method: Method, uri: Uri, headers: HeaderMap, body: String| {
-            let mut log = log.lock().unwrap();
-            let repeats = log.iter().filter(|earlier| earlier.body == body).count();
-            log.push(Seen {
-                line: format!("{method} {uri}"),
-                headers,
-                body,
-                repeats,
-                at: Instant::now(),
-            });
-            let response = answer(log.last().unwrap());
-            async {
-                match response {
-                    Some(response) => response,
-                    None => std::future::pending().await,
-                }
-            }
-        };
-        let mut serving = JoinSet::new();
-        serving.spawn(async {
-            axum::serve(listener, axum::Router::new().fallback(handle))
-                .await
-                .unwrap();
-        });
-        Self {
-            url,
-            seen,
-            _serving: serving,
-        }
+    pub(crate) fn start(handler: impl FnMut(Request) -> Response + Send + 'static) -> Self {
+        let mock = Mock::start(handler);
+        Self { mock }
     }
 
-    pub(crate) async fn accepting() -> Self {
-        Self::start(|_| reply(200, "thanks")).await
+    pub(crate) fn accepting() -> Self {
+        Self::start(|_| reply(200, "thanks"))
     }
 
-    pub(crate) fn seen(&self) -> Vec<Seen> {
-        self.seen.lock().unwrap().clone()
+    pub(crate) fn seen(&self) -> Vec<Request> {
+        self.mock.requests()
     }
 
     pub(crate) fn bodies(&self) -> Vec<String> {
-        self.seen().into_iter().map(|seen| seen.body).collect()
+        self.seen().iter().map(|seen| seen.text().to_owned()).collect()
     }
 
     /// Builds a configuration for either connector class. `SERVER` in a value is replaced with the server's URL.
@@ -90,7 +38,7 @@ impl Server {
         basics
             .iter()
             .chain(more)
-            .map(|(key, value)| (*key, value.replace("SERVER", &self.url)))
+            .map(|(key, value)| (*key, value.replace("SERVER", &self.mock.url)))
             .collect()
     }
 
@@ -109,14 +57,6 @@ impl Server {
         run.flush().await.unwrap();
         run
     }
-}
-
-pub(crate) fn reply(status: u16, body: &str) -> Option<Response> {
-    Some((StatusCode::from_u16(status).unwrap(), body.to_owned()).into_response())
-}
-
-pub(crate) fn reply_with(status: u16, header: (&str, &str)) -> Option<Response> {
-    Some((StatusCode::from_u16(status).unwrap(), [header]).into_response())
 }
 
 pub(crate) fn confluent() -> Plugin {

@@ -3,8 +3,9 @@
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use towpath_connect::data::logical;
 use towpath_connect::{Schema, SchemaBuilder, Struct, Type, Value};
+use towpath_testkit::http::reply;
 
-use crate::harness::{Keys, Server, aiven, confluent, failure, records, reply, reported_offsets};
+use crate::harness::{Keys, Server, aiven, confluent, failure, records, reported_offsets};
 
 const OAUTH: Keys<'_> = &[
     ("auth.type", "OAUTH2"),
@@ -48,7 +49,7 @@ async fn batches_are_framed_as_configured() {
         (aiven(), &[], "a|b|c|d"),
         (aiven(), &[("batching.enabled", "true")], "a\nb\n|c\nd\n"),
     ] {
-        let server = Server::accepting().await;
+        let server = Server::accepting();
         let mut records = records(&["a", "b", "c", "d"]);
         records[3].record.key = "$1".into();
         server
@@ -70,7 +71,7 @@ async fn regex_patterns_and_replacements_have_java_syntax() {
         (r"(?<n>a)(x)?b", r"${n}$01$2$11\$\\", "abc", r"aaa1$\c"),
         ("(?<key>a)", "${key}@${topic}", "a", "k@events"),
     ] {
-        let server = Server::accepting().await;
+        let server = Server::accepting();
         let keys = [("regex.patterns", pattern), ("regex.replacements", replacement)];
         server.deliver(confluent(), &keys, &records(&[value])).await;
         assert_eq!(server.bodies(), [expected], "{pattern}");
@@ -95,7 +96,7 @@ async fn a_struct_becomes_json_and_fills_the_url() {
         (("json.decimal.format", "NUMERIC"), "1.50"),
         (("json.decimal.format", "BASE64"), "\"AJY=\""),
     ] {
-        let server = Server::accepting().await;
+        let server = Server::accepting();
         let keys = [
             ("http.api.url", "SERVER/${topic}/${name}"),
             ("request.body.format", "json"),
@@ -103,7 +104,7 @@ async fn a_struct_becomes_json_and_fills_the_url() {
         ];
         server.deliver(confluent(), &keys, &records).await;
         let seen = &server.seen()[0];
-        assert_eq!(seen.line, "POST /events/a%2F%22b");
+        assert_eq!(seen.line(), "POST /events/a%2F%22b");
         assert_eq!(seen.headers["content-type"], "application/json");
         assert_eq!(
             seen.body,
@@ -121,7 +122,7 @@ async fn tombstones_are_skipped_deleted_or_reported() {
         ("delete", "DELETE /k,PUT /k", 0),
         ("fail", "PUT /k", 1),
     ] {
-        let server = Server::accepting().await;
+        let server = Server::accepting();
         let keys = [
             ("http.api.url", "SERVER/${key}"),
             ("request.method", "put"),
@@ -131,7 +132,7 @@ async fn tombstones_are_skipped_deleted_or_reported() {
         ];
         let run = server.deliver(confluent(), &keys, &records).await;
         assert_eq!(
-            Vec::from_iter(server.seen().into_iter().map(|seen| seen.line)).join(","),
+            Vec::from_iter(server.seen().into_iter().map(|seen| seen.line())).join(","),
             lines
         );
         assert_eq!(reported_offsets(&run).len(), reports);
@@ -145,7 +146,7 @@ async fn a_tombstone_deletes_its_key_and_never_the_collection() {
         tombstone.record.value = Value::Null;
     }
     records[1].record.key = Value::Null;
-    let server = Server::accepting().await;
+    let server = Server::accepting();
     let keys = [
         ("http.api.url", "SERVER/messages?v=1"),
         ("behavior.on.null.values", "delete"),
@@ -153,7 +154,7 @@ async fn a_tombstone_deletes_its_key_and_never_the_collection() {
         ("errors.log.enable", "true"),
     ];
     let run = server.deliver(confluent(), &keys, &records).await;
-    let lines = Vec::from_iter(server.seen().into_iter().map(|seen| seen.line));
+    let lines = Vec::from_iter(server.seen().into_iter().map(|seen| seen.line()));
     assert_eq!(lines, ["DELETE /messages/k?v=1"]);
     assert_eq!(reported_offsets(&run), [1]);
 }
@@ -199,7 +200,7 @@ async fn headers_come_from_the_configuration_and_the_record() {
             "Key 1",
         ),
     ] {
-        let server = Server::accepting().await;
+        let server = Server::accepting();
         server.deliver(plugin, keys, &records).await;
         assert_eq!(server.seen()[0].headers["authorization"], expected);
     }
@@ -207,24 +208,23 @@ async fn headers_come_from_the_configuration_and_the_record() {
 
 #[tokio::test]
 async fn requests_go_through_the_proxy() {
-    let (server, proxy) = (Server::accepting().await, Server::accepting().await);
-    let (_, port) = proxy.url.rsplit_once(':').unwrap();
+    let (server, proxy) = (Server::accepting(), Server::accepting());
+    let (_, port) = proxy.mock.url.rsplit_once(':').unwrap();
     let keys = [("http.proxy.host", "127.0.0.1"), ("http.proxy.port", port)];
     server.deliver(confluent(), &keys, &records(&["a"])).await;
-    assert_eq!(proxy.seen()[0].line, format!("POST {}/", server.url));
+    assert_eq!(proxy.seen()[0].line(), format!("POST {}/", server.mock.url));
 }
 
 #[tokio::test]
 async fn a_token_is_reused_until_it_is_refused() {
-    let server = Server::start(|seen| match seen.line.as_str() {
+    let server = Server::start(|seen| match seen.line().as_str() {
         "POST /token" => reply(
             200,
-            &format!(r#"{{"access_token":"t{}","expires_in":3600}}"#, seen.repeats),
+            format!(r#"{{"access_token":"t{}","expires_in":3600}}"#, seen.repeats),
         ),
         _ if seen.body == "b" && seen.headers["authorization"] == "Bearer t0" => reply(401, ""),
         _ => reply(200, ""),
-    })
-    .await;
+    });
     server
         .deliver(confluent(), OAUTH, &records(&["a", "b", "c"]))
         .await;
@@ -235,8 +235,7 @@ async fn a_token_is_reused_until_it_is_refused() {
 
 #[tokio::test]
 async fn refused_client_credentials_fail_the_task_and_skip_no_record() {
-    let server =
-        Server::start(|_| reply(401, r#"{"error":"invalid_client","error_description":"a&b"}"#)).await;
+    let server = Server::start(|_| reply(401, r#"{"error":"invalid_client","error_description":"a&b"}"#));
     let keys = [
         OAUTH,
         &[
@@ -257,13 +256,12 @@ async fn refused_client_credentials_fail_the_task_and_skip_no_record() {
 
 #[tokio::test]
 async fn aivens_class_renews_a_token_after_the_listed_statuses_and_uses_its_type() {
-    let server = Server::start(|seen| match (seen.line.as_str(), seen.repeats) {
+    let server = Server::start(|seen| match (seen.line().as_str(), seen.repeats) {
         ("POST /token", 0) => reply(200, r#"{"access_token":"old","token_type":"bearer"}"#),
         ("POST /token", _) => reply(200, r#"{"access_token":"new","token_type":"Ticket"}"#),
         (_, 0) => reply(403, ""),
         _ => reply(200, ""),
-    })
-    .await;
+    });
     let keys = [
         ("http.authorization.type", "oauth2"),
         ("oauth2.access.token.url", "SERVER/token"),
@@ -283,7 +281,7 @@ async fn a_timestamp_without_a_schema_is_written_in_milliseconds() {
     records[0].record.value = Value::Map([("at".into(), Value::Instant(1500))].into_iter().collect());
     let keys = [("request.body.format", "json"), ("batch.json.as.array", "false")];
     for plugin in [confluent(), aiven()] {
-        let server = Server::accepting().await;
+        let server = Server::accepting();
         server.deliver(plugin, &keys, &records).await;
         assert_eq!(server.bodies(), [r#"{"at":1500}"#]);
     }
@@ -292,7 +290,7 @@ async fn a_timestamp_without_a_schema_is_written_in_milliseconds() {
 /// Reads the request from the socket, because HTTP servers normalize header names.
 #[tokio::test]
 async fn header_names_are_capitalized_unless_all_are_configured_in_lower_case() {
-    let unused = Server::accepting().await;
+    let unused = Server::accepting();
     for headers in ["X-Api-Key: 1|Connection: close", "x-api-key: 1"] {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());

@@ -4,50 +4,21 @@ use std::sync::Arc;
 
 use rustls::server::WebPkiClientVerifier;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use towpath_connect::error::Chain;
 use towpath_testkit::conformance::{SinkRun, Violation};
+use towpath_testkit::http::{Mock, reply, self_signed};
 
 use crate::harness::{Server, aiven, confluent, failure, records, reported_offsets};
 
-/// Forwards TLS connections to `server`. The certificate is like that of `openssl req -x509 -subj /CN=localhost`: marked
-/// as a CA, and without alternative names.
-async fn serve_tls(server: &Server, certificate_file: &std::path::Path) -> (u16, JoinSet<()>) {
-    let mut params = rcgen::CertificateParams::default();
-    params
-        .distinguished_name
-        .push(rcgen::DnType::CommonName, "localhost");
-    params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-    let key = rcgen::KeyPair::generate().unwrap();
-    let certificate = params.self_signed(&key).unwrap();
-    std::fs::write(certificate_file, certificate.der()).unwrap();
-    let key = rustls::pki_types::PrivatePkcs8KeyDer::from(key.serialize_der());
-    let config = rustls::ServerConfig::builder()
-        .with_no_client_auth()
-        .with_single_cert(vec![certificate.der().clone()], key.into());
-    let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config.unwrap()));
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let port = listener.local_addr().unwrap().port();
-    let backend = server.url.trim_start_matches("http://").to_owned();
-    let mut serving = JoinSet::new();
-    serving.spawn(async move {
-        let mut connections = JoinSet::new();
-        while let Ok((stream, _)) = listener.accept().await {
-            if let Ok(mut client) = acceptor.accept(stream).await {
-                let mut server = TcpStream::connect(&backend).await.unwrap();
-                connections
-                    .spawn(async move { tokio::io::copy_bidirectional(&mut client, &mut server).await });
-            }
-        }
-    });
-    (port, serving)
-}
-
 #[tokio::test]
 async fn a_self_signed_certificate_needs_the_trust_store_and_the_right_host_name() {
-    let (server, store) = (Server::accepting().await, tempfile::NamedTempFile::new().unwrap());
-    let (port, _serving) = serve_tls(&server, store.path()).await;
+    let (certificate, tls) = self_signed(None);
+    let mock = Mock::with_tls(Some(tls), |_| reply(200, ""));
+    let (port, server) = (mock.address.port(), Server { mock });
+    let store = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&store, certificate).unwrap();
     let store = store.path().to_str().unwrap();
     for (plugin, url_key, prefix) in [
         (confluent(), "http.api.url", "https"),
@@ -144,7 +115,7 @@ async fn send_to_script(steps: Vec<Step>, max_retries: &str) -> (SinkRun, JoinSe
         ("errors.tolerance", "all"),
         ("errors.log.enable", "true"),
     ];
-    let server = Server::accepting().await;
+    let server = Server::accepting();
     (server.sink(aiven(), &keys, &records(&["a"])).await, serving)
 }
 

@@ -269,30 +269,25 @@ fn proxy(values: &Values<'_>, endpoint: Option<&Url>) -> Result<Option<Proxy>, S
 
 #[cfg(test)]
 mod tests {
-    use axum::http::Uri;
-    use tokio::task::JoinSet;
     use towpath_connect::ConfigMap;
+    use towpath_testkit::http::{Mock, reply};
 
     use super::*;
 
     #[tokio::test]
     async fn a_local_credentials_endpoint_is_not_reached_through_the_proxy() {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let local = format!("http://{}", listener.local_addr().unwrap());
         // The server is also the proxy, and sees whole URLs if it is used as one.
-        let answer = |uri: Uri| async move { if uri.host().is_some() { "proxied" } else { "direct" } };
-        let mut serving = JoinSet::new();
-        serving.spawn(axum::serve(listener, axum::Router::new().fallback(answer)).into_future());
+        let server = Mock::start(|request| reply(200, request.uri.host().map_or("direct", |_| "proxied")));
         let config = ConfigMap::from_iter([("aws.s3.bucket.name", "lake")]);
         let values = Values::parse(Flavour::Aiven, &config).unwrap();
-        for (store, expected) in [(None, "direct"), (Url::parse(&local).ok(), "proxied")] {
+        for (store, expected) in [(None, "direct"), (Url::parse(&server.url).ok(), "proxied")] {
             // A test cannot set `HTTP_PROXY`, so this client stands in for one that obeys it.
-            let client = Client::builder().proxy(Proxy::http(&local).unwrap());
+            let client = Client::builder().proxy(Proxy::http(&server.url).unwrap());
             let transport = Transport {
                 client: client.build().unwrap(),
                 ..Transport::read(&values, store.as_ref()).unwrap()
             };
-            let request = http::Request::get(&local).body(Body::from("")).unwrap();
+            let request = http::Request::get(&server.url).body(Body::from("")).unwrap();
             assert_eq!(transport.send(request, None).await.unwrap().body(), expected);
         }
     }

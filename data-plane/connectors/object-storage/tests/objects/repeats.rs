@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use axum::http::Method;
+use http::Method;
 use serde_json::{Value as Json, json};
 use towpath_connect::{ErrorKind, SinkRecord};
 use towpath_testkit::conformance::SinkRun;
@@ -47,7 +47,7 @@ async fn a_lost_answer_leaves_one_object() {
     ] {
         let keys = format!("{SCHEDULE} {SMALL_PARTS} s3.part.retries={retries}");
         let mut sink = Sink::new(store, &keys).await;
-        let relay = Relay::before(&mut sink).await;
+        let relay = Relay::before(&mut sink);
         let mut is_lost = false;
         relay.follow(move |request| {
             let query = request.uri.query().unwrap_or_default();
@@ -93,7 +93,7 @@ async fn records_that_are_read_again_end_their_batches_where_the_stored_ones_do(
 #[tokio::test]
 async fn restarts_complete_a_partly_stored_batch() {
     let mut sink = Sink::s3(SCHEDULE).await.with(BY_FIELD);
-    let relay = Relay::before(&mut sink).await;
+    let relay = Relay::before(&mut sink);
     relay.follow(
         |request| match request.uri.path().replace("%3D", "=").contains("to=1") {
             true => Action::Refuse(403, "AccessDenied"),
@@ -114,7 +114,7 @@ async fn restarts_complete_a_partly_stored_batch() {
 #[tokio::test]
 async fn the_last_commit_finishes_the_batch_that_it_has_begun() {
     let mut sink = Sink::s3(SCHEDULE).await.with(BY_FIELD).with("flush.size=3");
-    let relay = Relay::before(&mut sink).await;
+    let relay = Relay::before(&mut sink);
     relay.follow(|_| Action::Delay(Duration::from_millis(600)));
     let mut run = sink.start().await;
     run.put(&numbered(0..6)).await.unwrap();
@@ -125,7 +125,7 @@ async fn the_last_commit_finishes_the_batch_that_it_has_begun() {
 #[tokio::test]
 async fn records_wait_while_the_store_cannot_say_what_it_has() {
     let mut sink = Sink::s3(SCHEDULE).await.with("s3.part.retries=0");
-    let relay = Relay::before(&mut sink).await;
+    let relay = Relay::before(&mut sink);
     sink.deliver(&numbered(0..3)).await;
     relay.follow(|_| Action::Refuse(503, "SlowDown"));
     let mut run = sink.start().await;
@@ -174,7 +174,7 @@ async fn a_batch_does_not_wait_for_ever_for_records_that_are_gone() {
 #[tokio::test]
 async fn a_sink_that_may_only_write_keeps_existing_objects() {
     let mut sink = Sink::s3(SCHEDULE).await;
-    let relay = Relay::before(&mut sink).await;
+    let relay = Relay::before(&mut sink);
     relay.follow(|request| match request.method {
         Method::HEAD => Action::Refuse(403, "AccessDenied"),
         _ => Action::Forward,
@@ -189,7 +189,7 @@ async fn a_sink_that_may_only_write_keeps_existing_objects() {
 #[tokio::test]
 async fn the_stamp_has_its_stored_form() {
     let mut sink = Sink::s3(SCHEDULE).await;
-    let relay = Relay::before(&mut sink).await;
+    let relay = Relay::before(&mut sink);
     sink.deliver(&schemaless(&json!([7, 42]))).await;
     let upload = relay.take_requests().pop().unwrap();
     assert_eq!(

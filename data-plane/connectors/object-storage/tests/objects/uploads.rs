@@ -1,12 +1,10 @@
 //! Large objects, repeated uploads, and stores that fail.
 
-use std::sync::{Arc, Mutex};
-
-use axum::http::{Method, StatusCode, Uri};
+use http::Method;
 use serde_json::{Value as Json, json};
-use tokio::task::JoinSet;
 use towpath_connect::ErrorKind;
 use towpath_connect::error::Chain;
+use towpath_testkit::http::{Mock, reply, self_signed};
 use towpath_testkit::objects::Store;
 
 use crate::harness::{FIRST, SMALL_PARTS, Sink, large_records, schemaless};
@@ -96,27 +94,15 @@ async fn a_bad_record_leaves_complete_objects_stored_and_no_commit_inside_one() 
 
 #[tokio::test]
 async fn an_outage_is_waited_out_and_a_redirect_is_not_followed() {
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
-    let seen = Arc::<Mutex<Vec<(Uri, String)>>>::default();
-    let log = Arc::clone(&seen);
-    let answer = move |uri: Uri, body: String| async move {
-        let mut log = log.lock().unwrap();
-        let status = *[503, 307].get(log.len()).unwrap_or(&200);
-        log.push((uri, body));
-        (
-            StatusCode::from_u16(status).unwrap(),
-            [("location", "/elsewhere"), ("etag", "1")],
-            "<Message>busy</Message>hush",
-        )
-    };
-    let mut serving = JoinSet::new();
-    serving.spawn(axum::serve(listener, axum::Router::new().fallback(answer)).into_future());
+    let mut statuses = [503, 307].into_iter();
+    let server = Mock::start(move |_| {
+        reply(statuses.next().unwrap_or(200), "<Message>busy</Message>hush")
+            .header("location", "/elsewhere")
+            .header("etag", "1")
+    });
+    let url = &server.url;
     // Use the server as the proxy too. Proxied requests are recognizable by their absolute URLs.
-    let sink = Sink::s3(&format!(
-        "store.url=http://{address} s3.proxy.url=http://{address} s3.part.retries=0"
-    ))
-    .await;
+    let sink = Sink::s3(&format!("store.url={url} s3.proxy.url={url} s3.part.retries=0")).await;
     let records = schemaless(&json!([0, 1]));
     let mut run = sink.start().await;
 
@@ -128,7 +114,8 @@ async fn an_outage_is_waited_out_and_a_redirect_is_not_followed() {
     run.put(&records[1..]).await.unwrap();
     run.flush().await.unwrap();
 
-    let (uris, bodies): (Vec<_>, Vec<_>) = seen.lock().unwrap().drain(..).unzip();
+    let requests = server.requests().into_iter();
+    let (uris, bodies): (Vec<_>, Vec<_>) = requests.map(|request| (request.uri, request.body)).unzip();
     assert_eq!(bodies, ["0\n", "0\n", "0\n", "1\n"]);
     assert!(
         uris.iter()
@@ -144,7 +131,7 @@ async fn an_object_whose_tags_are_refused_is_stored_without_them() {
             "flush.size={count} s3.object.tagging=true s3.object.behavior.on.tagging.error={behavior}"
         );
         let mut sink = Sink::s3(SMALL_PARTS).await.with(&keys);
-        let relay = Relay::before(&mut sink).await;
+        let relay = Relay::before(&mut sink);
         relay.follow(move |request| match request.headers.get("x-amz-tagging") {
             Some(_) => Action::Refuse(status, "Refused"),
             None => Action::Forward,
@@ -165,7 +152,7 @@ async fn a_canned_acl_is_signed_and_sent_only_when_an_object_is_created() {
     let mut sink = Sink::s3(SMALL_PARTS)
         .await
         .with("s3.acl.canned=bucket-owner-full-control");
-    let relay = Relay::before(&mut sink).await;
+    let relay = Relay::before(&mut sink);
     for (count, method) in [(1, Method::PUT), (55, Method::POST)] {
         sink = sink.with(&format!("flush.size={count}"));
         sink.deliver(&large_records(count)).await;
@@ -190,7 +177,7 @@ async fn a_canned_acl_is_signed_and_sent_only_when_an_object_is_created() {
 #[tokio::test]
 async fn a_skewed_clock_makes_the_task_wait() {
     let mut sink = Sink::s3("").await;
-    let relay = Relay::before(&mut sink).await;
+    let relay = Relay::before(&mut sink);
     relay.follow(|_| Action::Refuse(403, "RequestTimeTooSkewed"));
     let mut run = sink.start().await;
     run.put(&schemaless(&json!([0]))).await.unwrap();
@@ -203,37 +190,15 @@ async fn a_skewed_clock_makes_the_task_wait() {
     run.flush().await.unwrap();
 }
 
-/// Returns a certificate like that of `openssl req -x509`, which is marked as a CA, and an acceptor that presents it.
-fn self_signed() -> (rcgen::Certificate, tokio_rustls::TlsAcceptor) {
-    let mut params = rcgen::CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
-    params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-    let key = rcgen::KeyPair::generate().unwrap();
-    let certificate = params.self_signed(&key).unwrap();
-    let key = rustls::pki_types::PrivatePkcs8KeyDer::from(key.serialize_der());
-    let tls = rustls::ServerConfig::builder()
-        .with_no_client_auth()
-        .with_single_cert(vec![certificate.der().clone()], key.into());
-    (certificate, Arc::new(tls.unwrap()).into())
-}
-
 #[tokio::test]
 async fn a_self_signed_certificate_in_the_trust_store_is_accepted() {
-    let (certificate, acceptor) = self_signed();
+    let (certificate, tls) = self_signed(Some("127.0.0.1"));
     let store = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&store, certificate.der()).unwrap();
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    std::fs::write(&store, certificate).unwrap();
     let sink = Sink::s3(&format!("ssl.truststore.location={}", store.path().display())).await;
-    let backend = sink.directory.url.trim_start_matches("http://").to_owned();
-    let sink = sink.with(&format!("store.url=https://{}", listener.local_addr().unwrap()));
-    let mut serving = JoinSet::new();
-    serving.spawn(async move {
-        let mut connections = JoinSet::new();
-        while let Ok((stream, _)) = listener.accept().await {
-            let mut client = acceptor.accept(stream).await.unwrap();
-            let mut server = tokio::net::TcpStream::connect(&backend).await.unwrap();
-            connections.spawn(async move { tokio::io::copy_bidirectional(&mut client, &mut server).await });
-        }
-    });
+    let origin = sink.directory.url.clone();
+    let server = Mock::with_tls(Some(tls), move |request| request.forward(origin.clone()));
+    let sink = sink.with(&format!("store.url={}", server.url));
 
     let mut run = sink.start().await;
     run.put(&schemaless(&json!([0]))).await.unwrap();
@@ -243,15 +208,9 @@ async fn a_self_signed_certificate_in_the_trust_store_is_accepted() {
 
 #[tokio::test]
 async fn a_refused_certificate_fails_the_task() {
-    let (_, acceptor) = self_signed();
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let sink = Sink::s3(&format!("store.url=https://{}", listener.local_addr().unwrap())).await;
-    let mut serving = JoinSet::new();
-    serving.spawn(async move {
-        while let Ok((stream, _)) = listener.accept().await {
-            acceptor.accept(stream).await.unwrap_err();
-        }
-    });
+    let (_, tls) = self_signed(Some("127.0.0.1"));
+    let server = Mock::with_tls(Some(tls), |_| reply(200, ""));
+    let sink = Sink::s3(&format!("store.url={}", server.url)).await;
 
     let mut run = sink.start().await;
     run.put(&schemaless(&json!([0]))).await.unwrap();

@@ -9,7 +9,7 @@ use towpath_schema_registry::{SchemaText, SchemaType};
 use towpath_testkit::{Service, Services};
 
 use crate::harness::{kind_and_message, reader, record, serde, writer};
-use crate::mock::Mock;
+use crate::mock;
 use crate::mocked::STRATEGY;
 
 const LATEST: (&str, &str) = ("use.latest.version", "true");
@@ -38,13 +38,12 @@ async fn a_source_that_cannot_get_its_schema_fails() {
 
 #[tokio::test]
 async fn a_registry_that_is_read_only_fails_the_source() {
-    let mock = Mock::start(|_| {
+    let mock = mock::start(|_| {
         (
             422,
             r#"{"error_code":42205,"message":"Subject is in read-only mode"}"#,
         )
-    })
-    .await;
+    });
     let (kind, _) =
         kind_and_message(writer(&mut serde(&mock.url, &[STRATEGY]), "t", &record("A", &[])).await);
     assert_eq!(kind, ErrorKind::Config);
@@ -82,7 +81,7 @@ async fn a_sink_without_a_latest_version_to_read_as_fails() {
 async fn a_message_is_not_read_across_a_migration_rule() {
     // Each schema's ID equals its version. Version 2 has a rule for migrating from version 1, and version 3 is the
     // latest.
-    let mock = Mock::start(|line| {
+    let mock = mock::start(|line| {
         let answer = match line.split('?').next().unwrap().rsplit('/').next() {
             Some("1") => r#"{"id":1,"version":1,"subject":"t-value","schema":"\"int\""}"#,
             Some("2") => {
@@ -95,8 +94,7 @@ async fn a_message_is_not_read_across_a_migration_rule() {
             }
         };
         (200, answer)
-    })
-    .await;
+    });
     let mut latest = serde(&mock.url, &[STRATEGY, LATEST]);
     let (kind, text) = kind_and_message(reader(&mut latest, "t", &[], &message(1)).await);
     assert_eq!(kind, ErrorKind::Config);

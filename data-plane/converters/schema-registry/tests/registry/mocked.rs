@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use towpath_connect::ErrorKind;
+use towpath_testkit::http::Request;
 
 use crate::harness::{kind_and_message, reader, record, serde, writer};
-use crate::mock::Mock;
+use crate::mock;
 
 pub(crate) const STRATEGY: (&str, &str) = (
     "value.subject.name.strategy",
@@ -17,17 +18,14 @@ pub(crate) const STRATEGY: (&str, &str) = (
 const GUID: &str = "89791762-2336-4186-9674-299b90a802e2";
 
 /// Returns each request's method and path, without the query.
-fn paths(asked: &[String]) -> Vec<&str> {
-    asked
-        .iter()
-        .map(|request| request.split(['?', '\r']).next().unwrap())
-        .map(|line| line.split(" HTTP/").next().unwrap())
-        .collect()
+fn paths(asked: &[Request]) -> Vec<String> {
+    let path = |request: &Request| format!("{} {}", request.method, request.uri.path());
+    asked.iter().map(path).collect()
 }
 
 #[tokio::test]
 async fn ids_are_written_into_headers_as_guids_and_read_from_there() {
-    let mock = Mock::start(|line| match line {
+    let mock = mock::start(|line| match line {
         line if line.starts_with("GET /schemas/guids/89791762-2336-4186-9674-299b90a802e2") => (
             200,
             r#"{"schema":"{\"type\":\"record\",\"name\":\"A\",\"fields\":[]}"}"#,
@@ -36,8 +34,7 @@ async fn ids_are_written_into_headers_as_guids_and_read_from_there() {
             200,
             r#"{"id":7,"version":3,"guid":"89791762-2336-4186-9674-299b90a802e2"}"#,
         ),
-    })
-    .await;
+    });
     let in_header = (
         "value.schema.id.serializer",
         "io.confluent.kafka.serializers.schema.id.HeaderSchemaIdSerializer",
@@ -66,7 +63,7 @@ async fn ids_are_written_into_headers_as_guids_and_read_from_there() {
 
 #[tokio::test]
 async fn a_topic_has_the_subject_that_the_registry_associates_with_it() {
-    let mock = Mock::start(|line| match line {
+    let mock = mock::start(|line| match line {
         line if line.starts_with("GET /associations/resources/-/orders?") => {
             (200, r#"[{"subject":"shop/orders"}]"#)
         }
@@ -75,14 +72,13 @@ async fn a_topic_has_the_subject_that_the_registry_associates_with_it() {
         }
         line if line.starts_with("GET /associations/") => (200, "[]"),
         _ => (200, r#"{"id":1}"#),
-    })
-    .await;
+    });
     let mut serde = serde(&mock.url, &[]);
     let schema = record("A", &[]);
     writer(&mut serde, "orders", &schema).await.unwrap();
     writer(&mut serde, "plain", &schema).await.unwrap();
     assert_eq!(
-        paths(&mock.asked()),
+        paths(&mock.take_requests()),
         [
             "GET /associations/resources/-/orders",
             "POST /subjects/shop%2Forders/versions",
@@ -106,22 +102,21 @@ async fn a_topic_has_the_subject_that_the_registry_associates_with_it() {
 
 #[tokio::test]
 async fn apicurio_is_not_asked_for_associations() {
-    let mock = Mock::start(|_| (200, r#"{"id":1}"#)).await;
+    let mock = mock::start(|_| (200, r#"{"id":1}"#));
     let mut serde = serde(&format!("{}/apis/ccompat/v7", mock.url), &[]);
     writer(&mut serde, "orders", &record("A", &[])).await.unwrap();
     assert_eq!(
-        paths(&mock.asked()),
+        paths(&mock.take_requests()),
         ["POST /apis/ccompat/v7/subjects/orders-value/versions"]
     );
 }
 
 #[tokio::test]
 async fn a_token_is_fetched_once_and_sent_with_the_configured_headers() {
-    let mock = Mock::start(|line| match line {
+    let mock = mock::start(|line| match line {
         "POST /token" => (200, r#"{"access_token":"abc","expires_in":3600}"#),
         _ => (200, r#"{"id":1}"#),
-    })
-    .await;
+    });
     let endpoint = format!("{}/token", mock.url);
     let mut serde = serde(
         &mock.url,
@@ -138,41 +133,45 @@ async fn a_token_is_fetched_once_and_sent_with_the_configured_headers() {
     for name in ["A", "B"] {
         writer(&mut serde, "t", &record(name, &[])).await.unwrap();
     }
-    let asked = mock.asked();
+    let asked = mock.take_requests();
     let register = "POST /subjects/t-value/versions";
     assert_eq!(paths(&asked), ["POST /token", register, register]);
-    assert!(asked[0].contains("authorization: Basic YWxpY2U6c2VjcmV0\r\n"));
-    assert!(asked[0].ends_with("grant_type=client_credentials"));
+    assert_eq!(asked[0].headers["authorization"], "Basic YWxpY2U6c2VjcmV0");
+    assert!(asked[0].text().ends_with("grant_type=client_credentials"));
     for header in [
         "authorization: Bearer abc",
         "target-sr-cluster: lsrc-1",
         "x-team: blue",
     ] {
-        assert!(asked[2].contains(&format!("{header}\r\n")), "{}", asked[2]);
+        assert!(
+            asked[2].to_string().contains(&format!("{header}\r\n")),
+            "{}",
+            asked[2]
+        );
     }
 }
 
 #[tokio::test]
 async fn the_next_registry_is_asked_when_one_is_busy() {
-    let busy = Mock::start(|_| (503, "later")).await;
-    let ready = Mock::start(|_| (200, r#"{"id":1}"#)).await;
+    let busy = mock::start(|_| (503, "later"));
+    let ready = mock::start(|_| (200, r#"{"id":1}"#));
     let mut serde = serde(&format!("{},{}", busy.url, ready.url), &[STRATEGY]);
     writer(&mut serde, "t", &record("A", &[])).await.unwrap();
     writer(&mut serde, "t", &record("B", &[])).await.unwrap();
     // After a failover, the client tries the registry that responded first.
-    assert_eq!((busy.asked().len(), ready.asked().len()), (1, 2));
+    assert_eq!((busy.take_requests().len(), ready.take_requests().len()), (1, 2));
 
     let retries = [STRATEGY, ("max.retries", "2"), ("retries.wait.ms", "1")];
     let mut alone = self::serde(&busy.url, &retries);
     let (kind, message) = kind_and_message(writer(&mut alone, "t", &record("A", &[])).await);
     assert_eq!(kind, ErrorKind::Retriable);
     assert!(message.contains("503") && message.contains("later"), "{message}");
-    assert_eq!(busy.asked().len(), 3);
+    assert_eq!(busy.take_requests().len(), 3);
 }
 
 #[tokio::test]
 async fn a_refusal_is_repeated_for_a_while_and_then_asked_for_again() {
-    let mock = Mock::start(|_| (404, r#"{"error_code":40403,"message":"Schema not found"}"#)).await;
+    let mock = mock::start(|_| (404, r#"{"error_code":40403,"message":"Schema not found"}"#));
     let mut serde = serde(&mock.url, &[STRATEGY]);
     let bytes = Bytes::from_static(&[0, 0, 0, 0, 9, 1]);
     for _ in 0..3 {
@@ -183,17 +182,17 @@ async fn a_refusal_is_repeated_for_a_while_and_then_asked_for_again() {
             "Error retrieving Avro value schema for id 9 of topic \"t\": Schema not found; error code: 40403"
         );
     }
-    assert_eq!(mock.asked().len(), 1);
+    assert_eq!(mock.take_requests().len(), 1);
     tokio::time::pause();
     tokio::time::advance(Duration::from_secs(6)).await;
     tokio::time::resume();
     kind_and_message(reader(&mut serde, "t", &[], &bytes).await);
-    assert_eq!(mock.asked().len(), 1);
+    assert_eq!(mock.take_requests().len(), 1);
 }
 
 #[tokio::test]
 async fn a_login_that_is_refused_is_a_matter_of_the_configuration() {
-    let mock = Mock::start(|_| (401, "")).await;
+    let mock = mock::start(|_| (401, ""));
     let mut serde = serde(&mock.url, &[STRATEGY]);
     let (kind, message) = kind_and_message(writer(&mut serde, "t", &record("A", &[])).await);
     assert_eq!(kind, ErrorKind::Config);
@@ -205,7 +204,7 @@ async fn a_login_that_is_refused_is_a_matter_of_the_configuration() {
 
 #[tokio::test]
 async fn questions_outlive_a_lookup_that_is_dropped() {
-    let mock = Mock::start(|_| (200, r#"{"id":1}"#)).await;
+    let mock = mock::start(|_| (200, r#"{"id":1}"#));
     let mut serde = serde(&mock.url, &[STRATEGY]);
     let schema = record("A", &[]);
     kind_and_message(serde.writer_schema("t", None, &schema));
@@ -221,12 +220,11 @@ async fn questions_outlive_a_lookup_that_is_dropped() {
 
 #[tokio::test]
 async fn values_do_not_go_past_the_rules_of_their_schema() {
-    let mock = Mock::start(|_| {
+    let mock = mock::start(|_| {
         let answer = r#"{"id":1,"subject":"t-value","version":1,"schema":"\"string\"","ruleSet":{"domainRules":
             [{"name":"hide","mode":"WRITEREAD","type":"ENCRYPT"}]}}"#;
         (200, answer)
-    })
-    .await;
+    });
     let off = ("auto.register.schemas", "false");
     let mut serde = serde(&mock.url, &[STRATEGY, off, ("use.latest.version", "true")]);
     let schema = record("A", &[]);
@@ -245,7 +243,7 @@ async fn values_do_not_go_past_the_rules_of_their_schema() {
 
 #[tokio::test]
 async fn an_answer_of_something_else_is_not_taken_for_a_registrys() {
-    let mock = Mock::start(|_| (200, "<html>")).await;
+    let mock = mock::start(|_| (200, "<html>"));
     let mut serde = serde(&mock.url, &[STRATEGY]);
     let (kind, message) = kind_and_message(writer(&mut serde, "t", &record("A", &[])).await);
     assert_eq!(kind, ErrorKind::Config);
@@ -260,7 +258,7 @@ async fn a_wrong_path_is_never_taken_for_a_missing_schema() {
         |_: &str| (404, r#"{"error_code":404,"message":"HTTP 404 Not Found"}"#),
         |_: &str| (307, ""),
     ] {
-        let mock = Mock::start(answer).await;
+        let mock = mock::start(answer);
         let mut serde = serde(&mock.url, &[STRATEGY]);
         let bytes = Bytes::from_static(&[0, 0, 0, 0, 9, 1]);
         let (kind, message) = kind_and_message(reader(&mut serde, "t", &[], &bytes).await);
@@ -271,11 +269,10 @@ async fn a_wrong_path_is_never_taken_for_a_missing_schema() {
 
 #[tokio::test]
 async fn an_inherited_login_uses_the_token_of_the_kafka_clients() {
-    let mock = Mock::start(|line| match line {
+    let mock = mock::start(|line| match line {
         "POST /token" => (200, r#"{"access_token":"abc","expires_in":3600}"#),
         _ => (200, r#"{"id":1}"#),
-    })
-    .await;
+    });
     let endpoint = format!("{}/token", mock.url);
     let jaas =
         "OAuthBearerLoginModule required clientId=alice clientSecret=secret extension_logicalCluster=k;";
@@ -295,20 +292,19 @@ async fn an_inherited_login_uses_the_token_of_the_kafka_clients() {
         let mut serde = serde(&mock.url, settings);
         writer(&mut serde, "t", &record("A", &[])).await.unwrap();
     }
-    let (asked, register) = (mock.asked(), "POST /subjects/t-value/versions");
+    let (asked, register) = (mock.take_requests(), "POST /subjects/t-value/versions");
     assert_eq!(paths(&asked), ["POST /token", register, "POST /token", register]);
-    assert!(asked[1].contains("authorization: Bearer abc\r\n"), "{}", asked[1]);
+    assert_eq!(asked[1].headers["authorization"], "Bearer abc");
 }
 
 #[tokio::test]
 async fn a_token_that_has_just_ended_is_replaced() {
     static ENDED: AtomicBool = AtomicBool::new(true);
-    let mock = Mock::start(|line| match line {
+    let mock = mock::start(|line| match line {
         "POST /token" => (200, r#"{"access_token":"abc","expires_in":"60"}"#),
         _ if ENDED.swap(false, Ordering::Relaxed) => (401, ""),
         _ => (200, r#"{"id":1}"#),
-    })
-    .await;
+    });
     let endpoint = format!("{}/token", mock.url);
     let mut serde = serde(
         &mock.url,
@@ -323,7 +319,7 @@ async fn a_token_that_has_just_ended_is_replaced() {
     writer(&mut serde, "t", &record("A", &[])).await.unwrap();
     let register = "POST /subjects/t-value/versions";
     assert_eq!(
-        paths(&mock.asked()),
+        paths(&mock.take_requests()),
         ["POST /token", register, "POST /token", register]
     );
 }
@@ -331,13 +327,12 @@ async fn a_token_that_has_just_ended_is_replaced() {
 #[tokio::test]
 async fn a_node_that_hears_of_a_schema_late_is_asked_again() {
     static LATE: AtomicBool = AtomicBool::new(true);
-    let mock = Mock::start(|_| {
+    let mock = mock::start(|_| {
         if LATE.swap(false, Ordering::Relaxed) {
             return (404, r#"{"error_code":40403,"message":"Schema not found"}"#);
         }
         (200, r#"{"id":9,"schema":"\"string\""}"#)
-    })
-    .await;
+    });
     let retries = [STRATEGY, ("max.retries", "1"), ("retries.wait.ms", "1")];
     let mut serde = serde(&mock.url, &retries);
     let bytes = Bytes::from_static(&[0, 0, 0, 0, 9, 1]);
@@ -346,11 +341,10 @@ async fn a_node_that_hears_of_a_schema_late_is_asked_again() {
 
 #[tokio::test]
 async fn one_schema_without_an_answer_does_not_hold_up_the_others() {
-    let mock = Mock::start(|line| match line {
+    let mock = mock::start(|line| match line {
         line if line.starts_with("GET /schemas/ids/2?") => (500, ""),
         _ => (200, r#"{"id":1,"schema":"\"string\""}"#),
-    })
-    .await;
+    });
     let mut serde = serde(&mock.url, &[STRATEGY]);
     let [good, bad] = [1, 2].map(|id| Bytes::copy_from_slice(&[0, 0, 0, 0, id, 1]));
     for bytes in [&good, &bad] {

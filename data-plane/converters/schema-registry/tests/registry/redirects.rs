@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 use towpath_connect::ErrorKind;
 
 use crate::harness::{kind_and_message, record, serde, writer};
-use crate::mock::Mock;
+use crate::mock;
 use crate::mocked::STRATEGY;
 
 const LOGIN: [(&str, &str); 3] = [
@@ -16,14 +16,13 @@ const LOGIN: [(&str, &str); 3] = [
 
 #[tokio::test]
 async fn a_redirected_request_keeps_its_method_body_and_login() {
-    let mock = Mock::start(|line| match line {
+    let mock = mock::start(|line| match line {
         "POST /moved" => (200, r#"{"id":7}"#),
         _ => (301, "/moved"),
-    })
-    .await;
+    });
     let known = writer(&mut serde(&mock.url, &LOGIN), "t", &record("A", &[])).await;
     assert_eq!(known.unwrap().id, 7);
-    let repeated = &mock.asked()[1];
+    let repeated = mock.requests()[1].to_string();
     assert!(
         repeated.contains("authorization: Basic YWxpY2U6c2VjcmV0"),
         "{repeated}"
@@ -34,15 +33,15 @@ async fn a_redirected_request_keeps_its_method_body_and_login() {
 #[tokio::test]
 async fn another_server_is_followed_to_only_without_a_login() {
     static TARGET: OnceLock<String> = OnceLock::new();
-    let target = Mock::start(|_| (200, r#"{"id":7}"#)).await;
+    let target = mock::start(|_| (200, r#"{"id":7}"#));
     TARGET.set(target.url.clone()).unwrap();
-    let mock = Mock::start(|_| (301, TARGET.get().unwrap())).await;
+    let mock = mock::start(|_| (301, TARGET.get().unwrap()));
     let schema = record("A", &[]);
 
     let (kind, message) = kind_and_message(writer(&mut serde(&mock.url, &LOGIN), "t", &schema).await);
     assert_eq!(kind, ErrorKind::Config);
     assert!(message.contains(&target.url), "{message}");
-    assert!(target.asked().is_empty());
+    assert!(target.take_requests().is_empty());
 
     let known = writer(&mut serde(&mock.url, &[STRATEGY]), "t", &schema).await;
     assert_eq!(known.unwrap().id, 7);
@@ -50,7 +49,7 @@ async fn another_server_is_followed_to_only_without_a_login() {
 
 #[tokio::test]
 async fn a_redirect_loop_fails_the_task() {
-    let mock = Mock::start(|_| (302, "/again")).await;
+    let mock = mock::start(|_| (302, "/again"));
     let (kind, message) =
         kind_and_message(writer(&mut serde(&mock.url, &[STRATEGY]), "t", &record("A", &[])).await);
     assert_eq!(kind, ErrorKind::Config);

@@ -10,8 +10,9 @@ use rustls::{RootCertStore, ServerConfig};
 use towpath_connector_kit::SettingError;
 use towpath_http_client::Verification::{Full, Off, WithoutHostName};
 use towpath_http_client::{FailureKind, Proxy, Tls, Verification, builder};
+use towpath_testkit::http::{Mock, reply};
 
-use crate::server::{Identity, Server, authority, leaf};
+use crate::server::{Identity, authority, leaf};
 
 const HOST: &str = "api.internal.test";
 
@@ -20,7 +21,7 @@ fn read_tls(settings: &[(&str, &str)], verification: Verification) -> Result<Tls
     Tls::read("https.", get, verification)
 }
 
-async fn get(tls: &Tls, server: &Server, host: &str) -> reqwest::Result<reqwest::Response> {
+async fn get(tls: &Tls, server: &Mock, host: &str) -> reqwest::Result<reqwest::Response> {
     let client = builder(tls, &Proxy::Direct)
         .unwrap()
         .resolve(HOST, server.address);
@@ -37,7 +38,7 @@ async fn is_accepted(shown: &Identity, trusted: &Identity, verification: Verific
     .unwrap();
     let mut outcomes = Vec::new();
     for version in [&TLS12, &TLS13] {
-        let outcome = get(&tls, &shown.serve(version).await, HOST).await;
+        let outcome = get(&tls, &shown.serve(version), HOST).await;
         if let Err(error) = &outcome {
             assert_eq!(
                 FailureKind::from_error(error),
@@ -124,10 +125,7 @@ async fn an_ip_address_must_be_among_the_alternative_names() {
     for (alternatives, expected) in [(&["127.0.0.1"][..], true), (&[], false)] {
         let own = Identity::self_signed(&authority("127.0.0.1", alternatives));
         let tls = read_tls(&[("https.ssl.truststore.certificates", &own.pem())], Full).unwrap();
-        assert_eq!(
-            get(&tls, &own.serve(&TLS13).await, "127.0.0.1").await.is_ok(),
-            expected
-        );
+        assert_eq!(get(&tls, &own.serve(&TLS13), "127.0.0.1").await.is_ok(), expected);
     }
 }
 
@@ -139,7 +137,7 @@ async fn the_client_presents_its_certificate() {
     let config = ServerConfig::builder()
         .with_client_cert_verifier(WebPkiClientVerifier::builder(Arc::new(roots)).build().unwrap())
         .with_cert_resolver(version_1().resolver());
-    let server = Server::start(Some(config), 200, "").await;
+    let server = Mock::with_tls(Some(config), |_| reply(200, ""));
     let with_key = |key| {
         let (key, chain) = (towpath_key_stores::key_to_pem(key), client.pem());
         read_tls(

@@ -3,8 +3,9 @@
 
 use rustls::version::TLS13;
 use towpath_http_client::{Credentials, Proxy, ProxyServer, Tls, Verification, builder};
+use towpath_testkit::http::{Mock, Request, reply};
 
-use crate::server::{Identity, Server, leaf};
+use crate::server::{Identity, leaf};
 
 /// The environment variable that passes the ports of the proxy and of the three servers to the child process.
 const PORTS: &str = "TOWPATH_TEST_PORTS";
@@ -25,10 +26,10 @@ async fn the_environment_adds_roots_and_its_proxy_is_used_only_on_request() {
     let bundle = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&bundle, ca.pem() + &other_ca.pem()).unwrap();
     let servers = [
-        Server::start(None, 200, "proxy").await,
-        Server::start(None, 200, "direct").await,
-        issued.serve(&TLS13).await,
-        unnamed.serve(&TLS13).await,
+        Mock::start(|_| reply(200, "proxy")),
+        Mock::start(|_| reply(200, "direct")),
+        issued.serve(&TLS13),
+        unnamed.serve(&TLS13),
     ];
     let ports = servers.each_ref().map(|server| server.address.port().to_string());
 
@@ -45,7 +46,7 @@ async fn the_environment_adds_roots_and_its_proxy_is_used_only_on_request() {
         "{}",
         String::from_utf8_lossy(&output.stdout)
     );
-    let has_login = |request: &String| request.contains("proxy-authorization: Basic bWU6cCU0MXNz");
+    let has_login = |request: &Request| request.header("proxy-authorization") == Some("Basic bWU6cCU0MXNz");
     assert_eq!(
         Vec::from_iter(servers[0].requests().iter().map(has_login)),
         [false, true]

@@ -5,11 +5,11 @@ use std::time::Duration;
 use reqwest::Client;
 use towpath_http_client::Credentials;
 use towpath_http_client::oauth::{Refresh, TokenError, TokenRequest, TokenSource};
+use towpath_testkit::http::{Mock, reply};
 
-use crate::server::Server;
-
-async fn start(status: u16, body: &str, refresh: Refresh) -> (Server, TokenSource, Client) {
-    let server = Server::start(None, status, body).await;
+fn start(status: u16, body: &str, refresh: Refresh) -> (Mock, TokenSource, Client) {
+    let response = reply(status, body);
+    let server = Mock::start(move |_| response.clone());
     let url = format!("http://{}/token", server.address).parse().unwrap();
     let request = TokenRequest::new(url, &Credentials::new("me", "pass"), Some("a b"));
     let client = Client::builder().no_proxy().build().unwrap();
@@ -28,21 +28,15 @@ async fn advance(seconds: u64) {
 
 #[tokio::test]
 async fn concurrent_callers_share_a_token_until_it_is_invalidated() {
-    let (server, source, client) = start(200, r#"{"access_token":"t0ken"}"#, Refresh::NearExpiry).await;
+    let (server, source, client) = start(200, r#"{"access_token":"t0ken"}"#, Refresh::NearExpiry);
     let (first, second) = tokio::join!(source.token(&client), source.token(&client));
     assert_eq!(first.unwrap().header, "Bearer t0ken");
     assert_eq!(second.unwrap().value.expose(), "t0ken");
     advance(1_000_000).await;
     source.token(&client).await.unwrap();
     let [request] = server.requests().try_into().unwrap();
-    assert!(
-        request.contains("authorization: Basic bWU6cGFzcw==\r\n"),
-        "{request}"
-    );
-    assert!(
-        request.ends_with("grant_type=client_credentials&scope=a+b"),
-        "{request}"
-    );
+    assert_eq!(request.headers["authorization"], "Basic bWU6cGFzcw==");
+    assert_eq!(request.body, "grant_type=client_credentials&scope=a+b");
     let shown = format!("{source:?}");
     assert!(!shown.contains("t0ken") && !shown.contains("bWU6"), "{shown}");
 
@@ -62,7 +56,7 @@ async fn a_token_is_refreshed_before_it_expires() {
         (ahead, "null", 48),
     ] {
         let body = format!(r#"{{"access_token":"t","expires_in":{expires_in}}}"#);
-        let (server, source, client) = start(200, &body, refresh).await;
+        let (server, source, client) = start(200, &body, refresh);
         for (seconds, fetches) in [(0, 1), (used_for - 20, 1), (20, 2)] {
             advance(seconds).await;
             source.token(&client).await.unwrap();
@@ -73,7 +67,7 @@ async fn a_token_is_refreshed_before_it_expires() {
 
 #[tokio::test]
 async fn a_refusal_and_a_response_without_a_usable_token_are_errors() {
-    let (_server, source, client) = start(401, "no", Refresh::NearExpiry).await;
+    let (_server, source, client) = start(401, "no", Refresh::NearExpiry);
     let error = source.token(&client).await.unwrap_err();
     assert!(matches!(error, TokenError::Refused { status, body } if status == 401 && body == b"no"));
     for body in [
@@ -82,7 +76,7 @@ async fn a_refusal_and_a_response_without_a_usable_token_are_errors() {
         r#"{"access_token":1}"#,
         r#"{"access_token":"a\nb"}"#,
     ] {
-        let (_server, source, client) = start(200, body, Refresh::NearExpiry).await;
+        let (_server, source, client) = start(200, body, Refresh::NearExpiry);
         assert!(
             matches!(source.token(&client).await, Err(TokenError::NoToken)),
             "{body}"

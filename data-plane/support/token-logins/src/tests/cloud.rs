@@ -90,7 +90,7 @@ fn the_region_is_found_in_a_brokers_name() {
 
 #[tokio::test]
 async fn only_the_iam_mechanism_prefers_the_brokers_region() {
-    let mock = Mock::start().await;
+    let mock = Mock::start();
     let handler = [(HANDLER, "a.IAMOAuthBearerLoginCallbackHandler"), IAM[1]];
     for (settings, variables, region) in [
         (IAM, AWS, "eu-central-1"),
@@ -112,7 +112,7 @@ async fn only_the_iam_mechanism_prefers_the_brokers_region() {
 
 #[tokio::test]
 async fn a_role_is_assumed_with_the_key_among_the_options() {
-    let mock = Mock::start().await;
+    let mock = Mock::start();
     mock.respond(200, SESSION);
     let options =
         format!("{ROLE} awsRoleAccessKeyId=FROMOPTION awsRoleSecretAccessKey=s awsRoleSessionName=worker");
@@ -125,7 +125,7 @@ async fn a_role_is_assumed_with_the_key_among_the_options() {
 
 #[tokio::test]
 async fn only_a_role_that_is_denied_from_the_start_is_replaced_by_the_default_credentials() {
-    let mock = Mock::start().await;
+    let mock = Mock::start();
     let (login, environment) = (mock.read(ROLE, IAM, AWS).unwrap().0, mock.environment(AWS));
     let denied = (
         403,
@@ -156,7 +156,7 @@ async fn only_a_role_that_is_denied_from_the_start_is_replaced_by_the_default_cr
 
 #[tokio::test]
 async fn a_service_account_signs_an_assertion_and_its_access_token_is_wrapped() {
-    let mock = Mock::start().await;
+    let mock = Mock::start();
     let key = include_str!("../../../key-stores/stores/client.key");
     let file = json!({
         "type": "service_account", "client_email": "connect@example.com", "private_key": key, "private_key_id": "k1",
@@ -185,9 +185,9 @@ async fn a_service_account_signs_an_assertion_and_its_access_token_is_wrapped() 
     assert_eq!(claims["scope"], "https://www.googleapis.com/auth/cloud-platform");
 }
 
-#[tokio::test]
-async fn unsupported_google_credentials_are_refused_by_name() {
-    let mock = Mock::start().await;
+#[test]
+fn unsupported_google_credentials_are_refused_by_name() {
+    let mock = Mock::start();
     mock.write("google.json", r#"{"type": "external_account"}"#);
     for (variable, expected) in [
         (GOOGLE_FILE, "`external_account`"),

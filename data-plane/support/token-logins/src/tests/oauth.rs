@@ -16,7 +16,7 @@ const ASSERTION_TYPE: &str =
 
 #[tokio::test]
 async fn kafkas_handler_sends_the_request_that_its_settings_describe() {
-    let mock = Mock::start().await;
+    let mock = Mock::start();
     mock.write("assertion", "a.b.c\n");
     let newer = [
         URL,
@@ -53,7 +53,7 @@ async fn kafkas_handler_sends_the_request_that_its_settings_describe() {
 
 #[tokio::test]
 async fn a_jwt_bearer_assertion_is_signed_and_has_the_configured_claims() {
-    let mock = Mock::start().await;
+    let mock = Mock::start();
     let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     std::fs::write(mock.home.path().join("key"), key.serialize_der()).unwrap();
     mock.write(
@@ -86,7 +86,7 @@ async fn a_jwt_bearer_assertion_is_signed_and_has_the_configured_claims() {
 
 #[tokio::test]
 async fn strimzis_handler_chooses_the_grant_from_its_options() {
-    let mock = Mock::start().await;
+    let mock = Mock::start();
     mock.write("file", "from-file\n");
     let cases = [
         (
@@ -128,7 +128,7 @@ async fn strimzis_handler_chooses_the_grant_from_its_options() {
 
 #[tokio::test]
 async fn a_token_file_must_contain_a_jwt_that_has_not_expired() {
-    let mock = Mock::start().await;
+    let mock = Mock::start();
     let expiring = |seconds: i64| format!("e30.{}.", jwt::encode(json!({"exp": seconds}).to_string()));
     let settings = [(URL.0, "file:{home}/token")];
     mock.write("token", &expiring(4_102_444_800));
@@ -144,9 +144,9 @@ async fn a_token_file_must_contain_a_jwt_that_has_not_expired() {
     }
 }
 
-#[tokio::test]
-async fn what_cannot_be_honored_is_named() {
-    let mock = Mock::start().await;
+#[test]
+fn what_cannot_be_honored_is_named() {
+    let mock = Mock::start();
     let retriever = ("sasl.oauthbearer.jwt.retriever.class", "com.example.Retriever");
     let cases: [(&str, Pairs<'_>, &str); 7] = [
         ("", &[(HANDLER, "com.example.Handler")], "names `Handler`"),
@@ -180,11 +180,11 @@ async fn what_cannot_be_honored_is_named() {
     assert_eq!(warnings, [Finding::new("sasl.jaas.config", ignored)]);
 }
 
-#[tokio::test]
-async fn kafkas_lists_of_allowed_urls_and_files_apply_if_they_are_set() {
+#[test]
+fn kafkas_lists_of_allowed_urls_and_files_apply_if_they_are_set() {
     const FILE: (&str, &str) = ("sasl.oauthbearer.assertion.file", "{home}/assertion");
     const KEY: (&str, &str) = ("sasl.oauthbearer.assertion.private.key.file", FILE.1);
-    let mock = Mock::start().await;
+    let mock = Mock::start();
     mock.write("assertion", "a.b.c");
     let signed = [URL, KEY, ("sasl.oauthbearer.assertion.claim.iss", "a")];
     let cases: [(&str, Pairs<'_>, Option<&str>); 7] = [
@@ -209,7 +209,7 @@ async fn kafkas_lists_of_allowed_urls_and_files_apply_if_they_are_set() {
 
 #[tokio::test]
 async fn equal_logins_share_a_token_which_outlasts_a_failed_refresh() {
-    let mock = Mock::start().await;
+    let mock = Mock::start();
     let login = |options: &str| mock.read(options, &[URL], &[]).unwrap().0;
     let token = login(CLIENT).tokens().token().await.unwrap();
     let tokens = login(&format!("{CLIENT} extension_pool=p")).tokens();

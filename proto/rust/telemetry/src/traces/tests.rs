@@ -1,6 +1,5 @@
 //! Tests span export against a fake collector on a local socket.
 
-use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 
 use base64::Engine as _;
@@ -8,6 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use http::{Method, StatusCode};
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use prost::Message as _;
+use towpath_testkit::http::{Mock, reply, self_signed};
 
 use super::*;
 use crate::Operation;
@@ -31,36 +31,11 @@ fn settings(port: u16) -> Settings {
     .unwrap()
 }
 
-/// Accepts the next request, responds with `status`, and returns the request's head and body.
-fn receive(listener: &TcpListener, status: &str) -> (String, Vec<u8>) {
-    exchange(listener.accept().unwrap().0, status, "")
-}
-
-fn exchange(mut stream: impl Read + Write, status: &str, response: &str) -> (String, Vec<u8>) {
-    let mut reader = BufReader::new(&mut stream);
-    let mut head = String::new();
-    while !head.ends_with("\r\n\r\n") {
-        assert!(reader.read_line(&mut head).unwrap() > 0, "{head}");
-    }
-    let head = head.to_lowercase();
-    let length = head
-        .lines()
-        .find_map(|line| line.strip_prefix("content-length: "))
-        .unwrap();
-    let mut body = vec![0; length.parse().unwrap()];
-    reader.read_exact(&mut body).unwrap();
-    let length = response.len();
-    let response =
-        format!("HTTP/1.1 {status}\r\ncontent-length: {length}\r\nconnection: close\r\n\r\n{response}");
-    stream.write_all(response.as_bytes()).unwrap();
-    stream.flush().unwrap();
-    (head, body)
-}
-
 #[test]
 fn spans_of_commands_and_records_arrive_together_before_the_end_also_at_a_busy_collector() {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let traces = Traces::start_with(&PROGRAM, settings(listener.local_addr().unwrap().port())).unwrap();
+    let mut status = 503;
+    let collector = Mock::start(move |_| reply(std::mem::replace(&mut status, 200), ""));
+    let traces = Traces::start_with(&PROGRAM, settings(collector.address.port())).unwrap();
     let route = Some("/connectors/{connector}/config".to_owned());
     let operation = Operation::http_server(
         &http::HeaderMap::new(),
@@ -71,22 +46,18 @@ fn spans_of_commands_and_records_arrive_together_before_the_end_also_at_a_busy_c
     operation.answered(StatusCode::BAD_GATEWAY);
     drop(operation);
     (record_traces().unwrap().export)(&named("poll a"));
-    let received = std::thread::spawn(move || {
-        receive(&listener, "503 Service Unavailable");
-        receive(&listener, "200 OK")
-    });
 
     assert!(traces.end(Duration::from_secs(20)));
 
-    let (head, body) = received.join().unwrap();
-    assert!(head.starts_with("post /v1/traces http/1.1\r\n"), "{head}");
-    assert!(head.contains("\r\napi-key: open sesame\r\n"), "{head}");
-    let request = ExportTraceServiceRequest::decode(body.as_slice()).unwrap();
+    let received = &collector.requests()[1];
+    assert_eq!(received.line(), "POST /v1/traces");
+    assert_eq!(received.headers["api-key"], "open sesame");
+    let request = ExportTraceServiceRequest::decode(&*received.body).unwrap();
     let scope = &request.resource_spans[0].scope_spans[0];
     assert_eq!(scope.scope.as_ref().unwrap().name, "towpath");
     let names: Vec<_> = scope.spans.iter().map(|span| &span.name).collect();
     assert_eq!(names, ["PUT /connectors/{connector}/config", "poll a"]);
-    let body = String::from_utf8_lossy(&body);
+    let body = String::from_utf8_lossy(&received.body);
     for text in ["towpath-test", "error.type", "502"] {
         assert!(body.contains(text), "{text}: {body}");
     }
@@ -172,58 +143,37 @@ fn log_of_exports(settings: &Settings, batches: usize) -> String {
 #[test]
 fn a_partial_success_and_a_redirect_to_a_login_page_are_logged() {
     // The first body is a `partial_success` with two rejected spans.
-    for (status, body, expected) in [
+    for (response, expected) in [
         (
-            "200 OK",
-            "\x0a\x09\x08\x02\x12\x05quota",
+            reply(200, "\x0a\x09\x08\x02\x12\x05quota"),
             r#"rejected=2 reason="quota""#,
         ),
-        ("302 Found\r\nlocation: /login", "", "302 Found"),
+        (reply(302, "").header("location", "/login"), "302 Found"),
     ] {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let settings = settings(listener.local_addr().unwrap().port());
-        let collector = std::thread::spawn(move || {
-            [(); 2].map(|()| exchange(listener.accept().unwrap().0, status, body))
-        });
-        let log = log_of_exports(&settings, 2);
+        let collector = Mock::start(move |_| response.clone());
+        let log = log_of_exports(&settings(collector.address.port()), 2);
         assert!(log.lines().count() == 1 && log.contains(expected), "{log}");
-        let [(head, _), _] = collector.join().unwrap();
-        assert!(head.contains("\r\nuser-agent: towpath/"), "{head}");
+        let [first, _] = collector.requests().try_into().unwrap();
+        assert!(first.header("user-agent").unwrap().starts_with("towpath/"));
     }
 }
 
 #[test]
 fn a_self_signed_collector_is_trusted_if_its_certificate_is_configured() {
-    // Like `openssl req -x509`, this marks the certificate as a CA.
-    let mut params = rcgen::CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
-    params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-    let key = rcgen::KeyPair::generate().unwrap();
-    let certificate = params.self_signed(&key).unwrap();
+    let (certificate, tls) = self_signed(Some("127.0.0.1"));
     let file = tempfile::NamedTempFile::new().unwrap();
-    let encoded = STANDARD.encode(certificate.der());
+    let encoded = STANDARD.encode(certificate);
     let pem = format!("-----BEGIN CERTIFICATE-----\n{encoded}\n-----END CERTIFICATE-----\n");
     std::fs::write(&file, pem).unwrap();
-    let key = rustls::pki_types::PrivatePkcs8KeyDer::from(key.serialize_der());
-    let config = rustls::ServerConfig::builder()
-        .with_no_client_auth()
-        .with_single_cert(vec![certificate.der().clone()], key.into());
-    let connection = rustls::ServerConnection::new(Arc::new(config.unwrap())).unwrap();
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let mut settings = settings(listener.local_addr().unwrap().port());
+    let collector = Mock::with_tls(Some(tls), |_| reply(200, ""));
+    let mut settings = settings(collector.address.port());
     let target = settings.target.as_mut().unwrap();
     target.url.set_scheme("https").unwrap();
     target.certificate = Some((
         "OTEL_EXPORTER_OTLP_CERTIFICATE",
         file.path().display().to_string(),
     ));
-    let collector = std::thread::spawn(move || {
-        exchange(
-            rustls::StreamOwned::new(connection, listener.accept().unwrap().0),
-            "200 OK",
-            "",
-        )
-    });
 
     assert_eq!(log_of_exports(&settings, 1), "");
-    assert!(collector.join().unwrap().0.starts_with("post /v1/traces "));
+    assert_eq!(collector.requests()[0].line(), "POST /v1/traces");
 }

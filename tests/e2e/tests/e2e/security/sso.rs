@@ -3,9 +3,6 @@
 #[path = "../../../../../control-plane/server/tests/it/guarded/provider/endpoints.rs"]
 mod endpoints;
 
-use tokio::net::TcpListener;
-use tokio::task::JoinSet;
-
 use self::endpoints::{CLIENT_SECRET, Endpoints};
 use super::{CURL, Shell, ports};
 use crate::browser::{Browser, ENTER};
@@ -37,10 +34,8 @@ async fn reload(browser: &Browser) {
 async fn a_login_by_sso_or_password_returns_to_the_view_and_survives_a_reload() {
     let (shell, ports) = (Shell::new().await, ports());
     let ui = format!("https://127.0.0.1:{}/ui", ports[0]);
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let issuer = format!("http://{}", listener.local_addr().unwrap());
-    let mut provider = JoinSet::new();
-    provider.spawn(axum::serve(listener, Endpoints::new(&issuer, &ui).router()).into_future());
+    let (provider, _) = Endpoints::serve(&ui, None);
+    let issuer = &provider.url;
     shell.write("client.secret", CLIENT_SECRET);
     shell
         .run(&format!("issuer={issuer} ui={ui}\n{NEW_KEY}{ACCESS}"))

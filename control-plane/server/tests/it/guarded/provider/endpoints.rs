@@ -2,15 +2,10 @@
 //! checks the client, the redirect URI and PKCE. The browser tests in `tests/e2e` include this file too.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::path::Path;
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::UNIX_EPOCH;
 
-use axum::extract::{Query, State};
-use axum::http::header::AUTHORIZATION;
-use axum::http::{HeaderMap, StatusCode, Uri};
-use axum::response::{Html, IntoResponse as _, Redirect, Response};
-use axum::routing::{get, post};
-use axum::{Json, Router};
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use reqwest::Url;
@@ -18,6 +13,7 @@ use ring::digest::{SHA256, digest};
 use ring::rand::{SecureRandom as _, SystemRandom};
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair as _};
 use serde_json::{Value, json};
+use towpath_testkit::http::{Mock, Request, Response, reply, reply_json, tls_from_pem};
 
 /// The secret of the client `confidential`. The client `public` has none.
 pub(crate) const CLIENT_SECRET: &str = "s3cret+/=";
@@ -26,7 +22,7 @@ const ENCODED_CREDENTIALS: &str = "confidential:s3cret%2B%2F%3D";
 type Parameters = HashMap<String, String>;
 
 pub(crate) struct Endpoints {
-    issuer: String,
+    issuer: OnceLock<String>,
     /// The redirect URI that both clients have registered.
     redirect_uri: String,
     pub(crate) key: Mutex<EcdsaKeyPair>,
@@ -35,29 +31,44 @@ pub(crate) struct Endpoints {
 }
 
 impl Endpoints {
-    pub(crate) fn new(issuer: &str, redirect_uri: &str) -> Arc<Self> {
-        Arc::new(Self {
-            issuer: issuer.to_owned(),
+    /// Serves the endpoints, over TLS if `identity` names a PEM file.
+    pub(crate) fn serve(redirect_uri: &str, identity: Option<&Path>) -> (Mock, Arc<Self>) {
+        let endpoints = Arc::new(Self {
+            issuer: OnceLock::new(),
             redirect_uri: redirect_uri.to_owned(),
             key: Mutex::new(new_key()),
             codes: Mutex::default(),
-        })
+        });
+        let shared = Arc::clone(&endpoints);
+        let server = Mock::with_tls(identity.map(tls_from_pem), move |request| {
+            shared.respond(&request)
+        });
+        endpoints.issuer.set(server.url.clone()).unwrap();
+        (server, endpoints)
     }
 
-    pub(crate) fn router(self: &Arc<Self>) -> Router {
-        Router::new()
-            .route("/.well-known/openid-configuration", get(discovery))
-            .route("/keys", get(keys))
-            .route("/authorize", get(authorize))
-            .route("/token", post(token))
-            .route("/userinfo", get(userinfo))
-            .with_state(Arc::clone(self))
+    fn respond(&self, request: &Request) -> Response {
+        let authorization = request.header("authorization");
+        match (request.method.as_str(), request.uri.path()) {
+            ("GET", "/.well-known/openid-configuration") => reply_json(200, discovery(self.issuer.wait())),
+            ("GET", "/keys") => reply_json(200, keys(self)),
+            ("GET", "/authorize") => authorize(self, request.uri.query().unwrap_or_default()),
+            ("POST", "/token") => match self.redeem(authorization, &parameters(request.text())) {
+                Ok(tokens) => reply_json(200, tokens),
+                Err(error) => reply_json(400, json!({"error": error})),
+            },
+            ("GET", "/userinfo") => {
+                let token = authorization.unwrap().strip_prefix("Bearer ");
+                reply(200, URL_SAFE_NO_PAD.decode(token.unwrap()).unwrap())
+            }
+            _ => reply(404, ""),
+        }
     }
 
     /// Signs a valid access token for a member of `group`, with `changes` overriding its claims.
     pub(crate) fn token(&self, group: &str, changes: &Value) -> String {
         let mut claims = json!({
-            "iss": self.issuer, "aud": ["other", "towpath"], "sub": group,
+            "iss": self.issuer.get(), "aud": ["other", "towpath"], "sub": group,
             "exp": UNIX_EPOCH.elapsed().unwrap().as_secs() + 3_600, "realm": {"roles": [group]},
         });
         merge(&mut claims, changes);
@@ -69,10 +80,10 @@ impl Endpoints {
         format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature))
     }
 
-    fn redeem(&self, headers: &HeaderMap, form: &Parameters) -> Result<Value, &'static str> {
+    fn redeem(&self, authorization: Option<&str>, form: &Parameters) -> Result<Value, &'static str> {
         let credentials = format!("Basic {}", STANDARD.encode(ENCODED_CREDENTIALS));
-        let client = match headers.get(AUTHORIZATION) {
-            Some(header) if *header == credentials => "confidential",
+        let client = match authorization {
+            Some(header) if header == credentials => "confidential",
             None if value(form, "client_id") == "public" => "public",
             _ => return Err("invalid_client"),
         };
@@ -105,40 +116,31 @@ impl Endpoints {
     }
 }
 
-async fn discovery(State(provider): State<Arc<Endpoints>>) -> Json<Value> {
-    let issuer = &provider.issuer;
-    Json(json!({
+fn discovery(issuer: &str) -> Value {
+    json!({
         "issuer": issuer,
         "authorization_endpoint": format!("{issuer}/authorize"),
         "token_endpoint": format!("{issuer}/token"),
         "userinfo_endpoint": format!("{issuer}/userinfo"),
-    }))
+    })
 }
 
-async fn userinfo(headers: HeaderMap) -> Vec<u8> {
-    let token = headers[AUTHORIZATION].to_str().unwrap().strip_prefix("Bearer ");
-    URL_SAFE_NO_PAD.decode(token.unwrap()).unwrap()
-}
-
-async fn keys(State(provider): State<Arc<Endpoints>>) -> Json<Value> {
+fn keys(provider: &Endpoints) -> Value {
     let point = provider.key.lock().unwrap().public_key().as_ref().to_vec();
     let [x, y] = [&point[1..33], &point[33..]].map(|part| URL_SAFE_NO_PAD.encode(part));
-    Json(json!({"keys": [{"kty": "EC", "crv": "P-256", "x": x, "y": y}]}))
+    json!({"keys": [{"kty": "EC", "crv": "P-256", "x": x, "y": y}]})
 }
 
 /// Shows a login page, whose links repeat the request with `user`. A test can add `claims` to change the ID token.
-async fn authorize(
-    State(provider): State<Arc<Endpoints>>,
-    Query(request): Query<Parameters>,
-    uri: Uri,
-) -> Response {
+fn authorize(provider: &Endpoints, query: &str) -> Response {
+    let request = parameters(query);
     let is_valid = ["confidential", "public"].contains(&value(&request, "client_id"))
         && value(&request, "redirect_uri") == provider.redirect_uri
         && value(&request, "response_type") == "code"
         && value(&request, "code_challenge_method") == "S256"
         && has_scope(&request, "openid");
     if !is_valid {
-        return (StatusCode::BAD_REQUEST, "invalid authorization request").into_response();
+        return reply(400, "invalid authorization request");
     }
     let mut back = Url::parse(&provider.redirect_uri).unwrap();
     back.query_pairs_mut()
@@ -146,8 +148,8 @@ async fn authorize(
     match value(&request, "user") {
         "" => {
             let links =
-                ["editor", "cancel"].map(|user| format!("<p><a href=\"{uri}&user={user}\">{user}</a>"));
-            return Html(links.concat()).into_response();
+                ["editor", "cancel"].map(|user| format!("<p><a href=\"?{query}&user={user}\">{user}</a>"));
+            return reply(200, links.concat()).header("content-type", "text/html");
         }
         "cancel" => {
             back.query_pairs_mut()
@@ -162,16 +164,12 @@ async fn authorize(
             provider.codes.lock().unwrap().insert(code, request.clone());
         }
     }
-    Redirect::to(back.as_str()).into_response()
+    reply(303, "").header("location", back.as_str())
 }
 
-async fn token(State(provider): State<Arc<Endpoints>>, headers: HeaderMap, body: String) -> Response {
-    let as_query: Uri = format!("/?{body}").parse().unwrap();
-    let Query(form) = Query::<Parameters>::try_from_uri(&as_query).unwrap();
-    match provider.redeem(&headers, &form) {
-        Ok(tokens) => Json(tokens).into_response(),
-        Err(error) => (StatusCode::BAD_REQUEST, Json(json!({"error": error}))).into_response(),
-    }
+fn parameters(query: &str) -> Parameters {
+    let url = Url::parse(&format!("form:?{query}")).unwrap();
+    url.query_pairs().into_owned().collect()
 }
 
 fn value<'a>(parameters: &'a Parameters, name: &str) -> &'a str {
