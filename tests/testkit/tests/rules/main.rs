@@ -3,6 +3,7 @@
 #![cfg(test)]
 
 mod dependencies;
+mod layout;
 mod readme;
 mod sources;
 mod workspace;

@@ -76,7 +76,8 @@ impl Workspace {
     }
 
     pub(crate) fn load() -> Self {
-        let metadata: Metadata = serde_json::from_slice(&cargo_metadata()).unwrap();
+        let metadata: Metadata =
+            serde_json::from_str(&cargo("metadata --format-version 1 --filter-platform host-tuple")).unwrap();
         let root = repository_root();
         let member_ids: BTreeSet<&String> = metadata.workspace_members.iter().collect();
         let names: BTreeMap<&String, &String> = metadata
@@ -107,17 +108,10 @@ impl Workspace {
 }
 
 /// Uses `--locked` so that the check never modifies the lock file.
-fn cargo_metadata() -> Vec<u8> {
-    let arguments = [
-        "metadata",
-        "--format-version",
-        "1",
-        "--locked",
-        "--filter-platform",
-        "x86_64-unknown-linux-gnu",
-    ];
+pub(crate) fn cargo(arguments: &str) -> String {
     let output = Command::new(env!("CARGO"))
-        .args(arguments)
+        .args(arguments.split(' '))
+        .arg("--locked")
         .current_dir(repository_root())
         .output()
         .unwrap();
@@ -126,7 +120,7 @@ fn cargo_metadata() -> Vec<u8> {
         "{}",
         String::from_utf8_lossy(&output.stderr)
     );
-    output.stdout
+    String::from_utf8(output.stdout).unwrap()
 }
 
 #[derive(Debug, Deserialize)]

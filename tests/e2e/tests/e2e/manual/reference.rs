@@ -91,7 +91,7 @@ async fn the_generated_pages_are_current() {
     );
     assert!(
         stale.is_empty(),
-        "stale pages:\n{}\nrewrite them with `{UPDATE_VARIABLE}=1 tests/run --test e2e generated_pages`",
+        "stale pages:\n{}\nrewrite them with `{UPDATE_VARIABLE}=1 tests/run e2e generated_pages`",
         stale.join("\n")
     );
 }

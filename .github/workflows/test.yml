@@ -1,0 +1,47 @@
+# Runs the gate on each push, and tries new seeds every night.
+name: test
+
+on:
+  push:
+  pull_request:
+  schedule:
+    - cron: "17 2 * * *"
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    # tests/run installs Debian's packages as root. The fault runs create network namespaces and mounts.
+    container:
+      image: rust:1.95-bookworm
+      options: --init --privileged --shm-size 2g
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          # The compatibility checks read earlier releases.
+          fetch-depth: 0
+      - uses: actions/cache@v4
+        with:
+          path: ~/.cache/towpath
+          key: servers-${{ hashFiles('tests/servers/**') }}
+      - name: Prepare
+        run: |
+          rustup component add clippy rustfmt
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - name: Run the gate
+        if: github.event_name != 'schedule'
+        run: .ci/run
+      - name: Try new seeds
+        if: github.event_name == 'schedule'
+        run: .ci/run explore --minutes 60
+      - uses: actions/upload-artifact@v6
+        if: always()
+        with:
+          name: results
+          path: |
+            target/nextest/default/junit.xml
+            target/server-logs
+            target/fuzz/found-*

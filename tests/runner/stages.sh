@@ -1,0 +1,71 @@
+# shellcheck shell=bash
+# One invocation of tests/run: its folder for servers, its stages, and the summary at its end.
+
+stages=()
+failed=""
+
+# Stops the servers of runs that were killed before they could.
+sweep() {
+    local owner
+    for owner in "${TMPDIR:-/tmp}"/towpath-run-*/owner; do
+        if [[ -O $owner && ! -d /proc/$(<"$owner") ]]; then
+            echo "stopping the servers of an earlier run that was killed: ${owner%/owner}"
+            TOWPATH_SERVICES_DIR=${owner%/owner}/services tests/services down
+            rm -rf "${owner%/owner}"
+        fi
+    done
+}
+
+begin() {
+    sweep
+    run_folder=$(mktemp -d "${TMPDIR:-/tmp}/towpath-run-XXXXXX") || exit
+    chmod 711 "$run_folder" # some servers run as another user
+    echo "$$" >"$run_folder/owner"
+    export TOWPATH_SERVICES_DIR="$run_folder/services"
+    export TOWPATH_CACHE="${TOWPATH_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/towpath}"
+    mkdir -p "$TOWPATH_SERVICES_DIR/installed" "$TOWPATH_CACHE"
+    trap finish EXIT
+    trap 'failed="the run was interrupted" && exit' INT TERM
+}
+
+# Runs a stage and records its duration. A failure ends the run.
+stage() { # NAME COMMAND...
+    local began outcome=ok
+    began=$(now_ms)
+    printf '\n==== %s\n' "$1"
+    "${@:2}" || outcome=FAILED
+    stages+=("$(printf '%-12s %-8s %s' "$1" "$outcome" "$(seconds_since "$began")")")
+    if [[ $outcome == FAILED ]]; then failed="the stage \"$1\" failed" && exit; fi
+}
+
+not_run() { echo "not run: $1" >>"$TOWPATH_SERVICES_DIR/not-run"; } # WHAT
+
+keep_logs() {
+    local log
+    for log in "$TOWPATH_SERVICES_DIR"/*/log; do
+        [[ -e $log ]] || return 0
+        install -D -m 644 "$log" "$target/server-logs/$(basename "${log%/log}").log"
+    done
+    echo "the servers' logs are in $target/server-logs"
+}
+
+finish() {
+    trap - EXIT INT TERM
+    local job
+    for job in $(jobs -p); do kill -- "-$job" 2>/dev/null; done
+    if [[ -n $failed ]]; then keep_logs; fi
+    stop_servers
+    printf '%s\n' "" "${stages[@]}"
+    if [[ -s $TOWPATH_SERVICES_DIR/not-run ]]; then
+        sort -u "$TOWPATH_SERVICES_DIR/not-run"
+        echo "the number of passed tests includes those that ended early because they could not run"
+        if [[ -n ${CI:-} ]]; then failed=${failed:-CI is set, so everything must run}; fi
+    fi
+    rm -rf "$run_folder"
+    if [[ -n $failed ]]; then
+        echo "error: $failed" >&2
+        exit 1
+    fi
+}
+
+stop_servers() { tests/services down 2>&1 | sed '/ stopped after /d'; }
