@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn progress_names_a_few_and_counts_the_rest() {
+    fn progress_summary_lists_ten_names_and_counts_the_rest() {
         let progress = Progress {
             done: names(2),
             left: names(12),

@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn yaml_keeps_numbers_as_numbers_and_texts_as_texts() {
+    fn yaml_output_preserves_number_and_string_types() {
         let value: Value = serde_json::from_str(r#"{"a":1,"b":"1","c":-2,"d":1.5,"e":[null,true]}"#).unwrap();
         let text = serde_yaml_ng::to_string(&yaml(value)).unwrap();
         assert_eq!(text, "a: 1\nb: '1'\nc: -2\nd: 1.5\ne:\n- null\n- true\n");

@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_state_has_its_colour_and_the_rest_has_none() {
+    fn states_are_coloured_except_for_restarting() {
         let style = Style::new(true);
         assert_eq!(
             style.states("0: RUNNING, 1: FAILED, 2: RESTARTING"),
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn without_colours_a_text_stays_as_it_is() {
+    fn text_is_unchanged_when_colours_are_disabled() {
         let style = Style::new(false);
         assert_eq!(style.states("0: RUNNING"), "0: RUNNING");
         assert_eq!(style.red("x") + &style.heading("y") + &style.found("z"), "xyz");

@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn the_values_of_pairs_stand_below_each_other() {
+    fn key_value_pairs_align_their_values() {
         let mut pairs = Pairs::default();
         pairs
             .add("Name", "orders")

@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_cluster_is_refused_without_its_password() {
+    fn invalid_url_error_omits_the_password() {
         for url in ["ftp://me:secret@host", "http://me:secret@host:99999", "http://"] {
             let error = Target::parse(url).err().unwrap().to_string();
             assert!(!error.contains("secret"), "{error}");

@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn control_characters_are_spelled_out_and_lines_stay_apart() {
+    fn sanitize_escapes_control_characters_and_keeps_line_breaks() {
         assert_eq!(sanitize("größe 😀"), "größe 😀");
         assert_eq!(
             sanitize("\u{1b}[2Jgone\u{7}\u{9b}"),

@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn major_and_minor_count_and_suffixes_do_not() {
+    fn version_parses_major_and_minor_and_ignores_suffixes() {
         assert_eq!(Version::parse("4.3.1"), Some(Version::new(4, 3)));
         assert_eq!(Version::parse("3.10-SNAPSHOT"), Some(Version::new(3, 10)));
         assert_eq!(Version::parse("unknown"), None);

@@ -255,7 +255,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_folder_that_holds_an_earlier_demo_is_refused_with_what_to_do() {
+    fn folder_of_an_earlier_demo_is_rejected_with_a_hint() {
         let folder = TempDir::new().unwrap();
         let files = ["articles.db", "articles.jsonl"].map(|name| folder.path().join(name));
         let check = || check_unused([&files[0], &files[1]]);

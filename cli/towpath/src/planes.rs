@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn a_process_is_not_healthy_before_its_start_is_over() {
+    async fn health_check_fails_until_startup_completes() {
         let broker = Broker::start(None, &[]).unwrap();
         let config = crate::dev::worker_config(broker.bootstrap_servers());
         let settings = WorkerSettings::new(config, WorkerKind::Distributed).unwrap();

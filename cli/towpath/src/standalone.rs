@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_listener_is_where_rest_is_served() {
+    fn rest_api_binds_to_the_first_listener() {
         for (listeners, address) in [
             ("HTTP://:8083", "127.0.0.1:8083"),
             ("http://0.0.0.0:2,http://:3", "0.0.0.0:2"),

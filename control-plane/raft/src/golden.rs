@@ -56,7 +56,7 @@ fn add_members(value: &mut Value) {
 }
 
 #[test]
-fn entries_votes_and_descriptions_of_snapshots_are_written_as_ever() {
+fn entries_votes_and_snapshot_metadata_match_the_golden_files() {
     let kind = |line| match checked::<Entry>(line).payload {
         EntryPayload::Blank => "blank",
         EntryPayload::Normal(batch) if batch.0.iter().any(|item| matches!(item.work, ItemWork::Part(_))) => {
@@ -73,7 +73,7 @@ fn entries_votes_and_descriptions_of_snapshots_are_written_as_ever() {
 }
 
 #[test]
-fn what_nodes_say_to_each_other_is_said_as_ever() {
+fn peer_messages_match_the_golden_file() {
     let mut names = BTreeSet::new();
     for line in PEERS.lines() {
         let (name, body) = line.split_once(' ').expect(line);

@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_answer_counts_from_when_it_was_asked_for_however_late_it_is_looked_at() {
+    async fn leader_lease_is_not_renewed_by_stale_metrics() {
         let lead = LeaderLease::new(ELECTION_TIMEOUT);
         assert!(!lead.is_certain());
         let before = Instant::now();
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_node_that_no_majority_has_answered_or_that_follows_is_no_leader() {
+    async fn leader_lease_is_lost_without_a_quorum_or_as_a_follower() {
         let lead = LeaderLease::new(ELECTION_TIMEOUT);
         tokio::time::advance(Duration::from_secs(60)).await;
         let now = Instant::now();

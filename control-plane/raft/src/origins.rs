@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn notices_and_runs_wait_for_the_last_upgrade() {
+    fn notices_and_runs_are_disabled_until_all_nodes_support_them() {
         let unsupported = Unsupported::default();
         let with_member = |answer: &str| {
             unsupported.note(&[(2, serde_json::from_str(answer).unwrap())]);
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn history_waits_for_the_last_upgrade_while_events_go_on() {
+    fn config_history_is_disabled_until_all_nodes_support_it() {
         let unsupported = Unsupported::default();
         let keeps_history_beside = |answer: &str| {
             unsupported.note(&[(2, serde_json::from_str(answer).unwrap())]);

@@ -344,7 +344,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_flag_beats_the_file_and_the_file_beats_the_default() {
+    fn setting_precedence_is_flag_then_file_then_default() {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(
             file.path(),
@@ -388,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn a_backup_is_restored_for_one_node_or_for_several_but_not_by_one_that_joins() {
+    fn restore_flag_allows_initial_members_but_conflicts_with_join() {
         let group = |arguments: &[&str]| {
             let args = Args::try_parse_from([&["x", "--restore", "b"][..], arguments].concat());
             args.ok().map(|args| match args.choose().unwrap().config.storage {

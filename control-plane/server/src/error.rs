@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_caller_who_should_try_again_is_told_when() {
+    fn retry_after_is_set_only_for_retriable_errors() {
         assert!(ApiError::NoWorker.retry_after().is_some());
         assert!(ApiError::ConcurrentChange.retry_after().is_none());
         assert_eq!(ApiError::NoWorker.code(), tonic::Code::Unavailable);

@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions_are_equal_whatever_the_order_the_blanks_or_the_escapes() {
+    fn partition_equality_ignores_key_order_whitespace_and_escapes() {
         let one = partition(r#"{"server":"s1","n":1}"#);
         assert_eq!(one, partition(r#"{ "n" : 1, "server" : "\u0073\u0031" }"#));
         assert_ne!(one, partition(r#"{"server":"s1","n":2}"#));
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn other_json_is_no_partition_and_no_offset() {
+    fn partitions_and_offsets_of_the_wrong_json_type_are_rejected() {
         assert!(partition("null").is_null());
         let error = SourcePartition::parse("[1]").unwrap_err().to_string();
         assert_eq!(

@@ -61,7 +61,7 @@ fn every_plugin_has_the_keys_of_kafka_connect() {
 }
 
 #[test]
-fn converters_are_in_both_lists_and_short_names_lead_to_them() {
+fn converters_are_also_header_converters_and_short_names_resolve() {
     let set = PluginSet::new(crate::plugins());
     assert_eq!(set.classes(PluginKind::Converter).count(), 9);
     assert_eq!(set.classes(PluginKind::HeaderConverter).count(), 10);

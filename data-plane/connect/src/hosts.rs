@@ -205,7 +205,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_list_allows_a_name_that_it_does_not_mention(list in r"[a*.:,/01\[\] é]{0,12}") {
+        fn allowlist_never_matches_an_unlisted_host(list in r"[a*.:,/01\[\] é]{0,12}") {
             prop_assert!(!list.parse::<AllowedHosts>().is_ok_and(|list| list.contains("x.org", 1)));
         }
     }

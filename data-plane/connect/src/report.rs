@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_that_is_not_tolerated_is_handed_over_and_named_in_the_error() {
+    fn untolerated_record_is_reported_and_the_error_names_its_offset() {
         let context = SinkTaskContext::new("c", 0);
         let error = context
             .report(&record(), ConnectorError::data("no number"))
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_pipeline_is_not_tolerated_and_gets_no_dead_letter() {
+    fn config_error_is_neither_tolerated_nor_dead_lettered() {
         let context = SinkTaskContext::new("c", 0)
             .tolerating_errors(true)
             .keeping_reports(true);
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tolerated_record_and_one_that_is_left_out_let_the_task_go_on() {
+    fn tolerated_and_skipped_records_are_reported_without_failing_the_task() {
         let context = SinkTaskContext::new("c", 0).tolerating_errors(true);
         context
             .report(&record(), ConnectorError::data("no number"))

@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_same_request_twice_is_one_and_both_ends_are_an_error() {
+    fn repeated_commit_is_idempotent_and_commit_with_abort_is_an_error() {
         let context = TransactionContext::new();
         context.end_after_batch(TransactionEnd::Commit);
         context.end_after_batch(TransactionEnd::Commit);

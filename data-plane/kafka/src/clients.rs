@@ -473,7 +473,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_workers_own_clients_get_no_warning_for_keys_that_are_not_theirs() {
+    fn worker_clients_do_not_warn_about_unrelated_worker_keys() {
         let worker = [
             ("config.providers", "file"),
             ("default.api.timeout.ms", "1000"),

@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_handshake_that_breaks_is_no_refused_login() {
+    fn transport_failure_during_sasl_handshake_is_transient() {
         let text = |why: &str| {
             format!(
                 "sasl_ssl://b:9092/1: SASL PLAIN mechanism handshake failed: {why}: broker's supported mechanisms: "
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_that_is_refused_does_not_become_right_by_waiting() {
+    fn rejected_certificate_is_unrecoverable() {
         let by_client = "SSL handshake failed: error:0A000086:SSL routines::certificate verify failed: broker certificate could not";
         assert!(is_unrecoverable(ErrorCode::SSL, by_client));
         let by_broker = "Receive failed: ssl/record/rec_layer_s3.c:918: error:0A00045C:SSL routines::tlsv13 alert certificate required";

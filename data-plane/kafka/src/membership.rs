@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_task_has_a_place_of_its_own_in_each_cluster() {
+    fn group_instance_id_is_stable_and_differs_between_clusters() {
         let cluster = |group, endpoints| {
             let settings = [("group.id", group), ("control.plane.endpoints", endpoints)];
             name_in(&instance_ids(&settings)).0
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_two_clusters_have_is_given_up_when_it_is_lost_again() {
+    fn group_instance_id_changes_after_being_fenced_twice() {
         let instance_ids = instance_ids(&[("group.id", "a")]);
         let (name, instance) = name_in(&instance_ids);
         instance.mark_fenced();
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_that_is_configured_is_kept() {
+    fn configured_group_instance_id_is_kept() {
         let mut settings = Settings::default();
         settings.set(KEY, "mine");
         let instance = instance_ids(&[]).name(&mut settings, &owner("orders", 3));
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newer_protocol_has_no_places_to_take_over() {
+    fn consumer_group_protocol_gets_no_group_instance_id() {
         let mut settings = Settings::default();
         settings.set("group.protocol", "consumer");
         let instance = instance_ids(&[]).name(&mut settings, &owner("orders", 3));
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn every_connector_name_makes_one_that_kafka_takes() {
+    fn group_instance_id_is_valid_for_any_connector_name() {
         assert_eq!(instance_id(&owner("a/b c%ü", 12), "me"), "a_b_c__-12-me");
         let long = instance_id(&owner(&"x".repeat(400), 1234), "me");
         assert_eq!(long.len(), MAX_LEN);

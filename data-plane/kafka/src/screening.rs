@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_suspicion_that_the_broker_does_not_confirm_ends() {
+    fn screening_ends_after_the_broker_accepts_enough_suspect_records() {
         let mut screening = Screening::default();
         screening.set(&"t".into(), Suspects::default().after_rejection(true, 1));
         let mut after_accepting = |count: usize| {

@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn a_class_of_the_worker_blocks_unless_the_connector_turns_it_off() {
+    fn worker_interceptor_class_blocks_a_connector_unless_overridden() {
         let worker = [("consumer.interceptor.classes", "com.example.Decrypt")];
         let expected = [("consumer.interceptor.classes".to_owned(), true)];
         assert_eq!(found(Client::Consumer, &worker, &[]), expected);

@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn an_impossible_login_is_named_with_its_prefix() {
+    fn invalid_login_setting_error_names_the_prefixed_key() {
         let plain = [("sasl.mechanism", "PLAIN"), ("sasl.jaas.config", PLAIN)];
         for prefix in ["", "admin.", "producer.", "consumer."] {
             assert_eq!(refusal(prefix, &[plain[0], plain[1], ("retries", "x")]), None);

@@ -218,7 +218,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_match_as_a_whole_and_internal_topics_only_on_request() {
+    fn topics_regex_matches_whole_names_and_skips_internal_topics_by_default() {
         let mut local = LocalSettings::default();
         let pattern = TopicPattern::new(r"(?!secret).*events-\d+|__.*", &local).unwrap();
         let names = [

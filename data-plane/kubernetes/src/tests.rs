@@ -140,7 +140,7 @@ fn an_invalid_path_sends_no_request() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_last_values_outlast_an_outage_but_not_a_refusal() {
+async fn cached_secret_is_used_during_an_outage_but_not_after_a_rejection() {
     let api = MockApi::start(secret("b2xk"));
     let provider = api.secrets();
     value(&provider, "db", "password").unwrap();

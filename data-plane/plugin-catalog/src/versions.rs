@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn versions_and_ranges_decide_as_kafka_connect_does() {
+    fn version_ranges_match_as_in_kafka_connect() {
         for (asked, expected) in [
             ("4.3.1", Ok(true)),
             (" 4.3.1 ", Ok(true)),

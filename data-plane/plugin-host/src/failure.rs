@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn an_exception_keeps_its_causes_and_where_it_began() {
+    fn java_exception_keeps_its_causes_and_source_location() {
         let cause = |class: &str, message: Option<&str>, at: &str| ThrownCause {
             class: class.to_owned(),
             message: message.map(str::to_owned),

@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_jar_names_its_connectors() {
+    fn connector_classes_are_read_from_the_jar_service_manifest() {
         let folder = tempfile::tempdir().unwrap();
         let plugin = folder.path().join("acme/lib");
         std::fs::create_dir_all(&plugin).unwrap();
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_no_jar_is_an_error() {
+    fn invalid_jar_file_is_an_error() {
         let folder = tempfile::tempdir().unwrap();
         for content in [&b""[..], b"no jar", &[&END[..], &[0xff; 18]].concat()] {
             let file = folder.path().join("a.jar");

@@ -63,7 +63,7 @@ fn add_folder(folder: &Path, manifest: &[u8], hosted: &mut Hosted) {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn the_manual_shows_the_example_as_it_is() {
+    fn python_example_in_the_manual_matches_its_source_file() {
         let manual = include_str!("../../../docs/develop/plugin-protocol.md");
         let example = include_str!("../examples/python/counter.py");
         assert!(manual.contains(&format!("```python\n{example}```")));

@@ -458,7 +458,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn neither_configurations_nor_records_are_in_a_message_that_is_printed() {
+    fn message_debug_output_hides_config_and_record_values() {
         for (message, shown) in [
             (
                 r#"{"type":"task_configs","configs":[{"password":"secret"}]}"#,

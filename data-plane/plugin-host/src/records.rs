@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn a_held_record_goes_back_to_the_host_as_its_number() {
+    fn record_held_in_the_host_is_sent_back_by_reference_number() {
         // Flags, no schemas, one record: topic `t`, no partition, timestamp, key, value or headers.
         let head: &[u8] = b"\x02\0\0\0\0\0\0\0\x01\0\0\0\x01t\xff\xff\xff\xff\x80\0\0\0\0\0\0\0\
                             \0\0\0\0\0\0\0\0\0\0\0\0\0\0";

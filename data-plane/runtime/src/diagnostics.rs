@@ -481,7 +481,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wait_is_measured_until_the_unit_moves_or_is_paused() {
+    fn wait_time_accumulates_until_the_task_progresses_or_is_paused() {
         let history = Diagnostics::default().begin(&unit("a", 0));
         let minute = Duration::from_secs(60);
         history.set_state(UnitState::Running);

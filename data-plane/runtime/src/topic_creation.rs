@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_group_that_fits_a_topic_decides_and_the_default_one_fills_in() {
+    fn topic_creation_uses_the_first_matching_group_with_default_fallbacks() {
         let creation = of(&[
             ("topic.creation.groups", "compacted, wide"),
             ("topic.creation.default.partitions", "3"),
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn without_the_keys_brokers_decide_and_wrong_ones_are_all_named() {
+    fn topic_creation_is_off_by_default_and_reports_all_invalid_keys() {
         assert!(of(&[("name", "c")]).unwrap().is_none());
         let error = of(&[
             ("topic.creation.groups", "a"),

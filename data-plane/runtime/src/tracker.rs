@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_partitions_in_different_allocations_are_one() {
+    fn source_partitions_are_compared_by_value() {
         let mut tracker = Tracker::new();
         let first = tracker.submit(Some(&partition("a")), offset(1)).unwrap();
         let second = tracker.submit(Some(&partition("a")), offset(2)).unwrap();

@@ -115,7 +115,7 @@ fn resolved(text: &Text, expected: &Json) -> Json {
 }
 
 #[test]
-fn records_come_out_as_from_debezium() {
+fn transform_output_matches_debezium() {
     let data: Json = serde_json::from_str(DEBEZIUM).unwrap();
     let mut text = Text::new(data["schemas"].clone());
     let mut wrong = Vec::new();
@@ -158,7 +158,7 @@ fn records_come_out_as_from_debezium() {
 }
 
 #[test]
-fn keys_are_those_of_debezium() {
+fn transform_config_keys_match_debezium() {
     use towpath_connect::config_def::Default;
     let set = PluginSet::new(crate::plugins());
     for line in KEYS.lines().filter(|line| !line.starts_with('#')) {
@@ -190,7 +190,7 @@ fn keys_are_those_of_debezium() {
 }
 
 #[test]
-fn old_names_lead_to_the_same_transform() {
+fn legacy_unwrap_from_envelope_class_and_keys_still_work() {
     let config = [
         ("operation.header", "true"),
         ("add.source.fields", "ts_ms"),
@@ -222,7 +222,7 @@ fn old_names_lead_to_the_same_transform() {
 }
 
 #[test]
-fn the_topic_router_has_its_own_name_for_the_key_field() {
+fn to_logical_topic_router_adds_the_source_identifier_key_field() {
     let data: Json = serde_json::from_str(DEBEZIUM).unwrap();
     let mut text = Text::new(data["schemas"].clone());
     let config = [("topic.regex", "shard.*"), ("topic.replacement", "all")]

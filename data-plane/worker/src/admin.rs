@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_worker_whose_kafka_is_away_is_not_healthy() {
+    async fn worker_is_unhealthy_while_kafka_is_unavailable() {
         let (registered, kafka_error) = (watch::Sender::new(true), watch::Sender::new(None));
         let state = Metrics {
             kafka_cluster_id: std::sync::Arc::default(),
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_query_that_means_nothing_is_named() {
+    fn invalid_metrics_query_is_quoted_in_the_error() {
         assert_eq!(names_in(""), Ok(Names::Strimzi));
         assert_eq!(names_in("names=confluent&"), Ok(Names::Confluent));
         for wrong in ["names=dd", "name=confluent", "names"] {

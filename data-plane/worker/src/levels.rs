@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn levels_are_those_that_the_worker_was_started_with() {
+    fn initial_logger_levels_come_from_the_startup_filter() {
         let loggers = control("warn,towpath=info,towpath_kafka=debug,[unit{a=b}]=trace").loggers();
         let level = |name| loggers[name].level;
         assert_eq!(level(ROOT), LevelFilter::WARN);
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_means_all_that_begin_with_it() {
+    fn logger_name_matches_as_a_prefix() {
         let control = control("info");
         let two = changed(&control, "towpath_json", LevelFilter::DEBUG);
         assert_eq!(two, ["towpath_json", "towpath_json_schema"]);
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn packages_of_kafka_connect_mean_what_does_their_work() {
+    fn java_package_names_map_to_the_equivalent_towpath_loggers() {
         let control = control("info");
         let of = |name| changed(&control, name, LevelFilter::TRACE).join(" ");
         assert_eq!(

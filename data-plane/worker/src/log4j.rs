@@ -133,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn levels_follow_the_file() {
+    fn log_levels_reload_when_the_log4j_file_changes() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("log4j2.properties");
         let at_start = "info".parse().unwrap();

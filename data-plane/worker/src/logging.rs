@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_said_after_a_mere_question_is_not_lost() {
+    fn spans_and_events_are_still_logged_after_an_enabled_check() {
         let logged = logged_of("info", || {
             tracing::info!("first");
             tracing::dispatcher::get_default(|log| log.enabled(&METADATA));
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_be_secret_is_not_logged_whatever_is_asked_for() {
+    fn dependency_logs_that_may_hold_secrets_are_suppressed_by_every_filter() {
         for levels in [
             "trace",
             "trace,tokio_postgres=trace,mysql_async=trace,reqwest=trace,openraft=trace",
@@ -159,20 +159,20 @@ mod tests {
     }
 
     #[test]
-    fn levels_are_as_they_were_asked_for() {
+    fn log_filter_applies_the_configured_levels() {
         assert_eq!(logged("off"), "");
         let logged = logged("error,towpath_worker=trace");
         assert!(logged.contains("traced") && !logged.contains("told"), "{logged}");
     }
 
     #[test]
-    fn what_is_untrue_is_left_out() {
+    fn misleading_rdkafka_consumer_logs_are_disabled() {
         let filter = wanted(&"debug".parse().unwrap()).unwrap();
         assert_eq!(filter.to_string(), "rdkafka::consumer::base_consumer=off,debug");
     }
 
     #[test]
-    fn what_is_in_brackets_has_to_be_understood() {
+    fn malformed_span_directive_in_the_log_filter_is_rejected() {
         assert!(log_filter(&"info,[unit]=debug".parse().unwrap()).is_ok());
         assert!(log_filter(&"info,[unit=debug".parse().unwrap()).is_err());
     }

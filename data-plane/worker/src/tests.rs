@@ -106,7 +106,7 @@ fn health(address: SocketAddr) -> String {
 }
 
 #[tokio::test]
-async fn a_plugin_that_takes_every_thread_does_not_end_the_session() {
+async fn heartbeats_continue_while_a_plugin_blocks_every_task_thread() {
     let (heartbeats, heard) = mpsc::channel();
     let mut worker = Worker {
         settings: settings(serve(heartbeats)),

@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_library_leaves_out_is_compiled_once_a_folder() {
+    fn clock_shim_is_compiled_once_per_folder() {
         let folder = tempfile::tempdir().unwrap();
         let library = compiled(folder.path()).unwrap();
         std::fs::remove_file(folder.path().join("waits.c")).unwrap();

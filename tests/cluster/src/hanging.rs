@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_tables_of_kafkas_tool_are_read() {
+    fn kafka_transactions_tool_output_is_parsed() {
         let producers = "ProducerId\tProducerEpoch\tLatestCoordinatorEpoch\tLastSequence\tLastTimestamp\tCurrentTransactionStartOffset\t\n\
                          3         \t1            \t0                     \t18          \t1796038909017\t36                           \t\n\
                          1         \t2            \t4                     \t-1          \t1796038982961\tNone                         \t\n";

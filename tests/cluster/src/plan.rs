@@ -330,13 +330,13 @@ mod tests {
     }
 
     #[test]
-    fn a_seed_is_one_plan() {
+    fn fault_plan_is_determined_by_its_seed() {
         assert_eq!(Plan::new(7, FAULTY), Plan::new(7, FAULTY));
         assert_ne!(Plan::new(7, FAULTY), Plan::new(8, FAULTY));
     }
 
     #[test]
-    fn a_hundred_seeds_have_every_fault_and_hit_everybody() {
+    fn hundred_seeds_cover_every_fault_kind_and_kill_every_process() {
         let faults: Vec<Fault> = plans()
             .flat_map(|plan| plan.faults)
             .map(|timed| timed.fault)
@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn faults_are_over_in_time_and_spread_over_it() {
+    fn faults_are_spread_over_the_fault_period_and_end_within_it() {
         for plan in plans() {
             assert!(plan.faults.len() >= 8, "{plan:?}");
             let ends = plan.faults.iter().map(|timed| timed.at + timed.lasts);
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn what_one_fault_has_broken_no_other_one_repairs() {
+    fn planned_faults_do_not_conflict() {
         for plan in plans() {
             for (index, one) in plan.faults.iter().enumerate() {
                 let mut before = plan.faults[..index].iter();

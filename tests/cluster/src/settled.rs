@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn what_runs_is_what_is_wanted() {
+    fn cluster_is_settled_only_if_running_tasks_match_the_target_state() {
         let running = [v1::UnitState::Running];
         let connector = [listed(v1::TargetState::Running, v1::UnitState::Running, &running)];
         assert_eq!(check_settled(&connector, &on(&[("a", 0), ("a-0", 0)])), Ok(()));
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn a_state_that_is_not_wanted_is_told() {
+    fn state_that_differs_from_the_target_is_reported() {
         let failed = listed(v1::TargetState::Running, v1::UnitState::Failed, &[]);
         let told = check_settled(&[failed], &Units::new()).unwrap_err();
         assert!(
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_paused_connector_may_have_no_task_and_an_instance() {
+    fn connector_instance_without_tasks_is_settled_only_if_paused() {
         let paused = listed(v1::TargetState::Paused, v1::UnitState::Paused, &[]);
         assert_eq!(check_settled(&[paused], &on(&[("a", 0)])), Ok(()));
         // The connector moved while paused, so it has never run on its current worker.
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_with_members_is_told() {
+    fn connect_group_with_remaining_members_is_reported() {
         let groups = "GROUP STATE\nconnect-a Empty\nconnect-b Stable\nconsole-consumer-1 Stable\n";
         assert_eq!(members(groups), "connect-b Stable");
     }

@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn a_unit_runs_from_its_start_to_its_end() {
+    fn task_counts_as_running_between_its_start_and_end_log_lines() {
         let folder = tempfile::tempdir().unwrap();
         let (watch, log) = watching(&folder);
         let (first, last) = BEGAN.split_at(30);
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_runs_in_a_process_that_is_gone() {
+    fn process_exit_ends_its_task_runs() {
         let folder = tempfile::tempdir().unwrap();
         let (watch, log) = watching(&folder);
         std::fs::write(&log, BEGAN).unwrap();
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn a_panic_is_kept() {
+    fn panic_in_a_log_is_recorded() {
         let folder = tempfile::tempdir().unwrap();
         let (watch, log) = watching(&folder);
         std::fs::write(&log, "thread 'x' panicked at y\n").unwrap();

@@ -216,7 +216,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_differs_between_servers_does_not_count() {
+    fn comparison_ignores_server_specific_values() {
         let java = json!({"state": "FAILED", "worker_id": "a:1", "trace": "x"});
         assert_eq!(
             find(
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn only_plugins_of_both_sides_count() {
+    fn comparison_covers_only_plugins_that_both_servers_list() {
         let plugin = |class: &str| json!({"class": class, "type": "sink"});
         let java = json!([plugin("a"), plugin("b"), plugin("c")]);
         assert_eq!(

@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_number_may_have_fewer_digits() {
+    fn comparison_accepts_the_same_float_with_fewer_digits() {
         let java = r#"{"value":"{\"a\":-2.14748365E9,\"b\":1}"}"#;
         assert!(is_same_but_for_digits(
             java,
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn every_wanted_difference_stands_in_the_manual() {
+    fn intended_differences_are_all_documented() {
         let manual = std::fs::read_to_string(repository_root().join("docs/migrate/differences.md")).unwrap();
         let rows = ANSWERS
             .iter()

@@ -189,7 +189,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_makes_the_same_cases_again_and_every_plugin_has_its_turn() {
+    fn generated_cases_are_deterministic_and_cover_every_plugin() {
         let made = cases(7, 2000);
         assert_eq!(
             serde_json::to_string(&made).unwrap(),

@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_read_is_written_the_same() {
+    fn value_notation_round_trips() {
         there_and_back(&json!("int8?"), &json!(5));
         there_and_back(&json!("float32"), &json!({"$float32": "NaN"}));
         there_and_back(

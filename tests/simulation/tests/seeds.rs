@@ -26,7 +26,7 @@ fn no_seed_breaks_an_invariant() {
 }
 
 #[test]
-fn a_seed_is_the_same_run_every_time() {
+fn simulation_is_deterministic_for_a_seed() {
     for seed in 1..=8 {
         assert_eq!(run(seed), run(seed), "seed {seed}");
     }

@@ -117,7 +117,7 @@ mod tests {
     const DEADLINE: Duration = Duration::from_secs(10);
 
     #[tokio::test(start_paused = true)]
-    async fn the_value_is_returned_as_soon_as_it_is_there() {
+    async fn wait_until_returns_on_the_first_successful_check() {
         let looks = Cell::new(0);
         let value = wait_until("the third look", DEADLINE, || async {
             looks.set(looks.get() + 1);
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_error_names_the_state_and_what_was_there_instead() {
+    async fn timeout_error_names_the_expected_and_last_seen_state() {
         let error = wait_until_eq("the count", DEADLINE, 10, || async { 9 })
             .await
             .unwrap_err();
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_look_that_hangs_ends_with_the_deadline() {
+    async fn hanging_check_times_out_at_the_deadline() {
         let error = wait_until("an answer", DEADLINE, pending::<bool>)
             .await
             .unwrap_err();

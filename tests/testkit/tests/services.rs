@@ -11,7 +11,7 @@ async fn query(services: &Services, sql: &str) -> Result<String, String> {
 }
 
 #[tokio::test]
-async fn a_shared_server_is_the_same_for_all_who_require_it() {
+async fn shared_server_is_reused_by_all_callers() {
     let first = Services::require(&[Service::Postgres]).await.unwrap();
     let second = Services::require(&[Service::Postgres]).await.unwrap();
     assert_eq!(first.postgres(), second.postgres());
@@ -19,7 +19,7 @@ async fn a_shared_server_is_the_same_for_all_who_require_it() {
 }
 
 #[tokio::test]
-async fn a_broken_server_comes_back_on_the_same_port_with_its_data() {
+async fn killed_server_restarts_on_the_same_port_with_its_data() {
     let services = Services::private(&[Service::Postgres]).await.unwrap();
     let port = services.postgres().port;
     query(&services, "CREATE TABLE seen (id int)").await.unwrap();

@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_rebalance_is_waited_for() {
+    fn only_rebalance_errors_are_classified_as_rebalancing() {
         assert!(
             ApiError::refused(
                 409,
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn the_advice_about_the_endpoint_is_left_out() {
+    fn error_message_omits_the_validate_endpoint_hint() {
         let message = "Connector configuration is invalid and contains the following 1 error(s):\nMissing `topic`\n\
                        You can also find the above list of errors at the endpoint \
                        `/connector-plugins/{connectorType}/config/validate`";

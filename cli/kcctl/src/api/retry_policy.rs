@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_rebalance_is_waited_for_thirty_seconds_and_no_longer() {
+    async fn rebalance_error_is_retried_for_at_most_thirty_seconds() {
         let attempts = Cell::new(0);
         let result = retry_policy(90)
             .run(async || -> Result<(), ApiError> {
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_attempt_after_the_rebalance_counts() {
+    async fn retry_succeeds_after_the_rebalance_ends() {
         let attempts = Cell::new(0);
         let attempt = async || {
             attempts.set(attempts.get() + 1);

@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn units_are_understood_and_seconds_need_none() {
+    fn duration_parses_units_and_defaults_to_seconds() {
         for (text, millis) in [
             ("500ms", 500),
             ("10s", 10_000),
@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn a_duration_is_shown_as_it_is_written() {
+    fn duration_is_formatted_in_its_input_syntax() {
         assert_eq!(show(Duration::from_millis(1500)), "1500ms");
         assert_eq!(show(Duration::from_secs(90)), "90s");
     }

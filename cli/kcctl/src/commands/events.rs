@@ -202,7 +202,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tasks_in_a_row_are_a_range() {
+    fn consecutive_task_ids_are_formatted_as_a_range() {
         assert_eq!(ranges(&[0, 1, 2, 5, 7, 8]), "0-2,5,7-8");
         assert_eq!(ranges(&[4]), "4");
     }

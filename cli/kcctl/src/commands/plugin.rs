@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_search_found_is_marked_where_it_was_searched() {
+    fn search_highlights_matches_only_in_the_searched_fields() {
         let pattern = SearchPattern::compile("(?i)WHERE|file").unwrap();
         let search = Search {
             pattern: &pattern,

@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_given_twice_counts_once_and_the_order_stays() {
+    fn names_are_deduplicated_in_order() {
         let names = ["b", "a", "b"].map(str::to_owned);
         assert_eq!(deduplicated(&names), ["b", "a"]);
     }

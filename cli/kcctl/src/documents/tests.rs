@@ -17,7 +17,7 @@ fn texts(document: &Document) -> Vec<(&str, Option<&str>)> {
 }
 
 #[test]
-fn json_and_yaml_of_the_same_connector_are_the_same() {
+fn json_and_yaml_parse_to_the_same_document() {
     let json = r#"{"name":"a","config":{"n":1.50,"b":true,"s":"x","z":null},"initial_state":"stopped"}"#;
     let yaml = "name: a\nconfig:\n  n: 1.50\n  b: true\n  s: x\n  z: null\ninitial_state: stopped\n";
     let expected = [
@@ -47,7 +47,7 @@ fn a_name_is_trimmed_as_the_server_trims_it() {
 }
 
 #[test]
-fn a_configuration_alone_has_no_name_of_its_own() {
+fn bare_config_has_no_document_name() {
     for text in [
         r#"{"connector.class":"X","name":"a"}"#,
         "connector.class: X\nname: a\n",
@@ -67,7 +67,7 @@ fn a_configuration_alone_has_no_name_of_its_own() {
 }
 
 #[test]
-fn a_key_named_config_does_not_make_a_configuration_a_connector() {
+fn bare_config_may_contain_a_key_named_config() {
     let [document] = &parsed(r#"{"connector.class":"X","config":"x.ini"}"#)[..] else {
         panic!("one document")
     };
@@ -75,7 +75,7 @@ fn a_key_named_config_does_not_make_a_configuration_a_connector() {
 }
 
 #[test]
-fn words_of_yaml_stay_what_they_are() {
+fn yaml_scalars_keep_their_literal_text() {
     let [document] = &parsed("a: yes\nb: 010\nc: 1e5\nd: ~\ne: 0x1F\nf: 'null'\ng: |\n  two\n  lines\n")[..]
     else {
         panic!("one document")
@@ -111,7 +111,7 @@ fn a_file_may_hold_several_documents() {
 }
 
 #[test]
-fn what_describe_prints_can_be_applied() {
+fn describe_output_parses_as_a_connector_document() {
     let [document] = &parsed(
         r#"{"name":"a","config":{"connector.class":"X"},"tasks":[{"connector":"a","task":0}],"type":"source","topics":[]}"#,
     )[..] else {
@@ -121,7 +121,7 @@ fn what_describe_prints_can_be_applied() {
 }
 
 #[test]
-fn what_is_no_connector_is_refused_with_the_reason() {
+fn invalid_document_is_rejected_with_the_reason() {
     let error = |text: &str, is_yaml| parse(text, is_yaml).unwrap_err();
     assert!(matches!(error("", false), DocumentError::Empty { .. }));
     assert!(matches!(error("# nothing\n", true), DocumentError::Empty { .. }));

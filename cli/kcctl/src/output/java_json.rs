@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_layout_is_the_one_of_the_java_client() {
+    fn pretty_json_matches_the_java_client() {
         let json = r#"{"name":"a","config":{"x":null},"tasks":[{"task":0},{"task":1}],"none":[],"empty":{}}"#;
         let expected = r#"{
   "name" : "a",

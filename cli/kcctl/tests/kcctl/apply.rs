@@ -73,7 +73,7 @@ fn files_directories_and_standard_input_are_applied_in_their_order() {
 }
 
 #[test]
-fn a_configuration_alone_needs_a_name() {
+fn bare_config_requires_a_connector_name() {
     let server = empty_server();
     let kcctl = Kcctl::for_server(&server);
     let file = kcctl.write("bare.yml", "connector.class: X\nversion: 1.50\n");
@@ -97,7 +97,7 @@ fn a_configuration_alone_needs_a_name() {
 }
 
 #[test]
-fn one_name_is_not_for_several_documents() {
+fn name_option_is_rejected_with_multiple_files() {
     let server = empty_server();
     let kcctl = Kcctl::for_server(&server);
     let (a, b) = (
@@ -129,7 +129,7 @@ fn a_name_that_is_not_used_is_warned_about() {
 }
 
 #[test]
-fn nothing_is_applied_when_a_file_cannot_be_read() {
+fn unreadable_file_aborts_apply_before_any_change() {
     let server = empty_server();
     let kcctl = Kcctl::for_server(&server);
     let good = kcctl.write("good.json", &document("good"));
@@ -185,7 +185,7 @@ fn a_failure_is_reported_and_the_other_connectors_are_applied() {
 }
 
 #[test]
-fn an_unknown_class_is_answered_with_those_that_there_are() {
+fn unknown_class_error_lists_the_available_classes() {
     let server = RestServer::golden(&[
         Recorded::NoConnectors,
         Recorded::Plugins,
@@ -210,7 +210,7 @@ fn an_unknown_class_is_answered_with_those_that_there_are() {
 }
 
 #[test]
-fn a_connector_that_somebody_else_made_meanwhile_is_updated() {
+fn concurrently_created_connector_is_updated() {
     let server = RestServer::golden(&[Recorded::NoConnectors, Recorded::CreateSrcAgain, Recorded::PutSrc]);
     let kcctl = Kcctl::for_server(&server);
     let file = kcctl.write("src.json", &document("src"));
@@ -225,7 +225,7 @@ fn a_connector_that_somebody_else_made_meanwhile_is_updated() {
 }
 
 #[test]
-fn a_thousand_connectors_are_applied_side_by_side_and_told_in_order() {
+fn many_connectors_are_applied_concurrently_and_reported_in_order() {
     let server = empty_server();
     server.gate(8);
     let kcctl = Kcctl::for_server(&server);
@@ -241,7 +241,7 @@ fn a_thousand_connectors_are_applied_side_by_side_and_told_in_order() {
 }
 
 #[test]
-fn of_two_documents_with_the_same_name_the_last_is_applied() {
+fn duplicate_connector_name_applies_the_last_document() {
     let server = empty_server();
     let kcctl = Kcctl::for_server(&server);
     let file = kcctl.write("all.json", &(document("a") + &document("a").replace('1', "2")));
@@ -257,7 +257,7 @@ fn of_two_documents_with_the_same_name_the_last_is_applied() {
 }
 
 #[test]
-fn a_dry_run_changes_nothing_and_lists_what_is_wrong() {
+fn dry_run_lists_validation_errors_and_changes_nothing() {
     let server = RestServer::golden(&[
         Recorded::NoConnectors,
         Recorded::ValidateValidSource,
@@ -309,7 +309,7 @@ Errors
 }
 
 #[test]
-fn a_dry_run_as_json_has_the_errors_by_key() {
+fn dry_run_json_groups_errors_by_key() {
     let server = RestServer::golden(&[Recorded::NoConnectors, Recorded::ValidateWithoutName]);
     let kcctl = Kcctl::for_server(&server);
     let file = kcctl.write(
@@ -324,7 +324,7 @@ fn a_dry_run_as_json_has_the_errors_by_key() {
 }
 
 #[test]
-fn a_dry_run_of_what_cannot_be_validated_says_why() {
+fn dry_run_reports_why_a_config_cannot_be_validated() {
     let server = RestServer::golden(&[Recorded::NoConnectors, Recorded::Plugins]);
     let unreadable =
         "org.apache.kafka.common.config.ConfigException: Invalid value abc for configuration linger.ms";

@@ -142,7 +142,7 @@ fn every_native_cdc_class_is_accepted_and_no_other() {
 }
 
 #[test]
-fn a_cancellation_needs_no_table() {
+fn backfill_cancel_without_a_table_cancels_all_tables() {
     let server = server("RUNNING", "native", (200, "altered"));
     let output = Kcctl::for_server(&server).run(&["backfill", "a", "--cancel"]);
     assert!(

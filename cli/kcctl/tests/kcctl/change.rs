@@ -38,7 +38,7 @@ fn connectors_are_paused_resumed_stopped_and_deleted() {
 }
 
 #[test]
-fn a_connector_is_stopped_when_its_tasks_are_gone_and_its_offsets_can_be_read() {
+fn stop_waits_until_tasks_are_gone_and_offsets_are_readable() {
     let server = RestServer::golden(&[
         Recorded::StopSrc,
         Recorded::SrcStatus,
@@ -61,7 +61,7 @@ fn a_connector_is_stopped_when_its_tasks_are_gone_and_its_offsets_can_be_read() 
 }
 
 #[test]
-fn a_task_that_does_not_stop_is_waited_for_as_long_as_the_timeout_says() {
+fn stop_times_out_if_a_task_keeps_running() {
     let server = RestServer::golden(&[Recorded::StopSrc, Recorded::SrcStatus]);
     let kcctl = Kcctl::for_server(&server);
     let output = kcctl.run(&["stop", "connector", "src", "--timeout", "300ms"]);
@@ -75,7 +75,7 @@ fn a_task_that_does_not_stop_is_waited_for_as_long_as_the_timeout_says() {
 }
 
 #[test]
-fn patterns_choose_what_is_deleted() {
+fn delete_selects_connectors_by_regex() {
     let server = RestServer::golden(&[Recorded::Names, Recorded::DeleteSrc, Recorded::DeleteSnk]);
     let kcctl = Kcctl::for_server(&server);
     kcctl
@@ -97,7 +97,7 @@ fn names_are_encoded_in_the_path() {
 }
 
 #[test]
-fn a_name_that_plain_connect_cannot_take_is_explained() {
+fn name_unsupported_by_kafka_connect_fails_with_a_hint() {
     let server = RestServer::golden(&[Recorded::DeleteNameWithSlash]);
     let output = Kcctl::for_server(&server).run(&["delete", "connector", "with/slash"]);
     assert_eq!(output.code, 1);
@@ -109,7 +109,7 @@ fn a_name_that_plain_connect_cannot_take_is_explained() {
 }
 
 #[test]
-fn the_first_failure_ends_the_command_and_the_rest_is_named() {
+fn command_stops_at_the_first_failure_and_lists_remaining_connectors() {
     let server = RestServer::golden(&[Recorded::PauseSrc, Recorded::PauseNope]);
     let output = Kcctl::for_server(&server).run(&["pause", "connectors", "src", "nope", "snk"]);
     assert_eq!(
@@ -141,7 +141,7 @@ fn an_unknown_connector_is_not_deleted() {
 }
 
 #[test]
-fn delete_needs_its_noun() {
+fn delete_without_a_resource_type_is_a_usage_error() {
     let kcctl = Kcctl::at("http://localhost:1");
     let expected = "error: To delete a connector, use 'delete connector' instead of 'delete'\n";
     kcctl.run(&["delete"]).fails(2, expected);
@@ -149,7 +149,7 @@ fn delete_needs_its_noun() {
 }
 
 #[test]
-fn restarts_count_the_tasks_they_took_along() {
+fn restart_reports_the_number_of_restarted_tasks() {
     let server = RestServer::golden(&[Recorded::RestartSrc, Recorded::RestartSrcTask]);
     let restarting = recorded(Recorded::RestartSrcWithTasks).2.to_string();
     server.answer(
@@ -179,7 +179,7 @@ fn restarts_count_the_tasks_they_took_along() {
 }
 
 #[test]
-fn unknown_tasks_and_odd_names_of_tasks_are_refused() {
+fn restart_rejects_unknown_and_malformed_task_names() {
     let server = RestServer::golden(&[Recorded::RestartUnknownTask]);
     let kcctl = Kcctl::for_server(&server);
     kcctl
@@ -195,7 +195,7 @@ fn unknown_tasks_and_odd_names_of_tasks_are_refused() {
 }
 
 #[test]
-fn a_patch_is_sent_as_one_and_the_new_connector_is_described() {
+fn patch_sends_only_the_changes_and_describes_the_result() {
     let server = RestServer::golden(&[
         Recorded::Src,
         Recorded::SrcStatus,
@@ -230,7 +230,7 @@ fn a_patch_is_sent_as_one_and_the_new_connector_is_described() {
 }
 
 #[test]
-fn a_server_without_patch_gets_the_whole_configuration() {
+fn patch_falls_back_to_put_if_the_server_does_not_support_it() {
     let server = RestServer::golden(&[
         Recorded::Src,
         Recorded::SrcConfig,
@@ -267,7 +267,7 @@ fn a_patch_without_a_change_is_a_usage_error() {
 }
 
 #[test]
-fn outcomes_come_as_one_json_list_also_when_something_failed() {
+fn json_output_lists_completed_actions_after_a_failure() {
     let server = RestServer::golden(&[Recorded::PauseSrc, Recorded::PauseNope]);
     let output = Kcctl::for_server(&server).run(&["pause", "connectors", "src", "nope", "-o", "json"]);
     assert_eq!(output.code, 1);
@@ -283,7 +283,7 @@ fn outcomes_come_as_one_json_list_also_when_something_failed() {
 }
 
 #[test]
-fn quiet_says_nothing_when_all_is_well() {
+fn quiet_flag_suppresses_confirmations_but_not_data() {
     let server = RestServer::golden(&[Recorded::Statuses, Recorded::PauseSrc]);
     let kcctl = Kcctl::for_server(&server);
     kcctl.run(&["-q", "pause", "connector", "src"]).succeeds("");

@@ -108,7 +108,7 @@ fn bash_completes_names_of_workers() {
 }
 
 #[test]
-fn a_name_is_never_run_by_the_shell() {
+fn bash_completion_escapes_shell_syntax_in_names() {
     let server = RestServer::golden(&[]);
     server.answer("GET /connectors", 200, r#"["a$(touch${IFS}run)","b*"]"#);
     let kcctl = Kcctl::bare();
@@ -119,7 +119,7 @@ fn a_name_is_never_run_by_the_shell() {
 }
 
 #[test]
-fn every_shell_gets_a_script_that_asks_for_names() {
+fn completion_script_of_every_shell_looks_up_resource_names() {
     let kcctl = Kcctl::bare();
     for shell in ["bash", "zsh", "fish"] {
         let output = kcctl.run(&["completion", shell]);

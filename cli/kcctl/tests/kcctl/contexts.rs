@@ -9,7 +9,7 @@ const WARNING: &str = "warning: No configuration context has been defined, using
                        'kcctl config set-context NAME --cluster URL' to create a context.\n";
 
 #[test]
-fn the_first_context_becomes_the_current_one_and_the_file_looks_as_always() {
+fn first_context_becomes_current_and_is_saved_in_the_kcctl_format() {
     let kcctl = Kcctl::bare();
     kcctl
         .run(&["config", "set-context", "local"])
@@ -26,7 +26,7 @@ fn the_first_context_becomes_the_current_one_and_the_file_looks_as_always() {
 }
 
 #[test]
-fn a_second_context_has_to_be_chosen() {
+fn second_context_does_not_become_current_automatically() {
     let kcctl = Kcctl::bare();
     kcctl
         .run(&["config", "set-context", "local"])
@@ -109,7 +109,7 @@ fn passwords_are_in_no_output() {
 }
 
 #[test]
-fn the_file_is_for_its_owner_and_what_is_not_ours_stays() {
+fn context_file_update_preserves_unknown_fields() {
     let kcctl = Kcctl::bare();
     kcctl.write(
         ".kcctl",
@@ -165,7 +165,7 @@ fn a_new_file_is_readable_for_its_owner_only_and_a_link_stays_a_link() {
 }
 
 #[test]
-fn contexts_that_are_not_there_and_the_current_one_are_refused() {
+fn unknown_context_and_removal_of_the_current_context_are_rejected() {
     let kcctl = Kcctl::bare();
     kcctl.run(&["config", "set-context", "local"]);
     kcctl.run(&["config", "set-context", "other"]);
@@ -197,7 +197,7 @@ fn contexts_that_are_not_there_and_the_current_one_are_refused() {
 }
 
 #[test]
-fn a_client_configuration_that_is_none_is_refused() {
+fn invalid_client_config_is_rejected() {
     let kcctl = Kcctl::bare();
     let output = kcctl.run(&["config", "set-context", "local", "-o", "nonsense"]);
     assert_eq!(output.code, 1);
@@ -218,7 +218,7 @@ fn a_client_configuration_that_is_none_is_refused() {
 }
 
 #[test]
-fn without_a_file_there_is_a_warning_and_a_default() {
+fn missing_context_file_warns_and_uses_the_default_cluster() {
     let kcctl = Kcctl::bare();
     let output = kcctl.run(&["config", "get-contexts"]);
     assert_eq!(
@@ -310,7 +310,7 @@ fn the_cluster_comes_from_option_environment_or_file() {
 }
 
 #[test]
-fn a_password_goes_where_its_context_says_and_nowhere_else() {
+fn context_password_is_sent_only_to_the_cluster_of_that_context() {
     let (own, other) = (RestServer::golden(&[]), RestServer::golden(&[]));
     let kcctl = Kcctl::bare();
     let credentials = ["--username", "Aladdin", "--password", "open sesame"];

@@ -97,7 +97,7 @@ Topics:
 }
 
 #[test]
-fn json_begins_with_what_the_java_client_prints() {
+fn json_output_starts_with_the_fields_of_the_java_client() {
     let server = RestServer::golden(&[Recorded::Src, Recorded::SrcStatus, Recorded::SrcTopics]);
     Kcctl::for_server(&server)
         .run(&["describe", "connector", "src", "-o", "json"])
@@ -137,7 +137,7 @@ fn json_begins_with_what_the_java_client_prints() {
 }
 
 #[test]
-fn a_trace_cannot_do_anything_to_the_terminal() {
+fn control_characters_in_a_trace_are_escaped() {
     let server = RestServer::start();
     let info = r#"{"name":"a","config":{},"tasks":[],"type":"sink"}"#;
     let status = r#"{"name":"a","type":"sink","tasks":[],
@@ -178,7 +178,7 @@ fn a_failed_task_shows_its_trace() {
 }
 
 #[test]
-fn a_unit_that_waits_shows_what_for_whatever_its_state() {
+fn trace_is_shown_for_running_and_restarting_units() {
     let server = RestServer::golden(&[Recorded::Src, Recorded::SrcTopics]);
     server.answer(
         "GET /connectors/src/status",
@@ -222,7 +222,7 @@ fn a_connector_made_a_moment_ago_is_unassigned() {
 }
 
 #[test]
-fn an_unknown_connector_is_answered_with_those_that_there_are() {
+fn unknown_connector_error_lists_the_available_connectors() {
     let server = RestServer::golden(&[
         Recorded::Statuses,
         Recorded::Nope,
@@ -292,7 +292,7 @@ fn a_plugin_with_a_dollar_is_found_and_an_unknown_one_is_not() {
 }
 
 #[test]
-fn only_one_search_is_possible() {
+fn search_options_are_mutually_exclusive() {
     let output = Kcctl::at("http://localhost:1").run(&[
         "describe",
         "plugin",

@@ -13,7 +13,7 @@ fn unused_url(scheme: &str) -> String {
 }
 
 #[test]
-fn a_cluster_that_is_not_there_is_named() {
+fn connection_error_names_the_cluster_url() {
     for scheme in ["http", "grpc"] {
         let output = Kcctl::at(&unused_url(scheme)).run(&["info"]);
         assert_eq!((output.code, output.stdout.as_str()), (1, ""));
@@ -24,7 +24,7 @@ fn a_cluster_that_is_not_there_is_named() {
 }
 
 #[test]
-fn a_user_who_is_not_let_in_is_told_so() {
+fn unauthorized_response_is_reported_with_a_hint() {
     let server = RestServer::start();
     server.answer("GET /", 401, "User cannot access the resource.");
     let output = Kcctl::for_server(&server).run(&["info"]);
@@ -37,7 +37,7 @@ fn a_user_who_is_not_let_in_is_told_so() {
 }
 
 #[test]
-fn a_rebalance_is_waited_for() {
+fn request_is_retried_during_a_rebalance() {
     let server = RestServer::golden(&[]);
     let conflict =
         r#"{"error_code":409,"message":"Cannot complete request momentarily due to stale configuration"}"#;
@@ -53,7 +53,7 @@ fn a_rebalance_is_waited_for() {
 }
 
 #[test]
-fn a_rebalance_that_does_not_end_is_reported_when_the_time_is_over() {
+fn rebalance_error_is_reported_after_the_timeout() {
     let server = RestServer::golden(&[]);
     server.answer(
         "PUT /connectors/src/pause",
@@ -79,7 +79,7 @@ fn a_rejected_run_is_not_retried() {
 }
 
 #[test]
-fn a_server_that_never_answers_is_given_up() {
+fn request_to_an_unresponsive_server_times_out() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let kcctl = Kcctl::at(&format!("http://{}", listener.local_addr().unwrap()));
     kcctl.run(&["--timeout", "200ms", "info"]).fails(
@@ -90,7 +90,7 @@ fn a_server_that_never_answers_is_given_up() {
 }
 
 #[test]
-fn a_server_that_is_no_kafka_connect_is_recognized() {
+fn server_that_is_not_kafka_connect_is_reported() {
     let server = RestServer::start();
     server.answer("GET /", 200, "<html>welcome</html>").answer(
         "GET /connectors?expand=status",
@@ -111,7 +111,7 @@ fn a_server_that_is_no_kafka_connect_is_recognized() {
 }
 
 #[test]
-fn what_an_old_server_cannot_do_is_refused_before_it_is_asked() {
+fn commands_unsupported_by_an_old_server_fail_before_any_change() {
     let server = RestServer::start();
     server.answer("GET /", 200, OLD);
     let kcctl = Kcctl::for_server(&server);
@@ -170,7 +170,7 @@ fn what_an_old_server_cannot_do_is_refused_before_it_is_asked() {
 }
 
 #[test]
-fn what_cannot_be_understood_is_a_usage_error() {
+fn invalid_arguments_are_a_usage_error() {
     let kcctl = Kcctl::at("http://localhost:1");
     let commands: [&[&str]; 12] = [
         &[],
@@ -240,7 +240,7 @@ fn help_and_version_go_to_standard_output() {
 }
 
 #[test]
-fn the_reader_of_the_output_may_leave_early() {
+fn closed_stdout_pipe_is_not_an_error() {
     use std::process::{Command, Stdio};
     let server = RestServer::golden(&[Recorded::Plugins]);
     let mut child = Command::new(env!("CARGO_BIN_EXE_kcctl"))
@@ -261,7 +261,7 @@ fn the_reader_of_the_output_may_leave_early() {
 }
 
 #[test]
-fn an_answer_that_comes_before_a_large_body_was_sent_is_shown() {
+fn early_413_response_to_a_large_body_is_reported() {
     let server = RestServer::golden(&[Recorded::NoConnectors]);
     let kcctl = Kcctl::for_server(&server);
     let value = "x".repeat(11_000_000);

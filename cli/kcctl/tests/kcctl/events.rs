@@ -78,7 +78,7 @@ impl Events for Fake {
 }
 
 #[test]
-fn events_say_what_happened_who_did_it_and_what_has_changed() {
+fn events_show_the_kind_caller_and_config_changes() {
     let server = RestServer::start();
     server.answer("GET /events?after=0&wait_ms=0", 200, REST);
     let kcctl = Kcctl::for_server(&server);
@@ -114,7 +114,7 @@ fn events_are_followed_until_the_cluster_is_gone() {
 }
 
 #[test]
-fn kafka_connect_has_no_events_and_kcctl_says_so() {
+fn events_command_is_unsupported_on_kafka_connect() {
     let server = RestServer::start();
     let output = Kcctl::for_server(&server).run(&["events"]);
     assert!(

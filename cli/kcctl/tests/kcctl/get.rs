@@ -16,7 +16,7 @@ fn info_shows_versions_and_ids() {
 }
 
 #[test]
-fn the_own_version_of_towpath_is_shown_if_there_is_one() {
+fn info_shows_the_towpath_version_if_present() {
     let server = RestServer::start();
     server.answer(
         "GET /",
@@ -69,7 +69,7 @@ fn a_running_task_with_a_trace_gets_a_warning_and_the_table_is_unchanged() {
 }
 
 #[test]
-fn no_connectors_are_a_header_alone() {
+fn empty_connector_list_prints_only_the_header() {
     let server = RestServer::golden(&[]);
     server.answer("GET /connectors?expand=status", 200, "{}");
     let kcctl = Kcctl::for_server(&server);
@@ -110,7 +110,7 @@ fn connectors_as_json_are_the_statuses_of_the_rest_api() {
 }
 
 #[test]
-fn plugins_of_some_types_are_sorted_and_an_unknown_version_is_said() {
+fn plugins_are_filtered_by_type_and_sorted_and_may_lack_a_version() {
     let server = RestServer::golden(&[Recorded::Plugins]);
     Kcctl::for_server(&server)
         .run(&["get", "plugins", "--types=SOURCE,sink"])
@@ -133,7 +133,7 @@ fn plugins_of_some_types_are_sorted_and_an_unknown_version_is_said() {
 }
 
 #[test]
-fn all_plugins_come_without_a_type() {
+fn get_plugins_lists_all_types_by_default() {
     let server = RestServer::golden(&[Recorded::Plugins]);
     let output = Kcctl::for_server(&server).run(&["get", "plugins"]);
     assert_eq!((output.code, output.stdout.lines().count()), (0, 53 + 3));

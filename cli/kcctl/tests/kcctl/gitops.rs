@@ -238,7 +238,7 @@ fn a_wrong_or_empty_directory_prevents_pruning() {
 }
 
 #[test]
-fn nothing_is_pruned_after_a_failure() {
+fn prune_is_skipped_after_a_failure() {
     let (server, kcctl) = shop();
     server.answer("POST /connectors", 400, r#"{"message":"not valid"}"#);
     kcctl.write("repo/renamed.yaml", &document("renamed"));

@@ -157,7 +157,7 @@ fn a_patch_keeps_removals_over_grpc() {
 }
 
 #[test]
-fn a_conflicting_change_is_waited_for_over_grpc() {
+fn conflicting_change_is_retried_over_grpc() {
     let server = GrpcServer::start();
     server.refuse(2);
     Kcctl::at(&server.url())
@@ -167,7 +167,7 @@ fn a_conflicting_change_is_waited_for_over_grpc() {
 }
 
 #[test]
-fn credentials_go_along_over_grpc() {
+fn credentials_are_sent_over_grpc() {
     let server = GrpcServer::start();
     let url = server.url().replace("grpc://", "grpc://Aladdin:open%20sesame@");
     assert_eq!(Kcctl::at(&url).run(&["info"]).code, 0);
@@ -178,7 +178,7 @@ fn credentials_go_along_over_grpc() {
 }
 
 #[test]
-fn a_rest_port_that_is_asked_for_grpc_is_an_error_and_no_hang() {
+fn grpc_request_to_a_rest_port_fails_without_hanging() {
     let rest = RestServer::golden(&[]);
     let output = Kcctl::at(&rest.url().replace("http://", "grpc://")).run(&["info"]);
     assert_eq!((output.code, output.stdout.as_str()), (1, ""), "{output:?}");

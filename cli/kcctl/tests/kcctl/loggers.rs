@@ -48,7 +48,7 @@ fn a_level_is_changed_on_one_worker_or_on_all() {
 }
 
 #[test]
-fn grpc_has_the_same() {
+fn logger_commands_work_over_grpc() {
     let server = GrpcServer::start();
     let kcctl = Kcctl::at(&server.url());
     kcctl

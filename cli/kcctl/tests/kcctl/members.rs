@@ -60,7 +60,7 @@ fn plain_kafka_connect_has_no_members() {
 }
 
 #[test]
-fn a_backup_is_saved_whole_and_for_its_owner_only() {
+fn backup_is_saved_completely_with_owner_only_permissions() {
     let server = GrpcServer::start();
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("towpath.backup");
@@ -76,7 +76,7 @@ fn a_backup_is_saved_whole_and_for_its_owner_only() {
 }
 
 #[test]
-fn a_backup_that_is_cut_off_replaces_nothing() {
+fn truncated_backup_does_not_replace_the_existing_file() {
     let server = GrpcServer::start();
     let kcctl = Kcctl::at(&server.url());
     let folder = tempfile::tempdir().unwrap();
@@ -102,7 +102,7 @@ fn a_backup_that_is_cut_off_replaces_nothing() {
 }
 
 #[test]
-fn a_backup_that_cannot_be_written_is_said_with_the_file() {
+fn backup_write_error_names_the_file() {
     let server = GrpcServer::start();
     let output = Kcctl::at(&server.url()).run(&["cluster", "backup", "/nowhere/towpath.backup"]);
     assert_eq!(output.code, 1);
@@ -115,7 +115,7 @@ fn a_backup_that_cannot_be_written_is_said_with_the_file() {
 }
 
 #[test]
-fn whoever_wants_to_restore_is_told_how() {
+fn cluster_restore_prints_the_control_plane_command_to_run() {
     let output = Kcctl::at("grpc://127.0.0.1:1").run(&["cluster", "restore", "towpath.backup"]);
     assert_eq!(output.code, 2);
     assert!(

@@ -231,7 +231,7 @@ fn a_connector_that_had_failed_before_leaves_no_unfinished_move() {
 }
 
 #[test]
-fn a_connector_is_left_alone_if_moving_it_could_lose_something() {
+fn migration_is_refused_if_it_could_lose_offsets_or_config() {
     let (running, stopped) = (&["RUNNING"], &["STOPPED"]);
     Clusters::new(running, running)
         .interrupted("towpath")
@@ -242,7 +242,7 @@ fn a_connector_is_left_alone_if_moving_it_could_lose_something() {
 }
 
 #[test]
-fn a_wrong_name_journal_or_cluster_changes_nothing() {
+fn migration_rejects_a_wrong_connector_journal_or_cluster() {
     let mut clusters = Clusters::new(&["RUNNING"], &["STOPPED"]);
     clusters.refuses(&["run", "a", "b"], "no connector \"b\"");
     clusters.kcctl.write("journal", "{");
@@ -262,7 +262,7 @@ fn a_wrong_name_journal_or_cluster_changes_nothing() {
 }
 
 #[test]
-fn what_has_changed_in_kafka_connect_since_the_move_is_not_overwritten() {
+fn rollback_does_not_silently_overwrite_changes_in_kafka_connect() {
     let moved = |clusters: Clusters| {
         let entry = json!({
             "owner": "towpath", "state": "RUNNING", "had_tasks": false, "is_finished": true, "config": 1, "offsets": 1,
@@ -301,7 +301,7 @@ fn what_has_changed_in_kafka_connect_since_the_move_is_not_overwritten() {
 }
 
 #[test]
-fn a_failed_move_goes_back_by_itself_although_both_clusters_show_new_offsets() {
+fn failed_migration_rolls_back_even_if_both_clusters_have_new_offsets() {
     let clusters = Clusters::new(&["STOPPED", "RUNNING"], &["STOPPED", "FAILED", "STOPPED"]);
     let entry = json!({"owner": "towpath", "state": "RUNNING", "had_tasks": false, "is_finished": false, "offsets": 1});
     let journal = json!({"connect": clusters.connect.url(), "towpath": clusters.towpath.url(), "connectors": {"a": entry}});

@@ -62,7 +62,7 @@ fn plugins() -> String {
 }
 
 #[test]
-fn the_plan_shows_the_version_of_the_connector_or_else_of_its_transform() {
+fn plan_shows_the_debezium_version_of_the_connector_or_its_smt() {
     let sink = json!({"connector.class": "Sink", "transforms": "x, row", "transforms.row.type": UNWRAP});
     let source = json!({"connector.class": SOURCE});
     for (config, running, expected) in [
@@ -97,7 +97,7 @@ fn the_plan_shows_the_version_of_the_connector_or_else_of_its_transform() {
 }
 
 #[test]
-fn a_source_of_an_unknown_release_cannot_move() {
+fn source_with_an_unknown_debezium_version_cannot_be_migrated() {
     let config = json!({"connector.class": SOURCE});
     let connect = server(None, &config, &states(&["RUNNING"]));
     connect.answer(PLUGINS, 200, "[]");
@@ -111,7 +111,7 @@ fn a_source_of_an_unknown_release_cannot_move() {
 }
 
 #[test]
-fn the_key_goes_to_towpath_and_does_not_come_back() {
+fn debezium_version_is_added_on_migration_and_omitted_on_rollback() {
     let (leaving, arriving) = (
         states(&["RUNNING", "RUNNING", "STOPPED"]),
         states(&["STOPPED", "STOPPED", "RUNNING"]),

@@ -14,7 +14,7 @@ const THIRD: &str =
 const MISSING: &str = "warning: lines of worker w2:8083 are missing: it is older\n";
 
 #[test]
-fn lines_are_printed_and_cannot_do_anything_to_the_terminal() {
+fn logs_prints_lines_with_control_characters_escaped() {
     let server = GrpcServer::start();
     let output =
         Kcctl::at(&server.url()).run(&["logs", "orders", "--tail", "9", "--since", "2h", "--task", "0"]);
@@ -27,7 +27,7 @@ fn lines_are_printed_and_cannot_do_anything_to_the_terminal() {
 }
 
 #[test]
-fn who_follows_gets_each_line_once_though_other_nodes_come_to_lead() {
+fn logs_follow_prints_each_line_once_across_leader_changes() {
     let server = GrpcServer::start();
     let output = Kcctl::at(&server.url()).run(&["logs", "-f", "orders", "--tail", "5"]);
     assert_eq!(output.stdout, format!("{FIRST}{SECOND}{THIRD}"));
@@ -55,7 +55,7 @@ fn who_follows_gets_each_line_once_though_other_nodes_come_to_lead() {
 }
 
 #[test]
-fn programs_get_an_object_a_line() {
+fn logs_json_output_has_one_object_per_line() {
     let server = GrpcServer::start();
     let output = Kcctl::at(&server.url()).run(&["logs", "orders", "-o", "json", "-q"]);
     let lines: Vec<Value> = output
@@ -72,7 +72,7 @@ fn programs_get_an_object_a_line() {
 }
 
 #[test]
-fn the_rest_api_has_the_same_lines() {
+fn logs_command_works_over_rest() {
     let server = RestServer::start();
     let body = r#"{"lines":[{"time":"2023-11-14T22:13:20.001Z","level":"INFO","worker":"w1:8083","task":null,
         "target":"towpath_jdbc","message":"connector started","fields":{"retry_ms":"500"}}],
@@ -83,7 +83,7 @@ fn the_rest_api_has_the_same_lines() {
 }
 
 #[test]
-fn plain_kafka_connect_is_said_to_have_neither() {
+fn logs_and_top_are_unsupported_on_kafka_connect() {
     let server = RestServer::golden(&[]);
     for args in [
         &["logs", "src"][..],
@@ -100,7 +100,7 @@ fn plain_kafka_connect_is_said_to_have_neither() {
 }
 
 #[test]
-fn one_table_is_printed_where_there_is_no_terminal() {
+fn top_prints_a_single_table_without_a_terminal() {
     let server = GrpcServer::start();
     let kcctl = Kcctl::at(&server.url());
     kcctl.run(&["top"]).succeeds(
@@ -121,7 +121,7 @@ fn one_table_is_printed_where_there_is_no_terminal() {
 }
 
 #[test]
-fn one_table_has_the_rates_of_now_and_not_those_of_the_last_minute() {
+fn non_interactive_top_shows_current_rates_not_minute_averages() {
     let server = RestServer::start();
     for (uptime_ms, records) in [(10_000, 500), (11_000, 600)] {
         let task = json!({"task": 0, "state": "RUNNING", "worker": "w1", "load": {
@@ -139,7 +139,7 @@ fn one_table_has_the_rates_of_now_and_not_those_of_the_last_minute() {
 }
 
 #[test]
-fn what_top_cannot_show_is_an_error() {
+fn top_rejects_an_unknown_connector_or_inapplicable_sort_key() {
     let server = GrpcServer::start();
     let kcctl = Kcctl::at(&server.url());
     kcctl

@@ -8,7 +8,7 @@ use crate::rest_server::RestServer;
 const ONE: &str = r#"{"offsets":[{"partition":{"filename":"/data/in.txt"},"offset":{"position":4}}]}"#;
 
 #[test]
-fn offsets_are_changed_with_what_get_offsets_prints() {
+fn patch_offsets_accepts_the_output_of_get_offsets() {
     let server = RestServer::golden(&[
         Recorded::SrcOffsets,
         Recorded::AlterSrcOffsets,
@@ -28,7 +28,7 @@ fn offsets_are_changed_with_what_get_offsets_prints() {
 }
 
 #[test]
-fn single_offsets_are_changed_with_the_options_of_the_original() {
+fn patch_offsets_accepts_the_options_of_java_kcctl() {
     let server = GrpcServer::start();
     let kcctl = Kcctl::at(&server.url());
     let sink = [
@@ -63,7 +63,7 @@ fn single_offsets_are_changed_with_the_options_of_the_original() {
 }
 
 #[test]
-fn offsets_are_deleted_as_with_the_original() {
+fn delete_offsets_resets_offsets_like_java_kcctl() {
     let server = RestServer::golden(&[Recorded::SrcOffsets, Recorded::ResetSrcOffsets]);
     Kcctl::for_server(&server)
         .run(&["delete", "offsets", "src"])
@@ -72,7 +72,7 @@ fn offsets_are_deleted_as_with_the_original() {
 }
 
 #[test]
-fn grpc_is_told_the_same() {
+fn offset_commands_work_over_grpc() {
     let server = GrpcServer::start();
     let kcctl = Kcctl::at(&server.url());
     let removal = r#"{"offsets":[{"partition":{"a":1},"offset":null},{"partition":{"a":2}}]}"#;
@@ -104,7 +104,7 @@ fn grpc_is_told_the_same() {
 }
 
 #[test]
-fn a_connector_that_is_not_stopped_is_named_with_the_servers_reason() {
+fn offset_reset_of_a_running_connector_reports_the_server_error() {
     let server = RestServer::golden(&[Recorded::ResetRunningSrc]);
     let output = Kcctl::for_server(&server).run(&["reset", "offsets", "src", "snk"]);
     assert_eq!(output.code, 1);
@@ -113,7 +113,7 @@ fn a_connector_that_is_not_stopped_is_named_with_the_servers_reason() {
 }
 
 #[test]
-fn a_file_of_another_form_is_refused_before_anything_is_asked() {
+fn malformed_offsets_file_is_rejected_before_any_request() {
     let kcctl = Kcctl::at("http://localhost:1");
     let file = kcctl.write("offsets.json", "[]");
     let output = kcctl.run(&["patch", "offsets", "src", "-f", &file]);
@@ -122,7 +122,7 @@ fn a_file_of_another_form_is_refused_before_anything_is_asked() {
 }
 
 #[test]
-fn a_file_without_offsets_changes_nothing() {
+fn file_without_offsets_is_rejected() {
     let kcctl = Kcctl::at("http://localhost:1");
     let file = kcctl.write("offsets.json", r#"{"offsets":[]}"#);
     kcctl.run(&["patch", "offsets", "src", "-f", &file]).fails(

@@ -44,7 +44,7 @@ fn a_worker_is_described_with_its_units() {
 }
 
 #[test]
-fn a_drain_is_waited_for_and_says_how_far_it_is() {
+fn drain_waits_for_completion_and_prints_progress() {
     let server = GrpcServer::start();
     let kcctl = Kcctl::at(&server.url());
     kcctl
@@ -57,7 +57,7 @@ fn a_drain_is_waited_for_and_says_how_far_it_is() {
 }
 
 #[test]
-fn a_drain_is_not_waited_for_when_nobody_wants_to() {
+fn drain_with_no_wait_returns_immediately() {
     let server = GrpcServer::start();
     Kcctl::at(&server.url())
         .run(&["worker", "drain", "w2:8083", "--no-wait"])
@@ -65,7 +65,7 @@ fn a_drain_is_not_waited_for_when_nobody_wants_to() {
 }
 
 #[test]
-fn units_that_cannot_go_anywhere_fail_the_drain_with_the_reason() {
+fn drain_fails_with_the_reason_if_units_cannot_move() {
     let server = GrpcServer::start();
     let output = Kcctl::at(&server.url()).run(&["worker", "drain", "w2:8083"]);
     assert_eq!(output.code, 1);
@@ -79,7 +79,7 @@ fn units_that_cannot_go_anywhere_fail_the_drain_with_the_reason() {
 }
 
 #[test]
-fn over_rest_workers_are_refused_with_what_to_do() {
+fn worker_commands_over_rest_fail_with_a_grpc_hint() {
     let rest = RestServer::golden(&[]);
     for command in [
         "get workers",

@@ -108,14 +108,14 @@ mod tests {
     }
 
     #[test]
-    fn rows_in_order_are_counted_and_an_unfinished_line_waits() {
+    fn ordered_rows_are_counted_excluding_a_partial_line() {
         let (lines, outcome) = follow("{\"id\":1}\n{\"id\":2}\n{\"id\":");
         outcome.unwrap();
         assert_eq!(lines.seen(), 2);
     }
 
     #[test]
-    fn a_missing_row_and_a_row_that_comes_twice_are_named() {
+    fn missing_and_duplicate_rows_are_reported() {
         let (_, gap) = follow("{\"id\":1}\n{\"id\":3}\n");
         assert!(
             gap.unwrap_err()
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_not_there_yet_is_waited_for() {
+    fn missing_sink_file_is_not_an_error() {
         let mut lines = Lines::new(Path::new("no-such-file"));
         lines.follow().unwrap();
         assert_eq!(lines.seen(), 0);

@@ -140,14 +140,14 @@ mod tests {
     }
 
     #[test]
-    fn what_java_wrote_is_read_and_written_back_byte_by_byte() {
+    fn java_serialized_map_round_trips_byte_for_byte() {
         let entries = read(RECORDED).unwrap();
         assert_eq!(entries.len(), 2);
         assert_eq!(written(&entries), RECORDED);
     }
 
     #[test]
-    fn nulls_and_many_entries_survive() {
+    fn large_map_with_null_values_round_trips() {
         let entries: Vec<Entry> = (0..100u8)
             .map(|n| (vec![n], (n % 3 != 0).then(|| vec![n; usize::from(n)])))
             .collect();
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_cut_or_no_map_is_refused() {
+    fn truncated_or_non_map_file_is_rejected() {
         assert_eq!(read(&RECORDED[..100]), Err(JavaMapError::Truncated));
         assert_eq!(
             read(b"position=3 and some more text"),

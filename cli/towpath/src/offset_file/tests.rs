@@ -160,7 +160,7 @@ async fn running_task(standalone: &Standalone, connector: &str) -> (Reporter, Ep
 }
 
 #[tokio::test]
-async fn a_commit_is_in_the_file_when_it_is_answered_and_that_of_another_run_is_not() {
+async fn acknowledged_commit_is_persisted_and_stale_commit_is_not() {
     let standalone = Standalone::new();
     let (from, epoch) = running_task(&standalone, "files").await;
     let commit = |epoch, position: u32| Command::CommitOffsets {
@@ -185,7 +185,7 @@ async fn a_commit_is_in_the_file_when_it_is_answered_and_that_of_another_run_is_
 }
 
 #[tokio::test]
-async fn a_file_of_the_java_runtime_is_gone_on_from_and_keeps_its_bytes() {
+async fn java_offset_file_is_loaded_and_updated_in_the_same_format() {
     let standalone = Standalone::with(RECORDED);
     let offsets = standalone.store.read_local(|state| {
         let offsets = state.offsets("local-file-source");
@@ -208,7 +208,7 @@ async fn a_file_of_the_java_runtime_is_gone_on_from_and_keeps_its_bytes() {
 }
 
 #[tokio::test]
-async fn a_reset_leaves_the_keys_without_values_as_java_does() {
+async fn reset_writes_null_values_like_java() {
     let standalone = Standalone::with(RECORDED);
     standalone.stopped("json-src").await;
     let reset = Command::ResetOffsets {
@@ -230,7 +230,7 @@ async fn a_reset_leaves_the_keys_without_values_as_java_does() {
 }
 
 #[tokio::test]
-async fn keys_that_mean_the_same_get_the_same_value_and_strange_ones_stay() {
+async fn equivalent_keys_are_all_updated_and_unrecognized_keys_are_kept() {
     let standalone = Standalone::with(&java_file(&[
         (r#"["c",{"a":1,"b":2}]"#, Some(r#"{"p":1}"#)),
         (r#"["c",{"b":2,"a":1}]"#, Some(r#"{"p":2}"#)),
@@ -261,7 +261,7 @@ async fn keys_that_mean_the_same_get_the_same_value_and_strange_ones_stay() {
 }
 
 #[tokio::test]
-async fn without_its_folder_nothing_is_acknowledged_until_it_is_back() {
+async fn offset_changes_fail_while_the_directory_is_missing() {
     let standalone = Standalone::new();
     standalone.stopped("one").await;
     standalone.stopped("other").await;
@@ -291,7 +291,7 @@ async fn without_its_folder_nothing_is_acknowledged_until_it_is_back() {
 }
 
 #[tokio::test]
-async fn what_could_not_be_written_is_written_with_the_next_change_of_any_connector() {
+async fn failed_write_is_retried_on_the_next_change_of_any_connector() {
     let standalone = Standalone::new();
     standalone.stopped("one").await;
     standalone.stopped("other").await;
@@ -314,7 +314,7 @@ async fn what_could_not_be_written_is_written_with_the_next_change_of_any_connec
 }
 
 #[tokio::test]
-async fn what_could_not_be_written_is_written_at_the_shutdown() {
+async fn failed_write_is_retried_at_shutdown() {
     let standalone = Standalone::new();
     standalone.stopped("one").await;
     let in_the_way = standalone.file.with_extension("new");
@@ -332,7 +332,7 @@ async fn what_could_not_be_written_is_written_at_the_shutdown() {
 }
 
 #[tokio::test]
-async fn a_file_in_use_is_refused_until_its_user_is_gone() {
+async fn locked_offset_file_is_rejected_until_released() {
     let standalone = Standalone::new();
     standalone.stopped("one").await;
     let refused_with = format!(
@@ -355,7 +355,7 @@ async fn a_file_in_use_is_refused_until_its_user_is_gone() {
 }
 
 #[test]
-fn a_file_that_cannot_be_locked_is_used_all_the_same() {
+fn offset_file_opens_even_if_locking_is_unavailable() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("offsets");
     std::fs::create_dir(folder.path().join("offsets.lock")).unwrap();
@@ -370,7 +370,7 @@ fn a_missing_file_holds_no_offsets() {
 }
 
 #[test]
-fn a_damaged_file_is_named_and_not_taken_for_an_empty_one() {
+fn corrupt_offset_file_is_an_error_that_names_the_file() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("offsets");
     std::fs::write(&file, "damaged").unwrap();
@@ -380,7 +380,7 @@ fn a_damaged_file_is_named_and_not_taken_for_an_empty_one() {
 }
 
 #[test]
-fn an_offset_that_cannot_be_read_is_not_taken_for_none() {
+fn unreadable_offset_is_an_error_that_names_the_connector() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("offsets");
     std::fs::write(&file, java_file(&[(r#"["c",{"f":1}]"#, Some("7"))])).unwrap();

@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_stands_for_the_state_is_not_what_an_empty_group_begins_with() {
+    fn bootstrap_snapshot_log_id_differs_from_that_of_an_empty_group() {
         let dir = tempfile::TempDir::new().unwrap();
         let disk = Disk::open(dir.path()).unwrap();
         let members = BTreeMap::from([(1, Member::default())]);

@@ -89,7 +89,7 @@ mod tests {
     const CORRUPTION: sled::Error = sled::Error::Corruption { at: None, bt: () };
 
     #[test]
-    fn what_sled_finds_damaged_is_told_as_damaged_with_the_place_and_what_to_do() {
+    fn sled_corruption_error_names_the_path_and_the_remedy() {
         let found = DiskError::from_open_error(Path::new("/data/7"), CORRUPTION);
         assert!(!found.is_transient(), "{found}");
         let text = found.to_string();
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn work_that_panics_is_not_told_as_given_up() {
+    async fn panicked_disk_operation_is_reported_as_a_panic() {
         let dir = tempfile::TempDir::new().unwrap();
         let disk = Arc::new(Disk::open(dir.path()).unwrap());
         let broken: Result<(), DiskError> =
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn work_that_is_given_up_is_not_told_as_damage() {
+    async fn cancelled_disk_operation_is_not_reported_as_corruption() {
         let mut work = tokio::task::JoinSet::new();
         work.spawn(std::future::pending::<()>());
         work.abort_all();

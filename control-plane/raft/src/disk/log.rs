@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_purge_that_a_crash_has_broken_off_is_finished() {
+    fn purge_interrupted_by_a_crash_completes_on_open() {
         let dir = tempfile::TempDir::new().unwrap();
         let disk = Disk::open(dir.path()).unwrap();
         disk.append(&(0..9).map(entry).collect::<Vec<_>>()).unwrap();

@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_are_counted_from_any_entry_on() {
+    fn log_size_is_computed_after_any_index() {
         let size = LogSize::default();
         assert_eq!((size.after(None), size.last_beyond(0)), (0, None));
         for index in 5..10 {

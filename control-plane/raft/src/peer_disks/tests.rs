@@ -24,7 +24,7 @@ fn of_leader(group: &str, disk: &str) -> PeerRequest {
 }
 
 #[tokio::test]
-async fn what_is_known_of_the_others_outlives_a_restart() {
+async fn peer_disk_ids_survive_a_restart() {
     let dir = TempDir::new().unwrap();
     let (disk, peer_disks) = opened(&dir);
     assert!(peer_disks.begin().await.unwrap());
@@ -41,7 +41,7 @@ async fn what_is_known_of_the_others_outlives_a_restart() {
 }
 
 #[tokio::test]
-async fn another_disk_than_the_known_one_is_refused_until_the_number_is_given_away() {
+async fn changed_disk_id_is_rejected_until_the_node_id_is_reassigned() {
     let dir = TempDir::new().unwrap();
     let (_disk, peer_disks) = opened(&dir);
     peer_disks.recognize(2, "first").await.unwrap();
@@ -62,7 +62,7 @@ async fn another_disk_than_the_known_one_is_refused_until_the_number_is_given_aw
 }
 
 #[tokio::test]
-async fn a_node_belongs_to_the_group_of_the_first_leader_and_begins_none_afterwards() {
+async fn node_keeps_the_group_id_of_its_first_leader() {
     let dir = TempDir::new().unwrap();
     let (_disk, peer_disks) = opened(&dir);
     peer_disks.adopt(1, &of_leader("a", "first")).await.unwrap();
@@ -74,7 +74,7 @@ async fn a_node_belongs_to_the_group_of_the_first_leader_and_begins_none_afterwa
 }
 
 #[tokio::test]
-async fn a_node_of_a_version_without_ids_is_not_checked() {
+async fn older_node_without_disk_and_group_ids_is_admitted() {
     let dir = TempDir::new().unwrap();
     let (_disk, peer_disks) = opened(&dir);
     peer_disks.adopt(1, &of_leader("a", "first")).await.unwrap();
@@ -86,7 +86,7 @@ async fn a_node_of_a_version_without_ids_is_not_checked() {
 }
 
 #[tokio::test]
-async fn what_a_leader_has_said_before_does_not_replace_what_it_says_now() {
+async fn stale_leader_message_does_not_overwrite_newer_disk_ids() {
     let dir = TempDir::new().unwrap();
     let (_disk, peer_disks) = opened(&dir);
     let of = |disk: &str, revision| PeerRequest {
@@ -111,7 +111,7 @@ async fn what_a_leader_has_said_before_does_not_replace_what_it_says_now() {
 
 /// A request is cancelled when it times out, but the disk write that it started continues.
 #[tokio::test]
-async fn changes_that_are_broken_off_are_made_in_their_order_or_not_at_all() {
+async fn cancelled_updates_are_applied_in_order_or_not_at_all() {
     let dir = TempDir::new().unwrap();
     let (_disk, peer_disks) = opened(&dir);
     let of = |disk: String| PeerRequest {
@@ -143,7 +143,7 @@ async fn changes_that_are_broken_off_are_made_in_their_order_or_not_at_all() {
 }
 
 #[tokio::test]
-async fn nothing_counts_that_cannot_be_kept() {
+async fn disk_id_is_not_recorded_if_it_cannot_be_persisted() {
     let dir = TempDir::new().unwrap();
     let (disk, peer_disks) = opened(&dir);
     drop(disk);

@@ -60,7 +60,7 @@ async fn started(dir: &Path) -> Result<usize, String> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_whose_log_is_damaged_does_not_start_with_less_than_it_acknowledged() {
+async fn node_with_a_corrupt_log_never_starts_without_acknowledged_writes() {
     let original = written().await;
     let length = file(original.path()).metadata().unwrap().len();
     let mut refused = 0;
@@ -102,7 +102,7 @@ async fn a_node_whose_log_was_cut_off_does_not_start() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_untouched_copy_starts() {
+async fn node_starts_from_an_intact_copy_of_its_data_directory() {
     let dir = written().await;
     assert_eq!(started(copied(dir.path()).path()).await, Ok(CONNECTORS));
 }

@@ -11,7 +11,7 @@ use crate::support::{must_put, wait_until};
 const LONG: Duration = Duration::from_secs(6);
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_is_alone_in_hearing_nothing_disturbs_nobody() {
+async fn partitioned_follower_does_not_trigger_an_election() {
     let mut group = Group::of_three(|_| {}).await;
     let leader = group.leader().await;
     must_put(group.store(leader), "orders", "1").await;
@@ -28,7 +28,7 @@ async fn a_node_that_is_alone_in_hearing_nothing_disturbs_nobody() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_node_with_less_of_the_log_leaves_the_lead_to_the_other() {
+async fn node_with_the_longer_log_wins_the_election() {
     let mut group = Group::of_three(|_| {}).await;
     let leader = group.leader().await;
     let [behind, ahead] = group.others(leader)[..] else {
@@ -52,7 +52,7 @@ async fn the_node_with_less_of_the_log_leaves_the_lead_to_the_other() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nodes_that_do_not_know_the_question_vote_as_ever() {
+async fn election_succeeds_with_nodes_that_lack_pre_vote() {
     let mut group = Group::of_mixed(3, |_| {}, |id| if id == 1 { &[] } else { &["Canvass"] }).await;
     for _ in 0..2 {
         let leader = group.leader().await;

@@ -211,7 +211,7 @@ impl Group {
 }
 
 #[tokio::test(start_paused = true)]
-async fn three_nodes_elect_replicate_and_go_on_without_their_leader() {
+async fn three_nodes_replicate_and_survive_the_loss_of_the_leader() {
     let mut group = Group::of_three(|_| {}).await;
     let first = group.leader().await;
     for number in 0..10 {
@@ -232,7 +232,7 @@ async fn three_nodes_elect_replicate_and_go_on_without_their_leader() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_follower_names_the_leader_and_reads_only_what_it_has() {
+async fn follower_rejects_writes_and_linearizable_reads_and_names_the_leader() {
     let group = Group::of_three(|_| {}).await;
     let leader = group.leader().await;
     must_put(group.store(leader), "orders", "1").await;
@@ -259,7 +259,7 @@ async fn a_follower_names_the_leader_and_reads_only_what_it_has() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn without_a_majority_nothing_is_acknowledged_and_nothing_hangs() {
+async fn requests_without_a_quorum_fail_instead_of_hanging() {
     let mut group = Group::of_three(|config| config.timing.quorum = Duration::from_secs(1)).await;
     let leader = group.leader().await;
     must_put(group.store(leader), "orders", "1").await;
@@ -301,7 +301,7 @@ async fn without_a_majority_nothing_is_acknowledged_and_nothing_hangs() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_missed_what_was_purged_gets_a_snapshot() {
+async fn node_behind_the_purged_log_receives_a_snapshot() {
     let mut group = Group::of_three(|config| {
         config.log.snapshot_every = 20;
         config.log.keep = 2;

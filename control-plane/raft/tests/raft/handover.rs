@@ -47,17 +47,17 @@ async fn hands_over(nodes: u64) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_of_three_hands_over_without_anybody_waiting_for_a_timeout() {
+async fn handover_among_three_nodes_needs_no_election_timeout() {
     hands_over(3).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_of_five_hands_over_without_anybody_waiting_for_a_timeout() {
+async fn handover_among_five_nodes_needs_no_election_timeout() {
     hands_over(5).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_hands_over_though_one_follower_is_dead() {
+async fn handover_succeeds_with_one_dead_follower() {
     let mut group = Group::with_size(3, without_timeouts).await;
     let first = group.leader().await;
     must_put(group.store(first), "orders", "1").await;
@@ -72,7 +72,7 @@ async fn a_leader_hands_over_though_one_follower_is_dead() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn proposals_that_were_made_before_a_hand_over_are_decided_and_later_ones_refused_undone() {
+async fn handover_commits_earlier_proposals_and_rejects_later_ones() {
     let group = Group::with_size(3, without_timeouts).await;
     let first = group.leader().await;
     let store = group.store(first);
@@ -110,7 +110,7 @@ async fn proposals_that_were_made_before_a_hand_over_are_decided_and_later_ones_
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_has_nobody_to_hand_over_to_goes_on_until_its_shutdown() {
+async fn single_node_remains_leader_after_a_handover_request() {
     let group = Group::of_one().await;
     group.store(1).hand_over().await;
     must_put(group.store(1), "orders", "1").await;

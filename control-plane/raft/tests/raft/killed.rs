@@ -39,7 +39,7 @@ fn acknowledged(child: &mut Child, count: usize) -> Vec<String> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nothing_acknowledged_is_lost_by_a_sigkill() {
+async fn acknowledged_writes_survive_a_sigkill() {
     const ROUNDS: u64 = 5;
     let dir = TempDir::new().unwrap();
     let mut all = Vec::new();

@@ -57,7 +57,7 @@ fn task_configs(count: usize, bytes: usize) -> Vec<Arc<ConnectorConfig>> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn three_thousand_tasks_of_4_kb_hold_up_neither_the_leader_nor_its_neighbours() {
+async fn large_task_config_command_does_not_stall_the_group() {
     let group = Group::of_three(|_| {}).await;
     let leader = group.leader().await;
     let store = group.store(leader);
@@ -125,7 +125,7 @@ async fn the_longest_command_is_written_and_a_longer_one_refused_with_the_limit(
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_long_command_that_nobody_waits_for_any_more_is_dropped() {
+async fn large_command_is_discarded_when_its_proposal_is_cancelled() {
     let dir = TempDir::new().unwrap();
     let store = open(dir.path()).await;
     let mut metrics = store.metrics();

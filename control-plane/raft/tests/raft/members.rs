@@ -21,7 +21,7 @@ fn voters(store: &RaftStore) -> Vec<u64> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_dead_node_is_replaced_and_its_substitute_counts_for_the_majority() {
+async fn replacement_for_a_dead_node_counts_towards_the_quorum() {
     let mut group = Group::of_three(|_| {}).await;
     let leader = group.leader().await;
     must_put(group.store(leader), "orders", "1").await;
@@ -68,7 +68,7 @@ fn silent(store: &RaftStore) -> Vec<u64> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_does_not_answer_is_silent_until_it_is_back() {
+async fn unreachable_node_is_reported_silent_until_it_responds() {
     let mut group = Group::of_three(|_| {}).await;
     let leader = group.leader().await;
     let away = group.others(leader)[0];
@@ -86,7 +86,7 @@ async fn a_node_that_does_not_answer_is_silent_until_it_is_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_group_of_one_grows_to_three_and_goes_on_without_its_first_node() {
+async fn single_node_group_grows_to_three_and_survives_losing_the_first_node() {
     let mut group = Group::of_one().await;
     must_put(group.store(1), "orders", "1").await;
     for id in [2, 3] {
@@ -100,7 +100,7 @@ async fn a_group_of_one_grows_to_three_and_goes_on_without_its_first_node() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_cannot_become_of_the_members_is_refused_with_the_reason() {
+async fn invalid_membership_change_is_rejected_with_the_reason() {
     let dir = TempDir::new().unwrap();
     let store = open(dir.path()).await;
     let last = store.remove_member(NodeId(1)).await.unwrap_err();
@@ -122,7 +122,7 @@ async fn what_cannot_become_of_the_members_is_refused_with_the_reason() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn five_nodes_go_on_without_two_and_become_three() {
+async fn five_node_group_survives_two_failures_and_shrinks_to_three() {
     let mut group = Group::with_size(5, |_| {}).await;
     let leader = group.leader().await;
     must_put(group.store(leader), "orders", "1").await;
@@ -149,7 +149,7 @@ async fn five_nodes_go_on_without_two_and_become_three() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nobody_is_taken_out_whom_the_majority_needs() {
+async fn member_removal_is_rejected_if_it_would_lose_the_quorum() {
     let mut group = Group::of_three(|_| {}).await;
     let leader = group.leader().await;
     must_put(group.store(leader), "orders", "1").await;
@@ -181,7 +181,7 @@ async fn nobody_is_taken_out_whom_the_majority_needs() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_live_follower_is_taken_out_and_does_not_come_back() {
+async fn live_follower_can_be_removed() {
     let mut group = Group::of_three(|_| {}).await;
     let leader = group.leader().await;
     must_put(group.store(leader), "orders", "1").await;
@@ -196,7 +196,7 @@ async fn a_live_follower_is_taken_out_and_does_not_come_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_takes_itself_out_is_followed_by_another_one() {
+async fn new_leader_is_elected_after_the_leader_removes_itself() {
     let mut group = Group::of_three(|_| {}).await;
     let leader = group.leader().await;
     must_put(group.store(leader), "orders", "1").await;

@@ -23,7 +23,7 @@ fn saved() -> ClusterState {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_begins_with_the_state_and_goes_on_from_there() {
+async fn restored_node_keeps_the_state_and_accepts_writes_across_restarts() {
     let dir = TempDir::new().unwrap();
     let config = config(dir.path());
     let members = BTreeMap::from([(NodeId(1), config.member.clone())]);
@@ -39,7 +39,7 @@ async fn a_node_begins_with_the_state_and_goes_on_from_there() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_state_is_restored_into_an_empty_directory_only() {
+async fn restore_requires_an_empty_data_directory() {
     let dir = TempDir::new().unwrap();
     let store = open(dir.path()).await;
     must_put(&store, "orders", "1").await;
@@ -62,7 +62,7 @@ async fn a_state_is_restored_into_an_empty_directory_only() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_is_none_of_the_members_is_refused() {
+async fn restore_is_rejected_on_a_non_member() {
     let dir = TempDir::new().unwrap();
     let config = config(dir.path());
     let others = BTreeMap::from([(NodeId(2), config.member.clone())]);
@@ -71,7 +71,7 @@ async fn a_node_that_is_none_of_the_members_is_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_backup_is_for_the_first_of_the_members_only() {
+async fn restore_is_allowed_only_on_the_first_member() {
     let dir = TempDir::new().unwrap();
     let mut config = config(dir.path());
     config.node = NodeId(2);
@@ -90,7 +90,7 @@ async fn a_backup_is_for_the_first_of_the_members_only() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_first_of_three_has_the_backup_and_the_others_get_it_from_there() {
+async fn restored_state_replicates_to_the_other_members() {
     let mut group = Group::of_none();
     let [first, second, third] = [group.prepare(1), group.prepare(2), group.prepare(3)];
     let members = [&first, &second, &third].map(|(config, _)| (config.node, config.member.clone()));
@@ -111,7 +111,7 @@ async fn the_first_of_three_has_the_backup_and_the_others_get_it_from_there() {
 
 /// Simulates members that were started with different member lists.
 #[tokio::test(start_paused = true)]
-async fn two_nodes_that_begin_a_group_each_are_not_taken_for_one() {
+async fn separately_bootstrapped_groups_do_not_merge() {
     let mut group = Group::of_none();
     let [first, second, third] = [group.prepare(1), group.prepare(2), group.prepare(3)];
     let all = [&first, &second, &third].map(|(config, _)| (config.node, config.member.clone()));

@@ -11,7 +11,7 @@ use towpath_types::{ConnectorName, NodeId, Revision};
 use crate::support::{config, must_put, open, open_with, put, value, wait_until};
 
 #[tokio::test(start_paused = true)]
-async fn a_proposal_is_applied_and_its_outcome_answered() {
+async fn proposal_is_applied_and_returns_its_outcome() {
     let dir = TempDir::new().unwrap();
     let stores: [Arc<dyn ClusterStore>; 2] =
         [Arc::new(open(dir.path()).await), Arc::new(MemoryStore::default())];
@@ -46,7 +46,7 @@ async fn a_proposal_is_applied_and_its_outcome_answered() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_restarted_node_knows_what_it_knew_and_leads_again() {
+async fn restarted_node_keeps_its_state_and_regains_leadership() {
     let dir = TempDir::new().unwrap();
     let store = open(dir.path()).await;
     for number in 0..20 {
@@ -62,7 +62,7 @@ async fn a_restarted_node_knows_what_it_knew_and_leads_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_log_is_purged_after_a_snapshot_and_both_together_are_the_state() {
+async fn state_survives_a_snapshot_log_purge_and_restart() {
     let dir = TempDir::new().unwrap();
     let mut config = config(dir.path());
     config.log.snapshot_every = 50;
@@ -98,7 +98,7 @@ async fn the_log_is_purged_after_a_snapshot_and_both_together_are_the_state() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn proposals_that_wait_together_share_entries_of_the_log() {
+async fn concurrent_proposals_are_batched_into_log_entries() {
     const PROPOSALS: u64 = 500;
     let dir = TempDir::new().unwrap();
     let store = Arc::new(open(dir.path()).await);
@@ -177,7 +177,7 @@ async fn a_data_directory_belongs_to_one_node_at_a_time() {
 }
 
 #[tokio::test]
-async fn a_memory_store_in_trouble_looks_like_a_follower() {
+async fn memory_store_with_an_injected_error_acts_as_a_follower() {
     let store = MemoryStore::default();
     let metrics = store.metrics();
     assert!(metrics.borrow().is_leader());

@@ -32,7 +32,7 @@ fn unpacked() -> TempDir {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_data_directory_of_version_1_is_read_and_written_on() {
+async fn version_1_data_directory_is_readable_and_writable() {
     let dir = unpacked();
     let store = open(dir.path()).await;
     assert!(
@@ -50,7 +50,7 @@ async fn a_data_directory_of_version_1_is_read_and_written_on() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn messages_of_a_newer_format_are_refused_with_what_to_do() {
+async fn newer_message_format_is_rejected_with_an_upgrade_hint() {
     let group = Group::of_one().await;
     let mut newer = RaftPeersClient::new(group.connect(1).await);
     let message = PeerRequest {
@@ -91,7 +91,7 @@ async fn events_after(store: &RaftStore, value: &str) -> u64 {
 }
 
 #[tokio::test(start_paused = true)]
-async fn events_are_kept_by_all_nodes_or_by_none() {
+async fn events_are_recorded_only_if_all_nodes_support_them() {
     let group = Group::of_three(|_| {}).await;
     let leader = group.store(group.leader().await);
     assert_eq!(events_after(leader, "1").await, 1);
@@ -116,7 +116,7 @@ async fn events_are_kept_by_all_nodes_or_by_none() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_can_be_stopped_though_the_others_do_not_know_what_a_hand_over_is() {
+async fn leader_can_stop_when_peers_do_not_support_handover() {
     let older = |id: u64| -> &'static [&'static str] { if id == 1 { &[] } else { &["/HandOver"] } };
     let mut group = Group::of_mixed(3, |_: &mut RaftConfig| {}, older).await;
     let first = group.leader().await;

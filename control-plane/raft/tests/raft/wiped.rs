@@ -38,7 +38,7 @@ fn assert_told(text: &str, node: u64) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_wiped_node_had_acknowledged_is_not_lost_with_the_other_that_has_it() {
+async fn acknowledged_write_survives_a_wiped_follower_and_a_leader_crash() {
     let mut group = Group::of_three(|_| {}).await;
     let first = group.leader().await;
     must_put(group.store(first), "orders", "1").await;
@@ -75,7 +75,7 @@ async fn what_a_wiped_node_had_acknowledged_is_not_lost_with_the_other_that_has_
 
 /// No surviving node has ever seen the wiped node's old disk ID.
 #[tokio::test(start_paused = true)]
-async fn a_node_without_a_log_elects_nobody_who_may_lack_what_it_has_lost() {
+async fn wiped_node_does_not_vote_for_a_lagging_candidate() {
     let mut group = Group::of_none();
     let nodes = [group.prepare(1), group.prepare(2), group.prepare(3)];
     let members = nodes
@@ -106,7 +106,7 @@ async fn a_node_without_a_log_elects_nobody_who_may_lack_what_it_has_lost() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_number_that_was_taken_out_can_be_given_to_an_empty_node() {
+async fn removed_node_id_can_be_reused_by_an_empty_node() {
     let mut group = Group::of_three(|_| {}).await;
     let leader = group.leader().await;
     must_put(group.store(leader), "orders", "1").await;
@@ -131,7 +131,7 @@ async fn a_number_that_was_taken_out_can_be_given_to_an_empty_node() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_does_not_fill_a_wiped_node_and_goes_on() {
+async fn leader_keeps_serving_without_replicating_to_a_wiped_node() {
     let mut group = Group::of_three(|_| {}).await;
     let leader = group.leader().await;
     must_put(group.store(leader), "orders", "1").await;
@@ -151,7 +151,7 @@ async fn a_leader_does_not_fill_a_wiped_node_and_goes_on() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_wiped_node_finds_out_at_its_start_and_says_what_to_do() {
+async fn wiped_node_fails_at_startup_with_a_recovery_hint() {
     let mut group = Group::of_three(|_| {}).await;
     let leader = group.leader().await;
     must_put(group.store(leader), "orders", "1").await;
@@ -170,7 +170,7 @@ async fn a_wiped_node_finds_out_at_its_start_and_says_what_to_do() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_wiped_node_that_asks_to_join_under_its_old_number_is_refused_and_under_a_new_one_taken_in() {
+async fn wiped_node_can_rejoin_only_under_a_new_id() {
     let mut group = Group::of_three(|_| {}).await;
     let leader = group.leader().await;
     must_put(group.store(leader), "orders", "1").await;
@@ -202,7 +202,7 @@ async fn a_wiped_node_that_asks_to_join_under_its_old_number_is_refused_and_unde
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_starts_for_the_first_time_when_the_group_is_old_is_taken_in() {
+async fn initial_member_that_starts_late_joins_the_group() {
     let mut group = Group::of_none();
     let nodes = [group.prepare(1), group.prepare(2), group.prepare(3)];
     let members = nodes

@@ -125,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_client_can_go_on_after_any_part() {
+    fn every_log_chunk_carries_a_resume_position() {
         let line = |(worker, sequence): (&str, u64)| v1::LogLine {
             worker: worker.to_owned(),
             sequence,

@@ -18,7 +18,7 @@ fn description() -> Value {
 }
 
 #[test]
-fn every_path_is_found_by_its_shape() {
+fn rest_paths_match_their_route_patterns() {
     for (path, pattern, name) in [
         ("/", "/", ""),
         ("/connectors/", "/connectors", ""),
@@ -61,7 +61,7 @@ fn a_task_id_is_a_32_bit_integer() {
 }
 
 #[test]
-fn head_is_known_where_get_is() {
+fn head_is_allowed_only_on_get_routes() {
     let matched = find_rest("/connectors").unwrap();
     assert_eq!(matched.operation(&Method::HEAD).unwrap().1.id, "listConnectors");
     assert!(matched.operation(&Method::PATCH).is_none());
@@ -152,7 +152,7 @@ fn every_grpc_method_is_declared_and_has_its_target_in_field_1() {
 }
 
 #[test]
-fn every_reference_of_the_description_leads_somewhere() {
+fn every_openapi_reference_resolves() {
     let description = description();
     let mut references = Vec::new();
     collect_references(&description, &mut references);
@@ -210,7 +210,7 @@ fn schema_of(description: &Value, request: &str, status: u16) -> Option<Value> {
 
 /// `tests/it/replay.rs` checks that the server returns these recorded responses.
 #[test]
-fn the_recorded_answers_are_as_described() {
+fn recorded_responses_match_the_openapi_schemas() {
     let description = description();
     let mut checked = 0;
     for mut line in replay::recorded().unwrap() {
@@ -237,7 +237,7 @@ fn the_recorded_answers_are_as_described() {
 
 /// Released names must not change, because clients may have generated code from the OpenAPI document.
 #[test]
-fn released_names_stay_in_the_description() {
+fn released_names_stay_in_the_openapi_document() {
     let description = description();
     for line in RELEASED.lines() {
         let words: Vec<&str> = line.split(' ').collect();

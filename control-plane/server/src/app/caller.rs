@@ -50,7 +50,7 @@ mod tests {
     }
 
     #[test]
-    fn a_caller_is_its_program_its_user_and_the_address_that_it_called_from() {
+    fn caller_has_the_client_user_and_address_from_the_headers() {
         let agent = (USER_AGENT, "kcctl/0.1.0 tonic/0.14.9");
         let direct = caller(&headers(&[agent.clone(), (CALLER, "10.0.0.9")]), None);
         let kcctl = Some("kcctl/0.1.0".to_owned());
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_is_left_out() {
+    fn missing_or_malformed_caller_headers_are_ignored() {
         let nobody = caller(&HeaderMap::new(), None);
         assert_eq!(nobody, Caller::default());
         for login in [

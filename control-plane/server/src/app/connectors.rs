@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn the_name_is_added_last_when_absent_and_stays_in_its_place_when_null() {
+    fn name_is_appended_to_the_config_if_absent_and_replaced_in_place_if_null() {
         assert_eq!(
             json(&with_name(config(r#"{"b":"1"}"#), "x").unwrap()),
             r#"{"b":"1","name":"x"}"#

@@ -139,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn levels_of_java_are_known_in_any_case() {
+    fn java_log_levels_are_parsed_case_insensitively() {
         for (text, level) in [
             ("debug", Some("DEBUG")),
             ("Off", Some("OFF")),

@@ -195,7 +195,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_message_says_whether_the_connectors_system_is_done_too() {
+    fn success_message_mentions_external_offsets_unless_connector_handled_them() {
         assert_eq!(
             message("altered", true),
             "The offsets for this connector have been altered successfully"

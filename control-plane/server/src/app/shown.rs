@@ -21,7 +21,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_configuration_is_shown_as_java_shows_a_map() {
+    fn config_is_formatted_like_a_java_map() {
         let config: ConnectorConfig =
             serde_json::from_str(r#"{"name":"x","file":"/data/in.txt","topic":null}"#).unwrap();
         assert_eq!(shown(&config), "{name=x, file=/data/in.txt, topic=null}");
@@ -29,7 +29,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_be_a_password_is_not_shown() {
+    fn formatted_config_hides_possible_passwords() {
         let config: ConnectorConfig = [
             ("connection.password", "s3cret"),
             ("aws.secret.access.key", "s3cret"),

@@ -181,7 +181,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_type_fits_by_the_end_of_its_name_without_connector() {
+    fn requested_class_matches_by_suffix_ignoring_a_trailing_connector() {
         let fits =
             |included: &str, requested: &str| without_suffix(included).ends_with(without_suffix(requested));
         assert!(fits(

@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_worker_has_whose_lease_is_over_is_unassigned() {
+    fn units_of_a_worker_with_an_expired_lease_are_shown_as_unassigned() {
         let (name, worker) = (ConnectorName::new("orders").unwrap(), WorkerId::new("w"));
         let state = running(&name, &worker);
         let shown = |overdue: &[WorkerId]| {

@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_warning_that_only_some_workers_have_names_them() {
+    fn worker_specific_warning_names_the_worker() {
         let warning = |message: &str, kind: ConfigWarningKind| ConfigWarning {
             key: "k".to_owned(),
             message: message.to_owned(),

@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mistake_in_a_tenant_is_named() {
+    fn invalid_tenant_error_names_the_setting() {
         for (tenants, named) in [
             ("a: {}", "missing field `connectors`"),
             ("a: {connectors: []}", "`tenants.a.connectors` needs"),
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mistake_in_the_settings_for_sessions_or_sso_is_named() {
+    fn invalid_session_or_sso_error_names_the_setting() {
         let folder = tempfile::tempdir().unwrap();
         for (name, content) in [
             ("key", "k".repeat(32)),
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mistake_is_named_and_no_secret_is_shown() {
+    fn access_file_errors_name_the_problem_without_leaking_secrets() {
         for (text, named) in [
             ("", "nobody could log in"),
             ("ldap: {}", "unknown field `ldap`"),

@@ -173,7 +173,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_flood_of_refusals_is_counted_and_hides_no_change() {
+    async fn audit_log_rate_limits_denials_but_still_records_changes() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let audit = Audit::open(Some(file.path().to_owned())).unwrap();
         for outcome in [Outcome::Refused; 1_500].into_iter().chain([Outcome::Done]) {

@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tokens_that_openssl_has_signed_count_only_as_they_are() {
+    fn openssl_signed_token_verifies_only_if_unmodified() {
         let encode = |bytes: &[u8]| URL_SAFE_NO_PAD.encode(bytes);
         let rsa = Rsa::generate(2048).unwrap();
         let keys = [Jwk {

@@ -60,7 +60,7 @@ impl Loop {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_worker_that_does_not_come_back_is_removed_after_one_lease() {
+async fn silent_worker_is_removed_after_one_lease() {
     let running = with_silent_worker().await;
     tokio::time::sleep(Duration::from_millis(3_400)).await;
     assert!(running.knows_the_worker());
@@ -69,7 +69,7 @@ async fn a_worker_that_does_not_come_back_is_removed_after_one_lease() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_process_that_was_held_up_blames_nobody() {
+async fn workers_get_a_new_lease_after_a_control_plane_pause() {
     let running = with_silent_worker().await;
     // All timers are late at once, as after SIGSTOP and SIGCONT.
     tokio::time::advance(Duration::from_secs(60)).await;
@@ -80,7 +80,7 @@ async fn a_process_that_was_held_up_blames_nobody() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nobody_is_removed_by_a_node_that_does_not_lead() {
+async fn follower_does_not_remove_workers() {
     let running = with_silent_worker().await;
     let node = towpath_types::NodeId(1);
     running

@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_of_two_equal_members_wins() {
+    fn duplicate_json_key_keeps_the_last_value() {
         assert_eq!(
             config(br#"{"a":"1","b":"2","a":"3"}"#).unwrap().get("a"),
             Some("3")
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_body_is_named() {
+    fn missing_or_null_body_is_rejected() {
         for body in ["", "  \n", "null", " null "] {
             assert_eq!(refused(body), "The request body is missing or null");
             assert_eq!(creation_refused(body), "The request body is missing or null");
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_object_is_named() {
+    fn non_object_body_is_rejected_with_its_json_type() {
         for (body, found) in [
             ("[]", "an array"),
             ("3", "a number"),
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn a_nested_value_is_named_by_its_key() {
+    fn nested_value_error_names_its_key() {
         assert_eq!(
             refused(r#"{"name":"x","nested":{"a":1}}"#),
             "Cannot deserialize value of key 'nested': expected a string, number or boolean but got an object"
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn a_creation_needs_a_config_and_takes_no_unknown_member() {
+    fn create_request_requires_config_and_rejects_unknown_fields() {
         for body in [r#"{"name":"x"}"#, r#"{"name":"x","config":null}"#] {
             assert_eq!(creation_refused(body), "The 'config' member is missing or null");
         }
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn an_initial_state_is_read_in_any_case() {
+    fn initial_state_is_case_insensitive() {
         let state = |word: &str| {
             create_request(format!(r#"{{"config":{{}},"initial_state":{word}}}"#).as_bytes())
                 .map(|request| request.initial_state)

@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn json_is_accepted_by_every_range_that_holds_it() {
+    fn accept_header_matches_any_media_range_that_includes_json() {
         for value in [
             "application/json",
             "APPLICATION/JSON",
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn parameters_of_a_content_type_do_not_count() {
+    fn content_type_parameters_are_ignored() {
         assert_eq!(declared(&HeaderMap::new()), Declared::Nothing);
         for value in [
             "application/json",

@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn one_slash_at_the_end_does_not_count_and_an_empty_segment_stays() {
+    fn trailing_slash_is_ignored_and_empty_segments_are_kept() {
         assert_eq!(of("/connectors/"), ["connectors"]);
         assert_eq!(of("//connectors"), ["", "connectors"]);
         assert_eq!(of("/connectors//"), ["connectors", ""]);
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn what_stands_for_no_text_is_refused() {
+    fn invalid_percent_encoding_is_rejected() {
         for raw in [
             "/connectors/%ZZ",
             "/connectors/%FF",
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_found_again_at_its_encoded_path() {
+    fn name_round_trips_through_path_encoding() {
         for name in [
             "a b",
             "with/slash",

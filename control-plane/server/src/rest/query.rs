@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_boolean_is_true_in_any_case_and_false_for_any_other_text() {
+    fn boolean_parameter_is_true_only_for_case_insensitive_true() {
         let flag = |raw: &str, default| Query::parse(Some(raw)).flag("f", default);
         for (raw, default, expected) in [
             ("f=true", false, true),

@@ -165,7 +165,7 @@ fn an_outage_is_followed_by_one_run_and_a_backup_keeps_the_position() {
 }
 
 #[test]
-fn a_long_run_makes_the_schedule_miss_and_then_times_out() {
+fn long_run_causes_missed_runs_and_then_times_out() {
     let mut cluster = Cluster::new("@hourly", "2026-01-01T00:00:00Z");
     for _ in 0..7 {
         cluster.advance(HOUR / 2, None);
@@ -178,7 +178,7 @@ fn a_long_run_makes_the_schedule_miss_and_then_times_out() {
 }
 
 #[test]
-fn stop_cancels_a_run_pause_suspends_the_schedule_and_resume_is_a_run() {
+fn stop_cancels_a_run_pause_suspends_the_schedule_and_resume_starts_a_run() {
     let cancelled = Some(RunOutcome::Cancelled);
     let mut cluster = Cluster::new("@hourly", "2026-01-01T00:00:00Z");
     cluster.advance(HOUR, None);
@@ -198,7 +198,7 @@ fn stop_cancels_a_run_pause_suspends_the_schedule_and_resume_is_a_run() {
 }
 
 #[test]
-fn a_new_schedule_does_not_look_back() {
+fn new_schedule_does_not_trigger_past_runs() {
     let mut cluster = Cluster::new("@daily", "2026-01-01T00:00:00Z");
     cluster.advance(5 * HOUR, None);
     cluster.configure("@hourly");

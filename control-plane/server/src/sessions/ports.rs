@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn only_the_worker_itself_answers_directly_and_a_port_is_closed_when_nobody_listens() {
+    async fn port_probe_verifies_the_worker_id_and_detects_a_closed_port() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let at = WorkerPort {

@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_answer_reaches_the_one_who_asked() {
+    async fn response_is_delivered_to_the_matching_request() {
         let questions = Questions::default();
         let (first, second) = (questions.pose().unwrap(), questions.pose().unwrap());
         questions.answer(second.id, some_answer());
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_end_of_the_session_is_an_answer_too() {
+    async fn pending_request_fails_when_the_session_ends() {
         let questions = Questions::default();
         let question = questions.pose().unwrap();
         questions.end();
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_silent_worker_is_not_waited_for_longer_than_the_deadline() {
+    async fn request_to_a_silent_worker_times_out() {
         let questions = Questions::default();
         assert_eq!(
             questions.pose().unwrap().answered(DEADLINE).await,
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn a_worker_has_only_so_many_questions_at_a_time() {
+    fn pending_requests_per_worker_are_limited() {
         let questions = Questions::default();
         let posed: Vec<_> = (0..MAX_WAITING).map(|_| questions.pose().unwrap()).collect();
         assert_eq!(questions.pose().map(|_| ()), Err(AskError::Busy));

@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn names_and_running_units_are_read_and_an_unknown_kind_is_left_out() {
+    fn registration_parses_plugins_and_units_and_skips_unknown_plugin_kinds() {
         let message = register(vec![plugin("source", "[]"), plugin("teleporter", "[]")]);
         let Registered {
             registration, offer, ..
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_that_are_no_json_are_refused_before_they_reach_an_answer() {
+    fn registration_with_non_json_plugin_keys_is_rejected() {
         let error = read(Some(register(vec![plugin("sink", "[")])), "s1".into(), None).unwrap_err();
         assert_eq!(
             error.to_string(),

@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn connectors_share_what_lower_limits_leave() {
+    fn rate_quota_unused_by_limited_connectors_is_shared_by_the_rest() {
         for (own, expected) in [
             (&[][..], 900),
             (&[None, None, None][..], 300),

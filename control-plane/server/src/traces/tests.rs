@@ -14,7 +14,7 @@ fn name(name: &str) -> ConnectorName {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_first_run_of_each_unit_after_a_change_belongs_to_it() {
+async fn first_run_after_a_change_inherits_its_trace_context() {
     let changes = TracedChanges::default();
     let orders = name("orders");
     let (connector, task) = (UnitId::Connector(orders.clone()), UnitId::task(&orders, 0));
@@ -38,7 +38,7 @@ async fn the_first_run_of_each_unit_after_a_change_belongs_to_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_so_many_changes_are_remembered_and_the_oldest_goes_first() {
+async fn oldest_traced_change_is_evicted_at_capacity() {
     let changes = TracedChanges::default();
     for number in 0..=MAX_CHANGES {
         changes.remember(&name(&format!("c{number}")), carried(1), Revision(0));

@@ -59,7 +59,7 @@ async fn wait_until_not_live(cluster: &Cluster, name: &str) {
 }
 
 #[tokio::test]
-async fn a_worker_of_another_group_or_kafka_is_refused_also_as_the_first_after_a_restart() {
+async fn worker_of_another_group_or_kafka_cluster_is_rejected_after_a_restart() {
     let data = tempfile::tempdir().unwrap();
     let cluster = Cluster::on_disk(data.path()).await;
     let worker = ScriptedWorker::start(cluster.grpc, options("w1", "prod", "kafka-a")).await;
@@ -127,7 +127,7 @@ async fn a_new_identity_disconnects_the_old_workers_and_admits_the_new_ones() {
 }
 
 #[tokio::test]
-async fn a_worker_gets_nothing_until_the_right_kafka_has_answered_it() {
+async fn worker_gets_no_units_until_it_reaches_the_expected_kafka_cluster() {
     let cluster = Cluster::in_memory().await;
     let worker = ScriptedWorker::start(cluster.grpc, options("w1", "prod", "")).await;
     cluster.create("c").await;

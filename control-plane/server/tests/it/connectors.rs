@@ -10,7 +10,7 @@ use crate::cluster::{Cluster, source_config};
 use crate::worker::{ScriptedWorker, WorkerOptions};
 
 #[tokio::test]
-async fn without_a_worker_a_creation_fails_at_once_and_says_why() {
+async fn create_without_workers_fails_with_503() {
     let cluster = Cluster::in_memory().await;
     let answer = cluster.create("c").await;
     assert_eq!(
@@ -27,7 +27,7 @@ async fn without_a_worker_a_creation_fails_at_once_and_says_why() {
 }
 
 #[tokio::test]
-async fn a_class_that_no_worker_has_is_named_and_so_are_those_there_are() {
+async fn unknown_class_error_lists_the_available_connectors() {
     let (cluster, _worker) = Cluster::with_worker().await;
     let request = json!({"name": "x", "config": {"connector.class": "JsonConverter"}});
     let answer = cluster.send_json(Method::POST, "/connectors", &request).await;
@@ -39,7 +39,7 @@ async fn a_class_that_no_worker_has_is_named_and_so_are_those_there_are() {
 }
 
 #[tokio::test]
-async fn a_worker_that_does_not_answer_or_goes_away_is_not_waited_for_when_another_can() {
+async fn validation_fails_over_from_an_unresponsive_worker() {
     let cluster = Cluster::in_memory().await;
     let mute = WorkerOptions {
         answers: false,
@@ -134,7 +134,7 @@ async fn a_put_changes_the_configuration_and_keeps_the_target_state() {
 }
 
 #[tokio::test]
-async fn patches_that_meet_are_all_applied() {
+async fn concurrent_patches_are_all_applied() {
     let (cluster, _worker) = Cluster::with_worker().await;
     cluster.create("c").await;
     let patches = ["a", "b", "c"].map(|key| json!({key: "1"}));
@@ -236,7 +236,7 @@ async fn plugins_have_names_versions_and_keys() {
 }
 
 #[tokio::test]
-async fn offsets_of_a_sink_are_those_of_its_group() {
+async fn sink_offsets_come_from_its_consumer_group() {
     let (cluster, worker) = Cluster::with_worker().await;
     let config = json!({"connector.class": "FileStreamSink", "topics": "rec-topic"});
     cluster
@@ -253,7 +253,7 @@ async fn offsets_of_a_sink_are_those_of_its_group() {
 }
 
 #[tokio::test]
-async fn what_the_workers_know_of_a_connector_is_merged() {
+async fn diagnostics_list_the_connector_and_its_tasks_in_order() {
     let (cluster, _worker) = Cluster::with_worker().await;
     cluster
         .get("/connectors/c/diagnostics")
@@ -273,7 +273,7 @@ async fn what_the_workers_know_of_a_connector_is_merged() {
 }
 
 #[tokio::test]
-async fn a_failed_connector_that_is_stopped_is_stopped() {
+async fn failed_connector_can_be_stopped() {
     let (cluster, worker) = Cluster::with_worker().await;
     cluster.create("c").await;
     cluster.wait_until_running("c", 1).await;
@@ -302,7 +302,7 @@ async fn a_failed_connector_that_is_stopped_is_stopped() {
 }
 
 #[tokio::test]
-async fn workers_are_told_that_topics_are_to_be_named_again() {
+async fn active_topics_reset_is_forwarded_to_workers() {
     let (cluster, worker) = Cluster::with_worker().await;
     cluster.create("c").await;
     let topics = |expected: Value| {

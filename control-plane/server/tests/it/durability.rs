@@ -12,7 +12,7 @@ use crate::cluster::Cluster;
 use crate::worker::{ScriptedWorker, WorkerOptions};
 
 #[tokio::test]
-async fn everything_is_there_after_a_restart_and_units_that_still_run_are_not_disturbed() {
+async fn restart_preserves_state_and_does_not_restart_running_units() {
     let data = tempfile::tempdir().unwrap();
     let cluster = Cluster::on_disk(data.path()).await;
     let worker = cluster.join("worker-1:8083").await;
@@ -62,7 +62,7 @@ async fn everything_is_there_after_a_restart_and_units_that_still_run_are_not_di
 }
 
 #[tokio::test]
-async fn a_given_store_is_used_with_what_it_holds_and_shut_down_at_the_end() {
+async fn supplied_store_keeps_its_state_and_stops_with_the_node() {
     let state = ClusterState::with_source_offsets([(
         ConnectorName::new("c").unwrap(),
         SourcePartition::parse(r#"{"filename":"/data/in.txt"}"#).unwrap(),

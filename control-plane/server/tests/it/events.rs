@@ -33,7 +33,7 @@ async fn put(cluster: &Cluster, config: &Value) {
 }
 
 #[tokio::test]
-async fn a_change_is_listed_with_its_difference_and_who_made_it() {
+async fn config_change_event_has_the_diff_and_the_caller() {
     let (cluster, _worker) = Cluster::with_worker().await;
     let mut config = source_config();
     config["db.password"] = SECRET.into();
@@ -79,7 +79,7 @@ async fn a_change_is_listed_with_its_difference_and_who_made_it() {
 }
 
 #[tokio::test]
-async fn events_are_followed_and_chosen() {
+async fn events_can_be_followed_and_filtered() {
     let (cluster, worker) = Cluster::with_worker().await;
     cluster.create("orders").await;
     cluster.wait_until_running("orders", 1).await;
@@ -123,7 +123,7 @@ async fn events_are_followed_and_chosen() {
 }
 
 #[tokio::test]
-async fn who_waits_for_an_event_does_not_hold_up_the_end_of_a_node() {
+async fn event_long_poll_does_not_delay_shutdown() {
     let cluster = Cluster::in_memory().await;
     let url = cluster.url("/events?wait_ms=30000");
     let waiting = reqwest::Client::new().get(url).send();
@@ -138,7 +138,7 @@ async fn who_waits_for_an_event_does_not_hold_up_the_end_of_a_node() {
 
 /// A sink's offsets are stored only in Kafka, so changing them does not otherwise touch the state.
 #[tokio::test]
-async fn a_change_of_offsets_is_an_event_also_of_a_sink() {
+async fn sink_offset_reset_records_an_event() {
     let (cluster, _worker) = Cluster::with_worker().await;
     let config = json!({"connector.class": "FileStreamSink", "topics": "t", "tasks.max": "1", "file": "/data/out.txt"});
     let request = json!({"name": "out", "config": config, "initial_state": "STOPPED"});

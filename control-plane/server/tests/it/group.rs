@@ -159,7 +159,7 @@ impl Trio {
 /// The wiped node listens on new ports, because the original still holds its old ones. It can reach the other members,
 /// although they cannot reach it.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_has_lost_its_data_directory_does_not_start_under_its_number() {
+async fn wiped_node_cannot_start_under_its_old_id() {
     let trio = Trio::start().await;
     // The group knows a node's disk only after that node has responded to the leader.
     for node in 1..3 {
@@ -214,7 +214,7 @@ async fn hanging_up() -> (SocketAddr, JoinSet<()>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_worker_that_is_silent_is_silent_on_every_node() {
+async fn every_node_reports_a_crashed_worker_as_silent() {
     let trio = Trio::start().await;
     let options = WorkerOptions {
         lease: LONG_LEASE,
@@ -242,7 +242,7 @@ async fn a_worker_that_is_silent_is_silent_on_every_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_event_names_the_caller_and_not_the_node_that_sent_the_request_on() {
+async fn event_names_the_caller_not_the_forwarding_node() {
     let trio = Trio::start().await;
     let options = WorkerOptions {
         lease: LONG_LEASE,
@@ -271,7 +271,7 @@ async fn an_event_names_the_caller_and_not_the_node_that_sent_the_request_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_path_that_is_too_long_to_be_sent_on_is_refused_and_answered_by_the_leader() {
+async fn overlong_path_returns_414_on_a_follower_but_not_on_the_leader() {
     let trio = Trio::start().await;
     let path = format!("/connectors/{}/config", "x".repeat(65_500));
     let refused = trio.get_by_hand(1, &path).await;
@@ -285,7 +285,7 @@ async fn a_path_that_is_too_long_to_be_sent_on_is_refused_and_answered_by_the_le
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_hangs_up_is_not_asked_for_ever() {
+async fn forwarded_request_returns_503_if_the_leader_drops_the_connection() {
     let (address, _listening) = hanging_up().await;
     let trio = Trio::start_with(|member| Member {
         api_address: address.to_string(),
@@ -306,7 +306,7 @@ async fn a_leader_that_hangs_up_is_not_asked_for_ever() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_root_is_answered_by_every_node() {
+async fn every_node_serves_the_root_endpoint() {
     let trio = Trio::start().await;
     for node in 0..3 {
         for path in ["/", "/?pretty"] {

@@ -47,7 +47,7 @@ async fn next(events: &mut tonic::Streaming<v1::ConnectorEvent>) -> v1::Connecto
 }
 
 #[tokio::test]
-async fn operations_and_errors_are_those_of_the_rest_api() {
+async fn grpc_operations_and_errors_match_the_rest_api() {
     let (cluster, _worker) = Cluster::with_worker().await;
     let mut client = ConnectorsClient::new(channel(&cluster).await);
     let created = client.create(creation("a/b")).await.unwrap().into_inner();
@@ -102,7 +102,7 @@ async fn operations_and_errors_are_those_of_the_rest_api() {
 }
 
 #[tokio::test]
-async fn plugins_are_listed_described_and_asked() {
+async fn plugins_service_lists_describes_and_validates() {
     let (cluster, worker) = Cluster::with_worker().await;
     cluster.create("c").await;
     worker.wait_until_running(|units| units.len() == 2).await;
@@ -142,7 +142,7 @@ async fn plugins_are_listed_described_and_asked() {
 }
 
 #[tokio::test]
-async fn a_watcher_sees_what_is_there_what_changes_and_what_goes() {
+async fn watch_streams_initial_state_updates_and_deletions() {
     let (cluster, _worker) = Cluster::with_worker().await;
     cluster.create("there").await;
     cluster.create("unwatched").await;
@@ -180,7 +180,7 @@ async fn a_watcher_sees_what_is_there_what_changes_and_what_goes() {
 }
 
 #[tokio::test]
-async fn a_watcher_is_told_when_a_lease_ends_before_anything_else_changes() {
+async fn watch_reports_lease_expiry_without_a_new_revision() {
     let (cluster, worker) = Cluster::with_worker().await;
     cluster.create("c").await;
     cluster.wait_until_running("c", 1).await;
@@ -209,7 +209,7 @@ async fn a_watcher_is_told_when_a_lease_ends_before_anything_else_changes() {
 }
 
 #[tokio::test]
-async fn a_watcher_that_does_not_read_holds_up_nobody_and_sees_the_newest_state_in_the_end() {
+async fn slow_watcher_does_not_block_writes_and_gets_the_latest_state() {
     let (cluster, _worker) = Cluster::with_worker().await;
     let mut client = ConnectorsClient::new(channel(&cluster).await);
     let mut events = client

@@ -39,7 +39,7 @@ async fn a_level_is_changed_on_every_worker() {
 }
 
 #[tokio::test]
-async fn what_is_wrong_with_a_change_is_said_as_kafka_connect_says_it() {
+async fn invalid_log_level_request_returns_kafka_connect_errors() {
     let (cluster, _worker) = Cluster::with_worker().await;
     for (path, body, status, message) in [
         ("root", json!({"level": "LOUD"}), 404, "invalid log level 'LOUD'."),
@@ -66,7 +66,7 @@ async fn what_is_wrong_with_a_change_is_said_as_kafka_connect_says_it() {
 }
 
 #[tokio::test]
-async fn grpc_has_the_same() {
+async fn log_levels_are_set_and_listed_over_grpc() {
     let (cluster, _worker) = Cluster::with_worker().await;
     let mut client = WorkersClient::new(channel(&cluster).await);
     let change = v1::SetLogLevelRequest {
@@ -86,7 +86,7 @@ async fn grpc_has_the_same() {
 
 /// Sends the header that a worker adds when it proxies a request.
 #[tokio::test]
-async fn what_comes_by_a_worker_is_about_that_worker_unless_the_scope_is_the_cluster() {
+async fn logger_request_via_a_worker_targets_it_unless_scope_is_cluster() {
     let (cluster, _first) = Cluster::with_worker().await;
     let _second = cluster.join("worker-2:8083").await;
     let client = reqwest::Client::new();

@@ -34,7 +34,7 @@ async fn wait_for(cluster: &Cluster, wanted: &[(&str, f64)]) {
 }
 
 #[tokio::test]
-async fn a_node_counts_what_runs_and_what_is_asked_of_it() {
+async fn metrics_count_running_units_and_requests() {
     let (cluster, worker) = Cluster::with_worker().await;
     cluster.create("c").await;
     worker.wait_until_running(|units| units.len() == 2).await;
@@ -72,7 +72,7 @@ async fn a_node_counts_what_runs_and_what_is_asked_of_it() {
 }
 
 #[tokio::test]
-async fn a_worker_that_is_lost_is_counted_with_what_it_ran() {
+async fn metrics_count_lost_workers_and_failed_over_units() {
     let (cluster, worker) = Cluster::with_worker().await;
     cluster.create("c").await;
     worker.wait_until_running(|units| units.len() == 2).await;

@@ -40,7 +40,7 @@ async fn collect(stream: &mut tonic::Streaming<v1::LogLines>, count: usize) -> (
 }
 
 #[tokio::test]
-async fn lines_of_all_workers_are_one_log() {
+async fn logs_of_all_workers_are_merged() {
     let (cluster, first) = Cluster::with_worker().await;
     let second = cluster.join("worker-2:8083").await;
     cluster.create("orders").await;
@@ -77,7 +77,7 @@ async fn lines_of_all_workers_are_one_log() {
 }
 
 #[tokio::test]
-async fn who_follows_sees_each_line_once_whoever_logs_it() {
+async fn log_follow_delivers_each_line_of_every_worker_once() {
     let (cluster, first) = Cluster::with_worker().await;
     cluster.create("orders").await;
     first.log(&task(0), "old").await;
@@ -115,7 +115,7 @@ async fn who_follows_sees_each_line_once_whoever_logs_it() {
 }
 
 #[tokio::test]
-async fn rest_waits_for_a_line_after_those_that_were_read() {
+async fn rest_log_long_poll_returns_the_next_line() {
     let (cluster, worker) = Cluster::with_worker().await;
     cluster.create("orders").await;
     worker.log(&task(0), "first").await;
@@ -132,7 +132,7 @@ async fn rest_waits_for_a_line_after_those_that_were_read() {
 }
 
 #[tokio::test]
-async fn who_goes_on_over_rest_gets_all_lines_since_then_or_hears_that_some_are_missing() {
+async fn resumed_rest_log_read_returns_new_lines_and_reports_gaps() {
     let (cluster, first) = Cluster::with_worker().await;
     cluster.create("orders").await;
     first.log(&task(0), "old").await;
@@ -155,7 +155,7 @@ async fn who_goes_on_over_rest_gets_all_lines_since_then_or_hears_that_some_are_
 }
 
 #[tokio::test]
-async fn what_tasks_and_workers_do_is_said_by_those_who_know_it() {
+async fn load_is_reported_by_workers_that_support_monitoring() {
     let (cluster, worker) = Cluster::with_worker().await;
     cluster.create("orders").await;
     cluster.wait_until_running("orders", 1).await;

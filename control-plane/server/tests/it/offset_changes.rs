@@ -35,7 +35,7 @@ pub(crate) async fn stopping() -> (Cluster, crate::worker::ScriptedWorker) {
 }
 
 #[tokio::test]
-async fn offsets_are_changed_as_soon_as_the_last_task_has_stopped() {
+async fn alter_offsets_waits_for_the_last_task_to_stop() {
     let (cluster, _worker) = stopping().await;
     // Do not wait for STOPPED first: the request itself waits for the task.
     let changed = alter(&cluster, &one(json!({"b": 1, "a": 2}), json!({"n": 1}))).await;
@@ -78,7 +78,7 @@ async fn offsets_of_a_stopping_connector_are_shown_once_its_task_has_committed()
 }
 
 #[tokio::test]
-async fn a_reset_removes_all_and_says_what_is_left_to_be_done() {
+async fn reset_removes_all_offsets_and_mentions_external_offsets() {
     let (cluster, _worker) = stopping().await;
     alter(&cluster, &one(json!({"a": 1}), json!({"n": 1}))).await;
     let reset = cluster.send(Method::DELETE, OFFSETS).await;
@@ -93,7 +93,7 @@ async fn a_reset_removes_all_and_says_what_is_left_to_be_done() {
 }
 
 #[tokio::test]
-async fn what_the_connector_refuses_changes_nothing() {
+async fn offset_change_rejected_by_the_connector_is_not_stored() {
     let (cluster, _worker) = stopping().await;
     alter(&cluster, &one(json!({"a": 1}), json!({"n": 1}))).await;
     let refused = alter(&cluster, &one(json!({"refused": 1}), json!({"n": 1}))).await;
@@ -106,7 +106,7 @@ async fn what_the_connector_refuses_changes_nothing() {
 }
 
 #[tokio::test]
-async fn only_a_stopped_connector_that_is_there_has_its_offsets_changed() {
+async fn offset_change_requires_an_existing_stopped_connector() {
     let (cluster, _worker) = Cluster::with_worker().await;
     cluster.create("c").await;
     cluster.wait_until_running("c", 1).await;
@@ -133,7 +133,7 @@ async fn only_a_stopped_connector_that_is_there_has_its_offsets_changed() {
 }
 
 #[tokio::test]
-async fn without_a_worker_nothing_is_changed() {
+async fn offset_reset_without_workers_fails_with_503() {
     let (cluster, worker) = stopping().await;
     alter(&cluster, &one(json!({"a": 1}), json!({"n": 1}))).await;
     drop(worker);
@@ -152,7 +152,7 @@ async fn without_a_worker_nothing_is_changed() {
 }
 
 #[tokio::test]
-async fn grpc_changes_offsets_too() {
+async fn offsets_can_be_changed_over_grpc() {
     let (cluster, _worker) = stopping().await;
     let mut client = ConnectorsClient::connect(format!("http://{}", cluster.grpc))
         .await

@@ -9,7 +9,7 @@ use crate::cluster::Cluster;
 use crate::script;
 
 #[tokio::test]
-async fn every_recorded_answer_that_this_server_gives_is_as_recorded_or_better() {
+async fn responses_match_kafka_connect_recordings_except_known_differences() {
     let (cluster, _worker) = Cluster::with_worker().await;
     let mut lines = served(script::recorded());
     lines.retain(|line| !line.is_about_changed_offsets());

@@ -69,7 +69,7 @@ async fn hundreds_of_tasks_may_fail_with_long_traces() {
 }
 
 #[tokio::test]
-async fn a_task_set_that_is_too_large_fails_its_connector_and_nobody_else_notices() {
+async fn oversized_task_configs_fail_only_their_connector() {
     let data = tempfile::tempdir().unwrap();
     let cluster = Cluster::on_disk(data.path()).await;
     let worker = cluster.join("worker-1:8083").await;
@@ -109,7 +109,7 @@ async fn a_task_set_that_is_too_large_fails_its_connector_and_nobody_else_notice
 }
 
 #[tokio::test]
-async fn a_worker_is_told_of_large_changes_in_parts_and_of_small_ones_alone() {
+async fn assignment_changes_are_incremental_and_chunked_when_large() {
     let cluster = Cluster::in_memory().await;
     let options = WorkerOptions {
         takes_changes: true,

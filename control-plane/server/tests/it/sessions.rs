@@ -35,7 +35,7 @@ pub(crate) fn commit(request_id: u64, unit: &UnitId, epoch: u64, position: u32) 
 }
 
 #[tokio::test]
-async fn units_of_a_silent_worker_go_to_another_when_its_lease_is_over() {
+async fn units_of_a_silent_worker_fail_over_when_its_lease_expires() {
     let cluster = Cluster::in_memory().await;
     let mut first = cluster.join("w1:8083").await;
     cluster.create("c").await;
@@ -50,7 +50,7 @@ async fn units_of_a_silent_worker_go_to_another_when_its_lease_is_over() {
 }
 
 #[tokio::test]
-async fn units_of_a_dead_worker_are_unassigned_when_nobody_else_is_there() {
+async fn units_become_unassigned_when_the_only_worker_dies() {
     let (cluster, worker) = Cluster::with_worker().await;
     cluster.create("c").await;
     cluster.wait_until_running("c", 1).await;
@@ -65,7 +65,7 @@ async fn units_of_a_dead_worker_are_unassigned_when_nobody_else_is_there() {
 }
 
 #[tokio::test]
-async fn a_worker_that_only_lost_its_connection_goes_on_with_what_it_runs() {
+async fn reconnected_worker_keeps_its_running_units() {
     let (cluster, worker) = Cluster::with_worker().await;
     cluster.create("c").await;
     cluster.wait_until_running("c", 1).await;
@@ -111,7 +111,7 @@ async fn a_worker_that_registers_again_ends_its_older_session() {
 }
 
 #[tokio::test]
-async fn two_processes_that_call_themselves_the_same_do_not_drive_each_other_out() {
+async fn process_with_a_duplicate_worker_id_is_rejected_until_lease_expiry() {
     let cluster = Cluster::in_memory().await;
     let of = |process: &str| WorkerOptions {
         process: process.into(),
@@ -140,7 +140,7 @@ async fn two_processes_that_call_themselves_the_same_do_not_drive_each_other_out
 
 /// Simulates a slow node that reads a registration late, after its connection broke or its process exited.
 #[tokio::test]
-async fn a_registration_that_arrives_after_a_newer_one_is_refused_and_the_newer_one_goes_on() {
+async fn stale_registration_is_rejected_without_ending_the_newer_session() {
     let cluster = Cluster::in_memory().await;
     let of = |process: &str| WorkerOptions {
         process: process.into(),
@@ -178,7 +178,7 @@ async fn a_registration_that_arrives_after_a_newer_one_is_refused_and_the_newer_
 }
 
 #[tokio::test]
-async fn a_worker_that_says_something_else_than_that_it_is_there_is_refused() {
+async fn registration_is_rejected_if_the_worker_does_not_confirm_first() {
     let cluster = Cluster::in_memory().await;
     let asked = ScriptedWorker::asked(cluster.grpc, WorkerOptions::named("w:8083")).await;
     let refused = asked.refused_for(FromWorker::Goodbye(v1::Goodbye {})).await;
@@ -205,7 +205,7 @@ async fn a_worker_of_an_older_version_is_not_asked_to_confirm() {
 }
 
 #[tokio::test]
-async fn offsets_count_for_the_current_run_only_and_are_read_back() {
+async fn offset_commits_are_stored_only_for_the_current_epoch() {
     let (cluster, worker) = Cluster::with_worker().await;
     cluster.create("c").await;
     cluster.wait_until_running("c", 1).await;
@@ -250,7 +250,7 @@ async fn offsets_count_for_the_current_run_only_and_are_read_back() {
 }
 
 #[tokio::test]
-async fn an_offset_that_is_no_json_fails_its_commit_and_not_the_session() {
+async fn non_json_offset_fails_the_commit_but_not_the_session() {
     let (cluster, worker) = Cluster::with_worker().await;
     cluster.create("c").await;
     cluster.wait_until_running("c", 1).await;
@@ -282,7 +282,7 @@ async fn an_offset_that_is_no_json_fails_its_commit_and_not_the_session() {
 }
 
 #[tokio::test]
-async fn a_report_of_a_run_that_is_over_changes_nothing() {
+async fn status_report_with_a_stale_epoch_is_ignored() {
     let (cluster, worker) = Cluster::with_worker().await;
     cluster.create("c").await;
     cluster.wait_until_running("c", 1).await;
@@ -314,7 +314,7 @@ async fn a_report_of_a_run_that_is_over_changes_nothing() {
 }
 
 #[tokio::test]
-async fn a_unit_moves_only_after_its_worker_has_let_go() {
+async fn unit_moves_only_after_its_worker_releases_it() {
     let cluster = Cluster::in_memory().await;
     let first = cluster.join("w1:8083").await;
     for name in ["a", "b", "c", "d"] {
@@ -363,7 +363,7 @@ async fn a_deleted_connector_leaves_its_worker_and_its_offsets_stay() {
 }
 
 #[tokio::test]
-async fn a_worker_that_says_goodbye_is_not_waited_for() {
+async fn worker_goodbye_unassigns_its_units_immediately() {
     let cluster = Cluster::in_memory().await;
     let mut first = cluster.join("w1:8083").await;
     cluster.create("c").await;

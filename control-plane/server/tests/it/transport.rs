@@ -65,7 +65,7 @@ async fn head_is_get_without_the_body() {
 }
 
 #[tokio::test]
-async fn the_root_names_the_contract_and_the_kafka_cluster() {
+async fn root_endpoint_returns_versions_and_the_kafka_cluster_id() {
     let (cluster, _worker) = Cluster::with_worker().await;
     let root = cluster.get("/").await.body;
     assert_eq!(
@@ -95,7 +95,7 @@ async fn with_headers(cluster: &Cluster, headers: &[(&str, &str)], body: &'stati
 }
 
 #[tokio::test]
-async fn a_body_must_be_declared_as_json_and_json_must_be_accepted() {
+async fn content_type_and_accept_headers_must_allow_json() {
     let cluster = Cluster::in_memory().await;
     let unsupported = "HTTP 415 Unsupported Media Type";
     with_headers(&cluster, &[("Content-Type", "text/plain")], "{}")
@@ -129,7 +129,7 @@ async fn a_body_must_be_declared_as_json_and_json_must_be_accepted() {
 }
 
 #[tokio::test]
-async fn where_no_body_is_asked_for_a_body_or_a_type_is_ignored() {
+async fn bodyless_endpoint_ignores_a_json_body_or_an_empty_form() {
     let (cluster, _worker) = Cluster::with_worker().await;
     cluster.create("c").await;
     let pause = || cluster.request(Method::PUT, "/connectors/c/pause");
@@ -157,7 +157,7 @@ async fn where_no_body_is_asked_for_a_body_or_a_type_is_ignored() {
 }
 
 #[tokio::test]
-async fn names_travel_percent_encoded_whatever_they_hold() {
+async fn connector_names_with_special_characters_are_percent_encoded() {
     let (cluster, _worker) = Cluster::with_worker().await;
     for name in [
         "with/slash",
@@ -214,7 +214,7 @@ async fn names_travel_percent_encoded_whatever_they_hold() {
 }
 
 #[tokio::test]
-async fn bodies_that_cannot_be_read_are_refused_and_harm_nothing() {
+async fn invalid_request_bodies_are_rejected_without_side_effects() {
     let cluster = Cluster::in_memory().await;
     for (body, message) in [
         ("", "The request body is missing or null"),
@@ -312,7 +312,7 @@ async fn every_answer_has_a_request_id() {
 
 /// Some clients send the whole body before they read the response.
 #[tokio::test]
-async fn who_sends_a_body_that_is_too_long_sees_the_answer() {
+async fn client_receives_413_after_sending_an_oversized_body() {
     let cluster = Cluster::in_memory().await;
     let body = vec![b' '; 30 * 1024 * 1024];
     let length = format!("Content-Length: {}\r\n", body.len());
@@ -365,7 +365,7 @@ async fn a_cluster_whose_workers_cannot_reach_kafka_is_not_healthy() {
 }
 
 #[tokio::test]
-async fn a_node_is_starting_until_the_process_around_it_has_started() {
+async fn health_returns_503_until_the_host_process_has_started() {
     let config = Config {
         rest_address: "127.0.0.1:0".to_owned(),
         grpc_address: "127.0.0.1:0".to_owned(),

@@ -53,7 +53,7 @@ fn with_selector(selector: &str) -> Value {
 }
 
 #[tokio::test]
-async fn workers_are_listed_with_what_runs_on_them() {
+async fn workers_are_listed_with_their_units() {
     let (cluster, worker) = Cluster::with_worker().await;
     cluster.create("c").await;
     worker.wait_until_running(|units| units.len() == 2).await;
@@ -84,7 +84,7 @@ async fn workers_are_listed_with_what_runs_on_them() {
 }
 
 #[tokio::test]
-async fn a_worker_that_is_drained_hands_over_and_takes_units_again_when_it_is_told_to() {
+async fn drain_moves_units_off_a_worker_and_undrain_allows_them_back() {
     let (cluster, first) = Cluster::with_worker().await;
     cluster.create("c").await;
     first.wait_until_running(|units| units.len() == 2).await;
@@ -121,7 +121,7 @@ pub(crate) fn given_back(unit: &UnitId, epoch: u64) -> FromWorker {
 }
 
 #[tokio::test]
-async fn a_unit_of_a_worker_that_stops_goes_to_another_one_before_the_good_bye() {
+async fn units_of_a_stopping_worker_move_before_its_session_ends() {
     let (cluster, mut leaving) = Cluster::with_worker().await;
     cluster.create("c").await;
     leaving.wait_until_running(|units| units.len() == 2).await;
@@ -161,7 +161,7 @@ async fn a_unit_of_a_worker_that_stops_goes_to_another_one_before_the_good_bye()
 }
 
 #[tokio::test]
-async fn what_cannot_leave_a_drained_worker_goes_on_there_and_says_why() {
+async fn unmovable_units_stay_on_a_draining_worker_with_the_reason() {
     let (cluster, worker) = Cluster::with_worker().await;
     cluster.create("c").await;
     worker.wait_until_running(|units| units.len() == 2).await;
@@ -283,7 +283,7 @@ async fn a_connector_that_no_worker_may_run_is_unassigned_and_its_status_says_wh
 }
 
 #[tokio::test]
-async fn a_configuration_is_checked_by_a_worker_that_it_chooses() {
+async fn config_is_validated_by_a_worker_that_matches_its_selector() {
     let cluster = Cluster::in_memory().await;
     let other = WorkerOptions {
         zone: "b",

@@ -62,7 +62,7 @@ impl Sink {
 }
 
 #[test]
-fn the_count_follows_the_input_up_and_down_and_is_still_in_between() {
+fn task_count_scales_with_the_input_rate_without_oscillating() {
     for input in [500, 1_050, 1_990, 3_000, 4_500, 9_900] {
         let mut sink = Sink::new(1, 32);
         sink.run(60, input);
@@ -79,7 +79,7 @@ fn the_count_follows_the_input_up_and_down_and_is_still_in_between() {
 }
 
 #[test]
-fn a_new_leader_tries_too_few_tasks_only_once() {
+fn autoscaler_on_a_new_leader_undershoots_only_once() {
     let mut sink = Sink::new(6, 32);
     let counts = sink.run(300, 4_500);
     assert_eq!(counts.iter().filter(|tasks| **tasks < 5).count(), 1, "{counts:?}");
@@ -103,7 +103,7 @@ fn a_short_burst_or_a_stuck_sink_adds_no_task() {
 }
 
 #[test]
-fn a_new_instance_is_told_the_current_count() {
+fn connector_instance_receives_the_current_task_count() {
     let mut cluster = Cluster::with_workers(1);
     let put = |max| Command::PutConnector {
         name: name("s"),

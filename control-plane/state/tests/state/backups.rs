@@ -18,14 +18,14 @@ fn with(find: &str, replacement: &str) -> Vec<u8> {
 }
 
 #[test]
-fn a_backup_of_version_1_is_read_and_written_as_ever() {
+fn version_1_backup_round_trips_unchanged() {
     let state = ClusterState::from_backup(GOLDEN).unwrap();
     assert!(state == ClusterState::decode(SNAPSHOT.as_bytes()).unwrap());
     assert!(state.to_backup() == GOLDEN);
 }
 
 #[test]
-fn a_file_that_is_no_whole_backup_is_refused_with_what_is_wrong_and_what_to_do() {
+fn invalid_backup_is_rejected_with_the_reason_and_a_hint() {
     let refusal = |file: &[u8]| ClusterState::from_backup(file).unwrap_err().to_string();
     for (file, expected) in [
         (&b""[..], "it is not a backup"),
@@ -103,7 +103,7 @@ fn running() -> Cluster {
 }
 
 #[test]
-fn a_new_group_keeps_what_users_made_and_nothing_of_the_old_workers() {
+fn restore_keeps_user_data_and_drops_old_workers() {
     let old = running();
     let saved = ClusterState::from_backup(&old.state.to_backup()).unwrap();
     assert!(saved == old.state);
@@ -135,7 +135,7 @@ fn a_new_group_keeps_what_users_made_and_nothing_of_the_old_workers() {
 }
 
 #[test]
-fn nothing_that_the_old_group_ever_handed_out_counts_in_the_new_one() {
+fn restored_cluster_fences_sessions_and_epochs_of_the_old_cluster() {
     let mut old = running();
     let saved = ClusterState::from_backup(&old.state.to_backup()).unwrap();
     // The old cluster keeps running for a while after the backup.

@@ -191,7 +191,7 @@ fn assert_balanced_for_good(cores: &[f64], seeds: RangeInclusive<u64>) {
 }
 
 #[test]
-fn thirty_tasks_of_all_sizes_are_balanced_and_then_stay() {
+fn tasks_of_mixed_sizes_reach_a_stable_balance() {
     let geometric: Vec<f64> = (0..30)
         .map(|task| 0.005 * 100_f64.powf(f64::from(task) / 29.0))
         .collect();
@@ -199,7 +199,7 @@ fn thirty_tasks_of_all_sizes_are_balanced_and_then_stay() {
 }
 
 #[test]
-fn a_few_heavy_tasks_among_light_ones_are_balanced_and_then_stay() {
+fn few_heavy_tasks_among_light_ones_reach_a_stable_balance() {
     for heavy in [1, 2, 3, 6, 9] {
         assert_balanced_for_good(&two_sizes(heavy), 1..=3);
     }

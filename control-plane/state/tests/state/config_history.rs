@@ -36,14 +36,14 @@ fn kept(state: &ClusterState) -> String {
 }
 
 #[test]
-fn ten_are_kept_and_submitting_the_same_again_pushes_none_out() {
+fn history_keeps_ten_earlier_configs_and_ignores_resubmissions() {
     let mut state = ClusterState::new();
     submit(&mut state, "a b c d e f g h i j k l m m m");
     assert_eq!(kept(&state), "cdefghijklm");
 }
 
 #[test]
-fn fewer_are_kept_if_they_are_large() {
+fn history_keeps_fewer_configs_if_they_are_large() {
     let mut state = ClusterState::new();
     for letter in ["a", "b", "c", "d", "e"] {
         submit(&mut state, &letter.repeat(100_000));
@@ -52,7 +52,7 @@ fn fewer_are_kept_if_they_are_large() {
 }
 
 #[test]
-fn they_survive_a_backup_and_go_with_the_connector() {
+fn history_survives_a_backup_and_is_deleted_with_the_connector() {
     let mut state = ClusterState::new();
     submit(&mut state, "s3cret b");
     let mut state = ClusterState::from_backup(&state.to_backup())
@@ -66,7 +66,7 @@ fn they_survive_a_backup_and_go_with_the_connector() {
 }
 
 #[test]
-fn a_change_by_an_older_version_leaves_no_gap() {
+fn history_restarts_after_a_change_by_an_older_version() {
     let mut state = ClusterState::new();
     submit(&mut state, "a b");
     state.apply_from(&put("c"), Some(&Origin::default())).unwrap();

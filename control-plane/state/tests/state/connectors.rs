@@ -36,7 +36,7 @@ fn a_connector_is_created_once() {
 }
 
 #[test]
-fn an_edit_of_what_is_gone_or_has_changed_is_refused() {
+fn update_of_a_missing_connector_or_stale_revision_is_rejected() {
     let mut cluster = Cluster::with_workers(1);
     let missing = cluster.put_expecting(
         "orders",
@@ -77,7 +77,7 @@ fn an_edit_of_what_is_gone_or_has_changed_is_refused() {
 }
 
 #[test]
-fn there_is_no_status_until_the_instance_has_reported() {
+fn connector_has_no_status_until_its_instance_reports() {
     let mut cluster = Cluster::with_workers(1);
     cluster.put("orders", &[]).unwrap();
     cluster.reconcile();
@@ -229,7 +229,7 @@ fn an_edit_keeps_the_target_state() {
 }
 
 #[test]
-fn commands_that_ask_for_what_is_leave_the_revision_alone() {
+fn no_op_commands_do_not_change_the_revision() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("orders", 1);
     let before = cluster.state.revision();
@@ -246,7 +246,7 @@ fn commands_that_ask_for_what_is_leave_the_revision_alone() {
 }
 
 #[test]
-fn deleting_takes_everything_but_the_offsets() {
+fn delete_removes_the_connector_its_status_and_its_tasks() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("orders", 1);
     let refusal = cluster.refusal(Command::DeleteConnector { name: name("other") });
@@ -267,7 +267,7 @@ fn deleting_takes_everything_but_the_offsets() {
 }
 
 #[test]
-fn a_connector_created_anew_waits_until_the_old_runs_have_ended() {
+fn recreated_connector_waits_for_the_old_runs_to_end() {
     let mut cluster = Cluster::with_workers(2);
     cluster.running("orders", 1);
     let old_owner = cluster.owner(&instance("orders")).unwrap().to_owned();
@@ -291,7 +291,7 @@ fn a_connector_created_anew_waits_until_the_old_runs_have_ended() {
 }
 
 #[test]
-fn desired_units_carry_what_a_worker_needs() {
+fn desired_units_include_connector_and_task_configs() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("orders", 1);
     let desired = cluster.state.desired_units(&"w1".into());

@@ -102,7 +102,7 @@ fn put(topic: &str) -> Command {
 }
 
 #[test]
-fn a_connector_leaves_its_story_also_when_it_is_gone() {
+fn connector_events_are_kept_after_deletion() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("orders", 2);
     cluster.asked(restart(), None);
@@ -130,7 +130,7 @@ fn a_connector_leaves_its_story_also_when_it_is_gone() {
 }
 
 #[test]
-fn a_change_has_the_difference_to_the_configuration_that_it_replaced() {
+fn change_event_has_the_diff_against_the_replaced_config() {
     let mut cluster = Cluster::with_workers(1);
     cluster.asked(put("a"), None);
     let difference = |from| Difference {
@@ -158,7 +158,7 @@ fn a_change_has_the_difference_to_the_configuration_that_it_replaced() {
 }
 
 #[test]
-fn a_task_that_fails_again_and_again_has_one_event_until_somebody_does_something() {
+fn repeated_task_failures_merge_into_one_event_until_a_user_action() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("orders", 2);
     for attempt in 0..1_000 {
@@ -185,7 +185,7 @@ fn a_task_that_fails_again_and_again_has_one_event_until_somebody_does_something
 }
 
 #[test]
-fn tasks_that_fail_together_share_an_event_and_others_do_not() {
+fn task_failures_with_the_same_error_share_an_event() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("orders", 4);
     for number in [2, 0, 1] {
@@ -202,7 +202,7 @@ fn tasks_that_fail_together_share_an_event_and_others_do_not() {
 }
 
 #[test]
-fn a_unit_that_moves_says_from_where_and_why() {
+fn move_event_has_the_previous_worker_and_the_reason() {
     let mut cluster = Cluster::with_workers(2);
     cluster.running("orders", 1);
     let unit = task("orders", 0);
@@ -223,7 +223,7 @@ fn a_unit_that_moves_says_from_where_and_why() {
 }
 
 #[test]
-fn the_oldest_events_of_a_connector_go_first_and_failures_push_out_no_change() {
+fn oldest_events_are_evicted_first_and_failures_do_not_evict_changes() {
     let mut cluster = Cluster::with_workers(1);
     cluster.asked(put("a"), None);
     cluster.settle();
@@ -249,7 +249,7 @@ fn the_oldest_events_of_a_connector_go_first_and_failures_push_out_no_change() {
 }
 
 #[test]
-fn all_events_together_take_no_more_than_their_limit() {
+fn event_log_stays_within_its_byte_limit() {
     let mut cluster = Cluster::with_workers(1);
     let long = "x".repeat(2_000);
     let difference = |number| Difference {
@@ -276,7 +276,7 @@ fn all_events_together_take_no_more_than_their_limit() {
 }
 
 #[test]
-fn a_failure_has_the_cause_and_not_what_is_said_around_each() {
+fn failure_event_has_the_root_cause_without_wrapper_exceptions() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("orders", 1);
     let lines = [

@@ -20,7 +20,7 @@ fn revoke(cluster: &mut Cluster, unit: towpath_types::UnitId) {
 }
 
 #[test]
-fn reports_of_an_old_session_are_refused_whole() {
+fn all_commands_from_a_stale_session_are_rejected() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("orders", 1);
     let old = cluster.reporter("w1");
@@ -60,7 +60,7 @@ fn reports_of_an_old_session_are_refused_whole() {
 }
 
 #[test]
-fn reports_of_an_old_run_are_listed_as_stale_and_the_others_count() {
+fn stale_epoch_reports_are_listed_and_current_reports_are_applied() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("orders", 2);
     let (old, current) = (Epoch(1), cluster.epoch(&task("orders", 0)));
@@ -127,7 +127,7 @@ fn task_configurations_of_an_old_run_of_the_instance_are_refused() {
 }
 
 #[test]
-fn a_unit_that_was_taken_away_is_given_to_nobody_before_its_holder_confirms() {
+fn revoked_unit_is_not_reassigned_until_its_owner_confirms() {
     let mut cluster = Cluster::with_workers(2);
     cluster.running("orders", 1);
     let unit = task("orders", 0);
@@ -155,7 +155,7 @@ fn a_unit_that_was_taken_away_is_given_to_nobody_before_its_holder_confirms() {
 }
 
 #[test]
-fn the_end_of_a_run_that_was_replaced_is_no_confirmation() {
+fn end_of_a_replaced_run_does_not_confirm_a_revocation() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("orders", 1);
     let unit = task("orders", 0);
@@ -216,7 +216,7 @@ fn a_worker_can_give_a_unit_back() {
 }
 
 #[test]
-fn a_new_set_of_tasks_is_to_fence_all_that_earlier_sets_may_have_left_until_one_of_it_has_run() {
+fn new_task_set_fences_earlier_tasks_until_one_of_its_tasks_runs() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("orders", 3);
     let fences = |cluster: &Cluster| -> Vec<Option<FenceOrder>> {

@@ -49,7 +49,7 @@ pub(crate) fn commands(lines: &str) -> Vec<Command> {
 }
 
 #[test]
-fn commands_of_version_1_are_written_as_ever() {
+fn version_1_commands_round_trip_unchanged() {
     let lines = [
         COMMANDS,
         DRAINED_COMMANDS,
@@ -101,7 +101,7 @@ fn kind(command: &Command) -> &'static str {
 }
 
 #[test]
-fn the_golden_log_makes_the_golden_snapshot() {
+fn golden_log_produces_the_golden_snapshot() {
     for (log, snapshot) in [
         (COMMANDS, SNAPSHOT),
         (DRAINED_COMMANDS, DRAINED_SNAPSHOT),
@@ -132,7 +132,7 @@ struct Written {
 }
 
 #[test]
-fn commands_with_an_origin_are_written_as_ever_and_make_the_golden_events() {
+fn commands_with_an_origin_round_trip_and_produce_the_golden_events() {
     let (mut state, mut older) = (ClusterState::new(), ClusterState::new());
     for line in EVENTS_COMMANDS.lines() {
         let written: Written = serde_json::from_str(line).expect(line);
@@ -162,7 +162,7 @@ fn commands_with_an_origin_are_written_as_ever_and_make_the_golden_events() {
 }
 
 #[test]
-fn earlier_configurations_are_written_as_ever_and_nothing_else_depends_on_them() {
+fn config_history_matches_golden_files_and_older_nodes_can_skip_it() {
     let (mut state, mut older) = (ClusterState::new(), ClusterState::new());
     for line in include_str!("../golden/history-commands-v1.jsonl").lines() {
         let mut written: Written = serde_json::from_str(line).expect(line);
@@ -179,7 +179,7 @@ fn earlier_configurations_are_written_as_ever_and_nothing_else_depends_on_them()
 }
 
 #[test]
-fn runs_and_notices_are_written_as_ever_and_an_older_node_agrees_on_the_rest() {
+fn runs_and_notices_match_golden_files_and_older_nodes_can_skip_them() {
     let (mut state, mut older) = (ClusterState::new(), ClusterState::new());
     for line in include_str!("../golden/runs-commands-v1.jsonl").lines() {
         let mut written: Written = serde_json::from_str(line).expect(line);
@@ -236,7 +236,7 @@ fn a_node_that_skips_the_identity_agrees_on_everything_else() {
 }
 
 #[test]
-fn parts_of_a_command_are_written_as_ever_and_make_the_command() {
+fn golden_command_parts_round_trip_and_reassemble() {
     let mut state = ClusterState::decode(UNFINISHED_SNAPSHOT.as_bytes()).unwrap();
     assert_eq!(
         String::from_utf8(state.encode()).unwrap(),
@@ -268,7 +268,7 @@ fn a_snapshot_from_before_exactly_once_sources_is_read() {
 
 /// A later minor version may add fields without changing the format version.
 #[test]
-fn members_of_a_later_version_are_skipped() {
+fn unknown_fields_from_a_newer_version_are_ignored() {
     let later = |object: &mut serde_json::Value| {
         if let Some(object) = object.as_object_mut() {
             object.insert(
@@ -297,7 +297,7 @@ fn members_of_a_later_version_are_skipped() {
 }
 
 #[test]
-fn a_newer_version_is_refused_and_says_so() {
+fn newer_format_version_is_rejected() {
     let newer = SNAPSHOT.replacen(&format!(r#"{{"version":{FORMAT_VERSION}"#), r#"{"version":2"#, 1);
     let error = ClusterState::decode(newer.as_bytes()).unwrap_err();
     let cause = std::error::Error::source(&error).unwrap().to_string();

@@ -43,7 +43,7 @@ fn newer_here(entries: &[(&str, Epoch)]) -> std::collections::BTreeMap<SourcePar
 }
 
 #[test]
-fn a_connector_without_offsets_in_kafka_has_nothing_remembered() {
+fn kafka_offsets_are_not_tracked_for_a_connector_that_has_none() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("c", 1);
     commit(&mut cluster, &task("c", 0), vec![change("{}", 1)], &[]);
@@ -51,7 +51,7 @@ fn a_connector_without_offsets_in_kafka_has_nothing_remembered() {
 }
 
 #[test]
-fn what_was_there_before_the_first_exactly_once_run_is_nowhere_else() {
+fn offsets_from_before_the_first_eos_run_are_marked_newer_than_kafka() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("c", 2);
     commit(
@@ -92,7 +92,7 @@ fn what_was_there_before_the_first_exactly_once_run_is_nowhere_else() {
 }
 
 #[test]
-fn an_at_least_once_run_that_comes_later_is_newer_with_its_epoch() {
+fn later_at_least_once_commit_is_marked_newer_than_kafka() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("c", 1);
     commit(&mut cluster, &task("c", 0), vec![change("{}", 1)], &["offsets"]);
@@ -102,7 +102,7 @@ fn an_at_least_once_run_that_comes_later_is_newer_with_its_epoch() {
 }
 
 #[test]
-fn a_run_that_writes_to_kafka_without_transactions_leaves_nobody_to_fence() {
+fn non_transactional_kafka_commit_records_no_tasks_to_fence() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("c", 1);
     commit(&mut cluster, &task("c", 0), vec![change(r#"{"p":1}"#, 1)], &[]);
@@ -126,7 +126,7 @@ fn a_run_that_writes_to_kafka_without_transactions_leaves_nobody_to_fence() {
 }
 
 #[test]
-fn a_change_by_the_user_is_newer_here_unless_kafka_has_it_too() {
+fn user_offset_change_is_marked_newer_unless_also_written_to_kafka() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("c", 1);
     commit(&mut cluster, &task("c", 0), vec![change("{}", 1)], &["offsets"]);
@@ -158,7 +158,7 @@ fn a_change_by_the_user_is_newer_here_unless_kafka_has_it_too() {
 }
 
 #[test]
-fn tasks_of_a_connector_that_was_deleted_are_fenced_when_it_is_made_anew() {
+fn recreated_connector_fences_the_tasks_of_the_deleted_one() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("c", 3);
     commit(&mut cluster, &task("c", 2), Vec::new(), &["offsets"]);

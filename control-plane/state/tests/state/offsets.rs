@@ -45,7 +45,7 @@ fn listed(cluster: &Cluster, connector: &str) -> Vec<(String, String)> {
 }
 
 #[test]
-fn offsets_are_kept_by_meaning_and_shown_as_first_written() {
+fn equivalent_partitions_share_an_offset_and_keep_their_first_text() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("orders", 1);
     let (unit, epoch) = (task("orders", 0), cluster.epoch(&task("orders", 0)));
@@ -82,7 +82,7 @@ fn offsets_are_kept_by_meaning_and_shown_as_first_written() {
 }
 
 #[test]
-fn a_state_may_begin_with_offsets_that_were_kept_elsewhere() {
+fn state_can_be_initialized_with_imported_offsets() {
     let one = |connector: &str, partition: &str, offset: &str| {
         let partition = SourcePartition::parse(partition).unwrap();
         (name(connector), partition, SourceOffset::parse(offset).unwrap())
@@ -109,7 +109,7 @@ fn a_state_may_begin_with_offsets_that_were_kept_elsewhere() {
 }
 
 #[test]
-fn a_command_names_the_connectors_whose_offsets_it_may_change() {
+fn command_lists_the_connectors_whose_offsets_it_may_change() {
     let commits = ["orders", "orders", "other"].map(|connector| OffsetCommit {
         unit: task(connector, 0),
         epoch: Epoch(1),
@@ -186,7 +186,7 @@ fn a_task_that_is_told_to_stop_commits_its_last_offsets_until_it_confirms() {
 }
 
 #[test]
-fn a_worker_that_comes_back_after_its_lease_commits_nothing_over_what_others_did_since() {
+fn expired_worker_cannot_overwrite_offsets_of_the_new_owner() {
     for is_still_wanted in [true, false] {
         let mut cluster = Cluster::with_workers(2);
         cluster.running("orders", 1);
@@ -237,7 +237,7 @@ fn offsets_outlive_their_connector() {
 }
 
 #[test]
-fn offsets_are_altered_and_reset_only_when_nothing_can_commit_over_them() {
+fn offsets_can_be_altered_or_reset_only_when_no_task_can_commit() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("orders", 1);
     let alter = || Command::AlterOffsets {
@@ -339,7 +339,7 @@ fn at(position: u32) -> Vec<OffsetChange> {
 }
 
 #[test]
-fn a_late_commit_counts_if_the_task_ran_nowhere_else() {
+fn late_commit_is_accepted_if_the_task_ran_nowhere_else() {
     let committed = Some(r#"{"p":9}"#.to_owned());
     assert_eq!(after_late_commit(|_, _| {}), committed);
     assert_eq!(after_late_commit(|cluster, _| cluster.remove("w1")), committed);

@@ -17,7 +17,7 @@ fn put(value: &str) -> Command {
 }
 
 #[test]
-fn a_command_in_parts_is_whole_again_with_the_last_one_also_across_a_snapshot() {
+fn split_command_is_reassembled_across_snapshots() {
     let command = put(&"ä\"€\n𝄞".repeat(50));
     for bytes in [4, 7, 100, 100_000] {
         let parts = CommandPart::cut(&command, "a", bytes);

@@ -62,7 +62,7 @@ fn a_unit_without_a_worker_for_its_plugin_stays_unassigned_until_one_comes() {
 }
 
 #[test]
-fn a_plugin_is_found_by_its_alias_and_around_blanks() {
+fn plugin_is_found_by_alias_ignoring_surrounding_whitespace() {
     let mut cluster = Cluster::with_workers(1);
     cluster
         .put("orders", &[("connector.class", " FileSource ")])
@@ -72,7 +72,7 @@ fn a_plugin_is_found_by_its_alias_and_around_blanks() {
 }
 
 #[test]
-fn a_class_that_the_worker_lacks_moves_the_connector_away() {
+fn class_change_moves_the_connector_to_a_worker_with_the_plugin() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("orders", 1);
     cluster.join_with("w2", &[OTHER]);
@@ -155,7 +155,7 @@ fn a_worker_that_joins_gets_its_share_a_few_units_at_a_time() {
 }
 
 #[test]
-fn deleting_connectors_moves_nobody_elses_units() {
+fn deleting_connectors_does_not_move_other_units() {
     let mut cluster = Cluster::with_workers(2);
     for number in 0..52 {
         cluster.put(&format!("c{number}"), &[("tasks.max", "1")]).unwrap();
@@ -191,7 +191,7 @@ fn deleting_connectors_moves_nobody_elses_units() {
 }
 
 #[test]
-fn counts_that_are_far_apart_are_brought_nearer() {
+fn large_task_count_imbalance_is_reduced() {
     let mut cluster = Cluster::with_workers(2);
     for number in 0..60 {
         cluster.put(&format!("c{number}"), &[("tasks.max", "1")]).unwrap();
@@ -222,7 +222,7 @@ fn counts_that_are_far_apart_are_brought_nearer() {
 }
 
 #[test]
-fn a_move_stops_confirms_and_starts() {
+fn moved_unit_starts_only_after_the_old_worker_confirms_the_stop() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("a", 2);
     cluster.join("w2");
@@ -257,7 +257,7 @@ fn a_silent_worker_keeps_its_units_and_gets_no_more() {
 }
 
 #[test]
-fn a_draining_worker_is_emptied_when_somebody_can_take_over() {
+fn draining_worker_is_emptied_once_another_worker_is_available() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("orders", 3);
     cluster.must(Command::SetDraining {

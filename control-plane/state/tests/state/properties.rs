@@ -115,7 +115,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 200, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn no_history_breaks_the_invariants(steps in proptest::collection::vec(step(), 1..200)) {
+    fn invariants_hold_for_any_command_sequence(steps in proptest::collection::vec(step(), 1..200)) {
         let mut watched = Watched::default();
         for step in &steps {
             watched.world.run(step);
@@ -144,7 +144,7 @@ proptest! {
     }
 
     #[test]
-    fn workers_with_different_plugins_come_to_rest_too(
+    fn placement_converges_when_workers_have_different_plugins(
         plugins in proptest::collection::vec(proptest::collection::vec(0..3usize, 0..3), 1..6),
         connectors in proptest::collection::vec((0..3usize, 0..7u32), 0..14),
     ) {

@@ -24,7 +24,7 @@ fn fail(cluster: &mut Cluster, unit: towpath_types::UnitId, trace: &str) {
 }
 
 #[test]
-fn a_restart_covers_what_was_asked_for() {
+fn restart_affects_only_the_units_in_its_scope() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("orders", 2);
     let all = vec![instance("orders"), task("orders", 0), task("orders", 1)];
@@ -47,7 +47,7 @@ fn a_restart_covers_what_was_asked_for() {
 }
 
 #[test]
-fn a_restart_of_the_failed_leaves_the_others_alone_and_keeps_the_trace_until_the_report() {
+fn only_failed_restart_skips_healthy_units_and_keeps_trace_until_running() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("orders", 2);
     fail(&mut cluster, task("orders", 1), "it broke");
@@ -75,7 +75,7 @@ fn a_restart_of_the_failed_leaves_the_others_alone_and_keeps_the_trace_until_the
 }
 
 #[test]
-fn a_restart_of_what_does_not_exist_is_refused() {
+fn restart_of_an_unknown_connector_or_task_is_rejected() {
     let mut cluster = Cluster::with_workers(1);
     let refusal = cluster.refusal(restart("orders", RestartScope::Connector, RestartFilter::All));
     assert_eq!(
@@ -99,7 +99,7 @@ fn a_restart_of_what_does_not_exist_is_refused() {
 }
 
 #[test]
-fn a_long_trace_is_cut_at_a_character() {
+fn long_trace_is_truncated_at_a_char_boundary() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("orders", 1);
     fail(

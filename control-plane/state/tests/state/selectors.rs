@@ -43,7 +43,7 @@ fn obstacle(cluster: &Cluster, connector: &str) -> Option<PlacementError> {
 }
 
 #[test]
-fn units_run_only_where_the_labels_fit_and_are_spread_there() {
+fn units_are_spread_over_workers_that_match_the_selector() {
     for (selector, expected) in [
         ("zone=b", &["w2"][..]),
         ("zone in (a,b),disk!=hdd", &["w1", "w2"]),
@@ -60,7 +60,7 @@ fn units_run_only_where_the_labels_fit_and_are_spread_there() {
 }
 
 #[test]
-fn a_change_of_the_selector_moves_what_no_longer_fits() {
+fn selector_change_moves_units_to_matching_workers() {
     let mut cluster = Cluster::default();
     join(&mut cluster, "w1", "zone=a");
     join(&mut cluster, "w2", "zone=b");
@@ -71,7 +71,7 @@ fn a_change_of_the_selector_moves_what_no_longer_fits() {
 }
 
 #[test]
-fn a_change_of_labels_moves_what_no_longer_fits() {
+fn label_change_moves_units_to_matching_workers() {
     let mut cluster = Cluster::default();
     join(&mut cluster, "w1", "zone=a");
     join(&mut cluster, "w2", "zone=b");
@@ -83,7 +83,7 @@ fn a_change_of_labels_moves_what_no_longer_fits() {
 }
 
 #[test]
-fn what_nobody_may_run_any_more_is_unassigned_and_says_which_requirement_nobody_meets() {
+fn unmatched_selector_unassigns_units_and_names_the_unmet_requirement() {
     let mut cluster = Cluster::default();
     join(&mut cluster, "w1", "zone=a,disk=ssd");
     put(&mut cluster, "orders", "zone=a");
@@ -111,7 +111,7 @@ fn what_nobody_may_run_any_more_is_unassigned_and_says_which_requirement_nobody_
 }
 
 #[test]
-fn an_obstacle_names_the_plugin_and_counts_the_workers_that_drain() {
+fn unassigned_reason_names_the_plugin_and_counts_draining_workers() {
     let mut cluster = Cluster::default();
     cluster.put("orders", &[]).unwrap();
     assert_eq!(
@@ -143,7 +143,7 @@ fn an_obstacle_names_the_plugin_and_counts_the_workers_that_drain() {
 }
 
 #[test]
-fn a_selector_that_cannot_be_read_fits_nobody() {
+fn invalid_selector_matches_no_worker() {
     let mut cluster = Cluster::with_workers(1);
     put(&mut cluster, "orders", "zone");
     assert_eq!(owners_of_instance(&cluster), None);
@@ -161,7 +161,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 100, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn whatever_the_labels_and_selectors_everything_runs_where_it_fits(
+    fn placement_respects_arbitrary_labels_and_selectors(
         workers in proptest::collection::vec(0..LABELS.len(), 1..6),
         connectors in proptest::collection::vec(0..SELECTORS.len(), 0..10),
     ) {

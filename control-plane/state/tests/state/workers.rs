@@ -24,7 +24,7 @@ fn the_units_of_a_dead_worker_are_unassigned_at_once() {
 }
 
 #[test]
-fn a_dead_worker_confirms_nothing_any_more_and_blocks_nothing() {
+fn worker_removal_clears_its_pending_revocations() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("orders", 1);
     cluster.target("orders", TargetState::Stopped);
@@ -34,7 +34,7 @@ fn a_dead_worker_confirms_nothing_any_more_and_blocks_nothing() {
 }
 
 #[test]
-fn a_worker_that_was_cut_off_goes_on_with_what_it_runs() {
+fn reconnected_worker_keeps_its_running_units() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("orders", 2);
     let held: Vec<_> = [instance("orders"), task("orders", 0), task("orders", 1)]
@@ -48,7 +48,7 @@ fn a_worker_that_was_cut_off_goes_on_with_what_it_runs() {
 }
 
 #[test]
-fn a_worker_that_was_restarted_starts_its_units_anew() {
+fn restarted_worker_gets_its_units_with_new_epochs() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("orders", 1);
     let before = cluster.epoch(&task("orders", 0));
@@ -62,7 +62,7 @@ fn a_worker_that_was_restarted_starts_its_units_anew() {
 }
 
 #[test]
-fn a_worker_that_comes_back_after_its_lease_goes_on_if_nothing_has_changed() {
+fn worker_returning_after_lease_expiry_keeps_unchanged_units() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("orders", 2);
     let kept = (task("orders", 0), cluster.epoch(&task("orders", 0)));
@@ -90,7 +90,7 @@ fn a_worker_that_comes_back_after_its_lease_goes_on_if_nothing_has_changed() {
 }
 
 #[test]
-fn a_worker_that_comes_back_late_does_not_get_back_what_others_run() {
+fn returning_worker_does_not_regain_reassigned_units() {
     let mut cluster = Cluster::with_workers(2);
     cluster.running("orders", 1);
     let unit = task("orders", 0);
@@ -135,7 +135,7 @@ fn registering_twice_in_one_session_changes_nothing() {
 }
 
 #[test]
-fn a_cut_off_worker_goes_on_draining_and_a_restarted_one_does_not() {
+fn drain_survives_a_reconnect_but_not_a_worker_restart() {
     let mut cluster = Cluster::with_workers(1);
     cluster.must(Command::SetDraining {
         worker: "w1".into(),
@@ -168,7 +168,7 @@ fn is_draining(cluster: &Cluster) -> bool {
 }
 
 #[test]
-fn an_empty_worker_that_only_lost_its_connection_goes_on_draining() {
+fn empty_worker_stays_draining_after_a_reconnect() {
     let mut cluster = Cluster::default();
     register(&mut cluster, "s1", "p1");
     drain(&mut cluster, true);

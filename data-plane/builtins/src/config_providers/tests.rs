@@ -61,7 +61,7 @@ fn resolve(providers: &ConfigProviders, value: &str) -> Result<String> {
 }
 
 #[test]
-fn placeholders_are_replaced_by_what_they_name() {
+fn env_file_and_directory_placeholders_are_resolved() {
     let files = Files::new();
     let secrets = files.text("secrets.properties");
     let directory = files.text("");
@@ -81,7 +81,7 @@ fn placeholders_are_replaced_by_what_they_name() {
 }
 
 #[test]
-fn what_nobody_knows_stays_as_it_is() {
+fn unresolvable_placeholders_are_unchanged() {
     let files = Files::new();
     let missing_key = format!("${{file:{}:zz}}", files.text("secrets.properties"));
     let missing_file = format!("${{dir:{}:zz}}", files.text(""));
@@ -105,7 +105,7 @@ fn what_nobody_knows_stays_as_it_is() {
 }
 
 #[test]
-fn a_value_that_was_put_in_is_not_looked_at_again() {
+fn placeholders_are_not_resolved_recursively() {
     let providers = providers(&[]).unwrap();
     assert_eq!(
         resolve(&providers, "${env:PASSWORD}").unwrap(),
@@ -114,14 +114,14 @@ fn a_value_that_was_put_in_is_not_looked_at_again() {
 }
 
 #[test]
-fn keys_and_nulls_are_left_alone() {
+fn config_keys_and_null_values_are_not_resolved() {
     let mut config: ConfigMap = [("${env:USER}", "x")].into_iter().collect();
     config.insert_null("n");
     assert_eq!(providers(&[]).unwrap().resolve(&config).unwrap(), config);
 }
 
 #[test]
-fn without_providers_nothing_is_resolved() {
+fn placeholders_are_unchanged_without_providers() {
     assert_eq!(
         resolve(&ConfigProviders::none(), "${env:USER}").unwrap(),
         "${env:USER}"
@@ -199,7 +199,7 @@ fn only_files_below_allowed_paths_are_read() {
 }
 
 #[test]
-fn a_key_does_not_lead_out_of_its_directory() {
+fn directory_provider_prevents_path_traversal() {
     let files = Files::new();
     std::fs::create_dir(files.path("inner")).unwrap();
     let inner = files.text("inner");
@@ -238,20 +238,20 @@ fn bad_worker_configurations_are_refused() {
 }
 
 #[test]
-fn a_name_without_a_class_is_passed_over() {
+fn provider_without_a_class_is_ignored() {
     let config = [("config.providers", "env,x")].into_iter().collect();
     let providers = ConfigProviders::from_worker(&config, &environment()).unwrap();
     assert_eq!(resolve(&providers, "${env:USER}").unwrap(), "${env:USER}");
 }
 
 #[test]
-fn neither_providers_nor_errors_show_what_was_read() {
+fn provider_debug_output_hides_secrets() {
     let providers = providers(&[]).unwrap();
     assert!(!format!("{providers:?}").contains("s3cret"));
 }
 
 #[test]
-fn placeholders_are_taken_apart() {
+fn placeholder_parses_into_provider_path_and_key() {
     let placeholder = |value| match pieces(value).next() {
         Some(Piece::Placeholder {
             provider, path, key, ..
@@ -268,7 +268,7 @@ fn placeholders_are_taken_apart() {
 
 proptest! {
     #[test]
-    fn the_pieces_of_a_value_are_the_value(value in "[${}:ab]{0,20}") {
+    fn parsed_pieces_concatenate_to_the_original_value(value in "[${}:ab]{0,20}") {
         let together: String = pieces(&value)
             .map(|piece| match piece {
                 Piece::Text(text) => text,

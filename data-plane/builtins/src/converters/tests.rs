@@ -128,7 +128,7 @@ fn string_converter_knows_javas_standard_character_sets() {
 }
 
 #[test]
-fn a_character_set_that_nobody_knows_fails_the_records() {
+fn unknown_charset_fails_non_null_records() {
     let mut converter = new(StringConverter::new, &[("converter.encoding", "KLINGON")]);
     let serialize = "Failed to serialize to a string: ".to_owned();
     assert_eq!(write(&mut converter, None, &"x".into()), Err(serialize));
@@ -266,7 +266,7 @@ fn boolean_converter_writes_one_byte() {
 }
 
 #[test]
-fn a_converter_of_values_converts_headers_alike() {
+fn value_converter_works_as_a_header_converter() {
     let mut headers = AsHeaderConverter::new(new(StringConverter::new, &[]));
     let written = headers
         .from_connect_header("t", "h", None, &Value::Int32(5))

@@ -260,7 +260,7 @@ fn configurations_are_checked_as_kafka_connect_does() {
 }
 
 #[test]
-fn a_great_integer_without_a_schema_is_taken_for_an_integer() {
+fn schemaless_integer_beyond_int64_is_treated_as_an_integer() {
     let great = || Value::Decimal("18446744073709551615".parse().unwrap());
     let map = |value| Value::Map([("v".into(), value)].into_iter().collect());
     for (class, config, expected) in [

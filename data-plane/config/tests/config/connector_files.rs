@@ -19,7 +19,7 @@ fn entries(file: &ConnectorFile) -> Vec<(&str, Option<&str>)> {
 const NO_NAME: &str = "Connector configuration at 'c.json' is missing the mandatory 'name' configuration";
 
 #[test]
-fn properties_are_a_configuration_with_a_name() {
+fn properties_file_is_parsed_and_requires_a_name() {
     let file = read(
         "# a source\nname=local-file-source\nconnector.class=FileStreamSource\ntasks.max=1\nfile=test.txt\n",
     );
@@ -42,7 +42,7 @@ fn properties_are_a_configuration_with_a_name() {
 }
 
 #[test]
-fn a_flat_json_object_is_a_configuration_with_a_name() {
+fn flat_json_file_is_parsed_and_requires_a_name() {
     let file = read(
         r#" {"name": "j", "tasks.max": 2, "x": 1e5, "errors.log.enable": true, "n": null, "initial_state": "PAUSED"}"#,
     );
@@ -64,7 +64,7 @@ fn a_flat_json_object_is_a_configuration_with_a_name() {
 }
 
 #[test]
-fn a_creation_request_is_a_name_and_a_configuration() {
+fn create_request_file_yields_name_config_and_initial_state() {
     let file = read(
         r#"{"name": "j", "config": {"connector.class": "x", "tasks.max": 2}, "initial_state": "stopped", "extra": [1]}"#,
     );
@@ -101,7 +101,7 @@ fn a_creation_request_that_contradicts_itself_is_refused() {
 }
 
 #[test]
-fn other_json_is_refused_with_what_would_be_right() {
+fn unsupported_json_shape_error_lists_the_accepted_shapes() {
     for content in [
         r#"{"name": "j", "config": {"a": {}}}"#,
         r#"{"name": "j", "nested": []}"#,

@@ -69,7 +69,7 @@ fn keys_that_the_converter_does_not_define_are_not_listed() {
 }
 
 #[test]
-fn errors_of_a_converters_keys_count_once_a_key_and_name_the_bare_key() {
+fn converter_errors_count_once_per_key_and_use_the_unprefixed_key() {
     let answer = source(
         json!({"key.converter": "test.StrictConverter", "key.converter.size": "x", "key.converter.key": "s3cret"}),
     );
@@ -102,7 +102,7 @@ fn every_converter_is_offered_in_the_order_of_the_plugin_list() {
 }
 
 #[test]
-fn a_class_that_is_no_converter_says_so() {
+fn invalid_converter_class_is_reported() {
     for (key, class, value, error) in [
         (
             "key.converter",
@@ -151,7 +151,7 @@ fn a_class_that_is_no_converter_says_so() {
 }
 
 #[test]
-fn the_workers_converters_are_defaults_by_their_full_names() {
+fn converter_defaults_to_the_full_class_name_of_the_worker_converter() {
     let worker = WorkerDefaults {
         key_converter: "StringConverter".to_owned(),
         ..worker()

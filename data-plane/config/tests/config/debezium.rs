@@ -119,7 +119,7 @@ async fn a_new_connector_is_native_unless_that_would_change_the_format_or_a_sett
 }
 
 #[tokio::test]
-async fn a_refused_user_does_not_move_a_new_connector_to_the_jar() {
+async fn rejected_database_user_does_not_cause_a_fallback_to_the_jar() {
     let refused = with_jar(NEW).validate(json!({"database.user": "reader"})).await;
     let errors: Vec<_> = refused.infos.errors().collect();
     assert!(

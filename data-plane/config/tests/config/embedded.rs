@@ -82,7 +82,7 @@ fn implicit_keys_are_sorted_among_the_own_keys() {
 }
 
 #[test]
-fn own_keys_are_sorted_by_group_place_default_importance_and_name() {
+fn smt_keys_are_sorted_by_group_order_default_importance_and_name() {
     let answer = transform("test.Grouped", &[("required", json!("r"))]);
     assert_eq!(
         answer.described("transforms.a.").split_off(2),
@@ -111,7 +111,7 @@ fn own_keys_are_sorted_by_group_place_default_importance_and_name() {
 }
 
 #[test]
-fn unreadable_texts_name_the_whole_key_and_failed_checks_the_plugins_own() {
+fn parse_errors_name_the_full_key_and_validator_errors_the_unprefixed_key() {
     let answer = transform("test.Grouped", &[("n", json!("x"))]);
     assert_eq!(
         answer.errors("transforms.a.n"),
@@ -133,7 +133,7 @@ fn unreadable_texts_name_the_whole_key_and_failed_checks_the_plugins_own() {
 }
 
 #[test]
-fn problems_of_the_type_hide_the_own_keys() {
+fn smt_keys_are_not_listed_if_the_type_is_invalid() {
     let extract = "org.apache.kafka.connect.transforms.ExtractField";
     let abstract_class =
         format!("This class is abstract and cannot be created. Did you mean {extract}$Key, {extract}$Value?");
@@ -280,7 +280,7 @@ fn a_null_among_the_own_keys_is_an_error() {
 }
 
 #[test]
-fn checks_of_single_keys_of_a_transform_run() {
+fn smt_key_validators_are_run() {
     let answer = transform(
         CAST,
         &[("spec", json!("x:y")), ("replace.null.with.default", json!("q"))],

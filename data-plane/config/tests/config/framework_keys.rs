@@ -90,7 +90,7 @@ fn a_sink_has_the_common_keys_the_sink_keys_and_then_its_own() {
 }
 
 #[test]
-fn unknown_keys_are_neither_listed_nor_wrong() {
+fn unknown_keys_are_not_listed_and_cause_no_errors() {
     let answer = source(
         json!({"unknown.key": "1", "topic.creation.default.partitions": "0", "topic.creation.g.include": "["}),
     );
@@ -100,7 +100,7 @@ fn unknown_keys_are_neither_listed_nor_wrong() {
 }
 
 #[test]
-fn the_connectors_definition_of_a_framework_key_wins_in_the_frameworks_place() {
+fn connector_definition_overrides_a_framework_key_in_place() {
     let infos = odd(
         "good",
         json!({"tasks.max": "9", "secret": "s3cret", "inner": "x"}),
@@ -120,7 +120,7 @@ fn the_connectors_definition_of_a_framework_key_wins_in_the_frameworks_place() {
 }
 
 #[test]
-fn the_name_is_the_class_as_submitted() {
+fn validation_result_name_is_the_submitted_class_name() {
     for name in [
         "FileStreamSource",
         "FileStreamSourceConnector",
@@ -131,7 +131,7 @@ fn the_name_is_the_class_as_submitted() {
 }
 
 #[test]
-fn a_selector_is_listed_and_checked_when_it_is_set_and_unknown_to_answers_otherwise() {
+fn worker_selector_is_listed_and_validated_only_when_set() {
     assert!(!source(json!({})).is_listed("worker.selector"));
     let answer = source(json!({"worker.selector": "zone in (a,b), disk!=hdd"}));
     assert_eq!(answer.count(), 0);

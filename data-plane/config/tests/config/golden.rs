@@ -146,7 +146,7 @@ fn assert_same(line: &Line, ours: (u64, Value), common: &BTreeSet<String>) {
 }
 
 #[test]
-fn recorded_lists_and_keys_of_plugins_are_the_same() {
+fn plugin_lists_and_keys_match_kafka_connect_recordings() {
     let (common, set) = (common(), plugins());
     let mut replayed = Vec::new();
     for line in lines() {
@@ -179,7 +179,7 @@ json!({"class": plugin.class, "type": plugin.kind().name(), "version": plugin.ve
 }
 
 #[test]
-fn recorded_validations_are_the_same() {
+fn validation_responses_match_kafka_connect_recordings() {
     let common = common();
     let mut replayed = Vec::new();
     for line in lines() {
@@ -225,7 +225,7 @@ fn submitted(line: &Line) -> Option<ConfigMap> {
 }
 
 #[test]
-fn recorded_configurations_are_accepted_and_refused_alike() {
+fn configs_are_accepted_or_rejected_as_in_kafka_connect_recordings() {
     let common = common();
     let (mut accepted, mut rejected) = (0, Vec::new());
     for line in lines() {

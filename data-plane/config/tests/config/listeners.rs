@@ -46,7 +46,7 @@ fn listeners_that_cannot_be_read_are_refused() {
 }
 
 #[test]
-fn admin_listeners_are_apart_the_same_or_nowhere() {
+fn admin_listeners_can_be_unset_empty_or_explicit() {
     assert_eq!(distributed("").admin_listeners, None);
     assert_eq!(distributed("admin.listeners=").admin_listeners, Some(vec![]));
     assert_eq!(
@@ -61,7 +61,7 @@ fn admin_listeners_are_apart_the_same_or_nowhere() {
 }
 
 #[test]
-fn the_advertised_address_is_what_is_said_or_else_what_is_listened_on() {
+fn advertised_url_uses_explicit_settings_or_falls_back_to_the_listener() {
     for (lines, url) in [
         ("listeners=http://:8083", "http://local:8083/"),
         ("listeners=http://0.0.0.0:8083", "http://0.0.0.0:8083/"),

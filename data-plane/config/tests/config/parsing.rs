@@ -74,7 +74,7 @@ fn assert_row(row: &str, answer: fn(Value) -> Answer) {
 }
 
 #[test]
-fn the_verified_vectors_hold() {
+fn value_parsing_matches_the_test_vectors() {
     for row in OF_A_SOURCE {
         assert_row(row, source);
     }
@@ -101,7 +101,7 @@ fn control_characters_in_a_name_are_listed_by_their_codes() {
 }
 
 #[test]
-fn lists_keep_empty_items_and_lose_blanks() {
+fn lists_keep_empty_items_and_trim_whitespace() {
     let groups = |text: &str| source(json!({"topic.creation.groups": text}));
     assert_eq!(
         groups(" a , b ,,c ").value("topic.creation.groups"),
@@ -195,7 +195,7 @@ fn a_missing_required_key_is_an_error_and_checked_as_null_too() {
 }
 
 #[test]
-fn numbers_with_limits_name_them() {
+fn out_of_range_error_states_the_limit() {
     let validate = |value: &str| {
         crate::fixture::odd("good", json!({"tasks.max": value}))
             .unwrap()

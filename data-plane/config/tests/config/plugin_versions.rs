@@ -8,7 +8,7 @@ const UNMET_9: &str = "not found that matches the version range [9,9], available
 const FILE_SOURCE: &str = "org.apache.kafka.connect.file.FileStreamSourceConnector";
 
 #[test]
-fn versions_that_are_there_are_shown_as_submitted() {
+fn available_plugin_version_is_returned_as_submitted() {
     for version in ["4.3.1", "[4,5)", "latest", "(,5]"] {
         let answer = source(json!({
             "connector.plugin.version": version, "key.converter": "JsonConverter", "key.converter.plugin.version": version,
@@ -32,7 +32,7 @@ fn versions_that_are_there_are_shown_as_submitted() {
 }
 
 #[test]
-fn a_version_that_is_not_there_is_an_error_of_two_keys() {
+fn unavailable_version_is_an_error_on_the_class_and_version_keys() {
     let answer = source(json!({"key.converter": "JsonConverter", "key.converter.plugin.version": "9"}));
     let unmet = format!(
         "Plugin {JSON} not found that matches the version range [9,9], available versions: [4.3.1, 4.3.1]"
@@ -60,7 +60,7 @@ fn a_version_that_is_not_there_is_an_error_of_two_keys() {
 }
 
 #[test]
-fn without_the_connectors_version_only_the_common_keys_are_checked() {
+fn unavailable_connector_version_validates_only_the_common_keys() {
     // Run twice to check that the second response is the same.
     for _ in 0..2 {
         let answer = source(json!({
@@ -118,7 +118,7 @@ fn without_the_connectors_version_only_the_common_keys_are_checked() {
 }
 
 #[test]
-fn of_several_versions_the_newest_that_fits_is_checked() {
+fn newest_matching_plugin_version_is_used_for_validation() {
     for (asked, listed, other) in [
         ("latest", "of.1.10", "of.1.9"),
         ("[1,2)", "of.1.10", "of.1.9"),
@@ -147,7 +147,7 @@ fn of_several_versions_the_newest_that_fits_is_checked() {
 }
 
 #[test]
-fn an_empty_version_is_never_there() {
+fn empty_version_matches_no_plugin() {
     let answer = source(json!({"connector.plugin.version": ""}));
     let unmet = format!(
         "Plugin {FILE_SOURCE} not found that matches the version range [,], available versions: [4.3.1]"
@@ -156,7 +156,7 @@ fn an_empty_version_is_never_there() {
 }
 
 #[test]
-fn a_text_that_is_no_range_is_refused_where_it_stands() {
+fn malformed_version_range_is_rejected() {
     let answer = source(json!({"key.converter": "JsonConverter", "key.converter.plugin.version": "[4,"}));
     assert_eq!(
         answer.all_errors(),
@@ -186,7 +186,7 @@ fn a_text_that_is_no_range_is_refused_where_it_stands() {
 }
 
 #[test]
-fn the_version_of_the_workers_converter_cannot_be_asked_for() {
+fn converter_version_is_ignored_for_an_inherited_worker_converter() {
     let answer = source(json!({"key.converter.plugin.version": "9"}));
     assert_eq!(
         (answer.count(), answer.value("key.converter.plugin.version")),
@@ -195,7 +195,7 @@ fn the_version_of_the_workers_converter_cannot_be_asked_for() {
 }
 
 #[test]
-fn a_null_version_is_only_a_null_value() {
+fn null_version_reports_only_the_null_value_error() {
     let answer = source(json!({
         "connector.plugin.version": null, "key.converter": "JsonConverter", "key.converter.plugin.version": null,
     }));
@@ -209,7 +209,7 @@ fn a_null_version_is_only_a_null_value() {
 }
 
 #[test]
-fn a_class_that_is_not_there_or_of_another_kind_has_no_version() {
+fn unknown_or_wrong_kind_class_has_no_default_version() {
     for (class, visible) in [("nope", false), (ROUTER, true)] {
         let answer = source(json!({"key.converter": class}));
         let key = "key.converter.plugin.version";

@@ -15,7 +15,7 @@ fn refused(plugin: &str, version: Option<&str>) -> (u16, String) {
 }
 
 #[test]
-fn the_list_has_sinks_sources_and_then_the_rest() {
+fn plugin_list_is_ordered_by_type_starting_with_sinks_and_sources() {
     let mut seen: Vec<_> = plugins()
         .list(false)
         .iter()
@@ -48,7 +48,7 @@ fn own_keys_come_before_those_of_the_framework() {
 }
 
 #[test]
-fn a_framework_key_that_the_connector_defines_is_listed_where_it_has_it() {
+fn redefined_framework_key_is_listed_once_among_the_connector_keys() {
     let keys = names("OddSource");
     assert_eq!(keys.first().unwrap(), "tasks.max");
     assert_eq!(keys.iter().filter(|name| *name == "tasks.max").count(), 1);
@@ -56,7 +56,7 @@ fn a_framework_key_that_the_connector_defines_is_listed_where_it_has_it() {
 }
 
 #[test]
-fn defaults_are_the_static_ones_but_for_the_connectors_version() {
+fn key_defaults_are_static_except_for_the_connector_version() {
     let keys = config_keys(&plugins(), "FileStreamSink", None).unwrap();
     let default = |name: &str| {
         keys.iter()
@@ -76,13 +76,13 @@ fn defaults_are_the_static_ones_but_for_the_connectors_version() {
 }
 
 #[test]
-fn plugins_that_are_no_connectors_have_only_their_own_keys() {
+fn non_connector_plugins_list_only_their_own_keys() {
     assert_eq!(names(ROUTER), ["regex", "replacement"]);
     assert!(names("SimpleHeaderConverter").is_empty());
 }
 
 #[test]
-fn what_has_no_keys_is_refused() {
+fn config_key_lookup_rejects_unknown_and_unsupported_plugins() {
     assert_eq!(
         refused("nope.Nope", None),
         (404, "Unknown plugin nope.Nope.".to_owned())
@@ -107,7 +107,7 @@ fn what_has_no_keys_is_refused() {
 }
 
 #[test]
-fn a_version_can_be_asked_for() {
+fn config_key_lookup_accepts_a_version_or_range() {
     for version in ["4.3.1", "latest", "[4,5)"] {
         assert!(config_keys(&plugins(), "RegexRouter", Some(version)).is_ok());
     }

@@ -50,7 +50,7 @@ fn escapes_are_read_as_in_java() {
 }
 
 #[test]
-fn a_backslash_at_the_end_goes_on_in_the_next_line() {
+fn trailing_backslash_continues_the_line() {
     for (text, expected) in [
         ("k=a\\\n   b", vec![("k", "ab")]),
         ("k=a\\\r\n  b", vec![("k", "ab")]),
@@ -67,7 +67,7 @@ fn a_backslash_at_the_end_goes_on_in_the_next_line() {
 
 /// The input is 250 KB, to catch parsing time that is quadratic in the number of continuation lines.
 #[test]
-fn very_many_lines_may_go_on() {
+fn value_can_span_60000_continuation_lines() {
     let text = format!("k={}end", "\\\\\\\n".repeat(60_000));
     let expected = "\\".repeat(60_000) + "end";
     assert_eq!(entries(&parse(&text).unwrap()), [("k", expected.as_str())]);
@@ -89,7 +89,7 @@ fn comments_and_blank_lines_are_skipped() {
 }
 
 #[test]
-fn the_last_value_of_a_key_counts() {
+fn duplicate_key_keeps_the_last_value() {
     assert_eq!(
         entries(&parse("a=1\nb=2\na=3").unwrap()),
         [("a", "3"), ("b", "2")]
@@ -97,7 +97,7 @@ fn the_last_value_of_a_key_counts() {
 }
 
 #[test]
-fn half_an_escape_is_refused_with_its_line() {
+fn malformed_unicode_escape_is_rejected_with_its_line_number() {
     for text in ["a=1\nk=\\u12", "a=1\nk=\\u12g4", "a=1\n\\u=2"] {
         let error = parse(text).unwrap_err();
         assert_eq!(error, PropertiesError::Unicode { line: 2 });
@@ -123,7 +123,7 @@ fn escaped(text: &str) -> String {
 
 proptest! {
     #[test]
-    fn what_is_written_with_escapes_is_read_back(key in ".*", value in ".*") {
+    fn escaped_keys_and_values_round_trip(key in ".*", value in ".*") {
         let text = format!("# comment\n{} = {}\n", escaped(&key), escaped(&value));
         let read = parse(&text).unwrap();
         prop_assert_eq!(entries(&read), [(key.as_str(), value.as_str())]);
@@ -137,7 +137,7 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_are_read_or_refused(bytes: Vec<u8>) {
+    fn parser_never_panics_on_arbitrary_bytes(bytes: Vec<u8>) {
         if let Err(error) = parse_bytes(&bytes) {
             let is_of_an_escape = matches!(error, PropertiesError::Unicode { line } if line > 0);
             prop_assert!(is_of_an_escape);
@@ -169,7 +169,7 @@ pub(crate) fn saved(text: &str) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn the_encoding_that_an_editor_chose_does_not_matter() {
+fn properties_are_read_in_any_editor_encoding() {
     for bytes in saved("name=größe €\r\nb=2\r\n") {
         let config = parse_bytes(&bytes).unwrap();
         assert_eq!(entries(&config), [("name", "größe €"), ("b", "2")], "{bytes:?}");

@@ -11,7 +11,7 @@ fn refused(config: Value) -> (u16, String) {
 }
 
 #[test]
-fn a_configuration_without_a_class_is_printed() {
+fn missing_connector_class_error_includes_the_config() {
     for (config, message) in [
         (
             json!({"name": "x"}),
@@ -28,7 +28,7 @@ fn a_configuration_without_a_class_is_printed() {
 }
 
 #[test]
-fn a_class_that_is_no_connector_is_answered_with_those_that_are() {
+fn unknown_connector_class_error_lists_the_available_connectors() {
     for class in [
         "nope.Nope",
         "",
@@ -46,7 +46,7 @@ fn a_class_that_is_no_connector_is_answered_with_those_that_are() {
 }
 
 #[test]
-fn the_class_behind_an_alias_and_its_kind_are_told() {
+fn validation_resolves_an_alias_to_its_class_and_kind() {
     let set = plugins_with_odd_ones();
     for (name, kind) in [
         ("FileStreamSource", PluginKind::Source),
@@ -65,7 +65,7 @@ fn the_class_behind_an_alias_and_its_kind_are_told() {
 }
 
 #[test]
-fn the_refusal_lists_every_error_in_order() {
+fn rejection_message_lists_every_error_in_order() {
     let answer = sink(json!({"tasks.max": "abc", "errors.tolerance": "some"}));
     assert_eq!(answer.0.error_count, 5);
     assert_eq!(

@@ -49,7 +49,7 @@ fn resolved_secrets_of_passwords_stay_hidden() {
 }
 
 #[test]
-fn what_is_wrong_with_a_resolved_value_is_still_said() {
+fn error_for_a_resolved_value_shows_its_placeholder() {
     let answer = answered(json!({"tasks.max": "${file:/f:k}"}));
     assert!(
         answer.contains("Invalid value ${file:/f:k} for configuration tasks.max: Not a number of type INT"),

@@ -17,7 +17,7 @@ fn assert_errors(more: Value, expected: &[(&str, &str)]) {
 }
 
 #[test]
-fn topics_are_named_in_one_of_two_ways() {
+fn sink_requires_exactly_one_of_topics_and_topics_regex() {
     assert_errors(
         json!({"topics": "a", "topics.regex": "b"}),
         &[("topics", BOTH), ("topics.regex", BOTH)],
@@ -32,7 +32,7 @@ fn topics_are_named_in_one_of_two_ways() {
 }
 
 #[test]
-fn a_list_of_topics_has_no_doubles_and_no_gaps() {
+fn topics_list_rejects_duplicate_and_empty_items() {
     let duplicated = "Configuration 'topics' values must not be duplicated.";
     let empty = "Configuration 'topics' values must not be empty.";
     for (topics, problem) in [
@@ -70,7 +70,7 @@ fn a_pattern_of_topics_must_compile() {
 }
 
 #[test]
-fn dead_letters_must_not_be_read_again() {
+fn sink_must_not_consume_its_dlq_topic() {
     assert_errors(
         json!({"topics": "a, d", DLQ: " d "}),
         &[(
@@ -97,7 +97,7 @@ fn dead_letters_must_not_be_read_again() {
 }
 
 #[test]
-fn a_consumer_group_must_not_be_the_workers() {
+fn consumer_group_must_differ_from_the_worker_group() {
     let clash = format!("Consumer group {GROUP} conflicts with Connect worker group {GROUP}");
     let answer = sink(json!({"topics": "t", "consumer.override.group.id": GROUP}));
     assert_eq!(

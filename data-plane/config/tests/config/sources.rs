@@ -28,7 +28,7 @@ fn odd_on(worker: &WorkerDefaults, mode: &str, more: Value) -> Answer {
 }
 
 #[test]
-fn exactly_once_can_only_be_required_where_worker_and_connector_have_it() {
+fn required_exactly_once_needs_worker_and_connector_support() {
     let errors = |worker: &WorkerDefaults, mode: &str, level: &str| {
         odd_on(worker, mode, json!({"exactly.once.support": level}))
             .errors("exactly.once.support")
@@ -66,7 +66,7 @@ fn transaction_boundaries_of_the_connector_need_a_connector_that_defines_them() 
 }
 
 #[test]
-fn a_standalone_worker_makes_no_promises_about_exactly_once() {
+fn standalone_worker_skips_exactly_once_validation() {
     let worker = WorkerDefaults {
         mode: Mode::Standalone,
         ..worker()
@@ -93,7 +93,7 @@ fn the_file_source_has_no_exactly_once_without_a_file() {
 }
 
 #[test]
-fn a_level_that_cannot_be_read_is_not_asked_about() {
+fn invalid_exactly_once_support_value_is_a_single_error() {
     assert_eq!(source(json!({"exactly.once.support": "x"})).count(), 1);
 }
 
@@ -136,7 +136,7 @@ fn keys_of_topic_creation_groups_are_not_checked() {
 }
 
 #[test]
-fn what_the_connector_finds_is_in_the_answer() {
+fn connector_validation_results_are_included_in_the_response() {
     let answer = Answer(odd("refuse", json!({})).unwrap().infos);
     assert_eq!(answer.all_errors(), [("mode", "the system says no")]);
     assert_eq!(answer.count(), 1);
@@ -164,7 +164,7 @@ fn a_warning_from_the_connectors_checks_is_returned_and_rejects_nothing() {
 }
 
 #[test]
-fn a_connector_that_does_not_answer_in_time_is_given_up() {
+fn hanging_connector_validation_times_out() {
     let error = odd("hang", json!({})).unwrap_err();
     assert!(matches!(error, ValidationError::TimedOut));
     assert_eq!(error.status(), 500);

@@ -92,7 +92,7 @@ async fn validate(object: &Value, options: Options<'_>) -> Validation {
 }
 
 #[test]
-fn a_key_that_nothing_reads_is_named_with_what_was_probably_meant() {
+fn unknown_key_warning_suggests_the_intended_key() {
     for (key, advice) in [
         ("flie", "did you mean `file`?"),
         ("task.max", "did you mean `tasks.max`?"),
@@ -139,7 +139,7 @@ fn a_key_that_nothing_reads_is_named_with_what_was_probably_meant() {
 }
 
 #[test]
-fn an_error_key_with_a_word_more_or_less_is_named_for_java_connectors_too() {
+fn misspelled_errors_key_gets_a_warning_for_java_connectors_too() {
     for (key, meant) in [
         (
             "errors.deadletterqueue.topic",
@@ -223,7 +223,7 @@ fn a_filter_whose_predicate_is_misspelled_gets_both_warnings() {
 }
 
 #[test]
-fn of_undeclared_keys_that_a_plugin_may_read_only_near_misses_are_named() {
+fn undeclared_keys_that_a_plugin_may_read_warn_only_if_likely_typos() {
     let java = warnings(&json!({
         "connector.class": "Jar", "database.ssl.mode": "x", "database.hostnme": "x", "errors.tolerence": "all",
         "tasks.max": "1", "task.max": "2",
@@ -318,7 +318,7 @@ fn a_provided_value_that_a_plugin_quotes_is_shown_as_its_reference() {
 }
 
 #[test]
-fn a_renamed_key_of_replace_field_is_named_if_its_successor_overrides_it() {
+fn replace_field_blacklist_gets_a_warning_if_exclude_overrides_it() {
     let found = warnings(&json!({
         "transforms": "r", "transforms.r.type": REPLACE, "transforms.r.blacklist": "a", "transforms.r.exclude": "b",
     }));
@@ -326,7 +326,7 @@ fn a_renamed_key_of_replace_field_is_named_if_its_successor_overrides_it() {
 }
 
 #[tokio::test]
-async fn the_version_of_the_original_does_not_block_a_native_connector() {
+async fn java_plugin_version_does_not_block_a_native_connector() {
     let key = "connector.plugin.version";
     let ported = |version: &str| json!({"name": "x", "connector.class": "test.Ported", key: version});
     let native = validate(&ported("10.7"), Options::default()).await;

@@ -83,7 +83,7 @@ fn the_shipped_samples_are_read() {
 }
 
 #[test]
-fn defaults_are_those_of_kafka_connect_and_ours() {
+fn worker_config_has_the_kafka_connect_and_towpath_defaults() {
     let worker = distributed("");
     assert_eq!(worker.runtime.offset_flush_interval, Duration::from_secs(60));
     assert_eq!(worker.runtime.offset_flush_timeout, Duration::from_secs(5));
@@ -115,7 +115,7 @@ fn defaults_are_those_of_kafka_connect_and_ours() {
 }
 
 #[test]
-fn keys_that_mean_something_are_read() {
+fn supported_kafka_connect_keys_are_parsed() {
     let worker = distributed(
         "header.converter=StringConverter
          client.id=mine
@@ -154,7 +154,7 @@ fn keys_that_mean_something_are_read() {
 }
 
 #[test]
-fn our_own_keys_are_read() {
+fn towpath_specific_keys_are_parsed() {
     let settings = cluster(
         "control.plane.endpoints=http://one:7083, https://two:7083
          worker.id=w1:8083
@@ -172,7 +172,7 @@ fn our_own_keys_are_read() {
 }
 
 #[test]
-fn exactly_once_sources_are_enabled_in_any_case() {
+fn exactly_once_source_support_is_case_insensitive() {
     for (text, expected) in [
         ("disabled", ExactlyOnceSource::Disabled),
         ("PREPARING", ExactlyOnceSource::Preparing),
@@ -209,7 +209,7 @@ fn override_policies_are_known_by_all_their_names() {
 }
 
 #[test]
-fn what_is_wrong_is_said_in_kafkas_words() {
+fn invalid_values_are_rejected_with_kafka_style_messages() {
     for (line, message) in [
         (
             "offset.flush.interval.ms=x",
@@ -324,7 +324,7 @@ fn config_providers_are_declared_by_alias() {
 }
 
 #[test]
-fn labels_are_read_of_every_kind_of_worker() {
+fn worker_labels_are_parsed_in_distributed_and_standalone_mode() {
     let labels = parse_labels("disk=ssd,zone=a").unwrap();
     assert_eq!(distributed("worker.labels=zone=a, disk=ssd").labels, labels);
     assert!(distributed("").labels.is_empty());

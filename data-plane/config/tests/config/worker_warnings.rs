@@ -114,7 +114,7 @@ fn warned(worker: &WorkerConfig) -> (Vec<&str>, Vec<String>) {
 }
 
 #[test]
-fn keys_that_have_an_effect_are_not_named() {
+fn supported_keys_produce_no_warning() {
     let passed_on = PASSED_ON.map(|key| format!("{key}=some value"));
     for line in passed_on.iter().map(String::as_str).chain(USED) {
         let worker = distributed(line);
@@ -128,7 +128,7 @@ fn keys_that_have_an_effect_are_not_named() {
 }
 
 #[test]
-fn keys_of_the_java_worker_are_accepted_with_any_value_and_named_once() {
+fn java_only_keys_are_accepted_and_reported_as_inapplicable() {
     for key in INAPPLICABLE {
         let worker = distributed(&format!("{key}=some value"));
         assert!(worker.inapplicable_keys().contains(&key), "{key}");
@@ -137,7 +137,7 @@ fn keys_of_the_java_worker_are_accepted_with_any_value_and_named_once() {
 }
 
 #[test]
-fn a_standalone_worker_names_the_keys_of_distributed_workers() {
+fn standalone_worker_reports_distributed_keys_as_inapplicable() {
     let keys = [
         "exactly.once.source.support",
         "offset.storage.topic",
@@ -149,7 +149,7 @@ fn a_standalone_worker_names_the_keys_of_distributed_workers() {
 }
 
 #[test]
-fn keys_that_nobody_knows_are_named() {
+fn unknown_keys_are_reported() {
     let worker = distributed("offset.flush.intervall.ms=1\nconfluent.license=x\nproducers.acks=all");
     assert_eq!(
         worker.unknown_keys(),
@@ -158,7 +158,7 @@ fn keys_that_nobody_knows_are_named() {
 }
 
 #[test]
-fn keys_of_the_workers_own_converters_are_checked() {
+fn worker_converter_keys_are_validated() {
     let plugins = InstalledPlugins::of(towpath_builtins::plugins());
     let problems = |lines| distributed(lines).converter_problems(&plugins);
     assert_eq!(problems("value.converter.schemas.enable=false"), []);
@@ -169,7 +169,7 @@ fn keys_of_the_workers_own_converters_are_checked() {
 }
 
 #[test]
-fn keys_that_were_removed_or_cannot_work_are_named() {
+fn removed_or_unusable_keys_are_reported_as_having_no_effect() {
     let worker = distributed(
         "internal.key.converter=JsonConverter
          internal.value.converter.schemas.enable=false
@@ -194,7 +194,7 @@ fn keys_that_were_removed_or_cannot_work_are_named() {
 }
 
 #[test]
-fn keys_that_ask_for_something_else_than_what_happens_are_named() {
+fn unsupported_rest_settings_are_reported_with_the_reason() {
     let headers = "the REST API sets no such headers: put a proxy in front of it that does";
     let loggers = "the logger endpoints are served on the same listeners as the rest of the REST API";
     for (line, reason) in [

@@ -15,7 +15,7 @@ fn a_configuration_keeps_its_order_and_its_nulls() {
 }
 
 #[test]
-fn a_prefix_is_cut_off() {
+fn with_prefix_selects_keys_and_strips_the_prefix() {
     let config: ConfigMap = [
         ("value.converter", "x"),
         ("value.converter.a", "1"),

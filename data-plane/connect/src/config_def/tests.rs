@@ -36,7 +36,7 @@ fn tasks_max() -> ConfigKey {
 }
 
 #[test]
-fn a_bad_number_is_checked_again_as_null() {
+fn unparsable_number_is_also_validated_as_null() {
     let null = "Invalid value null for configuration tasks.max: Value must be non-null";
     for bad in ["abc", "5.0", "", " x ", "1 2", "2147483648"] {
         let number = format!("Invalid value {bad} for configuration tasks.max: Not a number of type INT");
@@ -110,7 +110,7 @@ fn text_is_trimmed_and_checked() {
 }
 
 #[test]
-fn choices_are_case_sensitive_unless_they_are_not() {
+fn choice_validator_is_case_sensitive_unless_set_to_ignore_case() {
     let tolerance = || ConfigKey::string("errors.tolerance").valid(Validator::OneOf(&["none", "all"]));
     check(
         tolerance(),
@@ -138,7 +138,7 @@ fn choices_are_case_sensitive_unless_they_are_not() {
 }
 
 #[test]
-fn booleans_are_true_or_false_in_any_case() {
+fn booleans_are_parsed_case_insensitively() {
     check(ConfigKey::boolean("b"), " TRUE ", Some("true"), &[]);
     check(ConfigKey::boolean("b"), "False", Some("false"), &[]);
     check(
@@ -172,7 +172,7 @@ fn lists_are_split_at_commas_and_keep_empty_items() {
 }
 
 #[test]
-fn lists_of_unique_items_say_the_first_thing_that_is_wrong() {
+fn unique_list_validator_reports_only_the_first_error() {
     let key = || ConfigKey::list("l").valid(Validator::UniqueItems);
     let some = || ConfigKey::list("l").valid(Validator::SomeUniqueItems);
     check(key(), "", Some(""), &[]);
@@ -208,7 +208,7 @@ fn lists_of_unique_items_say_the_first_thing_that_is_wrong() {
 }
 
 #[test]
-fn a_list_that_is_used_loses_what_it_repeats() {
+fn parse_removes_duplicates_from_unique_lists_only() {
     let def = ConfigDef::new()
         .define(ConfigKey::list("unique").valid(Validator::UniqueItems))
         .define(ConfigKey::list("any"));
@@ -300,7 +300,7 @@ fn numbers_are_read_as_in_java() {
 }
 
 #[test]
-fn the_getters_give_what_was_parsed_or_something_neutral() {
+fn getters_return_the_parsed_value_or_a_zero_value() {
     let def = ConfigDef::new()
         .define(ConfigKey::int("i"))
         .define(ConfigKey::short("s"))

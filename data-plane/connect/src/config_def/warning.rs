@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_or_equivalent_value_gives_none() {
+    fn empty_or_equivalent_value_produces_no_warning() {
         assert_eq!(
             warnings(&[("cache.size", " "), ("encrypt", "FALSE"), ("url", "a")]),
             []

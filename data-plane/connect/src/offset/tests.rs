@@ -25,7 +25,7 @@ fn a_static_key_is_the_same_as_a_shared_one() {
 }
 
 #[test]
-fn the_json_is_that_of_kafka_connect() {
+fn kafka_connect_offset_json_round_trips() {
     for json in [
         r#"{"filename":"in.txt"}"#,
         r#"{"position":30}"#,

@@ -141,7 +141,7 @@ fn a_part_of_a_name_finds_no_connector() {
 }
 
 #[test]
-fn an_unknown_connector_is_answered_with_all_connectors_as_recorded() {
+fn unknown_connector_error_lists_the_available_connectors() {
     let expected = "Failed to find any class that implements Connector and which name matches nope.Nope, available \
         connectors are: PluginDesc{klass=class org.apache.kafka.connect.file.FileStreamSinkConnector, \
         name='org.apache.kafka.connect.file.FileStreamSinkConnector', version='4.3.1', encodedVersion=4.3.1, \
@@ -153,7 +153,7 @@ fn an_unknown_connector_is_answered_with_all_connectors_as_recorded() {
 }
 
 #[test]
-fn a_class_of_another_kind_is_no_connector() {
+fn connector_lookup_ignores_other_plugin_kinds() {
     let set = set();
     for name in [JSON, "JsonConverter", "RegexRouter"] {
         assert!(
@@ -164,7 +164,7 @@ fn a_class_of_another_kind_is_no_connector() {
 }
 
 #[test]
-fn two_connectors_of_one_simple_name_need_the_class_name() {
+fn ambiguous_simple_name_requires_the_full_class_name() {
     let set = PluginSet::new(vec![
         source("a.b.JdbcSourceConnector"),
         source("c.d.JdbcSourceConnector"),
@@ -202,7 +202,7 @@ fn converters_are_found_by_short_names_in_their_own_list() {
 }
 
 #[test]
-fn key_and_value_mean_too_many_classes_to_be_short_names() {
+fn key_and_value_short_names_resolve_only_if_unambiguous() {
     let set = set();
     assert_eq!(
         class(set.find(PluginKind::Transformation, "Value")),
@@ -216,7 +216,7 @@ fn key_and_value_mean_too_many_classes_to_be_short_names() {
 }
 
 #[test]
-fn a_short_name_of_two_kinds_is_dropped_for_both() {
+fn short_name_shared_by_two_plugin_kinds_resolves_to_neither() {
     let set = PluginSet::new(vec![
         transform("a.Mask"),
         converter("b.MaskConverter"),
@@ -236,7 +236,7 @@ fn a_short_name_of_two_kinds_is_dropped_for_both() {
 }
 
 #[test]
-fn the_word_for_the_kind_is_cut_at_its_last_occurrence() {
+fn pruned_name_cuts_at_the_last_occurrence_of_the_kind_suffix() {
     let set = PluginSet::new(vec![source("a.MyConnectorConnectorV2"), source("a.Connector")]);
     assert_eq!(
         class(set.find_connector("MyConnector")),
@@ -246,7 +246,7 @@ fn the_word_for_the_kind_is_cut_at_its_last_occurrence() {
 }
 
 #[test]
-fn a_name_of_another_kind_says_which_interface_is_missing() {
+fn wrong_plugin_kind_error_names_the_missing_interface() {
     assert_eq!(
         class(set().find(PluginKind::Converter, FILE_SOURCE)),
         Err(format!(
@@ -275,7 +275,7 @@ fn the_outer_class_of_a_transform_names_its_variants() {
 }
 
 #[test]
-fn an_alias_leads_to_its_class_unless_it_is_a_class_itself() {
+fn alias_resolves_unless_a_class_has_the_same_name() {
     let mut aliased = source("a.OneConnector");
     aliased.aliases = &["old.OneConnector", "b.TwoConnector", "Uno"];
     let set = PluginSet::new(vec![aliased, source("b.TwoConnector")]);
@@ -288,7 +288,7 @@ fn an_alias_leads_to_its_class_unless_it_is_a_class_itself() {
 }
 
 #[test]
-fn an_alias_beats_a_short_name_that_would_mean_two_connectors() {
+fn alias_takes_precedence_over_an_ambiguous_short_name() {
     let mut first = source("a.OneConnector");
     first.aliases = &["OneConnector", "One"];
     let set = PluginSet::new(vec![first, source("b.OneConnector")]);
@@ -299,13 +299,13 @@ fn an_alias_beats_a_short_name_that_would_mean_two_connectors() {
 }
 
 #[test]
-fn a_set_without_plugins_needs_no_type() {
+fn empty_plugin_set_finds_and_lists_no_plugins() {
     assert!(PluginSet::default().find_any("Json").is_none());
     assert!(PluginSet::new(Vec::new()).list(false).is_empty());
 }
 
 #[test]
-fn a_plugin_of_any_kind_is_found_for_its_configuration() {
+fn find_any_resolves_plugins_of_every_kind() {
     let set = set();
     assert_eq!(
         set.find_any("Json").map(|p| (p.class, p.kind())),

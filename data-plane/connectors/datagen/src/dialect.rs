@@ -91,7 +91,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(32))]
 
         #[test]
-        fn an_interval_matches_exactly_its_numbers(low in 0..120_u32, high in 120..1200_u32, is_padded: bool) {
+        fn numeric_interval_pattern_matches_only_numbers_in_range(low in 0..120_u32, high in 120..1200_u32, is_padded: bool) {
             let width = if is_padded { 4 } else { 0 };
             let pattern = translate(&format!("<{low:0width$}-{high:0width$}>"));
             let whole = regex::Regex::new(&format!("^{pattern}$")).unwrap();

@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reason_is_told_without_keys_and_values_of_records() {
+    fn error_reason_omits_record_keys_and_values() {
         shows(
             r#"{"error":{"type":"mapper_parsing_exception","reason":"failed to parse field [n] of type [long] in document with id 'secret'. Preview of field's value: 'secret'","caused_by":{"type":"illegal_argument_exception","reason":"For input string: \"secret\""}}}"#,
             "mapper_parsing_exception: failed to parse field [n] of type [long]",
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cause_is_told_where_the_reason_says_little_or_a_number_is_too_large() {
+    fn error_reason_includes_the_cause_for_generic_and_out_of_range_errors() {
         shows(
             r#"{"error":{"type":"mapper_parsing_exception","reason":"failed to parse","caused_by":{"reason":"object field starting or ending with a [.] makes object resolution ambiguous: [x.]"}}}"#,
             "mapper_parsing_exception: failed to parse: object field starting or ending with a [.] makes object resolution ambiguous: [x.]",
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_is_no_search_engines_has_its_text_but_no_page() {
+    fn unstructured_error_body_is_truncated_and_html_is_omitted() {
         shows("Unauthorized", "Unauthorized");
         shows(r#"{"error":"no such thing","status":400}"#, "no such thing");
         shows("<html><body>Bad gateway</body></html>", "");
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_block_for_want_of_disk_space_is_told_from_one_that_a_person_has_set() {
+    fn full_disk_block_is_distinguished_from_a_manual_write_block() {
         let block = |reason: &str| EngineError {
             kind: "cluster_block_exception".to_owned(),
             reason: reason.to_owned(),

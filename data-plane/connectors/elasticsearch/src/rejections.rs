@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_document_goes_to_the_dead_letters_of_a_user_who_tolerates_errors() {
+    fn malformed_document_goes_to_the_dlq_when_errors_are_tolerated() {
         assert!(goes_on(&rejections(true, &[]), true));
         assert!(!goes_on(&rejections(false, &[]), true));
         assert!(!goes_on(&rejections(true, &[]), false), "it would be lost");
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn what_to_do_is_said_only_if_it_is_not_done_already() {
+    fn skip_hint_is_omitted_when_malformed_documents_are_already_skipped() {
         let advice = |keys: &[(&str, &str)]| {
             let rejections = rejections(false, keys);
             rejections

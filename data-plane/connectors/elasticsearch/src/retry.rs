@@ -84,7 +84,7 @@ mod tests {
     const BACKOFF: Duration = Duration::from_millis(100);
 
     #[test]
-    fn what_is_broken_is_tried_as_often_as_allowed_with_growing_waits() {
+    fn server_error_is_retried_with_exponential_backoff_up_to_the_limit() {
         let mut retries = Retries::new(3, BACKOFF);
         for attempt in 0..3 {
             let wait = retries.next_wait(RetryCause::ServerError).unwrap();
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn a_search_engine_that_is_away_or_busy_is_waited_for_and_then_the_count_begins_anew() {
+    fn unreachable_or_busy_server_is_retried_forever_and_resets_the_count() {
         for retry_cause in [RetryCause::Unreachable, RetryCause::Busy] {
             let mut retries = Retries::new(1, BACKOFF);
             assert!(retries.next_wait(RetryCause::ServerError).is_some());
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn progress_gives_all_tries_back() {
+    fn progress_resets_the_retry_count() {
         let mut retries = Retries::new(1, BACKOFF);
         assert!(retries.next_wait(RetryCause::ServerError).is_some());
         retries.progressed();

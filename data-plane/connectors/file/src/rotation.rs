@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_numbers_and_dates_make_a_rotated_file() {
+    fn rotated_file_is_recognized_only_by_a_number_or_date_suffix() {
         let is = |file: &str| is_numbered(Path::new("/var/app.log"), Path::new(file));
         for rotated in ["app.log.1", "app.log-20261231", "app.log.2026-12-31_23-59"] {
             assert!(is(rotated), "{rotated}");

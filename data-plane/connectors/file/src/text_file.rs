@@ -139,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_fingerprint_is_stored_and_stays_what_it_is() {
+    fn fingerprint_format_is_stable() {
         assert_eq!(fingerprint_of(b""), 0);
         assert_eq!(fingerprint_of(b"123456789"), 0xCBF4_3926 * 1024 + 9);
         assert!(fingerprint_of(&[b'x'; HEAD]) < 1 << 53);

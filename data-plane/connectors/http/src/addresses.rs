@@ -110,7 +110,7 @@ mod tests {
 
     /// Only compares addresses; nothing is resolved or connected to.
     #[test]
-    fn each_key_disallows_its_networks_unless_they_are_allowed() {
+    fn disallow_settings_block_their_ip_ranges_except_allowed_cidrs() {
         let hosts = "127.0.0.9 [::1] [::ffff:127.0.0.1] 0.0.0.0 [fe80::1] 10.1.2.3 10.9.0.1 172.31.0.1 172.32.0.1 \
                      192.168.0.1 [fd00::1] 240.0.0.1 192.0.2.1 api.invalid";
         for (key, value, expected) in [

@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn retry_after_is_seconds_or_a_date_and_has_a_limit() {
+    fn retry_after_accepts_seconds_or_a_date_and_is_capped() {
         assert_eq!(after("120"), Some(Duration::from_secs(120)));
         assert_eq!(after("Fri, 31 Dec 9999 23:59:59 GMT"), Some(MAX_RETRY_AFTER));
         assert_eq!(after("Sat, 01 Jan 2000 00:00:00 GMT"), None);

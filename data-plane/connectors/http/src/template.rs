@@ -139,13 +139,13 @@ mod tests {
     use super::{ConnectRecord, UrlTemplate, Value};
 
     #[test]
-    fn a_misspelt_secret_is_not_taken_for_a_field() {
+    fn unresolved_config_provider_reference_in_the_url_is_rejected() {
         assert!(UrlTemplate::parse("http://api.invalid/${file:/secrets:tokn}").is_err());
     }
 
     proptest! {
         #[test]
-        fn a_key_stays_one_segment_and_one_parameter(key in r"[./\\?#&=%2e@+ é\n${}]{0,6}|\.\.?") {
+        fn record_key_is_escaped_as_one_path_segment_or_query_value(key in r"[./\\?#&=%2e@+ é\n${}]{0,6}|\.\.?") {
             let mut record = ConnectRecord::of_value("t".into(), None, Value::Null);
             record.key = key.as_str().into();
             let url = UrlTemplate::parse("http://api.invalid/a/${key}/b?k=${key}").unwrap().fill(&record);

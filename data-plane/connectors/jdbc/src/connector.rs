@@ -195,7 +195,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_modes_whose_offsets_name_one_row_deliver_exactly_once() {
+    fn exactly_once_requires_a_mode_with_an_incrementing_column() {
         let connector = JdbcSourceConnector::new(Flavour::Confluent);
         for (mode, expected) in [
             ("incrementing", ExactlyOnceSupport::Supported),

@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn columns_get_the_names_that_they_really_have() {
+    fn cursor_columns_are_resolved_case_insensitively() {
         let found = cursor(&[
             ("mode", "timestamp+incrementing"),
             ("incrementing.column.name", "ID"),
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_table_does_not_have_is_said() {
+    fn missing_incrementing_column_is_an_error() {
         let error = cursor(&[("mode", "incrementing"), ("incrementing.column.name", "number")]).unwrap_err();
         assert!(
             error.contains("\"news.articles\" has no column \"number\"; it has title, Id"),
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn columns_that_may_be_null_are_refused_unless_told_otherwise() {
+    fn nullable_cursor_column_is_rejected_unless_validate_non_null_is_off() {
         let nullable_id = [("mode", "incrementing"), ("incrementing.column.name", "title")];
         assert!(cursor(&nullable_id).unwrap_err().contains("validate.non.null"));
         let nullable_time = [("mode", "timestamp"), ("timestamp.column.name", "created")];

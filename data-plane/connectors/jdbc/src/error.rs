@@ -216,7 +216,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_start_counts_on_a_database_that_does_not_answer_and_not_on_an_unknown_name() {
+    fn unreachable_database_is_transient_at_start_but_unknown_host_is_not() {
         let lookup = "failed to lookup address information";
         for (cause, passes) in [
             (io::Error::from(io::ErrorKind::ConnectionRefused), true),

@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn rows_wait_for_those_who_wrote_before_them_and_for_nobody_else() {
+    async fn rows_wait_only_for_transactions_that_were_already_open() {
         let mut fence = Fence::default();
         assert_eq!(judge(&mut fence, 5, &[]), Some(5));
         assert_eq!(judge(&mut fence, 9, &["a", "b"]), None);
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_transaction_that_does_not_end_is_given_up_once() {
+    async fn long_running_transaction_is_ignored_after_the_timeout() {
         let mut fence = Fence::default();
         assert_eq!(judge(&mut fence, 5, &["idle"]), None);
         tokio::time::advance(Duration::from_secs(61)).await;

@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_is_a_bare_or_qualified_or_quoted_name_or_a_pattern() {
+    fn table_filter_matches_bare_qualified_and_quoted_names_and_patterns() {
         for entry in [
             "articles",
             "news.articles",
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_point_after_a_schema_is_no_other_character() {
+    fn dot_after_a_schema_name_is_not_a_wildcard() {
         for entry in ["sales.orders", "sales.order.*", "sales.(orders|items)"] {
             let filter = filter(&[], &[entry]);
             assert!(
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn no_entry_means_every_table_and_exclusion_comes_last() {
+    fn empty_include_list_matches_all_tables_and_excludes_take_precedence() {
         assert!(filter(&[], &[]).accepts(&table("a.t"), Database::Postgres));
         assert!(filter(&[""], &[]).accepts(&table("a.t"), Database::Postgres));
         let filter = filter(&["a\\..*"], &["secret.*"]);
@@ -243,14 +243,14 @@ mod tests {
     }
 
     #[test]
-    fn entries_that_fit_no_table_are_named() {
+    fn filter_entries_that_match_no_table_are_listed() {
         let filter = filter(&["articles", "orders", "x.*"], &[]);
         let tables = [table("news.articles"), table("news.xyz")];
         assert_eq!(filter.without_table(&tables, Database::MySql), ["orders"]);
     }
 
     #[test]
-    fn plainly_named_databases_are_found() {
+    fn database_names_are_extracted_from_literal_filter_entries() {
         let filter = filter(
             &[
                 "articles",

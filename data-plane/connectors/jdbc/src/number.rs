@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn the_scale_becomes_that_of_the_schema_and_no_digit_is_lost() {
+    fn decimal_is_rescaled_only_without_losing_digits() {
         assert_eq!(rescaled(decimal("1.5"), 3).unwrap(), decimal("1.500"));
         assert_eq!(rescaled(decimal("1.500"), 1).unwrap(), decimal("1.5"));
         assert_eq!(rescaled(decimal("7"), 127).unwrap().scale(), 127);
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_become_what_the_mapping_asks_for() {
+    fn numbers_convert_to_the_target_type_only_if_they_fit() {
         let value = |text: &str, target| encode(decimal(text), &target);
         assert_eq!(value("120.00", Target::Int8).unwrap(), Value::Int8(120));
         assert_eq!(value("1E+3", Target::Int16).unwrap(), Value::Int16(1000));

@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn offsets_have_the_json_of_the_contract() {
+    fn source_offset_json_matches_the_java_connector() {
         let json = r#"{"timestamp_nanos":0,"incrementing":5001,"timestamp":1672835217000}"#;
         let position = Position::from_map(&map(json));
         assert_eq!(position.incrementing, Some(5001));
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn nanoseconds_take_the_place_of_the_fraction_in_milliseconds() {
+    fn timestamp_nanos_overrides_the_millisecond_fraction() {
         let with = Position::from_map(&map(r#"{"timestamp":1500,"timestamp_nanos":500123456}"#));
         assert_eq!(with.timestamp, Some(Moment::new(1, 500_123_456)));
         let json = serde_json::to_string(&with.to_map()).unwrap();
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_timestamp_is_carried_once_all_its_rows_were_read() {
+    fn offset_advances_to_a_timestamp_only_after_its_last_row() {
         let rows = [at(1), at(1), at(2)];
         let carried = |conservative| {
             let mut advance = Advance::new(at(0), conservative);
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions_have_the_json_of_the_contract() {
+    fn source_partition_json_matches_the_java_connector() {
         let table = TableId {
             container: Some("demo".to_owned()),
             name: "accounts".to_owned(),
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn offsets_of_another_shape_are_refused() {
+    fn malformed_offsets_are_rejected() {
         let fine =
             |partition, offset| check(Some(&map(partition)), &map(offset)).map_err(|error| error.to_string());
         let five = r#"{"incrementing":5}"#;

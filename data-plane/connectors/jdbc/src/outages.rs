@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_that_is_read_ends_the_outage_of_the_database_but_not_the_lock_of_another() {
+    fn successful_read_clears_connection_errors_but_not_other_table_locks() {
         let outages = Outages::default();
         assert!(outages.error().is_none());
         outages.note("table \"a\"", lost());

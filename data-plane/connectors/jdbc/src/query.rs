@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn the_limit_of_the_whole_query_is_found_and_no_other() {
+    fn limit_clause_is_extracted_only_from_the_outermost_query() {
         for (text, rows, limit) in [
             (
                 "SELECT a FROM t ORDER BY a LIMIT 2",
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn each_database_has_quotes_and_comments_of_its_own() {
+    fn query_parsing_follows_dialect_quoting_and_comment_rules() {
         for (database, text) in [
             (
                 Database::MySql,
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_that_are_skipped_are_seen() {
+    fn nonzero_offset_clause_is_detected() {
         for (text, skips) in [
             ("SELECT a FROM t LIMIT 5 OFFSET 5", true),
             ("SELECT a FROM t LIMIT 5, 5", true),
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn a_query_is_one_statement_that_reads() {
+    fn query_parsing_detects_writes_and_multiple_statements() {
         for text in [
             "SELECT 1; -- the end",
             "/* orders */ with x AS (SELECT 1) SELECT * FROM x;;",
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_inside_is_seen() {
+    fn limit_in_a_subquery_is_detected() {
         let wrapped = "SELECT * FROM (SELECT a FROM t LIMIT 2) x";
         assert!(query(wrapped, Database::MySql).has_inner_limit);
         assert!(!query("SELECT a FROM t LIMIT 2", Database::MySql).has_inner_limit);

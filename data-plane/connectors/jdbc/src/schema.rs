@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_columns_give_the_very_same_schema() {
+    fn unchanged_columns_reuse_the_cached_schema() {
         let mut memory = SchemaMemory::default();
         let columns = [
             column("id", SqlType::BigInt, false),
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_decimal_tells_its_scale_and_precision() {
+    fn decimal_schema_has_scale_and_precision_parameters() {
         let digits = Digits::Fixed {
             precision: 10,
             scale: 2,
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_field_that_grew_stays_wide() {
+    fn widened_field_keeps_its_type_on_later_reads() {
         let mut memory = SchemaMemory::default();
         let columns = [column("n", SqlType::Integer { unsigned: false }, true)];
         let mut fields = memory.fields(&columns, &MAPPING);
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_are_there_twice_are_an_error() {
+    fn duplicate_column_names_are_an_error() {
         let mut memory = SchemaMemory::default();
         let columns = [
             column("id", SqlType::BigInt, false),

@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_of_tables_survives_any_name() {
+    fn table_list_round_trips_names_with_special_characters() {
         for (database, text) in [
             (Database::MySql, "`news`.`articles`,`news`.`a,``b.c`"),
             (Database::Postgres, "\"news\".\"articles\",\"news\".\"a,`b.c\""),
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_are_contiguous_and_the_first_ones_larger() {
+    fn tables_are_split_into_balanced_contiguous_groups() {
         let tables: Vec<TableId> = (0..7).map(|n| table(None, &n.to_string())).collect();
         let sizes = |most| {
             groups(&tables, most)
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn tables_of_one_name_in_two_places_are_found() {
+    fn duplicate_table_name_across_schemas_is_detected() {
         let tables = [
             table(Some("a"), "t"),
             table(Some("a"), "u"),

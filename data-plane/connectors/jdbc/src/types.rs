@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_mapped_by_the_rule_that_was_asked_for() {
+    fn numeric_mapping_selects_the_type_by_precision_and_scale() {
         use NumericMapping::{BestFit, BestFitEagerDouble, None, PrecisionOnly};
         let decimal = |precision, scale| Target::Decimal { scale, precision };
         for (rule, size, target) in [
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn decimal_columns_keep_their_digits_unless_asked_otherwise() {
+    fn numeric_mapping_applies_to_decimal_columns_only_if_enabled() {
         let mut mapping = mapping(NumericMapping::BestFit);
         let column = SqlType::Decimal(digits(5, 2));
         assert_eq!(

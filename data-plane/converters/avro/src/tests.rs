@@ -71,7 +71,7 @@ fn from_hex(text: &str) -> Bytes {
 }
 
 #[test]
-fn the_short_name_is_confluents() {
+fn avro_alias_resolves_to_the_confluent_converter() {
     let plugins = towpath_connect::PluginSet::new(crate::plugins());
     for name in ["AvroConverter", "Avro"] {
         let plugin = plugins

@@ -85,7 +85,7 @@ fn numbers_of_an_enum_are_not_lost() {
 }
 
 #[test]
-fn whole_numbers_with_a_point_and_numbers_that_json_lacks_are_read() {
+fn integers_in_float_notation_and_nan_and_infinity_strings_are_read() {
     let integers = r#"{"type":"array","items":{"type":"integer"}}"#;
     assert_eq!(read_text(integers, "[2.0, 1e3]").unwrap(), "[2, 1000]");
     let numbers = r#"{"type":"array","items":{"type":"number"}}"#;

@@ -104,7 +104,7 @@ mod tests {
     use super::{Date, date, instant_of_date};
 
     #[test]
-    fn days_are_those_of_java() {
+    fn date_conversion_matches_the_java_calendar() {
         const DAY: i64 = 86_400_000;
         for (days, year, month, day) in [
             (0, 1970, 1, 1),
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn days_that_were_never_are_refused() {
+    fn nonexistent_dates_are_rejected() {
         for (year, month, day) in [
             (2019, 2, 29),
             (2019, 13, 1),

@@ -264,7 +264,7 @@ mod tests {
     ];
 
     #[test]
-    fn changes_are_judged_as_confluents_registry_does() {
+    fn compatibility_check_matches_confluent_schema_registry() {
         for (old, new, problem) in CHANGES {
             let text =
                 |text: &str| SchemaText::new(SchemaType::Protobuf, format!("syntax = \"proto3\"; {text}"));

@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn maps_and_their_entries_name_each_other() {
+    fn map_field_names_convert_to_and_from_entry_type_names() {
         assert_eq!(entry_of_map("my_map"), "MyMapEntry");
         assert_eq!(entry_of_map("userMap"), "userMapEntry");
         assert_eq!(map_of_entry("MyMapEntry"), "my_map");

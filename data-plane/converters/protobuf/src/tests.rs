@@ -125,7 +125,7 @@ fn messages_are_read_as_the_java_converter_reads_them() {
 }
 
 #[test]
-fn what_java_refuses_is_refused() {
+fn input_rejected_by_the_java_converter_is_also_rejected() {
     for case in Case::all(include_str!("../testdata/refused.jsonl")) {
         let name = case.text("name");
         let error = if case.0["write"].is_object() {
@@ -153,7 +153,7 @@ fn a_file_that_is_imported_under_very_many_names_is_read_once() {
 }
 
 #[test]
-fn messages_within_themselves_are_read_as_deep_as_there_is_room() {
+fn recursive_messages_are_read_up_to_the_recursion_limit() {
     let text = r#"syntax = "proto3"; import "google/protobuf/struct.proto"; message A { google.protobuf.Struct a = 1; }"#;
     // Encodes `{"k": 1.5}` nested inside `depth` levels of `{"k": …}`.
     let nested = |depth: usize| {
@@ -186,7 +186,7 @@ fn messages_within_themselves_are_read_as_deep_as_there_is_room() {
 }
 
 #[test]
-fn values_have_the_numbers_of_the_schema_that_they_are_registered_with() {
+fn values_are_written_with_the_registered_field_numbers() {
     let settings = Settings::parse(&ConfigMap::new(), ConverterRole::Value).unwrap();
     let text = || Schema::required(Type::String);
     let inner = SchemaBuilder::new_struct()

@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_used_stays_and_the_rest_is_bounded() {
+    fn cache_is_bounded_and_keeps_recently_used_entries() {
         let mut cache = Cache::new(10);
         cache.insert(-1, "used");
         for n in 0..1000 {

@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn any_bytes_are_read_or_refused() {
+    fn prefix_parser_does_not_panic_on_random_bytes() {
         let mut random = SmallRng::seed_from_u64(16);
         for _ in 0..20_000 {
             let mut bytes = vec![0u8; random.random_range(0..30)];
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_come_back() {
+    fn varints_round_trip() {
         for number in [0, 1, -1, 63, 64, -64, -65, i32::MAX, i32::MIN] {
             let mut out = Vec::new();
             write_number(number, &mut out);

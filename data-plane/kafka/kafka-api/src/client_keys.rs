@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_line_of_the_table_is_a_key() {
+    fn client_key_table_parses_completely() {
         for line in TABLE.lines().filter(|line| !line.starts_with('#')) {
             let clients = line.split(' ').next().unwrap();
             for client in clients.chars() {

@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn the_lag_of_a_task_is_known_when_that_of_each_partition_is() {
+    fn task_lag_is_the_sum_of_partition_lags_if_all_are_known() {
         assert_eq!(consumer(&[Some(3), Some(4)]).lag(), Some(7));
         assert_eq!(consumer(&[Some(3), None]).lag(), None);
         assert_eq!(consumer(&[]).lag(), Some(0));

@@ -84,17 +84,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn no_thread_of_the_runtime_waits_for_a_client_to_end() {
+    async fn client_is_dropped_off_the_runtime_thread() {
         assert_ne!(ended_on(drop), thread::current().id());
     }
 
     #[test]
-    fn without_a_runtime_it_ends_where_it_is() {
+    fn client_is_dropped_on_the_current_thread_without_a_runtime() {
         assert_eq!(ended_on(drop), thread::current().id());
     }
 
     #[tokio::test]
-    async fn a_thread_that_may_block_waits() {
+    async fn drop_here_drops_the_client_on_the_current_thread() {
         assert_eq!(ended_on(drop_here), thread::current().id());
     }
 }

@@ -281,7 +281,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_of_one_outage_are_the_same() {
+    fn connection_error_text_omits_timing_and_repeat_count() {
         let refused = "127.0.0.1:1/bootstrap: Connect to ipv4#127.0.0.1:1 failed: Connection refused";
         for circumstances in [
             "",

@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_are_those_of_java() {
+    fn iso_8601_durations_are_parsed_as_in_java() {
         for (text, millis) in [
             ("p7d", 604_800_000),
             ("pt12h", 43_200_000),

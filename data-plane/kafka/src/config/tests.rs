@@ -45,7 +45,7 @@ fn problems(client: Client, settings: &[(&str, &str)]) -> Vec<String> {
 }
 
 #[test]
-fn the_table_has_each_key_of_kafkas_own_list_and_no_other() {
+fn translation_table_lists_exactly_the_kafka_client_keys() {
     for client in [Client::Producer, Client::Consumer, Client::Admin] {
         let mut kafkas: Vec<&str> = client.keys().keys().iter().map(|key| key.name.as_ref()).collect();
         let mut listed: Vec<&str> = ROWS
@@ -60,7 +60,7 @@ fn the_table_has_each_key_of_kafkas_own_list_and_no_other() {
 }
 
 #[test]
-fn later_layers_win_and_messages_name_the_key_as_it_was_written() {
+fn later_config_layers_win_and_messages_name_the_prefixed_key() {
     let map = |pairs: &[(&str, &str)]| {
         let mut map = ConfigMap::new();
         pairs.iter().for_each(|(key, value)| map.insert(*key, *value));
@@ -100,7 +100,7 @@ fn later_layers_win_and_messages_name_the_key_as_it_was_written() {
 }
 
 #[test]
-fn an_address_without_a_port_is_refused_where_a_connector_has_it() {
+fn bootstrap_servers_override_without_a_port_is_rejected() {
     for wrong in ["nobroker", "a:1,b", "a:", ":1", "a:1,"] {
         let found = problems(Client::Producer, &[("bootstrap.servers", wrong)]);
         assert_eq!(found.len(), 1, "{wrong}");
@@ -114,7 +114,7 @@ fn an_address_without_a_port_is_refused_where_a_connector_has_it() {
 }
 
 #[test]
-fn no_output_has_a_value() {
+fn debug_output_and_errors_hide_setting_values() {
     let secret = "hunter2";
     let jaas = format!("PlainLoginModule required username=\"{secret}\" password=\"{secret}\";");
     let settings = [

@@ -54,7 +54,7 @@ fn settings_of_a_sink(servers: &str) -> Settings {
 }
 
 #[tokio::test]
-async fn clients_tell_what_they_have_written_and_what_is_before_them() {
+async fn client_statistics_report_produced_records_and_consumer_lag() {
     let broker = MockBroker::start().unwrap();
     broker.create_topic("in", 1).unwrap();
     let (statistics, servers) = (Statistics::default(), broker.bootstrap_servers());
@@ -171,7 +171,7 @@ fn consumer(seconds: u32, requests: u32) -> String {
 }
 
 #[test]
-fn numbers_are_those_of_javas_clients() {
+fn librdkafka_statistics_map_to_java_client_metrics() {
     let statistics = Statistics::default();
     let mut read = settings(&[("client.id", "c"), ("isolation.level", "read_committed")]);
     let stats = statistics.register(&mut read, Some(&owner()));
@@ -209,7 +209,7 @@ fn numbers_are_those_of_javas_clients() {
 }
 
 #[test]
-fn clients_with_one_id_are_told_apart() {
+fn duplicate_client_id_gets_a_suffix_unless_it_is_the_same_task() {
     let statistics = Statistics::default();
     let client = |id: &str, owner: Option<&ClientOwner>| {
         statistics.register(&mut settings(&[("client.id", id)]), owner)
@@ -226,7 +226,7 @@ fn clients_with_one_id_are_told_apart() {
 }
 
 #[test]
-fn many_clients_tell_of_themselves_more_seldom() {
+fn statistics_interval_grows_with_the_number_of_clients() {
     let of = [1, 500, 501, 1_500, 100_000].map(interval_ms);
     assert_eq!(of, [10_000, 10_000, 20_000, 30_000, 120_000]);
 }

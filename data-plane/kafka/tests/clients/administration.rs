@@ -11,7 +11,7 @@ use towpath_kafka_api::{ClientError, KafkaClients, NewTopic};
 use crate::support::{assigned, clients, consumer, kafka, map, owner, topic, topics, unique};
 
 #[tokio::test]
-async fn the_cluster_tells_its_id() {
+async fn cluster_id_is_fetched_from_the_broker() {
     let kafka = kafka().await;
     let id = clients(&kafka, &[]).cluster_id().await.unwrap();
     // A cluster id is 16 random bytes in Base64.
@@ -19,7 +19,7 @@ async fn the_cluster_tells_its_id() {
 }
 
 #[tokio::test]
-async fn a_cluster_that_does_not_answer_is_an_error_in_time() {
+async fn unreachable_cluster_times_out_with_a_retriable_error() {
     let clients = clients("127.0.0.1:1", &[("default.api.timeout.ms", "300")]);
     let asked = tokio::time::timeout(Duration::from_secs(20), clients.cluster_id()).await;
     let error = asked.expect("it gives up").unwrap_err();
@@ -54,7 +54,7 @@ async fn topics_are_created_once_and_listed_with_their_partitions() {
 }
 
 #[tokio::test]
-async fn a_broker_that_creates_no_topics_on_request_is_named_as_the_reason() {
+async fn create_topic_error_explains_that_the_broker_does_not_support_it() {
     let broker = MockBroker::start().unwrap();
     let there = unique("there");
     broker.create_topic(&there, 1).unwrap();
@@ -75,7 +75,7 @@ async fn a_broker_that_creates_no_topics_on_request_is_named_as_the_reason() {
 }
 
 #[tokio::test]
-async fn a_groups_offsets_can_be_changed_and_deleted_when_nobody_uses_it() {
+async fn group_offsets_can_be_altered_and_deleted_only_without_members() {
     let kafka = kafka().await;
     let topic = topic(&kafka, "altered", 2).await;
     let connector = unique("altered");
@@ -124,7 +124,7 @@ async fn a_groups_offsets_can_be_changed_and_deleted_when_nobody_uses_it() {
 }
 
 #[tokio::test]
-async fn a_groups_offsets_are_changed_when_its_coordinator_is_there_again() {
+async fn altering_group_offsets_retries_while_the_coordinator_loads() {
     let broker = MockBroker::start().unwrap();
     let topic = unique("moving");
     broker.create_topic(&topic, 1).unwrap();

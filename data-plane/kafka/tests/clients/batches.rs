@@ -112,7 +112,7 @@ async fn in_a_transaction(clients: &RdKafkaClients, id: &str, records: &[Outgoin
 }
 
 #[tokio::test]
-async fn a_transaction_begins_anew_once_for_a_topic_that_takes_small_batches() {
+async fn transaction_restarts_once_for_a_topic_with_small_max_message_bytes() {
     let kafka = kafka().await;
     let topic = topic_with_limit(&kafka, "limited-transaction", "10000").await;
     let (clients, id) = (clients(&kafka, &[]), unique("id"));
@@ -139,7 +139,7 @@ async fn limit(kafka: &str, topic: &Topic, bytes: &str) {
 }
 
 #[tokio::test]
-async fn records_arrive_although_the_limit_is_lowered_on_the_way() {
+async fn lowered_max_message_bytes_restarts_the_task_and_records_are_delivered() {
     let kafka = kafka().await;
     let topic = topic_with_limit(&kafka, "lowered", "1000000").await;
     let clients = clients(&kafka, &[]);

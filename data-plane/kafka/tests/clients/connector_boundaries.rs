@@ -205,7 +205,7 @@ pub(crate) fn spec(name: &str, topic: &Topic, epoch: u64) -> UnitSpec {
 }
 
 #[tokio::test]
-async fn transactions_end_where_the_task_says_and_nothing_else_is_seen_though_it_is_killed_in_one() {
+async fn connector_defined_transactions_stay_atomic_when_the_task_is_killed() {
     let kafka = kafka().await;
     let topic = topic(&kafka, "boundaries", 1).await;
     let name = unique("boundaries");

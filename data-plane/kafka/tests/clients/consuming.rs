@@ -29,7 +29,7 @@ fn offset(topic: &towpath_connect::Topic, offset: i64) -> TopicPartitionOffsets 
 }
 
 #[tokio::test]
-async fn a_sink_goes_on_where_its_group_has_committed() {
+async fn sink_resumes_from_committed_group_offsets() {
     let kafka = kafka().await;
     let topic = topic(&kafka, "goes-on", 1).await;
     let connector = unique("goes-on");
@@ -147,7 +147,7 @@ async fn the_lag_of_paused_partitions_grows_with_what_is_written() {
 }
 
 #[tokio::test]
-async fn topics_that_match_a_java_pattern_are_read_and_so_are_those_that_come_later() {
+async fn topics_regex_in_java_syntax_matches_existing_and_new_topics() {
     let kafka = kafka().await;
     let prefix = unique("matched");
     let name = |suffix: &str| towpath_connect::Topic::from(format!("{prefix}-{suffix}"));
@@ -220,7 +220,7 @@ async fn a_pattern_that_matches_nothing_waits() {
 }
 
 #[tokio::test]
-async fn a_topic_that_does_not_exist_yet_is_read_when_it_does() {
+async fn missing_topic_is_consumed_once_created() {
     let kafka = kafka().await;
     let topic = unique("not-yet");
     // Default settings, except that the broker must not auto-create the topic.
@@ -255,7 +255,7 @@ async fn a_sink_without_a_topic_has_the_broker_create_it() {
 }
 
 #[tokio::test]
-async fn a_revocation_is_told_before_the_partition_goes_and_can_be_committed() {
+async fn revocation_is_reported_in_time_to_commit_offsets() {
     let kafka = kafka().await;
     let topic = topic(&kafka, "revoked", 2).await;
     write(&kafka, &numbered(&topic, 0..100)).await;
@@ -296,7 +296,7 @@ async fn a_revocation_is_told_before_the_partition_goes_and_can_be_committed() {
 }
 
 #[tokio::test]
-async fn a_group_name_and_a_start_can_be_overridden() {
+async fn group_id_and_auto_offset_reset_can_be_overridden() {
     let kafka = kafka().await;
     let topic = topic(&kafka, "overridden", 1).await;
     write(&kafka, &numbered(&topic, 0..10)).await;
@@ -317,7 +317,7 @@ async fn a_group_name_and_a_start_can_be_overridden() {
 /// A coordinator that has just moved fails the offset fetch. Treating that failure as "no committed offsets" would
 /// redeliver every record.
 #[tokio::test]
-async fn committed_offsets_that_cannot_be_read_are_an_error_and_can_be_asked_for_again() {
+async fn failed_fetch_of_committed_offsets_is_retriable() {
     let topic = unique("moved");
     let broker = MockBroker::start().unwrap();
     broker.create_topic(&topic, 1).unwrap();
@@ -361,7 +361,7 @@ async fn committed_offsets_that_cannot_be_read_are_an_error_and_can_be_asked_for
 }
 
 #[tokio::test]
-async fn without_a_reset_a_partition_needs_a_committed_offset() {
+async fn auto_offset_reset_none_requires_a_committed_offset() {
     let kafka = kafka().await;
     let topic = topic(&kafka, "no-reset", 1).await;
     write(&kafka, &numbered(&topic, 0..10)).await;
@@ -391,7 +391,7 @@ async fn without_a_reset_a_partition_needs_a_committed_offset() {
 
 /// A member that exceeded the poll interval must not commit, because others may own its partitions.
 #[tokio::test]
-async fn a_member_that_the_group_went_on_without_commits_nothing_and_comes_back() {
+async fn evicted_group_member_cannot_commit_and_rejoins() {
     let kafka = kafka().await;
     let topic = topic(&kafka, "away", 1).await;
     write(&kafka, &numbered(&topic, 0..100)).await;

@@ -98,7 +98,7 @@ async fn a_tolerant_source_skips_only_the_records_without_a_key_of_a_compacted_t
 }
 
 #[tokio::test]
-async fn a_timestamp_out_of_range_costs_no_other_record_even_of_another_task() {
+async fn out_of_range_timestamp_fails_only_its_record_on_a_shared_producer() {
     let (kafka, topic) = (kafka().await, unique("timely"));
     create_with(
         &kafka,

@@ -29,7 +29,7 @@ async fn member(kafka: &str, connector: &Topic, task: u32, topic: &Topic) -> Box
 }
 
 #[tokio::test]
-async fn a_task_takes_its_place_over_from_a_run_that_hangs_and_that_run_is_fenced() {
+async fn restarted_task_takes_over_static_membership_and_fences_the_hung_consumer() {
     let kafka = kafka().await;
     let topic = topic(&kafka, "taken-over", 1).await;
     let connector = unique("taken-over");
@@ -65,7 +65,7 @@ async fn a_task_takes_its_place_over_from_a_run_that_hangs_and_that_run_is_fence
 
 /// A rejoining static member gets its old partitions without a rebalance, so it must detect new topics itself.
 #[tokio::test]
-async fn a_task_that_takes_its_place_over_reads_topics_that_were_created_meanwhile() {
+async fn static_member_takeover_picks_up_newly_created_topics() {
     let kafka = kafka().await;
     let (here, later) = (topic(&kafka, "here-before", 1).await, unique("created-later"));
     let connector = unique("meanwhile");
@@ -148,7 +148,7 @@ async fn a_task_that_stops_leaves_its_partitions_to_the_others_at_once() {
 }
 
 #[tokio::test]
-async fn a_task_that_stops_before_it_has_joined_leaves_no_place_behind() {
+async fn task_stopped_before_joining_leaves_no_static_member() {
     let kafka = kafka().await;
     let topic = topic(&kafka, "unseen", 1).await;
     let connector = unique("unseen");
@@ -163,7 +163,7 @@ async fn a_task_that_stops_before_it_has_joined_leaves_no_place_behind() {
 }
 
 #[tokio::test]
-async fn a_task_whose_topic_does_not_exist_has_nothing_to_leave() {
+async fn consumer_of_a_missing_topic_closes_without_waiting() {
     let kafka = kafka().await;
     let absent = unique("absent");
     let clients = clients(&kafka, &[]);
@@ -179,7 +179,7 @@ async fn a_task_whose_topic_does_not_exist_has_nothing_to_leave() {
 }
 
 #[tokio::test]
-async fn a_consumer_that_the_group_will_never_take_fails() {
+async fn unsupported_assignor_is_a_fatal_consumer_error() {
     let kafka = kafka().await;
     let topic = topic(&kafka, "no-assignor", 1).await;
     let owner = owner(

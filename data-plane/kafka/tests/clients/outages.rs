@@ -20,7 +20,7 @@ async fn polled_until(consumer: &mut dyn GroupConsumer, has_trouble: bool) -> Op
 }
 
 #[tokio::test]
-async fn why_nothing_can_be_read_is_known_until_the_cluster_is_back() {
+async fn consumer_reports_a_connection_failure_until_the_broker_recovers() {
     let broker = MockBroker::start().unwrap();
     let topic = unique("away");
     broker.create_topic(&topic, 1).unwrap();
@@ -41,7 +41,7 @@ async fn why_nothing_can_be_read_is_known_until_the_cluster_is_back() {
 }
 
 #[tokio::test]
-async fn a_record_that_waits_for_its_cluster_says_why() {
+async fn producer_reports_a_connection_failure_while_a_record_waits() {
     let nobody = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = nobody.local_addr().unwrap().to_string();
     drop(nobody);

@@ -35,7 +35,7 @@ async fn large_records_come_in_batches_of_limited_bytes() {
 }
 
 #[tokio::test]
-async fn a_group_without_offsets_begins_as_long_ago_as_it_is_told() {
+async fn auto_offset_reset_by_duration_starts_at_the_configured_age() {
     let kafka = kafka().await;
     let (topic, old) = (topic(&kafka, "ago", 1).await, topic(&kafka, "long-ago", 1).await);
     let now = towpath_clock::now_ms();

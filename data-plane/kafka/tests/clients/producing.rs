@@ -63,7 +63,7 @@ async fn tasks_with_equal_settings_share_a_producer_which_ends_with_the_last() {
 }
 
 #[tokio::test]
-async fn a_topic_that_the_broker_creates_by_itself_needs_no_preparation() {
+async fn producer_writes_to_an_auto_created_topic() {
     let kafka = kafka().await;
     let topic = unique("by-itself");
     let mut producer = clients(&kafka, &[])
@@ -126,7 +126,7 @@ async fn waiting_for_a_topic_ends_with_max_block() {
 }
 
 #[tokio::test]
-async fn a_topic_that_may_not_be_written_is_an_error_at_once() {
+async fn topic_authorization_failure_is_immediately_fatal() {
     let forbidden = unique("forbidden");
     let broker = MockBroker::start().unwrap();
     let error = RDKafkaRespErr::RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED;
@@ -160,7 +160,7 @@ async fn a_record_that_is_too_large_is_reported_with_what_to_do() {
 }
 
 #[tokio::test]
-async fn a_producer_beyond_repair_is_replaced_for_those_who_lose_nothing() {
+async fn failed_shared_producer_is_replaced_for_tasks_without_lost_records() {
     let topic = unique("replaced");
     let broker = MockBroker::start().unwrap();
     broker.create_topic(&topic, 1).unwrap();
@@ -187,7 +187,7 @@ async fn a_producer_beyond_repair_is_replaced_for_those_who_lose_nothing() {
 }
 
 #[tokio::test]
-async fn what_became_of_records_is_told_before_a_producer_beyond_repair_is_replaced() {
+async fn delivery_reports_are_drained_before_a_failed_producer_is_replaced() {
     let topic = unique("told");
     let broker = MockBroker::start().unwrap();
     broker.create_topic(&topic, 1).unwrap();
@@ -207,7 +207,7 @@ async fn what_became_of_records_is_told_before_a_producer_beyond_repair_is_repla
 }
 
 #[tokio::test]
-async fn flush_sends_what_lingers() {
+async fn flush_sends_lingering_records() {
     let kafka = kafka().await;
     let topic = topic(&kafka, "lingering", 1).await;
     let overrides = [("linger.ms", "600000"), ("delivery.timeout.ms", "700000")];
@@ -226,7 +226,7 @@ async fn flush_sends_what_lingers() {
 }
 
 #[tokio::test]
-async fn what_is_in_flight_when_a_task_ends_disturbs_nobody() {
+async fn in_flight_records_of_an_ended_task_do_not_affect_other_tasks() {
     let kafka = kafka().await;
     let topic = unique("left");
     create(&kafka, &topic, 1).await;
@@ -241,7 +241,7 @@ async fn what_is_in_flight_when_a_task_ends_disturbs_nobody() {
 }
 
 #[tokio::test]
-async fn a_record_for_a_topic_that_cannot_be_is_refused_alone() {
+async fn invalid_topic_name_fails_only_its_record() {
     let kafka = kafka().await;
     let topic = topic(&kafka, "named", 1).await;
     let mut producer = clients(&kafka, &[]).producer(&owner("named", &[])).await.unwrap();

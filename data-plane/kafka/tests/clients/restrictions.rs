@@ -23,7 +23,7 @@ async fn tool(services: &Services, line: &str) {
 }
 
 #[tokio::test]
-async fn the_least_rights_of_kafka_connect_are_enough() {
+async fn minimal_kafka_connect_acls_are_sufficient() {
     let services = Services::private_kafka(AUTHORIZER).await.unwrap();
     let kafka = services.kafka_bootstrap();
     let [offsets, data, hidden] = ["offsets", "data", "hidden"].map(Topic::from);
@@ -167,7 +167,7 @@ async fn without_sharing_each_task_has_kafka_connects_client_id_unless_one_is_se
 
 /// Uses the mock cluster, because brokers since 2.8 cannot be made to return this error.
 #[tokio::test]
-async fn a_refused_producer_id_names_the_right_and_the_setting() {
+async fn denied_producer_id_error_names_the_acl_and_the_setting() {
     let (broker, topic) = (MockBroker::start().unwrap(), unique("old"));
     broker.create_topic(&topic, 1).unwrap();
     let denied = RDKafkaRespErr::RD_KAFKA_RESP_ERR_CLUSTER_AUTHORIZATION_FAILED;

@@ -75,7 +75,7 @@ async fn works(clients: &RdKafkaClients) {
 }
 
 #[tokio::test]
-async fn a_name_and_a_password_over_tls_are_enough() {
+async fn sasl_plain_and_scram_authenticate_over_tls() {
     let kafka = secure().await;
     let plain = "org.apache.kafka.common.security.plain.PlainLoginModule required username=\"alice\" \
                  password=\"alice-secret\";";
@@ -252,7 +252,7 @@ async fn a_certificate_that_is_not_accepted_fails_the_task_with_the_reason() {
 }
 
 #[tokio::test]
-async fn a_connectors_own_certificate_is_shown_and_not_the_workers() {
+async fn connector_client_certificate_overrides_the_worker_certificate() {
     let kafka = secure().await;
     let (ca, p12) = (key(&kafka, "ca.pem"), key(&kafka, "client.p12"));
     let settings = [

@@ -6,7 +6,7 @@ use towpath_kafka_api::{ClientError, KafkaClients};
 use crate::support::{clients, map, owner, topics, unique};
 
 #[tokio::test]
-async fn a_setting_that_cannot_work_is_named_as_it_was_written() {
+async fn invalid_client_setting_error_names_the_prefixed_key() {
     let worker = [
         ("producer.acks", "some"),
         ("consumer.sasl.mechanism", "DIGEST-MD5"),
@@ -48,7 +48,7 @@ async fn a_setting_that_cannot_work_is_named_as_it_was_written() {
 }
 
 #[tokio::test]
-async fn a_workers_own_settings_are_the_admin_clients_but_not_the_tasks() {
+async fn unprefixed_worker_settings_apply_to_admin_but_not_task_clients() {
     let worker = [("security.protocol", "NONSENSE")];
     let clients = clients("127.0.0.1:1", &worker);
     let error = clients.admin(&ConfigMap::new()).err().unwrap().to_string();
@@ -57,7 +57,7 @@ async fn a_workers_own_settings_are_the_admin_clients_but_not_the_tasks() {
 }
 
 #[tokio::test]
-async fn the_workers_own_clients_name_a_key_without_a_prefix() {
+async fn worker_client_error_names_the_unprefixed_key() {
     let clients = clients("127.0.0.1:1", &[("retry.backoff.ms", "soon")]);
     let own = clients.worker_clients().unwrap();
     let error = own.producer(&owner("", &[])).await.err().unwrap().to_string();

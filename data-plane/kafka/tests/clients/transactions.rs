@@ -90,7 +90,7 @@ async fn deliver_in(producer: &mut dyn TransactionalProducer, records: &[Outgoin
 }
 
 #[tokio::test]
-async fn what_is_committed_is_read_and_what_is_aborted_is_not() {
+async fn committed_records_are_visible_and_aborted_records_are_not() {
     let kafka = kafka().await;
     let clients = clients(&kafka, &[]);
     let topic = offsets_topic(&clients, "committed").await;
@@ -119,7 +119,7 @@ async fn what_is_committed_is_read_and_what_is_aborted_is_not() {
 }
 
 #[tokio::test]
-async fn an_abort_waits_for_what_is_on_its_way_and_drops_it() {
+async fn abort_completes_and_discards_in_flight_records() {
     let kafka = kafka().await;
     let clients = clients(&kafka, &[("producer.linger.ms", "600000")]);
     let topic = topic(&kafka, "abort", 1).await;
@@ -140,7 +140,7 @@ async fn an_abort_waits_for_what_is_on_its_way_and_drops_it() {
 }
 
 #[tokio::test]
-async fn whoever_takes_the_id_over_fences_the_one_before_and_drops_what_it_left_open() {
+async fn new_producer_fences_the_zombie_and_aborts_its_open_transaction() {
     let kafka = kafka().await;
     let clients = clients(&kafka, &[]);
     let topic = offsets_topic(&clients, "fenced").await;
@@ -160,7 +160,7 @@ async fn whoever_takes_the_id_over_fences_the_one_before_and_drops_what_it_left_
 }
 
 #[tokio::test]
-async fn a_transaction_that_is_open_for_too_long_is_told_from_one_that_was_fenced() {
+async fn timed_out_transaction_is_reported_as_expired_not_fenced() {
     let kafka = kafka().await;
     let clients = clients(&kafka, &[]);
     let topic = offsets_topic(&clients, "expired").await;
@@ -202,7 +202,7 @@ async fn an_offsets_topic_that_is_not_compacted_is_refused() {
 
 /// Kafka expires a transactional id that is unused for a long time. The producer finds out on its next send.
 #[tokio::test]
-async fn a_transactional_id_that_kafka_has_forgotten_is_for_the_next_run_to_take() {
+async fn expired_transactional_id_restarts_the_task() {
     let Misbehaving {
         broker,
         topic,
@@ -232,7 +232,7 @@ async fn a_transactional_id_that_kafka_has_forgotten_is_for_the_next_run_to_take
 
 /// Brokers can lose the start of a transaction after an unclean leader election or a coordinator move.
 #[tokio::test]
-async fn a_transaction_of_which_brokers_have_lost_a_part_is_for_the_next_run_to_repeat() {
+async fn out_of_order_sequence_in_a_transaction_restarts_the_task() {
     let Misbehaving {
         broker,
         topic,
@@ -259,7 +259,7 @@ async fn a_transaction_of_which_brokers_have_lost_a_part_is_for_the_next_run_to_
 
 /// The reader never sees EOF on a partition that is written continuously.
 #[tokio::test]
-async fn an_offsets_topic_that_is_written_all_the_time_is_read_to_where_it_was() {
+async fn offsets_topic_read_finishes_despite_continuous_writes() {
     let kafka = kafka().await;
     let clients = clients(&kafka, &[]);
     let topic = topic(&kafka, "busy", 1).await;
@@ -285,7 +285,7 @@ async fn an_offsets_topic_that_is_written_all_the_time_is_read_to_where_it_was()
 }
 
 #[tokio::test]
-async fn a_topic_that_a_transaction_may_not_write_is_named_as_the_reason() {
+async fn topic_authorization_failure_in_a_transaction_is_reported_as_fatal() {
     let Misbehaving {
         broker,
         topic,

@@ -125,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_says_its_thread_and_level_and_others_say_nothing_of_it() {
+    fn host_log_line_is_parsed_only_if_it_has_a_thread_and_level() {
         let found = entry("[orders-0] WARN io.debezium.Pump - slow (1 s)").unwrap();
         assert_eq!((found.level, &*found.thread), (Level::WARN, "orders-0"));
         assert_eq!(found.text, "io.debezium.Pump - slow (1 s)");

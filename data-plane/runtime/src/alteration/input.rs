@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sinks_numbers_may_be_texts_and_further_keys_do_not_matter() {
+    fn sink_offsets_accept_numeric_strings_and_ignore_extra_keys() {
         let partition = |partition: Value| json!({"kafka_topic": "t", "kafka_partition": partition, "x": 1});
         let changes = sink_changes(&[
             entry(partition(json!("1")), json!({"kafka_offset": "2", "y": 0})),
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sinks_mistakes_have_the_words_of_kafka_connect() {
+    fn invalid_sink_offsets_get_kafka_connect_error_messages() {
         let fine = json!({"kafka_topic": "t", "kafka_partition": 0});
         for (partition, offset, message) in [
             (
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_entries_of_one_source_partition_the_last_counts() {
+    fn duplicate_source_partition_uses_the_last_entry() {
         let changes = source_changes(&[
             entry(json!({"a": 1, "b": "x"}), json!({"n": 1})),
             entry(Value::Null, json!({"n": 9})),

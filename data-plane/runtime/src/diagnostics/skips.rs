@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_records_among_good_ones_are_no_streak() {
+    fn skip_streak_is_not_reported_while_some_records_succeed() {
         assert_eq!(
             verdicts(&[(1, 0, 99), (2, 0, 198), (2, 0, 198), (2, 0, 202)]),
             "...."

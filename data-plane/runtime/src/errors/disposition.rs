@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_passes_lets_a_start_be_tried_again() {
+    fn start_is_retried_only_for_retriable_errors() {
         assert!(should_retry_start(ErrorKind::Retriable));
         for kind in [
             ErrorKind::Config,
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn what_only_lost_its_process_begins_again() {
+    fn plugin_process_exit_is_classified_as_an_interruption() {
         let gone = ConnectorError::external("the process has ended")
             .with_source(Interruption("killed by signal 9".to_owned()));
         let wrapped = ConnectorError::external("unrecoverable exception").with_source(gone);
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_whose_retries_are_used_up_is_not_dropped_without_leave() {
+    fn exhausted_retries_skip_the_record_only_with_errors_tolerance_all() {
         let of = |tolerance, retries| decide(Stage::ValueConverter, ErrorKind::Retriable, tolerance, retries);
         assert_eq!(of(Tolerance::None, Retries::Left), Disposition::Retry);
         assert_eq!(of(Tolerance::None, Retries::UsedUp), Disposition::Fail);
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn no_tolerance_hides_a_bug_or_a_wrong_configuration() {
+    fn bugs_and_config_errors_fail_the_task_despite_errors_tolerance_all() {
         for kind in [ErrorKind::Bug, ErrorKind::Config] {
             let found = decide(Stage::Transformation, kind, Tolerance::All, Retries::Left);
             assert_eq!(found, Disposition::Fail);
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_a_person_has_to_mend_is_hopeless() {
+    fn data_and_config_errors_are_classified_as_permanent() {
         let of = |cause: ConnectorError| {
             FailureKind::from_error(
                 &ConnectorError::external("Tolerance exceeded in error handler").with_source(cause),

@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_can_be_tolerated_is_advised_to_be() {
+    fn errors_tolerance_hint_appears_only_for_tolerable_errors() {
         let advised = |error: &ConnectorError| {
             let failure = RecordFailure {
                 stage: Stage::ValueConverter,

@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_batch_counts_as_steady_usage_until_it_is_paid() {
+    fn large_batch_usage_is_spread_over_time_at_the_rate_limit() {
         let start = Instant::now();
         let mut bucket = bucket(100, start);
         bucket.take(250.0, start);

@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn busy_tasks_divide_what_idle_and_ended_tasks_leave() {
+    async fn busy_tasks_share_the_memory_of_idle_and_ended_tasks() {
         let (budget, mut tasks) = hundred_tasks();
         tasks[..2].iter().for_each(|task| task.set_buffered(MB));
         budget.adjust(50_000_000);
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn shares_shrink_until_memory_that_tasks_cannot_count_fits() {
+    fn task_shares_shrink_until_untracked_memory_fits_the_budget() {
         let (budget, tasks) = hundred_tasks();
         let mut resident = 0;
         for _ in 0..20 {

@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn the_later_run_wins_wherever_it_has_written() {
+    fn offset_with_the_later_epoch_wins_in_either_store() {
         let topics = [topic(10, Some(5))];
         assert_eq!(
             found(&topics, &kept(Some(7), Some(4))),
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_java_runtime_has_written_is_newer_than_copies_and_older_than_the_rest() {
+    fn kafka_connect_offset_overrides_only_a_copied_control_plane_offset() {
         let topics = [topic(10, None)];
         assert_eq!(found(&topics, &kept(Some(7), None)), Some(10));
         assert_eq!(found(&topics, &kept(Some(7), Some(0))), Some(7));
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reset_in_kafka_connect_outdates_the_copy() {
+    fn offset_reset_in_kafka_connect_invalidates_the_control_plane_copy() {
         let tombstone: CompactedTopic = [(key("c", Some(&partition())), None)].into();
         let reset = |name: &str| [(Topic::from(name), TopicOffsets::read("c", &tombstone).unwrap())];
         assert_eq!(found(&reset("offsets"), &kept(Some(7), None)), None);
@@ -165,12 +165,12 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_helps_when_kafka_has_lost_the_offset() {
+    fn control_plane_copy_is_used_when_kafka_has_no_offset() {
         assert_eq!(found(&[], &kept(Some(7), None)), Some(7));
     }
 
     #[test]
-    fn the_connectors_own_topic_comes_first_unless_it_was_out_of_use() {
+    fn connector_offsets_topic_takes_precedence_unless_stale() {
         let nothing = kept(None, None);
         assert_eq!(found(&[topic(1, Some(5)), topic(2, Some(5))], &nothing), Some(1));
         assert_eq!(found(&[topic(1, None), topic(2, Some(5))], &nothing), Some(1));

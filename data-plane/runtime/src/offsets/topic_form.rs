@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn records_have_the_bytes_that_java_was_seen_to_write() {
+    fn offset_records_match_kafka_connect_byte_for_byte() {
         // From the offsets topic of Kafka Connect 4.3.1 with a file source `src`.
         let partition = OffsetMap::new().with("filename", "/data/in.txt");
         assert_eq!(
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_was_read_is_written_as_it_was() {
+    fn existing_offset_key_is_rewritten_with_identical_bytes() {
         let written = r#"["c",{"b":1,"a":"x"}]"#;
         let read = TopicOffsets::read("c", &topic(&[(written, r#"{"n":7}"#)])).unwrap();
         let same = OffsetMap::new().with("a", "x").with("b", 1);
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn the_epoch_of_a_run_is_read_back_and_one_of_another_form_is_none() {
+    fn epoch_header_round_trips_and_is_ignored_if_malformed() {
         assert_eq!(epoch_of(&[header(Epoch(42))]), Some(Epoch(42)));
         let odd = |value: &'static [u8]| (EPOCH_HEADER.into(), Some(Bytes::from_static(value)));
         assert_eq!(epoch_of(&[odd(b"-1")]), None);
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_of_other_connectors_and_of_another_form_are_left_out() {
+    fn malformed_offset_keys_and_keys_of_other_connectors_are_skipped() {
         let offset = r#"{"n":1}"#;
         let read = topic(&[
             (r#"["d",{"a":1}]"#, offset),

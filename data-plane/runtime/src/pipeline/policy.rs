@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_set_means_no_tolerance_and_no_retry() {
+    fn default_error_policy_has_no_tolerance_and_no_retries() {
         let policy = policy(&[]);
         assert_eq!(
             (policy.tolerance, policy.retries(), policy.log),
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn minus_one_retries_for_ever() {
+    fn retry_timeout_of_minus_one_retries_forever() {
         let policy = policy(&[
             ("errors.retry.timeout", "-1"),
             ("errors.retry.delay.max.ms", "1000"),

@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_that_may_be_near_the_limit_of_kafka_gets_no_header() {
+    fn trace_header_is_omitted_near_the_record_size_limit() {
         for (length, headers) in [(1_000, 1), (1_048_500, 0)] {
             let mut record = OutgoingRecord {
                 topic: "t".into(),

@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn as_many_records_have_a_trace_as_was_asked_for() {
+    fn records_are_sampled_at_the_configured_ratio() {
         assert_eq!((taken(0.0), taken(1.0)), (0, 100_000));
         // The bounds are nine standard deviations from the mean.
         assert!((700..1_300).contains(&taken(0.01)), "{}", taken(0.01));

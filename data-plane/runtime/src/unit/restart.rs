@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn a_unit_is_started_again_until_its_budget_is_used_up() {
+    fn automatic_restarts_stop_when_the_budget_is_exhausted() {
         let mut restarts = restarts(None);
         let waits: Vec<_> = (0..20)
             .map_while(|_| restarts.next_wait(FailureKind::Unknown, Duration::ZERO))
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_person_has_to_mend_and_policy_none_stay_failed() {
+    fn permanent_failure_or_restart_policy_none_prevents_a_restart() {
         assert_eq!(
             restarts(None).next_wait(FailureKind::Permanent, Duration::ZERO),
             None
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_may_be_away_for_a_weekend() {
+    fn restarts_continue_through_a_two_day_service_outage() {
         let mut restarts = restarts(None);
         let waits =
             (0..500).map_while(|_| restarts.next_wait(FailureKind::ServiceUnavailable, Duration::ZERO));

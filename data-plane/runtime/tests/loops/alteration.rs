@@ -51,7 +51,7 @@ async fn run_to(harness: &mut Harness, count: i64) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_exactly_once_source_goes_on_from_the_offset_that_was_set_in_kafka() {
+async fn exactly_once_source_resumes_from_the_altered_offset() {
     let mut harness = Harness::exactly_once("alter-eos");
     run_to(&mut harness, 10).await;
     let altered = change(&harness, NUMBERS, numbers_to(4)).await.unwrap();
@@ -69,7 +69,7 @@ async fn an_exactly_once_source_goes_on_from_the_offset_that_was_set_in_kafka() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reset_leaves_nothing_in_kafka_whichever_runtime_has_written_it() {
+async fn offset_reset_tombstones_offsets_written_by_either_runtime() {
     let mut harness = Harness::exactly_once("reset-eos");
     // An offset as Kafka Connect writes it, with unsorted fields, for a partition that the source no longer has.
     let java = r#"["reset-eos",{"z":1,"a":2}]"#;
@@ -118,7 +118,7 @@ async fn the_offsets_of_an_at_least_once_source_are_changed_in_kafka_without_a_t
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_source_that_kafka_connect_has_run_can_be_reset_before_it_runs_here() {
+async fn kafka_connect_offsets_can_be_reset_before_the_first_start() {
     let mut harness = Harness::exactly_once("reset-java");
     harness.support(Disabled);
     let key = r#"["reset-java",{"source":"numbers"}]"#;
@@ -132,7 +132,7 @@ async fn a_source_that_kafka_connect_has_run_can_be_reset_before_it_runs_here() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_earlier_runs_have_left_in_kafka_is_changed_though_the_worker_has_no_exactly_once_sources() {
+async fn offsets_in_kafka_are_altered_even_after_exactly_once_is_disabled() {
     let mut harness = Harness::exactly_once("alter-back");
     run_to(&mut harness, 10).await;
     harness.support(Disabled);
@@ -144,7 +144,7 @@ async fn what_earlier_runs_have_left_in_kafka_is_changed_though_the_worker_has_n
 }
 
 #[tokio::test(start_paused = true)]
-async fn kafka_is_waited_for_until_the_request_is_over() {
+async fn altering_offsets_times_out_when_kafka_hangs() {
     let mut harness = Harness::exactly_once("alter-late");
     run_to(&mut harness, 1).await;
     harness
@@ -187,7 +187,7 @@ async fn a_sinks_group_is_altered_and_deleted() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_sinks_group_that_is_in_use_or_has_no_such_partition_is_refused_in_the_words_of_kafka_connect() {
+async fn altering_an_active_group_or_unknown_partition_fails_as_in_kafka_connect() {
     let harness = Harness::new("alter-used");
     harness.kafka.append("in", "a");
     let partition = json!({"kafka_topic": "in", "kafka_partition": 0});

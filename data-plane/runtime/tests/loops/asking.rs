@@ -187,7 +187,7 @@ fn says_all_along_what_is_wrong(harness: &Harness) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_sinks_batch_waits_once_for_all_that_its_records_ask() {
+async fn sink_batch_makes_one_combined_lookup() {
     let mut harness = Harness::new("ask-once");
     append(&harness, "a1 b1 a2 bad c1 b2 a3").await;
     harness.start_sink_with(&keys(&harness, &[]));
@@ -208,7 +208,7 @@ async fn a_sinks_batch_waits_once_for_all_that_its_records_ask() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_sink_waits_for_a_service_that_is_away_and_leaves_nothing_out() {
+async fn sink_waits_out_a_lookup_outage_without_skipping_records() {
     let mut harness = Harness::new("ask-away");
     harness.script.with(|s| {
         s.service.is_down = true;
@@ -249,7 +249,7 @@ async fn a_sink_waits_for_a_service_that_is_away_and_leaves_nothing_out() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_sink_keeps_its_place_in_the_group_while_an_answer_takes_long() {
+async fn sink_stays_in_its_consumer_group_during_a_slow_lookup() {
     let mut harness = Harness::new("ask-slow");
     harness
         .script
@@ -290,7 +290,7 @@ async fn a_sink_keeps_its_place_in_the_group_while_an_answer_takes_long() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_sink_whose_service_stays_away_fails_and_goes_on_there_when_it_is_back() {
+async fn sink_fails_on_a_long_lookup_outage_and_resumes_after_it() {
     let mut harness = Harness::new("ask-over");
     append(&harness, "a1").await;
     harness.start_sink_with(&keys(&harness, &[("errors.retry.timeout", "5000")]));
@@ -354,12 +354,12 @@ async fn a_source_waits_and_leaves_nothing_out(mut harness: Harness) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_source_waits_for_a_service_that_is_away() {
+async fn source_waits_out_a_lookup_outage() {
     a_source_waits_and_leaves_nothing_out(Harness::new("ask-source")).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_exactly_once_source_waits_too() {
+async fn exactly_once_source_waits_out_a_lookup_outage() {
     a_source_waits_and_leaves_nothing_out(Harness::exactly_once("ask-source-once")).await;
 }
 
@@ -387,17 +387,17 @@ async fn a_source_fails_and_goes_on(mut harness: Harness) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_source_whose_service_stays_away_fails_and_goes_on_there_when_it_is_back() {
+async fn source_fails_on_a_long_lookup_outage_and_resumes_after_it() {
     a_source_fails_and_goes_on(Harness::new("ask-source-over")).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_exactly_once_source_fails_and_goes_on_there_too() {
+async fn exactly_once_source_fails_on_a_long_lookup_outage_and_resumes_after_it() {
     a_source_fails_and_goes_on(Harness::exactly_once("ask-source-once-over")).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_source_that_waits_for_an_answer_can_be_stopped() {
+async fn source_can_be_stopped_during_a_lookup() {
     let mut harness = Harness::new("ask-source-stopped");
     harness.script.with(|s| {
         s.numbers = 5;

@@ -59,7 +59,7 @@ async fn a_crash_before_the_commit_leaves_neither_records_nor_offsets() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_crash_after_the_commit_repeats_nothing_though_nobody_heard_of_it() {
+async fn crash_after_an_unacknowledged_commit_causes_no_duplicates() {
     let mut harness = Harness::exactly_once("eos-unheard");
     harness.kafka.fail_next_commit(CommitFault::HangsAfterward);
     harness.script.with(|s| s.numbers = 25);
@@ -79,7 +79,7 @@ async fn a_crash_after_the_commit_repeats_nothing_though_nobody_heard_of_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_fenced_task_whose_run_still_holds_starts_over() {
+async fn fenced_task_restarts_if_still_assigned() {
     let mut harness = Harness::exactly_once("eos-fenced");
     harness.script.with(|s| s.numbers = 30);
     harness.start_source(&[]);
@@ -97,7 +97,7 @@ async fn a_fenced_task_whose_run_still_holds_starts_over() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_fenced_task_whose_run_is_over_ends_without_writing() {
+async fn fenced_task_fails_without_writing_if_revoked() {
     let mut harness = Harness::exactly_once("eos-over");
     harness.script.with(|s| s.numbers = 10);
     harness.start_source(&[]);
@@ -141,7 +141,7 @@ async fn a_transaction_that_takes_too_long_fails_the_task_with_advice() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_record_that_kafka_refuses_fails_the_task_and_takes_its_transaction_along() {
+async fn rejected_record_fails_the_task_and_aborts_the_transaction() {
     let mut harness = Harness::exactly_once("eos-refused");
     harness.kafka.refuse_value("7");
     harness.script.with(|s| s.numbers = 10);
@@ -175,7 +175,7 @@ async fn a_task_may_not_write_to_its_own_offsets_topic() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_connectors_own_offsets_topic_comes_before_the_workers_and_both_are_written() {
+async fn connector_offsets_topic_takes_precedence_and_both_topics_are_written() {
     let mut harness = Harness::exactly_once("eos-topics");
     let key = r#"["eos-topics",{"source":"numbers"}]"#;
     let value = |n: i64| Some(Bytes::from(offset(n).unwrap()));
@@ -192,7 +192,7 @@ async fn the_connectors_own_offsets_topic_comes_before_the_workers_and_both_are_
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_connector_that_delivered_at_least_once_goes_on_from_the_control_planes_offsets() {
+async fn former_at_least_once_source_resumes_from_control_plane_offsets() {
     let mut harness = Harness::exactly_once("eos-grown");
     let partition = OffsetMap::new().with("source", "numbers");
     harness
@@ -208,7 +208,7 @@ async fn a_connector_that_delivered_at_least_once_goes_on_from_the_control_plane
 }
 
 #[tokio::test(start_paused = true)]
-async fn with_an_interval_many_batches_are_one_transaction() {
+async fn interval_boundary_commits_many_batches_in_one_transaction() {
     let mut harness = Harness::exactly_once("eos-interval");
     harness.script.with(|s| s.numbers = 95);
     harness.start_source(&[
@@ -227,7 +227,7 @@ async fn with_an_interval_many_batches_are_one_transaction() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_pause_and_a_clean_stop_commit_what_is_open() {
+async fn pause_and_graceful_stop_commit_the_open_transaction() {
     let mut harness = Harness::exactly_once("eos-pause");
     let interval = [
         ("transaction.boundary", "interval"),
@@ -283,7 +283,7 @@ async fn a_task_that_fails_commits_nothing_more() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_connector_decides_where_transactions_end_if_it_was_asked() {
+async fn connector_boundary_lets_the_task_commit_and_abort_transactions() {
     let mut harness = Harness::exactly_once("eos-connector");
     // Commit after record 3, abort records 4 to 6, and leave the rest of the batch open.
     harness.script.with(|s| {
@@ -319,7 +319,7 @@ async fn the_connector_decides_where_transactions_end_if_it_was_asked() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_first_task_of_a_new_set_fences_all_that_an_earlier_set_had() {
+async fn first_task_of_a_new_task_set_fences_all_previous_tasks() {
     let mut harness = Harness::exactly_once("eos-set");
     harness.fence = Some(FenceOrder {
         task_set: Epoch(7),
@@ -342,7 +342,7 @@ async fn the_first_task_of_a_new_set_fences_all_that_an_earlier_set_had() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_control_plane_that_is_away_holds_up_nothing_that_runs() {
+async fn control_plane_outage_does_not_block_a_running_task() {
     let mut harness = Harness::exactly_once("eos-static");
     harness.script.with(|s| s.numbers = 10);
     harness.start_source(&[]);

@@ -35,17 +35,17 @@ async fn every_record_ends_once(mut harness: Harness) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_source_is_told_once_of_each_record() {
+async fn source_is_notified_once_per_record() {
     every_record_ends_once(Harness::new("following")).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn with_exactly_once_it_is_told_when_the_transaction_is_committed() {
+async fn exactly_once_source_is_notified_once_per_record() {
     every_record_ends_once(Harness::exactly_once("following-eos")).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_task_whose_process_has_gone_begins_again_from_what_is_committed() {
+async fn task_restarts_after_its_plugin_process_dies() {
     let mut harness = Harness::new("following-gone");
     harness.script.with(|s| {
         s.numbers = 5;
@@ -64,7 +64,7 @@ async fn a_task_whose_process_has_gone_begins_again_from_what_is_committed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_source_is_told_of_the_transaction_that_a_stop_commits() {
+async fn source_is_notified_of_records_committed_on_stop() {
     let mut harness = Harness::exactly_once("following-stop");
     harness.script.with(|s| {
         s.follows = true;

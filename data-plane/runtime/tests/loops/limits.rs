@@ -107,7 +107,7 @@ async fn a_source_commits_pauses_and_stops_in_the_middle_of_a_batch() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn records_without_an_offset_are_committed_together_and_paid_for_afterwards() {
+async fn records_without_an_offset_are_committed_together_then_throttled() {
     let mut harness = Harness::exactly_once("paced-eos-gap");
     harness
         .script

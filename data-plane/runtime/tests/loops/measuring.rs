@@ -14,7 +14,7 @@ fn activity(harness: &Harness) -> UnitActivity {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_source_counts_what_it_reads_and_what_kafka_has() {
+async fn source_metrics_count_polled_and_acknowledged_records() {
     let mut harness = Harness::new("measured-source");
     harness.kafka.hold_acks(true);
     harness.script.with(|s| s.numbers = 300);
@@ -58,7 +58,7 @@ async fn a_source_that_delivers_exactly_once_counts_its_transactions() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_sink_that_is_paused_shows_how_far_it_is_behind() {
+async fn paused_sink_reports_its_lag() {
     let mut harness = Harness::new("measured-sink");
     harness.kafka.append("in", "0");
     harness.start_sink();

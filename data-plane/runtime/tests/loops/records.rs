@@ -34,7 +34,7 @@ fn header(record: &ConsumedRecord, name: &str) -> String {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_sinks_bad_record_is_kept_as_it_was_with_kafka_connects_headers() {
+async fn bad_sink_record_goes_to_the_dlq_unchanged_with_kafka_connect_headers() {
     let mut harness = Harness::new("dead-converter");
     append_texts(&harness, &["\"a\"", "{", "\"b\""]);
     harness.start_sink_with(&[&TOLERANT[..], &JSON[..]].concat());
@@ -74,7 +74,7 @@ async fn a_sinks_bad_record_is_kept_as_it_was_with_kafka_connects_headers() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_record_that_the_sink_reports_is_kept_too() {
+async fn errant_record_reported_by_the_sink_goes_to_the_dlq() {
     let mut harness = Harness::new("dead-put");
     harness.script.with(|s| s.refused = vec!["b".to_owned()]);
     append_texts(&harness, &["a", "b", "c"]);
@@ -139,7 +139,7 @@ async fn a_stop_during_a_batch_with_bad_records_writes_their_dead_letters_and_co
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_sink_with_its_own_offsets_gets_nothing_until_the_dead_letter_is_acknowledged() {
+async fn put_waits_for_the_dlq_ack_if_the_sink_manages_its_offsets() {
     let mut harness = Harness::new("dead-own-offsets");
     harness.script.with(|s| s.seek_to = Some(0));
     harness.kafka.hold_acks(true);
@@ -153,7 +153,7 @@ async fn a_sink_with_its_own_offsets_gets_nothing_until_the_dead_letter_is_ackno
 }
 
 #[tokio::test(start_paused = true)]
-async fn nothing_is_committed_past_a_dead_letter_that_kafka_refuses() {
+async fn offsets_are_not_committed_past_a_rejected_dead_letter() {
     let mut harness = Harness::new("dead-refused");
     harness.script.with(|s| s.refused = vec!["b".to_owned()]);
     harness.kafka.refuse_value("b");
@@ -170,7 +170,7 @@ async fn nothing_is_committed_past_a_dead_letter_that_kafka_refuses() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_records_before_a_bad_one_are_put_and_committed_and_the_status_names_it() {
+async fn bad_record_is_named_in_the_status_and_earlier_records_are_committed() {
     let mut harness = Harness::new("bad-last");
     append_texts(&harness, &["\"a\"", "\"b\"", "{", "\"c\""]);
     harness.start_sink_with(&JSON);
@@ -196,7 +196,7 @@ async fn the_records_before_a_bad_one_are_put_and_committed_and_the_status_names
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_record_that_is_tried_again_goes_on_where_it_failed_and_the_group_goes_on_too() {
+async fn transform_retry_repeats_only_the_failed_record() {
     let mut harness = Harness::new("retry-transform");
     harness.script.with(|s| {
         s.transform_errors = (0..3).map(|_| ("b", ConnectorError::retriable("away"))).collect();
@@ -221,7 +221,7 @@ async fn a_record_that_is_tried_again_goes_on_where_it_failed_and_the_group_goes
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_partition_that_goes_while_its_record_is_tried_again_loses_nothing() {
+async fn rebalance_during_a_retry_loses_no_records() {
     let mut harness = Harness::new("retry-revoked");
     harness.script.with(|s| {
         s.transform_errors = (0..6).map(|_| ("b", ConnectorError::retriable("away"))).collect();
@@ -245,7 +245,7 @@ async fn a_partition_that_goes_while_its_record_is_tried_again_loses_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stop_while_a_record_is_tried_again_commits_nothing_past_it() {
+async fn stop_during_a_retry_does_not_commit_past_the_record() {
     let mut harness = Harness::new("retry-stopped");
     let transform = harness.scripted_transform();
     let keys = [
@@ -282,7 +282,7 @@ async fn a_stop_while_a_record_is_tried_again_commits_nothing_past_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn retries_that_are_used_up_drop_nothing_without_leave() {
+async fn exhausted_retries_fail_the_task_without_errors_tolerance() {
     let mut harness = Harness::new("retry-over");
     harness.script.with(|s| {
         s.transform_errors = (0..1000)
@@ -348,17 +348,17 @@ async fn a_sources_bad_records_are_kept(mut harness: Harness) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_sources_bad_record_is_kept_as_json_with_its_place_in_the_source() {
+async fn bad_source_record_goes_to_the_dlq_as_json_with_its_source_offset() {
     a_sources_bad_records_are_kept(Harness::new("dead-source")).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_exactly_once_source_keeps_it_in_the_transaction() {
+async fn exactly_once_source_writes_bad_records_to_the_dlq() {
     a_sources_bad_records_are_kept(Harness::exactly_once("dead-source-once")).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_record_that_kafka_refuses_is_kept_before_its_offset_is_committed() {
+async fn record_rejected_by_kafka_goes_to_the_dlq_before_its_offset_is_committed() {
     let mut harness = Harness::new("dead-produce");
     harness.script.with(|s| s.numbers = 10);
     harness.kafka.refuse_value("4");
@@ -377,7 +377,7 @@ async fn a_record_that_kafka_refuses_is_kept_before_its_offset_is_committed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_record_that_kafka_refuses_ends_the_task_once_and_for_all_if_it_is_not_tolerated() {
+async fn record_rejected_by_kafka_fails_the_task_permanently_unless_tolerated() {
     let mut harness = Harness::new("refused-produce");
     harness.script.with(|s| s.numbers = 10);
     harness.kafka.refuse_value("4");
@@ -413,7 +413,7 @@ async fn topics_are_created_as_asked_before_the_first_record() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_task_that_failed_comes_back_by_itself_unless_it_is_told_not_to() {
+async fn failed_task_restarts_automatically_unless_restart_policy_is_none() {
     for (name, policy, starts) in [("comes-back", "on-failure", 2), ("stays-failed", "none", 1)] {
         let mut harness = Harness::new(name);
         harness.script.with(|s| {
@@ -436,7 +436,7 @@ async fn a_task_that_failed_comes_back_by_itself_unless_it_is_told_not_to() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_task_that_waits_says_why_in_its_status_until_it_goes_on() {
+async fn task_status_shows_the_retriable_error_until_recovery() {
     let mut harness = Harness::new("says-why");
     harness.script.with(|s| {
         s.put_errors = (0..20)
@@ -460,7 +460,7 @@ async fn a_task_that_waits_says_why_in_its_status_until_it_goes_on() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_status_says_so_while_a_task_skips_every_record() {
+async fn task_status_warns_while_every_record_is_skipped() {
     let mut harness = Harness::new("skips-all");
     append_texts(&harness, &["{"; 5]);
     harness.start_sink_with(&[&TOLERANT[..1], &JSON[..]].concat());

@@ -125,7 +125,7 @@ async fn start_with_failing_flush(harness: &mut Harness) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nothing_is_committed_after_pre_commit_reports_a_record_and_fails() {
+async fn offsets_are_not_committed_after_pre_commit_reports_a_record_and_fails() {
     let mut harness = Harness::new("late-unflushed");
     start_with_failing_flush(&mut harness).await;
     fails_before_b(&harness).await;

@@ -36,7 +36,7 @@ async fn records_are_put_in_order_and_committed_at_the_end() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_batch_that_the_sink_cannot_take_comes_again_as_it_was() {
+async fn retriable_put_error_redelivers_the_same_batch() {
     let mut harness = Harness::new("sink-again");
     harness.kafka.limit_batches(3);
     harness
@@ -86,7 +86,7 @@ async fn a_revoked_partition_is_committed_before_it_is_closed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_more_is_committed_than_the_sink_says_is_written() {
+async fn commit_is_limited_to_the_offsets_from_pre_commit() {
     let mut harness = Harness::new("sink-written");
     harness.script.with(|s| s.written_up_to = Some(3));
     appended(&harness, 0..10);
@@ -112,7 +112,7 @@ async fn no_more_is_committed_than_the_sink_says_is_written() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn records_come_again_from_the_last_commit_when_the_sink_cannot_say_what_is_written() {
+async fn failed_pre_commit_rewinds_to_the_last_committed_offset() {
     let mut harness = Harness::new("sink-rewind");
     appended(&harness, 0..4);
     harness.start_sink();
@@ -140,7 +140,7 @@ async fn records_come_again_from_the_last_commit_when_the_sink_cannot_say_what_i
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_sink_that_can_neither_take_nor_flush_for_a_while_goes_on() {
+async fn sink_recovers_from_retriable_put_and_pre_commit_errors() {
     let mut harness = Harness::new("sink-rewind-paused");
     appended(&harness, 0..2);
     harness.start_sink();
@@ -166,7 +166,7 @@ async fn a_sink_that_can_neither_take_nor_flush_for_a_while_goes_on() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn records_come_again_from_the_begin_when_nothing_was_ever_committed() {
+async fn failed_pre_commit_rewinds_to_the_start_without_committed_offsets() {
     let mut harness = Harness::new("sink-rewind-begin");
     harness.script.with(|s| {
         s.pre_commit_errors
@@ -183,7 +183,7 @@ async fn records_come_again_from_the_begin_when_nothing_was_ever_committed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_sink_that_refuses_for_good_fails_with_its_trace_and_loses_nothing() {
+async fn non_retriable_put_error_fails_the_task_with_a_trace_and_no_data_loss() {
     let mut harness = Harness::new("sink-fails");
     appended(&harness, 0..3);
     harness.start_sink();
@@ -218,7 +218,7 @@ async fn a_sink_that_refuses_for_good_fails_with_its_trace_and_loses_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_fenced_task_whose_run_still_holds_starts_over() {
+async fn fenced_task_restarts_if_still_assigned() {
     let mut harness = Harness::new("sink-fenced");
     appended(&harness, 0..3);
     harness.start_sink();
@@ -240,7 +240,7 @@ async fn a_fenced_task_whose_run_still_holds_starts_over() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_task_that_is_fenced_while_its_partitions_are_opened_starts_over() {
+async fn task_fenced_while_opening_partitions_restarts() {
     let mut harness = Harness::new("sink-fenced-opening");
     appended(&harness, 0..3);
     harness.start_sink();
@@ -261,7 +261,7 @@ async fn a_task_that_is_fenced_while_its_partitions_are_opened_starts_over() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_fenced_task_whose_run_is_over_leaves_the_place_to_the_other() {
+async fn fenced_task_fails_without_consuming_if_revoked() {
     let mut harness = Harness::new("sink-over");
     appended(&harness, 0..3);
     harness.start_sink();
@@ -288,7 +288,7 @@ async fn a_fenced_task_whose_run_is_over_leaves_the_place_to_the_other() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn partitions_wait_until_it_is_known_where_the_group_is_and_begin_there() {
+async fn partitions_open_only_after_committed_offsets_are_fetched() {
     let mut harness = Harness::new("sink-unknown");
     appended(&harness, 0..3);
     harness.start_sink();
@@ -333,7 +333,7 @@ async fn partitions_wait_until_it_is_known_where_the_group_is_and_begin_there() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_task_whose_group_does_not_answer_can_be_stopped() {
+async fn task_can_be_stopped_while_fetching_committed_offsets() {
     let mut harness = Harness::new("sink-no-answer");
     appended(&harness, 0..3);
     harness.kafka.hide_committed(true);
@@ -348,7 +348,7 @@ async fn a_task_whose_group_does_not_answer_can_be_stopped() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_sink_that_keeps_its_own_offsets_says_where_partitions_begin() {
+async fn sink_managed_offsets_set_the_start_position() {
     let mut harness = Harness::new("sink-own-offsets");
     harness.script.with(|s| s.seek_to = Some(2));
     appended(&harness, 0..6);
@@ -363,7 +363,7 @@ async fn a_sink_that_keeps_its_own_offsets_says_where_partitions_begin() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_sink_whose_system_is_away_when_partitions_come_is_waited_for() {
+async fn retriable_open_error_is_retried_without_a_task_restart() {
     let mut harness = Harness::new("sink-open-away");
     harness
         .script
@@ -378,7 +378,7 @@ async fn a_sink_whose_system_is_away_when_partitions_come_is_waited_for() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_commit_that_fails_is_made_up_for_later() {
+async fn failed_offset_commit_is_retried_later() {
     let mut harness = Harness::new("sink-commit");
     harness.kafka.fail_commits(true);
     appended(&harness, 0..3);

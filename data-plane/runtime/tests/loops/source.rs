@@ -35,7 +35,7 @@ async fn every_record_arrives_in_order_and_the_last_offset_is_committed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nothing_is_committed_that_kafka_has_not_acknowledged_and_nothing_is_lost_in_a_crash() {
+async fn unacknowledged_records_are_not_committed_and_are_resent_after_a_crash() {
     let mut harness = Harness::new("source-crash");
     harness.script.with(|s| s.numbers = 100);
     harness.start_source(&[]);
@@ -64,7 +64,7 @@ async fn nothing_is_committed_that_kafka_has_not_acknowledged_and_nothing_is_los
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_task_is_told_only_of_offsets_that_are_durable() {
+async fn task_is_notified_only_of_durable_offsets() {
     let mut harness = Harness::new("source-durable");
     harness.store.is_down.store(true, Ordering::SeqCst);
     harness.script.with(|s| s.numbers = 50);
@@ -116,7 +116,7 @@ async fn an_aborted_task_retains_exactly_what_kafka_has_acknowledged() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_task_that_starts_while_its_offsets_are_out_of_reach_waits_for_them() {
+async fn starting_task_waits_for_an_unavailable_offset_store() {
     let mut harness = Harness::new("source-unreadable");
     harness.script.with(|s| s.numbers = 10);
     harness.store.is_unreadable.store(true, Ordering::SeqCst);
@@ -130,7 +130,7 @@ async fn a_task_that_starts_while_its_offsets_are_out_of_reach_waits_for_them() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_lost_producer_had_in_flight_is_read_again_and_not_skipped() {
+async fn in_flight_records_of_a_failed_producer_are_polled_again() {
     let mut harness = Harness::new("source-lost");
     harness.script.with(|s| s.numbers = 20);
     harness.start_source(&[("errors.tolerance", "all")]);
@@ -156,7 +156,7 @@ async fn what_a_lost_producer_had_in_flight_is_read_again_and_not_skipped() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_producer_that_takes_nothing_any_more_is_replaced_at_once() {
+async fn failed_idle_producer_is_replaced_immediately() {
     let mut harness = Harness::new("source-replaced");
     harness.script.with(|s| s.numbers = 20);
     harness.start_source(&[]);
@@ -221,7 +221,7 @@ async fn a_refused_record_is_skipped_when_errors_are_tolerated() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_source_that_cannot_be_polled_for_a_while_is_waited_for() {
+async fn retriable_poll_errors_are_retried() {
     let mut harness = Harness::new("source-away");
     harness.script.with(|s| {
         s.numbers = 20;
@@ -263,7 +263,7 @@ async fn a_panic_fails_only_its_own_task() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_paused_task_polls_nothing_and_goes_on_when_resumed() {
+async fn paused_task_is_not_polled_until_resumed() {
     let mut harness = Harness::new("source-paused");
     harness.start_source(&[]);
     harness

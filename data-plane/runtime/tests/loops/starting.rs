@@ -35,7 +35,7 @@ fn runs() -> (UnitState, String) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_connector_whose_start_fails_for_the_moment_says_why_and_starts_when_it_can() {
+async fn connector_reports_and_retries_a_transient_start_failure() {
     let mut harness = Harness::new("start-connector");
     fail_next_starts(&harness);
     harness.start_connector();
@@ -54,13 +54,13 @@ async fn a_connector_whose_start_fails_for_the_moment_says_why_and_starts_when_i
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_source_task_whose_start_fails_for_the_moment_says_why_and_starts_when_it_can() {
+async fn source_task_reports_and_retries_a_transient_start_failure() {
     let mut harness = Harness::new("start-source");
     source_task_starts_when_it_can(&mut harness).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_exactly_once_task_whose_start_fails_for_the_moment_starts_when_it_can() {
+async fn exactly_once_task_reports_and_retries_a_transient_start_failure() {
     let mut harness = Harness::exactly_once("start-exactly-once");
     source_task_starts_when_it_can(&mut harness).await;
 }
@@ -91,7 +91,7 @@ async fn source_task_starts_when_it_can(harness: &mut Harness) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_sink_task_whose_start_fails_for_the_moment_starts_when_it_can() {
+async fn sink_task_reports_and_retries_a_transient_start_failure() {
     let mut harness = Harness::new("start-sink");
     fail_next_starts(&harness);
     harness.start_sink();
@@ -103,7 +103,7 @@ async fn a_sink_task_whose_start_fails_for_the_moment_starts_when_it_can() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_start_that_fails_for_good_makes_the_unit_failed_at_once() {
+async fn non_retriable_start_error_fails_the_connector_or_task_immediately() {
     let mut harness = Harness::new("start-failed");
     let error = || ConnectorError::external("the password is wrong");
     harness.script.with(|s| s.start_errors = vec![error(), error()]);
@@ -164,7 +164,7 @@ async fn stops_at_once(harness: &mut Harness) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_connector_that_waits_to_start_can_be_stopped_and_tries_at_once_when_it_is_resumed() {
+async fn connector_in_start_backoff_can_be_stopped_and_resumes_immediately() {
     let mut harness = Harness::new("start-paused");
     fail_next_starts(&harness);
     harness.start_connector();

@@ -27,7 +27,7 @@ async fn run_to(harness: &mut Harness, count: i64) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_source_may_change_its_mind_again_and_again() {
+async fn toggling_exactly_once_repeatedly_causes_no_loss_or_duplicates() {
     let mut harness = Harness::exactly_once("switch-often");
     let mut count = 0;
     for support in [
@@ -41,7 +41,7 @@ async fn a_source_may_change_its_mind_again_and_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_an_exactly_once_run_has_left_in_kafka_only_is_found_by_the_next_at_least_once_run() {
+async fn at_least_once_run_resumes_from_exactly_once_offsets_stored_only_in_kafka() {
     let mut harness = Harness::exactly_once("switch-killed");
     harness.script.with(|s| s.numbers = 10);
     harness.kafka.fail_next_commit(CommitFault::HangsAfterward);
@@ -61,7 +61,7 @@ async fn what_an_exactly_once_run_has_left_in_kafka_only_is_found_by_the_next_at
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_first_exactly_once_run_that_is_killed_before_its_copies_are_sent_is_not_forgotten() {
+async fn first_exactly_once_commit_survives_a_crash_before_offsets_are_copied() {
     let mut harness = Harness::exactly_once("switch-first");
     harness.support(Disabled);
     run_to(&mut harness, 5).await;
@@ -79,7 +79,7 @@ async fn a_first_exactly_once_run_that_is_killed_before_its_copies_are_sent_is_n
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_at_least_once_run_ends_the_transactions_that_a_killed_one_has_left_open() {
+async fn at_least_once_run_fences_earlier_transactional_producers() {
     let mut harness = Harness::exactly_once("switch-open");
     run_to(&mut harness, 5).await;
     let take_overs = |h: &Harness| [0, 1, 2].map(|n| h.kafka.take_overs(&format!("g-switch-open-{n}")));
@@ -102,7 +102,7 @@ fn java_writes(harness: &Harness, n: i64) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_at_least_once_source_goes_over_from_kafka_connect_and_back_and_comes_again() {
+async fn at_least_once_source_keeps_offsets_when_migrating_to_and_from_kafka_connect() {
     let mut harness = Harness::exactly_once("switch-java");
     harness.support(Disabled);
     java_writes(&harness, 3);
@@ -125,7 +125,7 @@ async fn an_at_least_once_source_goes_over_from_kafka_connect_and_back_and_comes
 }
 
 #[tokio::test(start_paused = true)]
-async fn offsets_from_before_they_were_shared_count_and_are_put_where_kafka_connect_looks() {
+async fn legacy_control_plane_offsets_are_used_and_copied_to_the_offsets_topic() {
     let mut harness = Harness::exactly_once("switch-older");
     harness.support(Disabled);
     java_writes(&harness, 3);
@@ -139,7 +139,7 @@ async fn offsets_from_before_they_were_shared_count_and_are_put_where_kafka_conn
 }
 
 #[tokio::test(start_paused = true)]
-async fn while_kafka_takes_no_offset_the_control_plane_has_the_newer_one() {
+async fn control_plane_offset_is_used_when_kafka_rejects_the_offset_write() {
     let mut harness = Harness::exactly_once("switch-refused");
     harness.support(Disabled);
     run_to(&mut harness, 5).await;

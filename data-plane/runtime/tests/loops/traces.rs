@@ -77,7 +77,7 @@ fn contexts(harness: &Harness) -> Vec<String> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_trace_leads_from_the_source_to_the_sink() {
+async fn record_trace_spans_source_poll_to_sink_put() {
     let mut source = Harness::new("traced-source");
     let spans = traced(&mut source, 1.0);
     source.script.with(|s| s.numbers = 1);
@@ -135,7 +135,7 @@ async fn through(names: [&'static str; 2], keys: &[(&str, &str)], errors: Script
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_record_that_a_sink_leaves_out_was_not_put() {
+async fn filtered_sink_record_has_no_put_span() {
     let filter = [
         ("transforms", "f"),
         ("transforms.f.type", "org.apache.kafka.connect.transforms.Filter"),
@@ -151,7 +151,7 @@ async fn a_record_that_a_sink_leaves_out_was_not_put() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_trace_of_a_record_that_a_source_leaves_out_does_not_pass_to_the_next() {
+async fn trace_of_a_skipped_source_record_is_not_reused_for_the_next_record() {
     let mut source = Harness::new("skipping-source");
     let spans = traced(&mut source, 0.5);
     let even = (0..200).step_by(2).map(|number: i32| &*number.to_string().leak());
@@ -177,7 +177,7 @@ async fn the_trace_of_a_record_that_a_source_leaves_out_does_not_pass_to_the_nex
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_record_that_succeeds_when_it_is_tried_again_has_not_failed() {
+async fn successfully_retried_record_has_no_error_span() {
     let keys = [
         ("transforms", "t"),
         ("transforms.t.type", "test.Scripted"),
@@ -204,7 +204,7 @@ async fn a_record_does_not_fail_because_it_is_traced() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_source_that_delivers_exactly_once_has_traces_too() {
+async fn exactly_once_source_emits_traces() {
     let mut harness = Harness::exactly_once("traced-once");
     let spans = traced(&mut harness, 1.0);
     harness.script.with(|s| s.numbers = 2);
@@ -218,7 +218,7 @@ async fn a_source_that_delivers_exactly_once_has_traces_too() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_trace_of_a_record_that_kafka_refuses_does_not_say_that_it_was_sent() {
+async fn send_span_of_a_rejected_record_is_marked_failed() {
     let mut harness = Harness::new("traced-refused");
     let spans = traced(&mut harness, 1.0);
     harness.kafka.refuse_value("1");
@@ -235,7 +235,7 @@ async fn the_trace_of_a_record_that_kafka_refuses_does_not_say_that_it_was_sent(
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_trace_of_a_record_that_is_aborted_does_not_say_that_it_was_sent() {
+async fn send_span_of_an_aborted_record_is_marked_failed() {
     let mut harness = Harness::exactly_once("traced-aborted");
     let spans = traced(&mut harness, 1.0);
     harness.script.with(|s| {
@@ -279,7 +279,7 @@ async fn with_header(ratio: f64, traceparent: &str) -> Spans {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_context_that_is_there_is_kept_and_gone_on_with() {
+async fn existing_trace_context_header_is_kept_and_continued() {
     with_header(0.0, FOREIGN).await;
     with_header(1.0, "malformed").await;
     let unsampled = with_header(1.0, &FOREIGN.replace("-01", "-00")).await;

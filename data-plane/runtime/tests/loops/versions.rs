@@ -46,7 +46,7 @@ fn harness(name: &'static str) -> Harness {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_version_that_is_asked_for_runs_else_the_newest() {
+async fn requested_plugin_version_is_used_and_defaults_to_the_newest() {
     for (name, asked, stamped, version) in [
         ("versions-newest", &[][..], [100, 101, 102], "2"),
         (
@@ -71,7 +71,7 @@ async fn the_version_that_is_asked_for_runs_else_the_newest() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_version_that_is_not_there_fails_the_task_and_is_named() {
+async fn missing_plugin_version_fails_the_task_and_lists_available_versions() {
     let mut harness = harness("versions-missing");
     harness.start_source(&[
         ("transforms", "t"),

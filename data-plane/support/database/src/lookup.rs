@@ -28,7 +28,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_system_says_in_known_words_that_a_name_does_not_exist() {
+    async fn unknown_host_error_of_the_system_resolver_is_recognized() {
         let cause = tokio::net::lookup_host("no-such-host.invalid:1")
             .await
             .err()

@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_found_in_any_case_and_later_values_win() {
+    fn property_names_are_case_insensitive_and_later_values_win() {
         let mut properties = Properties::default();
         properties.set("useSSL", "true");
         properties.set("usessl", "false");
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_names_are_listed_and_values_do_not_print() {
+    fn unknown_properties_are_listed_and_debug_hides_values() {
         let mut properties = Properties::default();
         properties.set("useSSL", "hush");
         properties.set("oracle.net.x", "hush");

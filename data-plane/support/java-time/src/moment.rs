@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn days_count_from_1970_and_back() {
+    fn epoch_days_round_trip_through_civil_dates() {
         assert_eq!(at(1970, 1, 1), 0);
         assert_eq!(at(2000, 2, 29), 11_016);
         assert_eq!(at(1, 1, 1), -719_162);
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wall_clock_is_taken_apart_and_put_together() {
+    fn wall_clock_time_round_trips_through_civil_fields() {
         let civil = Civil {
             year: 2024,
             month: 2,

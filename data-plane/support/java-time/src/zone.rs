@@ -282,13 +282,13 @@ mod tests {
     }
 
     #[test]
-    fn a_time_that_comes_twice_is_the_second_and_a_skipped_one_is_before_the_change() {
+    fn dst_overlap_and_gap_resolve_to_the_standard_offset() {
         assert_eq!(hours_behind_utc("Europe/Berlin", wall(2024, 10, 27, 2, 30)), -1);
         assert_eq!(hours_behind_utc("Europe/Berlin", wall(2024, 3, 31, 2, 30)), -1);
     }
 
     #[test]
-    fn a_read_ends_before_an_hour_that_is_not_over_for_good() {
+    fn wall_end_stays_before_a_repeated_dst_hour_until_it_has_passed() {
         let zone = Zone::parse("Europe/Berlin").unwrap();
         // Summer time ends at 01:00 UTC.
         let begin = wall(2024, 10, 27, 2, 0);
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn a_moment_becomes_the_same_wall_clock_again() {
+    fn wall_clock_time_round_trips_through_an_instant() {
         let zone = Zone::parse("America/New_York").unwrap();
         for wall in [
             wall(2024, 7, 1, 0, 0),

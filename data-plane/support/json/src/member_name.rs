@@ -39,7 +39,7 @@ mod tests {
     use crate::{Format, Text};
 
     #[test]
-    fn names_and_strings_of_every_length_match_another_writer() {
+    fn member_names_and_strings_of_every_length_match_serde_json() {
         for tail in ["", "\"", "\n", "ü"] {
             let names: Vec<String> = (1..40)
                 .map(|length| "abcdefg".chars().cycle().take(length).collect::<String>() + tail)

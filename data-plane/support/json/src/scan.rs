@@ -110,7 +110,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_run_ends_where_a_byte_by_byte_search_ends_it(bytes in prop::collection::vec(any::<u8>(), 0..40)) {
+        fn run_length_matches_a_byte_by_byte_search(bytes in prop::collection::vec(any::<u8>(), 0..40)) {
             for ends in [Ends::InJson, Ends::ForJackson] {
                 let expected = bytes.iter().take_while(|&&byte| !ends.contains(byte)).count();
                 prop_assert_eq!(run_length(&bytes, ends), expected);
@@ -118,7 +118,7 @@ mod tests {
         }
 
         #[test]
-        fn plain_text_is_one_run(text in "[ !#-\\[\\]-~é€]{0,60}") {
+        fn run_length_covers_all_text_without_special_bytes(text in "[ !#-\\[\\]-~é€]{0,60}") {
             prop_assert_eq!(run_length(text.as_bytes(), Ends::ForJackson), text.len());
         }
     }

@@ -397,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn only_zero_may_have_another_scale_than_its_schema() {
+    fn decimal_scale_must_match_the_schema_unless_the_value_is_zero() {
         let schema = logical::decimal(2).build().unwrap();
         let written = |unscaled: i32| {
             json(

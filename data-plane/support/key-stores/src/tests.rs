@@ -25,7 +25,7 @@ fn client_key() -> PrivateKeyDer<'static> {
 }
 
 #[test]
-fn a_truststore_of_any_kind_has_its_authority() {
+fn truststore_of_any_format_yields_its_ca_certificate() {
     let authority = [certificate("authority.pem")];
     for name in [
         "trust.jks",
@@ -108,7 +108,7 @@ fn pem_may_be_indented_or_in_one_line() {
 }
 
 #[test]
-fn what_is_wrong_with_a_store_is_said() {
+fn invalid_store_or_password_returns_a_specific_error() {
     use KeyStoreError as Error;
     let trust = |name: &str, password| trusted(&file(name), password).unwrap_err();
     assert_eq!(trust("trust.jks", Some("wrong")), Error::Password);

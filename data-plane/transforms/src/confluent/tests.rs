@@ -19,7 +19,7 @@ fn apply(class: &str, config: &[(&str, &str)], record: ConnectRecord) -> Result<
 }
 
 #[test]
-fn a_filter_keeps_or_drops_what_matches() {
+fn filter_includes_or_excludes_matching_records() {
     let condition = r#"$.key[?(@.nestedKey == "value1" || @.nestedKey == "value2")]"#;
     let matching = json!({ "key": { "nestedKey": "value2" } });
     let other = json!({ "key": { "nestedKey": "value3" } });
@@ -44,7 +44,7 @@ fn a_filter_keeps_or_drops_what_matches() {
 }
 
 #[test]
-fn a_filter_without_a_condition_in_brackets_asks_for_a_field() {
+fn filter_with_a_plain_path_tests_for_field_presence() {
     let config = [
         ("filter.condition", "$.after.topic_name"),
         ("filter.type", "include"),
@@ -76,7 +76,7 @@ fn a_filter_without_a_condition_in_brackets_asks_for_a_field() {
 }
 
 #[test]
-fn a_topic_is_taken_from_a_record() {
+fn extract_topic_reads_the_topic_from_key_value_or_header() {
     let of = |class: &str, config: &[(&str, &str)], key: Json, value: Json| {
         let mut record = record(&key, &value);
         record.headers.add("h", None, Value::Int8(7));
@@ -140,7 +140,7 @@ fn a_topic_is_taken_from_a_record() {
 }
 
 #[test]
-fn a_time_in_the_message_names_the_topic() {
+fn message_timestamp_router_builds_the_topic_from_a_value_field() {
     let config = [
         ("topic.format", "foo-${topic}-${timestamp}"),
         ("message.timestamp.format", "yyyy-MM-dd"),
@@ -177,7 +177,7 @@ fn tombstones_are_dropped_or_fail() {
 }
 
 #[test]
-fn a_dropped_key_leaves_the_schema_that_is_wanted() {
+fn drop_key_follows_schema_behavior() {
     let schemas = json!({ "int": { "type": "int32", "optional": false } });
     let record = || Text::new(schemas.clone()).record(&json!({ "key": ["int", 24], "value": [null, 1] }));
     let key_schema = |behavior| {

@@ -47,7 +47,7 @@ mod tests {
     use crate::tests::Text;
 
     #[test]
-    fn change_events_without_a_schema_are_known() {
+    fn schemaless_change_events_are_detected() {
         let mut text = Text::new(Json::Null);
         let mut lacks = |value: Json| lacks_its_schema(&text.record(&json!({ "value": [null, value] })));
         let event = json!({ "before": { "id": 1 }, "after": null, "op": "d" });

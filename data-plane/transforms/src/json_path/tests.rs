@@ -21,7 +21,7 @@ fn outcome(path: &str, document: &Value) -> &'static str {
 }
 
 #[test]
-fn paths_lead_where_they_lead_in_java() {
+fn json_path_results_match_java() {
     let mut lines = PATHS.lines().filter(|line| !line.starts_with('#'));
     let document: Json = serde_json::from_str(lines.next().unwrap()).unwrap();
     let document = Text::new(Json::Null).read(&json!([null, document])).value;
@@ -37,7 +37,7 @@ fn paths_lead_where_they_lead_in_java() {
 }
 
 #[test]
-fn what_is_not_supported_is_named() {
+fn unsupported_json_path_syntax_gets_a_specific_error() {
     for (path, problem) in [
         (
             "$.a[b]",
@@ -75,7 +75,7 @@ fn what_is_not_supported_is_named() {
 
 proptest! {
     #[test]
-    fn any_text_is_read_or_refused(text in r#"\$?([.\[\]()?@'"=~/&|!<>* ,a1-]|\[\?\(@|in|&&){0,24}"#) {
+    fn json_path_does_not_panic_on_arbitrary_input(text in r#"\$?([.\[\]()?@'"=~/&|!<>* ,a1-]|\[\?\(@|in|&&){0,24}"#) {
         if let Ok(path) = JsonPath::parse(&text) {
             let map = Value::Map([("a".into(), Value::Array(vec![Value::Int64(1), "a".into()]))].into_iter().collect());
             let _found = path.find(&map);

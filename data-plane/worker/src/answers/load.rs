@@ -109,14 +109,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_time_of_user_and_system_counts_whatever_the_program_is_called() {
+    fn cpu_time_sums_user_and_system_time_for_any_process_name() {
         let stat = "17 (a) b) S 1 17 17 0 -1 4194560 900 0 0 0 250 50 7 7 20 0 12 0 100 1 1\n";
         assert_eq!(cpu_time_of(stat, 100), Some(Duration::from_secs(3)));
         assert_eq!(cpu_time_of("17 (a", 100), None);
     }
 
     #[test]
-    fn this_process_has_memory_and_has_used_time() {
+    fn memory_and_cpu_time_are_read_for_the_current_process() {
         assert!(memory_bytes(std::process::id()).is_some_and(|bytes| bytes > 1_000_000));
         assert!(cpu_time(std::process::id()).is_some());
     }

@@ -56,7 +56,7 @@ fn kept_of(levels: &str, say: impl FnOnce()) -> Arc<LogLines> {
 }
 
 #[test]
-fn a_line_belongs_to_the_unit_of_its_span_or_to_the_one_that_it_names() {
+fn log_line_is_attributed_by_its_span_or_connector_field() {
     let lines = kept_of("info", || {
         tracing::info!("of nobody");
         let span = tracing::error_span!("unit", unit = "orders-3", connector = %name("orders"), task = Some(3), epoch = 7);
@@ -120,7 +120,7 @@ fn a_long_line_is_cut_between_characters() {
 }
 
 #[test]
-fn the_oldest_lines_of_a_unit_go_first_and_other_units_keep_theirs() {
+fn task_log_limit_evicts_only_the_oldest_lines_of_that_task() {
     let lines = LogLines::new();
     let (noisy, quiet) = (UnitId::task(&name("noisy"), 0), UnitId::task(&name("quiet"), 0));
     lines.add(quiet, line(0, "still there"));
@@ -139,7 +139,7 @@ fn the_oldest_lines_of_a_unit_go_first_and_other_units_keep_theirs() {
 }
 
 #[test]
-fn all_units_together_have_a_limit_and_nothing_of_dropped_lines_stays() {
+fn total_log_limit_is_enforced_and_evicted_lines_are_freed() {
     let lines = LogLines::new();
     for n in 0..1_000 {
         let unit = UnitId::task(&name(&format!("c{n}")), 0);
@@ -157,7 +157,7 @@ fn all_units_together_have_a_limit_and_nothing_of_dropped_lines_stays() {
 }
 
 #[test]
-fn a_reader_can_begin_late_and_go_on_in_parts() {
+fn log_reader_can_start_at_a_timestamp_and_paginate() {
     let lines = LogLines::new();
     let unit = |number| UnitId::task(&name("a"), number);
     for n in 0..300_i64 {
@@ -186,7 +186,7 @@ fn a_reader_can_begin_late_and_go_on_in_parts() {
 }
 
 #[test]
-fn who_reads_too_slowly_is_told_that_lines_are_missing() {
+fn slow_log_reader_is_notified_of_a_gap() {
     let lines = LogLines::new();
     let unit = UnitId::Connector(name("a"));
     lines.add(unit.clone(), line(0, "read"));
@@ -200,7 +200,7 @@ fn who_reads_too_slowly_is_told_that_lines_are_missing() {
 }
 
 #[test]
-fn who_asks_for_more_than_is_kept_is_told_that_lines_are_missing() {
+fn request_for_evicted_log_lines_reports_a_gap() {
     let lines = LogLines::new();
     for time_ms in 0..1_000 {
         lines.add(UnitId::Connector(name("a")), line(time_ms, "more"));
@@ -218,7 +218,7 @@ fn who_asks_for_more_than_is_kept_is_told_that_lines_are_missing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reader_is_woken_by_a_line_of_its_connector_and_waits_no_longer_than_it_wants() {
+async fn log_reader_wakes_on_a_line_of_its_connector_or_times_out() {
     let lines = LogLines::new();
     let read = lines.look(&all_of("a"));
     let wait = Duration::from_secs(10);

@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn debezium_has_the_names_of_its_dashboards() {
+    fn debezium_mbeans_get_the_metric_names_of_debezium_dashboards() {
         let snapshot = "debezium.postgres:type=connector-metrics,context=snapshot,server=shop";
         assert_eq!(
             shown(snapshot, "RowsScanned", Some("public.orders")),

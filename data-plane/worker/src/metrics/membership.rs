@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_rebalance_lasts_until_what_goes_has_stopped() {
+    async fn rebalance_metrics_count_one_rebalance_until_the_assignment_settles() {
         let membership = Membership::default();
         membership.settled();
         assert_eq!(membership.now().rebalances, 0);

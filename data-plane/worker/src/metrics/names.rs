@@ -173,7 +173,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_with_something_unusual_is_quoted_as_java_does() {
+    fn jmx_name_with_special_characters_is_quoted_as_in_java() {
         assert_eq!(jmx("orders-1 %.a"), "orders-1 %.a");
         assert_eq!(jmx("worker-1:8083"), "\"worker-1:8083\"");
         assert_eq!(jmx("a\"b\\c*?\nü"), "\"a\\\"b\\\\c\\*\\?\\nü\"");

@@ -25,7 +25,7 @@ pub(crate) fn test_metrics(
 }
 
 #[test]
-fn names_follow_the_rules_that_are_asked_for() {
+fn metric_names_follow_the_strimzi_or_confluent_rules() {
     for (domain, name, attribute, strimzi, confluent) in [
         (
             "connect",
@@ -70,7 +70,7 @@ fn names_follow_the_rules_that_are_asked_for() {
 }
 
 #[tokio::test]
-async fn a_family_comes_once_and_a_worker_without_tasks_has_some() {
+async fn idle_worker_exports_metric_families_without_duplicates() {
     let (registered, kafka_error) = (watch::Sender::new(true), watch::Sender::new(None));
     let metrics = test_metrics(&registered, &kafka_error);
     for names in [Names::Strimzi, Names::Confluent] {

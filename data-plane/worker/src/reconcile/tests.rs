@@ -214,7 +214,7 @@ impl Running {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_source_task_that_does_not_stop_is_gone_before_another_worker_may_have_it() {
+async fn hung_source_task_is_aborted_before_it_can_be_reassigned() {
     let running = Running::start().await;
     let lost = running.hold_lease();
 
@@ -230,7 +230,7 @@ async fn a_source_task_that_does_not_stop_is_gone_before_another_worker_may_have
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_source_task_that_was_stopping_already_has_no_more_time_than_the_lease() {
+async fn stopping_source_task_is_aborted_when_the_lease_expires() {
     let running = Running::start().await;
     let lost = running.hold_lease();
     tokio::time::sleep(LEASE / 2).await;

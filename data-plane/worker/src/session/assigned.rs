@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_counts_when_its_last_part_is_there() {
+    fn assignment_change_applies_when_its_last_part_arrives() {
         let mut assigned = Assigned::default();
         let first = v1::AssignmentChange {
             units: vec![unit(0, 1, Some("a")), unit(1, 1, None)],

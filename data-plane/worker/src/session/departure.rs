@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_worker_that_stops_says_so_until_the_control_plane_has_noted_it() {
+    async fn departure_announcement_is_retried_until_acknowledged() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let (asked, mut heard) = mpsc::channel(8);

@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_kept_is_read_without_the_null_partition() {
+    fn stored_offsets_are_decoded_without_the_null_partition() {
         let newer = |partition: &str, epoch| v1::NewerOffset {
             partition_json: partition.to_owned(),
             epoch,
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn an_offset_that_cannot_be_read_is_never_taken_for_none() {
+    fn malformed_stored_offset_is_an_error() {
         let refused = kept_offsets(vec![offset(r#"{"p":1}"#, "[]")], None).unwrap_err();
         assert_eq!(
             refused.to_string(),

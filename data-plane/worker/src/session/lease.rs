@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_gives_no_lease_before_it_has_said_what_is_wanted() {
+    fn lease_starts_only_after_the_first_assignment() {
         let begin = Instant::now();
         let mut lease = Lease::new(3 * SECOND, begin);
         assert_eq!(until(&lease), None);
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_counts_from_when_the_answered_message_was_sent() {
+    fn lease_runs_from_the_send_time_of_the_acknowledged_heartbeat() {
         let begin = Instant::now();
         let mut lease = Lease::new(3 * SECOND, begin);
         lease.assigned();

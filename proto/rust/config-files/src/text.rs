@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_encoding_that_an_editor_chose_does_not_matter() {
+    fn utf8_and_utf16_are_decoded_with_or_without_a_bom() {
         let text = "{\"name\": \"größe €\"}";
         let marked = format!("\u{feff}{text}");
         let little = |text: &str| {

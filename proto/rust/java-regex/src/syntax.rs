@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn common_mistakes_are_told_in_javas_words() {
+    fn common_regex_syntax_errors_have_java_messages() {
         for (pattern, message) in [
             ("[", "Unclosed character class near index 0\n[\n^"),
             ("[a", "Unclosed character class near index 1\n[a\n ^"),
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn patterns_without_these_mistakes_have_no_message() {
+    fn patterns_without_common_syntax_errors_have_no_java_message() {
         for pattern in [
             "a*?b++",
             r"\[\(",

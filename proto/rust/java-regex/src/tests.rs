@@ -66,7 +66,7 @@ fn bad_patterns_are_refused_in_javas_words() {
 }
 
 #[test]
-fn what_java_has_and_the_engine_has_not_is_refused() {
+fn unsupported_java_regex_features_are_rejected() {
     for pattern in [
         r"\1",
         r"\X",
@@ -79,7 +79,7 @@ fn what_java_has_and_the_engine_has_not_is_refused() {
 }
 
 #[test]
-fn a_pattern_that_needs_too_many_steps_matches_nothing_and_can_say_so() {
+fn excessive_backtracking_yields_no_match_or_an_error() {
     let pattern = Pattern::compile(r"(?:(a+)+\1)+b").unwrap();
     let topic = "a".repeat(60);
     assert!(!pattern.is_full_match(&topic));

@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_text_and_what_is_json_stays_json() {
+    fn diagnostics_serialize_with_iso_timestamps_and_nested_json() {
         let message = v1::ConnectorDiagnostics {
             name: "orders".to_owned(),
             units: vec![v1::UnitDiagnostics {

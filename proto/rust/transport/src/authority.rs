@@ -271,7 +271,7 @@ mod tests {
     use crate::PemFiles;
 
     #[test]
-    fn a_revocation_counts_wherever_its_list_stands_in_the_file() {
+    fn revocation_applies_regardless_of_crl_order_in_the_file() {
         let folder = tempfile::tempdir().unwrap();
         let file = |name: &str, text: String| {
             std::fs::write(folder.path().join(name), text).unwrap();

@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_counts_only_unchanged_in_time_and_with_its_own_authority() {
+    fn join_token_is_rejected_if_modified_expired_or_from_another_ca() {
         let (authority, other) = (Authority::generate().unwrap(), Authority::generate().unwrap());
         let request = CertificateRequest {
             subject: Subject::from_name("worker:w1"),

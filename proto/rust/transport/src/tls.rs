@@ -337,7 +337,7 @@ mod tests {
     use crate::{Authority, CertificateRequest};
 
     #[test]
-    fn the_files_of_another_authority_fit_neither_a_node_nor_a_worker() {
+    fn ca_or_crl_of_another_authority_is_a_mismatch_for_nodes_and_workers() {
         let folder = tempfile::tempdir().unwrap();
         let file = |name: &str, text: String| {
             std::fs::write(folder.path().join(name), text).unwrap();

@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn large_uploads_run_out_of_room_and_small_ones_do_not() {
+    fn exhausted_upload_budget_rejects_only_large_uploads() {
         let chunk = vec![0; 1 << 20];
         let mut stalled = Upload::new(usize::MAX);
         let refusal = (0..300).find_map(|_| stalled.push(&chunk).err());

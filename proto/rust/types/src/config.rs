@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_of_two_equal_members_wins() {
+    fn duplicate_json_key_uses_the_last_value() {
         let config: ConnectorConfig = serde_json::from_str(r#"{"a":"1","a":"2"}"#).unwrap();
         assert_eq!(config.get("a"), Some("2"));
     }

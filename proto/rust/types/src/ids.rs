@@ -197,13 +197,13 @@ mod tests {
     }
 
     #[test]
-    fn a_unit_is_shown_as_kafka_connect_shows_it() {
+    fn connector_and_task_ids_display_as_in_kafka_connect() {
         assert_eq!(UnitId::Connector(name("orders")).to_string(), "orders");
         assert_eq!(UnitId::task(&name("orders"), 0).to_string(), "orders-0");
     }
 
     #[test]
-    fn the_units_of_one_connector_stand_together_in_order() {
+    fn unit_ids_sort_by_connector_then_task_number() {
         let (a, b) = (name("a"), name("b"));
         let sorted = [
             UnitId::Connector(a.clone()),

@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn all_requirements_have_to_be_met() {
+    fn selector_matches_only_if_all_requirements_are_met() {
         for (selector, labels, expected) in [
             ("", "", true),
             (" ", "zone=a", true),
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn a_requirement_is_shown_as_it_is_written() {
+    fn selector_requirement_displays_in_normalized_syntax() {
         let selector: Selector = "zone in ( b,a ),disk !=hdd, cpu= fast".parse().unwrap();
         let shown: Vec<String> = selector
             .requirements()
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_selector_says_what_to_write() {
+    fn invalid_selector_error_shows_the_expected_syntax() {
         for (text, message) in [
             (
                 "zone",
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn what_are_no_labels_says_what_to_write() {
+    fn invalid_labels_error_shows_the_expected_syntax() {
         for (text, message) in [
             (
                 "zone",

@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn levels_and_modules_are_understood() {
+    fn log_levels_and_module_directives_are_parsed() {
         for text in [
             "info",
             "WARN",
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn what_says_nothing_is_named() {
+    fn invalid_log_directive_is_quoted_in_the_error() {
         for (text, part) in [
             ("inof", "inof"),
             ("", ""),

@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_name_is_refused_in_the_words_of_kafka_connect() {
+    fn empty_name_is_rejected_with_the_kafka_connect_message() {
         assert_eq!(
             ConnectorName::new("").unwrap_err().to_string(),
             "String may not be empty"

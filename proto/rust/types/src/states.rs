@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn states_travel_in_upper_case_and_kinds_in_lower_case() {
+    fn states_serialize_in_upper_case_and_kinds_in_lower_case() {
         assert_eq!(
             serde_json::to_string(&UnitState::Restarting).unwrap(),
             r#""RESTARTING""#
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn every_value_is_read_back_from_its_own_word() {
+    fn states_and_plugin_kinds_round_trip_through_strings() {
         for state in UnitState::ALL {
             assert_eq!(state.as_str().parse(), Ok(*state));
         }

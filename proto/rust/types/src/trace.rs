@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_trace_of_usual_length_stays_as_it_is() {
+    fn short_stack_trace_is_not_truncated() {
         let trace = format!("first\n{}Caused by: x\n", "\tat somewhere\n".repeat(100));
         assert_eq!(shortened_trace(trace.clone()), trace);
     }
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn of_very_many_causes_the_last_one_is_kept() {
+    fn truncated_stack_trace_keeps_the_root_cause() {
         let causes: String = (0..2_000).map(|n| format!("Caused by: {n}\n")).collect();
         let shortened = shortened_trace(format!("first\n{causes}"));
         assert!(shortened.starts_with("first\nCaused by: 0\n"));

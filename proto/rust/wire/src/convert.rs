@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn every_state_survives_the_wire() {
+    fn states_round_trip_through_protobuf() {
         for state in UnitState::ALL {
             assert_eq!(UnitState::from(v1::UnitState::from(*state)), *state);
         }

@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_short_stays_and_of_what_is_long_the_newest_stays() {
+    fn diagnostics_are_truncated_to_the_newest_errors_only_if_oversized() {
         let mut few = vec![unit(100, 2_000), unit(1, 1)];
         let before = few.clone();
         shorten(&mut few);

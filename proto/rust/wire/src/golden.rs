@@ -12,7 +12,7 @@ const KNOWN: &str = include_str!("../testdata/schema-v1.txt");
 const OWN: &str = "towpath.v1";
 
 #[test]
-fn what_older_processes_know_of_the_schema_stays() {
+fn protobuf_schema_stays_backward_compatible() {
     let schema = schema();
     let (now, known) = (lines(&schema), lines(KNOWN));
     let changed: Vec<_> = known.difference(&now).collect();
@@ -28,7 +28,7 @@ fn what_older_processes_know_of_the_schema_stays() {
 }
 
 #[test]
-fn a_number_is_given_once() {
+fn protobuf_field_numbers_are_unique() {
     let schema = schema();
     let mut numbers = BTreeSet::new();
     for line in schema.lines().filter(|line| !line.starts_with("rpc ")) {

@@ -125,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_has_the_median_the_worst_and_what_must_not_happen() {
+    fn result_line_has_median_worst_case_and_violation_counts() {
         let mut figures = Figures::default();
         for millis in [5, 1, 9] {
             figures.add("worker-stop", "towpath", Duration::from_millis(millis));

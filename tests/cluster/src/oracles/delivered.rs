@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn at_least_once_may_repeat_but_neither_lose_nor_skip() {
+    fn at_least_once_allows_duplicates_but_no_loss_or_reordering() {
         assert!(wrong(Delivery::AtLeastOnce, 4, &[0, 1, 2, 1, 2, 3]).is_empty());
         assert_eq!(wrong(Delivery::AtLeastOnce, 4, &[0, 1, 2]).len(), 1, "3 is lost");
         assert_eq!(
@@ -172,12 +172,12 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_wrote_is_wrong() {
+    fn delivered_record_that_was_never_written_is_a_violation() {
         assert_eq!(wrong(Delivery::AtLeastOnce, 1, &[0, 1]).len(), 1);
     }
 
     #[test]
-    fn a_line_is_read_from_a_topic_and_from_a_file() {
+    fn line_is_parsed_from_topic_and_file_formats() {
         let line = Line::parse("Partition:1\tnumbers-0:17").unwrap();
         assert_eq!(
             (line.partition, line.source.as_str(), line.number),

@@ -94,14 +94,14 @@ mod tests {
     }
 
     #[test]
-    fn one_after_the_other_is_right_and_both_at_once_is_wrong() {
+    fn overlapping_task_runs_are_a_violation_and_sequential_runs_are_not() {
         assert_eq!(wrong(&[run(0, 0, 10), run(1, 10, 20)], &[]), 0);
         assert_eq!(wrong(&[run(0, 0, 12), run(1, 10, 20)], &[]), 1);
         assert!(check(&[run(0, 0, 12), run(1, 10, 20)], &[], |_| false, Duration::MAX).is_empty());
     }
 
     #[test]
-    fn a_stopped_process_runs_nothing_and_may_take_a_moment_to_notice() {
+    fn overlap_with_a_frozen_process_is_allowed_within_a_grace_period() {
         let frozen = |to: u64| Frozen {
             place: Place::Worker(0),
             from: Duration::from_secs(5),
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn what_still_runs_counts_until_now() {
+    fn unfinished_run_overlaps_with_later_runs() {
         let mut open = run(0, 0, 0);
         open.to = None;
         assert_eq!(wrong(&[open, run(1, 10, 20)], &[]), 1);

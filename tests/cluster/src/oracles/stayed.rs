@@ -34,7 +34,7 @@ mod tests {
     use crate::plan::Place;
 
     #[test]
-    fn a_duplicate_counts_if_every_sink_has_it() {
+    fn duplicate_is_a_violation_only_if_every_sink_has_it() {
         let lines = |text: &str| {
             text.split(' ')
                 .map(|line| Line::parse(line).unwrap())

@@ -54,7 +54,7 @@ async fn rows(index: &Index) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rows_are_inserted_updated_and_deleted_as_in_the_table() {
+async fn change_events_insert_update_and_delete_search_documents() {
     let services = Services::require(&[Service::Kafka, Service::OpenSearch])
         .await
         .unwrap();

@@ -114,12 +114,12 @@ async fn a_sink_keeps_bad_records(name: &str, kills: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_sink_keeps_each_bad_record_once() {
+async fn sink_writes_each_bad_record_to_the_dlq_once() {
     a_sink_keeps_bad_records("dead-sink", 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_sink_that_is_killed_keeps_all_bad_records_and_no_others() {
+async fn killed_sink_writes_all_and_only_bad_records_to_the_dlq() {
     a_sink_keeps_bad_records("dead-sink-killed", 2).await;
 }
 
@@ -176,7 +176,7 @@ async fn a_source_keeps_bad_records(cluster: &mut Cluster, services: &Services, 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_source_that_is_killed_keeps_all_bad_records_and_no_others() {
+async fn killed_source_writes_all_and_only_bad_records_to_the_dlq() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let mut cluster = Cluster::start(services.kafka_bootstrap(), 1).await;
     a_source_keeps_bad_records(&mut cluster, &services, 2).await;
@@ -185,7 +185,7 @@ async fn a_source_that_is_killed_keeps_all_bad_records_and_no_others() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_exactly_once_source_keeps_each_bad_record_once_though_it_is_killed() {
+async fn killed_exactly_once_source_writes_each_bad_record_to_the_dlq_once() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let offsets = unique_name("dead-offsets");
     let mut cluster = Cluster::start_exactly_once(services.kafka_bootstrap(), &offsets).await;

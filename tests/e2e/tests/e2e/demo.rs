@@ -25,7 +25,7 @@ fn demo(folder: &std::path::Path, more: &[&str]) -> Process {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_demo_runs_on_a_bare_machine_and_ends_when_every_row_is_through() {
+async fn demo_delivers_every_row_without_external_services_and_exits() {
     let folder = tempfile::tempdir().unwrap();
     let mut towpath = demo(folder.path(), &["--rows", "1000"]);
     let ended = towpath.wait(TIMEOUT).await.unwrap();
@@ -42,7 +42,7 @@ async fn the_demo_runs_on_a_bare_machine_and_ends_when_every_row_is_through() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_log_that_cannot_be_written_stops_nothing() {
+async fn demo_succeeds_when_its_log_is_unwritable() {
     let folder = tempfile::tempdir().unwrap();
     let full = std::fs::OpenOptions::new().write(true).open("/dev/full").unwrap();
     let mut command = Command::new(binary("towpath").expect("tests/run builds the binaries"));
@@ -54,7 +54,7 @@ async fn a_log_that_cannot_be_written_stops_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn more_rows_than_the_built_in_broker_keeps_get_through_too() {
+async fn demo_delivers_more_rows_than_the_built_in_broker_retains() {
     let folder = tempfile::tempdir().unwrap();
     let mut towpath = demo(folder.path(), &["--rows", "120000"]);
     let ended = towpath.wait(TIMEOUT).await.unwrap();
@@ -62,7 +62,7 @@ async fn more_rows_than_the_built_in_broker_keeps_get_through_too() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_demo_runs_on_a_real_cluster_too() {
+async fn demo_runs_against_real_kafka() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let folder = tempfile::tempdir().unwrap();
     let mut towpath = demo(
@@ -81,7 +81,7 @@ async fn the_demo_runs_on_a_real_cluster_too() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_demo_that_is_stopped_early_says_so_and_fails() {
+async fn interrupted_demo_reports_the_early_stop_and_exits_with_1() {
     let folder = tempfile::tempdir().unwrap();
     let mut towpath = demo(folder.path(), &["--rows", "100000000"]);
     towpath.wait_for_line("rows/s", TIMEOUT).await.unwrap();

@@ -43,7 +43,7 @@ fn of_source(rest: &str) -> String {
 }
 
 #[test]
-fn the_documented_example_passes_also_as_windows_saves_it() {
+fn documented_example_passes_in_utf8_and_in_utf16_with_crlf() {
     check(example(), 0, &["3 passed, 0 failed"]);
     let windows = format!("\u{feff}{}", example().replace('\n', "\r\n"));
     let utf16: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
@@ -61,7 +61,7 @@ fn a_broken_chain_fails_with_the_field_and_the_key_that_has_no_effect() {
 }
 
 #[test]
-fn what_a_source_sends_is_compared_as_json_text_or_bytes() {
+fn source_output_is_compared_as_json_text_or_bytes() {
     let cases = r#"cases:
 - in: {topic: a, key: 7, value: {x: 1.0, y: [2]}, headers: [{h: 1}, {h: b}]}
   out: {topic: shop.a, key: "7", value: {y: [2], x: 1}, headers: [{h: 1}, {h: b}]}
@@ -107,7 +107,7 @@ fn a_sink_gets_binary_keys_and_times_without_a_schema() {
 }
 
 #[test]
-fn a_mistake_in_the_file_is_named() {
+fn invalid_test_file_error_names_the_cause() {
     for (right, wrong, expected) in [
         ("type: sink", "", "add `type: source` or `type: sink`"),
         (

@@ -74,12 +74,12 @@ async fn stop(rest: &Rest, connector: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_line_arrives_exactly_once_though_the_worker_is_killed_again_and_again() {
+async fn lines_arrive_exactly_once_across_repeated_worker_kills() {
     copy_and_kill("eos-killed", LINES, json!({ "exactly.once.support": "required" })).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn transactions_of_many_batches_are_as_exact() {
+async fn interval_transactions_deliver_exactly_once_across_worker_kills() {
     let boundary = json!({ "transaction.boundary": "interval", "transaction.boundary.interval.ms": "20" });
     copy_and_kill("eos-interval", setting("TOWPATH_EOS_LINES", MORE_LINES), boundary).await;
 }
@@ -130,7 +130,7 @@ async fn worker_of(rest: &Rest, connector: &str) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_worker_that_was_frozen_in_the_middle_of_its_work_repeats_nothing() {
+async fn zombie_worker_writes_no_duplicates_after_a_freeze() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let name = unique_name("eos-frozen");
     let offsets_topic = format!("{name}-offsets");
@@ -162,7 +162,7 @@ async fn a_worker_that_was_frozen_in_the_middle_of_its_work_repeats_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lost_control_plane_stops_no_source_that_kafka_fences() {
+async fn exactly_once_source_keeps_running_without_the_control_plane() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let kafka = services.kafka_bootstrap();
     let name = unique_name("eos-static");

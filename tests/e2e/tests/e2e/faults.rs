@@ -16,7 +16,7 @@ const STEP: u32 = 2_000;
 const LOG_END: usize = 60;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whatever_is_killed_under_load_every_row_arrives() {
+async fn killing_any_component_under_load_loses_no_rows() {
     // Use private servers, because killing shared ones would disturb other tests.
     let services = Services::private(&[Service::Kafka, Service::MariaDb, Service::OpenSearch])
         .await
@@ -58,7 +58,7 @@ async fn whatever_is_killed_under_load_every_row_arrives() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_worker_that_comes_while_the_database_is_away_waits_for_it_and_says_so() {
+async fn worker_started_during_a_database_outage_reports_it_and_retries() {
     let services = Services::private(&[Service::Kafka, Service::MariaDb])
         .await
         .unwrap();

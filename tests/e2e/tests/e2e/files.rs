@@ -21,7 +21,7 @@ pub(crate) fn append(file: &Path, text: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lines_go_through_kafka_and_pause_stop_and_restart_do_what_they_say() {
+async fn file_connectors_copy_lines_across_pause_stop_and_restart() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let cluster = Cluster::start(services.kafka_bootstrap(), 1).await;
     let (input, output) = (cluster.file("in.txt"), cluster.file("out.txt"));
@@ -152,7 +152,7 @@ impl Standalone {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn standalone_takes_the_files_of_connect_standalone_and_goes_on_after_a_restart() {
+async fn standalone_accepts_connect_standalone_files_and_resumes_after_a_restart() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let standalone = Standalone::new(services.kafka_bootstrap(), "standalone-lines");
     let connectors = ["source.properties", "sink.json"];
@@ -199,7 +199,7 @@ async fn standalone_takes_the_files_of_connect_standalone_and_goes_on_after_a_re
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn standalone_keeps_offsets_that_cannot_be_written_until_they_can() {
+async fn standalone_retries_writing_the_offsets_file() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let standalone = Standalone::new(services.kafka_bootstrap(), "standalone-unwritable");
     std::fs::write(standalone.file("in.txt"), "one\n").unwrap();

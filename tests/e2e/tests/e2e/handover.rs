@@ -95,7 +95,7 @@ async fn a_worker_that_is_stopped_under_load_loses_nothing_and_repeats_nothing()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_killed_worker_had_goes_on_elsewhere_and_waits_for_no_session_of_kafkas() {
+async fn tasks_of_a_killed_worker_fail_over_before_the_kafka_session_timeout() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let (mut cluster, numbers, arrivals) = under_load(&services, "killed").await;
     for killed in [0, 1] {

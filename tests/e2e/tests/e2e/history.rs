@@ -13,7 +13,7 @@ async fn output(cluster: &Cluster, expected_code: i32, line: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_change_is_seen_and_undone_with_its_secrets_after_a_crash() {
+async fn config_history_and_rollback_preserve_secrets_across_a_crash() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let mut cluster = Cluster::start(services.kafka_bootstrap(), 1).await;
     let mut config = connector(

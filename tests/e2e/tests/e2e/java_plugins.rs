@@ -82,7 +82,7 @@ fn java_file(kind: &str, more: Value) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn kafka_s_own_file_connectors_run_and_go_on_after_their_jvm_was_killed() {
+async fn java_file_connectors_resume_after_their_jvm_is_killed() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let cluster = start(&services, "").await;
     let listed = cluster.rest.get("/connector-plugins").await;
@@ -138,7 +138,7 @@ async fn kafka_s_own_file_connectors_run_and_go_on_after_their_jvm_was_killed() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_java_sink_reports_late_becomes_a_dead_letter_as_it_was_read() {
+async fn errant_record_reported_late_by_a_java_sink_reaches_the_dlq_unchanged() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let folder = tempfile::tempdir().unwrap();
     // A Java config provider supplies the sink's file name.
@@ -184,7 +184,7 @@ async fn what_a_java_sink_reports_late_becomes_a_dead_letter_as_it_was_read() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_configuration_is_validated_by_the_java_class_and_refused_with_what_to_do_without_java() {
+async fn java_connector_validates_its_config_or_is_rejected_without_a_jvm() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let class = "io.debezium.connector.postgresql.PostgresConnector";
     let config = json!({ "name": "refused", "config": { "connector.class": class, "java.host": "shared", "topic.prefix": "a b" } });
@@ -282,7 +282,7 @@ async fn a_java_sink_sees_the_values_that_a_native_one_sees() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_source_and_a_sink_in_python_go_on_where_their_worker_was_killed() {
+async fn python_source_and_sink_resume_after_a_worker_kill() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let examples = repository_root().join("data-plane/plugin-host/examples");
     let lines = format!("plugin.path={}\n", examples.display());

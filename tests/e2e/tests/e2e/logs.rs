@@ -46,7 +46,7 @@ async fn drain_and_undrain(cluster: &Cluster, name: &str, worker: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_log_is_followed_without_gaps_where_its_task_goes_and_whoever_leads() {
+async fn logs_follow_has_no_gaps_across_task_moves_and_leader_changes() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let mut cluster = cluster_of_two(&services).await;
     let name = unique_name("followed");
@@ -91,7 +91,7 @@ async fn a_log_is_followed_without_gaps_where_its_task_goes_and_whoever_leads() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn top_shows_what_moves_and_where() {
+async fn top_shows_connector_throughput_and_worker_resource_usage() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let cluster = cluster_of_two(&services).await;
     let topic = unique_name("busy");

@@ -262,7 +262,7 @@ fn assert_counts(strimzi: &Scrape) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dashboard_for_kafka_connect_finds_what_it_asks_for() {
+async fn worker_serves_the_metrics_that_kafka_connect_dashboards_query() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let port = free_port().unwrap();
     let lines = format!("worker.admin.listener=127.0.0.1:{port}\n");

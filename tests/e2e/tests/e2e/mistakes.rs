@@ -10,7 +10,7 @@ use crate::cluster::Cluster;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_misconfigured_worker_does_not_call_the_control_plane_unreachable() {
+async fn duplicate_worker_id_or_wrong_port_is_logged_with_its_cause() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let cluster = Cluster::start(services.kafka_bootstrap(), 1).await;
     let original = std::fs::read_to_string(cluster.file("worker-0.properties")).unwrap();

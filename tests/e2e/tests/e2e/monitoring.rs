@@ -187,7 +187,7 @@ async fn fire(watch: &Watch, expected: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn alerts_fire_when_their_cause_is_made() {
+async fn alerts_fire_when_their_condition_is_triggered() {
     let services = Services::require(&[Service::Kafka, Service::Prometheus, Service::Toxiproxy])
         .await
         .unwrap();
@@ -221,7 +221,7 @@ async fn alerts_fire_when_their_cause_is_made() {
 
 /// Alerts whose conditions take long to develop are tested on synthetic series.
 #[tokio::test]
-async fn alerts_with_patience_fire_in_time() {
+async fn delayed_alerts_pass_their_promtool_rule_tests() {
     let services = Services::require(&[Service::Prometheus]).await.unwrap();
     let file = repository_root().join("tests/e2e/tests/e2e/monitoring/alerts.yml");
     let arguments = ["test", "rules", file.to_str().unwrap()];

@@ -139,7 +139,7 @@ async fn wait_lines(machine: &Machine, output: &Path, count: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_source_and_a_sink_go_over_to_towpath_and_back_and_come_again() {
+async fn source_and_sink_migrate_back_and_forth_between_kafka_connect_and_towpath() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let name = format!("moving-{}", towpath_testkit::process_tag());
     let mut machine = Machine::new(services.kafka_bootstrap(), &name);

@@ -172,7 +172,7 @@ async fn s3_has_each_record_once_after_five_kills() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_schedule_doubles_no_record_after_five_kills() {
+async fn scheduled_rotation_writes_no_duplicates_after_five_kills() {
     copy_and_kill(Store::S3, 2000, Some(10)).await;
 }
 

@@ -124,7 +124,7 @@ async fn edit_a_dead_letter(cluster: &Cluster, browser: &Browser) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_connector_is_created_mended_paused_restarted_and_deleted_and_its_name_stays_text() {
+async fn web_ui_manages_the_connector_lifecycle_and_escapes_markup_in_names() {
     let (cluster, browser) = start().await;
     browser.open(&format!("{}/ui/", cluster.rest.base)).await;
     watch_the_demos_pipeline(&cluster, &browser).await;
@@ -172,7 +172,7 @@ async fn a_connector_is_created_mended_paused_restarted_and_deleted_and_its_name
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn offsets_come_back_digit_for_digit_after_a_reset_and_a_reload() {
+async fn offsets_are_restored_at_full_precision_after_a_reset_and_reload() {
     let (mut cluster, browser) = start().await;
     let name = unique(&cluster);
     cluster.rest.create(&name, file_source(&cluster)).await;
@@ -218,7 +218,7 @@ async fn offsets_come_back_digit_for_digit_after_a_reset_and_a_reload() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_connector_that_waits_shows_what_for() {
+async fn waiting_connector_shows_the_reason() {
     let (cluster, browser) = start().await;
     let (name, mut config) = (unique(&cluster), file_source(&cluster));
     config["worker.selector"] = json!("zone=nowhere");
@@ -243,7 +243,7 @@ async fn a_sink_without_kafka_is_listed_as_waiting_and_has_no_lag() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn five_hundred_connectors_need_no_large_request() {
+async fn web_ui_responses_stay_small_with_500_connectors() {
     let (cluster, browser) = start().await;
     let config = file_source(&cluster);
     for number in 0..500 {

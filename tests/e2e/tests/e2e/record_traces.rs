@@ -21,7 +21,7 @@ towpath-worker: poll rows (internal)
 ";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_trace_leads_from_a_row_to_its_document() {
+async fn record_trace_spans_database_row_to_search_document() {
     let servers = [
         Service::Kafka,
         Service::MariaDb,

@@ -12,7 +12,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const MIRROR_MAKER: u32 = 18;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_real_worker_gives_every_recorded_answer() {
+async fn rest_responses_match_those_recorded_from_kafka_connect() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let cluster = Cluster::start(services.kafka_bootstrap(), 1).await;
     std::fs::write(cluster.file("in.txt"), "one\ntwo\nthree\n").unwrap();

@@ -274,7 +274,7 @@ async fn stay_within_the_connector(pipeline: &Pipeline<'_>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn records_are_tapped_dead_letters_mended_and_a_sink_set_back() {
+async fn kcctl_taps_records_replays_edited_dead_letters_and_rewinds_a_sink() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     // Transactions leave offsets that hold no record.
     let cluster =

@@ -28,7 +28,7 @@ async fn refused(cluster: &Cluster, config: Value) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_mistyped_log_level_silences_nothing() {
+async fn invalid_log_level_fails_startup_with_an_error() {
     let folder = tempfile::tempdir().unwrap();
     for (name, arguments) in [
         ("towpath", &["dev"][..]),
@@ -67,7 +67,7 @@ async fn a_log_in_a_file_is_plain_text() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_wrong_is_said_in_the_words_of_the_contract() {
+async fn invalid_requests_get_kafka_connect_error_messages() {
     let services = Services::require(&[Service::Kafka, Service::MariaDb])
         .await
         .unwrap();
@@ -110,7 +110,7 @@ async fn what_is_wrong_is_said_in_the_words_of_the_contract() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_table_that_is_not_there_yet_is_waited_for() {
+async fn jdbc_source_waits_for_a_missing_table() {
     let services = Services::require(&[Service::Kafka, Service::MariaDb])
         .await
         .unwrap();
@@ -136,7 +136,7 @@ async fn a_table_that_is_not_there_yet_is_waited_for() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_name_with_a_slash_and_a_blank_is_served_like_any_other() {
+async fn connector_name_may_contain_a_slash_and_spaces() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let cluster = Cluster::start(services.kafka_bootstrap(), 1).await;
     let config = json!({ "connector.class": "FileStreamSink", "topics": "slash-topic", "file": cluster.file("out.txt") });
@@ -149,7 +149,7 @@ async fn a_name_with_a_slash_and_a_blank_is_served_like_any_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_configuration_of_a_megabyte_comes_back_as_it_was() {
+async fn megabyte_config_round_trips() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let cluster = Cluster::start(services.kafka_bootstrap(), 1).await;
     let mut config = json!({
@@ -163,7 +163,7 @@ async fn a_configuration_of_a_megabyte_comes_back_as_it_was() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_hundred_connectors_in_a_loop_all_run() {
+async fn worker_runs_200_connectors_created_in_a_loop() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let cluster = Cluster::start(services.kafka_bootstrap(), 1).await;
     for number in 0..200 {

@@ -21,7 +21,7 @@ async fn rows_of_a_table_become_documents_of_a_search_engine() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_avro_in_the_worker_s_file_the_documents_are_the_same() {
+async fn avro_as_the_worker_converter_produces_the_same_documents() {
     let services = Services::require(&SERVERS).await.unwrap();
     let registry = Services::require(&[Service::Apicurio]).await.unwrap();
     // These lines override the earlier JSON converter settings.
@@ -149,7 +149,7 @@ async fn console_consumer_reads_the_topic(services: &Services) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_router_matches_whole_names_only_and_every_way_to_name_a_table_works() {
+async fn router_matches_whole_topic_names_and_all_table_name_forms_work() {
     let services = Services::require(&[Service::Kafka, Service::MariaDb])
         .await
         .unwrap();
@@ -208,7 +208,7 @@ async fn a_router_matches_whole_names_only_and_every_way_to_name_a_table_works()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_connector_that_is_deleted_and_created_again_goes_on_where_it_was() {
+async fn recreated_connector_resumes_from_its_offsets() {
     let services = Services::require(&[Service::Kafka, Service::MariaDb])
         .await
         .unwrap();

@@ -140,7 +140,7 @@ async fn search_answers(cluster: &Cluster, name: &str, config: &Value) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn secrets_are_only_where_the_user_wrote_them() {
+async fn secrets_do_not_leak_into_logs_traces_or_other_output() {
     let services = Services::require(&[Service::Kafka, Service::Postgres, Service::Otelcol])
         .await
         .unwrap();

@@ -139,7 +139,7 @@ async fn a_renewed_certificate_keeps_its_hosts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_ten_commands_of_the_manual_make_a_guarded_cluster() {
+async fn security_guide_commands_create_a_secured_cluster() {
     let shell = Shell::new().await;
     let page = std::fs::read_to_string(repository_root().join("docs/operate/security.md")).unwrap();
     let commands = page.split("```").nth(1).unwrap().strip_prefix("sh").unwrap();
@@ -166,7 +166,7 @@ async fn the_ten_commands_of_the_manual_make_a_guarded_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn kafka_connects_keys_guard_a_standalone_worker() {
+async fn standalone_worker_honors_kafka_connect_tls_and_basic_auth_settings() {
     let shell = Shell::new().await;
     let port = free_port().unwrap();
     shell.run("towpath certs").unwrap();

@@ -56,7 +56,7 @@ async fn three_tables_make_three_tasks_that_are_spread_over_two_workers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_tasks_of_a_worker_that_is_stopped_go_elsewhere_without_waiting_for_its_lease() {
+async fn tasks_of_a_stopped_worker_are_reassigned_before_its_lease_expires() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     // Use a ten-minute lease, much longer than this test waits.
     let mut cluster = Cluster::start_with(services.kafka_bootstrap(), 2, &["--lease-ms=600000"]).await;

@@ -15,7 +15,7 @@ const MANY: usize = 1_000;
 const SINKS: usize = 8;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sinks_go_on_without_a_control_plane_and_everything_runs_again_when_it_is_back() {
+async fn control_plane_outage_keeps_sinks_running_and_sources_resume_afterwards() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let mut cluster = Cluster::start(services.kafka_bootstrap(), 1).await;
     // A standalone worker produces the records, so it does not depend on the control plane.
@@ -62,7 +62,7 @@ async fn sinks_go_on_without_a_control_plane_and_everything_runs_again_when_it_i
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sinks_that_cannot_leave_their_groups_hold_up_nothing_else() {
+async fn sinks_that_hang_on_stop_do_not_block_the_worker() {
     let services = Services::private(&[Service::Kafka]).await.unwrap();
     // Disable periodic commits, so that each sink's first commit is the blocking one on stop. After a periodic commit,
     // a sink might have nothing left to commit when Kafka goes down.
@@ -109,7 +109,7 @@ async fn sinks_that_cannot_leave_their_groups_hold_up_nothing_else() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_sink_whose_place_in_its_group_is_taken_takes_it_back() {
+async fn fenced_sink_rejoins_its_consumer_group() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let cluster = Cluster::start(services.kafka_bootstrap(), 1).await;
     let (topic, name) = (unique_name("taken"), unique_name("taken-sink"));

@@ -43,7 +43,7 @@ pub(crate) fn sink(services: &Services, topic: &str, table: &str, more: Value) -
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_number_is_lost_or_doubled_when_the_worker_is_killed() {
+async fn jdbc_sink_has_no_loss_or_duplicates_after_a_worker_kill() {
     let services = Services::require(&[Service::Kafka, Service::Postgres])
         .await
         .unwrap();

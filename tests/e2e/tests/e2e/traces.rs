@@ -183,7 +183,7 @@ towpath-control-plane: PUT /connectors/{connector}/config (server)
 ";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_trace_of_any_http_client_goes_on_when_it_changes_a_connector() {
+async fn connector_update_continues_the_trace_of_the_http_client() {
     let services = Services::require(&[Service::Kafka, Service::Otelcol])
         .await
         .unwrap();

@@ -135,7 +135,7 @@ async fn streaming(group: &Group, name: &str) -> (Numbers, Arrivals) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn three_nodes_are_restarted_one_by_one_and_no_request_fails_and_no_task_is_interrupted() {
+async fn rolling_node_restart_fails_no_request_and_interrupts_no_task() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let mut group = Group::start(services.kafka_bootstrap()).await;
     std::fs::write(group.file("in.txt"), "one\n").unwrap();
@@ -169,7 +169,7 @@ async fn three_nodes_are_restarted_one_by_one_and_no_request_fails_and_no_task_i
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_is_told_to_stop_hands_over_and_no_request_fails() {
+async fn stopping_leader_transfers_leadership_without_failed_requests() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let mut group = Group::start(services.kafka_bootstrap()).await;
     std::fs::write(group.file("in.txt"), "one\n").unwrap();
@@ -192,7 +192,7 @@ async fn a_leader_that_is_told_to_stop_hands_over_and_no_request_fails() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_whose_disk_is_full_stops_and_says_so_and_the_others_go_on() {
+async fn node_with_a_full_disk_exits_with_an_error_and_other_nodes_continue() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     // Limit the first node's files to 12 MB.
     let mut group = Group::start_limited(services.kafka_bootstrap(), 24_000).await;
@@ -247,7 +247,7 @@ async fn a_node_whose_disk_is_full_stops_and_says_so_and_the_others_go_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_is_all_that_it_takes_after_every_folder_is_lost() {
+async fn backup_restores_a_cluster_that_lost_every_data_directory() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let mut group = Group::start(services.kafka_bootstrap()).await;
     let (numbers, arrivals) = streaming(&group, "restored").await;

@@ -179,7 +179,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_members_of_maps_may_change_places() {
+    fn record_comparison_ignores_order_only_for_map_entries() {
         let (one, other) = (
             json!({"value": "{\"a\":1,\"b\":[2]}"}),
             json!({"value": "{\"b\":[2],\"a\":1}"}),

@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_error_in_the_log_is_found() {
+    fn record_error_is_parsed_from_the_kafka_connect_log() {
         let log = "[2026-01-01 00:00:00,000] ERROR Error encountered in task j1-0. Executing stage 'VALUE_CONVERTER' with class \
                    'org.X', where source record is = SourceRecord{sourcePartition={file=records}, sourceOffset={n=3}} \
                    ConnectRecord{topic='a'}. (org.apache.kafka.connect.runtime.errors.LogReporter$Source)\n\

@@ -50,7 +50,7 @@ fn a_read_sees_the_last_write_that_had_returned() {
 }
 
 #[test]
-fn a_read_beside_a_write_sees_the_one_or_the_other_but_never_goes_back() {
+fn reads_concurrent_with_a_write_must_be_monotonic() {
     let write = put(0, 10, 1);
     assert!(is_linearizable(&[
         write.clone(),
@@ -69,7 +69,7 @@ fn a_read_beside_a_write_sees_the_one_or_the_other_but_never_goes_back() {
 }
 
 #[test]
-fn concurrent_writes_have_one_order_for_everybody() {
+fn concurrent_writes_have_the_same_order_for_all_readers() {
     let writes = [put(0, 10, 1), put(0, 10, 2)];
     let with = |reads: &[Operation<u32>]| is_linearizable(&[&writes, reads].concat());
     assert!(with(&[
@@ -85,7 +85,7 @@ fn concurrent_writes_have_one_order_for_everybody() {
 }
 
 #[test]
-fn create_and_delete_say_whether_there_was_a_value() {
+fn create_and_delete_results_depend_on_whether_the_key_exists() {
     let create = |from, to, value, answer| operation(from, to, Action::Create(value), answer);
     let delete = |from, to, answer| operation(from, to, Action::Delete, answer);
     assert!(is_linearizable(&[
@@ -112,7 +112,7 @@ fn create_and_delete_say_whether_there_was_a_value() {
 }
 
 #[test]
-fn an_update_changes_only_what_is_there() {
+fn update_succeeds_only_for_an_existing_key() {
     let update = |invoked, value, answer| operation(invoked, invoked + 1, Action::Update(value), answer);
     assert!(is_linearizable(&[
         put(0, 1, 1),
@@ -128,7 +128,7 @@ fn an_update_changes_only_what_is_there() {
 }
 
 #[test]
-fn a_write_without_an_answer_may_happen_late_or_never_but_once() {
+fn unacknowledged_write_may_apply_late_but_at_most_once() {
     assert!(is_linearizable(&[lost_put(0, 1), read(100, 101, None)]));
     assert!(is_linearizable(&[
         lost_put(0, 1),
@@ -158,7 +158,7 @@ fn a_write_without_an_answer_may_happen_late_or_never_but_once() {
 }
 
 #[test]
-fn keys_are_judged_apart_and_the_bad_one_is_named() {
+fn keys_are_checked_independently_and_the_error_names_the_key() {
     let history = History::from([
         ("good".to_owned(), vec![put(0, 1, 1), read(2, 3, Some(1))]),
         ("stale".to_owned(), vec![put(0, 1, 1), read(2, 3, None)]),
@@ -173,7 +173,7 @@ fn keys_are_judged_apart_and_the_bad_one_is_named() {
 }
 
 #[test]
-fn many_operations_and_many_lost_writes_are_no_trouble() {
+fn checker_handles_long_histories_with_many_unacknowledged_writes() {
     let mut operations: Vec<Operation<u32>> = (0..2_000)
         .flat_map(|number| {
             let at = u64::from(number) * 10;
@@ -256,7 +256,7 @@ fn history_of(events: &[Event]) -> Vec<Operation<u32>> {
 
 proptest! {
     #[test]
-    fn what_really_happened_in_an_order_is_accepted(events in events(), swap in any::<prop::sample::Index>()) {
+    fn generated_linearizable_history_is_accepted(events in events(), swap in any::<prop::sample::Index>()) {
         let mut operations = history_of(&events);
         prop_assert!(is_linearizable(&operations));
         let (last, swapped) = (operations.len() - 1, swap.index(operations.len()));
@@ -265,7 +265,7 @@ proptest! {
     }
 
     #[test]
-    fn one_stale_read_is_refused(events in events(), after in any::<prop::sample::Index>()) {
+    fn history_with_a_stale_read_is_rejected(events in events(), after in any::<prop::sample::Index>()) {
         let mut operations = history_of(&events);
         // Append two sequential writes of unique values after the rest of the history.
         let end = 1_000 + after.index(1_000) as u64;

@@ -13,7 +13,7 @@ fn shell(script: &str, folder: &Path) -> Process {
 }
 
 #[tokio::test]
-async fn a_line_of_either_stream_is_waited_for() {
+async fn wait_for_line_reads_stdout_and_stderr() {
     let folder = tempfile::tempdir().unwrap();
     let mut process = shell("echo one; echo two >&2; exec sleep 100", folder.path());
     assert_eq!(process.wait_for_line("tw", DEADLINE).await.unwrap(), "two");
@@ -21,7 +21,7 @@ async fn a_line_of_either_stream_is_waited_for() {
 }
 
 #[tokio::test]
-async fn what_a_process_before_it_printed_is_not_taken_for_its_own() {
+async fn output_excludes_lines_of_an_earlier_process() {
     let folder = tempfile::tempdir().unwrap();
     let mut first = shell("echo ready", folder.path());
     first.wait_for_line("ready", DEADLINE).await.unwrap();
@@ -43,7 +43,7 @@ async fn a_process_that_ends_without_the_line_is_reported_with_its_output() {
 }
 
 #[tokio::test]
-async fn a_process_that_is_asked_to_end_may_clean_up() {
+async fn terminate_lets_the_process_clean_up() {
     let folder = tempfile::tempdir().unwrap();
     let mut process = shell(
         "trap 'echo bye; exit 7' TERM; echo ready; while :; do sleep 0.05; done",
@@ -55,7 +55,7 @@ async fn a_process_that_is_asked_to_end_may_clean_up() {
 }
 
 #[tokio::test]
-async fn a_killed_process_may_not() {
+async fn kill_ends_the_process_without_cleanup() {
     let folder = tempfile::tempdir().unwrap();
     let mut process = shell(
         "trap 'echo bye' EXIT TERM; echo ready; while :; do sleep 0.05; done",
@@ -97,7 +97,7 @@ async fn a_paused_process_uses_no_processor_until_it_is_resumed() {
 }
 
 #[test]
-fn a_dropped_process_is_gone() {
+fn process_is_killed_on_drop() {
     let folder = tempfile::tempdir().unwrap();
     let process = shell("exec sleep 100", folder.path());
     let proc_folder = PathBuf::from(format!("/proc/{}", process.id()));

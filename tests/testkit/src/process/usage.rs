@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_program_whose_name_has_blanks_and_parentheses_is_read() {
+    fn cpu_time_is_parsed_for_a_process_name_with_spaces_and_parentheses() {
         let stat = "7 (a) b (c) S 1 7 7 0 -1 0 0 0 0 0 250 50 9 9 20 0 1 0 100";
         assert_eq!(
             cpu_time(stat).unwrap(),

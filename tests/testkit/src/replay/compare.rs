@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn what_differs_from_server_to_server_is_the_same() {
+    fn comparison_ignores_server_specific_values() {
         let recorded =
             json!({"state": "FAILED", "worker_id": "worker-1:8083", "version": "4.3.1", "trace": "a\n…"});
         let ours = json!({"state": "FAILED", "worker_id": "w:1", "version": "0.1.0", "trace": "other"});
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_could_not_be_deleted_are_dropped() {
+    fn comparison_ignores_recorded_connectors_that_could_not_be_deleted() {
         assert_eq!(
             compare(87, json!(["snk", "with/slash", "src"]), &json!(["src", "snk"])),
             Ok(())
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn only_plugins_of_both_sides_are_compared() {
+    fn comparison_covers_only_plugins_that_both_servers_list() {
         let plugin = |class: &str| json!({"class": class, "type": "sink", "version": "1"});
         let expected = json!([plugin("a"), plugin("mirror"), plugin("c")]);
         assert_eq!(

@@ -155,7 +155,7 @@ fn collect(folder: &Path, root: &Path, sources: &mut Vec<Source>) {
 }
 
 #[test]
-fn the_source_files_keep_the_rules() {
+fn source_files_follow_the_repository_rules() {
     let root = repository_root();
     let mut sources = Vec::new();
     collect(&root, &root, &mut sources);
@@ -195,7 +195,7 @@ mod examples {
     }
 
     #[test]
-    fn a_file_that_keeps_the_rules_is_not_complained_about() {
+    fn compliant_file_has_no_violations() {
         let text = format!(
             "//! Counts.\n\nmod reader;\n// {UNDONE}(#12): count faster.\n#[test]\nfn counts() {{}}\n"
         );
@@ -204,7 +204,7 @@ mod examples {
     }
 
     #[test]
-    fn a_file_that_does_not_say_what_it_is_for_is_found() {
+    fn file_without_a_module_doc_comment_is_reported() {
         assert_eq!(
             broken("a.rs", "use b;\n"),
             ["a.rs does not begin with `//! ` and what it is for"]
@@ -212,7 +212,7 @@ mod examples {
     }
 
     #[test]
-    fn a_name_that_says_nothing_is_found() {
+    fn generic_file_or_module_name_is_reported() {
         assert_eq!(
             broken("a/util.rs", "//! A.\n"),
             ["D7: a/util.rs is called `util`"]
@@ -226,7 +226,7 @@ mod examples {
     }
 
     #[test]
-    fn work_that_is_left_without_an_issue_is_found() {
+    fn todo_without_an_issue_number_is_reported() {
         for bad in [
             format!("# {UNDONE}: faster"),
             format!("# {UNDONE}(#x)"),
@@ -237,7 +237,7 @@ mod examples {
     }
 
     #[test]
-    fn a_skipped_test_is_found() {
+    fn ignored_test_is_reported() {
         let text = format!("//! A.\n{SKIPPED_TEST} = \"slow\"]\n");
         assert_eq!(
             broken("a.rs", &text),
@@ -246,7 +246,7 @@ mod examples {
     }
 
     #[test]
-    fn a_second_list_of_connectors_is_found() {
+    fn second_connector_list_is_reported() {
         let connector = source("data-plane/connectors/file/Cargo.toml", "");
         let list = source("data-plane/worker/src/list.rs", "towpath_file::plugins()");
         let second = source("data-plane/worker/src/second.rs", "use towpath_file::Reader;");
@@ -263,7 +263,7 @@ mod examples {
     }
 
     #[test]
-    fn a_long_file_is_found_and_reported_with_those_on_the_way_there() {
+    fn overlong_file_is_reported_along_with_files_near_the_limit() {
         let of_length = |path, lines| source(path, &"\n".repeat(lines));
         let allowed = [of_length("a.rs", MOST_LINES), of_length("b.sh", MOST_LINES + 1)];
         assert_eq!(too_long(&allowed), [""; 0]);

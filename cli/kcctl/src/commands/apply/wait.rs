@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_status_counts_only_after_it_has_lasted() {
+    async fn status_is_settled_only_after_the_settle_time() {
         let mut watched = Watched {
             name: "orders",
             wanted: None,

@@ -32,7 +32,7 @@ fn rates(now: &Load, before: Option<&Load>) -> (Cell, Cell) {
 }
 
 #[test]
-fn rates_are_those_since_the_last_look_by_the_clock_of_the_worker() {
+fn rates_use_the_previous_sample_and_the_worker_clock() {
     let now = load(104, 1_400);
     let rate = |of_in, of_out| (Cell::Rate(Some(of_in)), Cell::Rate(Some(of_out)));
     assert_eq!(rates(&now, Some(&load(100, 1_000))), rate(100.0, 50.0));
@@ -55,7 +55,7 @@ fn rates_are_those_since_the_last_look_by_the_clock_of_the_worker() {
 }
 
 #[test]
-fn a_connector_is_the_sum_of_its_tasks_and_what_nobody_knows_is_a_dash() {
+fn connector_row_sums_its_tasks_and_shows_unknown_values_as_a_dash() {
     let mut table = View::Connectors.table(&load(100, 10), None, &[]);
     assert!(table.sort(SortBy::In) && !table.sort(SortBy::Memory));
     assert_eq!(
@@ -95,7 +95,7 @@ fn source_lag_and_snapshot_progress_get_columns_when_a_task_reports_them() {
 }
 
 #[test]
-fn a_task_that_waits_for_its_system_does_not_look_like_one_that_has_nothing_to_do() {
+fn task_waiting_for_an_external_system_is_shown_as_waiting() {
     let mut load = load(100, 10);
     load.connectors[0].tasks[0].is_waiting = true;
     let lines = View::Connectors.table(&load, None, &[]).lines();
@@ -105,7 +105,7 @@ fn a_task_that_waits_for_its_system_does_not_look_like_one_that_has_nothing_to_d
 }
 
 #[test]
-fn a_task_that_skips_every_record_and_the_lag_of_a_dead_sink_are_shown() {
+fn connector_row_shows_skipping_tasks_and_committed_lag() {
     let mut load = load(100, 10);
     load.connectors[0].tasks[0].is_skipping = true;
     load.connectors[0].committed_lag = Some(777);
@@ -117,7 +117,7 @@ fn a_task_that_skips_every_record_and_the_lag_of_a_dead_sink_are_shown() {
 }
 
 #[test]
-fn workers_have_memory_and_processor_time_or_a_problem() {
+fn worker_row_shows_memory_and_cpu_or_an_error() {
     let table = View::Workers.table(&load(104, 10), Some(&load(100, 10)), &[]);
     assert_eq!(
         table.lines(),
@@ -130,7 +130,7 @@ fn workers_have_memory_and_processor_time_or_a_problem() {
 }
 
 #[test]
-fn the_screen_shows_what_fits_and_moves_with_the_keys() {
+fn live_view_fits_the_terminal_and_handles_key_presses() {
     let mut live = Live {
         url: "grpc://c".to_owned(),
         view: View::Tasks,

@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_be_a_secret_is_hidden_and_its_change_is_not() {
+    fn changed_secrets_are_listed_with_hidden_values() {
         assert_eq!(
             changes(
                 r#"{"pin":"1234","db.token":"s3cret","url":"jdbc:x://u:s3cret@h","undefined":"s3cret"}"#,
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_setting_of_a_kafka_client_that_was_taken_out_is_known_by_its_name() {
+    fn removed_client_override_is_shown_or_hidden_by_key_name() {
         assert_eq!(
             changes(
                 r#"{"consumer.override.max.poll.records":"9","admin.override.ssl.truststore.certificates":"x"}"#,
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_web_address_is_cut_after_its_host() {
+    fn url_value_is_truncated_after_its_host() {
         assert_eq!(
             changes(
                 r#"{"url":"https://h/hook/s3cret"}"#,
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reference_is_shown_and_a_text_around_it_is_not() {
+    fn config_provider_reference_is_shown_only_if_it_is_the_whole_value() {
         assert_eq!(
             changes(r#"{"pin":"1234"}"#, r#"{"pin":"${file:/run/secrets:pin}"}"#),
             ["pin: [hidden] > ${file:/run/secrets:pin}"]
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn long_values_are_cut_and_many_keys_are_counted() {
+    fn diff_truncates_long_values_and_counts_excess_keys() {
         let keys: Vec<String> = (0..1_000).map(|number| format!("key-{number}")).collect();
         let described = keys.iter().map(|key| (key.clone(), true)).collect();
         let long: ConnectorConfig = keys.iter().map(|key| (key.as_str(), "ü".repeat(500))).collect();

@@ -329,7 +329,7 @@ mod tests {
     use crate::guard::cookie::Cookies;
 
     #[test]
-    fn an_attempt_expires_and_cannot_be_extended() {
+    fn login_attempt_expires_and_cannot_be_extended() {
         let folder = tempfile::tempdir().unwrap();
         std::fs::write(folder.path().join("key"), "k".repeat(32)).unwrap();
         let settings = serde_yaml_ng::from_str("key_file: key").unwrap();

@@ -98,7 +98,7 @@ async fn entries_of_the_key_set_that_are_not_understood_are_skipped() {
 }
 
 #[tokio::test]
-async fn redirects_are_followed_but_not_for_ever_and_not_out_of_tls() {
+async fn jwks_redirects_are_followed_except_loops_and_tls_downgrades() {
     let provider = Provider::start();
     let at = |path: &str| json!({"jwks_url": format!("{}/{path}", provider.server.url)});
     provider.login(at("moved"), json!({})).await.unwrap();

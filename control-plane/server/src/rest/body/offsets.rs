@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions_and_offsets_are_handed_on_as_written() {
+    fn partitions_and_offsets_keep_their_original_json_text() {
         let body = r#"{"offsets":[{"partition":{"b":1, "a":2},"offset":{"n":1.50}},{"offset":null},{"partition":null}]}"#;
         assert_eq!(
             read(body),
@@ -101,14 +101,14 @@ mod tests {
     }
 
     #[test]
-    fn a_body_may_name_no_offsets_so_that_this_is_said_in_the_words_of_kafka_connect() {
+    fn body_without_offsets_parses_as_an_empty_list() {
         for body in ["{}", r#"{"offsets":null}"#, r#"{"offsets":[]}"#] {
             assert!(read(body).is_empty(), "{body}");
         }
     }
 
     #[test]
-    fn what_has_another_form_is_refused_in_words_that_clients_look_for() {
+    fn malformed_offsets_body_is_rejected_with_compatible_messages() {
         for (body, expected) in [
             (
                 "[]",

@@ -60,7 +60,7 @@ fn state(workers: &[(&str, &str)]) -> ClusterState {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_worker_is_expired_after_its_lease_and_the_margin_of_silence() {
+async fn silent_worker_expires_after_its_lease_plus_the_margin() {
     let directory = leading();
     let state = state(&[("w", "s")]);
     directory.open(&session("w", "s"));
@@ -119,7 +119,7 @@ async fn a_lost_connection_does_not_shorten_the_lease() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_dead_process_needs_no_lease_unless_the_worker_is_back() {
+async fn dead_worker_process_expires_immediately_unless_it_reconnects() {
     let directory = leading();
     let state = state(&[("w", "s")]);
     let lost = session("w", "s");
@@ -149,7 +149,7 @@ async fn a_dead_process_needs_no_lease_unless_the_worker_is_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_new_leader_gives_everybody_one_lease_to_register() {
+async fn new_leader_gives_every_worker_one_lease_to_register() {
     let directory = leading();
     let state = state(&[("w", "s"), ("v", "t")]);
     advance(Duration::from_secs(60)).await;
@@ -162,7 +162,7 @@ async fn a_new_leader_gives_everybody_one_lease_to_register() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_newer_session_ends_the_older_and_is_not_closed_by_it() {
+async fn newer_session_replaces_the_older_and_survives_its_close() {
     let directory = leading();
     let (older, newer) = (session("w", "s1"), session("w", "s2"));
     directory.open(&older);
@@ -175,7 +175,7 @@ async fn a_newer_session_ends_the_older_and_is_not_closed_by_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_worker_that_registers_while_it_is_expired_is_not_forgotten() {
+async fn worker_that_registers_during_its_expiry_is_kept() {
     let directory = leading();
     let state = state(&[("w", "s")]);
     directory.open(&session("w", "s"));
@@ -187,7 +187,7 @@ async fn a_worker_that_registers_while_it_is_expired_is_not_forgotten() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_session_that_opens_on_a_node_that_leads_no_more_is_over() {
+async fn sessions_are_cancelled_after_leadership_is_lost() {
     let directory = leading();
     let (before, after) = (session("w", "s1"), session("v", "s2"));
     directory.open(&before);
@@ -198,7 +198,7 @@ async fn a_session_that_opens_on_a_node_that_leads_no_more_is_over() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn whoever_tried_to_register_in_vain_is_forgotten() {
+async fn incomplete_registrations_are_evicted_after_the_lease() {
     let directory = leading();
     for n in 0..100 {
         directory.heard(&WorkerId::new(format!("w{n}")));
@@ -209,7 +209,7 @@ async fn whoever_tried_to_register_in_vain_is_forgotten() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_worker_that_is_given_up_is_not_listened_to_while_its_removal_is_written() {
+async fn expired_worker_cannot_renew_its_lease_during_removal() {
     let directory = leading();
     let session = session("w", "s");
     directory.open(&session);

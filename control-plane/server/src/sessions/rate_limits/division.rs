@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn shares_follow_the_demand_and_then_the_number_of_tasks() {
+    fn rate_limit_is_divided_by_demand_and_then_by_task_count() {
         for (demand, expected) in [
             ([ALL, ALL, ALL], [3000.0, 3000.0, 2000.0]),
             ([0.0, 0.0, ALL], [0.0, 0.0, 8000.0]),

@@ -278,7 +278,7 @@ async fn an_expired_client_and_a_server_that_is_no_node_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replay_is_audited_with_its_letters_but_not_their_contents() {
+async fn dlq_replay_is_audited_with_record_ids_but_not_contents() {
     let cluster = Guarded::start().await;
     let (_worker, orders) = (cluster.worker().await, cluster.bearer("orders-token"));
     put(&orders, "orders-1", "a").await;

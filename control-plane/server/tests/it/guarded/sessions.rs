@@ -298,7 +298,7 @@ async fn a_session_follows_the_access_file_and_ends_with_its_credential_or_key()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_session_needs_both_halves_and_a_credential_that_can_end_it() {
+async fn session_requires_cookie_proof_and_a_revocable_credential() {
     let cluster = start(|_| {}).await;
     let created = cluster.bearer("admin-token").create_session().await;
     for half in ["cookie", PROOF] {

@@ -206,7 +206,7 @@ impl Client {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_operation_lets_in_exactly_whom_the_manual_says() {
+async fn every_operation_enforces_its_documented_roles() {
     let cluster = Guarded::start().await;
     let _worker = cluster.worker().await;
     let (routes, methods) = (rest_routes(&cluster).await, grpc_methods());

@@ -12,7 +12,7 @@ fn converter(config: &[(&str, &str)]) -> JsonConverter {
 }
 
 #[test]
-fn bad_configurations_are_refused_with_kafka_connects_words() {
+fn invalid_config_is_rejected_with_kafka_connect_messages() {
     let config = [("decimal.format", "y"), ("schemas.cache.size", "z")]
         .into_iter()
         .collect();
@@ -25,7 +25,7 @@ fn bad_configurations_are_refused_with_kafka_connects_words() {
 }
 
 #[test]
-fn the_role_is_not_for_the_user_to_choose() {
+fn user_supplied_converter_type_is_ignored() {
     let config = [("converter.type", "x")].into_iter().collect();
     assert!(JsonConverter::new(&config, ConverterRole::Header).is_ok());
 }

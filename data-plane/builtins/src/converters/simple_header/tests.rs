@@ -25,7 +25,7 @@ fn read(text: &str) -> String {
 }
 
 #[test]
-fn text_is_guessed_as_kafka_connect_does() {
+fn header_type_inference_matches_kafka_connect() {
     let mut wrong = Vec::new();
     for vector in READ.lines().filter(|line| !line.starts_with('#')) {
         let (text, expected) = vector.split_once('\t').unwrap();
@@ -57,12 +57,12 @@ fn malformed_text_is_read_with_replacement_characters() {
 }
 
 #[test]
-fn a_broken_array_after_a_blank_stays_as_it_is() {
+fn malformed_array_with_leading_whitespace_is_read_as_a_string() {
     assert_eq!(read(" [1,{"), "STRING\t\" [1,{\"");
 }
 
 #[test]
-fn text_nested_without_end_is_just_text() {
+fn too_deeply_nested_header_is_read_as_a_string() {
     let deep = "[".repeat(100_000);
     assert_eq!(read(&deep), format!("STRING\t\"{deep}\""));
     let closed = format!("{}1{}", "[".repeat(300), "]".repeat(300));
@@ -70,7 +70,7 @@ fn text_nested_without_end_is_just_text() {
 }
 
 #[test]
-fn a_number_of_huge_exponent_is_read_at_once() {
+fn number_with_a_huge_exponent_parses_without_hanging() {
     assert!(read("1e2000000000").contains("scale=-2000000000"));
     assert_eq!(read("1e-2000000000"), "FLOAT32\tf32:0.0");
 }

@@ -101,7 +101,7 @@ fn specs_are_checked_as_kafka_connect_does() {
 }
 
 #[test]
-fn a_date_up_to_1970_is_no_time_of_day() {
+fn dates_up_to_the_epoch_are_not_formatted_as_times() {
     let day = 86_400_000;
     for (schema, millis, expected) in [
         (logical::date(), -165 * day, "1969-07-20"),
@@ -186,7 +186,7 @@ fn a_whole_value_keeps_the_attributes_of_its_schema() {
 }
 
 #[test]
-fn what_cannot_be_cast_is_refused_with_kafka_connects_words() {
+fn unsupported_cast_is_rejected_with_kafka_connect_messages() {
     let build = |builder: SchemaBuilder| builder.build().unwrap();
     let array = build(SchemaBuilder::array(Schema::required(Type::Int32)));
     let supported =
@@ -263,7 +263,7 @@ fn row() -> (SchemaRef, Value) {
 }
 
 #[test]
-fn a_field_keeps_only_whether_it_is_optional_and_its_default() {
+fn cast_field_schema_keeps_only_optionality_and_default() {
     let (schema, value) = row();
     let timestamp = "INT64?/name=org.apache.kafka.connect.data.Timestamp/version=1";
     for (config, expected) in [
@@ -293,7 +293,7 @@ fn a_field_keeps_only_whether_it_is_optional_and_its_default() {
 }
 
 #[test]
-fn a_null_is_left_alone_with_its_schema() {
+fn null_value_and_its_schema_are_unchanged() {
     let (schema, _) = row();
     let before = describe::schema(Some(&schema));
     assert_eq!(
@@ -312,7 +312,7 @@ fn a_null_is_left_alone_with_its_schema() {
 }
 
 #[test]
-fn a_field_that_a_map_has_not_is_null_afterwards() {
+fn missing_map_field_is_added_as_null() {
     let map: Map = [("a".into(), Value::Int32(300)), ("n".into(), Value::Null)]
         .into_iter()
         .collect();

@@ -128,7 +128,7 @@ fn nulls_lead_to_null_with_the_schema_of_the_field() {
 }
 
 #[test]
-fn a_default_takes_the_place_of_null_unless_told_otherwise() {
+fn null_field_stays_null_if_replace_null_with_default_is_false() {
     let (schema, value) = row();
     let config = [("field", "d"), ("replace.null.with.default", "false")];
     assert_eq!(
@@ -177,7 +177,7 @@ fn paths_are_divided_at_dots_outside_of_backticks() {
 }
 
 #[test]
-fn bad_configurations_are_refused_with_kafka_connects_words() {
+fn invalid_config_is_rejected_with_kafka_connect_messages() {
     let error = ExtractField::new(Side::Value, &ConfigMap::new()).unwrap_err();
     assert_eq!(
         error.message(),

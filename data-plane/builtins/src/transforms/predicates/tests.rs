@@ -45,7 +45,7 @@ fn a_topic_matches_as_a_whole() {
 }
 
 #[test]
-fn bad_configurations_are_refused_with_kafka_connects_words() {
+fn invalid_config_is_rejected_with_kafka_connect_messages() {
     let message = |result: Result<()>| result.unwrap_err().message().to_owned();
     for (key_and_value, expected) in [
         (

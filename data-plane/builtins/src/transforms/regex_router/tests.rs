@@ -52,7 +52,7 @@ fn a_topic_that_matches_as_a_whole_is_replaced() {
 }
 
 #[test]
-fn topics_are_remembered_without_mixing_them_up() {
+fn routing_is_correct_when_the_topic_cache_overflows() {
     let mut router = router("a-(.*)", "b-$1");
     for _ in 0..2 {
         for n in 0..LIMIT + 10 {
@@ -63,7 +63,7 @@ fn topics_are_remembered_without_mixing_them_up() {
 }
 
 #[test]
-fn a_reference_to_a_group_that_is_not_there_fails_the_record() {
+fn invalid_group_reference_fails_matching_records() {
     for replacement in ["$1", "${x}", "a$", "a\\"] {
         assert!(
             route(&mut router("t", replacement), "t").is_err(),
@@ -78,7 +78,7 @@ fn a_reference_to_a_group_that_is_not_there_fails_the_record() {
 }
 
 #[test]
-fn bad_configurations_are_refused_with_kafka_connects_words() {
+fn invalid_config_is_rejected_with_kafka_connect_messages() {
     let error = RegexRouter::new(&[(REGEX, "["), (REPLACEMENT, "x")].into_iter().collect()).unwrap_err();
     assert_eq!(
         error.message(),
@@ -95,7 +95,7 @@ fn bad_configurations_are_refused_with_kafka_connects_words() {
 }
 
 #[test]
-fn a_key_stays_as_it_is() {
+fn record_key_is_unchanged() {
     let mut record = ConnectRecord::of_value("t".into(), None, Value::Null);
     record.key = "k".into();
     let routed = router("t", "u")

@@ -124,7 +124,7 @@ fn an_optional_struct_becomes_required() {
 }
 
 #[test]
-fn a_null_is_left_alone_with_its_schema() {
+fn null_value_and_its_schema_are_unchanged() {
     let optional = SchemaBuilder::like(&schema(&["a"])).optional().build().unwrap();
     for schema in [None, Some(optional)] {
         let record = apply(&mut transform(&[("exclude", "a")]), schema.clone(), Value::Null).unwrap();
@@ -145,7 +145,7 @@ fn the_key_variant_changes_the_key_only() {
 }
 
 #[test]
-fn a_null_field_becomes_its_default_unless_told_otherwise() {
+fn null_field_follows_replace_null_with_default() {
     let with_default = SchemaBuilder::new(Type::Int64)
         .optional()
         .default_value(Value::Int64(7))
@@ -171,7 +171,7 @@ fn a_null_field_becomes_its_default_unless_told_otherwise() {
 }
 
 #[test]
-fn a_struct_cannot_have_a_name_twice_but_a_map_takes_the_later() {
+fn rename_collision_fails_for_structs_and_keeps_the_last_value_for_maps() {
     let mut transform = transform(&[("renames", "a:b")]);
     let (schema, value) = structure(&[("a", 1), ("b", 2)]);
     let error = apply(&mut transform, Some(schema), value).unwrap_err();
@@ -206,7 +206,7 @@ fn only_structs_and_maps_have_fields() {
 }
 
 #[test]
-fn equal_schemas_have_one_schema_afterwards() {
+fn equal_input_schemas_share_a_cached_output_schema() {
     let mut transform = transform(&[("exclude", "a")]);
     let mut after = Vec::new();
     for _ in 0..3 {
@@ -222,7 +222,7 @@ fn equal_schemas_have_one_schema_afterwards() {
 }
 
 #[test]
-fn more_schemas_than_are_remembered_still_work() {
+fn output_is_correct_when_the_schema_cache_overflows() {
     let mut transform = transform(&[("exclude", "a")]);
     for round in 0..2 {
         for n in 0..40 {
@@ -235,7 +235,7 @@ fn more_schemas_than_are_remembered_still_work() {
 }
 
 #[test]
-fn bad_configurations_are_refused_with_kafka_connects_words() {
+fn invalid_config_is_rejected_with_kafka_connect_messages() {
     for (config, expected) in [
         (
             ("renames", "a"),

@@ -53,7 +53,7 @@ fn an_instant_is_converted_to_every_form() {
 }
 
 #[test]
-fn numbers_have_the_configured_precision_and_lose_what_is_finer() {
+fn unix_timestamps_are_truncated_to_the_configured_precision() {
     for (precision, number) in [
         ("seconds", 1_566_570_894),
         ("milliseconds", MILLIS),
@@ -86,7 +86,7 @@ fn numbers_have_the_configured_precision_and_lose_what_is_finer() {
 }
 
 #[test]
-fn the_first_day_of_all_is_no_end_of_the_task() {
+fn extreme_negative_timestamp_converts_to_date_without_a_panic() {
     assert_eq!(
         unix("seconds", "Date", Value::Int64(-829_062_606_433_500_537)),
         Value::Instant(9_223_372_036_794_351_616)
@@ -188,7 +188,7 @@ fn row_schema(ts: SchemaRef) -> SchemaRef {
 }
 
 #[test]
-fn a_field_keeps_only_whether_it_is_optional_and_the_struct_keeps_everything() {
+fn converted_field_keeps_only_optionality_and_struct_keeps_its_attributes() {
     let before = SchemaBuilder::new(Type::Int64)
         .optional()
         .default_value(Value::Int64(5))
@@ -214,7 +214,7 @@ fn a_field_keeps_only_whether_it_is_optional_and_the_struct_keeps_everything() {
 }
 
 #[test]
-fn a_field_that_is_not_there_leaves_a_struct_alone_and_adds_a_null_to_a_map() {
+fn missing_field_is_ignored_in_a_struct_and_added_as_null_to_a_map() {
     let config = [("field", "zz"), ("target.type", "Timestamp")];
     let schema = row_schema(Schema::optional(Type::Int64));
     let row = Value::Struct(
@@ -271,7 +271,7 @@ fn a_null_struct_gets_the_converted_schema() {
 }
 
 #[test]
-fn a_null_field_becomes_its_default_before_it_is_converted_unless_told_otherwise() {
+fn null_field_follows_replace_null_with_default() {
     let with_default = SchemaBuilder::new(Type::Int64)
         .optional()
         .default_value(Value::Int64(MILLIS))
@@ -306,7 +306,7 @@ fn the_key_variant_changes_the_key_only() {
 }
 
 #[test]
-fn what_is_no_timestamp_fails_the_record_with_kafka_connects_words() {
+fn non_timestamp_value_is_rejected_with_kafka_connect_messages() {
     let whole = |value| schemaless(&[("target.type", "Timestamp"), ("format", "yyyy-MM-dd")], value);
     let field = |value| schemaless(&[("target.type", "Timestamp"), ("field", "a")], value);
     for (result, expected) in [
@@ -360,7 +360,7 @@ fn text_without_a_pattern_fails_the_record() {
 }
 
 #[test]
-fn bad_configurations_are_refused_with_kafka_connects_words() {
+fn invalid_config_is_rejected_with_kafka_connect_messages() {
     let blank = "TimestampConverter requires format option to be specified when using string timestamps";
     let pattern = |problem: &str, pattern: &str| {
         format!(

@@ -46,7 +46,7 @@ fn a_record_without_a_timestamp_is_refused_and_not_shown() {
 }
 
 #[test]
-fn records_of_a_day_share_the_name_of_their_topic() {
+fn records_of_the_same_day_share_a_cached_topic_name() {
     let mut router = TimestampRouter::new(&ConfigMap::new()).unwrap();
     let first = route(&mut router, Some(0)).unwrap();
     assert_eq!(first.as_ref(), "orders-19700101");

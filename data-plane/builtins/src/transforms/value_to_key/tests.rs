@@ -87,7 +87,7 @@ fn a_key_has_the_fields_in_the_configured_order() {
 }
 
 #[test]
-fn a_value_that_has_no_fields_makes_no_key() {
+fn value_that_is_not_a_struct_or_map_is_rejected() {
     let config = [("fields", "a")];
     let without = |found: &str| {
         Err(format!(
@@ -122,7 +122,7 @@ fn equal_schemas_make_one_key_schema() {
 }
 
 #[test]
-fn bad_configurations_are_refused_with_kafka_connects_words() {
+fn invalid_config_is_rejected_with_kafka_connect_messages() {
     let message = |config: &ConfigMap| ValueToKey::new(config).unwrap_err().message().to_owned();
     let fields = |list| [("fields", list)].into_iter().collect::<ConfigMap>();
     assert_eq!(

@@ -24,7 +24,7 @@ fn text_is_read_and_written_as_in_java() {
 }
 
 #[test]
-fn what_is_no_decimal_in_java_is_none_here() {
+fn decimal_parsing_rejects_text_that_java_rejects() {
     for vector in vectors("X") {
         assert_eq!(vector[2], "bad", "{vector:?}");
         assert!(vector[1].parse::<Decimal>().is_err(), "{vector:?}");
@@ -32,14 +32,14 @@ fn what_is_no_decimal_in_java_is_none_here() {
 }
 
 #[test]
-fn numbers_of_one_value_and_several_scales_differ() {
+fn decimals_with_different_scales_are_not_equal() {
     let decimal = |text: &str| text.parse::<Decimal>().unwrap();
     assert_ne!(decimal("1.0"), decimal("1.00"));
     assert_eq!(decimal("1.00"), Decimal::new(100, 2));
 }
 
 #[test]
-fn the_fraction_is_cut_off() {
+fn to_i64_truncates_the_fraction() {
     for (text, whole) in [
         ("2.9", Some(2)),
         ("-2.9", Some(-2)),
@@ -75,13 +75,13 @@ fn numbers_of_any_size_have_as_few_bytes_as_possible() {
 
 proptest! {
     #[test]
-    fn text_reads_back(unscaled in any::<i128>(), scale in -400..400_i32) {
+    fn decimal_round_trips_through_text(unscaled in any::<i128>(), scale in -400..400_i32) {
         let decimal = Decimal::new(unscaled, scale);
         prop_assert_eq!(decimal.to_string().parse::<Decimal>().unwrap(), decimal);
     }
 
     #[test]
-    fn bytes_read_back(unscaled in any::<i128>(), scale in any::<i32>()) {
+    fn decimal_round_trips_through_bytes(unscaled in any::<i128>(), scale in any::<i32>()) {
         let decimal = Decimal::new(unscaled, scale);
         let bytes = decimal.unscaled_bytes();
         prop_assert_eq!(bytes.as_slice(), decimal.unscaled().to_signed_bytes_be());
@@ -89,7 +89,7 @@ proptest! {
     }
 
     #[test]
-    fn whatever_is_read_reads_back(text in "[-+0-9.eE]{0,12}") {
+    fn any_parsed_decimal_round_trips_through_text(text in "[-+0-9.eE]{0,12}") {
         if let Ok(decimal) = text.parse::<Decimal>() {
             prop_assert_eq!(decimal.to_string().parse::<Decimal>().unwrap(), decimal);
         }

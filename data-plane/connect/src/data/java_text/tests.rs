@@ -22,7 +22,7 @@ fn doubles_are_written_as_in_java() {
 
 /// The fast path for numbers with few decimal places must match the general algorithm.
 #[test]
-fn few_decimals_are_the_shortest_text() {
+fn doubles_with_few_decimals_use_the_shortest_representation() {
     let long = |number: f64| ryu::Buffer::new().format_finite(number).to_owned();
     let mut scaled = 10_u32;
     while scaled < 4_000_000_000 {

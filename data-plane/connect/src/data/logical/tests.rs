@@ -55,7 +55,7 @@ fn a_decimal_is_its_unscaled_bytes() {
 }
 
 #[test]
-fn errors_are_kafka_connects() {
+fn logical_type_errors_match_kafka_connect() {
     let value: Decimal = "1.5".parse().unwrap();
     assert_eq!(
         message(decimal_to_bytes(&decimal_schema(3), &value)),
@@ -107,7 +107,7 @@ fn dates_count_days_and_times_milliseconds() {
 }
 
 #[test]
-fn a_number_that_would_take_minutes_to_show_is_refused() {
+fn decimal_over_4096_bytes_is_rejected() {
     let bytes = vec![1; 4097];
     assert_eq!(
         message(decimal_from_bytes(&bytes, 0)),

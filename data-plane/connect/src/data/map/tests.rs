@@ -21,7 +21,7 @@ fn a_map_keeps_the_place_of_a_key_that_is_set_again() {
 
 /// Regression test: deduplication used to take quadratic time for keys other than strings and integers.
 #[test]
-fn keys_of_every_kind_are_found_among_very_many() {
+fn large_map_deduplicates_keys_of_every_type() {
     let kinds: [fn(i32) -> Value; 7] = [
         |n| Value::Float64(f64::from(n) / 2.0),
         |n| Value::Bytes(n.to_be_bytes().to_vec().into()),
@@ -53,7 +53,7 @@ fn keys_of_every_kind_are_found_among_very_many() {
 
 proptest! {
     #[test]
-    fn a_map_of_many_entries_is_built_as_one_of_few(keys in prop::collection::vec((0..60_i64, any::<bool>()), 0..200)) {
+    fn collected_map_equals_a_map_built_by_insertion(keys in prop::collection::vec((0..60_i64, any::<bool>()), 0..200)) {
         let entry = |index: usize, key: i64, is_text: bool| {
             let key = if is_text { Value::from(key.to_string().as_str()) } else { Value::Int64(key) };
             (key, Value::Int64(i64::try_from(index).unwrap()))

@@ -19,7 +19,7 @@ fn a_schema_prints_its_type_and_name() {
 }
 
 #[test]
-fn what_a_builder_cannot_do_is_said_in_kafka_connects_words() {
+fn schema_builder_errors_match_kafka_connect() {
     let int32 = || Schema::required(Type::Int32);
     let builder = SchemaBuilder::new_struct;
     for (built, expected) in [
@@ -80,7 +80,7 @@ fn optional_may_be_called_twice_and_a_parameter_overwritten() {
 }
 
 #[test]
-fn every_attribute_counts_in_comparisons() {
+fn schema_equality_compares_every_attribute() {
     let base = || {
         SchemaBuilder::new(Type::Int32)
             .name("n")
@@ -104,7 +104,7 @@ fn every_attribute_counts_in_comparisons() {
 }
 
 #[test]
-fn fields_keys_and_elements_count_in_comparisons() {
+fn schema_equality_compares_fields_keys_and_elements() {
     let plain = |kind| Schema::required(kind);
     let structure = |a, b| {
         SchemaBuilder::new_struct()
@@ -128,7 +128,7 @@ fn fields_keys_and_elements_count_in_comparisons() {
 }
 
 #[test]
-fn plain_schemas_exist_once() {
+fn primitive_schemas_are_shared_singletons() {
     assert!(Arc::ptr_eq(
         &Schema::required(Type::Int8),
         &Schema::required(Type::Int8)
@@ -146,7 +146,7 @@ fn plain_schemas_exist_once() {
 }
 
 #[test]
-fn a_copy_of_the_basics_loses_the_default_and_becomes_required() {
+fn copy_basics_drops_the_default_and_optionality() {
     let schema = logical::timestamp()
         .optional()
         .default_value(Value::Instant(5))
@@ -161,7 +161,7 @@ fn a_copy_of_the_basics_loses_the_default_and_becomes_required() {
 }
 
 #[test]
-fn fields_are_found_by_name_and_know_their_place() {
+fn field_lookup_by_name_returns_its_index() {
     let schema = SchemaBuilder::new_struct()
         .field("a", Schema::required(Type::Int8))
         .field("b", Schema::optional(Type::String))
@@ -173,7 +173,7 @@ fn fields_are_found_by_name_and_know_their_place() {
 }
 
 #[test]
-fn a_null_default_is_none_and_only_for_what_is_optional() {
+fn null_default_requires_an_optional_schema_and_is_dropped() {
     let builder = || SchemaBuilder::new(Type::Int8).default_value(Value::Null);
     assert_eq!(message(builder().build()), "Invalid default value");
     assert_eq!(

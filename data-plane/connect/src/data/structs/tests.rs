@@ -17,7 +17,7 @@ fn row_schema() -> SchemaRef {
 }
 
 #[test]
-fn a_default_stands_for_null_unless_it_is_asked_for_without() {
+fn get_replaces_null_with_the_default_unlike_get_without_default() {
     let mut row = Struct::new(row_schema()).unwrap();
     assert_eq!(row.get("b").unwrap(), &Value::from("dy"));
     assert_eq!(row.get_without_default("b").unwrap(), &Value::Null);
@@ -30,7 +30,7 @@ fn a_default_stands_for_null_unless_it_is_asked_for_without() {
 }
 
 #[test]
-fn a_field_of_another_type_is_not_given() {
+fn get_of_type_rejects_a_field_of_another_type() {
     let mut row = Struct::new(row_schema()).unwrap();
     row.put("a", Value::Int32(1)).unwrap();
     assert_eq!(row.get_of_type("a", Type::Int32).unwrap(), &Value::Int32(1));

@@ -14,7 +14,7 @@ fn check(schema: &Schema, value: &Value) -> std::result::Result<(), String> {
 }
 
 #[test]
-fn each_value_fits_its_own_type_only() {
+fn primitive_value_is_valid_only_for_its_own_type() {
     let values = [
         (Type::Int8, Value::Int8(1)),
         (Type::Int16, Value::Int16(1)),
@@ -38,7 +38,7 @@ fn each_value_fits_its_own_type_only() {
 }
 
 #[test]
-fn messages_are_kafka_connects() {
+fn validation_errors_match_kafka_connect() {
     let int32 = schema(Type::Int32);
     let timestamp = logical::timestamp().build().unwrap();
     let array = SchemaBuilder::array(schema(Type::Int32)).build().unwrap();
@@ -125,7 +125,7 @@ fn a_struct_of_another_schema_does_not_fit() {
 }
 
 #[test]
-fn logical_types_need_their_own_values_and_other_names_mean_nothing() {
+fn logical_types_require_logical_values_and_unknown_names_are_ignored() {
     let decimal = logical::decimal(2).build().unwrap();
     assert!(check(&decimal, &Value::Decimal("1.50".parse().unwrap())).is_ok());
     assert!(check(&decimal, &Value::Bytes(Bytes::new())).is_err());
@@ -143,7 +143,7 @@ fn logical_types_need_their_own_values_and_other_names_mean_nothing() {
 }
 
 #[test]
-fn a_null_is_fine_where_it_is_optional_or_has_a_default() {
+fn null_is_valid_if_the_schema_is_optional_or_has_a_default() {
     let with_default = SchemaBuilder::new(Type::Int32)
         .default_value(Value::Int32(7))
         .build()

@@ -118,7 +118,7 @@ async fn schemas_and_options_are_read_from_files_in_utf_16() {
 }
 
 #[tokio::test]
-async fn a_schema_that_cannot_work_is_refused_with_the_reason() {
+async fn invalid_schema_is_rejected_with_the_reason() {
     for (field, reason) in [
         (json!("integer"), "in field \"f\", `integer` is neither"),
         (json!(["null", "Row"]), "recursive"),
@@ -205,7 +205,7 @@ async fn patterns_are_read_as_by_the_java_generator() {
 }
 
 #[tokio::test]
-async fn options_may_have_unions_and_any_text_as_bytes() {
+async fn options_annotation_supports_unions_and_unicode_text_for_bytes() {
     let record = json!({
         "type": "record", "name": "Inner", "fields": [{ "name": "u", "type": ["null", "int", "string"] }],
         "arg.properties": { "options": [{ "u": 1 }, { "u": "a" }, { "u": { "int": 2 } }] },

@@ -101,7 +101,7 @@ async fn records_are_paced_by_max_interval() {
 }
 
 #[tokio::test]
-async fn validation_names_the_key_and_what_would_work() {
+async fn validation_error_names_the_setting_and_suggests_a_fix() {
     let users = ("quickstart", "users");
     for (more, key, hint) in [
         (&[][..], "quickstart", "must be set"),

@@ -61,7 +61,7 @@ fn a_bulk_can_be_split_in_halves_until_it_is_one_entry() {
 }
 
 #[test]
-fn what_is_kept_keeps_its_text() {
+fn retain_preserves_the_body_of_the_remaining_entries() {
     let mut some = bulk(&["a", "bb", "ccc", "d"], ENTRY);
     some.retain(|number, _| number % 2 == 1);
     assert_eq!(parts(&some), [(1, "bb"), (3, "d")]);
@@ -86,7 +86,7 @@ fn failed(status: u16, kind: &str, reason: &str) -> String {
 }
 
 #[test]
-fn an_error_of_the_server_is_no_fault_of_the_entry() {
+fn server_error_on_a_bulk_item_is_retriable() {
     let closed = failed(500, "node_closed_exception", "node closed");
     for (item, action, problem) in [
         (
@@ -102,7 +102,7 @@ fn an_error_of_the_server_is_no_fault_of_the_entry() {
 }
 
 #[test]
-fn a_conflict_means_what_other_records_may_do_to_the_document() {
+fn version_conflict_is_classified_by_action_and_versioning_mode() {
     let conflict = |current: i64, ours: i64| {
         let reason = format!(
             "[k]: version conflict, current version [{current}] is higher than the one provided [{ours}]"
@@ -160,7 +160,7 @@ fn a_conflict_means_what_other_records_may_do_to_the_document() {
 }
 
 #[test]
-fn each_answer_for_an_entry_is_understood() {
+fn bulk_item_responses_are_classified_by_status_and_error_type() {
     let busy = |text: &str| Verdict::Retriable(RetryCause::Busy, text.to_owned());
     let full = "index [i] blocked by: [FORBIDDEN/12/index read-only / allow delete (api)];";
     let closed = "index [i] blocked by: [FORBIDDEN/8/index write (api)];";
@@ -223,7 +223,7 @@ fn each_answer_for_an_entry_is_understood() {
 }
 
 #[test]
-fn an_answer_for_another_number_of_entries_is_no_answer() {
+fn bulk_response_with_wrong_item_count_or_invalid_json_is_an_error() {
     let error = Response::parse(br#"{"items":[]}"#, 1).unwrap_err();
     assert!(
         error.to_string().contains("has 0 items, but the request had 1"),

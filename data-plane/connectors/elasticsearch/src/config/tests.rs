@@ -40,7 +40,7 @@ fn refuses(keys: &[(&str, &str)], at: &[&str]) {
 }
 
 #[test]
-fn the_defaults_are_those_of_the_contract() {
+fn defaults_match_the_java_connectors() {
     let settings = Settings::read(Flavour::Confluent, &config(&[])).unwrap();
     let batching = &settings.batching;
     assert_eq!(
@@ -90,7 +90,7 @@ fn the_old_aiven_fork_ignores_null_values_by_default() {
 }
 
 #[test]
-fn keys_of_old_releases_are_taken() {
+fn legacy_settings_are_accepted() {
     let old = [
         ("type.name", "kafkaconnect"),
         ("topic.index.map", "a:x, b:y"),
@@ -102,7 +102,7 @@ fn keys_of_old_releases_are_taken() {
 }
 
 #[test]
-fn keys_are_checked_against_each_other() {
+fn inconsistent_settings_are_rejected() {
     refuses(
         &[("connection.username", "u")],
         &["connection.username", "connection.password"],
@@ -151,7 +151,7 @@ fn keys_are_checked_against_each_other() {
 }
 
 #[test]
-fn data_streams_are_checked() {
+fn invalid_data_stream_settings_are_rejected() {
     refuses(
         &[("data.stream.type", "LOGS")],
         &["data.stream.type", "data.stream.dataset"],
@@ -185,7 +185,7 @@ fn data_streams_are_checked() {
 }
 
 #[test]
-fn existing_resources_must_be_named_for_every_topic() {
+fn external_resource_mapping_must_map_topics_one_to_one() {
     let usage = ("external.resource.usage", "INDEX");
     let mapping = "topic.to.external.resource.mapping";
     assert_eq!(
@@ -207,7 +207,7 @@ fn existing_resources_must_be_named_for_every_topic() {
 }
 
 #[test]
-fn single_values_are_checked() {
+fn invalid_values_and_missing_connection_url_are_rejected() {
     for (key, value) in [
         ("batch.size", "0"),
         ("max.in.flight.requests", "1001"),
@@ -240,7 +240,7 @@ fn single_values_are_checked() {
 }
 
 #[test]
-fn no_secret_is_shown() {
+fn secrets_are_omitted_from_errors_and_debug_output() {
     let keys = [
         ("connection.url", "nonsense://me:s3cret@h,http://me:s3cret@h:1"),
         ("connection.password", "s3cret"),
@@ -276,7 +276,7 @@ fn with_stores(trust: &str, identity: &str, passwords: [&str; 2]) -> ConfigMap {
 }
 
 #[test]
-fn stores_are_read_as_java_users_have_them() {
+fn jks_pkcs12_and_pem_stores_are_loaded() {
     let trust = |name: &str| format!("../../support/key-stores/stores/{name}");
     for (trusted, identity, passwords) in [
         ("trust.jks", "client.p12", ["secret", ""]),
@@ -304,7 +304,7 @@ fn stores_are_read_as_java_users_have_them() {
 }
 
 #[test]
-fn aiven_keys_that_cannot_be_followed_are_refused() {
+fn unsupported_or_incomplete_aiven_settings_are_rejected() {
     let found = problems(
         Flavour::OpenSearch,
         &[("aws.region", "eu-west-1"), ("routing.type", "value")],

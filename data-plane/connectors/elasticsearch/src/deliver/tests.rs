@@ -103,7 +103,7 @@ fn is_again(step: &Step, wanted: RetryCause) -> bool {
 }
 
 #[tokio::test]
-async fn an_answer_to_the_whole_request_is_waited_out_split_or_fatal() {
+async fn http_status_determines_whether_a_bulk_is_retried_split_or_fatal() {
     let mut fixture = Fixture::new(&[]);
     let mut bulk = fixture.bulk(2);
     let mut delivery = fixture.delivery();
@@ -144,7 +144,7 @@ async fn an_answer_to_the_whole_request_is_waited_out_split_or_fatal() {
 }
 
 #[tokio::test]
-async fn the_one_entry_that_spoils_a_request_is_malformed() {
+async fn status_400_for_a_single_entry_bulk_marks_the_document_malformed() {
     let refusal = answer(
         400,
         r#"{"error":{"type":"parse_exception","reason":"unexpected 'a value'"},"status":400}"#,
@@ -173,7 +173,7 @@ async fn the_one_entry_that_spoils_a_request_is_malformed() {
 }
 
 #[tokio::test]
-async fn only_entries_that_are_not_decided_are_sent_again() {
+async fn bulk_retry_resends_only_the_failed_entries() {
     let mut fixture = Fixture::new(&[]);
     let mut bulk = fixture.bulk(4);
     let step = fixture
@@ -201,7 +201,7 @@ async fn only_entries_that_are_not_decided_are_sent_again() {
 }
 
 #[tokio::test]
-async fn an_entry_that_met_something_broken_is_sent_again() {
+async fn entry_with_a_server_error_is_retried() {
     for status in [500, 501, 505, 599] {
         let mut fixture = Fixture::new(&[]);
         let mut bulk = fixture.bulk(3);
@@ -229,7 +229,7 @@ fn newer(current: i64, ours: i64) -> HttpResponse {
 }
 
 #[tokio::test]
-async fn a_bulk_that_was_overtaken_by_a_later_one_of_the_same_document_is_done() {
+async fn version_conflict_from_out_of_order_bulks_is_not_an_error() {
     let mut fixture = Fixture::new(&[("behavior.on.version.conflict", "fail")]);
     let mut earlier = fixture.bulk_of(2, Sharing::ByOffset(1));
     let mut later = earlier.split_last().unwrap();
@@ -251,7 +251,7 @@ async fn a_bulk_that_was_overtaken_by_a_later_one_of_the_same_document_is_done()
 }
 
 #[tokio::test]
-async fn what_a_later_record_has_replaced_is_not_sent_again() {
+async fn superseded_entry_is_not_resent() {
     let mut fixture = Fixture::new(&[]);
     let mut earlier = fixture.bulk_of(2, Sharing::ByOffset(1));
     let mut later = earlier.split_last().unwrap();
@@ -266,7 +266,7 @@ async fn what_a_later_record_has_replaced_is_not_sent_again() {
 }
 
 #[tokio::test]
-async fn an_entry_that_meets_something_broken_is_tried_as_often_as_configured() {
+async fn entry_with_a_server_error_is_retried_up_to_max_retries() {
     for (last, succeeds) in [(200, true), (500, false)] {
         let server = Mock::start(move |request| reply(200, items(&[[500, 500, last][request.repeats]]).body));
         let mut fixture = Fixture::new(&[
@@ -292,7 +292,7 @@ async fn an_entry_that_meets_something_broken_is_tried_as_often_as_configured() 
 }
 
 #[tokio::test]
-async fn an_update_that_meets_others_is_tried_again_and_then_left_out() {
+async fn conflicting_update_is_retried_and_then_skipped() {
     let mut fixture = Fixture::new(&[]);
     let mut bulk = fixture.bulk(1);
     let mut delivery = fixture.delivery();
@@ -308,7 +308,7 @@ async fn an_update_that_meets_others_is_tried_again_and_then_left_out() {
 }
 
 #[tokio::test]
-async fn a_refusal_fails_the_task_but_what_is_written_counts() {
+async fn forbidden_entry_fails_the_task_and_earlier_offsets_stay_committable() {
     let mut fixture = Fixture::new(&[("behavior.on.malformed.documents", "ignore")]);
     let mut bulk = fixture.bulk(3);
     let error = fixture

@@ -61,7 +61,7 @@ fn problem(keys: &[(&str, &str)], record: &SinkRecord) -> String {
 }
 
 #[test]
-fn a_key_is_the_id_and_the_offset_the_version() {
+fn record_key_is_the_document_id_and_offset_is_the_version() {
     let cases = [
         (Value::from("k\"1"), "k\\\"1"),
         (Value::Int8(1), "1"),
@@ -80,7 +80,7 @@ fn a_key_is_the_id_and_the_offset_the_version() {
 }
 
 #[test]
-fn other_keys_make_no_id() {
+fn null_empty_oversized_and_unsupported_keys_are_rejected_as_ids() {
     let keys = [
         (Value::Null, "the record has no key"),
         (Value::from(""), "the record's key is empty"),
@@ -97,7 +97,7 @@ fn other_keys_make_no_id() {
 }
 
 #[test]
-fn an_ignored_key_makes_an_id_of_the_place_in_kafka_before_transforms() {
+fn key_ignore_builds_the_id_from_original_topic_partition_and_offset() {
     let mut renamed = record(Value::Null);
     renamed.record.topic = "orders-2026".into();
     let expected = "{\"index\":{\"_index\":\"orders-2026\",\"_id\":\"Orders+2+7\"}}\n{\"n\":1}\n";
@@ -110,7 +110,7 @@ fn an_ignored_key_makes_an_id_of_the_place_in_kafka_before_transforms() {
 }
 
 #[test]
-fn an_upsert_merges_without_a_version_and_keeps_the_order_of_its_document() {
+fn upsert_is_an_unversioned_update_ordered_per_document() {
     let keys = [("write.method", "UPSERT")];
     let (text, entry) = try_bulk(Flavour::Confluent, &keys, &record("k".into()))
         .unwrap()
@@ -127,7 +127,7 @@ fn an_upsert_merges_without_a_version_and_keeps_the_order_of_its_document() {
 }
 
 #[test]
-fn a_null_value_is_left_out_deletes_or_fails() {
+fn tombstone_follows_behavior_on_null_values() {
     let delete = [("behavior.on.null.values", "DELETE")];
     assert_eq!(
         bulk(&delete, &tombstone("k".into())),
@@ -164,7 +164,7 @@ fn a_header_can_hold_the_version() {
 }
 
 #[test]
-fn a_data_stream_takes_new_documents_with_a_timestamp() {
+fn data_stream_entry_uses_the_create_action_and_adds_a_timestamp() {
     let streams = [
         ("data.stream.type", "LOGS"),
         ("data.stream.dataset", "shop"),
@@ -181,7 +181,7 @@ fn a_data_stream_takes_new_documents_with_a_timestamp() {
 }
 
 #[test]
-fn the_schema_is_followed_unless_it_is_ignored() {
+fn document_encoding_uses_the_schema_unless_schema_ignore_is_set() {
     let schema = SchemaBuilder::new_struct()
         .field("d", towpath_connect::data::logical::decimal(1).build().unwrap())
         .field("s", Schema::optional(Type::String))
@@ -203,7 +203,7 @@ fn the_schema_is_followed_unless_it_is_ignored() {
 }
 
 #[test]
-fn a_value_that_is_no_object_is_malformed() {
+fn non_object_value_is_malformed() {
     let mut text = record("k".into());
     text.record.value = "plain".into();
     let outcome = try_bulk(Flavour::Confluent, &[], &text).unwrap_err();
@@ -211,7 +211,7 @@ fn a_value_that_is_no_object_is_malformed() {
 }
 
 #[test]
-fn aiven_configurations_choose_ids_and_routing() {
+fn aiven_settings_control_document_id_and_routing() {
     let aiven = |keys: &[(&str, &str)], record: &SinkRecord| {
         try_bulk(Flavour::OpenSearch, keys, record).unwrap().unwrap().0
     };

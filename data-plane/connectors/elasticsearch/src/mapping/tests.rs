@@ -52,7 +52,7 @@ fn every_type_has_its_mapping() {
 }
 
 #[test]
-fn defaults_stand_for_null_but_not_in_texts_and_bytes() {
+fn defaults_map_to_null_value_except_for_text_and_optional_fields() {
     let number = SchemaBuilder::new(Type::Int32)
         .default_value(Value::Int32(7))
         .build()
@@ -87,7 +87,7 @@ fn defaults_stand_for_null_but_not_in_texts_and_bytes() {
 }
 
 #[test]
-fn a_value_that_is_no_document_has_no_mapping() {
+fn mapping_from_a_primitive_schema_is_an_error() {
     let error = from_schema(&Schema::required(Type::String)).unwrap_err();
     assert!(error.to_string().contains("the value is a STRING"), "{error}");
 }

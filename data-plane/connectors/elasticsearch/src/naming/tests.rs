@@ -15,7 +15,7 @@ fn name(naming: &Naming, topic: &str, original: &str) -> String {
 }
 
 #[test]
-fn an_index_is_called_as_search_engines_want_it() {
+fn topic_name_is_sanitized_to_a_valid_index_name() {
     let cases = [
         ("orders", "orders"),
         ("Shop.ORDERS", "shop.orders"),
@@ -33,12 +33,12 @@ fn an_index_is_called_as_search_engines_want_it() {
 }
 
 #[test]
-fn the_topic_after_transforms_gives_the_name() {
+fn index_name_uses_the_topic_after_transforms() {
     assert_eq!(name(&plain(), "orders-2026.11", "orders"), "orders-2026.11");
 }
 
 #[test]
-fn a_listed_topic_gives_the_index_the_user_wants() {
+fn topic_index_map_overrides_the_index_name() {
     let naming = Naming {
         indexes: vec![("orders".to_owned(), "Bestellungen".to_owned())],
         ..plain()
@@ -53,7 +53,7 @@ fn a_listed_topic_gives_the_index_the_user_wants() {
 }
 
 #[test]
-fn a_data_stream_is_called_by_its_parts() {
+fn data_stream_name_joins_type_dataset_and_namespace() {
     let streams = |namespace: &str| Naming {
         data_streams: Some(DataStreams::Parts {
             kind: "logs".to_owned(),
@@ -85,7 +85,7 @@ fn aiven_data_streams_have_a_prefix() {
 }
 
 #[test]
-fn what_exists_is_only_what_was_named_and_is_never_made() {
+fn external_resources_apply_only_to_mapped_topics_and_are_not_created() {
     let naming = Naming {
         existing: Some(Existing {
             names: vec![("orders".to_owned(), "all-orders".to_owned())],

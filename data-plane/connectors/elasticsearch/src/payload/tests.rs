@@ -25,7 +25,7 @@ fn map(entries: Vec<(Value, Value)>) -> Value {
 }
 
 #[test]
-fn values_without_schemas_are_json_as_they_are() {
+fn schemaless_values_are_written_as_plain_json() {
     let cases = [
         (Value::Null, "null"),
         (Value::Int8(-5), "-5"),
@@ -82,7 +82,7 @@ fn decimals_are_numbers_unless_the_schema_is_ignored() {
 }
 
 #[test]
-fn dates_and_times_are_milliseconds_where_the_mapping_is_made_of_the_schema() {
+fn temporal_values_are_millis_but_dates_are_days_with_schema_ignore() {
     let day = 86_400_000;
     let number = |schema: SchemaBuilder, value: i64, style| {
         text(Some(&schema.build().unwrap()), &Value::Instant(value), style)
@@ -126,7 +126,7 @@ fn maps_are_objects_or_lists_of_named_entries() {
 }
 
 #[test]
-fn a_struct_has_all_its_fields_with_defaults_for_nulls_that_are_not_allowed() {
+fn null_struct_field_gets_its_default_only_if_required() {
     let with_default = SchemaBuilder::new(Type::Int32)
         .default_value(Value::Int32(7))
         .build()
@@ -214,7 +214,7 @@ fn agrees(value: &Value, json: &serde_json::Value) -> bool {
 
 proptest! {
     #[test]
-    fn what_is_written_is_one_line_that_reads_back(value in any_value()) {
+    fn payload_round_trips_as_single_line_json(value in any_value()) {
         let json = text(None, &value, PLAIN);
         prop_assert!(!json.contains('\n'));
         prop_assert!(agrees(&value, &serde_json::from_str(&json).unwrap()), "{}", json);

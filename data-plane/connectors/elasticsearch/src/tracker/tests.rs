@@ -25,7 +25,7 @@ fn delivered(offsets: &[(i32, i64)]) -> TopicPartitionOffsets {
 }
 
 #[test]
-fn only_what_lies_before_the_first_unwritten_record_is_committable() {
+fn committable_offset_stops_at_the_first_unwritten_record() {
     let mut tracker = Tracker::default();
     let partition = tracker.partition(&record("t", 0, 10));
     for offset in [10, 11, 15] {
@@ -42,7 +42,7 @@ fn only_what_lies_before_the_first_unwritten_record_is_committable() {
 }
 
 #[test]
-fn a_closed_partition_starts_over_when_it_comes_back() {
+fn reopened_partition_starts_with_fresh_state() {
     let mut tracker = Tracker::default();
     let before = tracker.partition(&record("t", 0, 1));
     before.mark_buffered(1, None);

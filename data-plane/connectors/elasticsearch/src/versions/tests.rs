@@ -20,7 +20,7 @@ fn offsets(pending_conflicts: &[PendingConflict]) -> Vec<i64> {
 }
 
 #[test]
-fn a_conflict_with_a_later_record_that_overtook_is_harmless() {
+fn conflict_with_a_later_record_written_first_is_ignored() {
     let mut versions = Versions::default();
     versions.mark_buffered(Some(A), 1);
     versions.mark_buffered(Some(A), 5);
@@ -34,7 +34,7 @@ fn a_conflict_with_a_later_record_that_overtook_is_harmless() {
 }
 
 #[test]
-fn a_record_that_comes_again_after_a_restart_is_explained_by_the_next_ones() {
+fn conflict_on_redelivery_is_resolved_when_the_newer_record_arrives() {
     let mut versions = Versions::default();
     let now = Instant::now();
     versions.mark_buffered(Some(A), 1);
@@ -53,7 +53,7 @@ fn a_record_that_comes_again_after_a_restart_is_explained_by_the_next_ones() {
 }
 
 #[test]
-fn a_newer_document_that_no_record_explains_is_found() {
+fn newer_document_version_without_a_matching_record_is_detected() {
     let now = Instant::now();
     let in_doubt = || {
         let mut versions = Versions::default();

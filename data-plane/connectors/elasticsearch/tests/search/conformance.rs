@@ -54,7 +54,7 @@ async fn a_document_that_does_not_fit_the_mapping_is_a_bad_record() {
 }
 
 #[tokio::test]
-async fn an_index_that_takes_no_documents_is_a_broken_pipeline() {
+async fn unwritable_index_error_is_never_tolerated() {
     for (name, definition) in [
         ("closed", json!({})),
         ("blocked", json!({ "settings": { "index.blocks.write": true } })),
@@ -74,7 +74,7 @@ async fn an_index_that_takes_no_documents_is_a_broken_pipeline() {
 }
 
 #[tokio::test]
-async fn an_alias_without_a_write_index_is_a_broken_pipeline() {
+async fn alias_without_a_write_index_is_never_tolerated() {
     let search = Search::shared("alias").await;
     let alias = &search.index;
     let definition = json!({ "aliases": { alias: { "is_write_index": false } } });
@@ -85,14 +85,14 @@ async fn an_alias_without_a_write_index_is_a_broken_pipeline() {
 }
 
 #[tokio::test]
-async fn a_missing_mapping_or_an_impossible_index_name_is_a_broken_pipeline() {
+async fn missing_mapping_or_invalid_index_name_is_never_tolerated() {
     let search = Search::shared("unmappable").await;
     assert_broken(&search.config(&[("schema.ignore", "false")]), &search.index).await;
     assert_broken(&search.config(&[]), "__x").await;
 }
 
 #[tokio::test]
-async fn a_proxy_that_refuses_every_bulk_is_a_broken_pipeline() {
+async fn proxy_rejecting_every_bulk_is_never_tolerated() {
     for status in [400, 401, 404] {
         let proxy = Mock::start(move |request| match request.uri.path() {
             "/_bulk" => reply(status, "<html>No</html>"),

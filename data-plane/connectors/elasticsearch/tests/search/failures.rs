@@ -14,7 +14,7 @@ fn one_malformed(topic: &str) -> Vec<SinkRecord> {
 }
 
 #[tokio::test]
-async fn a_malformed_document_fails_the_task_and_its_value_is_not_told() {
+async fn malformed_document_fails_the_task_without_leaking_its_value() {
     let search = Search::shared("malformed-fail").await;
     let mut sink = Sink::start(&search.config(&[])).await;
     let error = sink.put_fails(&one_malformed(&search.index)).await;
@@ -34,7 +34,7 @@ async fn a_malformed_document_fails_the_task_and_its_value_is_not_told() {
 }
 
 #[tokio::test]
-async fn a_malformed_document_is_left_out_if_the_user_wants_that() {
+async fn malformed_document_is_skipped_with_warn_or_ignore() {
     for behavior in ["warn", "IGNORE"] {
         let search = Search::shared("malformed-out").await;
         let mut sink = Sink::start(&search.config(&[("behavior.on.malformed.documents", behavior)])).await;
@@ -61,7 +61,7 @@ async fn a_malformed_document_is_left_out_if_the_user_wants_that() {
 }
 
 #[tokio::test]
-async fn a_document_that_fails_the_task_is_a_dead_letter_all_the_same() {
+async fn malformed_document_is_reported_even_when_it_fails_the_task() {
     let search = Search::shared("malformed-letter").await;
     let mut sink = Sink::start(&search.config(&[("errors.tolerance", "all")])).await;
     let error = sink.put_fails(&one_malformed(&search.index)).await;
@@ -91,7 +91,7 @@ async fn a_record_that_cannot_be_converted_fails_or_is_dropped() {
 }
 
 #[tokio::test]
-async fn a_value_without_a_schema_makes_no_mapping() {
+async fn schemaless_value_fails_when_schema_ignore_is_false() {
     let search = Search::shared("no-schema").await;
     let mut sink = Sink::start(&search.config(&[("schema.ignore", "false")])).await;
     let error = sink.put(&numbered(&search.index, 0..3)).await.unwrap_err();
@@ -101,7 +101,7 @@ async fn a_value_without_a_schema_makes_no_mapping() {
 }
 
 #[tokio::test]
-async fn a_null_value_fails_the_task_unless_it_is_said_what_to_do() {
+async fn tombstone_fails_the_task_unless_null_values_are_ignored() {
     let search = Search::shared("null").await;
     let topic = &search.index;
     let tombstone = [record(topic, 0, "k".into(), Value::Null)];
@@ -121,7 +121,7 @@ async fn a_null_value_fails_the_task_unless_it_is_said_what_to_do() {
 }
 
 #[tokio::test]
-async fn an_index_that_takes_nothing_fails_the_task() {
+async fn write_blocked_index_fails_the_task() {
     let search = Search::shared("read-only").await;
     let settings = json!({ "settings": { "index.blocks.write": true } });
     search
@@ -134,7 +134,7 @@ async fn an_index_that_takes_nothing_fails_the_task() {
 }
 
 #[tokio::test]
-async fn a_full_disk_is_named_and_waited_for() {
+async fn full_disk_is_reported_and_writes_are_retried() {
     let search = Search::shared("full-disk").await;
     let topic = &search.index;
     search.request("PUT", &format!("/{topic}"), None).await;
@@ -186,7 +186,7 @@ async fn a_partition_that_cannot_be_written_does_not_hold_up_the_commits_of_anot
 }
 
 #[tokio::test]
-async fn what_was_not_sent_of_a_partition_is_dropped_when_it_goes_to_another_task() {
+async fn unsent_records_of_a_revoked_partition_are_dropped() {
     let search = Search::shared("closed").await;
     let topic = &search.index;
     search.request("PUT", &format!("/{topic}"), None).await;
@@ -204,7 +204,7 @@ async fn what_was_not_sent_of_a_partition_is_dropped_when_it_goes_to_another_tas
 }
 
 #[tokio::test]
-async fn a_version_conflict_is_what_an_aiven_configuration_makes_of_it() {
+async fn aiven_version_conflict_fails_the_task_unless_set_to_ignore() {
     let search = Search::shared("conflict").await;
     let topic = &search.index;
     let version = |offset| record(topic, offset, "k".into(), object(&[("at", Value::Int64(offset))]));
@@ -234,7 +234,7 @@ async fn a_version_conflict_is_what_an_aiven_configuration_makes_of_it() {
 }
 
 #[tokio::test]
-async fn a_record_after_a_change_by_hand_is_written() {
+async fn record_is_written_after_an_external_edit_of_its_document() {
     let search = Search::shared("by-hand").await;
     let topic = &search.index;
     let version = |offset| record(topic, offset, "k".into(), object(&[("at", Value::Int64(offset))]));
@@ -268,7 +268,7 @@ async fn a_record_after_a_change_by_hand_is_written() {
 }
 
 #[tokio::test]
-async fn a_topic_that_was_made_anew_is_noticed() {
+async fn version_conflicts_from_a_recreated_topic_are_reported() {
     let search = Search::shared("anew").await;
     let topic = &search.index;
     let of =
@@ -306,7 +306,7 @@ async fn a_topic_that_was_made_anew_is_noticed() {
 }
 
 #[tokio::test]
-async fn records_that_come_again_after_a_restart_are_no_conflicts() {
+async fn redelivered_records_are_not_reported_as_version_conflicts() {
     let search = Search::shared("restart").await;
     let topic = &search.index;
     let update = |n: i64| {
@@ -330,7 +330,7 @@ async fn records_that_come_again_after_a_restart_are_no_conflicts() {
 }
 
 #[tokio::test]
-async fn a_topic_without_a_possible_index_is_left_out_of_a_pattern() {
+async fn topic_with_an_invalid_index_name_is_skipped_only_with_topics_regex() {
     let search = Search::shared("nameless").await;
     let records = [numbered("__x", 0..2), numbered(&search.index, 0..2)].concat();
     let mut sink = Sink::start(&search.config(&[])).await;

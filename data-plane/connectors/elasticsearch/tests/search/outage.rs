@@ -9,7 +9,7 @@ use crate::harness::{Search, Sink, numbered, object, record};
 const SERVER: &[Service] = &[Service::OpenSearch];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_search_engine_that_is_killed_under_load_gets_everything_once_it_is_back() {
+async fn server_crash_under_load_loses_no_documents() {
     let services = Services::private(SERVER).await.unwrap();
     let search = Search::at(services.opensearch_url(), "killed");
     let config = search.config(&[
@@ -44,7 +44,7 @@ async fn a_search_engine_that_is_killed_under_load_gets_everything_once_it_is_ba
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn while_it_is_away_as_much_is_held_as_allowed_and_then_put_waits() {
+async fn put_applies_backpressure_at_max_buffered_records_during_an_outage() {
     let services = Services::private(SERVER).await.unwrap();
     let search = Search::at(services.opensearch_url(), "pressure");
     let limits = [
@@ -96,7 +96,7 @@ async fn while_it_is_away_as_much_is_held_as_allowed_and_then_put_waits() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_task_starts_while_the_search_engine_is_away_and_goes_to_another_address() {
+async fn task_starts_during_an_outage_and_fails_over_to_another_url() {
     let services = Services::private(SERVER).await.unwrap();
     let search = Search::at(services.opensearch_url(), "away");
     // Nothing listens at the first address.

@@ -74,7 +74,7 @@ async fn documents_go_over_tls_with_a_login() {
 }
 
 #[tokio::test]
-async fn a_wrong_password_is_found_when_the_configuration_is_checked_and_is_not_shown() {
+async fn wrong_password_fails_validation_without_being_leaked() {
     let server = server().await;
     let wrong = config(&server, "t", &[("connection.password", "not-the-one")]);
     let found = problems(&wrong).await;
@@ -93,7 +93,7 @@ async fn a_wrong_password_is_found_when_the_configuration_is_checked_and_is_not_
 }
 
 #[tokio::test]
-async fn a_wrong_password_fails_a_task_instead_of_being_tried_for_ever() {
+async fn wrong_password_fails_the_task_instead_of_retrying_forever() {
     let server = server().await;
     let wrong = config(&server, "t", &[("connection.password", "not-the-one")]);
     let error = Sink::start(&wrong).await.put_fails(&numbered("t", 0..3)).await;
@@ -158,7 +158,7 @@ async fn connect_through(client: TcpStream, to: u16) {
 }
 
 #[tokio::test]
-async fn requests_go_through_a_proxy_and_the_name_in_the_certificate_counts() {
+async fn proxied_requests_verify_the_certificate_hostname() {
     let server = server().await;
     let port = reqwest::Url::parse(&server.url).unwrap().port().unwrap();
     let (proxy_port, _running) = proxy(port).await;

@@ -13,7 +13,7 @@ async fn validate(config: &ConfigMap) -> Vec<KeyResult> {
 }
 
 #[tokio::test]
-async fn a_good_configuration_has_no_problems() {
+async fn valid_configuration_passes_validation() {
     let search = Search::shared("valid").await;
     assert_eq!(validate(&search.config(&[])).await, []);
     let streams = search.config(&[("data.stream.type", "LOGS"), ("data.stream.dataset", "shop")]);
@@ -31,7 +31,7 @@ async fn a_good_configuration_has_no_problems() {
 }
 
 #[tokio::test]
-async fn an_address_where_nothing_answers_is_named() {
+async fn unreachable_server_is_reported_on_connection_url() {
     let address = format!(
         "http://me:s3cret@127.0.0.1:{}",
         towpath_testkit::free_port().unwrap()
@@ -47,7 +47,7 @@ async fn an_address_where_nothing_answers_is_named() {
 }
 
 #[tokio::test]
-async fn problems_between_keys_come_before_the_search_engine_is_asked() {
+async fn inconsistent_settings_are_reported_before_connecting() {
     let address = format!("http://127.0.0.1:{}", towpath_testkit::free_port().unwrap());
     let found = validate(&Search::at(&address, "keys").config(&[("connection.username", "u")])).await;
     let names: Vec<&str> = found.iter().map(|result| result.name.as_str()).collect();

@@ -8,7 +8,7 @@ use towpath_connect::{Decimal, Schema, SchemaBuilder, SinkRecord, Struct, Type, 
 use crate::harness::{AIVEN, Search, Sink, numbered, object, record};
 
 #[tokio::test]
-async fn a_record_becomes_the_document_of_its_key_and_the_newest_wins() {
+async fn latest_record_of_a_key_overwrites_its_document() {
     let search = Search::shared("newest").await;
     let topic = &search.index;
     let mut sink =
@@ -32,7 +32,7 @@ async fn a_record_becomes_the_document_of_its_key_and_the_newest_wins() {
 }
 
 #[tokio::test]
-async fn an_older_record_that_comes_again_changes_nothing_and_is_no_failure() {
+async fn redelivered_older_record_is_ignored_without_an_error() {
     let search = Search::shared("again").await;
     let topic = &search.index;
     let mut sink = Sink::start(&search.config(&[])).await;
@@ -46,7 +46,7 @@ async fn an_older_record_that_comes_again_changes_nothing_and_is_no_failure() {
 }
 
 #[tokio::test]
-async fn bulks_that_overtake_each_other_leave_the_newest_and_fail_nothing() {
+async fn out_of_order_bulks_keep_the_newest_document_without_errors() {
     let search = Search::shared("overtake").await;
     let topic = &search.index;
     // Maximize concurrency, so that the search engine processes bulks out of order.
@@ -76,7 +76,7 @@ async fn bulks_that_overtake_each_other_leave_the_newest_and_fail_nothing() {
 }
 
 #[tokio::test]
-async fn records_without_keys_are_documents_of_their_place_and_never_twice() {
+async fn keyless_records_are_deduplicated_by_topic_partition_and_offset() {
     let search = Search::shared("places").await;
     let topic = &search.index;
     let config = search.config(&[("key.ignore", "true")]);
@@ -114,7 +114,7 @@ async fn a_null_value_deletes_the_document_of_its_key() {
 }
 
 #[tokio::test]
-async fn a_transform_that_renames_the_topic_names_the_index_and_offsets_are_committed() {
+async fn renamed_topic_selects_the_index_and_original_offsets_are_committed() {
     let search = Search::shared("renamed").await;
     let mut sink = Sink::start(&search.config(&[("key.ignore", "true")])).await;
     let renamed = |n: i64| {
@@ -135,7 +135,7 @@ async fn a_transform_that_renames_the_topic_names_the_index_and_offsets_are_comm
 }
 
 #[tokio::test]
-async fn topics_can_be_given_the_index_the_user_wants() {
+async fn topic_index_map_routes_records_to_the_mapped_index() {
     let search = Search::shared("mapped").await;
     let map = format!("Orders:{}", search.index);
     let mut sink = Sink::start(&search.config(&[("topic.index.map", &map), ("type.name", "_doc")])).await;
@@ -145,7 +145,7 @@ async fn topics_can_be_given_the_index_the_user_wants() {
 }
 
 #[tokio::test]
-async fn the_mapping_is_made_of_the_schema_once() {
+async fn index_mapping_is_created_from_the_record_schema() {
     let search = Search::shared("schema").await;
     let schema = SchemaBuilder::new_struct()
         .field("id", Schema::required(Type::Int32))
@@ -235,7 +235,7 @@ async fn upserts_merge_documents_in_the_order_of_the_records() {
 }
 
 #[tokio::test]
-async fn an_update_beside_a_large_value_keeps_that_value() {
+async fn upsert_with_unavailable_value_placeholder_keeps_the_stored_value() {
     const PLACEHOLDER: &str = "__debezium_unavailable_value";
     let text = || Schema::optional(Type::String);
     let schema = SchemaBuilder::new_struct()
@@ -286,7 +286,7 @@ async fn an_update_beside_a_large_value_keeps_that_value() {
 }
 
 #[tokio::test]
-async fn a_data_stream_takes_records_once_however_often_they_come() {
+async fn data_stream_deduplicates_redelivered_records() {
     let search = Search::shared("stream").await;
     let stream = format!("logs-{}-orders", search.index.replace('-', ""));
     let template = json!({ "index_patterns": [stream], "data_stream": {} });
@@ -320,7 +320,7 @@ async fn a_data_stream_takes_records_once_however_often_they_come() {
 }
 
 #[tokio::test]
-async fn a_later_event_of_a_key_is_told_from_a_repetition_in_a_data_stream() {
+async fn data_stream_distinguishes_a_reused_key_from_a_redelivery() {
     let search = Search::shared("events").await;
     let config = search.config(&[
         ("data.stream.enabled", "true"),
@@ -356,7 +356,7 @@ async fn a_later_event_of_a_key_is_told_from_a_repetition_in_a_data_stream() {
 }
 
 #[tokio::test]
-async fn an_aiven_configuration_makes_the_template_of_its_data_stream() {
+async fn aiven_connector_creates_the_data_stream_template() {
     let search = Search::shared("aiven").await;
     let config = search.config(&[
         ("data.stream.enabled", "true"),
@@ -375,7 +375,7 @@ async fn an_aiven_configuration_makes_the_template_of_its_data_stream() {
 }
 
 #[tokio::test]
-async fn what_exists_is_written_to_and_nothing_is_made() {
+async fn external_resource_mapping_writes_to_an_existing_alias() {
     let search = Search::shared("exists").await;
     search.request("PUT", &format!("/{}", search.index), None).await;
     let alias = format!("{}-alias", search.index);
@@ -394,7 +394,7 @@ async fn what_exists_is_written_to_and_nothing_is_made() {
 }
 
 #[tokio::test]
-async fn bulks_keep_to_their_limits_and_everything_is_written() {
+async fn small_bulk_size_limit_loses_no_documents() {
     let search = Search::shared("limits").await;
     let topic = &search.index;
     let limits = [

@@ -73,7 +73,7 @@ fn a_trailing_carriage_return_waits_for_the_next_byte() {
 }
 
 #[test]
-fn a_line_longer_than_many_reads_comes_whole() {
+fn line_spanning_many_reads_is_returned_intact() {
     // The `\r` is the last byte of a block, so the splitter cannot see yet whether `
     // ` follows.
     let long = "x".repeat(3 * READ_BLOCK - 7);
@@ -87,7 +87,7 @@ fn a_line_longer_than_many_reads_comes_whole() {
 }
 
 #[test]
-fn a_line_without_an_end_takes_no_more_memory_than_its_limit() {
+fn unterminated_line_buffers_at_most_line_max_bytes() {
     let limit = 20 * READ_BLOCK;
     let mut lines = Lines::new(0, limit, false);
     let mut most = 0;
@@ -117,7 +117,7 @@ fn bytes_that_are_not_utf_8_are_replaced_in_their_line_only() {
 }
 
 #[test]
-fn what_is_left_of_a_line_can_be_skipped() {
+fn partial_first_line_can_be_skipped() {
     let mut lines = Lines::new(5, MAX_LINE, true);
     lines
         .refill(|buffer, _| {

@@ -48,7 +48,7 @@ fn every_key_of_the_java_connectors_is_known() {
 }
 
 #[tokio::test]
-async fn a_file_that_cannot_be_written_is_a_broken_pipeline() {
+async fn unwritable_file_error_is_never_tolerated() {
     let folder = tempfile::tempdir().unwrap();
     let partition = TopicPartition {
         topic: "lines".into(),

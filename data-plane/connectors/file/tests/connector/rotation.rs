@@ -65,7 +65,7 @@ async fn assert_then_tuesday(task: &mut Box<dyn SourceTask>, before: &[&str]) {
 }
 
 #[tokio::test]
-async fn a_truncated_file_is_read_from_its_beginning_however_long_it_is_by_then() {
+async fn truncated_file_is_reread_from_the_start_regardless_of_its_new_size() {
     for written in [TUESDAY, "t\n"] {
         let log = Log::new("monday 1\nmonday 2\n");
         let mut task = log.source().await;
@@ -78,7 +78,7 @@ async fn a_truncated_file_is_read_from_its_beginning_however_long_it_is_by_then(
 }
 
 #[tokio::test]
-async fn what_was_written_just_before_a_file_was_truncated_comes_from_its_copy() {
+async fn copytruncate_rotation_reads_remaining_lines_from_the_copy() {
     let log = Log::new("monday 1\n");
     let mut task = log.source().await;
     assert_eq!(texts(&read(&mut task, 1).await), ["monday 1"]);
@@ -106,7 +106,7 @@ async fn a_renamed_file_is_read_to_its_end_and_the_new_one_from_its_beginning() 
 }
 
 #[tokio::test]
-async fn files_that_were_rotated_while_nothing_ran_are_read_in_their_order() {
+async fn files_rotated_while_the_task_was_stopped_are_read_in_order() {
     let log = Log::new("monday 1\nmonday 2\n");
     let first = read(&mut log.source().await, 1).await;
     let offset = first[0].source_offset.as_ref().unwrap();
@@ -134,7 +134,7 @@ async fn files_that_were_rotated_while_nothing_ran_are_read_in_their_order() {
 }
 
 #[tokio::test]
-async fn an_offset_is_one_of_kafka_connect_and_knows_its_file() {
+async fn offset_is_kafka_connect_compatible_and_detects_a_replaced_file() {
     let log = Log::new("monday 1\nmonday 2\n");
     let records = read(&mut log.source().await, 2).await;
     let offset = records[0].source_offset.as_ref().unwrap();
@@ -156,7 +156,7 @@ async fn an_offset_is_one_of_kafka_connect_and_knows_its_file() {
 }
 
 #[tokio::test]
-async fn a_file_that_an_editor_saved_anew_is_not_read_again() {
+async fn file_replaced_by_an_editor_save_is_not_reread() {
     let log = Log::new("one\ntwo");
     let mut task = log.source().await;
     assert_eq!(texts(&read(&mut task, 1).await), ["one"]);
@@ -167,7 +167,7 @@ async fn a_file_that_an_editor_saved_anew_is_not_read_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_last_line_of_a_renamed_file_may_end_late_or_never() {
+async fn rotated_file_delivers_late_writes_and_its_unterminated_last_line() {
     let log = Log::new("one\ntwo");
     let mut task = log.source().await;
     assert_eq!(texts(&read(&mut task, 1).await), ["one"]);
@@ -182,7 +182,7 @@ async fn the_last_line_of_a_renamed_file_may_end_late_or_never() {
 }
 
 #[tokio::test]
-async fn a_line_without_an_end_fails_the_task_with_the_name_of_the_limit() {
+async fn oversized_line_fails_the_task_and_names_line_max_bytes() {
     let log = Log::new(&"x".repeat(2_000_000));
     let mut config = source_config(&log.path());
     config.insert("line.max.bytes", "1000000");
@@ -203,7 +203,7 @@ async fn a_line_without_an_end_fails_the_task_with_the_name_of_the_limit() {
 
 /// On a single-threaded runtime, other tasks run only if the reader yields.
 #[tokio::test]
-async fn a_long_line_lets_others_run() {
+async fn long_line_yields_to_other_tasks() {
     let log = Log::new(&"x".repeat(4_000_000));
     let mut task = log.source().await;
     let mut turns = 0;

@@ -116,7 +116,7 @@ async fn a_line_becomes_a_record_with_its_position_in_bytes() {
 }
 
 #[tokio::test]
-async fn reading_goes_on_at_the_stored_position() {
+async fn source_resumes_at_the_stored_position() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("in.txt");
     std::fs::write(&file, "one\ntwo\nthree\n").unwrap();
@@ -125,7 +125,7 @@ async fn reading_goes_on_at_the_stored_position() {
 }
 
 #[tokio::test]
-async fn a_position_inside_a_character_goes_on_at_the_next_line() {
+async fn position_inside_a_character_resumes_at_the_next_line() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("in.txt");
     std::fs::write(&file, "ää\nnext\n").unwrap();
@@ -139,7 +139,7 @@ async fn a_position_inside_a_character_goes_on_at_the_next_line() {
 }
 
 #[tokio::test]
-async fn a_missing_file_is_waited_for() {
+async fn source_waits_for_a_missing_file() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("later.txt");
     let mut task = source(&source_config(&file), None).await;
@@ -149,7 +149,7 @@ async fn a_missing_file_is_waited_for() {
 }
 
 #[tokio::test]
-async fn a_poll_gives_at_most_a_batch_and_a_large_file_comes_whole() {
+async fn large_file_is_read_completely_in_polls_of_at_most_batch_size() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("in.txt");
     let lines: Vec<String> = (0..20_000)
@@ -173,7 +173,7 @@ async fn a_poll_gives_at_most_a_batch_and_a_large_file_comes_whole() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pipe_is_read_without_holding_up_the_runtime() {
+async fn pipe_is_read_without_blocking_the_runtime() {
     let dir = tempfile::tempdir().unwrap();
     let pipe = dir.path().join("pipe");
     assert!(
@@ -304,7 +304,7 @@ fn plugin(class: &str) -> towpath_connect::Plugin {
 }
 
 #[test]
-fn the_keys_are_those_of_the_contract() {
+fn config_def_matches_the_java_connectors() {
     let source = plugin("FileStreamSourceConnector");
     assert_eq!(source.version, "4.3.1");
     let def = (source.config_def)();

@@ -55,7 +55,7 @@ async fn each_record_arrives_waits_or_is_dead_lettered_in_order() {
 }
 
 #[tokio::test]
-async fn a_request_without_an_answer_is_repeated() {
+async fn timed_out_request_is_retried() {
     let server = scripted_server();
     let keys = [("http.request.timeout.ms", "300"), ("max.retries", "1000")];
     server.deliver(confluent(), &keys, &records(&["lost"])).await;
@@ -79,7 +79,7 @@ async fn a_record_that_is_never_answered_is_dead_lettered() {
 }
 
 #[tokio::test]
-async fn without_a_dead_letter_topic_the_task_fails_and_commits_only_what_came_before() {
+async fn bad_record_without_a_dlq_fails_the_task_and_commits_earlier_offsets() {
     for tolerance in ["none", "all"] {
         let server = scripted_server();
         let keys = [
@@ -102,7 +102,7 @@ async fn without_a_dead_letter_topic_the_task_fails_and_commits_only_what_came_b
 }
 
 #[tokio::test]
-async fn during_a_long_wait_the_task_says_why_and_commits_what_is_done() {
+async fn long_backoff_reports_its_cause_and_commits_delivered_records() {
     let server = scripted_server();
     let mut run = server
         .sink(confluent(), &[], &records(&["first", "closed"]))
@@ -202,7 +202,7 @@ async fn only_redirects_that_keep_the_server_and_the_body_are_followed() {
 }
 
 #[tokio::test]
-async fn an_endpoint_that_refuses_every_request_is_a_broken_pipeline() {
+async fn endpoint_rejecting_every_request_is_never_tolerated() {
     for plugin in [confluent(), aiven()] {
         for (status, url) in [
             (301, "SERVER/${key}"),
@@ -262,7 +262,7 @@ async fn the_response_body_is_in_the_error_if_the_user_allows_it() {
 }
 
 #[tokio::test]
-async fn a_name_with_only_disallowed_addresses_gets_no_request_and_skips_no_record() {
+async fn host_resolving_to_disallowed_ips_fails_the_task_without_a_request() {
     let server = Server::accepting();
     let url = server.mock.url.replace("127.0.0.1", "localhost");
     let keys = [
@@ -284,7 +284,7 @@ async fn a_name_with_only_disallowed_addresses_gets_no_request_and_skips_no_reco
 }
 
 #[tokio::test]
-async fn every_skipped_record_is_logged_with_log_and_none_with_ignore() {
+async fn behavior_on_error_log_logs_skipped_records_and_ignore_does_not() {
     // Register a second subscriber. With only one, `tracing` lets other tests' threads disable call sites globally.
     let _second = tracing::Dispatch::new(tracing_subscriber::registry());
     for (behavior, offsets) in [("log", &[0, 2][..]), ("ignore", &[])] {

@@ -18,7 +18,7 @@ fn errors(key: &str, value: &str) -> Vec<String> {
 }
 
 #[test]
-fn defaults_and_types_are_those_of_the_contract() {
+fn config_defaults_and_types_match_the_confluent_connector() {
     use ConfigType::{Boolean, Class, Int, List, Long, Password, String};
     let definition = definition(Flavour::Confluent);
     let text = |text: &str| Default::Text(text.to_owned());
@@ -76,7 +76,7 @@ fn defaults_and_types_are_those_of_the_contract() {
 }
 
 #[test]
-fn the_fork_has_its_own_keys_and_defaults() {
+fn aiven_connector_has_its_own_settings_and_defaults() {
     let definition = definition(Flavour::Aiven);
     for required in [URL, MODE, TOPIC_PREFIX] {
         assert_eq!(definition.key(required).unwrap().default, Default::Required);
@@ -106,7 +106,7 @@ fn the_fork_has_its_own_keys_and_defaults() {
 }
 
 #[test]
-fn tasks_get_what_they_read_and_no_lists_of_other_tables() {
+fn task_config_omits_table_filters_and_transforms() {
     let entries = [
         ("name", "orders"),
         (URL, "jdbc:sqlite:/a.db"),
@@ -122,7 +122,7 @@ fn tasks_get_what_they_read_and_no_lists_of_other_tables() {
 }
 
 #[test]
-fn keys_are_shown_in_the_groups_that_users_know() {
+fn every_public_setting_has_a_group_and_documentation() {
     for flavour in [Flavour::Confluent, Flavour::Aiven] {
         for key in definition(flavour).keys().iter().filter(|key| !key.internal) {
             let group = key.group.as_deref();
@@ -141,7 +141,7 @@ fn keys_are_shown_in_the_groups_that_users_know() {
 }
 
 #[test]
-fn values_that_cannot_work_are_refused() {
+fn invalid_setting_values_are_rejected() {
     for (key, value) in [
         (MODE, "sometimes"),
         (NUMERIC_MAPPING, "best"),
@@ -165,7 +165,7 @@ fn values_that_cannot_work_are_refused() {
 }
 
 #[test]
-fn values_that_people_use_are_fine() {
+fn common_setting_values_are_accepted() {
     for (key, value) in [
         (MODE, ""),
         (MODE, "timestamp+incrementing"),
@@ -185,7 +185,7 @@ fn values_that_people_use_are_fine() {
 }
 
 #[test]
-fn a_url_that_is_refused_is_not_repeated() {
+fn invalid_url_error_does_not_leak_the_password() {
     let errors = errors(URL, "jdbc:mysql://u:hush@h:99999/db?password=hush");
     assert_eq!(errors.len(), 1);
     assert!(!errors[0].contains("hush"), "{}", errors[0]);

@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_before_the_first_that_is_open_are_free() {
+    fn rows_before_the_first_uncommitted_id_are_readable() {
         assert_eq!(compare(&[1, 2, 3, 4], &[1, 2, 4], 4), free(2, true));
         assert_eq!(compare(&[3, 4, 5], &[4], 4).open, open(&["3"]));
         assert_eq!(compare(&[4], &[3, 4], 4), free(4, false), "3 is being deleted");
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn of_very_many_rows_the_first_are_compared() {
+    fn uncommitted_id_check_is_limited_to_max_compared_rows() {
         let most = i64::try_from(MAX_COMPARED).unwrap();
         let listed: Vec<i64> = (1..=most).collect();
         assert_eq!(compare(&listed, &listed, most * 5), free(most, true));

@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn zero_dates_are_what_the_property_says() {
+    fn zero_dates_follow_zero_date_time_behavior() {
         let zero = RawValue::Date(0, 0, 0, 0, 0, 0, 0);
         let value = |zero_dates| decode(zero.clone(), Wire::Plain, &Target::Timestamp, zero_dates);
         assert!(value(ZeroDates::Refuse).is_err());
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn no_bit_is_lost_and_large_numbers_do_not_wrap() {
+    fn bit_columns_decode_losslessly_and_integer_overflow_is_an_error() {
         let bits = |bytes: &[u8], target| {
             let wired = RawValue::Bytes(bytes.to_vec());
             decode(wired, Wire::Bits, &target, ZeroDates::Refuse).unwrap()
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bound_moment_stays_within_what_the_database_knows() {
+    fn timestamp_parameter_is_clamped_to_years_0_through_9999() {
         let year = |seconds| match wall_value(Wall(Moment::new(seconds, 0))) {
             RawValue::Date(year, ..) => year,
             other => panic!("{other:?}"),

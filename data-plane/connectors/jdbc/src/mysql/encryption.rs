@@ -41,7 +41,7 @@ mod tests {
     }
 
     #[test]
-    fn the_drivers_ways_to_ask_for_tls_are_understood() {
+    fn driver_ssl_properties_select_the_tls_mode() {
         for (properties, expected) in [
             ("", TlsMode::Prefer),
             ("useSSL=false", TlsMode::Off),

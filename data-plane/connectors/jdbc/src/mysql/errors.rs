@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_of_the_server_lead_to_the_right_remedy() {
+    fn server_errors_are_classified_as_retry_reconnect_or_fail() {
         for (code, state, remedy) in [
             (1053, "08S01", Remedy::Reconnect),
             (1927, "70100", Remedy::Reconnect),
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_login_is_final_and_a_full_server_is_not() {
+    fn access_denied_is_fatal_and_too_many_connections_is_retriable() {
         for (code, state, remedy) in [
             (1045, "28000", Remedy::Fail),
             (1044, "42000", Remedy::Fail),

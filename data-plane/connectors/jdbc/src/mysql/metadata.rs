@@ -212,7 +212,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bits_have_a_type_that_holds_them_all() {
+    fn bit_column_maps_to_a_type_wide_enough_for_its_length() {
         for (length, expected) in [
             (1, SqlType::Bit),
             (8, SqlType::Bit),

@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn the_session_is_set_up_as_the_driver_would() {
+    fn url_properties_set_session_variables_and_time_zone() {
         let url = "jdbc:mysql://h/db?sessionVariables=sql_mode='A,B',@@session.max_statement_time=5\
                    &connectionTimeZone=%2B02:00&forceConnectionTimeZoneToSession=true";
         let statements = session_statements(&connection(url)).unwrap();
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_zone_without_effect_is_named_unless_it_changes_nothing() {
+    fn ignored_time_zone_property_warns_only_if_the_zone_differs() {
         let property_warning = |url: &str| property_warning(&connection(url), towpath_java_time::zone::UTC);
         for silent in [
             "jdbc:mysql://h/db",
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn types_and_zero_dates_follow_the_properties() {
+    fn driver_properties_control_type_and_zero_date_handling() {
         let behaviour =
             |query| Behaviour::from_connection(&connection(&format!("jdbc:mysql://h/db?{query}")));
         let default = behaviour("");

@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn limits_that_the_user_sets_stay() {
+    fn user_sql_select_limit_is_not_overridden() {
         let mut properties = Properties::default();
         properties.set("sessionVariables", "SQL_SELECT_LIMIT=5");
         let has_limit = |properties: &Properties| {

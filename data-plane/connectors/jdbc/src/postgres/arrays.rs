@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn arrays_become_lists_as_deep_as_declared() {
+    fn arrays_decode_to_lists_with_the_declared_dimensions() {
         let one = |n| Value::Int8(n);
         let flat = wire(&[3], &[Some(1), None, Some(3)]);
         assert_eq!(
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_is_refused() {
+    fn array_with_wrong_dimensions_or_length_is_rejected() {
         let square = wire(&[1, 1], &[Some(1)]);
         assert!(read(&square, 1).is_err() && read(&square, 3).is_err());
         let flat = wire(&[2], &[Some(1), Some(2)]);

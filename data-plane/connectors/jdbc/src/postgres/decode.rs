@@ -245,7 +245,7 @@ mod tests {
     use towpath_java_time::zone::Zone;
 
     #[test]
-    fn times_count_from_2000_and_may_be_infinite() {
+    fn dates_and_timestamps_use_the_2000_epoch_and_support_infinity() {
         assert_eq!(
             timestamp(&0i64.to_be_bytes()).unwrap(),
             Moment::new(946_684_800, 0)
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn moments_are_bound_in_the_type_of_their_column() {
+    fn timestamp_parameters_are_bound_as_the_column_type() {
         let temporal = Temporal {
             zone: Zone::Fixed(7200),
             calendar: Calendar::Legacy,

@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_have_the_scale_that_the_server_shows() {
+    fn numeric_is_decoded_with_its_display_scale() {
         for (bytes, text) in [
             (wire(0, POSITIVE, 0, &[]), "0"),
             (wire(0, POSITIVE, 2, &[]), "0.00"),
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_decimal_number_is_refused() {
+    fn nan_infinite_and_truncated_numerics_are_rejected() {
         assert!(decode(&wire(0, 0xC000, 0, &[])).is_err());
         assert!(decode(&wire(0, 0xD000, 0, &[])).is_err());
         assert!(decode(&[0, 1]).is_err());

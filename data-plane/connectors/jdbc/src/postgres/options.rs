@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn the_drivers_ways_to_ask_for_tls_are_understood() {
+    fn driver_ssl_properties_select_the_tls_mode() {
         for (query, expected) in [
             ("", TlsMode::Prefer),
             ("ssl=true", TlsMode::VerifyHost),
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_driver_does_with_several_servers_is_done_here() {
+    fn multi_host_and_connection_properties_are_applied_and_validated() {
         use TargetSessionAttrs::{Any, ReadOnly, ReadWrite};
         for (word, expected) in [
             ("any", (Any, None)),

@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn timestamps_have_the_granularity_that_was_asked_for() {
+    fn timestamps_follow_the_configured_granularity() {
         for (granularity, value) in [
             (Granularity::ConnectLogical, Value::Instant(1_709_251_198_123)),
             (Granularity::MicrosLong, Value::Int64(1_709_251_198_123_456)),
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn the_zone_shifts_timestamps_and_times_and_no_dates() {
+    fn time_zone_shifts_timestamps_and_times_but_not_dates() {
         let berlin = temporal("Europe/Berlin", Granularity::ConnectLogical);
         let hour = 3_600_000;
         let timestamp = berlin.wall(wall(), &Target::Timestamp).unwrap();
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn old_dates_are_of_the_calendar_that_was_asked_for() {
+    fn pre_gregorian_dates_use_the_configured_calendar() {
         let mut temporal = temporal("UTC", Granularity::ConnectLogical);
         let first = days_from_civil(1, 1, 1);
         assert_eq!(temporal.date(first), Value::Instant((first - 2) * MILLIS_PER_DAY));

@@ -111,7 +111,7 @@ fn offsets(records: &[SourceRecord]) -> Vec<String> {
 }
 
 #[test]
-fn each_mode_stores_what_it_needs_to_go_on() {
+fn source_offset_fields_depend_on_the_mode() {
     let rows = [(1, 1000), (2, 2000)];
     let found = |mode| offsets(&records(&mut fixture(Flavour::Confluent, mode, "10"), &rows));
     assert_eq!(
@@ -167,7 +167,7 @@ fn records_share_their_topic_schema_and_partition() {
 }
 
 #[test]
-fn a_batch_ends_at_the_configured_rows_or_at_a_size() {
+fn batch_ends_at_the_row_or_byte_limit() {
     let mut fixture = fixture(Flavour::Confluent, "incrementing", "3");
     let mut push = |text: &str| {
         let row = vec![Ok(Value::Int64(1)), Ok(Value::Instant(0)), Ok(Value::from(text))];
@@ -187,7 +187,7 @@ fn a_batch_ends_at_the_configured_rows_or_at_a_size() {
 }
 
 #[test]
-fn a_number_that_does_not_fit_makes_the_field_wider_from_there_on() {
+fn integer_overflow_widens_the_field_for_subsequent_rows() {
     let mut fixture = fixture(Flavour::Confluent, "incrementing", "10");
     let records = records(&mut fixture, &[(1, 0), (5_000_000_000, 0), (2, 0)]);
     let id = |index: usize| match &records[index].record.value {
@@ -203,7 +203,7 @@ fn a_number_that_does_not_fit_makes_the_field_wider_from_there_on() {
 }
 
 #[test]
-fn a_value_that_cannot_be_converted_is_an_error_or_null_by_flavour() {
+fn unconvertible_value_fails_for_confluent_and_is_null_for_aiven() {
     let bad = || {
         Fake(vec![
             Ok(Value::Int64(1)),
@@ -231,7 +231,7 @@ fn a_value_that_cannot_be_converted_is_an_error_or_null_by_flavour() {
 }
 
 #[test]
-fn columns_that_cannot_tell_what_is_new_are_refused() {
+fn null_mistyped_or_missing_cursor_column_is_an_error() {
     let null_id = Fake(vec![Ok(Value::Null), Ok(Value::Instant(0)), Ok(Value::from("x"))]);
     let mut fixture = fixture(Flavour::Confluent, "timestamp+incrementing", "1");
     assert!(
@@ -272,7 +272,7 @@ fn columns_that_cannot_tell_what_is_new_are_refused() {
 }
 
 #[tokio::test]
-async fn delivery_waits_for_room_and_remembers_how_far_it_got() {
+async fn delivery_blocks_on_a_full_queue_and_tracks_the_delivered_offset() {
     let Fixture {
         mut sink,
         mut deliveries,
@@ -297,7 +297,7 @@ async fn delivery_waits_for_room_and_remembers_how_far_it_got() {
 }
 
 #[test]
-fn names_are_found_exactly_or_by_case_alone() {
+fn column_lookup_prefers_exact_then_unique_case_insensitive_match() {
     assert_eq!(find_name(&["ID", "id"], "id"), Some(1));
     assert_eq!(find_name(&["ID", "x"], "id"), Some(0));
     assert_eq!(find_name(&["ID", "Id"], "id"), None);

@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn each_table_has_the_columns_of_the_one_entry_that_fits() {
+    fn column_mapping_requires_exactly_one_matching_entry_per_table() {
         let choice = choice(&["shop\\.order.*:[updated|created]", ".*items: changed"]);
         assert_eq!(columns(&choice, "orders").unwrap(), ["updated", "created"]);
         assert_eq!(columns(&choice, "items").unwrap(), ["changed"]);
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn a_task_needs_the_entries_of_its_tables() {
+    fn task_column_mapping_contains_only_entries_for_its_tables() {
         let choice = choice(&["orders:[a|b]", "shop.items:c", "x.*:[d]"]);
         let table = |name: &str| TableId {
             container: Some("shop".to_owned()),
@@ -127,14 +127,14 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_for_a_schema_is_not_for_a_name_like_it() {
+    fn schema_qualified_entry_does_not_match_a_similar_table_name() {
         let choice = choice(&["shop.orders:[a]", "shop_orders:[b]"]);
         assert_eq!(columns(&choice, "orders").unwrap(), ["a"]);
         assert_eq!(columns(&choice, "shop_orders").unwrap(), ["b"]);
     }
 
     #[test]
-    fn entries_of_another_shape_are_refused() {
+    fn malformed_column_mapping_entries_are_rejected() {
         for entry in ["orders", ":[a]", "x:", "x:[]", "x:[a|]", "x[:[a]"] {
             assert!(parse_entry(entry).is_err(), "{entry}");
         }

@@ -29,7 +29,7 @@ fn complaints(entries: &[(&str, &str)]) -> Vec<&'static str> {
 }
 
 #[test]
-fn the_smallest_configuration_is_enough() {
+fn minimal_configuration_uses_the_defaults() {
     let settings = settings(&[]);
     assert_eq!(settings.connection.user.as_deref(), Some("u"));
     assert_eq!(settings.connection.password.as_ref().unwrap().expose(), "hush");
@@ -41,7 +41,7 @@ fn the_smallest_configuration_is_enough() {
 }
 
 #[test]
-fn keys_of_the_connection_win_over_the_url_and_others_are_for_the_client() {
+fn connection_settings_override_the_url_or_become_driver_properties() {
     let settings = settings(&[
         ("connection.user", "app"),
         ("connection.password", "hush2"),
@@ -57,7 +57,7 @@ fn keys_of_the_connection_win_over_the_url_and_others_are_for_the_client() {
 }
 
 #[test]
-fn an_empty_user_and_password_leave_those_of_the_url() {
+fn empty_user_and_password_fall_back_to_url_credentials() {
     let settings = settings(&[
         ("connection.url", "jdbc:postgresql://h/db?user=app&password=hush"),
         ("connection.user", ""),
@@ -99,7 +99,7 @@ fn keys_that_exclude_each_other_are_refused() {
 }
 
 #[test]
-fn old_and_new_keys_that_do_not_contradict_each_other_work_together() {
+fn compatible_legacy_and_new_settings_can_be_combined() {
     let entries = [
         ("table.include.list", "articles"),
         ("mode", "incrementing"),
@@ -110,7 +110,7 @@ fn old_and_new_keys_that_do_not_contradict_each_other_work_together() {
 }
 
 #[test]
-fn what_a_mode_needs_is_asked_for() {
+fn incremental_modes_require_their_column_settings() {
     assert_eq!(complaints(&[("mode", "")]), ["mode"]);
     assert_eq!(complaints(&[("mode", "timestamp")]), ["timestamp.column.name"]);
     assert_eq!(
@@ -129,7 +129,7 @@ fn what_a_mode_needs_is_asked_for() {
 }
 
 #[test]
-fn a_query_begins_with_select_and_has_a_topic() {
+fn query_must_be_a_single_select_and_needs_a_topic_prefix() {
     for query in [
         "UPDATE t SET a = 1",
         "SELECTED",
@@ -159,7 +159,7 @@ fn a_query_begins_with_select_and_has_a_topic() {
 }
 
 #[test]
-fn a_query_that_skips_rows_is_refused_where_it_would_skip_new_ones() {
+fn query_with_an_offset_clause_is_rejected_in_incremental_modes() {
     let query = ("query", "SELECT id FROM t ORDER BY id LIMIT 10 OFFSET 5");
     let incrementing = [
         ("mode", "incrementing"),
@@ -171,7 +171,7 @@ fn a_query_that_skips_rows_is_refused_where_it_would_skip_new_ones() {
 }
 
 #[test]
-fn the_beginning_is_the_earliest_row_unless_a_key_says_otherwise() {
+fn initial_timestamp_defaults_to_the_earliest_row() {
     for (flavour, initial) in [
         (Flavour::Confluent, "timestamp.initial"),
         (Flavour::Aiven, "timestamp.initial.ms"),
@@ -187,7 +187,7 @@ fn the_beginning_is_the_earliest_row_unless_a_key_says_otherwise() {
 }
 
 #[test]
-fn what_the_database_cannot_do_is_refused() {
+fn unsupported_dialect_isolation_and_connection_settings_are_rejected() {
     assert_eq!(
         complaints(&[("dialect.name", "PostgreSqlDatabaseDialect")]),
         ["dialect.name"]
@@ -213,7 +213,7 @@ fn what_the_database_cannot_do_is_refused() {
 }
 
 #[test]
-fn numbers_and_times_are_read() {
+fn numeric_mapping_initial_timestamp_and_limits_are_parsed() {
     let settings = settings(&[
         ("numeric.precision.mapping", "true"),
         ("timestamp.initial", "-1"),
@@ -230,7 +230,7 @@ fn numbers_and_times_are_read() {
 }
 
 #[test]
-fn who_maps_numbers_is_told_of_decimals_unless_the_key_is_known() {
+fn numeric_mapping_warns_about_decimals_unless_includes_decimal_is_set() {
     let decimal = "numeric.mapping.includes.decimal";
     for (entries, expected) in [
         (&[("numeric.mapping", "best_fit")][..], true),
@@ -244,7 +244,7 @@ fn who_maps_numbers_is_told_of_decimals_unless_the_key_is_known() {
 }
 
 #[test]
-fn the_fork_has_its_own_defaults() {
+fn aiven_connector_has_its_own_defaults() {
     let config = config(&[("incrementing.initial", "-100"), ("table.names.qualify", "false")]);
     let settings = Settings::parse(Flavour::Aiven, &config).unwrap();
     assert_eq!(settings.limits.batch_rows, 100);

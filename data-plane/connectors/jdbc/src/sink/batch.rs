@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_is_written_if_nothing_deletes_it_later() {
+    fn batch_reduction_drops_superseded_upserts_and_deletes() {
         let mut upserts = step(Action::Upsert, &[(7, 0), (-2, 1), (3, 4), (7, 5), (9, 6)]);
         let mut deletes = step(Action::Delete, &[(-2, 2), (3, 3), (9, 7), (-2, 8)]);
         reduce(&mut deletes, &mut upserts);

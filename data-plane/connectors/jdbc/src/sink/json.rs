@@ -39,7 +39,7 @@ mod tests {
     }
 
     #[test]
-    fn values_in_values_are_one_text() {
+    fn nested_values_are_serialized_as_one_json_string() {
         let schema = SchemaBuilder::new_struct()
             .field("a", Schema::optional(Type::Float32))
             .field("b", Schema::optional(Type::String))

@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn the_name_of_the_topic_tells_the_table() {
+    fn table_name_is_derived_from_the_topic() {
         for (format, topic, database, expected) in [
             ("${topic}", "orders-v1", Database::Postgres, Ok("orders-v1")),
             ("kafka_${topic}", "a", Database::MySql, Ok("kafka_a")),
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn quotes_keep_the_dots_of_a_name() {
+    fn quoted_table_name_is_not_split_at_dots() {
         for (format, database, container) in [
             ("\"${topic}\"", Database::Postgres, None),
             ("shop.\"${topic}\"", Database::Postgres, Some("shop")),
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mapping_of_topics_leaves_no_other_topic() {
+    fn topics_to_tables_mapping_rejects_unmapped_topics() {
         let mut names = names("${topic}");
         names.by_topic = [("a".to_owned(), "Shop.T-1".to_owned())].into();
         names.are_normalized = true;

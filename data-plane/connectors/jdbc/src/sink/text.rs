@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn times_have_the_digits_that_they_need() {
+    fn temporal_values_are_formatted_with_up_to_microsecond_precision() {
         let moment = Moment::new(1_709_251_198, 123_456_789);
         for (cell, expected) in [
             (Cell::Date(-1), "1969-12-31"),
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn elements_of_arrays_may_hold_anything() {
+    fn array_literal_escapes_special_characters_and_keeps_nulls() {
         let cells = vec![Cell::Text("a\"b\\,".into()), Cell::Null, Cell::Integer(1)];
         assert_eq!(
             format_cell(&Cell::Array(cells)).unwrap(),

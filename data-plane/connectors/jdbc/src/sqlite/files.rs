@@ -155,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_has_few_connections_however_many_read_it() {
+    fn sessions_on_the_same_file_share_pooled_connections() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("a.db");
         Db::open(&path)
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn work_that_is_not_wanted_any_more_does_not_begin() {
+    fn closed_session_does_not_start_new_work() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("a.db");
         Db::open(&path)

@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn declarations_are_read_as_the_driver_reads_them() {
+    fn declared_column_types_are_mapped_as_in_the_jdbc_driver() {
         let fixed = |precision, scale| Digits::Fixed { precision, scale };
         for (declaration, expected) in [
             ("tinyint(1)", SqlType::TinyInt { unsigned: true }),

@@ -59,13 +59,13 @@ fn for_table(settings: &Settings, times: &[&str], range: &Range) -> (String, Vec
 }
 
 #[test]
-fn bulk_reads_everything() {
+fn bulk_mode_selects_all_rows() {
     let (sql, binds) = for_table(&settings(MYSQL, "bulk", &[]), &[], &range(None, None));
     assert_eq!((sql.as_str(), binds), ("SELECT * FROM `news`.`articles`", vec![]));
 }
 
 #[test]
-fn incrementing_reads_what_is_larger_and_begins_with_the_smallest() {
+fn incrementing_mode_selects_ids_above_the_offset_in_ascending_order() {
     let settings = settings(MYSQL, "incrementing", &[]);
     let (sql, binds) = for_table(&settings, &[], &range(None, None));
     assert_eq!(
@@ -87,7 +87,7 @@ fn incrementing_reads_what_is_larger_and_begins_with_the_smallest() {
 }
 
 #[test]
-fn timestamp_reads_between_the_last_and_the_clock() {
+fn timestamp_mode_selects_rows_between_the_offset_and_now() {
     let settings = settings(POSTGRES, "timestamp", &[]);
     let (sql, binds) = for_table(&settings, &["updated"], &range(None, None));
     assert_eq!(
@@ -107,7 +107,7 @@ fn timestamp_reads_between_the_last_and_the_clock() {
 }
 
 #[test]
-fn timestamp_with_incrementing_tells_rows_of_one_time_apart() {
+fn timestamp_incrementing_mode_breaks_timestamp_ties_by_id() {
     let settings = settings(POSTGRES, "timestamp+incrementing", &[]);
     let (sql, binds) = for_table(&settings, &["t"], &range(Some(3), Some(5)));
     assert_eq!(
@@ -126,7 +126,7 @@ fn timestamp_with_incrementing_tells_rows_of_one_time_apart() {
 }
 
 #[test]
-fn zero_dates_of_mysql_are_no_beginning() {
+fn initial_mysql_timestamp_query_excludes_zero_dates() {
     let settings = settings(MYSQL, "timestamp", &[]);
     let (sql, binds) = for_table(&settings, &["t"], &range(None, None));
     assert!(sql.contains("WHERE `t` > ? AND `t` < ? ORDER"), "{sql}");
@@ -173,7 +173,7 @@ fn a_query_is_verbatim_in_bulk_and_a_sub_select_otherwise() {
 }
 
 #[test]
-fn the_limit_of_a_query_counts_new_rows() {
+fn query_limit_is_applied_after_the_offset_filter() {
     let query = ("query", "SELECT id FROM a ORDER BY id LIMIT 2");
     let for_query = |more: &[(&str, &str)]| {
         let settings = settings(MYSQL, "incrementing", &[&[query], more].concat());
@@ -189,7 +189,7 @@ fn the_limit_of_a_query_counts_new_rows() {
 }
 
 #[test]
-fn the_suffix_is_at_the_very_end_and_names_may_go_unquoted() {
+fn query_suffix_is_appended_and_identifier_quoting_can_be_disabled() {
     let more = [("query.suffix", "LIMIT 5"), ("quote.sql.identifiers", "NEVER")];
     let (sql, _) = for_table(&settings(MYSQL, "incrementing", &more), &[], &range(None, None));
     assert_eq!(

@@ -14,7 +14,7 @@ fn host(name: &str, port: u16) -> Host {
 }
 
 #[test]
-fn urls_of_each_database_are_taken_apart() {
+fn jdbc_urls_are_parsed_for_each_database() {
     let url = parse("jdbc:mysql://h1:3307/db?user=u&password=p%40ss%3D&useSSL=false");
     assert_eq!(url.database, Database::MySql);
     assert_eq!(url.hosts, [host("h1", 3307)]);
@@ -52,14 +52,14 @@ fn urls_of_each_database_are_taken_apart() {
 }
 
 #[test]
-fn a_login_in_front_of_the_host_is_taken() {
+fn credentials_before_the_host_are_parsed() {
     let url = parse("jdbc:mysql://me:se%3Acret@host/db");
     assert_eq!(url.user.as_deref(), Some("me"));
     assert_eq!(url.password.unwrap().expose(), "se:cret");
 }
 
 #[test]
-fn a_url_never_prints_what_may_be_secret() {
+fn url_display_and_debug_omit_credentials_and_parameters() {
     let url = parse("jdbc:mysql://me:hush@host/db?password=hush2&user=u");
     assert_eq!(url.to_string(), "mysql://host:3306/db");
     assert_eq!(format!("{url:?}"), "mysql://host:3306/db");
@@ -67,7 +67,7 @@ fn a_url_never_prints_what_may_be_secret() {
 }
 
 #[test]
-fn what_is_wrong_is_said_without_the_url() {
+fn invalid_url_gives_a_specific_error_without_echoing_the_url() {
     let wrong = |url: &str| JdbcUrl::parse(url).unwrap_err();
     assert_eq!(wrong(""), UrlError::Missing);
     assert_eq!(wrong("mysql://host/db"), UrlError::NoJdbc);

@@ -35,7 +35,7 @@ async fn news() -> MariaDb {
 }
 
 #[tokio::test]
-async fn every_kind_of_entry_works_in_every_list() {
+async fn table_filters_accept_bare_qualified_quoted_and_regex_entries() {
     let db = news().await;
     let name = &db.name;
     let quoted = |tables: &[&str]| {
@@ -68,7 +68,7 @@ async fn every_kind_of_entry_works_in_every_list() {
 }
 
 #[tokio::test]
-async fn a_table_of_another_database_is_found_by_its_qualified_name_or_a_pattern_for_databases() {
+async fn qualified_name_or_catalog_pattern_finds_tables_in_other_databases() {
     let (db, other) = (news().await, MariaDb::create().await);
     other.run("CREATE TABLE orders (id INT)").await;
     let entry = format!("articles,{}.orders", other.name);
@@ -89,7 +89,7 @@ async fn a_table_of_another_database_is_found_by_its_qualified_name_or_a_pattern
 }
 
 #[tokio::test]
-async fn a_table_that_is_only_in_another_database_is_found_by_its_name() {
+async fn unqualified_name_finds_a_table_in_another_database_if_unique() {
     let (db, other, third) = (news().await, MariaDb::create().await, MariaDb::create().await);
     let (only, twice) = (format!("only_{}", db.name), format!("twice_{}", db.name));
     other
@@ -109,7 +109,7 @@ async fn a_table_that_is_only_in_another_database_is_found_by_its_name() {
 }
 
 #[tokio::test]
-async fn an_entry_with_a_schema_is_not_for_a_table_with_such_a_name() {
+async fn schema_qualified_filter_does_not_match_a_similar_table_name() {
     let db = Postgres::create().await;
     db.run("CREATE SCHEMA sales; CREATE TABLE sales.orders (id INT); CREATE TABLE sales_orders (id INT)")
         .await;
@@ -118,7 +118,7 @@ async fn an_entry_with_a_schema_is_not_for_a_table_with_such_a_name() {
 }
 
 #[tokio::test]
-async fn tables_are_dealt_out_in_even_groups() {
+async fn tables_are_assigned_evenly_to_tasks() {
     let db = news().await;
     let tables = |group: &[&str]| {
         let names: Vec<String> = group
@@ -159,7 +159,7 @@ async fn tables_are_dealt_out_in_even_groups() {
 }
 
 #[tokio::test]
-async fn a_table_that_does_not_exist_yet_is_waited_for() {
+async fn connector_waits_for_a_table_that_does_not_exist_yet() {
     let db = MariaDb::create().await;
     let entries = [
         ("mode", "incrementing"),
@@ -241,7 +241,7 @@ async fn a_table_without_columns_in_the_mapping_is_refused_at_start() {
 }
 
 #[tokio::test]
-async fn kinds_of_tables_of_postgres_are_told_apart() {
+async fn table_types_setting_filters_postgres_tables_and_views() {
     let db = Postgres::create().await;
     db.run(
         "CREATE TABLE plain (id INT); CREATE TABLE parts (id INT) PARTITION BY RANGE (id); \

@@ -88,7 +88,7 @@ async fn databases() -> [Db; 2] {
 const INSERT: &str = "INSERT INTO orders (v) VALUES ('x')";
 
 #[tokio::test]
-async fn a_row_that_is_committed_after_a_later_one_is_read_before_it() {
+async fn rows_committed_out_of_order_are_read_in_id_order() {
     let query = [
         ("query", "SELECT o.* FROM orders o WHERE id > 0"),
         ("topic.prefix", "q"),
@@ -128,7 +128,7 @@ async fn a_negative_id_does_not_hide_an_uncommitted_row() {
 }
 
 #[tokio::test]
-async fn a_number_that_nobody_will_use_holds_nothing_up() {
+async fn rolled_back_insert_or_open_update_does_not_delay_reads() {
     for db in databases().await {
         let mut pipeline = Pipeline::start(&db.config(&[])).await;
         pipeline.take(1).await;
@@ -164,7 +164,7 @@ async fn a_task_is_not_idle_while_it_holds_rows_back() {
 }
 
 #[tokio::test]
-async fn rows_are_not_held_back_longer_than_the_configuration_says() {
+async fn open_transaction_delays_rows_only_for_the_configured_wait() {
     for db in databases().await {
         for (wait, expected) in [("300", 3), ("0", 6)] {
             let mut pipeline = Pipeline::start(&db.config(&[("open.transactions.wait.ms", wait)])).await;

@@ -18,7 +18,7 @@ async fn log_in(server: FakeMySql, scheme: &str, parameters: &str) -> (Option<Re
 }
 
 #[tokio::test]
-async fn accounts_may_have_any_common_plugin() {
+async fn login_supports_ed25519_parsec_and_native_password_plugins() {
     let identity = Identity::self_signed("localhost");
     for (plugin, more, length) in [
         ("client_ed25519", &[] as &[&[u8]], 64),
@@ -37,7 +37,7 @@ async fn accounts_may_have_any_common_plugin() {
 }
 
 #[tokio::test]
-async fn a_password_goes_as_it_is_over_tls_only() {
+async fn cleartext_password_is_sent_only_over_tls() {
     let identity = Identity::self_signed("localhost");
     let server = FakeMySql::start(Some(&identity), "mysql_clear_password", &[]);
     let (received, _) = log_in(server, "mysql", "").await;
@@ -56,7 +56,7 @@ async fn a_password_goes_as_it_is_over_tls_only() {
 }
 
 #[tokio::test]
-async fn a_login_that_is_not_supported_is_named() {
+async fn unsupported_authentication_plugin_is_named_in_the_error() {
     for (plugin, words) in [
         ("auth_gssapi_client", "Kerberos"),
         ("sha256_password", "`sha256_password`"),
@@ -71,7 +71,7 @@ async fn a_login_that_is_not_supported_is_named() {
 }
 
 #[tokio::test]
-async fn certificates_of_every_common_kind_are_trusted_from_every_common_store() {
+async fn server_certificate_is_verified_with_pem_jks_and_pkcs12_truststores() {
     let folder = tempfile::tempdir().unwrap();
     let file = |name: &str, content: &[u8]| {
         let path = folder.path().join(name);
@@ -127,7 +127,7 @@ async fn certificates_of_every_common_kind_are_trusted_from_every_common_store()
 }
 
 #[tokio::test]
-async fn a_client_shows_its_certificate_from_every_common_store() {
+async fn client_certificate_is_presented_from_pem_and_pkcs12_keystores() {
     let folder = tempfile::tempdir().unwrap();
     let file = |name: &str, content: &[u8]| {
         let path = folder.path().join(name);

@@ -29,7 +29,7 @@ async fn articles(rows: usize) -> MariaDb {
 const INCREMENTING: [(&str, &str); 2] = [("mode", "incrementing"), ("incrementing.column.name", "id")];
 
 #[tokio::test]
-async fn bulk_reads_the_whole_table_again_and_again() {
+async fn bulk_mode_rereads_the_whole_table() {
     let db = articles(3).await;
     let mut pipeline = Pipeline::start(&config(&db.url(), &[])).await;
     let records = pipeline.take(3).await;
@@ -44,7 +44,7 @@ async fn bulk_reads_the_whole_table_again_and_again() {
 }
 
 #[tokio::test]
-async fn incrementing_goes_on_after_the_last_id_also_after_a_restart() {
+async fn incrementing_mode_resumes_after_the_last_id_across_restarts() {
     let db = articles(2500).await;
     let config = config(&db.url(), &INCREMENTING);
     let offsets: Arc<Offsets> = Arc::default();
@@ -70,7 +70,7 @@ async fn incrementing_goes_on_after_the_last_id_also_after_a_restart() {
 }
 
 #[tokio::test]
-async fn the_auto_increment_column_is_found_and_old_offsets_are_read() {
+async fn auto_increment_column_is_detected_and_legacy_offsets_are_read() {
     let db = articles(5).await;
     let offsets: Arc<Offsets> = Arc::default();
     let map = |json: &str| serde_json::from_str(json).unwrap();
@@ -81,7 +81,7 @@ async fn the_auto_increment_column_is_found_and_old_offsets_are_read() {
 }
 
 #[tokio::test]
-async fn timestamp_reads_changed_rows_and_loses_none_of_one_time() {
+async fn timestamp_mode_reads_updates_and_loses_no_rows_with_equal_timestamps() {
     let db = articles(0).await;
     db.run(
         "INSERT INTO articles (title, updated) VALUES ('a', '2024-01-01 00:00:01.000001'), \
@@ -112,7 +112,7 @@ async fn timestamp_reads_changed_rows_and_loses_none_of_one_time() {
 }
 
 #[tokio::test]
-async fn timestamp_with_incrementing_tells_rows_of_one_time_apart() {
+async fn timestamp_incrementing_mode_breaks_timestamp_ties_by_id() {
     let db = articles(0).await;
     db.run(
         "INSERT INTO articles (title, updated) VALUES ('a', '2024-01-01 00:00:01'), ('b', '2024-01-01 00:00:01'), \
@@ -150,7 +150,7 @@ async fn timestamp_with_incrementing_tells_rows_of_one_time_apart() {
 }
 
 #[tokio::test]
-async fn rows_of_the_future_and_of_the_delay_are_left_for_later() {
+async fn timestamp_mode_defers_future_rows_and_rows_within_the_delay() {
     let db = articles(0).await;
     db.run(
         "INSERT INTO articles (title, updated) VALUES ('old', '2024-01-01'), ('young', NOW() - INTERVAL 60 SECOND), \
@@ -174,7 +174,7 @@ async fn rows_of_the_future_and_of_the_delay_are_left_for_later() {
 }
 
 #[tokio::test]
-async fn reading_begins_where_the_configuration_says() {
+async fn timestamp_initial_sets_the_starting_point() {
     let db = articles(10).await;
     let with = |initial| {
         let mode = [("mode", "timestamp"), ("timestamp.column.name", "updated")];
@@ -192,7 +192,7 @@ async fn reading_begins_where_the_configuration_says() {
 }
 
 #[tokio::test]
-async fn a_wall_clock_is_read_and_compared_in_the_zone_of_the_database() {
+async fn datetime_is_read_and_compared_in_db_timezone() {
     let db = articles(1).await;
     let config = config(
         &db.url(),
@@ -220,7 +220,7 @@ async fn a_wall_clock_is_read_and_compared_in_the_zone_of_the_database() {
 }
 
 #[tokio::test]
-async fn the_first_timestamp_column_with_a_value_counts() {
+async fn timestamp_mode_uses_the_first_non_null_timestamp_column() {
     let db = MariaDb::create().await;
     db.run("CREATE TABLE t (id INT, created DATETIME NOT NULL, updated DATETIME)")
         .await;
@@ -270,7 +270,7 @@ async fn a_query_may_have_conditions_and_joins_in_every_mode() {
 }
 
 #[tokio::test]
-async fn a_changed_table_is_seen_at_the_next_read_and_an_unchanged_one_keeps_its_schema() {
+async fn record_schema_is_reused_until_the_table_is_altered() {
     let db = articles(1).await;
     let mut pipeline = Pipeline::start(&config(&db.url(), &INCREMENTING)).await;
     let first = pipeline.take(1).await;
@@ -309,7 +309,7 @@ async fn statements_do_not_pile_up_on_the_server() {
 }
 
 #[tokio::test]
-async fn a_table_that_is_gone_and_a_column_that_is_not_there_fail_the_task_by_name() {
+async fn missing_table_or_column_fails_the_task_and_is_named_in_the_error() {
     let db = articles(1).await;
     let mut pipeline = Pipeline::start(&config(&db.url(), &INCREMENTING)).await;
     pipeline.take(1).await;
@@ -332,7 +332,7 @@ async fn a_table_that_is_gone_and_a_column_that_is_not_there_fail_the_task_by_na
 }
 
 #[tokio::test]
-async fn the_fork_begins_where_its_keys_say() {
+async fn aiven_connector_starts_at_incrementing_initial() {
     let db = MariaDb::create().await;
     db.run("CREATE TABLE t (id INT NOT NULL)").await;
     db.run("INSERT INTO t VALUES (-5), (0), (3)").await;

@@ -139,7 +139,7 @@ fn texts_and_times() -> Vec<Typed> {
 }
 
 #[tokio::test]
-async fn every_type_becomes_what_the_contract_says() {
+async fn column_types_map_to_the_expected_schemas_and_values() {
     let db = MariaDb::create().await;
     let mut types = [numbers(), texts_and_times()].concat();
     types.retain(|(declaration, ..)| !(is_mysql() && ["UUID", "INET6", "INET4"].contains(declaration)));
@@ -173,7 +173,7 @@ async fn every_type_becomes_what_the_contract_says() {
 }
 
 #[tokio::test]
-async fn decimals_tell_scale_and_precision_and_may_become_numbers() {
+async fn decimals_keep_scale_and_precision_unless_mapped_to_primitives() {
     let db = MariaDb::create().await;
     db.run("CREATE TABLE t (price DECIMAL(10,2), units DECIMAL(5,0) UNSIGNED)")
         .await;

@@ -135,7 +135,7 @@ async fn postgres_is_killed_and_restarted_and_no_row_is_missing() {
 }
 
 #[tokio::test]
-async fn a_table_that_cannot_be_read_is_told_while_rows_of_another_come() {
+async fn locked_table_is_reported_while_other_tables_are_read() {
     let db = MariaDb::create().await;
     db.run("CREATE TABLE a (id INT PRIMARY KEY AUTO_INCREMENT); CREATE TABLE b LIKE a")
         .await;
@@ -179,7 +179,7 @@ async fn a_table_that_cannot_be_read_is_told_while_rows_of_another_come() {
 }
 
 #[tokio::test]
-async fn a_start_without_the_database_may_be_tried_again_after_the_attempts() {
+async fn start_fails_retriably_after_connection_attempts_are_exhausted() {
     let port = towpath_testkit::free_port().unwrap();
     let url = format!("jdbc:mysql://127.0.0.1:{port}/db?user=u&password=hush");
     let entries = [("connection.attempts", "2"), ("connection.backoff.ms", "10")];
@@ -196,7 +196,7 @@ async fn a_start_without_the_database_may_be_tried_again_after_the_attempts() {
 }
 
 #[tokio::test]
-async fn a_start_with_a_name_that_does_not_exist_fails() {
+async fn start_with_a_missing_sqlite_file_fails_permanently() {
     let entries = [("connection.attempts", "2"), ("connection.backoff.ms", "10")];
     let config = config("jdbc:sqlite:/no/such/file.db", &entries);
     let started = Pipeline::start_connector(CONFLUENT, &config, &Arc::default()).await;
@@ -204,7 +204,7 @@ async fn a_start_with_a_name_that_does_not_exist_fails() {
 }
 
 #[tokio::test]
-async fn a_connector_and_a_task_that_find_no_database_start_when_it_is_back() {
+async fn connector_and_task_start_once_the_database_recovers() {
     let services = Services::private(&[mysql_service()]).await.unwrap();
     let db = MariaDb::create_on(&services).await;
     db.run("CREATE TABLE t (id INT PRIMARY KEY AUTO_INCREMENT)").await;

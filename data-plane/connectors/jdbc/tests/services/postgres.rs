@@ -9,7 +9,7 @@ use crate::databases::Postgres;
 use crate::pipeline::{Offsets, Pipeline, carried, config, field, ids, shape};
 
 #[tokio::test]
-async fn serial_and_identity_columns_are_found_and_reading_goes_on_after_a_restart() {
+async fn serial_and_identity_columns_are_detected_and_resume_after_restart() {
     for declaration in ["SERIAL PRIMARY KEY", "BIGINT GENERATED ALWAYS AS IDENTITY"] {
         let db = Postgres::create().await;
         db.run(&format!("CREATE TABLE articles (title TEXT, id {declaration})"))
@@ -32,7 +32,7 @@ async fn serial_and_identity_columns_are_found_and_reading_goes_on_after_a_resta
 }
 
 #[tokio::test]
-async fn timestamps_of_both_kinds_tell_new_rows_to_the_microsecond() {
+async fn timestamp_and_timestamptz_offsets_have_microsecond_precision() {
     for kind in ["TIMESTAMP", "TIMESTAMPTZ"] {
         let db = Postgres::create().await;
         db.run(&format!("CREATE TABLE t (id INT, at {kind} NOT NULL)"))
@@ -59,7 +59,7 @@ async fn timestamps_of_both_kinds_tell_new_rows_to_the_microsecond() {
 }
 
 #[tokio::test]
-async fn timestamp_with_incrementing_goes_on_between_rows_of_one_time() {
+async fn timestamp_incrementing_mode_resumes_among_equal_timestamps() {
     let db = Postgres::create().await;
     db.run("CREATE TABLE t (id NUMERIC(10,0) PRIMARY KEY, created TIMESTAMP NOT NULL, updated TIMESTAMPTZ)")
         .await;
@@ -162,7 +162,7 @@ async fn a_changed_table_is_seen_at_the_next_read() {
 }
 
 #[tokio::test]
-async fn a_timestamp_column_of_another_type_is_refused_by_name() {
+async fn timestamp_column_of_type_text_fails_the_task() {
     let db = Postgres::create().await;
     db.run("CREATE TABLE t (id INT, at TEXT NOT NULL); INSERT INTO t VALUES (1, 'x')")
         .await;
@@ -178,7 +178,7 @@ async fn a_timestamp_column_of_another_type_is_refused_by_name() {
 }
 
 #[tokio::test]
-async fn a_limit_on_the_time_of_statements_does_not_end_a_read_that_is_taken_slowly() {
+async fn statement_timeout_does_not_abort_a_slowly_consumed_read() {
     const ROWS: usize = 200_000;
     let db = Postgres::create().await;
     db.run(&format!(
@@ -235,7 +235,7 @@ async fn the_isolation_level_and_the_search_path_are_set() {
 }
 
 #[tokio::test]
-async fn rows_before_one_that_cannot_be_read_come_and_the_error_names_it() {
+async fn unconvertible_row_fails_the_task_after_earlier_rows_are_delivered() {
     let db = Postgres::create().await;
     db.run(
         "CREATE TABLE t (price NUMERIC(10,2), id INT PRIMARY KEY, at TIMESTAMP NOT NULL); INSERT INTO t SELECT \
@@ -269,7 +269,7 @@ async fn rows_before_one_that_cannot_be_read_come_and_the_error_names_it() {
 }
 
 #[tokio::test]
-async fn a_row_that_cannot_be_read_is_not_passed_by_with_others_of_its_time() {
+async fn offset_does_not_skip_an_unconvertible_row_with_an_equal_timestamp() {
     let db = Postgres::create().await;
     db.run(
         "CREATE TABLE t (id INT PRIMARY KEY, at TIMESTAMP NOT NULL, price NUMERIC(10,2)); INSERT INTO t VALUES \

@@ -120,7 +120,7 @@ fn texts_and_times() -> Vec<Typed> {
 }
 
 #[tokio::test]
-async fn every_type_becomes_what_the_contract_says() {
+async fn column_types_map_to_the_expected_schemas_and_values() {
     let db = Postgres::create_with_extensions(&["citext", "hstore"]).await;
     db.run(
         "CREATE TYPE mood AS ENUM ('sad', 'happy'); CREATE DOMAIN positive AS INT CHECK (VALUE > 0); \
@@ -248,7 +248,7 @@ fn as_text() -> Vec<Typed> {
 }
 
 #[tokio::test]
-async fn numeric_columns_become_what_the_mapping_says() {
+async fn numeric_columns_follow_numeric_mapping() {
     let db = Postgres::create().await;
     db.run("CREATE TABLE t (tiny NUMERIC(2), whole NUMERIC(9), price NUMERIC(10,2), any_size NUMERIC)")
         .await;

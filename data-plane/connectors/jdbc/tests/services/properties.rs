@@ -41,7 +41,7 @@ async fn a_connection_is_compressed_if_asked() {
 }
 
 #[tokio::test]
-async fn a_server_that_is_silent_for_too_long_is_connected_to_anew() {
+async fn socket_timeout_is_reported_as_a_transient_error() {
     let (mariadb, postgres) = (MariaDb::create().await, Postgres::create().await);
     for (url, query) in [
         (

@@ -35,7 +35,7 @@ const QUERIES: [&str; 7] = [
 ];
 
 #[tokio::test]
-async fn queries_of_every_form_go_on_with_new_rows() {
+async fn custom_queries_read_new_rows_incrementally() {
     let (mariadb, postgres, sqlite) = (
         MariaDb::create().await,
         Postgres::create().await,
@@ -57,7 +57,7 @@ async fn queries_of_every_form_go_on_with_new_rows() {
 }
 
 #[tokio::test]
-async fn an_incrementing_column_that_holds_no_integers_is_named() {
+async fn non_integer_incrementing_column_fails_the_task() {
     let (mariadb, postgres) = (MariaDb::create().await, Postgres::create().await);
     let text = "CREATE TABLE text (id VARCHAR(36) PRIMARY KEY); INSERT INTO text VALUES ('x')";
     let times = "CREATE TABLE times (id TIMESTAMP PRIMARY KEY); INSERT INTO times VALUES ('2024-01-01')";

@@ -20,7 +20,7 @@ async fn put(mut sink: Sink, rows: &[(i32, &str)], deleted: &[i32]) -> usize {
 }
 
 #[tokio::test]
-async fn the_last_update_of_a_key_counts() {
+async fn update_mode_keeps_the_last_value_of_a_key() {
     let db = Postgres::create().await;
     db.run("CREATE TABLE t (id int PRIMARY KEY, name text); INSERT INTO t VALUES (1), (2)")
         .await;
@@ -30,7 +30,7 @@ async fn the_last_update_of_a_key_counts() {
 }
 
 #[tokio::test]
-async fn a_delete_does_not_cascade_to_rows_that_were_moved_away_before() {
+async fn delete_does_not_cascade_to_rows_reparented_earlier_in_the_batch() {
     let db = Postgres::create().await;
     db.run("CREATE TABLE t (id int PRIMARY KEY, name int REFERENCES t ON DELETE CASCADE)")
         .await;
@@ -78,7 +78,7 @@ async fn a_key_that_is_too_large_for_its_column_deletes_nothing() {
 }
 
 #[tokio::test]
-async fn a_key_that_fits_only_since_its_column_was_widened_is_deleted() {
+async fn delete_accepts_a_larger_key_after_its_column_is_widened() {
     let db = Postgres::create().await;
     db.run("CREATE TABLE t (id smallint PRIMARY KEY, name text)")
         .await;
@@ -116,7 +116,7 @@ async fn a_column_that_debezium_marks_as_unchanged_keeps_its_value() {
 }
 
 #[tokio::test]
-async fn a_generated_column_is_left_to_the_database() {
+async fn generated_column_is_not_written() {
     let db = Postgres::create().await;
     db.run("CREATE TABLE t (id int PRIMARY KEY, name int GENERATED ALWAYS AS (id * 2) STORED)")
         .await;
@@ -139,7 +139,7 @@ async fn an_offset_is_stored_even_if_its_row_is_gone() {
 }
 
 #[tokio::test]
-async fn change_events_bring_truncations_nulls_and_infinity() {
+async fn debezium_events_apply_truncates_nulls_and_infinite_timestamps() {
     let db = Postgres::create().await;
     db.run("CREATE TABLE t (id int PRIMARY KEY, name text, at timestamptz); INSERT INTO t VALUES (9)")
         .await;
@@ -249,7 +249,7 @@ async fn a_unique_value_can_move_from_one_row_to_another() {
 }
 
 #[tokio::test]
-async fn a_lenient_session_neither_cuts_texts_nor_compares_them_as_numbers() {
+async fn non_strict_sql_mode_neither_truncates_nor_coerces_strings() {
     let db = MariaDb::create().await;
     db.run("CREATE TABLE t (id CHAR(3) PRIMARY KEY, name CHAR(1)); INSERT INTO t VALUES ('7', 'a'), ('007', 'b')").await;
     let url = db.url() + "&sessionVariables=sql_mode=''";

@@ -11,7 +11,7 @@ const NO_RETRIES: (&str, &str) = ("max.retries", "0");
 const ROWS: &str = "SELECT concat_ws(' ', id, name) FROM t ORDER BY id";
 
 #[tokio::test]
-async fn a_broken_pipeline_is_never_tolerated() {
+async fn configuration_errors_are_never_tolerated() {
     let partition = TopicPartition {
         topic: "t".into(),
         partition: 0,

@@ -7,7 +7,7 @@ use crate::databases::{MariaDb, Sqlite};
 use crate::sinks::{AIVEN, Sink, UPSERT, everything, name, names};
 
 #[tokio::test]
-async fn every_type_gets_a_column_of_mariadb_that_holds_it() {
+async fn mariadb_auto_created_table_stores_every_type() {
     let db = MariaDb::create().await;
     let (schema, values) = everything();
     let mut sink = Sink::start(&db.url(), &[]).await;
@@ -26,7 +26,7 @@ async fn every_type_gets_a_column_of_mariadb_that_holds_it() {
 }
 
 #[tokio::test]
-async fn mariadb_takes_texts_as_keys_and_follows_updates_and_deletes() {
+async fn mariadb_supports_string_keys_updates_and_deletes() {
     let db = MariaDb::create().await;
     let entries = [
         ("insert.mode", "upsert"),
@@ -66,7 +66,7 @@ async fn mariadb_takes_texts_as_keys_and_follows_updates_and_deletes() {
 }
 
 #[tokio::test]
-async fn mariadb_names_the_column_of_a_bad_record_and_writes_the_others() {
+async fn mariadb_reports_bad_records_with_the_cause_and_writes_the_rest() {
     let db = MariaDb::create().await;
     db.run("CREATE TABLE t (id INT PRIMARY KEY, name VARCHAR(5), UNIQUE (name))")
         .await;
@@ -108,7 +108,7 @@ async fn a_batch_of_any_size_fits_the_packets_of_mariadb() {
 }
 
 #[tokio::test]
-async fn sqlite_is_written_as_javas_driver_does() {
+async fn sqlite_values_are_stored_as_by_the_java_driver() {
     let db = Sqlite::create();
     let (schema, values) = everything();
     let mut sink = Sink::start(&db.url(), &[]).await;
@@ -125,7 +125,7 @@ async fn sqlite_is_written_as_javas_driver_does() {
 }
 
 #[tokio::test]
-async fn sqlite_follows_updates_and_deletes_and_leaves_bad_records_out() {
+async fn sqlite_applies_upserts_and_deletes_and_skips_bad_records() {
     let db = Sqlite::create();
     db.run("CREATE TABLE t (id INTEGER PRIMARY KEY, name TEXT NOT NULL, other TEXT DEFAULT 'kept')");
     let mut sink = Sink::start(&db.url(), &UPSERT).await;
@@ -148,7 +148,7 @@ async fn sqlite_follows_updates_and_deletes_and_leaves_bad_records_out() {
 }
 
 #[tokio::test]
-async fn aivens_keys_name_the_tables() {
+async fn aiven_topics_to_tables_mapping_selects_the_table() {
     let db = Sqlite::create();
     let entries = [
         ("insert.mode", "multi"),

@@ -18,7 +18,7 @@ fn rows(count: i32) -> Vec<Vec<Value>> {
 }
 
 #[tokio::test]
-async fn a_database_that_was_restarted_is_no_news_and_one_that_is_away_is_waited_for() {
+async fn sink_reconnects_after_a_database_restart_and_retries_in_an_outage() {
     let services = Services::private(&[Service::Postgres]).await.unwrap();
     let db = Postgres::create_on(services.postgres()).await;
     let (url, database) = (db.url(), db.name.clone());
@@ -42,7 +42,7 @@ async fn a_database_that_was_restarted_is_no_news_and_one_that_is_away_is_waited
 }
 
 #[tokio::test]
-async fn a_lock_that_another_holds_is_waited_for() {
+async fn lock_wait_timeout_is_retriable() {
     let db = MariaDb::create().await;
     let url = db.url_with("&sessionVariables=innodb_lock_wait_timeout=1");
     let mut sink = Sink::start(&url, &UPSERT).await;
@@ -94,7 +94,7 @@ async fn write_twice(url: &str) {
 }
 
 #[tokio::test]
-async fn with_offsets_beside_the_rows_each_record_is_written_once() {
+async fn offsets_table_deduplicates_redelivered_records() {
     let postgres = Postgres::create().await;
     write_twice(&postgres.url()).await;
     let count = "SELECT count(*)::text || ' ' || count(DISTINCT id) FROM t";
@@ -112,7 +112,7 @@ async fn with_offsets_beside_the_rows_each_record_is_written_once() {
 }
 
 #[tokio::test]
-async fn no_offset_is_stored_past_a_record_before_its_dead_letter_is_handed_over() {
+async fn stored_offset_passes_a_bad_record_only_after_it_is_reported() {
     let db = Postgres::create().await;
     db.run("CREATE TABLE t (id int, name varchar(1))").await;
     let mut sink = Sink::start(&db.url(), &[("offsets.table", "o")]).await;
@@ -133,7 +133,7 @@ async fn no_offset_is_stored_past_a_record_before_its_dead_letter_is_handed_over
 }
 
 #[tokio::test]
-async fn a_task_that_was_replaced_writes_nothing_a_second_time() {
+async fn zombie_task_writes_no_duplicates() {
     let db = Postgres::create().await;
     let entries = [("offsets.table", "kafka_offsets")];
     let mut old = Sink::start(&db.url(), &entries).await;
@@ -152,7 +152,7 @@ async fn a_task_that_was_replaced_writes_nothing_a_second_time() {
 }
 
 #[tokio::test]
-async fn offsets_that_a_user_alters_are_altered_beside_the_rows() {
+async fn alter_offsets_updates_the_offsets_table() {
     let db = Postgres::create().await;
     let entries = [("offsets.table", "kafka_offsets")];
     let mut sink = Sink::start(&db.url(), &entries).await;

@@ -11,7 +11,7 @@ use crate::sinks::{Sink, everything, name, names};
 const UPSERT: [(&str, &str); 2] = [("insert.mode", "upsert"), ("pk.mode", "record_key")];
 
 #[tokio::test]
-async fn every_type_gets_a_column_that_holds_it() {
+async fn auto_created_table_stores_every_type() {
     let db = Postgres::create().await;
     let (schema, values) = everything();
     let mut sink = Sink::start(&db.url(), &[]).await;
@@ -43,7 +43,7 @@ async fn every_type_gets_a_column_that_holds_it() {
 }
 
 #[tokio::test]
-async fn an_upsert_keeps_the_last_row_of_each_key_and_the_columns_that_records_lack() {
+async fn upsert_keeps_the_last_row_per_key_and_preserves_absent_columns() {
     let db = Postgres::create().await;
     db.run("CREATE TABLE t (id INT PRIMARY KEY, name TEXT, other TEXT DEFAULT 'kept')")
         .await;
@@ -59,7 +59,7 @@ async fn an_upsert_keeps_the_last_row_of_each_key_and_the_columns_that_records_l
 }
 
 #[tokio::test]
-async fn records_without_a_value_delete_their_row_in_the_order_of_the_records() {
+async fn tombstones_delete_rows_in_record_order() {
     let db = Postgres::create().await;
     let mut entries = UPSERT.to_vec();
     entries.push(("delete.enabled", "true"));
@@ -76,7 +76,7 @@ async fn records_without_a_value_delete_their_row_in_the_order_of_the_records() 
 }
 
 #[tokio::test]
-async fn columns_of_types_that_records_do_not_know_are_filled_from_text() {
+async fn string_fields_are_cast_to_postgres_specific_column_types() {
     let db = Postgres::create().await;
     db.run(
         "CREATE TYPE mood AS ENUM ('sad', 'happy'); CREATE DOMAIN short AS VARCHAR(3); CREATE TABLE t \
@@ -121,7 +121,7 @@ async fn columns_of_types_that_records_do_not_know_are_filled_from_text() {
 }
 
 #[tokio::test]
-async fn a_bad_record_is_left_out_alone_and_named_without_its_values() {
+async fn bad_records_are_skipped_and_reported_without_their_values() {
     let db = Postgres::create().await;
     db.run("CREATE TABLE t (id INT PRIMARY KEY, name TEXT NOT NULL CHECK (name <> 'secret'))")
         .await;
@@ -150,7 +150,7 @@ async fn a_bad_record_is_left_out_alone_and_named_without_its_values() {
 }
 
 #[tokio::test]
-async fn a_bad_record_that_is_not_tolerated_ends_the_task_and_leaves_nothing_half_written() {
+async fn untolerated_bad_record_fails_the_task_and_rolls_back_the_batch() {
     let db = Postgres::create().await;
     db.run("CREATE TABLE t (id INT, name TEXT NOT NULL)").await;
     let mut sink = Sink::start_class(crate::sinks::CONFLUENT, &db.url(), &[], false).await;
@@ -164,7 +164,7 @@ async fn a_bad_record_that_is_not_tolerated_ends_the_task_and_leaves_nothing_hal
 }
 
 #[tokio::test]
-async fn a_new_field_becomes_a_column_if_rows_that_are_there_can_go_without() {
+async fn auto_evolve_adds_optional_fields_and_rejects_required_ones() {
     let db = Postgres::create().await;
     let mut sink = Sink::start(&db.url(), &[UPSERT[0], UPSERT[1], ("max.retries", "0")]).await;
     let mut records = sink.rows("t", &names(), &[name(1, "a")]);
@@ -199,7 +199,7 @@ async fn a_new_field_becomes_a_column_if_rows_that_are_there_can_go_without() {
 }
 
 #[tokio::test]
-async fn change_events_are_understood_as_they_are() {
+async fn debezium_envelopes_are_applied_without_an_unwrap_transform() {
     let db = Postgres::create().await;
     let time = SchemaBuilder::new(Type::Int64)
         .name("io.debezium.time.MicroTimestamp")

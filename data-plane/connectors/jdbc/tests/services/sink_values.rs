@@ -279,7 +279,7 @@ async fn a_timestamp_column_gets_the_instant_also_in_the_repeated_hour() {
 }
 
 #[tokio::test]
-async fn sqlite_stores_times_as_date_class_says() {
+async fn sqlite_time_storage_format_follows_date_class() {
     const YEAR_1: i64 = -62_135_769_600_000;
     for (query, schema, millis, expected) in [
         ("", logical::time(), TEN_O_CLOCK, "36000000"),
@@ -341,7 +341,7 @@ async fn existing_rows_get_the_default_of_a_new_column() {
 }
 
 #[tokio::test]
-async fn the_database_decides_about_a_null_in_the_key() {
+async fn upsert_with_a_null_key_follows_database_semantics() {
     let entries = [
         ("insert.mode", "upsert"),
         ("pk.mode", "record_value"),
@@ -406,7 +406,7 @@ async fn change_events_can_be_kept_as_a_log() {
 }
 
 #[tokio::test]
-async fn every_upsert_of_a_key_reaches_versioning_rules_and_tables_without_a_key() {
+async fn upserts_are_not_merged_with_versioning_rules_triggers_or_no_key() {
     let postgres = async || AnyDatabase::Postgres(Postgres::create().await);
     let mariadb = async || AnyDatabase::MariaDb(MariaDb::create_on_mariadb().await);
     for (db, mode, setup, query) in [

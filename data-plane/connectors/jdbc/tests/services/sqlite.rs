@@ -72,7 +72,7 @@ fn texts_and_times() -> Vec<Typed> {
 }
 
 #[tokio::test]
-async fn every_declaration_becomes_what_the_contract_says() {
+async fn declared_types_map_to_the_expected_schemas_and_values() {
     let db = Sqlite::create();
     let types = [numbers(), texts_and_times()].concat();
     let columns: Vec<String> = types
@@ -102,7 +102,7 @@ async fn every_declaration_becomes_what_the_contract_says() {
 }
 
 #[tokio::test]
-async fn incrementing_follows_a_table_that_another_connection_fills() {
+async fn incrementing_mode_reads_rows_inserted_by_another_connection() {
     for journal in ["wal", "delete"] {
         let db = Sqlite::create();
         db.run(&format!("PRAGMA journal_mode = {journal}"));
@@ -131,7 +131,7 @@ async fn incrementing_follows_a_table_that_another_connection_fills() {
 }
 
 #[tokio::test]
-async fn times_of_every_shape_in_one_column_tell_new_rows() {
+async fn timestamp_modes_handle_mixed_time_formats_in_one_column() {
     let db = Sqlite::create();
     db.run("CREATE TABLE t (id INTEGER NOT NULL, at TIMESTAMP NOT NULL DEFAULT CURRENT_TIMESTAMP)");
     db.run(
@@ -194,7 +194,7 @@ async fn rows_that_share_a_second_are_all_read() {
 }
 
 #[tokio::test]
-async fn a_time_that_is_no_time_fails_the_task_and_says_so() {
+async fn invalid_timestamp_fails_the_task_without_leaking_the_value() {
     let db = Sqlite::create();
     db.run("CREATE TABLE t (id INTEGER, at TIMESTAMP NOT NULL); INSERT INTO t VALUES (1, 'yesterday')");
     let entries = [("mode", "timestamp"), ("timestamp.column.name", "at")];
@@ -232,7 +232,7 @@ async fn a_query_with_a_join_is_read_in_incremental_modes() {
 }
 
 #[tokio::test]
-async fn a_file_that_is_put_in_the_place_of_another_is_opened_anew() {
+async fn replaced_database_file_is_reopened() {
     let db = Sqlite::create();
     db.run("CREATE TABLE t (id INTEGER PRIMARY KEY); INSERT INTO t VALUES (1)");
     let mut pipeline = Pipeline::start(&config(&db.url(), &[("mode", "incrementing")])).await;

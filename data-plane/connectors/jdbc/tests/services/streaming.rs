@@ -115,7 +115,7 @@ async fn a_million_rows_of_sqlite_are_streamed() {
 }
 
 #[tokio::test]
-async fn stopping_in_the_middle_of_a_read_frees_the_servers() {
+async fn stop_during_a_read_ends_the_running_query() {
     let mariadb = MariaDb::create().await;
     let endless = format!(
         "REPEAT('x', 200) AS text FROM (SELECT seq AS n FROM {}) s",

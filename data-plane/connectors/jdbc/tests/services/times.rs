@@ -10,7 +10,7 @@ use crate::pipeline::{AIVEN, CONFLUENT, Pipeline, config, field, ids};
 const TIMESTAMP: [(&str, &str); 2] = [("mode", "timestamp"), ("timestamp.column.name", "at")];
 
 #[tokio::test]
-async fn rows_up_to_1970_are_read_and_zero_dates_are_not() {
+async fn timestamp_modes_read_pre_epoch_rows_and_skip_zero_dates() {
     let (mariadb, postgres, sqlite) = (
         MariaDb::create().await,
         Postgres::create().await,
@@ -46,7 +46,7 @@ async fn rows_up_to_1970_are_read_and_zero_dates_are_not() {
 }
 
 #[tokio::test]
-async fn the_smallest_numbers_are_read_too() {
+async fn incrementing_mode_reads_negative_and_zero_ids() {
     let db = MariaDb::create().await;
     db.run("CREATE TABLE t (id INT NOT NULL); INSERT INTO t VALUES (-5), (0), (3)")
         .await;
@@ -58,7 +58,7 @@ async fn the_smallest_numbers_are_read_too() {
 
 /// On the last Sunday of October 2024, the hour from 02:00 occurs twice in Berlin, and 03:00 is 02:00 UTC.
 #[tokio::test]
-async fn an_hour_that_comes_twice_is_read_when_it_is_over() {
+async fn repeated_dst_hour_is_read_after_it_ends() {
     let db = MariaDb::create().await;
     db.run("CREATE TABLE t (id INT PRIMARY KEY, at DATETIME NOT NULL)")
         .await;
@@ -87,7 +87,7 @@ async fn an_hour_that_comes_twice_is_read_when_it_is_over() {
 }
 
 #[tokio::test]
-async fn a_server_without_autocommit_shows_new_rows_and_is_not_blocked() {
+async fn disabled_autocommit_neither_hides_new_rows_nor_blocks_ddl() {
     let db = MariaDb::create().await;
     db.run("CREATE TABLE t (id INT PRIMARY KEY AUTO_INCREMENT); INSERT INTO t VALUES (1)")
         .await;
@@ -104,7 +104,7 @@ async fn a_server_without_autocommit_shows_new_rows_and_is_not_blocked() {
 /// The server's clock is frozen at noon UTC. The rows are timestamped a day before, a minute before and a minute after
 /// noon, in their column's time zone.
 #[tokio::test]
-async fn now_is_the_same_moment_whatever_zone_the_server_and_the_columns_have() {
+async fn timestamp_upper_bound_is_correct_across_time_zones() {
     let noon = 1_720_008_000;
     for (kind, zone, session, clock) in [
         ("DATETIME", "Africa/Nairobi", "%2B00:00", "+03:00"),
@@ -156,7 +156,7 @@ pub(crate) fn zone_of_berlin() -> String {
 }
 
 #[tokio::test]
-async fn a_point_in_time_stays_one_when_clocks_are_put_back() {
+async fn timestamp_column_keeps_its_instant_when_dst_ends() {
     let services = Services::private(&[mysql_service()]).await.unwrap();
     let sql = zone_of_berlin();
     services

@@ -53,7 +53,7 @@ fn over_tls(db: &Postgres, parameters: &str) -> towpath_connect::ConfigMap {
 }
 
 #[tokio::test]
-async fn a_server_is_trusted_as_far_as_the_mode_says() {
+async fn sslmode_controls_server_certificate_verification() {
     let services = Services::private(&[Service::Postgres]).await.unwrap();
     let db = postgres_with_tls(&services).await;
     let authority = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/services/tls/authority.pem");

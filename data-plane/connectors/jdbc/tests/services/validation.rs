@@ -34,7 +34,7 @@ fn wrong_login(url: &str) -> ConfigMap {
 }
 
 #[tokio::test]
-async fn a_configuration_that_works_has_no_messages() {
+async fn valid_configuration_passes_validation() {
     let (mariadb, postgres, sqlite) = (
         MariaDb::create().await,
         Postgres::create().await,
@@ -54,7 +54,7 @@ async fn a_configuration_that_works_has_no_messages() {
 }
 
 #[tokio::test]
-async fn a_wrong_password_is_told_without_the_password() {
+async fn wrong_password_is_reported_without_being_leaked() {
     let (mariadb, postgres) = (MariaDb::create().await, Postgres::create().await);
     for url in [mariadb.url(), postgres.url()] {
         let config = wrong_login(&url);
@@ -80,7 +80,7 @@ async fn a_wrong_password_is_told_without_the_password() {
 }
 
 #[tokio::test]
-async fn a_server_that_is_not_there_and_a_database_that_is_not_there_are_told() {
+async fn connection_failures_are_reported_on_connection_url() {
     let port = towpath_testkit::free_port().unwrap();
     let (mariadb, postgres) = (MariaDb::create_on_mariadb().await, Postgres::create().await);
     let elsewhere = |url: String, name: &str| url.replace(name, "no_such_database");
@@ -109,7 +109,7 @@ async fn a_server_that_is_not_there_and_a_database_that_is_not_there_are_told() 
 }
 
 #[tokio::test]
-async fn a_query_with_a_mistake_is_told_unless_it_is_masked() {
+async fn invalid_query_is_reported_and_masked_query_text_is_hidden() {
     let (mariadb, postgres, sqlite) = (
         MariaDb::create().await,
         Postgres::create().await,
@@ -132,7 +132,7 @@ async fn a_query_with_a_mistake_is_told_unless_it_is_masked() {
 }
 
 #[tokio::test]
-async fn every_problem_is_told_at_once() {
+async fn validation_reports_all_errors_at_once() {
     let db = MariaDb::create().await;
     let entries = [
         ("mode", "timestamp"),
@@ -177,7 +177,7 @@ async fn every_problem_is_told_at_once() {
 }
 
 #[tokio::test]
-async fn offsets_of_another_shape_cannot_be_set() {
+async fn alter_offsets_rejects_a_malformed_partition() {
     let map = |json: &str| serde_json::from_str(json).unwrap();
     let mut connector = connector(CONFLUENT);
     let config = config("jdbc:sqlite:/x.db", &[]);

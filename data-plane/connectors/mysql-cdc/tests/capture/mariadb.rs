@@ -21,7 +21,7 @@ async fn a_two_phase_alter_applies_once_and_only_if_it_commits() {
 }
 
 #[tokio::test]
-async fn hash_columns_and_sequences_stop_nothing_with_the_default_row_metadata() {
+async fn hash_columns_and_sequences_work_with_default_row_metadata() {
     let sql = "CREATE TABLE t (id int PRIMARY KEY, v text, UNIQUE (v)); CREATE SEQUENCE s NOCACHE";
     let mut database = Database::private(Flavor::MariaDb, "--binlog-row-metadata=NO_LOG", sql).await;
     let mut task = database.start_streaming().await;

@@ -32,12 +32,12 @@ async fn with_one_server(flavor: Flavor) {
 }
 
 #[tokio::test]
-async fn the_binlog_and_settings_of_mariadb() {
+async fn mariadb_settings_are_validated_and_binlog_edge_cases_are_handled() {
     Box::pin(with_one_server(Flavor::MariaDb)).await;
 }
 
 #[tokio::test]
-async fn the_binlog_and_settings_of_mysql() {
+async fn mysql_settings_are_validated_and_binlog_edge_cases_are_handled() {
     if has_mysql().await {
         Box::pin(with_one_server(Flavor::MySql)).await;
     }
@@ -57,12 +57,12 @@ async fn with_a_replica(flavor: Flavor, replica: Service) {
 }
 
 #[tokio::test]
-async fn a_replica_of_mariadb() {
+async fn mariadb_replica_is_validated_and_failover_loses_no_changes() {
     Box::pin(with_a_replica(Flavor::MariaDb, Service::MariaDbReplica)).await;
 }
 
 #[tokio::test]
-async fn a_replica_of_mysql() {
+async fn mysql_replica_is_validated_and_failover_loses_no_changes() {
     if has_mysql().await {
         Box::pin(with_a_replica(Flavor::MySql, Service::MySqlReplica)).await;
     }

@@ -189,7 +189,7 @@ async fn a_backfill_sorts_keys_that_differ_only_after_a_long_prefix() {
 }
 
 #[tokio::test]
-async fn a_chunk_of_large_rows_is_cut_and_loses_none() {
+async fn backfill_splits_a_chunk_of_large_rows_without_losing_any() {
     let create = format!(
         "{}; ALTER TABLE t ADD large longblob; UPDATE t SET large = REPEAT('x', 9e6) WHERE id < 4",
         table(5)
@@ -270,7 +270,7 @@ async fn a_blocking_snapshot_leaves_no_gap_when_it_fails_or_is_killed() {
 }
 
 #[tokio::test]
-async fn a_blocking_snapshot_starts_with_its_tables_definitions_and_ignores_configured_statements() {
+async fn blocking_snapshot_emits_ddl_first_and_ignores_select_overrides() {
     let mut database = Database::create(Flavor::MariaDb, &table(2)).await;
     let statement_key = format!("snapshot.select.statement.overrides.{}.t", database.name);
     database.set(&[

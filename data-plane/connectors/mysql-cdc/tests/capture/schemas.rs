@@ -19,7 +19,7 @@ fn half_understood(flavor: Flavor, table: &str, column: &str) -> String {
 }
 
 #[tokio::test]
-async fn statements_that_concern_no_captured_table_stop_nothing() {
+async fn ddl_on_uncaptured_objects_does_not_stop_the_stream() {
     for flavor in flavors().await {
         let mut database =
             Database::create(flavor, &format!("{TABLE}; CREATE TABLE u (id int, v int)")).await;
@@ -86,7 +86,7 @@ async fn a_deleted_history_is_rebuilt_if_no_statement_has_changed_the_table_sinc
 }
 
 #[tokio::test]
-async fn with_a_deleted_history_the_error_names_the_table_that_has_changed_since() {
+async fn table_altered_after_history_loss_is_named_in_the_error() {
     for flavor in flavors().await {
         let mut database = Database::create(flavor, &format!("{TABLE}; CREATE TABLE u (id int)")).await;
         let offset = database.start_streaming().await.offset;

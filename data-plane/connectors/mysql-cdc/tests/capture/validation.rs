@@ -185,7 +185,7 @@ fn a_setting_without_an_effect_gives_one_warning() {
 }
 
 #[tokio::test]
-async fn the_class_must_suit_the_server() {
+async fn connector_class_that_does_not_match_the_server_is_reported() {
     let mut mariadb = Database::create(Flavor::MariaDb, TABLE).await;
     let found = findings(Flavor::MySql, &mariadb.config).await;
     assert_match(

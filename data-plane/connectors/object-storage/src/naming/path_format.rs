@@ -129,7 +129,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn quoted_text_stays_as_it_is(text in "[a-zA-Z%][a-zA-Z%'/é-]{0,12}") {
+        fn quoted_text_in_path_format_is_literal(text in "[a-zA-Z%][a-zA-Z%'/é-]{0,12}") {
             let format = PathFormat::parse(&format!("'{}'YYYY", text.replace('\'', "''"))).unwrap();
             prop_assert_eq!(format.format(0, UTC).unwrap(), text + "1970");
         }

@@ -108,7 +108,7 @@ const AIVEN_KEYS: &str = "
     format.output.fields.value.encoding format.output.type format.output.envelope kafka.retry.backoff.ms";
 
 #[test]
-fn every_key_of_the_originals_is_known() {
+fn every_key_of_the_java_connectors_is_known() {
     let confluent = [S3_KEYS, GCS_KEYS, AZURE_KEYS].map(|own| [CONFLUENT_KEYS, own].concat());
     let keys = confluent.iter().map(String::as_str).chain([AIVEN_KEYS]);
     for (plugin, keys) in towpath_object_storage::plugins().iter().zip(keys) {

@@ -7,7 +7,7 @@ use towpath_connect::{Decimal, Schema, Struct, Type, Value};
 use crate::harness::{Sink, record, records, schemaless};
 
 #[tokio::test]
-async fn nested_values_survive_every_format_and_a_bad_record_is_left_out_alone() {
+async fn nested_values_round_trip_in_every_format_and_bad_records_are_skipped() {
     let schema = json!({"type": "struct", "fields": [
         {"field": "id", "type": "int16"},
         {"field": "lines", "type": "array", "optional": true, "items": {"type": "struct", "optional": true, "fields": [

@@ -6,7 +6,7 @@ use towpath_connect::{SinkRecord, TimestampType, Value};
 use crate::harness::{STORES, Sink, schemaless};
 
 #[tokio::test]
-async fn a_field_stays_one_directory_and_an_unusable_one_is_reported() {
+async fn field_partitioner_escapes_slashes_and_reports_invalid_fields() {
     let values = json!([
         {"n": 0, "to": {"city": "/../é% ?#"}}, {"n": 1, "to": null}, {"n": 2}, {"n": 3, "to": {"city": "x".repeat(300)}},
         null, {"n": 5, "to": {"city": null}},
@@ -25,7 +25,7 @@ async fn a_field_stays_one_directory_and_an_unusable_one_is_reported() {
 }
 
 #[tokio::test]
-async fn record_time_chooses_the_local_period_and_closes_objects() {
+async fn record_time_drives_local_time_partitioning_and_rotation() {
     let keys = "flush.size=9 partitioner.class=TimeBasedPartitioner partition.duration.ms=21600000 timezone=Asia/Kolkata \
                 path.format='day'=YYYY-MM-dd/HH/ timestamp.extractor=RecordField rotate.interval.ms=3600000";
     let values = json!([
@@ -50,7 +50,7 @@ async fn record_time_chooses_the_local_period_and_closes_objects() {
 }
 
 #[tokio::test]
-async fn a_schedule_uploads_an_idle_partition_and_a_stale_task_cannot_shorten_the_object() {
+async fn scheduled_rotation_uploads_and_a_zombie_task_cannot_overwrite() {
     let records = schemaless(&json!([0, 1, 2]));
     for store in [STORES[0], STORES[2]] {
         let sink = Sink::new(

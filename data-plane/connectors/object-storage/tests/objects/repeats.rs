@@ -38,7 +38,7 @@ async fn committed(run: &mut SinkRun) -> Vec<i64> {
 }
 
 #[tokio::test]
-async fn a_lost_answer_leaves_one_object() {
+async fn lost_upload_response_creates_no_duplicate_object() {
     for (store, count, retries) in [
         (Store::S3, 1, 0),
         (Store::S3, 1, 3),
@@ -66,7 +66,7 @@ async fn a_lost_answer_leaves_one_object() {
 }
 
 #[tokio::test]
-async fn records_that_are_read_again_end_their_batches_where_the_stored_ones_do() {
+async fn replayed_records_reuse_the_stored_batch_boundaries() {
     let template = "{{topic}}-{{partition}}-{{start_offset}}.json.gz";
     let sinks = [
         Sink::s3(SCHEDULE).await.with(BY_FIELD),
@@ -112,7 +112,7 @@ async fn restarts_complete_a_partly_stored_batch() {
 }
 
 #[tokio::test]
-async fn the_last_commit_finishes_the_batch_that_it_has_begun() {
+async fn final_commit_completes_the_batch_in_progress() {
     let mut sink = Sink::s3(SCHEDULE).await.with(BY_FIELD).with("flush.size=3");
     let relay = Relay::before(&mut sink);
     relay.follow(|_| Action::Delay(Duration::from_millis(600)));
@@ -123,7 +123,7 @@ async fn the_last_commit_finishes_the_batch_that_it_has_begun() {
 }
 
 #[tokio::test]
-async fn records_wait_while_the_store_cannot_say_what_it_has() {
+async fn put_is_retriable_while_existing_objects_cannot_be_checked() {
     let mut sink = Sink::s3(SCHEDULE).await.with("s3.part.retries=0");
     let relay = Relay::before(&mut sink);
     sink.deliver(&numbered(0..3)).await;
@@ -140,7 +140,7 @@ async fn records_wait_while_the_store_cannot_say_what_it_has() {
 }
 
 #[tokio::test]
-async fn other_records_at_the_same_offsets_are_stored_once_under_another_name() {
+async fn different_records_at_reused_offsets_are_stored_once_with_a_suffix() {
     let sink = Sink::s3(SCHEDULE).await;
     for rows in [
         json!([0, 1]),
@@ -158,7 +158,7 @@ async fn other_records_at_the_same_offsets_are_stored_once_under_another_name() 
 }
 
 #[tokio::test]
-async fn a_batch_does_not_wait_for_ever_for_records_that_are_gone() {
+async fn replayed_batch_stops_waiting_for_missing_records_after_a_timeout() {
     let sink = Sink::s3(SCHEDULE).await;
     sink.deliver(&numbered(0..3)).await;
     let mut run = sink.start().await;
@@ -172,7 +172,7 @@ async fn a_batch_does_not_wait_for_ever_for_records_that_are_gone() {
 }
 
 #[tokio::test]
-async fn a_sink_that_may_only_write_keeps_existing_objects() {
+async fn sink_with_write_only_access_does_not_overwrite_objects() {
     let mut sink = Sink::s3(SCHEDULE).await;
     let relay = Relay::before(&mut sink);
     relay.follow(|request| match request.method {
@@ -187,7 +187,7 @@ async fn a_sink_that_may_only_write_keeps_existing_objects() {
 
 /// The stamp format must stay stable across versions. The checksums are zlib's CRC-32 of the length-prefixed rows.
 #[tokio::test]
-async fn the_stamp_has_its_stored_form() {
+async fn object_metadata_stamp_format_is_stable() {
     let mut sink = Sink::s3(SCHEDULE).await;
     let relay = Relay::before(&mut sink);
     sink.deliver(&schemaless(&json!([7, 42]))).await;

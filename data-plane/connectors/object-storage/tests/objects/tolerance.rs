@@ -8,7 +8,7 @@ use crate::harness::{STORES, Sink, records, schemaless};
 const BY_TIME: &str = "partitioner.class=DailyPartitioner timezone=UTC timestamp.extractor=RecordField";
 
 #[tokio::test]
-async fn an_unusable_format_field_or_bucket_skips_nothing() {
+async fn format_partitioner_and_bucket_misconfiguration_is_never_tolerated() {
     let maps = schemaless(&json!([{"n": 0}, {"n": 1}]));
     let schema = |name| json!({"type": "struct", "fields": [{"field": name, "type": "double"}]});
     let structs = records(&schema("n"), &json!([{"n": 0.5}]));
@@ -46,7 +46,7 @@ async fn an_unusable_format_field_or_bucket_skips_nothing() {
 }
 
 #[tokio::test]
-async fn an_unusable_key_format_skips_nothing() {
+async fn key_format_misconfiguration_is_never_tolerated() {
     let mut records = schemaless(&json!([0]));
     records[0].record.key = "k".into();
     let sink = Sink::s3("store.kafka.keys=true keys.format.class=ParquetFormat").await;

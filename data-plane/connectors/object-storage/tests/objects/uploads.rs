@@ -11,7 +11,7 @@ use crate::harness::{FIRST, SMALL_PARTS, Sink, large_records, schemaless};
 use crate::relay::{Action, Relay};
 
 #[tokio::test]
-async fn a_large_object_goes_in_parts_and_is_the_same_however_its_records_arrive() {
+async fn large_object_uses_multipart_upload_and_is_independent_of_batching() {
     let records = large_records(180);
     for (store, format, extension) in [
         (Store::S3, "Parquet", "parquet"),
@@ -44,7 +44,7 @@ async fn a_large_object_goes_in_parts_and_is_the_same_however_its_records_arrive
 }
 
 #[tokio::test]
-async fn an_upload_in_parts_keeps_an_existing_object_too() {
+async fn multipart_upload_does_not_overwrite_an_existing_object() {
     let sink = Sink::s3(SMALL_PARTS)
         .await
         .with("format.class=AvroFormat flush.size=99 rotate.schedule.interval.ms=50 timezone=UTC");
@@ -82,7 +82,7 @@ async fn a_wrong_secret_or_bucket_fails_the_task_and_commits_nothing() {
 }
 
 #[tokio::test]
-async fn a_bad_record_leaves_complete_objects_stored_and_no_commit_inside_one() {
+async fn bad_record_keeps_complete_objects_and_commits_no_mid_object_offset() {
     let sink = Sink::s3("flush.size=2").await;
     let records = schemaless(&json!([0, 1, null]));
     let mut run = sink.start().await;
@@ -93,7 +93,7 @@ async fn a_bad_record_leaves_complete_objects_stored_and_no_commit_inside_one() 
 }
 
 #[tokio::test]
-async fn an_outage_is_waited_out_and_a_redirect_is_not_followed() {
+async fn outage_is_retried_and_redirect_is_not_followed() {
     let mut statuses = [503, 307].into_iter();
     let server = Mock::start(move |_| {
         reply(statuses.next().unwrap_or(200), "<Message>busy</Message>hush")

@@ -256,7 +256,7 @@ mod tests {
     use super::version_number;
 
     #[test]
-    fn versions_become_numbers() {
+    fn server_version_string_is_parsed_to_a_number() {
         for (text, number) in [
             ("15.4 (Debian 15.4-1)", 150_004),
             ("18beta1", 180_000),

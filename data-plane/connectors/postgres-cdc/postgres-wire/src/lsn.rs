@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_text_form_is_the_servers() {
+    fn lsn_parses_and_prints_in_postgres_format() {
         for (text, number) in [
             ("0/0", 0),
             ("16/B374D848", 0x16_B374_D848),

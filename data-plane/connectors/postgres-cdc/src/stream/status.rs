@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_reply_omits_a_position_that_was_already_reported() {
+    fn unchanged_flush_lsn_is_omitted_only_in_keepalive_replies() {
         assert_eq!(flushed_position(Lsn(8), Lsn(8), true), Lsn(0));
         assert_eq!(flushed_position(Lsn(16), Lsn(8), true), Lsn(16));
         assert_eq!(flushed_position(Lsn(8), Lsn(8), false), Lsn(8));

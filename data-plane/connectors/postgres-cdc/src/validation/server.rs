@@ -316,7 +316,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn advice_fits_the_hosted_service() {
+    fn setup_hints_match_the_hosting_provider() {
         for (roles, wal_level, grant) in [
             ("", "ALTER SYSTEM SET wal_level = logical", "as a superuser"),
             (

@@ -59,7 +59,7 @@ async fn an_unchanged_large_value_is_kept_with_a_full_identity_and_marked_otherw
 }
 
 #[tokio::test]
-async fn a_partition_with_another_column_order_keeps_its_values_names() {
+async fn partition_with_reordered_columns_maps_values_to_the_right_fields() {
     for (via_root, topic) in [("true", "parent"), ("false", "part")] {
         let mut database = Database::create(
             "CREATE TABLE parent (id int PRIMARY KEY, a text, b text) PARTITION BY RANGE (id); \
@@ -82,7 +82,7 @@ async fn a_partition_with_another_column_order_keeps_its_values_names() {
 }
 
 #[tokio::test]
-async fn a_value_that_cannot_be_converted_fails_the_task_without_passing_it() {
+async fn unconvertible_value_fails_the_task_without_skipping_its_row() {
     let mut database = Database::create("CREATE TABLE t (id int PRIMARY KEY, v numeric(5, 2))").await;
     database.set(&[("event.converting.failure.handling.mode", "fail")]);
     let mut task = database.start(None).await;
@@ -151,7 +151,7 @@ async fn structs_fit_their_fields_when_source_types_are_propagated() {
 }
 
 #[tokio::test]
-async fn nan_is_no_change_but_the_sign_of_zero_is() {
+async fn unchanged_row_check_treats_nan_as_equal_and_negative_zero_as_changed() {
     let mut database = Database::create(
         "CREATE TABLE t (id real PRIMARY KEY, v float8); ALTER TABLE t REPLICA IDENTITY FULL; \
          INSERT INTO t VALUES ('NaN', 0)",
@@ -248,7 +248,7 @@ async fn a_change_keeps_values_whose_types_were_dropped() {
 }
 
 #[tokio::test]
-async fn a_delete_has_the_primary_key_of_its_time() {
+async fn delete_uses_the_primary_key_in_effect_when_it_was_logged() {
     let table =
         "CREATE TABLE t (id int PRIMARY KEY, next int NOT NULL); INSERT INTO t VALUES (1, 10), (2, 0)";
     let mut database = Database::create(table).await;

@@ -44,7 +44,7 @@ async fn large_rows_make_chunks_smaller() {
 }
 
 #[tokio::test]
-async fn a_blocking_snapshot_that_keeps_failing_gives_way_to_the_stream() {
+async fn failing_blocking_snapshot_is_aborted_and_streaming_resumes() {
     let locked =
         "CREATE FUNCTION locked() RETURNS bool LANGUAGE plpgsql AS 'BEGIN RAISE lock_not_available; END'";
     let mut database = Database::create(&format!("{TABLE}; {SIGNAL_TABLE}; {locked}")).await;
@@ -77,7 +77,7 @@ async fn a_blocking_snapshot_that_keeps_failing_gives_way_to_the_stream() {
 }
 
 #[tokio::test]
-async fn debezium_finds_no_name_in_the_offset_that_it_cannot_parse() {
+async fn debezium_offset_fields_omit_table_names_it_cannot_parse() {
     let spaced = r#"CREATE TABLE "a b" (LIKE t INCLUDING ALL); INSERT INTO "a b" SELECT * FROM t"#;
     let mut database = Database::create(&format!("{TABLE}; {SIGNAL_TABLE}; {spaced}")).await;
     database.set(&SIGNALS_AND_NOTIFICATIONS[..1]);

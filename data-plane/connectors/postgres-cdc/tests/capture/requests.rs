@@ -140,7 +140,7 @@ async fn a_backfill_is_checked_and_resumes_after_its_last_row() {
 }
 
 #[tokio::test]
-async fn the_position_is_exchanged_with_debezium_or_else_the_table_starts_again() {
+async fn incremental_snapshot_resumes_from_a_debezium_offset_or_restarts() {
     let mut database = Database::create(TABLE).await;
     let task = start(&mut database, &[("max.batch.size", "4")]).await;
     let collections = json!([{

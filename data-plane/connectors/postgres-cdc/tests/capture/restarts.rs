@@ -80,7 +80,7 @@ async fn a_restart_after_any_record_delivers_exactly_the_rest() {
 }
 
 #[tokio::test]
-async fn an_offset_whose_position_never_comes_skips_nothing_in_other_transactions() {
+async fn offset_with_an_unmatched_lsn_does_not_skip_other_transactions() {
     let mut database = Database::create(TABLE).await;
     let mut task = database.start(None).await;
     database.catch_up(&mut task).await;
@@ -138,7 +138,7 @@ async fn a_frozen_connection_is_replaced_without_a_gap_or_a_duplicate() {
 }
 
 #[tokio::test]
-async fn a_silent_task_loses_the_slot_although_the_server_has_no_timeout() {
+async fn unresponsive_task_releases_the_slot_without_wal_sender_timeout() {
     let services = Services::require(&[Service::Postgres, Service::Toxiproxy])
         .await
         .unwrap();

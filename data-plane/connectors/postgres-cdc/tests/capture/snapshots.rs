@@ -31,7 +31,7 @@ fn markers(records: &[SourceRecord]) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn an_empty_first_table_leaves_no_first_row_but_the_last_row_is_marked() {
+async fn snapshot_with_an_empty_first_table_marks_last_but_not_first() {
     let mut database = Database::create(
         "CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b AS SELECT generate_series(1, 3) id; \
          CREATE TABLE c AS SELECT generate_series(1, 2) id; CREATE TABLE d (id int)",
@@ -77,7 +77,7 @@ async fn a_parallel_snapshot_that_is_killed_repeatedly_reads_each_row_once() {
 }
 
 #[tokio::test]
-async fn writes_and_kills_throughout_a_parallel_snapshot_leave_the_folded_topic_equal_to_the_table() {
+async fn parallel_snapshot_converges_to_the_table_despite_writes_and_crashes() {
     let mut database = large_table().await;
     let mut random = rand::rngs::StdRng::seed_from_u64(1);
     let (mut records, mut stored) = (Vec::new(), None);
@@ -168,7 +168,7 @@ async fn a_table_that_is_rewritten_before_its_turn_is_not_read_as_empty() {
 }
 
 #[tokio::test]
-async fn a_table_that_is_replaced_or_dropped_before_its_turn_neither_appears_empty_nor_fails_the_task() {
+async fn table_replaced_before_the_snapshot_reaches_it_is_still_read() {
     for change in ["ALTER TABLE t RENAME TO old", "DROP TABLE t", "DROP TABLE a, t"] {
         let mut database = Database::create(
             "CREATE TABLE a (id int); CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 7)",

@@ -134,7 +134,7 @@ const PRIVILEGED: &str = "ALTER ROLE @ SUPERUSER";
 const CREATE_SLOT: &str = "SELECT pg_create_logical_replication_slot('@', 'pgoutput')";
 
 #[tokio::test]
-async fn one_answer_names_every_missing_privilege_and_its_sql_fixes_them() {
+async fn validation_reports_all_missing_privileges_with_sql_that_fixes_them() {
     let mut db = Fixture::new("rights").await;
     db.run(
         "CREATE SCHEMA \"Shop\"; CREATE TABLE \"Shop\".\"order\" (id int PRIMARY KEY); CREATE TABLE log (line text); \
@@ -232,7 +232,7 @@ async fn each_publication_mode_needs_its_own_rights() {
 }
 
 #[tokio::test]
-async fn the_named_tables_are_exactly_those_whose_updates_the_server_refuses() {
+async fn replica_identity_warning_lists_exactly_the_tables_whose_updates_fail() {
     let mut db = Fixture::new("identity").await;
     db.run(PRIVILEGED).await;
     db.run(
@@ -368,7 +368,7 @@ async fn mistakes_in_filters_logins_and_slots_are_reported_on_their_keys() {
 }
 
 #[tokio::test]
-async fn a_server_without_logical_decoding_gets_all_its_settings_named() {
+async fn validation_lists_all_server_settings_needed_for_logical_decoding() {
     let services = Services::private(&[Service::Postgres]).await.unwrap();
     let mut db = Fixture::on(&services, "server").await;
     db.run("CREATE TABLE a (id int PRIMARY KEY); GRANT SELECT ON a TO @; CREATE PUBLICATION dbz_publication FOR TABLE a").await;

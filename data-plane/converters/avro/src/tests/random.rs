@@ -118,7 +118,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 300, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn what_is_written_is_read_again((schema, value) in pair()) {
+    fn random_schemas_and_values_round_trip((schema, value) in pair()) {
         let settings = Settings::default();
         prop_assume!(!value.is_null());
         let text = schema::to_text(&from_connect::avro_schema(&schema, &settings).unwrap());

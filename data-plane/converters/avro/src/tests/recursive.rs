@@ -10,7 +10,7 @@ const TREE: &str = r#"{"type":"record","name":"Tree","fields":[{"name":"n","type
     {"name":"children","type":{"type":"array","items":"Tree"},"default":[]}]}"#;
 
 #[test]
-fn a_tree_is_read_and_written_again() {
+fn recursive_tree_round_trips() {
     let settings = Settings::default();
     for (bytes, expected) in [
         ("0200", "Struct{n=1,children=[]}"),
@@ -24,7 +24,7 @@ fn a_tree_is_read_and_written_again() {
 }
 
 #[test]
-fn a_value_beyond_the_expansion_is_refused() {
+fn value_deeper_than_the_recursion_limit_is_rejected() {
     let settings = Settings::default();
     let nested = |depth| "02".repeat(depth) + "00";
     let deepest = read_by(&avro(LIST), &from_hex(&nested(8)), &settings).unwrap();
@@ -39,7 +39,7 @@ fn a_value_beyond_the_expansion_is_refused() {
 }
 
 #[test]
-fn a_type_with_many_references_to_itself_is_expanded_less_often() {
+fn type_with_many_self_references_is_readable() {
     let fields: Vec<_> = (0..12)
         .map(|n| format!(r#"{{"name":"f{n}","type":["null","Wide"]}}"#))
         .collect();

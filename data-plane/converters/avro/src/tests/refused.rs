@@ -64,7 +64,7 @@ fn errors_name_the_field() {
 }
 
 #[test]
-fn a_few_bytes_cannot_claim_many_elements() {
+fn array_count_too_large_for_the_payload_is_rejected() {
     let strings = r#"{"type":"array","items":"string"}"#;
     assert!(refusal(strings, "feffffff0f").contains("at most 0 can follow"));
     // A block of zero-length elements: a negative count, followed by the block size.
@@ -93,7 +93,7 @@ fn doubled(union: bool) -> String {
 }
 
 #[test]
-fn a_few_bytes_cannot_mean_any_number_of_values() {
+fn small_payload_that_expands_to_too_many_values_is_rejected() {
     let records = (0..3000).map(|n| format!(r#"{{"type":"record","name":"R{n}","fields":[]}}"#));
     let wide = format!(
         r#"{{"type":"array","items":[{}]}}"#,
@@ -117,7 +117,7 @@ fn a_few_bytes_cannot_mean_any_number_of_values() {
 }
 
 #[test]
-fn schemas_that_differ_are_compared_a_limited_number_of_times() {
+fn compatibility_check_rejects_an_exponentially_large_schema() {
     let once = (1..=30).fold(
         r#"{"type":"record","name":"R0","fields":[]}"#.to_owned(),
         |inner, level| {
@@ -129,7 +129,7 @@ fn schemas_that_differ_are_compared_a_limited_number_of_times() {
 }
 
 #[test]
-fn values_without_a_schema_may_not_be_nested_without_end() {
+fn schemaless_value_beyond_the_nesting_limit_is_rejected() {
     let nested = (0..300).fold(Value::Null, |inner, _| Value::Array(vec![inner]));
     let error = written(None, &nested, &Settings::default()).unwrap_err();
     assert!(message(&error).contains("nested deeper than 200 levels"));
@@ -138,7 +138,7 @@ fn values_without_a_schema_may_not_be_nested_without_end() {
 }
 
 #[test]
-fn blocks_may_say_how_long_they_are() {
+fn array_blocks_with_a_byte_size_are_decoded() {
     let longs = avro(r#"{"type":"array","items":"long"}"#);
     // A block of two elements with a size of two bytes, a block of one element, and the end marker.
     let read = read_by(&longs, &from_hex("03040204020600"), &Settings::default()).unwrap();
@@ -156,7 +156,7 @@ fn a_null_at_the_top_of_a_union_is_read_as_null() {
 }
 
 #[test]
-fn another_schema_may_be_written_if_it_has_defaults_for_what_is_missing() {
+fn registered_schema_with_extra_fields_needs_defaults_for_writing() {
     let schema = record("a.R", &[("n", Schema::required(Type::Int32))]);
     let latest = avro(
         r#"{"type":"record","name":"R","namespace":"a","fields":[{"name":"added","type":"string","default":"x"},
@@ -197,7 +197,7 @@ fn milliseconds_are_not_written_as_microseconds() {
 }
 
 #[test]
-fn values_are_read_by_a_schema_that_has_changed() {
+fn values_are_resolved_against_an_evolved_reader_schema() {
     let old = avro(
         r#"{"type":"record","name":"R","fields":[{"name":"gone","type":{"type":"array","items":"string"}},
             {"name":"n","type":"int"},{"name":"old","type":"string"},{"name":"u","type":["int","string"]}]}"#,
@@ -263,7 +263,7 @@ fn the_deepest_schemas_fit_on_the_stack() {
 }
 
 #[test]
-fn bytes_alone_have_a_length_with_apicurio_only() {
+fn top_level_bytes_have_a_length_prefix_only_with_apicurio() {
     let schema = Schema::required(Type::Bytes);
     let value = Value::Bytes(from_hex("010203"));
     let confluent = Settings::default();
@@ -279,7 +279,7 @@ fn bytes_alone_have_a_length_with_apicurio_only() {
 }
 
 #[test]
-fn schemas_of_very_many_names_are_compared_in_little_time() {
+fn compatibility_check_scales_to_many_symbols_and_fields() {
     let symbols = |letter: &str| {
         let symbols: Vec<String> = (0..50_000).map(|n| format!("\"{letter}{n}\"")).collect();
         avro(&format!(

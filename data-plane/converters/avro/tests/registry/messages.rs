@@ -35,7 +35,7 @@ fn order(more: Option<&str>) -> (SchemaRef, Value) {
 }
 
 #[tokio::test]
-async fn values_come_back_and_their_schemas_may_grow() {
+async fn values_round_trip_across_schema_versions() {
     let services = registry().await;
     let topic = new_topic("orders");
     let config = [("schema.registry.url", services.schema_registry_url())];
@@ -112,7 +112,7 @@ async fn the_latest_schema_of_the_registry_can_be_written() {
 }
 
 #[tokio::test]
-async fn apicurio_s_keys_lead_to_the_same_messages() {
+async fn apicurio_and_confluent_converters_write_identical_messages() {
     let services = registry().await;
     let url = services.schema_registry_url();
     let own = url.replace("/apis/ccompat/v7", "/apis/registry/v3");
@@ -140,7 +140,7 @@ async fn apicurio_s_keys_lead_to_the_same_messages() {
 }
 
 #[tokio::test]
-async fn apicurio_s_latest_schema_is_not_for_reading() {
+async fn apicurio_find_latest_does_not_affect_deserialization() {
     let services = registry().await;
     let url = services.schema_registry_url();
     let topic = new_topic("find-latest");
@@ -168,7 +168,7 @@ async fn apicurio_s_latest_schema_is_not_for_reading() {
 }
 
 #[tokio::test]
-async fn text_an_unknown_id_and_a_truncated_message_are_bad_records_with_different_messages() {
+async fn plain_text_unknown_id_and_truncation_give_distinct_data_errors() {
     let services = registry().await;
     let url = services.schema_registry_url();
     let id = register(
@@ -204,7 +204,7 @@ async fn text_an_unknown_id_and_a_truncated_message_are_bad_records_with_differe
 }
 
 #[tokio::test]
-async fn a_schema_that_no_record_can_pass_breaks_the_pipeline() {
+async fn schema_that_rejects_every_record_is_a_config_error() {
     let services = registry().await;
     let url = services.schema_registry_url();
     let mut converter = converter(CONFLUENT, &[("schema.registry.url", url)]);

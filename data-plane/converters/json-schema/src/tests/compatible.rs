@@ -15,7 +15,7 @@ fn compare(registered: &str) -> Result<Fit, String> {
 }
 
 #[test]
-fn records_are_not_validated_where_the_schemas_decide() {
+fn fully_compatible_schema_skips_per_record_validation() {
     for registered in [
         r#"{"type":"object","required":["id"],"properties":{"id":{"type":"number"},"other":{"type":"string"}}}"#,
         r#"{"properties":{"note":{"type":["string","null"]},"tags":{"type":"object"}}}"#,
@@ -26,7 +26,7 @@ fn records_are_not_validated_where_the_schemas_decide() {
 }
 
 #[test]
-fn records_are_validated_where_their_values_decide() {
+fn schema_with_value_constraints_needs_per_record_validation() {
     for registered in [
         r#"{"properties":{"note":{"type":"string"}}}"#,
         r#"{"properties":{"note":{"type":["string","null"],"maxLength":3}}}"#,
@@ -39,7 +39,7 @@ fn records_are_validated_where_their_values_decide() {
 }
 
 #[test]
-fn a_schema_that_no_record_satisfies_is_refused_with_the_member() {
+fn incompatible_schema_is_rejected_and_the_error_names_the_property() {
     for (registered, reason) in [
         (r#"{"required":["id","by"]}"#, "it requires the member `by`"),
         (

@@ -3,7 +3,7 @@
 use super::read_text;
 
 #[test]
-fn a_tree_is_read() {
+fn recursive_tree_is_deserialized() {
     let schema = r##"{"$ref":"#/definitions/node","definitions":{"node":{"properties":{"n":{"type":"integer"},
         "children":{"type":"array","items":{"$ref":"#/definitions/node"}}}}}}"##;
     assert_eq!(read_text(schema, r#"{"n":1}"#).unwrap(), "Struct{n=1}");
@@ -14,7 +14,7 @@ fn a_tree_is_read() {
 }
 
 #[test]
-fn a_value_beyond_the_expansion_is_refused() {
+fn value_deeper_than_the_recursion_limit_is_rejected() {
     let nested = |depth| format!("{}null{}", r#"{"next":"#.repeat(depth), "}".repeat(depth));
     for next in [
         r##"{"$ref":"#"}"##,
@@ -31,7 +31,7 @@ fn a_value_beyond_the_expansion_is_refused() {
 }
 
 #[test]
-fn a_schema_with_many_references_to_itself_is_expanded_less_often() {
+fn schema_with_many_self_references_is_readable() {
     let properties: Vec<_> = (0..12).map(|n| format!(r##""f{n}":{{"$ref":"#"}}"##)).collect();
     let schema = format!(r#"{{"properties":{{{}}}}}"#, properties.join(","));
     assert_eq!(read_text(&schema, r#"{"f3":{}}"#).unwrap(), "Struct{f3=Struct{}}");

@@ -38,7 +38,7 @@ fn schemas_without_a_connect_form_are_refused_with_the_field() {
 }
 
 #[test]
-fn a_short_text_cannot_describe_a_schema_without_end() {
+fn exponentially_expanding_schema_is_rejected() {
     let definition = |n: usize| {
         let next = format!(r##"{{"$ref":"#/definitions/d{}"}}"##, n + 1);
         format!(r#""d{n}":{{"properties":{{"a":{next},"b":{next}}}}}"#)
@@ -88,7 +88,7 @@ fn a_value_that_does_not_fit_is_refused_with_the_field() {
 }
 
 #[test]
-fn a_short_text_cannot_mean_any_number_of_values() {
+fn small_payload_that_expands_to_too_many_values_is_rejected() {
     let properties: Vec<String> = (0..3000)
         .map(|n| format!(r#""f{n}":{{"type":"integer"}}"#))
         .collect();

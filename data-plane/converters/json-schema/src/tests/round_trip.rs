@@ -120,7 +120,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 300, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn what_is_written_reads_back((schema, value) in typed()) {
+    fn random_schemas_and_values_round_trip((schema, value) in typed()) {
         let settings = settings(&[]);
         let text = crate::schema::write::write(&schema, &settings).unwrap();
         let back = read_schema(&text, &settings).unwrap();

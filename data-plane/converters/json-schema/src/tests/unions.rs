@@ -31,7 +31,7 @@ fn an_array_goes_to_the_branch_for_its_elements() {
 }
 
 #[test]
-fn objects_with_the_same_properties_are_told_apart_by_their_types() {
+fn union_branches_with_the_same_properties_are_selected_by_type() {
     let branches = [
         r#"{"properties":{"x":{"type":"integer"}}}"#,
         r#"{"properties":{"x":{"type":"string"}}}"#,

@@ -62,7 +62,7 @@ fn failure(kind: ErrorKind, outcome: Result<impl std::fmt::Debug>) -> String {
 }
 
 #[tokio::test]
-async fn values_come_back_with_the_version_of_their_schema() {
+async fn values_round_trip_with_their_schema_version() {
     let services = registry().await;
     let topic = new_topic("orders");
     let config = [("schema.registry.url", services.schema_registry_url())];
@@ -161,7 +161,7 @@ async fn values_without_a_schema_need_one_in_the_registry() {
 }
 
 #[tokio::test]
-async fn a_record_is_not_written_with_a_schema_that_says_something_else() {
+async fn use_latest_version_rejects_an_incompatible_schema() {
     let services = registry().await;
     let url = services.schema_registry_url();
     let topic = new_topic("latest");
@@ -184,7 +184,7 @@ async fn a_record_is_not_written_with_a_schema_that_says_something_else() {
 }
 
 #[tokio::test]
-async fn what_is_no_json_is_refused_in_kafka_connects_words() {
+async fn invalid_payload_fails_with_kafka_connect_error_messages() {
     let services = registry().await;
     let url = services.schema_registry_url();
     let topic = new_topic("broken");

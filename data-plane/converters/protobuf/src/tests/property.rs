@@ -153,14 +153,14 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(300))]
 
     #[test]
-    fn what_is_written_is_read((schema, value) in prop::collection::vec(pair(), 0..8).prop_map(structure)) {
+    fn random_values_round_trip((schema, value) in prop::collection::vec(pair(), 0..8).prop_map(structure)) {
         let (written, bytes) = write(&schema, &value).expect("Protobuf has all of these");
         let (_, back) = read(&mut Readers::new(1), &registered(&written.text.text), &bytes).expect("our own bytes");
         prop_assert_eq!(format!("{:?}", bare(&back)), format!("{:?}", bare(&value)));
     }
 
     #[test]
-    fn whatever_is_read_can_be_written_and_read_again(
+    fn decodable_random_bytes_round_trip(
         parts in prop::collection::vec((1..24_u8, 0..6_u8, prop::collection::vec(any::<u8>(), 0..12)), 0..12)
     ) {
         // Use mostly valid field tags, so that decoding gets past the first byte.
@@ -183,7 +183,7 @@ proptest! {
     }
 
     #[test]
-    fn a_damaged_file_is_an_error_or_another_file(at in 0..ALL.len(), length in 0..40_usize, text in "[ -~]{0,20}") {
+    fn corrupted_proto_file_never_panics(at in 0..ALL.len(), length in 0..40_usize, text in "[ -~]{0,20}") {
         let mut damaged = ALL.as_bytes().to_vec();
         damaged.splice(at..(at + length).min(ALL.len()), text.bytes());
         let damaged = String::from_utf8(damaged).expect("ASCII");

@@ -61,7 +61,7 @@ fn write_and_read(schema: &SchemaRef, value: &Value, text: &str) -> Result<Strin
 }
 
 #[test]
-fn a_value_does_not_arrive_in_another_field() {
+fn fields_are_matched_by_name_instead_of_number() {
     let record = [("ID", Value::Int32(7)), ("email", "a@b".into())];
     let error = round_trip(&record, "int32 id = 1; string phone = 2;").unwrap_err();
     assert!(
@@ -193,7 +193,7 @@ fn a_value_that_is_not_a_struct_needs_a_first_field_of_its_type() {
 
 /// With `normalize.schemas`, the registry returns the record's own schema, but formatted differently.
 #[test]
-fn the_own_schema_with_another_text_does_not_change_the_bytes() {
+fn equivalent_registered_schema_produces_identical_bytes() {
     for mut case in Case::all(include_str!("../../testdata/written.jsonl")) {
         let (mut written, expected) = write(&case).unwrap();
         case.0["text"] = format!("{}\n", case.text("text")).into();

@@ -33,7 +33,7 @@ fn a_package_may_have_hyphens_and_leading_digits() {
 }
 
 #[test]
-fn types_of_such_a_package_are_found_by_their_full_names() {
+fn qualified_type_names_resolve_in_hyphenated_packages() {
     let case = serde_json::json!({
         "text": r#"syntax = "proto2"; package shop-db.v1; import "other.proto"; // it's "odd
             message A { optional .shop-db.v1.A.B b = 1; optional 1x-y.C c = 2;

@@ -58,7 +58,7 @@ fn order(more: Option<&str>) -> (SchemaRef, Value) {
 }
 
 #[tokio::test]
-async fn values_come_back_and_their_schemas_may_grow() {
+async fn values_round_trip_across_schema_versions() {
     let services = registry().await;
     let topic = new_topic("orders");
     let config = [("schema.registry.url", services.schema_registry_url())];
@@ -76,7 +76,7 @@ async fn values_come_back_and_their_schemas_may_grow() {
 }
 
 #[tokio::test]
-async fn values_without_fields_come_back() {
+async fn primitive_value_round_trips() {
     let services = registry().await;
     let topic = new_topic("texts");
     let mut converter = converter(&[("schema.registry.url", services.schema_registry_url())]);
@@ -160,7 +160,7 @@ async fn a_message_is_found_in_the_latest_schema_of_the_registry() {
 }
 
 #[tokio::test]
-async fn what_is_no_protobuf_is_refused_in_kafka_connects_words() {
+async fn truncated_message_fails_with_the_kafka_connect_error_message() {
     let services = registry().await;
     let url = services.schema_registry_url();
     let topic = new_topic("broken");
@@ -200,7 +200,7 @@ async fn a_timestamp_as_the_whole_value_is_registered_and_read() {
 }
 
 #[tokio::test]
-async fn a_schema_that_no_record_can_pass_breaks_the_pipeline_and_a_wrong_index_does_not() {
+async fn unusable_schema_is_a_config_error_and_bad_index_is_a_data_error() {
     let services = registry().await;
     let topic = new_topic("kinds");
     let mut converter = converter(&[("schema.registry.url", services.schema_registry_url())]);

@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_redirect_keeps_tls_and_keeps_secrets_with_their_server() {
+    fn redirect_never_downgrades_tls_or_sends_secrets_to_another_server() {
         // `expected` says whether the redirect is followed without secrets and with secrets.
         for (from, to, expected) in [
             ("http://a:8081/x", "http://a:8081/y", [true, true]),

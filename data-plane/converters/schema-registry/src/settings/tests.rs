@@ -31,7 +31,7 @@ fn authorization(entries: &[(&str, &str)]) -> Option<String> {
 }
 
 #[test]
-fn each_way_to_log_in_makes_its_header() {
+fn each_credentials_source_builds_its_authorization_header() {
     // The Base64 encoding of `alice:secret`.
     let basic = Some("Basic YWxpY2U6c2VjcmV0".to_owned());
     assert_eq!(authorization(&[]), None);
@@ -66,7 +66,7 @@ fn each_way_to_log_in_makes_its_header() {
 }
 
 #[test]
-fn what_cannot_be_followed_is_refused_with_its_key_and_no_secret() {
+fn invalid_setting_error_names_the_key_and_hides_secrets() {
     for (entries, key) in [
         (
             &[("schema.registry.url", "alice:secret@host")][..],
@@ -117,7 +117,7 @@ fn what_cannot_be_followed_is_refused_with_its_key_and_no_secret() {
 }
 
 #[test]
-fn the_schema_to_write_with_is_chosen_in_confluents_order() {
+fn writer_schema_selection_follows_confluent_precedence() {
     let chosen = |entries: &[(&str, &str)]| read_value(entries).unwrap().1.write_with;
     let latest = ("use.latest.version", "true");
     let off = ("auto.register.schemas", "false");

@@ -50,7 +50,7 @@ async fn a_registry_that_is_read_only_fails_the_source() {
 }
 
 #[tokio::test]
-async fn the_wrong_converter_for_a_topic_fails_and_a_stray_message_is_a_bad_record() {
+async fn wrong_converter_is_a_config_error_and_stray_message_a_data_error() {
     let services = Services::require(&[Service::Apicurio]).await.unwrap();
     let url = services.schema_registry_url();
     let topic = new_topic("json");
@@ -67,7 +67,7 @@ async fn the_wrong_converter_for_a_topic_fails_and_a_stray_message_is_a_bad_reco
 }
 
 #[tokio::test]
-async fn a_sink_without_a_latest_version_to_read_as_fails() {
+async fn use_latest_version_fails_a_sink_whose_subject_is_missing() {
     let services = Services::require(&[Service::Apicurio]).await.unwrap();
     let url = services.schema_registry_url();
     let id = register(url, &new_topic("original"), (*record("A", &[])).clone()).await;

@@ -152,7 +152,7 @@ async fn a_token_is_fetched_once_and_sent_with_the_configured_headers() {
 }
 
 #[tokio::test]
-async fn the_next_registry_is_asked_when_one_is_busy() {
+async fn client_fails_over_to_the_next_registry_on_503() {
     let busy = mock::start(|_| (503, "later"));
     let ready = mock::start(|_| (200, r#"{"id":1}"#));
     let mut serde = serde(&format!("{},{}", busy.url, ready.url), &[STRATEGY]);
@@ -170,7 +170,7 @@ async fn the_next_registry_is_asked_when_one_is_busy() {
 }
 
 #[tokio::test]
-async fn a_refusal_is_repeated_for_a_while_and_then_asked_for_again() {
+async fn schema_not_found_is_cached_and_requested_again_after_expiry() {
     let mock = mock::start(|_| (404, r#"{"error_code":40403,"message":"Schema not found"}"#));
     let mut serde = serde(&mock.url, &[STRATEGY]);
     let bytes = Bytes::from_static(&[0, 0, 0, 0, 9, 1]);
@@ -191,7 +191,7 @@ async fn a_refusal_is_repeated_for_a_while_and_then_asked_for_again() {
 }
 
 #[tokio::test]
-async fn a_login_that_is_refused_is_a_matter_of_the_configuration() {
+async fn rejected_login_is_a_config_error() {
     let mock = mock::start(|_| (401, ""));
     let mut serde = serde(&mock.url, &[STRATEGY]);
     let (kind, message) = kind_and_message(writer(&mut serde, "t", &record("A", &[])).await);
@@ -203,7 +203,7 @@ async fn a_login_that_is_refused_is_a_matter_of_the_configuration() {
 }
 
 #[tokio::test]
-async fn questions_outlive_a_lookup_that_is_dropped() {
+async fn pending_requests_survive_a_cancelled_lookup() {
     let mock = mock::start(|_| (200, r#"{"id":1}"#));
     let mut serde = serde(&mock.url, &[STRATEGY]);
     let schema = record("A", &[]);
@@ -219,7 +219,7 @@ async fn questions_outlive_a_lookup_that_is_dropped() {
 }
 
 #[tokio::test]
-async fn values_do_not_go_past_the_rules_of_their_schema() {
+async fn schema_with_domain_rules_fails_reads_and_writes() {
     let mock = mock::start(|_| {
         let answer = r#"{"id":1,"subject":"t-value","version":1,"schema":"\"string\"","ruleSet":{"domainRules":
             [{"name":"hide","mode":"WRITEREAD","type":"ENCRYPT"}]}}"#;
@@ -242,7 +242,7 @@ async fn values_do_not_go_past_the_rules_of_their_schema() {
 }
 
 #[tokio::test]
-async fn an_answer_of_something_else_is_not_taken_for_a_registrys() {
+async fn non_registry_response_is_a_config_error() {
     let mock = mock::start(|_| (200, "<html>"));
     let mut serde = serde(&mock.url, &[STRATEGY]);
     let (kind, message) = kind_and_message(writer(&mut serde, "t", &record("A", &[])).await);
@@ -251,7 +251,7 @@ async fn an_answer_of_something_else_is_not_taken_for_a_registrys() {
 }
 
 #[tokio::test]
-async fn a_wrong_path_is_never_taken_for_a_missing_schema() {
+async fn wrong_url_path_is_a_config_error_not_a_missing_schema() {
     // How Apicurio, Confluent's registry and a proxy each respond to an unknown path.
     for answer in [
         |_: &str| (404, r#"{"title":"Could not find resource","status":404}"#),
@@ -298,7 +298,7 @@ async fn an_inherited_login_uses_the_token_of_the_kafka_clients() {
 }
 
 #[tokio::test]
-async fn a_token_that_has_just_ended_is_replaced() {
+async fn oauth_token_is_refreshed_after_a_401() {
     static ENDED: AtomicBool = AtomicBool::new(true);
     let mock = mock::start(|line| match line {
         "POST /token" => (200, r#"{"access_token":"abc","expires_in":"60"}"#),
@@ -325,7 +325,7 @@ async fn a_token_that_has_just_ended_is_replaced() {
 }
 
 #[tokio::test]
-async fn a_node_that_hears_of_a_schema_late_is_asked_again() {
+async fn schema_not_found_on_a_lagging_node_is_retried() {
     static LATE: AtomicBool = AtomicBool::new(true);
     let mock = mock::start(|_| {
         if LATE.swap(false, Ordering::Relaxed) {
@@ -340,7 +340,7 @@ async fn a_node_that_hears_of_a_schema_late_is_asked_again() {
 }
 
 #[tokio::test]
-async fn one_schema_without_an_answer_does_not_hold_up_the_others() {
+async fn failed_schema_lookup_does_not_block_other_schemas() {
     let mock = mock::start(|line| match line {
         line if line.starts_with("GET /schemas/ids/2?") => (500, ""),
         _ => (200, r#"{"id":1,"schema":"\"string\""}"#),

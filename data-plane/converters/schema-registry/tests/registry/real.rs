@@ -54,7 +54,7 @@ async fn a_schema_that_was_registered_is_found_by_the_id_in_the_message() {
 }
 
 #[tokio::test]
-async fn schemas_come_with_all_that_they_refer_to_the_deepest_first() {
+async fn schema_references_are_resolved_transitively_deepest_first() {
     let services = registry().await;
     let mut serde = serde(
         services.schema_registry_url(),
@@ -99,7 +99,7 @@ fn serde_of(url: &str) -> towpath_schema_registry::RegistrySerde {
 }
 
 #[tokio::test]
-async fn a_change_that_does_not_fit_is_refused_by_name_and_others_go_on() {
+async fn incompatible_schema_error_names_the_subject_and_affects_no_other_schema() {
     let services = registry().await;
     let mut serde = serde_of(services.schema_registry_url());
     let (topic, other) = (new_name("changes"), new_name("other"));
@@ -124,7 +124,7 @@ async fn a_change_that_does_not_fit_is_refused_by_name_and_others_go_on() {
 }
 
 #[tokio::test]
-async fn the_latest_schema_is_written_with_if_it_can_read_the_records_own() {
+async fn use_latest_version_writes_with_the_latest_schema_if_compatible() {
     let services = registry().await;
     let url = services.schema_registry_url();
     let topic = new_name("latest");
@@ -165,7 +165,7 @@ async fn the_latest_schema_is_written_with_if_it_can_read_the_records_own() {
 }
 
 #[tokio::test]
-async fn a_registry_that_is_cut_off_is_waited_for_and_known_schemas_go_on() {
+async fn registry_outage_is_retriable_and_cached_schemas_still_work() {
     let services = registry().await;
     let url = services.schema_registry_url();
     let (server, path) = url

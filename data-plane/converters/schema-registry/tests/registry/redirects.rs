@@ -31,7 +31,7 @@ async fn a_redirected_request_keeps_its_method_body_and_login() {
 }
 
 #[tokio::test]
-async fn another_server_is_followed_to_only_without_a_login() {
+async fn redirect_to_another_server_is_followed_only_without_credentials() {
     static TARGET: OnceLock<String> = OnceLock::new();
     let target = mock::start(|_| (200, r#"{"id":7}"#));
     TARGET.set(target.url.clone()).unwrap();

@@ -133,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_assignment_is_read_as_far_as_it_goes() {
+    fn truncated_assignment_parses_to_a_prefix_of_its_partitions() {
         let mut bytes = vec![0, 1, 0, 0, 0, 2];
         for (topic, partitions) in [("a", &[0_i32, 7][..]), ("bc", &[1])] {
             bytes.extend(i16::try_from(topic.len()).unwrap().to_be_bytes());

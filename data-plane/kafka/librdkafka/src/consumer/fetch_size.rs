@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn the_size_grows_although_framing_takes_most_of_each_response() {
+    fn fetch_size_grows_despite_high_framing_overhead() {
         let (mut size, mut now) = (FetchSize::new(), Instant::now());
         // Batches of one 50-byte record take about 120 bytes each.
         let records = MIN_FETCH_BYTES / 120;
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn the_size_returns_to_its_minimum_when_no_response_arrives() {
+    fn fetch_size_resets_when_no_response_arrives() {
         let mut backlog = Backlog::new();
         backlog.fetch(FAR, 1000, 1);
         backlog.size.note_nothing(backlog.now + FAR);
@@ -286,14 +286,14 @@ mod tests {
     }
 
     #[test]
-    fn the_size_stays_small_while_the_reader_does_not_wait() {
+    fn fetch_size_stays_minimal_while_the_reader_does_not_wait() {
         let mut backlog = Backlog::new();
         backlog.fetch(Duration::from_micros(300), 100, 1);
         assert_eq!(backlog.size.bytes(), MIN_FETCH_BYTES);
     }
 
     #[test]
-    fn the_size_returns_to_its_minimum_when_the_reader_has_caught_up() {
+    fn fetch_size_resets_when_the_reader_catches_up() {
         let mut backlog = Backlog::new();
         backlog.fetch(FAR, 1000, 1);
         let (records, bytes) = (10, 10_000);
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn the_size_returns_to_its_minimum_when_the_reader_becomes_slow() {
+    fn fetch_size_resets_when_the_reader_slows_down() {
         let mut backlog = Backlog::new();
         backlog.fetch(FAR, 1000, 1);
         let (records, bytes) = (500, 500_000);

@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_interval_is_long_only_while_the_queue_will_stay_full() {
+    fn fetch_backoff_is_long_only_while_the_queue_will_stay_full() {
         let mut now = Instant::now();
         let mut backoff = QueueBackoff::new(5, now);
         for (took_ms, excess, expected) in [

@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn the_depth_is_one_second_of_records_but_at_least_two_reads() {
+    fn queue_depth_is_one_second_of_records_but_at_least_two_reads() {
         for (interval_ms, expected) in [(10, None), (100, Some(5000)), (5000, Some(1000))] {
             let mut now = Instant::now();
             let mut depth = QueueDepth::new(20_000, now);

@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn no_turn_begins_before_the_reader_reaches_the_last_one() {
+    fn next_fetch_turn_waits_until_the_reader_reaches_the_previous_turn() {
         let mut reader = Reader::new();
         assert_eq!(reader.read(0, 100), [1, 2]);
         assert_eq!(reader.read(0, 50), [0; 0]);

@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn single_records_do_not_wait_for_each_other_but_a_backlog_does_not_trickle() {
+    fn gate_pipelines_single_records_but_admits_a_backlog_as_one_batch() {
         let start = Instant::now();
         let mut gate = Gate::new(start);
         let admitted: Vec<_> = (0..6)

@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_a_batch_and_a_half() {
+    fn window_holds_one_and_a_half_batches() {
         assert_eq!(
             window(&[]),
             Window {
@@ -109,19 +109,19 @@ mod tests {
     }
 
     #[test]
-    fn small_batches_do_not_make_it_smaller() {
+    fn window_does_not_shrink_for_small_batches() {
         assert_eq!(window(&[("batch.size", "16384")]), window(&[]));
         assert_eq!(window(&[("linger.ms", "0")]), window(&[]));
     }
 
     #[test]
-    fn the_largest_record_fits_beside_another() {
+    fn window_fits_a_maximum_size_record_with_another_in_flight() {
         let window = window(&[("message.max.bytes", "10000000")]);
         assert!(window.has_room(1, 15_000_000));
     }
 
     #[test]
-    fn it_grows_with_the_linger_time() {
+    fn window_grows_with_linger_ms() {
         assert_eq!(
             window(&[("linger.ms", "100")]),
             Window {
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn what_just_fits_has_room() {
+    fn window_has_room_exactly_up_to_its_limits() {
         let window = window(&[]);
         assert!(window.has_room(14_999, 1_500_000));
         assert!(!window.has_room(15_000, 0));

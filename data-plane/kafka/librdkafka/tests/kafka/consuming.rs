@@ -167,7 +167,7 @@ async fn three_hundred_thousand_records_are_read_once_and_in_order() {
 }
 
 #[tokio::test]
-async fn committed_offsets_are_where_the_next_member_goes_on() {
+async fn next_group_member_resumes_from_committed_offsets() {
     let kafka = kafka().await;
     let topic = topic(&kafka, "committed", 1).await;
     let group = unique("committed");
@@ -217,7 +217,7 @@ async fn assert_reads(reader: &mut BatchConsumer, expected: Range<u64>) {
 }
 
 #[tokio::test]
-async fn a_seek_drops_what_was_fetched_and_goes_on_elsewhere() {
+async fn seek_discards_prefetched_records_and_reads_from_the_new_offset() {
     let kafka = kafka().await;
     let topic = topic(&kafka, "seek", 1).await;
     deliver(
@@ -244,7 +244,7 @@ async fn a_seek_drops_what_was_fetched_and_goes_on_elsewhere() {
 }
 
 #[tokio::test]
-async fn a_paused_partition_gives_nothing_until_it_is_resumed() {
+async fn paused_partition_returns_no_records_until_resumed() {
     let kafka = kafka().await;
     let topic = topic(&kafka, "paused", 2).await;
     let mut records = numbered(&topic, 0..20_000);
@@ -308,7 +308,7 @@ async fn a_topic_that_is_created_after_the_subscription_is_found() {
 }
 
 #[tokio::test]
-async fn a_commit_for_a_partition_that_is_not_there_is_an_error() {
+async fn commit_for_an_unknown_partition_is_an_error() {
     let kafka = kafka().await;
     let topic = topic(&kafka, "bad-commit", 1).await;
     let mut reader = consumer(&kafka, &unique("bad-commit"));

@@ -33,7 +33,7 @@ async fn a_topic_is_created_once() {
 }
 
 #[tokio::test]
-async fn it_says_at_once_that_it_knows_no_limit_of_a_topic() {
+async fn topic_config_returns_none_immediately_on_the_mock_broker() {
     let broker = MockBroker::start().unwrap();
     let topic = unique("unlimited");
     broker.create_topic(&topic, 1).unwrap();

@@ -104,7 +104,7 @@ async fn a_key_goes_to_the_partition_that_java_chooses() {
 }
 
 #[tokio::test]
-async fn order_and_number_hold_when_requests_fail_and_are_retried() {
+async fn produce_retries_keep_order_without_loss_or_duplicates() {
     let topic = unique("retried");
     let broker = broker(&topic, 1);
     let producer = producer(&broker.bootstrap_servers());
@@ -149,7 +149,7 @@ async fn a_small_buffer_slows_the_sender_down_and_loses_nothing() {
 }
 
 #[tokio::test]
-async fn what_waits_for_a_broker_that_is_away_is_sent_when_it_is_back() {
+async fn records_queued_during_a_broker_outage_are_sent_after_recovery() {
     let topic = unique("away");
     let broker = broker(&topic, 1);
     let producer = producer(&broker.bootstrap_servers());
@@ -199,7 +199,7 @@ async fn a_record_that_is_too_large_is_refused_and_the_others_are_sent() {
 }
 
 #[tokio::test]
-async fn a_partition_that_does_not_exist_is_an_error_of_its_record() {
+async fn unknown_partition_fails_only_its_records() {
     let topic = unique("partition");
     let broker = broker(&topic, 1);
     let producer = producer(&broker.bootstrap_servers());
@@ -225,7 +225,7 @@ async fn a_partition_that_does_not_exist_is_an_error_of_its_record() {
 }
 
 #[tokio::test]
-async fn a_topic_that_does_not_exist_keeps_its_records_with_the_caller() {
+async fn try_send_accepts_no_records_until_the_topic_exists() {
     let topic = unique("unknown");
     let broker = MockBroker::start().unwrap();
     broker
@@ -264,7 +264,7 @@ async fn a_topic_that_does_not_exist_keeps_its_records_with_the_caller() {
 }
 
 #[tokio::test]
-async fn a_name_that_no_topic_can_have_is_an_error_of_its_record() {
+async fn invalid_topic_name_is_a_delivery_error() {
     let broker = MockBroker::start().unwrap();
     let producer = producer(&broker.bootstrap_servers());
     let mut lane = producer.lane().unwrap();
@@ -278,7 +278,7 @@ async fn a_name_that_no_topic_can_have_is_an_error_of_its_record() {
 }
 
 #[tokio::test]
-async fn a_token_that_does_not_fit_is_refused_before_anything_is_sent() {
+async fn delivery_token_above_the_maximum_is_rejected_before_sending() {
     let topic = unique("token");
     let broker = broker(&topic, 1);
     let producer = producer(&broker.bootstrap_servers());
@@ -294,7 +294,7 @@ async fn a_token_that_does_not_fit_is_refused_before_anything_is_sent() {
 }
 
 #[tokio::test]
-async fn a_producer_beyond_repair_says_so() {
+async fn fatal_producer_error_is_reported_and_fails_later_sends() {
     let topic = unique("fatal");
     let broker = broker(&topic, 1);
     let producer = producer(&broker.bootstrap_servers());
@@ -331,7 +331,7 @@ async fn flushed_returns_when_nothing_is_in_flight() {
 }
 
 #[tokio::test]
-async fn what_lingers_is_hurried_also_if_its_broker_is_away_when_that_begins() {
+async fn flush_started_during_a_broker_outage_still_sends_lingering_records() {
     let topic = unique("hurried");
     let broker = broker(&topic, 1);
     let mut config = producer_config(&broker.bootstrap_servers());

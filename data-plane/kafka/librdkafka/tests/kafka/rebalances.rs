@@ -33,7 +33,7 @@ async fn a_partition_that_comes_back_is_not_paused_any_more() {
 
 /// librdkafka counts the error as a record, and resuming continues after the last position.
 #[tokio::test]
-async fn an_error_in_front_of_a_record_skips_none_at_the_next_pause() {
+async fn pause_after_a_fetch_error_skips_no_record() {
     let broker = MockBroker::start().unwrap();
     let (kafka, topic) = (broker.bootstrap_servers(), unique("in-front"));
     broker.create_topic(&topic, 1).unwrap();
@@ -65,7 +65,7 @@ async fn an_error_in_front_of_a_record_skips_none_at_the_next_pause() {
 }
 
 #[tokio::test]
-async fn an_assignment_that_takes_the_place_of_another_is_told_as_a_loss_and_read() {
+async fn superseded_assignment_is_reported_lost_and_its_replacement_is_consumed() {
     let kafka = kafka().await;
     let topic = topic(&kafka, "superseded", 1).await;
     let mut config = consumer_config(&kafka, &unique("superseded"));
@@ -230,7 +230,7 @@ async fn a_cooperative_rebalance_under_load_loses_and_repeats_nothing() {
 }
 
 #[tokio::test]
-async fn a_member_that_closes_gives_its_partitions_away_at_once() {
+async fn closing_member_releases_its_partitions_immediately() {
     let kafka = kafka().await;
     let topic = topic(&kafka, "closing", 2).await;
     let group = unique("closing");

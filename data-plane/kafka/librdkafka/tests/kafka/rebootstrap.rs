@@ -13,7 +13,7 @@ use crate::support::{BUFFER, consumer_config, producer_config};
 const ANSWER: Duration = Duration::from_secs(30);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_producer_finds_back_to_a_cluster_that_named_no_broker() {
+async fn producer_rebootstraps_after_metadata_lists_no_brokers() {
     let broker = FakeBroker::start().await;
     let mut config = producer_config(&broker.address());
     config.set("enable.idempotence", "false");
@@ -43,7 +43,7 @@ async fn a_producer_finds_a_cluster_that_has_moved_by_its_bootstrap_servers() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_consumer_finds_back_to_a_cluster_that_named_no_broker() {
+async fn consumer_rebootstraps_after_metadata_lists_no_brokers() {
     let broker = FakeBroker::start().await;
     let consumer = BatchConsumer::new(&consumer_config(&broker.address(), "fenced")).unwrap();
     let is_there = || consumer.has_topic(TOPIC, ANSWER);

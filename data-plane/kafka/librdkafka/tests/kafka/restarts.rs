@@ -15,7 +15,7 @@ const IN_FLIGHT: usize = 5000;
 const AROUND: u64 = 50_000;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_crash_of_the_broker_under_load_loses_doubles_and_reorders_nothing() {
+async fn broker_crash_under_load_causes_no_loss_duplicates_or_reordering() {
     let services = Services::private(&[Service::Kafka]).await.unwrap();
     let kafka = services.kafka_bootstrap();
     let topic = topic(kafka, "crash", 1).await;

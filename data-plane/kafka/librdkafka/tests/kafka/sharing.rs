@@ -38,7 +38,7 @@ async fn fifty_lanes_at_once_get_their_own_reports() {
 }
 
 #[tokio::test]
-async fn reports_of_a_dropped_lane_reach_nobody() {
+async fn delivery_reports_of_a_dropped_lane_are_discarded() {
     let topic = unique("dropped");
     let broker = MockBroker::start().unwrap();
     broker.create_topic(&topic, 1).unwrap();
@@ -95,7 +95,7 @@ async fn a_lane_whose_partition_is_stuck_does_not_stop_the_others() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lane_without_room_goes_on_when_another_lane_is_done() {
+async fn blocked_lane_resumes_when_another_lane_frees_buffer_space() {
     let topic = unique("room");
     let broker = MockBroker::start().unwrap();
     broker.create_topic(&topic, 1).unwrap();
@@ -112,7 +112,7 @@ async fn a_lane_without_room_goes_on_when_another_lane_is_done() {
 }
 
 #[tokio::test]
-async fn waiting_for_deliveries_can_be_given_up_and_taken_up_again() {
+async fn waiting_for_deliveries_is_cancel_safe() {
     let topic = unique("cancelled");
     let broker = MockBroker::start().unwrap();
     broker.create_topic(&topic, 1).unwrap();

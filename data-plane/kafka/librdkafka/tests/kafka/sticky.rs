@@ -21,7 +21,7 @@ fn partitions(mut delivered: Vec<Delivery>) -> Vec<i32> {
 }
 
 #[tokio::test]
-async fn records_without_a_key_go_to_one_partition_for_a_stretch_and_to_all_in_the_long_run() {
+async fn keyless_records_stick_to_a_partition_per_batch_and_spread_over_all() {
     let topic = unique("stretches");
     let broker = MockBroker::start().unwrap();
     broker.create_topic(&topic, 4).unwrap();
@@ -49,7 +49,7 @@ async fn records_without_a_key_go_to_one_partition_for_a_stretch_and_to_all_in_t
 }
 
 #[tokio::test]
-async fn keys_and_given_partitions_do_not_disturb_the_stretch() {
+async fn keys_and_explicit_partitions_do_not_change_the_sticky_partition() {
     let topic = unique("among");
     let broker = MockBroker::start().unwrap();
     broker.create_topic(&topic, 8).unwrap();
@@ -75,7 +75,7 @@ async fn keys_and_given_partitions_do_not_disturb_the_stretch() {
 }
 
 #[tokio::test]
-async fn records_that_wait_for_a_broker_are_in_order_with_those_after() {
+async fn record_order_is_kept_across_a_broker_outage() {
     let topic = unique("early");
     let broker = MockBroker::start().unwrap();
     broker.create_topic(&topic, 1).unwrap();
@@ -98,7 +98,7 @@ async fn records_that_wait_for_a_broker_are_in_order_with_those_after() {
 }
 
 #[tokio::test]
-async fn a_topic_that_is_made_anew_with_fewer_partitions_gets_its_records() {
+async fn topic_recreated_with_fewer_partitions_receives_records() {
     let bootstrap = kafka().await;
     let topic = topic(&bootstrap, "fewer", 8).await;
     let mut config = producer_config(&bootstrap);

@@ -17,7 +17,7 @@ fn transactional(bootstrap: &str, id: &str) -> BatchProducer {
 }
 
 #[tokio::test]
-async fn many_transactions_are_seen_whole_or_not_at_all() {
+async fn transactions_are_atomic_for_a_read_committed_consumer() {
     const TRANSACTIONS: u64 = 60;
     const RECORDS: u64 = 2_000;
     let kafka = kafka().await;
@@ -47,7 +47,7 @@ async fn many_transactions_are_seen_whole_or_not_at_all() {
 }
 
 #[tokio::test]
-async fn whoever_lost_its_id_is_told_so_at_every_step() {
+async fn fenced_producer_gets_fatal_errors_on_commit_and_begin() {
     let kafka = kafka().await;
     let topic = topic(&kafka, "lost", 1).await;
     let id = unique("lost");
@@ -65,7 +65,7 @@ async fn whoever_lost_its_id_is_told_so_at_every_step() {
 }
 
 #[tokio::test]
-async fn a_step_that_finds_no_broker_may_be_tried_again() {
+async fn init_transactions_without_a_broker_is_retriable() {
     let producer = transactional("127.0.0.1:1", "nobody");
     let error = producer
         .init_transactions(Duration::from_millis(100))

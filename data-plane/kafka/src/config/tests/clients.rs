@@ -164,7 +164,7 @@ fn settings_with_a_counterpart_are_translated_without_a_warning() {
 }
 
 #[test]
-fn each_row_of_the_table_is_tested() {
+fn translation_table_has_a_test_for_every_row() {
     let local = [
         "buffer.memory",
         "default.api.timeout.ms",
@@ -194,7 +194,7 @@ fn each_row_of_the_table_is_tested() {
 }
 
 #[test]
-fn a_key_without_a_counterpart_is_named_with_what_happens_instead() {
+fn unsupported_key_warning_explains_the_actual_behavior() {
     for row in ROWS {
         let Rule::Without(what_happens) = row.rule else {
             continue;
@@ -207,7 +207,7 @@ fn a_key_without_a_counterpart_is_named_with_what_happens_instead() {
 }
 
 #[test]
-fn a_key_of_another_client_or_of_none_is_named() {
+fn unknown_key_or_key_of_another_client_type_gets_a_warning() {
     let cases = [
         (
             Producer,
@@ -239,7 +239,7 @@ fn a_key_of_another_client_or_of_none_is_named() {
 }
 
 #[test]
-fn a_number_beyond_librdkafkas_limits_becomes_the_limit() {
+fn number_outside_librdkafka_limits_is_clamped_with_a_warning() {
     let cases = [
         (Producer, "linger.ms", "1000000", "linger.ms", "900000"),
         (Producer, "batch.size", "0", "batch.size", "1"),
@@ -280,7 +280,7 @@ fn a_number_beyond_librdkafkas_limits_becomes_the_limit() {
 }
 
 #[test]
-fn a_session_is_no_longer_than_the_time_between_two_polls() {
+fn session_timeout_is_capped_at_max_poll_interval() {
     let cases = [
         (&[("max.poll.interval.ms", "30000")][..], ("30000", "30000"), 0),
         (
@@ -306,7 +306,7 @@ fn a_session_is_no_longer_than_the_time_between_two_polls() {
 }
 
 #[test]
-fn what_is_no_number_or_flag_is_a_problem() {
+fn malformed_number_boolean_or_enum_value_is_rejected() {
     let cases = [
         (Producer, "linger.ms", "must be a whole number"),
         (Producer, "max.block.ms", "must be a whole number"),
@@ -331,7 +331,7 @@ fn what_is_no_number_or_flag_is_a_problem() {
 }
 
 #[test]
-fn what_towpath_does_itself_is_kept_apart() {
+fn settings_implemented_by_towpath_are_parsed_into_local_settings() {
     let producer = overrides(Producer, &[("buffer.memory", "1000"), ("max.block.ms", "9")])
         .unwrap()
         .local;
@@ -383,7 +383,7 @@ fn disabling_idempotence_by_the_number_of_requests_gives_a_warning() {
 }
 
 #[test]
-fn order_is_kept_with_idempotence_unless_the_users_settings_are_against_it() {
+fn idempotence_is_enabled_unless_user_settings_conflict() {
     let cases: [(Pairs, &str, &str); 8] = [
         (&[], "true", "5"),
         (&[("max.in.flight.requests.per.connection", "1")], "true", "1"),
@@ -417,7 +417,7 @@ fn order_is_kept_with_idempotence_unless_the_users_settings_are_against_it() {
 }
 
 #[test]
-fn the_level_of_the_codec_in_use_is_taken() {
+fn compression_level_comes_from_the_selected_codec() {
     let levels = [
         ("compression.gzip.level", "9"),
         ("compression.lz4.level", "17"),
@@ -468,7 +468,7 @@ fn kafkas_partitioners_are_honoured_and_other_classes_get_a_warning() {
 }
 
 #[test]
-fn the_new_group_protocol_leaves_to_the_broker_what_is_the_brokers() {
+fn consumer_group_protocol_ignores_broker_side_settings_with_a_warning() {
     let settings = [
         ("group.protocol", "consumer"),
         ("group.remote.assignor", "uniform"),
@@ -518,7 +518,7 @@ fn the_first_assignor_decides_between_eager_and_cooperative() {
 }
 
 #[test]
-fn a_consumer_that_wants_automatic_commits_is_told() {
+fn enable_auto_commit_is_forced_off_with_a_warning() {
     assert_eq!(
         one(Consumer, "enable.auto.commit", "true", "enable.auto.commit")
             .0
@@ -529,7 +529,7 @@ fn a_consumer_that_wants_automatic_commits_is_told() {
 }
 
 #[test]
-fn librdkafka_accepts_what_comes_out() {
+fn librdkafka_accepts_the_translated_settings() {
     for client in ALL {
         let mut settings: Vec<_> = TRANSLATED
             .iter()

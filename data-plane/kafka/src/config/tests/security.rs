@@ -52,7 +52,7 @@ fn value<'a>(translated: &'a Translated, name: &str) -> Option<&'a str> {
 }
 
 #[test]
-fn the_protocol_is_one_of_four() {
+fn security_protocol_is_normalized_and_validated() {
     for (given, expected) in [("PLAINTEXT", "plaintext"), ("ssl", "ssl"), ("", "plaintext")] {
         let done = overrides(Admin, &[("security.protocol", given)]).unwrap();
         assert_eq!(value(&done, "security.protocol"), Some(expected));
@@ -164,7 +164,7 @@ fn oauthbearer_without_an_endpoint_can_make_unsecured_tokens() {
 }
 
 #[test]
-fn what_is_missing_for_authentication_is_said() {
+fn incomplete_sasl_config_error_names_the_missing_setting() {
     let url = ("sasl.oauthbearer.token.endpoint.url", "https://idp/token");
     let cases = [
         (
@@ -211,7 +211,7 @@ fn what_is_missing_for_authentication_is_said() {
 }
 
 #[test]
-fn a_login_entry_that_cannot_be_read_is_a_problem() {
+fn malformed_jaas_entry_is_rejected() {
     let cases = [
         ("", "must begin with a login module"),
         (
@@ -244,7 +244,7 @@ fn a_login_entry_that_cannot_be_read_is_a_problem() {
 }
 
 #[test]
-fn nothing_of_this_is_looked_at_unless_the_protocol_asks_for_it() {
+fn ssl_and_sasl_settings_are_ignored_with_plaintext() {
     let settings = [
         ("ssl.truststore.location", "/nowhere"),
         ("ssl.keystore.location", "/nowhere"),
@@ -257,7 +257,7 @@ fn nothing_of_this_is_looked_at_unless_the_protocol_asks_for_it() {
 }
 
 #[test]
-fn the_name_of_the_broker_is_checked_unless_that_is_switched_off() {
+fn hostname_verification_is_https_or_disabled() {
     const KEY: &str = "ssl.endpoint.identification.algorithm";
     for (given, expected) in [("", "none"), ("HTTPS", "https")] {
         let done = overrides(Admin, &[("security.protocol", "SSL"), (KEY, given)]).unwrap();
@@ -383,7 +383,7 @@ fn certificates_and_keys_in_the_settings_may_be_in_one_line() {
 }
 
 #[test]
-fn a_connectors_own_store_takes_the_place_of_the_workers() {
+fn connector_keystore_and_truststore_override_the_worker_stores() {
     let map = |settings: &[(&str, &str)]| settings.iter().copied().collect::<ConfigMap>();
     let (own_key, own_chain) = (text("client.key"), text("client.pem"));
     let worker = map(&[

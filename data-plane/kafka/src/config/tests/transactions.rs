@@ -17,7 +17,7 @@ fn transactional(settings: &[(&str, &str)]) -> Translated {
 }
 
 #[test]
-fn transactions_have_what_they_ask_for_whatever_the_user_chose() {
+fn transactional_producer_overrides_conflicting_settings_with_warnings() {
     let against = [
         ("transactional.id", "mine"),
         ("enable.idempotence", "false"),
@@ -43,7 +43,7 @@ fn transactions_have_what_they_ask_for_whatever_the_user_chose() {
 }
 
 #[test]
-fn neither_a_record_nor_a_request_outlives_its_transaction() {
+fn delivery_and_request_timeouts_are_capped_at_the_transaction_timeout() {
     let done = transactional(&[]);
     assert_eq!(done.librdkafka.get("transaction.timeout.ms"), Some("60000"));
     assert_eq!(done.librdkafka.get("message.timeout.ms"), Some("60000"));

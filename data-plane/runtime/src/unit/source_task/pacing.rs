@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_resumable_part_ends_where_no_offset_is_missing_or_shared() {
+    fn batch_is_split_only_where_no_offset_is_missing_or_shared() {
         for (batch, expected) in [
             ("a1 a2 a3", &[1, 1, 1][..]),
             ("a1 a1 a2 a2 a2", &[2, 3]),

@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn states_are_told_apart() {
+    fn sqlstates_are_classified_as_disconnected_transient_or_permanent() {
         for state in ["57P01", "57P03", "08006", "25P03", "25P04", "26000"] {
             assert!(is_disconnected(state), "{state}");
         }

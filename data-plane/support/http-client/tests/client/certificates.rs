@@ -97,7 +97,7 @@ async fn a_trusted_certificate_is_refused_outside_its_validity() {
 }
 
 #[tokio::test]
-async fn the_common_name_counts_only_without_alternative_dns_names() {
+async fn common_name_is_used_only_without_dns_subject_alternative_names() {
     for (common_name, alternatives, expected) in [
         ("x", &[HOST][..], true),
         ("API.internal.test", &[], true),

@@ -69,7 +69,7 @@ fn zone_abbreviations_outside_europe_and_the_us_are_parsed() {
 
 /// Towpath deliberately differs from Java here, so the vectors do not cover these cases.
 #[test]
-fn digits_behind_a_point_are_decimals_of_a_second() {
+fn digits_after_a_decimal_separator_are_fractional_seconds() {
     for (pattern, text, millis, back) in [
         ("s.SSSSSS", "5.346789", 5346, "5.346000"),
         ("s.SSS", "5.346789", 5346, "5.346"),
@@ -83,7 +83,7 @@ fn digits_behind_a_point_are_decimals_of_a_second() {
 }
 
 #[test]
-fn bad_patterns_are_refused_in_javas_words() {
+fn invalid_patterns_are_rejected_with_java_error_messages() {
     let wrong = differences("E", |pattern, _| match DateFormat::new(pattern) {
         Ok(_) => "ok".to_owned(),
         Err(problem) => problem.to_string(),

@@ -279,19 +279,19 @@ mod tests {
 
     proptest! {
         #[test]
-        fn numbers_are_read_as_the_careful_way_reads_them(
+        fn fast_path_matches_the_full_parser_for_numbers(
             text in "-?[0-9]{1,20}(\\.[0-9]{0,17})?([eE][+-]?[0-9]{1,2})?"
         ) {
             check(&text)?;
         }
 
         #[test]
-        fn short_numbers_too(text in "-?[0-9]{0,3}(\\.[0-9]{0,3})?") {
+        fn fast_path_matches_the_full_parser_for_short_numbers(text in "-?[0-9]{0,3}(\\.[0-9]{0,3})?") {
             check(&text)?;
         }
 
         #[test]
-        fn texts_and_words_too(text in "\"[ -~é\\x00-\\x03]{0,20}\"?|true|false|null|nul|t") {
+        fn fast_path_matches_the_full_parser_for_strings_and_literals(text in "\"[ -~é\\x00-\\x03]{0,20}\"?|true|false|null|nul|t") {
             check(&text)?;
         }
     }
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn what_most_records_have_is_read_plainly() {
+    fn common_scalars_take_the_fast_path() {
         for (text, value) in [
             ("1700000000042,", Value::Int64(1_700_000_000_042)),
             ("-5}", Value::Int64(-5)),

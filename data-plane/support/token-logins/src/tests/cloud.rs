@@ -111,7 +111,7 @@ async fn only_the_iam_mechanism_prefers_the_brokers_region() {
 }
 
 #[tokio::test]
-async fn a_role_is_assumed_with_the_key_among_the_options() {
+async fn aws_role_is_assumed_with_the_access_key_from_jaas_options() {
     let mock = Mock::start();
     mock.respond(200, SESSION);
     let options =

@@ -145,7 +145,7 @@ async fn a_token_file_must_contain_a_jwt_that_has_not_expired() {
 }
 
 #[test]
-fn what_cannot_be_honored_is_named() {
+fn unsupported_login_settings_are_reported_by_name() {
     let mock = Mock::start();
     let retriever = ("sasl.oauthbearer.jwt.retriever.class", "com.example.Retriever");
     let cases: [(&str, Pairs<'_>, &str); 7] = [

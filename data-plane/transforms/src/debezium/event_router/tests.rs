@@ -39,7 +39,7 @@ fn numbers_in_an_array_get_a_type_that_holds_all_of_them() {
 }
 
 #[test]
-fn what_has_no_schema_stays_text() {
+fn json_payload_without_an_inferable_schema_is_not_expanded() {
     for text in [
         r#"[{"a":1},{"a":"x"}]"#,
         "[9007199254740993,1.5]",

@@ -48,7 +48,7 @@ impl Running {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_unit_that_has_ended_is_given_back_while_another_one_still_stops() {
+async fn stopped_task_is_released_while_another_is_still_stopping() {
     let running = Running::start().await;
     let begun = Instant::now();
     running.leave().await;
@@ -67,7 +67,7 @@ async fn a_unit_that_has_ended_is_given_back_while_another_one_still_stops() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nothing_is_given_back_before_the_control_plane_knows_that_the_worker_leaves() {
+async fn tasks_are_released_only_after_the_departure_is_acknowledged() {
     let running = Running::start().await;
     running.stop.cancel();
     running.departure.begun.cancelled().await;
@@ -80,7 +80,7 @@ async fn nothing_is_given_back_before_the_control_plane_knows_that_the_worker_le
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_control_plane_that_never_notes_it_delays_nothing() {
+async fn unacknowledged_departure_does_not_delay_shutdown() {
     let running = Running::start().await;
     let begun = Instant::now();
     running.stop.cancel();
@@ -89,7 +89,7 @@ async fn a_control_plane_that_never_notes_it_delays_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_leaving_worker_is_given_or_told_to_let_go_of_is_answered_once() {
+async fn leaving_worker_answers_each_late_assignment_or_revocation_once() {
     let running = Running::start().await;
     running.leave().await;
     assert_eq!(running.next_ended().await, [(task("sink"), Epoch(1))]);
@@ -112,7 +112,7 @@ async fn what_a_leaving_worker_is_given_or_told_to_let_go_of_is_answered_once() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_worker_without_units_leaves_without_a_word() {
+async fn idle_worker_stops_without_announcing_its_departure() {
     let running = Running::start().await;
     running.want(|all| all.units.clear());
     running.until_here(&[]).await;
@@ -123,7 +123,7 @@ async fn a_worker_without_units_leaves_without_a_word() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_source_task_has_no_more_time_than_the_lease_though_the_worker_leaves() {
+async fn source_task_on_a_leaving_worker_is_aborted_when_the_lease_expires() {
     let running = Running::start().await;
     let lost = running.hold_lease();
     running.leave().await;

@@ -61,7 +61,7 @@ fn a_line_has_its_own_fields_and_those_of_the_spans_around_it() {
 }
 
 #[test]
-fn a_field_never_takes_the_place_of_a_member_that_each_line_has() {
+fn field_with_a_reserved_name_is_prefixed() {
     let [line] = lines(|| info!(level = "DEBUG", "set")).try_into().unwrap();
     assert_eq!(
         (&line["level"], &line["field.level"]),
@@ -70,7 +70,7 @@ fn a_field_never_takes_the_place_of_a_member_that_each_line_has() {
 }
 
 #[test]
-fn a_field_that_comes_later_belongs_to_its_span() {
+fn span_field_recorded_after_creation_is_logged() {
     let [line] = lines(|| {
         let span = info_span!("unit", connector = tracing::field::Empty);
         span.record("connector", "late");
@@ -82,7 +82,7 @@ fn a_field_that_comes_later_belongs_to_its_span() {
 }
 
 #[test]
-fn the_form_is_one_of_two_words() {
+fn log_format_accepts_only_text_or_json() {
     assert_eq!(" JSON".parse(), Ok(LogFormat::Json));
     assert_eq!("text".parse(), Ok(LogFormat::Text));
     let refused = "xml".parse::<LogFormat>().unwrap_err();
@@ -93,7 +93,7 @@ fn the_form_is_one_of_two_words() {
 }
 
 #[test]
-fn what_a_record_says_cannot_steer_the_terminal_or_make_a_line_of_the_text_log() {
+fn text_log_escapes_terminal_codes_and_indents_embedded_newlines() {
     let written = Written::default();
     let writer = written.clone();
     let layer = tracing_subscriber::fmt::layer()

@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_duration_counts_up_to_its_bound_and_that_itself() {
+    fn histogram_bucket_upper_bounds_are_inclusive() {
         let histogram = Histogram::default();
         for millis in [0, 1, 2, 50, 51, 90_000] {
             histogram.add(Duration::from_millis(millis));

@@ -185,7 +185,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_family_that_is_longer_than_a_request_goes_on_in_the_next() {
+    fn large_metric_family_is_split_across_requests() {
         let mut requests = Vec::new();
         let times = Times { began: 1, now: 2 };
         let mut out = Requests::new(Resource::default(), times, |request| requests.push(request));

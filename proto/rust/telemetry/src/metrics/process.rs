@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_process_is_read_whatever_its_name_is() {
+    fn process_stats_are_parsed_for_any_process_name() {
         let stat = "71 (a ) b) S 1 71 71 0 -1 4194560 300 0 0 0 250 50 0 0 20 0 9 0 1000 90000 800 1 1 1";
         let status = "Name:\ta ) b\nVmSize:\t   2048 kB\nVmRSS:\t     100 kB\nThreads:\t9\n";
         let process = Process::parse(stat, status, "cpu 1 2 3\nbtime 1700000000\n");

@@ -17,7 +17,7 @@ fn headers_of_caller() -> HeaderMap {
 }
 
 #[tokio::test]
-async fn the_trace_of_a_caller_goes_on_to_those_who_are_called() {
+async fn incoming_trace_context_propagates_to_outgoing_calls() {
     let headers = headers_of_caller();
     let answering = Operation::http_server(&headers, &Method::PUT, "/connectors/a/config", None);
     let mut sent = HeaderMap::new();
@@ -30,7 +30,7 @@ async fn the_trace_of_a_caller_goes_on_to_those_who_are_called() {
 }
 
 #[test]
-fn a_context_is_carried_in_words_and_read_again() {
+fn trace_context_round_trips_through_traceparent_and_tracestate() {
     let parent = caller(&headers_of_caller()).span().span_context().clone();
     let carried = PropagatedContext::from_span_context(&parent).unwrap();
     assert_eq!(

@@ -21,7 +21,7 @@ fn label(key: &'static str, value: &'static str) -> Label<'static> {
 }
 
 #[test]
-fn a_family_has_its_type_and_only_if_there_is_something_of_it() {
+fn metric_family_gets_help_and_type_lines_only_if_it_has_samples() {
     let text = written(|text| {
         text.family("nothing", Kind::Gauge, "of this there is none");
         text.family("tasks", Kind::Gauge, "how many \"tasks\"\nthere are");
@@ -44,7 +44,7 @@ lag 1795375660676.5
 }
 
 #[test]
-fn a_histogram_counts_up() {
+fn histogram_buckets_are_cumulative() {
     let histogram = Histogram::default();
     for millis in [1, 30, 30, 120_000] {
         histogram.add(std::time::Duration::from_millis(millis));
@@ -86,7 +86,7 @@ fn read_label(line: &str) -> String {
 
 proptest! {
     #[test]
-    fn what_stands_in_a_label_is_read_back(value in "(\\PC|[\"\\\\\n]){0,12}") {
+    fn label_values_round_trip_through_escaping(value in "(\\PC|[\"\\\\\n]){0,12}") {
         let text = written(|text| {
             text.family("m", Kind::Gauge, &value);
             text.sample(&[("l", Cow::Borrowed(value.as_str()))], 1.0);

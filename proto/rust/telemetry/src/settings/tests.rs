@@ -20,7 +20,7 @@ fn target(variables: &[(&str, &str)]) -> Option<(Protocol, String)> {
 }
 
 #[test]
-fn nothing_is_exported_unless_an_endpoint_or_the_exporter_is_named() {
+fn export_is_disabled_unless_an_endpoint_or_exporter_is_set() {
     assert_eq!(target(&[]), None);
     assert_eq!(target(&[(SAMPLER, "always_on"), (SERVICE_NAME, "a")]), None);
     assert_eq!(
@@ -36,7 +36,7 @@ fn nothing_is_exported_unless_an_endpoint_or_the_exporter_is_named() {
 }
 
 #[test]
-fn the_address_of_traces_is_taken_as_it_is_and_the_common_one_is_a_root() {
+fn traces_endpoint_is_used_verbatim_and_generic_endpoint_as_a_base_url() {
     let grpc = (PROTOCOL[1], "grpc");
     for (variables, url) in [
         (vec![(ENDPOINT, "http://c:4318")], "http://c:4318/v1/traces"),
@@ -63,7 +63,7 @@ fn the_address_of_traces_is_taken_as_it_is_and_the_common_one_is_a_root() {
 }
 
 #[test]
-fn commands_and_records_are_sampled_as_the_sampler_says() {
+fn sampler_variables_set_the_command_and_record_ratios() {
     let sampling = |variables: &[(&str, &str)]| {
         let Sampling {
             ratio,
@@ -111,7 +111,7 @@ fn headers_and_attributes_are_decoded_and_headers_are_never_shown() {
 }
 
 #[test]
-fn a_choice_that_is_not_known_counts_as_not_set_and_is_told_of() {
+fn invalid_variable_value_is_ignored_with_a_warning() {
     let endpoint = (ENDPOINT, "http://c:1");
     for (variables, message) in [
         (
@@ -181,7 +181,7 @@ fn no_error_shows_a_secret() {
 }
 
 #[test]
-fn metrics_have_variables_of_their_own_and_else_those_of_all_signals() {
+fn metrics_variables_fall_back_to_the_generic_otlp_variables() {
     let metrics = |variables: &[(&str, &str)]| {
         let (target, interval) = read(variables).unwrap().metrics?;
         Some((target.protocol, target.url.to_string(), interval.as_secs()))
@@ -197,7 +197,7 @@ fn metrics_have_variables_of_their_own_and_else_those_of_all_signals() {
 }
 
 #[test]
-fn words_count_in_any_case() {
+fn enum_variable_values_are_case_insensitive() {
     let endpoint = (ENDPOINT, "http://c:1");
     assert_eq!(target(&[endpoint, (EXPORTER, "NONE")]), None);
     assert_eq!(
@@ -214,7 +214,7 @@ fn words_count_in_any_case() {
 }
 
 #[test]
-fn a_client_certificate_is_not_left_out_in_silence() {
+fn ignored_client_certificate_gets_a_warning() {
     let told = ignored(&[(ENDPOINT, "https://c:1"), (CLIENT_CERTIFICATES[0], "me.pem")]);
     assert!(
         told.len() == 1 && told[0].contains(CLIENT_CERTIFICATES[0]),

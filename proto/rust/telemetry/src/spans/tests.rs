@@ -60,7 +60,7 @@ fn by_us(traceparent: &str) -> Option<String> {
 }
 
 #[test]
-fn a_span_below_a_foreign_one_has_its_trace_and_its_state() {
+fn child_of_a_remote_span_inherits_trace_id_and_tracestate() {
     let foreign = TraceContext::from_traceparent(FOREIGN.as_bytes()).unwrap();
     let context = foreign.with_tracestate(b"a=1,b=2").child();
     let span = decoded(&plain(&context, &["a"]));
@@ -78,7 +78,7 @@ fn a_span_below_a_foreign_one_has_its_trace_and_its_state() {
 }
 
 #[test]
-fn what_w3c_does_not_allow_is_no_context() {
+fn invalid_w3c_trace_context_is_rejected() {
     for wrong in [
         "",
         "00-00000000000000000000000000000000-b7ad6b7169203331-01",
@@ -98,14 +98,14 @@ fn what_w3c_does_not_allow_is_no_context() {
 
 proptest! {
     #[test]
-    fn a_header_is_understood_as_by_the_library(
+    fn traceparent_parsing_matches_opentelemetry(
         text in " ?(00|01|cc|ff)-[0-9a-f]{31}[0-9a-fA-G]-[0-9a-f]{16}-[0-9a-f]{2}(-[a-z]{1,3})? ?"
     ) {
         prop_assert_eq!(by_us(&text), by_the_library(&text));
     }
 
     #[test]
-    fn a_damaged_header_is_refused_unless_the_library_takes_it(place in 0..FOREIGN.len(), other in ".{0,2}") {
+    fn corrupted_traceparent_is_accepted_only_if_opentelemetry_accepts_it(place in 0..FOREIGN.len(), other in ".{0,2}") {
         let mut text = FOREIGN.to_owned();
         text.replace_range(place..=place, &other);
         if let Some(ours) = by_us(&text) {
@@ -115,7 +115,7 @@ proptest! {
 
     /// The strings are long enough to need length prefixes of one, two and three bytes.
     #[test]
-    fn a_span_is_read_back(
+    fn span_round_trips_through_otlp_encoding(
         text in prop_oneof![".{0,150}", "a{16300,16400}"],
         number: i64,
         nanos: u64,

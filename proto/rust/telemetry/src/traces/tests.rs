@@ -32,7 +32,7 @@ fn settings(port: u16) -> Settings {
 }
 
 #[test]
-fn spans_of_commands_and_records_arrive_together_before_the_end_also_at_a_busy_collector() {
+fn shutdown_flushes_command_and_record_spans_even_to_a_busy_collector() {
     let mut status = 503;
     let collector = Mock::start(move |_| reply(std::mem::replace(&mut status, 200), ""));
     let traces = Traces::start_with(&PROGRAM, settings(collector.address.port())).unwrap();
@@ -64,7 +64,7 @@ fn spans_of_commands_and_records_arrive_together_before_the_end_also_at_a_busy_c
 }
 
 #[test]
-fn without_a_collector_there_is_nothing_to_end() {
+fn shutdown_returns_immediately_without_a_collector() {
     let traces = Traces::start_with(&PROGRAM, Settings::from_lookup(|_| None).unwrap()).unwrap();
     assert!(traces.exporting.is_none());
     assert!(traces.end(Duration::ZERO));
@@ -83,7 +83,7 @@ fn logged(run: impl FnOnce()) -> String {
 }
 
 #[test]
-fn a_collector_that_is_away_is_told_once_without_secrets() {
+fn unreachable_collector_is_logged_once_without_secrets() {
     // The listener is dropped immediately, which leaves a closed port.
     let port = TcpListener::bind("127.0.0.1:0")
         .unwrap()
@@ -100,7 +100,7 @@ fn a_collector_that_is_away_is_told_once_without_secrets() {
 }
 
 #[test]
-fn a_file_that_is_no_certificate_is_refused_with_its_variable() {
+fn invalid_certificate_file_error_names_the_variable() {
     let variable = "OTEL_EXPORTER_OTLP_CERTIFICATE";
     let mut settings = settings(1);
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml");
@@ -112,7 +112,7 @@ fn a_file_that_is_no_certificate_is_refused_with_its_variable() {
 }
 
 #[test]
-fn spans_leave_in_batches_and_those_without_room_are_told_of_once() {
+fn spans_are_batched_and_queue_overflow_is_logged_once() {
     let queue = Queue::new(Batching {
         room: 5,
         batch: 2,

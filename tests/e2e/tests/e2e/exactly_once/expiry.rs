@@ -40,7 +40,7 @@ async fn frozen(services: &Services, name: &str, arguments: &'static [&'static s
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_task_whose_transaction_has_expired_fails_with_advice_and_repeats_nothing_when_it_is_restarted() {
+async fn expired_transaction_fails_the_task_with_a_hint_and_causes_no_duplicates() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let name = unique_name("eos-expired");
     // A long lease, so that the frozen worker is not declared dead.
@@ -72,7 +72,7 @@ async fn a_task_whose_transaction_has_expired_fails_with_advice_and_repeats_noth
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_worker_that_was_taken_for_dead_meanwhile_begins_anew_and_repeats_nothing() {
+async fn worker_declared_dead_restarts_its_task_without_duplicates() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let name = unique_name("eos-late");
     let cluster = frozen(&services, &name, &[]).await;

@@ -13,13 +13,13 @@ use crate::rest::Rest;
 const JAVAS: &str = "java-connect-offsets";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_source_goes_over_from_the_java_runtime_and_back_without_a_duplicate() {
+async fn source_migrates_from_kafka_connect_and_back_without_duplicates() {
     round_trip("eos-java", JAVAS, json!({})).await;
 }
 
 /// The two workers share only the connector's own offsets topic.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_source_with_an_offsets_topic_of_its_own_goes_over_with_it() {
+async fn source_with_its_own_offsets_topic_migrates_without_duplicates() {
     let own = json!({ "offsets.storage.topic": unique_name("eos-java-own-offsets") });
     round_trip("eos-java-own", &unique_name("eos-java-own-worker"), own).await;
 }

@@ -84,17 +84,17 @@ async fn alter_and_reset(support: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_exactly_once_source_goes_on_from_where_the_user_has_set_it() {
+async fn exactly_once_source_resumes_from_altered_and_reset_offsets() {
     alter_and_reset("enabled").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_at_least_once_source_goes_on_from_where_the_user_has_set_it() {
+async fn at_least_once_source_resumes_from_altered_and_reset_offsets() {
     alter_and_reset("disabled").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_sink_goes_on_from_where_the_user_has_set_its_group() {
+async fn sink_resumes_from_altered_and_reset_offsets() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let name = unique_name("alter-sink");
     let cluster = Cluster::start(services.kafka_bootstrap(), 1).await;

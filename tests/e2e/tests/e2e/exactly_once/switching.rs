@@ -10,7 +10,7 @@ use crate::files::append;
 const STEP: usize = 2_000;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_source_goes_on_where_it_was_whichever_way_its_worker_is_configured_next() {
+async fn source_keeps_its_offset_when_exactly_once_support_is_toggled() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let name = unique_name("eos-switch");
     let topic = format!("{name}-offsets");
@@ -46,7 +46,7 @@ async fn a_source_goes_on_where_it_was_whichever_way_its_worker_is_configured_ne
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_killed_worker_had_committed_to_kafka_is_not_read_again_by_an_at_least_once_source() {
+async fn switch_to_at_least_once_after_a_worker_kill_causes_no_duplicates() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let name = unique_name("eos-back");
     let topic = format!("{name}-offsets");

@@ -39,7 +39,7 @@ async fn records_are_confirmed(cluster: &Cluster, name: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_source_learns_where_records_went_and_its_offsets_pass_filtered_ones() {
+async fn java_source_gets_record_metadata_and_commits_past_filtered_records() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     records_are_confirmed(&start_with(&services, &["picky"], "").await, "java-confirmed").await;
     let lines = exactly_once_lines("enabled", &unique_name("java-confirmed-offsets"));

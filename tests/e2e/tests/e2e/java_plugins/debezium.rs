@@ -91,7 +91,7 @@ fn rows(cluster: &Cluster) -> BTreeMap<i64, [String; 3]> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rows_and_then_their_changes_arrive_and_the_database_is_told_what_is_durable() {
+async fn debezium_streams_snapshot_then_changes_and_advances_the_slot() {
     let services = Services::require(&[Service::Kafka, Service::Postgres])
         .await
         .unwrap();

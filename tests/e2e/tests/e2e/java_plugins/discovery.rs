@@ -122,7 +122,7 @@ async fn expect_lines(cluster: &Cluster, file: &Path, wanted: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn conflicting_libraries_and_two_versions_run_side_by_side_and_new_plugins_need_no_restart() {
+async fn plugins_and_versions_are_isolated_and_discovered_without_a_restart() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let shop = Workshop::new(&services).await;
     shop.compile("old", &["old/Words", "Greeter"]);
@@ -178,7 +178,7 @@ async fn conflicting_libraries_and_two_versions_run_side_by_side_and_new_plugins
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_transform_comes_from_the_connector_s_folder_unless_a_version_is_asked_for() {
+async fn transform_loads_from_the_connector_folder_unless_a_version_is_pinned() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let shop = Workshop::new(&services).await;
     shop.compile("plugins/a-newer", &["new/Words", "Sign"]);
@@ -218,7 +218,7 @@ async fn expect_implementation(cluster: &Cluster, name: &str, implementation: &s
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_connector_is_native_if_it_can_be_and_an_existing_one_keeps_its_implementation() {
+async fn new_connector_prefers_native_and_existing_connector_keeps_its_implementation() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let shop = Workshop::new(&services).await;
     shop.compile("plugins/jdbc", &["old/Words", "Greeter", "JdbcSourceConnector"]);

@@ -86,7 +86,7 @@ async fn odd_source(cluster: &Cluster, name: &str, values: &str, more: Value) ->
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_sink_gets_values_of_its_converter_s_class_and_errors_are_handled_record_by_record() {
+async fn java_sink_gets_converter_objects_and_errors_are_handled_per_record() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let cluster = start_with(&services, &["picky"], "").await;
     let values = ["one", "null", "checked", "drop", "flaky", "config", "where"];
@@ -134,7 +134,7 @@ async fn a_sink_gets_values_of_its_converter_s_class_and_errors_are_handled_reco
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_not_a_record_s_fault_fails_the_task_with_nothing_committed() {
+async fn plugin_setup_error_fails_the_task_without_committing_offsets() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let cluster = start_with(&services, &["picky"], "").await;
     let topic = topic_with(&cluster, "java-broken", &["missing", "two"]).await;
@@ -189,7 +189,7 @@ async fn a_record_nested_too_deep_for_a_native_sink_is_a_bad_record() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_java_transform_gets_a_map_in_the_order_of_kafka_s_json_converter() {
+async fn java_transform_sees_map_entries_in_json_converter_order() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let cluster = start_with(&services, &["picky"], "").await;
     let topic = topic_with(&cluster, "java-order", &[r#"{"z":1,"b":2,"aa":3}"#]).await;
@@ -230,7 +230,7 @@ async fn unusual_values_of_a_source_are_written_as_kafka_connect_writes_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn java_and_native_transforms_alternate_and_one_gives_a_record_its_topic() {
+async fn mixed_java_and_native_transforms_keep_order_and_can_set_the_topic() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let cluster = start_with(&services, &["picky"], "").await;
     let probe = Probe::new(&cluster, "java-mixed");
@@ -269,7 +269,7 @@ async fn a_source_runs_with_its_stages(cluster: &Cluster, name: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_source_passes_its_own_values_on_in_a_jvm_of_its_own_although_the_shared_one_has_a_jmx_port() {
+async fn source_and_its_stages_run_in_a_dedicated_jvm_without_a_jmx_port_conflict() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let (jmx, port) = ("-Dcom.sun.management.jmxremote", free_port().unwrap());
     let lines = format!(
@@ -288,7 +288,7 @@ async fn a_source_passes_its_own_values_on_in_a_jvm_of_its_own_although_the_shar
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_sink_gets_the_pause_it_asks_for_and_a_commit_before_kept_records_fill_the_memory() {
+async fn java_sink_gets_its_retry_backoff_and_an_early_commit_to_bound_memory() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let cluster = start_with(&services, &["picky"], "offset.flush.interval.ms=3600000\n").await;
     let topic = topic_with(&cluster, "java-paused", &["schema"]).await;

@@ -7,7 +7,7 @@ use super::{Machine, TIMEOUT};
 
 /// Some versions of the connector prefix the table name with the database name, following their driver.
 #[tokio::test(flavor = "multi_thread")]
-async fn tables_are_copied_from_the_rows_on_that_kafka_connect_has_not_read() {
+async fn jdbc_source_resumes_from_kafka_connect_offsets() {
     let services = Services::require(&[Service::Kafka, Service::Postgres])
         .await
         .unwrap();

@@ -129,7 +129,7 @@ async fn set_a_log_level(cluster: &Cluster, browser: &Browser) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_connector_is_limited_moved_rolled_back_and_run_and_a_log_level_is_set() {
+async fn web_ui_controls_limits_placement_runs_rollback_and_log_levels() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let (cluster, browser) = tokio::join!(
         Cluster::start_with(services.kafka_bootstrap(), 2, &["--load-interval-ms", "200"]),

@@ -19,7 +19,7 @@ async fn versions(services: &Services, topic: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_schema_may_change_under_load_and_a_change_that_is_refused_is_named_and_loses_nothing() {
+async fn schema_changes_under_load_lose_no_records_and_rejections_are_reported() {
     let needed = [Service::Kafka, Service::MariaDb, Service::Apicurio];
     let services = Arc::new(Services::require(&needed).await.unwrap());
     let registry = services.schema_registry_url();

@@ -37,7 +37,7 @@ async fn expect_status(cluster: &Cluster, connector: &str, state: &str, what: &s
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_registry_that_is_cut_off_under_load_loses_and_doubles_no_record() {
+async fn registry_outage_under_load_causes_no_loss_or_duplicates() {
     let needed = [
         Service::Kafka,
         Service::MariaDb,

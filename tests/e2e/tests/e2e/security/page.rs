@@ -46,7 +46,7 @@ async fn a_bulk_action_reports_the_connector_that_was_denied(browser: &Browser) 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_page_asks_for_a_login_and_offers_what_the_roles_allow() {
+async fn web_ui_requires_a_login_and_offers_only_permitted_actions() {
     let (shell, ports) = (Shell::new().await, ports());
     shell.run(USERS).unwrap();
     let _node = shell.node(

@@ -46,7 +46,7 @@ async fn expect_refused(shell: &Shell, mut process: Process, (said, audited): (&
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn strangers_are_refused_told_and_audited() {
+async fn unauthorized_peers_are_rejected_with_a_reason_and_audited() {
     let (shell, _node, [rest, grpc, _]) = guarded_node().await;
     let worker =
         |id, lines: String| shell.worker(id, &format!("control.plane.endpoints=127.0.0.1:{grpc} {lines}"));
@@ -132,7 +132,7 @@ async fn a_join_token_works_once_even_across_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_workers_https_listener_passes_logins_on() {
+async fn worker_https_listener_forwards_client_credentials() {
     let (shell, _node, [rest, grpc, _]) = guarded_node().await;
     let port = free_port().unwrap();
     let made = shell

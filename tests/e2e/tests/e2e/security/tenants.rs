@@ -319,7 +319,7 @@ impl Teams {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_editor_reaches_no_other_teams_topic() {
+async fn editor_cannot_access_topics_of_another_tenant() {
     let teams = Teams::start().await;
     teams.validation_rejects_foreign_settings();
     teams.routing_fails_the_task().await;

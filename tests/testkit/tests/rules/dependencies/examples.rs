@@ -68,12 +68,12 @@ fn assert_broken(workspace: &Workspace, expected: &[&str]) {
 }
 
 #[test]
-fn a_workspace_that_keeps_the_rules_is_not_complained_about() {
+fn compliant_workspace_has_no_violations() {
     assert_broken(&workspace(&[]), &[]);
 }
 
 #[test]
-fn planes_that_meet_are_found_even_through_another_crate() {
+fn crate_linking_both_planes_transitively_is_reported() {
     let between = ("towpath-between", "proto/between", &["towpath-kafka"][..]);
     let server = ("towpath-server", "control-plane/server", &["towpath-between"][..]);
     assert_broken(
@@ -83,7 +83,7 @@ fn planes_that_meet_are_found_even_through_another_crate() {
 }
 
 #[test]
-fn a_connector_that_knows_the_inside_is_found() {
+fn connector_depending_on_an_internal_crate_is_reported() {
     let connector = (
         "towpath-file",
         "data-plane/connectors/file",
@@ -96,7 +96,7 @@ fn a_connector_that_knows_the_inside_is_found() {
 }
 
 #[test]
-fn a_converter_that_knows_the_inside_or_other_converters_is_found() {
+fn converter_depending_on_an_internal_crate_is_reported() {
     let converter = (
         "towpath-avro",
         "data-plane/converters/avro",
@@ -109,7 +109,7 @@ fn a_converter_that_knows_the_inside_or_other_converters_is_found() {
 }
 
 #[test]
-fn a_connector_that_asks_a_schema_registry_is_found() {
+fn connector_depending_on_the_schema_registry_crate_is_reported() {
     let connector = (
         "towpath-file",
         "data-plane/connectors/file",
@@ -122,7 +122,7 @@ fn a_connector_that_asks_a_schema_registry_is_found() {
 }
 
 #[test]
-fn a_heavy_crate_below_connect_is_found() {
+fn heavy_dependency_of_towpath_connect_is_reported() {
     let mut workspace = workspace(&[]);
     workspace
         .links
@@ -131,7 +131,7 @@ fn a_heavy_crate_below_connect_is_found() {
 }
 
 #[test]
-fn a_heavy_crate_in_another_hand_is_found() {
+fn heavy_dependency_outside_its_owning_crate_is_reported() {
     let server = ("towpath-server", "control-plane/server", &["sled", "clap"][..]);
     assert_broken(
         &workspace(&[server]),
@@ -143,7 +143,7 @@ fn a_heavy_crate_in_another_hand_is_found() {
 }
 
 #[test]
-fn a_connector_that_is_linked_outside_the_worker_is_found() {
+fn plugin_linked_outside_the_worker_is_reported() {
     let kafka = (
         "towpath-kafka",
         "data-plane/kafka",
@@ -159,7 +159,7 @@ fn a_connector_that_is_linked_outside_the_worker_is_found() {
 }
 
 #[test]
-fn a_connector_without_a_feature_is_found() {
+fn connector_without_a_feature_gate_is_reported() {
     let worker = ("towpath-worker", "data-plane/worker", &["towpath-file"][..]);
     let mut broken = workspace(&[worker]);
     assert_broken(
@@ -176,7 +176,7 @@ fn a_connector_without_a_feature_is_found() {
 }
 
 #[test]
-fn a_switch_inside_a_connector_is_found() {
+fn connector_with_cargo_features_is_reported() {
     let mut workspace = workspace(&[]);
     let connector = workspace
         .packages
@@ -190,13 +190,13 @@ fn a_switch_inside_a_connector_is_found() {
 }
 
 #[test]
-fn a_client_that_knows_the_server_is_found() {
+fn kcctl_depending_on_a_server_crate_is_reported() {
     let kcctl = ("towpath-kcctl", "cli/kcctl", &["towpath-raft"][..]);
     assert_broken(&workspace(&[kcctl]), &["D6: kcctl depends on towpath-raft"]);
 }
 
 #[test]
-fn a_crate_that_is_called_nothing_is_found() {
+fn generic_crate_name_is_reported() {
     let nothing = ("towpath-util", "proto/rust/types2", &[][..]);
     assert_broken(&workspace(&[nothing]), &["D7: a crate is called towpath-util"]);
 }

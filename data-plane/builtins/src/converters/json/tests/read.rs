@@ -85,7 +85,7 @@ fn split_vector(rest: &str) -> Option<(&str, &str)> {
 
 /// Members in field order use a fast path, which must not change the result.
 #[test]
-fn members_are_told_by_their_names_in_any_order() {
+fn struct_fields_are_matched_by_name_in_any_order() {
     let fields = r#"[{"field":"a","type":"int32"},{"field":"b\":1,\"c","type":"int32","default":7},
         {"field":"c","type":"int32","optional":true}]"#;
     let mut converter = JsonConverter::new(&ConfigMap::new(), ConverterRole::Value).unwrap();
@@ -158,7 +158,7 @@ fn an_integer_of_more_than_64_bits_keeps_its_value() {
 }
 
 #[test]
-fn a_number_too_great_for_its_schema_is_refused_by_name() {
+fn out_of_range_number_error_names_the_value_and_type() {
     for (kind, number) in [
         ("int8", "300"),
         ("int16", "-32769"),
@@ -177,7 +177,7 @@ fn a_number_too_great_for_its_schema_is_refused_by_name() {
 }
 
 #[test]
-fn the_advice_on_schemas_names_the_key_that_has_an_effect() {
+fn missing_envelope_error_names_the_key_or_value_converter() {
     for (role, key) in [
         (ConverterRole::Key, "`key.converter`"),
         (ConverterRole::Value, "`value.converter`"),
@@ -191,7 +191,7 @@ fn the_advice_on_schemas_names_the_key_that_has_an_effect() {
 }
 
 #[test]
-fn a_null_is_a_null_with_and_without_schemas() {
+fn null_input_deserializes_to_null_with_and_without_schemas() {
     for enable in ["true", "false"] {
         let read = converter(&[("schemas.enable", enable)])
             .to_connect("t", None)
@@ -201,7 +201,7 @@ fn a_null_is_a_null_with_and_without_schemas() {
 }
 
 #[test]
-fn an_error_of_syntax_has_its_place_as_the_cause_and_nothing_of_the_text() {
+fn syntax_error_reports_the_position_without_the_payload() {
     let bytes = Bytes::from_static(b"{\"secret\":tru}");
     let error = converter(&[("schemas.enable", "false")])
         .to_connect("t", Some(&bytes))
@@ -215,7 +215,7 @@ fn an_error_of_syntax_has_its_place_as_the_cause_and_nothing_of_the_text() {
 }
 
 #[test]
-fn a_message_of_a_registrys_converter_is_called_that() {
+fn schema_registry_wire_format_is_identified_in_the_error() {
     for bytes in [&b"\0\0\0\0\x11\x06one"[..], b"\0\0\0\x01\xff{}"] {
         let error = converter(&[])
             .to_connect("t", Some(&Bytes::from_static(bytes)))
@@ -244,7 +244,7 @@ fn text_without_escapes_is_a_slice_of_the_record() {
 }
 
 #[test]
-fn equal_schema_texts_are_one_schema() {
+fn identical_schema_texts_share_a_cached_schema() {
     let mut converter = converter(&[]);
     let one = r#"{"schema":{"type":"int32"},"payload":1}"#;
     let other = r#"{"schema":{"type":"string"},"payload":"x"}"#;
@@ -261,7 +261,7 @@ fn equal_schema_texts_are_one_schema() {
 }
 
 #[test]
-fn more_schemas_than_are_remembered_still_work() {
+fn deserialization_is_correct_when_the_schema_cache_overflows() {
     let mut converter = converter(&[("schemas.cache.size", "2")]);
     for round in 0..3 {
         for version in 0..5 {
@@ -274,7 +274,7 @@ fn more_schemas_than_are_remembered_still_work() {
 }
 
 #[test]
-fn a_text_that_only_begins_like_the_schema_before_is_read_anew() {
+fn cached_schema_followed_by_garbage_is_rejected() {
     let mut converter = converter(&[]);
     let schema = r#"{"type":"struct","fields":[{"type":"int32","field":"a"}]}"#;
     read(
@@ -308,7 +308,7 @@ fn malformed_utf8_is_an_error_unless_it_comes_after_the_value() {
 }
 
 #[test]
-fn nesting_has_a_limit_that_is_no_crash() {
+fn excessive_nesting_is_an_error_not_a_stack_overflow() {
     let mut converter = converter(&[("schemas.enable", "false")]);
     let nested = |depth: usize| Bytes::from(format!("{}{}", "[".repeat(depth), "]".repeat(depth)));
     assert!(converter.to_connect("t", Some(&nested(1000))).is_ok());
@@ -324,7 +324,7 @@ fn nesting_has_a_limit_that_is_no_crash() {
 }
 
 #[test]
-fn a_schema_nested_beyond_reason_is_refused() {
+fn too_deeply_nested_schema_is_rejected() {
     let schema = |depth: usize| {
         let open = r#"{"type":"array","items":"#.repeat(depth);
         format!(
@@ -341,7 +341,7 @@ fn a_schema_nested_beyond_reason_is_refused() {
 }
 
 #[test]
-fn an_object_of_very_many_members_is_read_in_time() {
+fn object_with_100000_fields_is_deserialized() {
     let members: Vec<String> = (0..100_000).map(|n| format!("\"{n}\":{n}")).collect();
     let text = format!("{{{}}}", members.join(","));
     let read = read(&mut converter(&[("schemas.enable", "false")]), &text);
@@ -375,7 +375,7 @@ fn json() -> impl Strategy<Value = towpath_connect::Value> {
 /// Without a limit on decoded values, a kilobyte of `{}` would exhaust memory if the schema has many fields or a large
 /// default.
 #[test]
-fn a_short_text_cannot_mean_any_number_of_values() {
+fn expansion_of_default_and_null_fields_is_limited() {
     let field = |n: usize| format!(r#"{{"field":"f{n}","type":"int8","optional":true}}"#);
     let wide = (0..3000).map(field).collect::<Vec<_>>().join(",");
     let zeros = vec!["0"; 3000].join(",");
@@ -393,7 +393,7 @@ fn a_short_text_cannot_mean_any_number_of_values() {
 
 proptest! {
     #[test]
-    fn whatever_is_written_reads_back(value in json()) {
+    fn schemaless_values_round_trip(value in json()) {
         for enable in ["true", "false"] {
             let mut converter = converter(&[("schemas.enable", enable)]);
             let written = converter.from_connect("t", None, &value).unwrap();
@@ -403,7 +403,7 @@ proptest! {
     }
 
     #[test]
-    fn no_text_is_too_odd_to_be_answered(text in "[\\[\\]{},:\"\\\\a1.eE+-]{0,24}|\\PC{0,24}") {
+    fn parser_never_panics_and_accepts_all_valid_json(text in "[\\[\\]{},:\"\\\\a1.eE+-]{0,24}|\\PC{0,24}") {
         let bytes = Bytes::from(text);
         let schemaless = converter(&[("schemas.enable", "false")]).to_connect("t", Some(&bytes));
         let by_serde = serde_json::from_slice::<serde_json::Value>(&bytes);
@@ -412,7 +412,7 @@ proptest! {
     }
 
     #[test]
-    fn structs_read_back(a in any::<i32>(), b in any::<Option<String>>(), c in any::<bool>()) {
+    fn structs_round_trip(a in any::<i32>(), b in any::<Option<String>>(), c in any::<bool>()) {
         use towpath_connect::{SchemaBuilder, Struct, Value};
         let schema = SchemaBuilder::new_struct()
             .field("a", Schema::required(Type::Int32))

@@ -52,7 +52,7 @@ fn int32_with_default(optional: bool) -> SchemaRef {
 const MISSING: &str = "Conversion error: null value for field that is required and has no default value";
 
 #[test]
-fn nulls_are_written_as_their_schema_and_the_configuration_say() {
+fn null_serialization_follows_the_schema_and_config() {
     assert_eq!(write(ON, None, &Value::Null), Ok(None));
     assert_eq!(write(OFF, None, &Value::Null), Ok(None));
     let optional = Schema::optional(Type::Int32);
@@ -142,7 +142,7 @@ fn strings_are_escaped_as_jackson_does() {
 }
 
 #[test]
-fn escapes_are_found_wherever_they_stand() {
+fn special_characters_round_trip_at_any_string_position() {
     for length in 0..70 {
         for at in 0..=length {
             for special in ["\"", "😀", "\u{1}", "é"] {
@@ -337,7 +337,7 @@ fn defaults_in_schemas_are_written_like_values() {
 }
 
 #[test]
-fn what_does_not_fit_is_refused_with_kafka_connects_words() {
+fn schema_mismatch_is_rejected_with_kafka_connect_messages() {
     let (order_schema, order) = order();
     let schema = |builder: SchemaBuilder| builder.build().unwrap();
     let int32 = || Schema::required(Type::Int32);
@@ -393,7 +393,7 @@ fn what_does_not_fit_is_refused_with_kafka_connects_words() {
 }
 
 #[test]
-fn what_is_no_logical_value_is_refused_with_kafka_connects_words() {
+fn invalid_logical_value_is_rejected_with_kafka_connect_messages() {
     let schema = |builder: SchemaBuilder| builder.build().unwrap();
     for (schema, value, expected) in [
         (
@@ -432,7 +432,7 @@ fn what_is_no_logical_value_is_refused_with_kafka_connects_words() {
 }
 
 #[test]
-fn a_record_that_fails_leaves_nothing_in_the_next() {
+fn failed_record_does_not_corrupt_the_next_output() {
     let mut converter = converter(OFF);
     let bad = Value::Array(vec![Value::Int32(1), Value::Instant(0)]);
     assert!(converter.from_connect("t", None, &bad).is_err());
@@ -444,7 +444,7 @@ fn a_record_that_fails_leaves_nothing_in_the_next() {
 }
 
 #[test]
-fn records_of_all_sizes_are_kept_apart() {
+fn serialized_records_of_any_size_do_not_overwrite_each_other() {
     let mut converter = converter(OFF);
     let texts: Vec<String> = (0..300).map(|n| "x".repeat(n * 37 % 5000)).collect();
     let written: Vec<Bytes> = texts
@@ -468,7 +468,7 @@ fn records_of_all_sizes_are_kept_apart() {
 }
 
 #[test]
-fn the_text_of_a_schema_is_remembered_without_mixing_schemas_up() {
+fn schema_cache_returns_the_correct_json_for_each_schema() {
     let mut converter = converter(&[("schemas.cache.size", "2")]);
     let schemas: Vec<SchemaRef> = (0..5)
         .map(|version| SchemaBuilder::new(Type::Int8).version(version).build().unwrap())

@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn quotes_and_backslashes_stay_within_the_text() {
+    fn string_literals_escape_quotes_and_backslashes() {
         for (backslash_escapes, expected) in [(true, r"'a''b\\''\0'"), (false, "'a''b\\''\0'")] {
             let mut sql = String::new();
             Literals {

@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_column_is_found_behind_the_values() {
+    fn column_name_is_extracted_from_the_server_error_message() {
         for (message, expected) in [
             ("Data too long for column 'name' at row 3", Some("name")),
             (

@@ -15,7 +15,7 @@ fn column(name: &str, kind: &Type) -> Described {
 }
 
 #[test]
-fn modifiers_of_numeric_are_taken_apart() {
+fn numeric_type_modifier_decodes_to_precision_and_scale() {
     let fixed = |precision, scale| Digits::Fixed { precision, scale };
     assert_eq!(digits(-1), Digits::Any);
     assert_eq!(digits(((10 << 16) | 2) + 4), fixed(10, 2));
@@ -31,7 +31,7 @@ fn bits_are_a_boolean_a_number_or_bytes_by_their_length() {
 }
 
 #[test]
-fn only_what_cannot_be_read_is_cast() {
+fn columns_are_cast_only_if_their_type_cannot_be_decoded() {
     let plain = [column("id", &Type::INT4), column("tags", &Type::TEXT_ARRAY)];
     let shape = Shape::new(plain.to_vec());
     assert_eq!(shape.statement("SELECT * FROM t"), "SELECT * FROM t");
@@ -55,7 +55,7 @@ fn only_what_cannot_be_read_is_cast() {
 }
 
 #[test]
-fn moments_are_compared_in_the_widest_type_of_their_columns() {
+fn timestamp_columns_are_compared_as_their_widest_type() {
     let columns = [
         column("day", &Type::DATE),
         column("created", &Type::TIMESTAMP),

@@ -17,7 +17,7 @@ fn micros(value: ValueRef<'_>) -> Result<Option<i64>, FieldError> {
 }
 
 #[test]
-fn times_are_understood_in_every_shape_that_sqlite_knows() {
+fn timestamps_are_parsed_from_text_epoch_and_julian_day_values() {
     let noon_in_berlin = 1_709_204_400_000_000;
     for text in [
         "2024-02-29 12:00",
@@ -64,7 +64,7 @@ fn times_are_understood_in_every_shape_that_sqlite_knows() {
 }
 
 #[test]
-fn what_is_no_time_is_refused() {
+fn invalid_timestamps_are_rejected() {
     for text in [
         "",
         "yesterday",
@@ -81,7 +81,7 @@ fn what_is_no_time_is_refused() {
 }
 
 #[test]
-fn values_become_what_was_declared_or_are_refused() {
+fn values_are_converted_to_the_declared_type_or_rejected() {
     let decimal = Target::Decimal {
         scale: 2,
         precision: 10,

@@ -103,7 +103,7 @@ fn clauses_about_storage_and_indexes_change_nothing() {
 }
 
 #[test]
-fn an_alteration_that_is_not_understood_or_does_not_fit_loses_the_table() {
+fn unparsable_or_inapplicable_alter_marks_the_table_unknown() {
     for clauses in [
         "ADD d DATE, SHUFFLE COLUMNS",
         "ADD d HYPERLOGLOG",
@@ -195,7 +195,7 @@ fn the_key_is_chosen_as_in_debezium() {
 }
 
 #[test]
-fn attributes_after_an_alteration() {
+fn alter_table_updates_column_attributes() {
     let create = "CREATE TABLE t (a INT NOT NULL AUTO_INCREMENT COMMENT 'old', b INT DEFAULT (1))";
     for (clauses, index, expected) in [
         ("CHANGE a x BIGINT", 0, "BIGINT auto #old"),
@@ -257,7 +257,7 @@ fn character_sets_are_inherited_and_converted() {
 }
 
 #[test]
-fn partitions_become_tables_and_back() {
+fn convert_partition_adds_a_table_and_convert_table_removes_it() {
     let mut catalog = altered(true, "CONVERT PARTITION p TO TABLE u");
     assert_eq!(table(&catalog, "u").columns, table(&catalog, "t").columns);
     catalog.apply(

@@ -141,7 +141,7 @@ fn attributes_are_recorded_or_skipped() {
 }
 
 #[test]
-fn the_two_connectors_differ_as_in_debezium() {
+fn mysql_and_mariadb_column_parsing_differs_as_in_debezium() {
     for (definition, mysql, mariadb) in [
         ("CHAR(0)", "CHAR(10) utf8mb4", "CHAR(0) utf8mb4"),
         (
@@ -183,7 +183,7 @@ fn the_two_connectors_differ_as_in_debezium() {
 }
 
 #[test]
-fn options_select_the_release_and_comments() {
+fn column_parsing_follows_the_debezium_release_and_comment_options() {
     let older = Options {
         release: Release::new(3, 5),
         keeps_comments: false,
@@ -216,7 +216,7 @@ fn sql_mode_changes_types_and_quoting() {
 }
 
 #[test]
-fn labels_are_those_that_the_server_stores() {
+fn enum_and_set_labels_are_unescaped_as_on_the_server() {
     let definition = r#"ENUM('a''b', 'c\'d', "e""f'", 'g\\\n', 'h,i ', x'c3a9', 0b1000001, '')"#;
     for is_mariadb in [false, true] {
         let column = column(is_mariadb, definition);

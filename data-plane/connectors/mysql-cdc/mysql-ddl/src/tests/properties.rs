@@ -36,7 +36,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(600))]
 
     #[test]
-    fn any_text_leaves_other_tables_alone(
+    fn arbitrary_sql_does_not_change_unrelated_tables(
         start in select(vec!["", "ALTER TABLE t ", "CREATE TABLE u (a ", "RENAME TABLE ", "DROP TABLE ", "SET "]),
         words in prop::collection::vec((select(FRAGMENTS.split(' ').collect::<Vec<_>>()), select(vec![" ", " ", ""])), 0..24),
         sql_mode: u64,

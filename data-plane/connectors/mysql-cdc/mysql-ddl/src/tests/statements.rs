@@ -247,7 +247,7 @@ fn statements_are_classified_by_their_first_words() {
 }
 
 #[test]
-fn mentioned_tables_are_those_that_may_change() {
+fn mentioned_tables_lists_the_tables_a_statement_may_modify() {
     for (sql, expected) in [
         (
             "ALTER TABLE a SHUFFLE, RENAME COLUMN x TO y, RENAME o.b",

@@ -172,7 +172,7 @@ async fn a_database_keeps_the_character_set_that_it_inherited_from_a_session() {
 }
 
 #[test]
-fn another_store_needs_the_jars() {
+fn unsupported_history_store_gives_a_blocking_warning() {
     let config = [(
         "schema.history.internal",
         "io.debezium.storage.redis.history.RedisSchemaHistory",

@@ -21,7 +21,7 @@ fn with(mut position: Json, key: &str, value: impl Into<Json>) -> Json {
 }
 
 #[tokio::test]
-async fn without_gtids_files_and_positions_decide() {
+async fn history_without_gtids_is_ordered_by_binlog_file_and_position() {
     let file = |name: &str, pos: u64| json!({"file": name, "pos": pos});
     let server = |pos, id: u32, time: u32| with(with(at(pos), "server_id", id), "ts_sec", time);
     for (position, offset, expected) in [
@@ -114,7 +114,7 @@ async fn statements_of_a_filtered_gtid_source_are_ordered_by_the_whole_set() {
 }
 
 #[tokio::test]
-async fn a_statement_at_the_offset_takes_effect_once_whether_or_not_the_stream_repeats_it() {
+async fn ddl_at_the_offset_is_applied_once_even_if_replayed() {
     const SWAP: &str = "RENAME TABLE a TO c, b TO a, c TO b";
     let position = |pos, sequence: u32| with(at(pos), "gtids", format!("0-1-{sequence}"));
     let history = History::new(Flavor::MariaDb, &[]);

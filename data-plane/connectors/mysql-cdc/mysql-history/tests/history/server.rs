@@ -73,13 +73,13 @@ async fn check_snapshot(history: &History, connection: &mut Connection, log: &Lo
 }
 
 #[tokio::test]
-async fn mariadb_gives_the_definitions_that_its_unread_binlog_does_not_change() {
+async fn mariadb_live_definitions_are_used_unless_unread_ddl_changes_them() {
     let services = Services::require(&[Service::MariaDb]).await.unwrap();
     check_live_definitions(settings(&services.mariadb()), Flavor::MariaDb).await;
 }
 
 #[tokio::test]
-async fn mysql_gives_the_definitions_that_its_unread_binlog_does_not_change() {
+async fn mysql_live_definitions_are_used_unless_unread_ddl_changes_them() {
     if Services::available("the schema history on MySQL", &[Service::MySql])
         .await
         .unwrap()

@@ -28,7 +28,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(150))]
 
     #[test]
-    fn the_algebra_agrees_with_the_model(left in members(), right in members()) {
+    fn gtid_set_operations_match_a_reference_set(left in members(), right in members()) {
         let (a, b) = (set(&left), set(&right));
         let (left, right) = (BTreeSet::from_iter(left), BTreeSet::from_iter(right));
         prop_assert_eq!(a.union(&b), set(left.union(&right)));

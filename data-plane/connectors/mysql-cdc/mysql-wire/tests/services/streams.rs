@@ -6,7 +6,7 @@ use crate::server::{Server, has_mysql, images, next, request, run};
 use crate::{events, logins};
 
 #[tokio::test]
-async fn mysql_logins_events_and_streams() {
+async fn mysql_client_authenticates_decodes_events_and_resumes_streams() {
     if !has_mysql("logins, events and streams").await {
         return;
     }
@@ -20,7 +20,7 @@ async fn mysql_logins_events_and_streams() {
 }
 
 #[tokio::test]
-async fn mariadb_logins_events_and_streams() {
+async fn mariadb_client_authenticates_decodes_events_and_resumes_streams() {
     let server = Server::private(Flavor::MariaDb, "--max-allowed-packet=64M").await;
     let mut connection = server.open().await;
     logins::on_mariadb(&server).await;

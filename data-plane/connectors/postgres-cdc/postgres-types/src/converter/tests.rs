@@ -112,7 +112,7 @@ proptest! {
 }
 
 #[test]
-fn the_samples_are_valid() {
+fn sample_values_convert_without_errors() {
     for (name, sample) in SAMPLES {
         let converted =
             converter(name, DecimalMode::Precise).convert(Cell::Text(sample.as_bytes()), &Bytes::new());

@@ -186,7 +186,7 @@ async fn a_wrong_setting_is_permanent_and_names_its_key() {
 }
 
 #[tokio::test]
-async fn the_kind_of_server_is_checked() {
+async fn target_server_type_is_enforced() {
     for kind in ["primary", "preferSecondary"] {
         assert_eq!(
             value(&mut open(&[("targetServerType", kind)]).await, "SELECT 1").await,

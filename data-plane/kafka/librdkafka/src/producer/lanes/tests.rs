@@ -48,7 +48,7 @@ fn reports_reach_the_lane_that_sent_the_record() {
 }
 
 #[test]
-fn a_number_is_given_out_again_only_after_the_last_late_report() {
+fn lane_id_is_reused_only_after_its_last_delivery_report() {
     let mut lanes = Lanes::new(1 << 20, Window::from_config(&ClientConfig::new()));
     let (old, _) = lanes.open().unwrap();
     assert!(book(&mut lanes, old, COST));
@@ -112,7 +112,7 @@ fn lanes_that_are_stuck_leave_room_for_the_others() {
 }
 
 #[test]
-fn a_record_larger_than_the_buffer_goes_alone() {
+fn record_larger_than_the_buffer_is_sent_alone() {
     let mut lanes = Lanes::new(1000, Window::from_config(&ClientConfig::new()));
     let (lane, _) = lanes.open().unwrap();
     assert!(book(&mut lanes, lane, 5000));
@@ -126,7 +126,7 @@ fn a_record_larger_than_the_buffer_goes_alone() {
 }
 
 #[test]
-fn a_lane_may_have_in_flight_what_it_recently_delivered_up_to_the_buffer() {
+fn lane_in_flight_limit_grows_with_recent_deliveries_up_to_the_buffer() {
     let mut lanes = Lanes::new(100_000 * COST, Window::from_config(&ClientConfig::new()));
     let (lane, _) = lanes.open().unwrap();
     let start = Instant::now();
@@ -158,7 +158,7 @@ fn draining_into_a_vector_that_is_not_empty_appends() {
 }
 
 #[test]
-fn a_lane_is_hurried_until_what_was_in_flight_is_reported() {
+fn lane_flush_lasts_until_earlier_in_flight_records_are_reported() {
     let mut lanes = Lanes::new(1 << 20, Window::from_config(&ClientConfig::new()));
     let (lane, _) = lanes.open().unwrap();
     assert_eq!(

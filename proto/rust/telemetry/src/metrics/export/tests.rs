@@ -17,7 +17,7 @@ use crate::metrics::Kind;
 use crate::settings::Protocol;
 
 #[tokio::test]
-async fn a_collector_that_was_away_gets_the_next_metrics() {
+async fn metrics_export_resumes_after_a_collector_outage() {
     let mut status = 500;
     let collector = Mock::start(move |_| reply(std::mem::replace(&mut status, 200), ""));
     let url = format!("{}/v1/metrics", collector.url);

@@ -27,7 +27,7 @@ async fn outlive_tickets(shell: &Shell) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_keytab_login_outlives_its_ticket_and_is_the_workers_only_one() {
+async fn keytab_login_survives_ticket_expiry_and_a_second_principal_is_rejected() {
     let shell = kerberos_shell().await;
     // A shell would not find the file under this name.
     let keytab = "the worker's $HOME; %{keytab}";
