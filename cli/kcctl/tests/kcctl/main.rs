@@ -8,8 +8,8 @@
 
 mod apply;
 mod backfill;
-mod change;
 mod completion;
+mod connector_lifecycle;
 mod contexts;
 mod describe;
 mod diagnostics;

@@ -5,17 +5,17 @@
 
 #![cfg(test)]
 
-mod damage;
+mod crash_durability;
 mod election;
 mod group;
 mod handover;
-mod killed;
-mod long;
+mod large_commands;
+mod log_corruption;
 mod members;
 mod network;
 mod restoring;
-mod single;
+mod single_node;
 mod slow_link;
 mod support;
 mod versions;
-mod wiped;
+mod wiped_nodes;

@@ -208,7 +208,7 @@ fn schema_of(description: &Value, request: &str, status: u16) -> Option<Value> {
     Some(json!({"allOf": [schema], "components": description["components"]}))
 }
 
-/// `tests/it/replay.rs` checks that the server returns these recorded responses.
+/// `tests/it/recorded_responses.rs` checks that the server returns these recorded responses.
 #[test]
 fn recorded_responses_match_the_openapi_schemas() {
     let description = description();

@@ -1,11 +1,11 @@
 //! A test node with TLS, an access file and an audit log, plus a mock identity provider.
 
-mod behaviour;
+mod access_and_audit;
+mod authorization_matrix;
 mod load_history;
 mod provider;
 mod sessions;
 mod tenants;
-mod walk;
 
 use std::net::SocketAddr;
 use std::num::NonZeroU32;

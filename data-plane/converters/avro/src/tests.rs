@@ -1,11 +1,11 @@
 //! Tests for the Avro mapping that need no registry: comparisons with the Java converter, and property tests.
 
 mod golden;
+mod limits_and_edge_cases;
 mod names;
 mod random;
 mod recursive;
-mod refused;
-mod registered;
+mod registered_schemas;
 
 use std::sync::Arc;
 
@@ -117,7 +117,11 @@ fn a_value_of_a_union_is_written_into_the_branch_that_it_was_read_from() {
 fn a_default_that_is_not_a_number_stays_in_the_field() {
     let builder = towpath_connect::SchemaBuilder::new(towpath_connect::Type::Float64);
     let ratio = builder.default_value(Value::Float64(f64::NAN)).build().unwrap();
-    let avro = from_connect::avro_schema(&refused::record("R", &[("ratio", ratio)]), &settings("")).unwrap();
+    let avro = from_connect::avro_schema(
+        &limits_and_edge_cases::record("R", &[("ratio", ratio)]),
+        &settings(""),
+    )
+    .unwrap();
     let text = schema::to_text(&avro);
     assert!(text.contains(r#"},"default":"NaN"}"#), "{text}");
 }

@@ -2,8 +2,8 @@
 
 mod compatible;
 mod golden;
+mod invalid_input;
 mod recursive;
-mod refused;
 mod round_trip;
 mod unions;
 

@@ -1,8 +1,8 @@
 //! Tests that compare with the recorded output of Confluent's Java converter.
 
+mod nonstandard_schemas;
 mod property;
-mod registered;
-mod unusual;
+mod registered_schemas;
 
 use std::sync::Arc;
 

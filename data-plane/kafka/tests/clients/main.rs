@@ -2,6 +2,7 @@
 
 #![cfg(test)]
 
+mod acls_and_quotas;
 mod administration;
 mod batches;
 mod connector_boundaries;
@@ -12,7 +13,6 @@ mod outages;
 mod partitioners;
 mod polls;
 mod producing;
-mod restrictions;
 mod security;
 mod settings;
 mod support;

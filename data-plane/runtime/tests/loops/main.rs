@@ -3,21 +3,21 @@
 
 #![cfg(test)]
 
-mod alteration;
-mod asking;
+mod alter_offsets;
+mod converter_lookups;
 mod exactly_once;
-mod following;
+mod exactly_once_switching;
 mod harness;
 mod limits;
-mod measuring;
-mod offsets_alone;
+mod offsets_without_records;
 mod plugins;
-mod records;
+mod record_errors;
+mod record_notifications;
 mod side_output;
 mod sink;
 mod source;
-mod starting;
-mod switching;
+mod start_failures;
+mod task_metrics;
 mod tenants;
 mod traces;
 mod versions;

@@ -9,7 +9,7 @@ use towpath_connect::metrics::{SourceMetrics, SourceProgress};
 use towpath_connect::source::{RecordEnd, RecordFollower};
 use towpath_connect::*;
 
-use crate::asking::Service;
+use crate::converter_lookups::Service;
 
 /// A plugin's scripted behaviour and recorded calls. The `script` configuration key selects it.
 #[derive(Debug, Default)]

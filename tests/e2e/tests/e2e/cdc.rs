@@ -12,7 +12,7 @@ use towpath_testkit::topics::Topics;
 use towpath_testkit::{Services, wait_until};
 
 use crate::cluster::{Cluster, exactly_once_lines};
-use crate::news::merge;
+use crate::news_database::merge;
 
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(180);
 /// The pause between two rounds of a load.

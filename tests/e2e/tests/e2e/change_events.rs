@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 use towpath_testkit::{Service, Services, wait_until_eq};
 
 use crate::cluster::Cluster;
-use crate::news::{Index, merge, search};
-use crate::numbers::unique_name;
+use crate::news_database::{Index, merge, search};
+use crate::sequence_load::unique_name;
 
 const EVENTS: &str = include_str!("change_events.jsonl");
 /// The number of snapshot events: one for each of the initial rows.

@@ -12,8 +12,8 @@ use towpath_testkit::{Service, Services, wait_until, wait_until_eq};
 use crate::cluster::Cluster;
 use crate::dead_letters::tolerant;
 use crate::java_plugins::worker_lines;
-use crate::news::merge;
-use crate::numbers::{connector, unique_name};
+use crate::news_database::merge;
+use crate::sequence_load::{connector, unique_name};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 const JAVA_SINK: &str = "towpath.tests.PickySink";

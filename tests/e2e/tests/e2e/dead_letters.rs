@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 use towpath_testkit::{Service, Services, wait_until, wait_until_eq};
 
 use crate::cluster::Cluster;
-use crate::news::{Index, merge, search};
-use crate::numbers::unique_name;
+use crate::news_database::{Index, merge, search};
+use crate::sequence_load::unique_name;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 const RECORDS: usize = 10_000;

@@ -2,9 +2,9 @@
 
 mod expiry;
 mod java;
+mod jdbc_source;
 mod offsets;
 mod switching;
-mod tables;
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -15,9 +15,9 @@ use serde_json::{Value, json};
 use towpath_testkit::{Service, Services, wait_until};
 
 use crate::cluster::Cluster;
-use crate::files::append;
-use crate::numbers::unique_name;
+use crate::file_connectors::append;
 use crate::rest::Rest;
+use crate::sequence_load::unique_name;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 const STRING: &str = "org.apache.kafka.connect.storage.StringConverter";
@@ -98,7 +98,7 @@ async fn copy_and_kill(name: &str, count: usize, more: Value) {
     let input = cluster.file("in.txt");
     let mut text = String::new();
     let mut config = source(&input, &name);
-    crate::news::merge(&mut config, more);
+    crate::news_database::merge(&mut config, more);
     cluster.rest.create(&name, config).await;
     let kills = setting("TOWPATH_EOS_KILLS", KILLS);
     let mut reached = 0;

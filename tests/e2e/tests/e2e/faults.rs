@@ -6,7 +6,7 @@ use serde_json::json;
 use towpath_testkit::{Service, Services, wait_until_eq};
 
 use crate::cluster::Cluster;
-use crate::news::{Index, News, merge, search, with_transforms};
+use crate::news_database::{Index, News, merge, search, with_transforms};
 
 /// How long all rows may take to arrive after a fault.
 const RECOVERY: Duration = Duration::from_secs(180);

@@ -7,7 +7,7 @@ use serde_json::json;
 use towpath_testkit::{Service, Services, wait_until};
 
 use crate::cluster::Cluster;
-use crate::numbers::{connector, unique_name};
+use crate::sequence_load::{connector, unique_name};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_directory_is_applied_and_pruned_through_the_rest_address() {

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use towpath_testkit::{Service, Services};
 
 use crate::cluster::Cluster;
-use crate::numbers::{connector, unique_name};
+use crate::sequence_load::{connector, unique_name};
 
 async fn output(cluster: &Cluster, expected_code: i32, line: &str) -> String {
     let (code, stdout, stderr) = cluster.kcctl(&line.split(' ').collect::<Vec<_>>()).await;

@@ -8,8 +8,8 @@ use towpath_testkit::{Service, Services, wait_until_eq};
 
 use crate::cluster::Cluster;
 use crate::dead_letters::tolerant;
-use crate::news::merge;
-use crate::numbers::unique_name;
+use crate::news_database::merge;
+use crate::sequence_load::unique_name;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 /// More than fit in the sink's queue, so that slow responses make it pause and resume.

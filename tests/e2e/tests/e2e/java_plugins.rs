@@ -20,7 +20,7 @@ use towpath_testkit::process::children_of;
 use towpath_testkit::{Process, Service, Services, repository_root, wait_until, wait_until_eq};
 
 use crate::cluster::Cluster;
-use crate::numbers::{connector, unique_name};
+use crate::sequence_load::{connector, unique_name};
 
 /// How long to wait for a condition. A JVM starts within seconds, but takes longer on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -77,7 +77,7 @@ fn java_file(kind: &str, more: Value) -> Value {
         "key.converter": STRING,
         "value.converter": STRING,
     });
-    crate::news::merge(&mut config, more);
+    crate::news_database::merge(&mut config, more);
     config
 }
 
@@ -129,7 +129,7 @@ async fn java_file_connectors_resume_after_their_jvm_is_killed() {
             .unwrap();
     }
     kill_java(&cluster.workers[0]);
-    crate::files::append(&input, "three\n");
+    crate::file_connectors::append(&input, "three\n");
     let all = "one\ntwo\nthree\n".to_owned();
     let arrived = wait_until_eq("the line written after the kill", TIMEOUT, all, content).await;
     if let Err(error) = arrived {
@@ -167,10 +167,10 @@ async fn errant_record_reported_late_by_a_java_sink_reaches_the_dlq_unchanged() 
         "transforms.route.regex": ".*",
         "transforms.route.replacement": "elsewhere",
     });
-    crate::news::merge(&mut picky, errors);
+    crate::news_database::merge(&mut picky, errors);
     cluster.rest.create("picky", picky).await;
     let mut kept = connector("FileStreamSink", &cluster.file("letters"), ("topics", &letters));
-    crate::news::merge(
+    crate::news_database::merge(
         &mut kept,
         json!({ "consumer.override.metadata.max.age.ms": "1000" }),
     );

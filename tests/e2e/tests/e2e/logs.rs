@@ -7,7 +7,7 @@ use serde_json::Value;
 use towpath_testkit::{Service, Services, wait_until, wait_until_eq};
 
 use crate::cluster::Cluster;
-use crate::numbers::{Numbers, connector, unique_name};
+use crate::sequence_load::{Numbers, connector, unique_name};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 

@@ -9,8 +9,8 @@ use towpath_testkit::{Service, Services, free_port, repository_root, wait_until}
 
 use crate::cluster::Cluster;
 use crate::dead_letters::tolerant;
-use crate::news::merge;
-use crate::numbers::unique_name;
+use crate::news_database::merge;
+use crate::sequence_load::unique_name;
 
 /// How long to wait for metrics. Kafka clients report their statistics only every ten seconds.
 const TIMEOUT: Duration = Duration::from_secs(60);

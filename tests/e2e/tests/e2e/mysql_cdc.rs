@@ -10,7 +10,7 @@ use self::ledger::Ledger;
 use crate::cdc::{Capture, TIMEOUT};
 use crate::exactly_once::setting;
 use crate::java_plugins::worker_lines;
-use crate::news::merge;
+use crate::news_database::merge;
 
 fn is_exactly_once() -> bool {
     setting("TOWPATH_CDC_EXACTLY_ONCE", 1) == 1

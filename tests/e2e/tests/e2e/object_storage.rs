@@ -14,7 +14,7 @@ use towpath_testkit::{Service, Services, wait_until, wait_until_eq};
 
 use crate::cluster::Cluster;
 use crate::exactly_once::setting;
-use crate::news::merge;
+use crate::news_database::merge;
 
 const TIMEOUT: Duration = Duration::from_secs(300);
 const HOUR_MS: usize = 3_600_000;

@@ -9,7 +9,7 @@ use self::ledger::Ledger;
 use crate::cdc::{Capture, TIMEOUT};
 use crate::exactly_once::setting;
 use crate::java_plugins::worker_lines;
-use crate::news::merge;
+use crate::news_database::merge;
 
 /// Enough rows for a snapshot to split the table between two connections.
 const ROWS: usize = 4000;

@@ -6,7 +6,7 @@ use serde_json::json;
 use towpath_testkit::{Service, Services, wait_until};
 
 use crate::cluster::Cluster;
-use crate::news::{News, merge, search};
+use crate::news_database::{News, merge, search};
 use crate::traces::{drawn, exporting_to, received};
 
 const TIMEOUT: Duration = Duration::from_secs(60);

@@ -11,8 +11,8 @@ use tokio::task::JoinSet;
 use towpath_testkit::{Service, Services};
 
 use crate::cluster::Cluster;
-use crate::news::merge;
-use crate::numbers::{Arrivals, connector, unique_name};
+use crate::news_database::merge;
+use crate::sequence_load::{Arrivals, connector, unique_name};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 /// The number of rows that must arrive before the next step, which takes about a second.

@@ -7,11 +7,11 @@ use serde_json::{Value, json};
 use towpath_testkit::{Service, Services, wait_until};
 
 use crate::cluster::{Cluster, exactly_once_lines};
-use crate::files::append;
-use crate::news::merge;
+use crate::file_connectors::append;
+use crate::news_database::merge;
 use crate::nodes::{Group, source};
-use crate::numbers::{connector, unique_name};
 use crate::rest::Rest;
+use crate::sequence_load::{connector, unique_name};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Longer than any test, so that only a run makes a task commit.

@@ -11,8 +11,8 @@ use towpath_testkit::{Service, Services, wait_until};
 
 use crate::cluster::Cluster;
 use crate::java_plugins::worker_lines;
-use crate::news::merge;
-use crate::numbers::{connector, unique_name};
+use crate::news_database::merge;
+use crate::sequence_load::{connector, unique_name};
 use crate::traces::exporting_to;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -226,7 +226,7 @@ async fn a_changed_secret_reaches_a_running_task_unless_reload_is_off() {
         cluster.logs().lines().filter(is_start).count() == 2
     };
     wait_until("the restart", TIMEOUT, has_restarted).await.unwrap();
-    crate::files::append(&cluster.file("in.txt"), "two\n");
+    crate::file_connectors::append(&cluster.file("in.txt"), "two\n");
     assert_eq!(following.wait_for(2).await, ["one Bearer old", "two Bearer new"]);
     assert_eq!(keeping.wait_for(2).await, ["one Bearer old", "two Bearer old"]);
 

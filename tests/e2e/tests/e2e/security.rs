@@ -3,10 +3,10 @@
 mod grpc_clients;
 mod kafka_logins;
 mod migration;
-mod page;
-mod refusals;
 mod sso;
 mod tenants;
+mod unauthorized_access;
+mod web_ui;
 
 use std::process::Command;
 use std::time::Duration;

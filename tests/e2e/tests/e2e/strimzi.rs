@@ -15,8 +15,8 @@ use towpath_testkit::{Process, Service, Services, binary, free_port, repository_
 use towpath_testkit::{wait_until, wait_until_eq};
 
 use crate::cluster::Cluster;
-use crate::numbers::{Arrivals, connector, unique_name};
 use crate::rest::Rest;
+use crate::sequence_load::{Arrivals, connector, unique_name};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const GENERATED: &str = include_str!("strimzi/kafka-connect.properties");

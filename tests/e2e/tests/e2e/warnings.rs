@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 use towpath_testkit::{Service, Services};
 
 use crate::cluster::Cluster;
-use crate::news::merge;
-use crate::numbers::{connector, unique_name};
+use crate::news_database::merge;
+use crate::sequence_load::{connector, unique_name};
 
 const VALIDATE: &str = "/connector-plugins/FileStreamSource/config/validate";
 const INTERCEPTORS: &str = "producer.override.interceptor.classes";

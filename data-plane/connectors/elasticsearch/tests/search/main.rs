@@ -7,6 +7,6 @@ mod conformance;
 mod failures;
 mod harness;
 mod outage;
-mod secure;
+mod tls_and_auth;
 mod validation;
 mod writing;

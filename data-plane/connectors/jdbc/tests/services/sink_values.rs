@@ -8,7 +8,7 @@ use towpath_testkit::Services;
 
 use crate::databases::{AnyDatabase, MariaDb, Postgres, Sqlite, mysql_service};
 use crate::sinks::{Sink, UPSERT, name, names};
-use crate::times::zone_of_berlin;
+use crate::timestamp_bounds::zone_of_berlin;
 
 /// 2024-07-03T09:46:40.123Z.
 const INSTANT: i64 = 1_720_000_000_123;

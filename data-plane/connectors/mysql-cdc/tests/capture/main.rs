@@ -2,11 +2,11 @@
 //! decide exactly which offsets are stored before a task is killed.
 #![cfg(test)]
 
+mod ad_hoc_snapshots;
 mod envelopes;
 mod formats;
 mod mariadb;
 mod private_servers;
-mod requests;
 mod restarts;
 mod schemas;
 mod snapshots;

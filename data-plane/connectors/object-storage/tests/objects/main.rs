@@ -5,8 +5,8 @@
 mod configuration;
 mod formats;
 mod harness;
-mod names;
+mod partitioning;
 mod relay;
-mod repeats;
+mod replay;
 mod tolerance;
 mod uploads;

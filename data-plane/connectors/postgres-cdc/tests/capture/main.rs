@@ -2,11 +2,11 @@
 //! exactly which offsets are stored before a task is killed.
 #![cfg(test)]
 
+mod ad_hoc_snapshot_limits;
+mod ad_hoc_snapshots;
 mod failover;
 mod metrics;
 mod records;
-mod request_limits;
-mod requests;
 mod restarts;
 mod slots;
 mod snapshots;

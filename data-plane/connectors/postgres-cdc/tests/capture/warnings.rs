@@ -9,7 +9,7 @@ use towpath_cdc::validation::limit_start_checks;
 use towpath_connect::{ConfigMap, ErrorKind};
 use towpath_testkit::{Service, Services};
 
-use crate::requests::{SIGNAL_TABLE, TABLE, finish, read_ids, signal, start, with_backfill};
+use crate::ad_hoc_snapshots::{SIGNAL_TABLE, TABLE, finish, read_ids, signal, start, with_backfill};
 use crate::support::{DEADLINE, Database, connect, connector, lines};
 
 const TABLES: &str = "CREATE TABLE t (id int PRIMARY KEY, v text); CREATE TABLE other (id int PRIMARY KEY)";

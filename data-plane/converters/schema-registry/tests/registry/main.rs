@@ -2,7 +2,7 @@
 
 #![cfg(test)]
 
-mod broken;
+mod config_errors;
 mod harness;
 mod mock;
 mod mocked;

@@ -24,7 +24,7 @@ async fn frozen(services: &Services, name: &str, arguments: &'static [&'static s
     let input = cluster.file("in.txt");
     std::fs::write(&input, lines(0..100)).unwrap();
     let mut config = source(&input, name);
-    crate::news::merge(&mut config, one_transaction());
+    crate::news_database::merge(&mut config, one_transaction());
     cluster.rest.create(name, config).await;
     cluster.rest.wait_running(name, 1).await;
     // The end offset includes the abort marker if Kafka has already aborted the transaction.

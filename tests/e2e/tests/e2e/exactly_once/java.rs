@@ -36,7 +36,7 @@ async fn round_trip(name: &str, offsets_topic: &str, more: Value) {
     let mut config = source(&input, &name);
     // Java's file source holds back lines beyond a full batch until the file grows.
     config["batch.size"] = json!("2000");
-    crate::news::merge(&mut config, more);
+    crate::news_database::merge(&mut config, more);
     std::fs::write(&input, lines(0..100)).unwrap();
     java.create(&name, config.clone()).await;
     let all = || async { committed(&services, &name).await.len() == 100 };

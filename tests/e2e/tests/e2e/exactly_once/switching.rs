@@ -4,7 +4,7 @@ use towpath_testkit::{Service, Services};
 
 use super::{committed, lines, source, unique_name, wait_position};
 use crate::cluster::Cluster;
-use crate::files::append;
+use crate::file_connectors::append;
 
 /// The number of lines appended for each worker configuration.
 const STEP: usize = 2_000;
@@ -73,7 +73,7 @@ async fn sinks_run_although_the_offsets_topic_is_unfit_for_exactly_once() {
     let name = unique_name("eos-unfit");
     services.topics().create(&name, 1, "delete").await.unwrap();
     let cluster = Cluster::start_exactly_once(services.kafka_bootstrap(), &name).await;
-    let sink = crate::numbers::connector("FileStreamSink", &cluster.file("out.txt"), ("topics", &name));
+    let sink = crate::sequence_load::connector("FileStreamSink", &cluster.file("out.txt"), ("topics", &name));
     cluster.rest.create(&name, sink).await;
     cluster.rest.wait_running(&name, 1).await;
 }

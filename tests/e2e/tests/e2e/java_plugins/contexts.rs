@@ -7,7 +7,7 @@ use towpath_testkit::{Service, Services, free_port};
 use super::probe::{Probe, wait_offset};
 use super::{start_with, until};
 use crate::cluster::{Cluster, exactly_once_lines};
-use crate::numbers::unique_name;
+use crate::sequence_load::unique_name;
 
 fn drop_everything() -> Value {
     json!({ "transforms": "drop", "transforms.drop.type": "org.apache.kafka.connect.transforms.Filter" })

@@ -8,7 +8,7 @@ use towpath_testkit::{Service, Services, free_port};
 use super::probe::offset;
 use super::{STRING, kill_java, start, until};
 use crate::cluster::Cluster;
-use crate::numbers::unique_name;
+use crate::sequence_load::unique_name;
 
 pub(crate) const ROWS: usize = 1000;
 

@@ -12,8 +12,8 @@ use towpath_testkit::{Service, Services, repository_root, wait_until_eq};
 
 use super::{STRING, TIMEOUT, kill_java, refusal, start};
 use crate::cluster::Cluster;
-use crate::news::merge;
-use crate::numbers::{Arrivals, Numbers, connector, unique_name};
+use crate::news_database::merge;
+use crate::sequence_load::{Arrivals, Numbers, connector, unique_name};
 
 const GREETER: &str = "acme.Greeter";
 const JDBC: &str = "io.aiven.connect.jdbc.JdbcSourceConnector";

@@ -11,7 +11,7 @@ use towpath_testkit::{Service, Services};
 use super::probe::{Probe, add_worker, request, wait_offset, worker_command};
 use super::{java_file, kill_java, signal_java, start_with, until};
 use crate::cluster::{Cluster, exactly_once_lines};
-use crate::numbers::{Arrivals, Numbers, connector, unique_name};
+use crate::sequence_load::{Arrivals, Numbers, connector, unique_name};
 
 /// Tracks the longest time for which the file did not grow.
 async fn measure_gaps(file: &Path, longest: &mut Duration) -> Infallible {

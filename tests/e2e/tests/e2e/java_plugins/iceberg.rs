@@ -9,7 +9,7 @@ use towpath_testkit::{Service, Services, wait_until_eq};
 
 use super::probe::{Probe, request};
 use super::{STRING, TIMEOUT, start_with};
-use crate::numbers::unique_name;
+use crate::sequence_load::unique_name;
 
 /// How many rows the table's newest snapshot has.
 fn rows(warehouse: &Path) -> Option<u64> {

@@ -7,7 +7,7 @@ use towpath_testkit::{Service, Services};
 
 use super::probe::wait_offset;
 use super::start_with;
-use crate::numbers::{Arrivals, connector, unique_name};
+use crate::sequence_load::{Arrivals, connector, unique_name};
 
 const BYTES: &str = "org.apache.kafka.connect.converters.ByteArrayConverter";
 const LINES: u64 = 20;

@@ -8,8 +8,8 @@ use towpath_testkit::wait_until_eq;
 
 use super::{STRING, TIMEOUT, until};
 use crate::cluster::Cluster;
-use crate::news::merge;
-use crate::numbers::unique_name;
+use crate::news_database::merge;
+use crate::sequence_load::unique_name;
 
 pub(super) struct Probe<'c> {
     cluster: &'c Cluster,

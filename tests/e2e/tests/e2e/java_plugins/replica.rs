@@ -8,9 +8,9 @@ use towpath_testkit::{Service, Services, wait_until_eq};
 use super::probe::{add_worker, offset, request, worker_command};
 use super::{TIMEOUT, start_with, until};
 use crate::cluster::Cluster;
-use crate::news::merge;
-use crate::numbers::{connector, unique_name};
-use crate::tables;
+use crate::jdbc_sink;
+use crate::news_database::merge;
+use crate::sequence_load::{connector, unique_name};
 
 fn source(services: &Services, kafka: &str, name: &str) -> Value {
     let mariadb = services.mariadb();
@@ -170,7 +170,7 @@ async fn the_native_sink_keeps_tables_equal_while_both_databases_restart() {
     for (table, mut how) in [("from_events", json!({})), ("from_rows", as_rows)] {
         let by_key = json!({ "insert.mode": "upsert", "pk.mode": "record_key", "delete.enabled": "true", "auto.evolve": "true" });
         merge(&mut how, by_key);
-        let sink = tables::sink(&databases, &format!("{name}.{name}.items"), table, how);
+        let sink = jdbc_sink::sink(&databases, &format!("{name}.{name}.items"), table, how);
         cluster.rest.create(&format!("{name}-{table}"), sink).await;
     }
     let wait_equal = async |columns: &str| {

@@ -8,8 +8,8 @@ use towpath_testkit::{Service, Services, free_port, wait_until_eq};
 use super::probe::{Probe, offset, wait_offset};
 use super::{STRING, TIMEOUT, start_with, until};
 use crate::cluster::{Cluster, exactly_once_lines};
-use crate::news::merge;
-use crate::numbers::{connector, unique_name};
+use crate::news_database::merge;
+use crate::sequence_load::{connector, unique_name};
 
 const PACKING: &str = "towpath.tests.Parcel$Packing";
 

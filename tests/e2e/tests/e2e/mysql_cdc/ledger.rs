@@ -10,7 +10,7 @@ use towpath_testkit::{Service, Services, wait_until};
 use crate::cdc::{Expected, LAST, Load, PACE, Source, TIMEOUT};
 use crate::cluster::Cluster;
 use crate::exactly_once::setting;
-use crate::numbers::unique_name;
+use crate::sequence_load::unique_name;
 
 const TABLES: [&str; 3] = [
     "CREATE TABLE t (id int PRIMARY KEY, v bigint, pad bigint DEFAULT -1, filler varchar(10) DEFAULT 'x')",

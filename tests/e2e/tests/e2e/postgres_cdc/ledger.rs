@@ -9,7 +9,7 @@ use towpath_testkit::{Services, wait_until};
 
 use crate::cdc::{Expected, LAST, Load, PACE, Source, TIMEOUT};
 use crate::cluster::Cluster;
-use crate::numbers::unique_name;
+use crate::sequence_load::unique_name;
 
 /// Every write gives `v` a new value, and the trigger lists the events that the topic must have in `written`.
 const TABLES: &str = "CREATE TABLE t (id int PRIMARY KEY, v bigserial, filler text DEFAULT repeat('x', 300)); \

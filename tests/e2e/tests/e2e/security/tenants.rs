@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 
 use super::*;
-use crate::news::merge;
-use crate::numbers::unique_name;
+use crate::news_database::merge;
+use crate::sequence_load::unique_name;
 
 /// A cluster with the tenant `orders`. Its topics start with `own`, and `foreign` is another team's topic.
 struct Teams {

@@ -4,8 +4,8 @@
 
 mod charsets;
 mod events;
+mod handshake;
 mod logins;
 mod queries;
-mod scripted;
 mod server;
 mod streams;

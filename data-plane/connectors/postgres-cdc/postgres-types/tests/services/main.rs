@@ -4,5 +4,5 @@
 
 mod catalog;
 mod database;
+mod debezium_parity;
 mod random;
-mod recorded;

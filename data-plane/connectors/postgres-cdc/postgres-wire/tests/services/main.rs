@@ -4,6 +4,6 @@
 
 mod database;
 mod logins;
+mod protocol_errors;
 mod queries;
 mod replication;
-mod scripted;

@@ -11,8 +11,8 @@ use tokio::task::JoinSet;
 use towpath_testkit::{Service, Services, wait_until};
 
 use crate::nodes::{Group, READY, control_plane, kcctl, source};
-use crate::numbers::{Arrivals, Numbers, connector, unique_name};
 use crate::rest::Rest;
+use crate::sequence_load::{Arrivals, Numbers, connector, unique_name};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The number of changes or records that must complete before the next step, so that every step happens under load.

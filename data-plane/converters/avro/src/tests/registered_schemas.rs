@@ -3,7 +3,7 @@
 use towpath_connect::data::logical;
 use towpath_connect::{Schema, SchemaRef, Type, Value};
 
-use super::refused::{record, value};
+use super::limits_and_edge_cases::{record, value};
 use super::{avro, hex, message};
 use crate::settings::Settings;
 use crate::write::{self, Fit};

@@ -1,8 +1,8 @@
 //! Moves connectors from Kafka Connect to Towpath and back, using the same worker configuration and the same connector
 //! configurations for both.
 
+mod jdbc_source;
 mod live;
-mod tables;
 
 use std::path::Path;
 use std::process::Command;

@@ -5,7 +5,7 @@ use towpath_testkit::{Service, Services, wait_until};
 
 use super::{STRING, TIMEOUT, committed, unique_name};
 use crate::cluster::Cluster;
-use crate::news::{News, merge};
+use crate::news_database::{News, merge};
 
 const TABLES: [&str; 3] = ["articles", "authors", "comments"];
 /// The number of rows added to each table, initially and in each step.

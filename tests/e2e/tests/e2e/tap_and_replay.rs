@@ -9,8 +9,8 @@ use towpath_testkit::{Service, Services, wait_until_eq};
 
 use crate::cluster::Cluster;
 use crate::dead_letters::tolerant;
-use crate::news::merge;
-use crate::numbers::unique_name;
+use crate::news_database::merge;
+use crate::sequence_load::unique_name;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -92,7 +92,7 @@ impl<'a> Pipeline<'a> {
     }
 
     fn append(&self, lines: &[&str]) {
-        crate::files::append(&self.cluster.file("in.txt"), &(lines.join("\n") + "\n"));
+        crate::file_connectors::append(&self.cluster.file("in.txt"), &(lines.join("\n") + "\n"));
     }
 
     async fn get(&self, path: &str) -> Value {

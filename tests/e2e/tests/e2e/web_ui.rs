@@ -1,4 +1,4 @@
-//! Tests the web UI at `/ui` in a real browser. Logins and roles are covered in `security/page.rs`.
+//! Tests the web UI at `/ui` in a real browser. Logins and roles are covered in `security/web_ui.rs`.
 
 mod form;
 mod operations;
@@ -13,8 +13,8 @@ use towpath_testkit::{Service, Services, free_port};
 
 use crate::browser::{Browser, ENTER};
 use crate::cluster::Cluster;
-use crate::numbers::connector;
-use crate::records::Pipeline;
+use crate::sequence_load::connector;
+use crate::tap_and_replay::Pipeline;
 
 const MARKUP: &str = "<b>x</b>";
 const MARKUP_PATH: &str = "/connectors/%3Cb%3Ex%3C%2Fb%3E";

@@ -29,9 +29,9 @@ async fn file_connectors_copy_lines_across_pause_stop_and_restart() {
     let string = "org.apache.kafka.connect.storage.StringConverter";
     let common = |class: &str, file: &Path| json!({ "connector.class": class, "file": file, "key.converter": string, "value.converter": string });
     let mut source = common("FileStreamSource", &input);
-    crate::news::merge(&mut source, json!({ "topic": "files-lines" }));
+    crate::news_database::merge(&mut source, json!({ "topic": "files-lines" }));
     let mut sink = common("FileStreamSink", &output);
-    crate::news::merge(&mut sink, json!({ "topics": "files-lines" }));
+    crate::news_database::merge(&mut sink, json!({ "topics": "files-lines" }));
     cluster.rest.create("files-source", source).await;
     cluster.rest.create("files-sink", sink).await;
     let content = || async { std::fs::read_to_string(&output).unwrap_or_default() };
@@ -227,7 +227,7 @@ async fn standalone_starts_a_file_with_a_blocking_key_and_logs_the_warning() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let standalone = Standalone::new(
         services.kafka_bootstrap(),
-        &crate::numbers::unique_name("blocking"),
+        &crate::sequence_load::unique_name("blocking"),
     );
     let key = "producer.override.partitioner.class";
     append(

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use towpath_testkit::{Process, Service, Services, binary, wait_until};
 
 use crate::cluster::Cluster;
-use crate::news::{News, merge};
+use crate::news_database::{News, merge};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 

@@ -12,7 +12,7 @@ use towpath_testkit::{Process, Service, Services, binary, wait_until, wait_until
 use super::{Machine, TIMEOUT};
 use crate::java_plugins::debezium::{ROWS, Shop};
 use crate::java_plugins::worker_lines;
-use crate::numbers::{Arrivals, Numbers, connector, unique_name};
+use crate::sequence_load::{Arrivals, Numbers, connector, unique_name};
 
 /// Each pipeline is a source and a sink that carry ascending numbers into a file.
 const PIPELINES: [&str; 5] = ["file1", "file2", "file3", "table1", "table2"];

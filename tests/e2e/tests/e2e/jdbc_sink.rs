@@ -7,8 +7,8 @@ use towpath_testkit::{Service, Services, wait_until, wait_until_eq};
 
 use crate::change_events::{SNAPSHOT, events};
 use crate::cluster::Cluster;
-use crate::news::merge;
-use crate::numbers::{Numbers, connector, unique_name};
+use crate::news_database::merge;
+use crate::sequence_load::{Numbers, connector, unique_name};
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 const CLASS: &str = "io.confluent.connect.jdbc.JdbcSinkConnector";

@@ -6,7 +6,7 @@ use serde_json::json;
 use towpath_testkit::{Service, Services, wait_until, wait_until_eq};
 
 use crate::cluster::Cluster;
-use crate::news::{Index, News, merge, search, with_transforms};
+use crate::news_database::{Index, News, merge, search, with_transforms};
 
 /// How long loading may take. Ten thousand rows take seconds, but longer on a busy machine.
 const LOAD: Duration = Duration::from_secs(120);

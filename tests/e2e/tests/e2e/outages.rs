@@ -6,8 +6,8 @@ use reqwest::Method;
 use towpath_testkit::{Service, Services, wait_until, wait_until_eq};
 
 use crate::cluster::Cluster;
-use crate::files::Standalone;
-use crate::numbers::{Arrivals, Numbers, connector, unique_name};
+use crate::file_connectors::Standalone;
+use crate::sequence_load::{Arrivals, Numbers, connector, unique_name};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The number of records to wait for, which takes a second or two.

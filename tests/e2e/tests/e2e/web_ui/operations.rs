@@ -9,7 +9,7 @@ use towpath_testkit::{Service, Services, wait_until};
 use super::unique;
 use crate::browser::{Browser, ENTER};
 use crate::cluster::Cluster;
-use crate::numbers::connector;
+use crate::sequence_load::connector;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 

@@ -8,7 +8,7 @@ use towpath_testkit::{Service, Services, wait_until_eq};
 use super::{MARKUP, file_source, start, unique};
 use crate::browser::{Browser, ENTER};
 use crate::cluster::Cluster;
-use crate::numbers::connector;
+use crate::sequence_load::connector;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 

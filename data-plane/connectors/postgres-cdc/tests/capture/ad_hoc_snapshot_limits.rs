@@ -3,7 +3,7 @@
 use serde_json::{Value as Json, json};
 use towpath_connect::{ErrorKind, OffsetMap, SourceRecord};
 
-use crate::requests::{
+use crate::ad_hoc_snapshots::{
     SIGNAL_TABLE, TABLE, finish, notifications, of_t, read_ids, signal, start, with_backfill,
 };
 use crate::support::{Database, connector, lines, offset_after};
