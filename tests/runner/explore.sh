@@ -51,7 +51,7 @@ explore_properties() {
     mapfile -d '' -t names < <(grep -rhzoP --include='*.rs' '#\[test\]\s*fn \K\w+(?=\([^)])' "${members[@]}")
     echo "PROPTEST_RNG_SEED=$1"
     PROPTEST_RNG_SEED=$1 run_tests "${names[@]}" ||
-        to_fix "commit the regression file that proptest has written, with the \`cc\` line shown above"
+        to_fix "commit the \`cc\` line shown above, in the regression file that is named there"
 }
 
 explore_fuzz() {

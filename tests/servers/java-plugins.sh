@@ -14,9 +14,7 @@ fetch() {
     need_maven
     JAVA_HOME=$(need_jdk 17)
     export JAVA_HOME
-    build_once "$java_host" build_java_host
     build_once "$java_connectors" fetch_connectors
-    build_once "$own_plugins" build_own_plugins
 }
 
 build_java_host() { PATH="$JAVA_HOME/bin:$PATH" "$java_host_source/build" "$1"; } # FOLDER
@@ -59,6 +57,9 @@ link_chosen() { cp -al "${chosen[@]}" "$1"; } # FOLDER
 
 tool() { # host | plugins [NAME...] | java
     fetch
+    # Not part of `fetch`: an error in our own code must fail the tests instead of skipping them.
+    build_once "$java_host" build_java_host
+    build_once "$own_plugins" build_own_plugins
     case ${1:-} in
         host) echo "$java_host" ;;
         plugins) plugin_path "${@:2}" ;;

@@ -250,6 +250,7 @@ impl<R: Reply, H: FnMut(Request) -> R + Send + 'static> Server<H> {
         let mut connections = JoinSet::new();
         while let Ok((stream, _)) = listener.accept().await {
             connections.spawn(Arc::clone(&self).serve(stream));
+            while connections.try_join_next().is_some() {}
         }
     }
 

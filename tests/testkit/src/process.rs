@@ -75,6 +75,15 @@ pub fn binary(name: &str) -> Result<PathBuf, ProcessError> {
     }
 }
 
+pub(crate) fn kill_children() {
+    for child in children_of(std::process::id()) {
+        if let Some(pid) = Pid::from_raw(child.cast_signed()) {
+            // An error means that the process has already exited.
+            kill_process(pid, Signal::KILL).ok();
+        }
+    }
+}
+
 /// A running process. Dropping it kills it.
 #[derive(Debug)]
 pub struct Process {

@@ -159,6 +159,8 @@ impl Services {
             && Self::shared().folder.join(INSTALLED).is_dir()
             && !Self::available(&test.to_string_lossy(), needed).await?
         {
+            // No destructor runs, so the test's processes would outlive it.
+            crate::process::kill_children();
             #[expect(
                 clippy::disallowed_methods,
                 reason = "the test has its own process, and no other way to be skipped"

@@ -4,10 +4,12 @@ use std::time::{Duration, Instant};
 
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
-use rdkafka::error::{KafkaError, KafkaResult};
+use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
 pub use rdkafka::message::{Headers, Message, OwnedMessage};
 use rdkafka::producer::{FutureProducer, FutureRecord};
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
+
+use crate::{TimedOut, wait_until};
 
 /// Longer than a transaction may stay open by default.
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -18,6 +20,8 @@ const POLL_TIMEOUT: Duration = Duration::from_millis(20);
 pub enum ReadError {
     #[error(transparent)]
     Kafka(#[from] KafkaError),
+    #[error(transparent)]
+    Unavailable(#[from] TimedOut),
     #[error("timed out reading topic \"{topic}\" up to offset {end}; a transaction may still be open")]
     TimedOut { topic: String, end: i64 },
 }
@@ -69,17 +73,16 @@ impl Topics {
     }
 
     /// Returns the sum of a topic's end offsets, which count uncommitted records and transaction markers too.
-    pub async fn end_offset(&self, topic: &str) -> KafkaResult<i64> {
-        let (this, topics) = (self.clone(), [topic.to_owned()]);
-        let extents = blocking(move || this.extents(&topics)).await?;
+    pub async fn end_offset(&self, topic: &str) -> Result<i64, ReadError> {
+        let extents = self.await_extents(vec![topic.to_owned()]).await?;
         Ok(extents.iter().map(|extent| extent.end).sum())
     }
 
     /// Reads the committed records up to where the topics end now, and waits for open transactions. The result is
     /// ordered by topic, partition and offset. A missing topic counts as empty.
     pub async fn read(&self, topics: Vec<String>) -> Result<Vec<OwnedMessage>, ReadError> {
-        let this = self.clone();
-        let mut records = blocking(move || this.read_extents(this.extents(&topics)?)).await?;
+        let (this, extents) = (self.clone(), self.await_extents(topics).await?);
+        let mut records = blocking(move || this.read_extents(extents)).await?;
         records.sort_by(|a, b| (a.topic(), a.partition()).cmp(&(b.topic(), b.partition())));
         Ok(records)
     }
@@ -96,6 +99,15 @@ impl Topics {
             .collect())
     }
 
+    /// A topic that was just created appears in the metadata before its partitions have leaders.
+    async fn await_extents(&self, topics: Vec<String>) -> Result<Vec<Extent>, TimedOut> {
+        let extents = || {
+            let (this, topics) = (self.clone(), topics.clone());
+            blocking(move || this.extents(&topics))
+        };
+        wait_until("the topics' offsets", TIMEOUT, extents).await
+    }
+
     fn extents(&self, topics: &[String]) -> KafkaResult<Vec<Extent>> {
         let consumer: BaseConsumer = self
             .config
@@ -104,7 +116,14 @@ impl Topics {
             .create()?;
         let mut extents = Vec::new();
         for topic in topics {
-            for partition in consumer.fetch_metadata(Some(topic), TIMEOUT)?.topics()[0].partitions() {
+            let metadata = consumer.fetch_metadata(Some(topic), TIMEOUT)?;
+            let described = &metadata.topics()[0];
+            if let Some(code) = described.error().map(RDKafkaErrorCode::from)
+                && code != RDKafkaErrorCode::UnknownTopicOrPartition
+            {
+                return Err(KafkaError::MetadataFetch(code));
+            }
+            for partition in described.partitions() {
                 let (topic, partition) = (topic.clone(), partition.id());
                 let (start, end) = consumer.fetch_watermarks(&topic, partition, TIMEOUT)?;
                 extents.extend((start < end).then_some(Extent {

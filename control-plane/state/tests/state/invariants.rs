@@ -112,7 +112,7 @@ fn balanced(cluster: &Cluster, is_task: bool) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 200, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(200))]
 
     #[test]
     fn invariants_hold_for_any_command_sequence(steps in proptest::collection::vec(step(), 1..200)) {

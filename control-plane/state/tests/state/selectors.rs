@@ -158,7 +158,7 @@ fn owners_of_instance(cluster: &Cluster) -> Option<&str> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 100, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(100))]
 
     #[test]
     fn placement_respects_arbitrary_labels_and_selectors(

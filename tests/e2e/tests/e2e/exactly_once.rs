@@ -37,7 +37,6 @@ fn source(file: &Path, topic: &str) -> Value {
     })
 }
 
-/// A name that no earlier run on the same servers has used.
 fn lines(numbers: std::ops::Range<usize>) -> String {
     numbers.fold(String::new(), |mut text, number| {
         writeln!(text, "{number}").expect("a string takes everything");

@@ -41,6 +41,8 @@ async fn a_standby_that_is_promoted_under_load_continues_without_a_gap() {
         database.sql("SELECT pg_log_standby_snapshot()").await;
         records.extend(task.take(20).await);
         task.commit(&task.offset.clone().unwrap()).await;
+        // Wakes the worker that copies slots, whose pauses otherwise grow to 30 seconds.
+        standby.query("SELECT pg_reload_conf()").await.unwrap();
     }
     // The stored offset moves ahead of the copy, and the load moves ahead of the stored offset.
     records.extend(task.take(50).await);

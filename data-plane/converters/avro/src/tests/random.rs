@@ -115,7 +115,7 @@ fn with_schema(value: Value, schema: &SchemaRef) -> Value {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 300, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(300))]
 
     #[test]
     fn random_schemas_and_values_round_trip((schema, value) in pair()) {

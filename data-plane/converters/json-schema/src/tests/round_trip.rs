@@ -117,7 +117,7 @@ fn changed(text: &str, at: usize, length: usize, by: &str) -> String {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 300, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(300))]
 
     #[test]
     fn random_schemas_and_values_round_trip((schema, value) in typed()) {
