@@ -73,13 +73,22 @@ impl BatchConsumer {
     /// Closes the consumer. It leaves the group unless it is a static member, which needs [`Self::leave`]. Commit
     /// first, because revocations are confirmed automatically. After the deadline, closing continues in the background.
     pub async fn close(mut self, deadline: Duration) {
+        // Closing abandons a rebalance that has already begun. A later confirmation can arrive while the group
+        // terminates, and librdkafka then never replies to it.
         self.confirm_pending();
+        while self.poll_event().is_some() {
+            self.confirm_pending();
+        }
+        let is_eager = self.is_eager();
         let closed = async {
             if self.inner.close_queue().is_err() {
                 return;
             }
             while !self.inner.closed() {
                 while self.poll_event().is_some() {
+                    // Closing causes only revocations, so an assignment is from just before it.
+                    self.pending
+                        .take_if(|pending| is_eager && matches!(pending, Pending::Assign(_)));
                     self.confirm_pending();
                 }
                 if self.inner.closed() {

@@ -249,3 +249,29 @@ async fn closing_member_releases_its_partitions_immediately() {
         tokio::time::timeout(std::time::Duration::from_secs(20), join(&mut second, &[&topic])).await;
     assert!(!assigned.unwrap().is_empty());
 }
+
+/// Confirming the assignment while the group terminates can block a thread forever. It is a race, so try often.
+#[tokio::test]
+async fn close_returns_while_an_assignment_is_unread() {
+    let kafka = kafka().await;
+    let topic = topic(&kafka, "unread", 2).await;
+    let (done, mut finished) = tokio::sync::mpsc::channel(1);
+    for _ in 0..8 {
+        let (kafka, topic, done) = (kafka.clone(), Arc::clone(&topic), done.clone());
+        let runtime = tokio::runtime::Handle::current();
+        let closing = async move {
+            for _ in 0..50 {
+                let mut member = consumer(&kafka, &unique("unread"));
+                member.subscribe([&*topic]).unwrap();
+                member.ready().await;
+                member.close(DEADLINE).await;
+            }
+            done.send(()).await.unwrap();
+        };
+        std::thread::spawn(move || runtime.block_on(closing));
+    }
+    for _ in 0..8 {
+        let closed = tokio::time::timeout(DEADLINE, finished.recv()).await;
+        closed.expect("every consumer closes");
+    }
+}
