@@ -47,20 +47,18 @@ impl Patterns {
         Self::parse(key, values.untrimmed(key).unwrap_or_default())
     }
 
-    /// Matches these names.
+    /// Matches exactly these names. Two tables can have names that differ only in case.
     ///
     /// # Errors
     /// If a name is too long for an expression.
     pub fn of_names(names: &[String]) -> Result<Self, SettingError> {
-        let mut text = String::new();
-        for name in names {
-            for character in name.chars() {
-                text.extend(r"\.+*?()|[]{}^$,".contains(character).then_some('\\'));
-                text.push(character);
-            }
-            text.push(',');
-        }
-        Self::parse("data-collections", &text)
+        // Code points keep commas, backslashes and trailing spaces literal in the list.
+        let escape = |character: char| format!(r"\x{{{:x}}}", u32::from(character));
+        let exact = |name: &String| format!("(?-i){}", String::from_iter(name.chars().map(escape)));
+        Self::parse(
+            "data-collections",
+            &Vec::from_iter(names.iter().map(exact)).join(","),
+        )
     }
 
     pub fn is_empty(&self) -> bool {
