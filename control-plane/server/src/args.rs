@@ -362,7 +362,7 @@ mod tests {
             ),
             ("0.0.0.0:9", "0.0.0.0:2", DEFAULT_LOG)
         );
-        assert_eq!(config.lease, crate::DEFAULT_LEASE);
+        assert_eq!(config.lease, crate::config::DEFAULT_LEASE);
     }
 
     #[test]

@@ -140,13 +140,8 @@ impl Worker {
             settings.lease_lost_policy,
             departure.clone(),
         );
-        let metrics = self.metrics(
-            &environment,
-            reconciler.membership(),
-            &registered,
-            &cluster_id,
-            &kafka_error,
-        );
+        let membership = reconciler.membership();
+        let metrics = self.metrics(&environment, membership, &registered, &cluster_id, &kafka_error);
         let answers = self.answers(environment, &outbox);
         let session = Session {
             endpoints: settings.control_plane_endpoints.clone(),

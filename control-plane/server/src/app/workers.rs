@@ -34,7 +34,7 @@ impl App {
             };
             Some(v1::Worker {
                 units: units(state, (id, worker), &self.node.directory.without_kafka()),
-                ..worker_view(state, (id, worker), &live)
+                ..worker_view(state, id, worker, &live)
             })
         });
         found

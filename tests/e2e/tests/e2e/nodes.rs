@@ -51,7 +51,7 @@ impl Group {
             .map(|([_, grpc, peer], number)| format!("{number}=127.0.0.1:{peer}/{grpc}"))
             .collect();
         let arguments = vec![format!("--initial-members={}", members.join(","))];
-        let (number, ports) = ports.iter().zip(1..);
+        let numbered = ports.iter().zip(1..);
         let nodes = numbered.map(|(ports, number)| {
             let command = limited(limit(number));
             spawn_node(command, folder.path(), number, *ports, &arguments)
@@ -79,14 +79,14 @@ impl Group {
     /// Restarts a node that has exited, with its existing data.
     pub(crate) fn restart(&mut self, index: usize) {
         let Node { number, ports, .. } = self.nodes[index];
-        self.start_again(index, (number, ports), &self.arguments.clone());
+        self.start_again(index, number, ports, &self.arguments.clone());
     }
 
     /// Like [`Self::restart`], with additional arguments.
     pub(crate) fn restart_with(&mut self, index: usize, arguments: &[String]) {
         let Node { number, ports, .. } = self.nodes[index];
         let arguments = [&self.arguments[..], arguments].concat();
-        self.start_again(index, (number, ports), &arguments);
+        self.start_again(index, number, ports, &arguments);
     }
 
     /// Like [`Self::restart`], but on a peer port that the other nodes do not know.
@@ -94,11 +94,11 @@ impl Group {
         let Node { number, ports, .. } = self.nodes[index];
         let [rest, grpc, _] = ports;
         let moved = [rest, grpc, free_port().unwrap()];
-        self.start_again(index, (number, moved), &self.arguments.clone());
+        self.start_again(index, number, moved, &self.arguments.clone());
         self.nodes[index].ports = ports;
     }
 
-    fn start_again(&mut self, index: usize, numbered: (usize, Ports), arguments: &[String]) {
+    fn start_again(&mut self, index: usize, number: usize, ports: Ports, arguments: &[String]) {
         self.nodes[index] = spawn_node(control_plane(), self.folder.path(), number, ports, arguments);
     }
 

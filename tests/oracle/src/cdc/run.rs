@@ -175,7 +175,7 @@ impl<'s> Runner<'s> {
                 if only_tables && payload["tableChanges"] == json!([]) {
                     continue;
                 }
-                let key = record.key.as_deref().map(String::from_utf8_lossy);
+                let key = record.key().map(String::from_utf8_lossy);
                 let record =
                     json!({ "topic": "the schema history", "key": key, "value": { "payload": payload } });
                 output.records.push(record);

@@ -56,10 +56,7 @@ impl Topics {
     /// Reads all records from the topics that `wanted` selects, ordered by topic and offset.
     pub(crate) async fn read(&self, wanted: impl Fn(&str) -> bool) -> Outcome<Vec<OwnedMessage>> {
         let all = self.clients.admin(&ConfigMap::new())?.topics().await?;
-        let names = all
-            .into_iter()
-            .map(|(topic, _)| topic)
-            .filter(|topic| wanted(topic));
+        let names = all.into_keys().filter(|topic| wanted(topic));
         Ok(self.reader.read(names.collect()).await?)
     }
 

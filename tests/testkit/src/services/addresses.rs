@@ -150,7 +150,10 @@ impl Services {
 
     /// The endpoint of MinIO, Azurite or fake-gcs-server.
     pub(crate) fn store_url(&self, service: Service) -> &str {
-        self.get(variables(service)[0])
+        self.get(&format!(
+            "{}_URL",
+            service.name().to_uppercase().replace('-', "_")
+        ))
     }
 
     pub(crate) fn toxiproxy_url(&self) -> &str {

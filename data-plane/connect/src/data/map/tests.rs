@@ -44,7 +44,9 @@ fn large_map_deduplicates_keys_of_every_type() {
         assert_eq!(map.len(), 100_000);
         // Each key keeps its first position and has its second value.
         for (n, entry) in (0..).zip(map) {
-            assert_eq!(entry, (kind(n), Value::Int32(n + 100_000)));
+            // Compared as text, because NaN does not equal itself.
+            assert_eq!(format!("{:?}", entry.0), format!("{:?}", kind(n)));
+            assert_eq!(entry.1, Value::Int32(n + 100_000));
         }
     }
     let zeros = [0.0, -0.0, f64::NAN, f64::NAN].map(|n| (Value::Float64(n), Value::Null));

@@ -132,12 +132,12 @@ fn heavy_dependency_of_towpath_connect_is_reported() {
 
 #[test]
 fn heavy_dependency_outside_its_owning_crate_is_reported() {
-    let server = ("towpath-server", "control-plane/server", &["sled", "clap"][..]);
+    let state = ("towpath-state", "control-plane/state", &["sled", "clap"][..]);
     assert_broken(
-        &workspace(&[server]),
+        &workspace(&[state]),
         &[
-            "D4: towpath-server depends on sled, which belongs to towpath-raft",
-            "D4: towpath-server depends on clap, but has no binary",
+            "D4: towpath-state depends on sled, which belongs to towpath-raft",
+            "D4: towpath-state depends on clap, but has no binary",
         ],
     );
 }
