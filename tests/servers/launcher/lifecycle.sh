@@ -45,7 +45,7 @@ END
 }
 
 lock() {
-    mkdir -p "$data"
+    mkdir -p "$dir" # not $data, which the holder of the lock may be recreating
     exec 9>>"$dir/lock"
     flock 9
 }
