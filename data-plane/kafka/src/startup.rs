@@ -16,7 +16,6 @@ const LOGIN_KEYS: [&str; 4] = ["security.", "sasl.", "ssl.", "-D"];
 /// # Errors
 /// The first setting that makes a login impossible.
 pub fn prepare_logins(worker: &ConfigMap) -> Result<(), InvalidSetting> {
-    towpath_librdkafka::skip_openssl_cleanup();
     let options = JavaOptions::from_env();
     if let Some(path) = options.property("javax.net.ssl.trustStore")
         && options.ssl_setting("ssl.truststore.location").is_none()

@@ -160,8 +160,6 @@ async fn move_records(broker: &str, settings: &Settings) {
 #[tokio::test]
 async fn every_login_moves_records_across_a_token_expiry() {
     if let Some(child) = std::env::var_os(CHILD) {
-        // Like a worker, the child exits without waiting for its clients to close.
-        towpath_librdkafka::skip_openssl_cleanup();
         let (broker, settings): (String, Settings) = serde_json::from_str(child.to_str().unwrap()).unwrap();
         return move_records(&broker, &settings).await;
     }
