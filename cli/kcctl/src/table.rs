@@ -160,7 +160,7 @@ mod tests {
     ];
 
     #[test]
-    fn columns_are_as_wide_as_their_widest_cell_whatever_the_colours() {
+    fn column_width_ignores_colour_escape_codes() {
         let table = render(
             &COLUMNS,
             &rows(&[&["a-long-name", "PAUSED", "0: PAUSED"], &["b", "FAILED", ""]]),

@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn credentials_of_a_url_are_used_and_not_shown() {
+    fn url_credentials_become_basic_auth_and_are_not_displayed() {
         for url in ["http://me:p%40ss@host:8083", "grpc://me:p%40ss@host:7083"] {
             let target = parsed(url);
             // Base64 of `me:p@ss`.

@@ -21,7 +21,7 @@ async fn assert_fails(program: &Path, reason: &str) {
 }
 
 #[tokio::test]
-async fn a_launcher_runs_towpath_but_never_itself() {
+async fn launcher_executes_towpath_but_not_a_copy_of_itself() {
     let folder = tempfile::tempdir().unwrap();
     let (launcher, towpath) = (
         folder.path().join("towpath-worker"),

@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn notices_and_runs_are_disabled_until_all_nodes_support_them() {
+    fn notices_and_scheduled_runs_are_disabled_until_all_nodes_support_them() {
         let unsupported = Unsupported::default();
         let with_member = |answer: &str| {
             unsupported.note(&[(2, serde_json::from_str(answer).unwrap())]);

@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn node_is_silent_after_two_missed_probes_until_it_responds() {
+    fn node_is_marked_silent_after_two_missed_probes_until_it_responds() {
         let reachability = Reachability::new(1);
         let rounds = [
             (false, false),

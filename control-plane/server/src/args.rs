@@ -366,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn the_default_lease_outlasts_a_slow_election() {
+    fn default_lease_scales_with_the_election_timeout() {
         let lease_ms = |arguments: &[&str]| {
             let args = Args::parse_from([&["x"][..], arguments].concat());
             args.choose().unwrap().config.lease.as_millis()

@@ -264,7 +264,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_invalid_configuration_has_the_layout_that_clients_parse() {
+    fn invalid_config_error_matches_the_kafka_connect_message_format() {
         let lines = vec!["Missing required configuration \"topic\" which has no default value.".to_owned()];
         let error = ApiError::InvalidConfig { count: 1, lines };
         let recorded = towpath_testkit::replay::recorded().unwrap();

@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_text_of_a_partition_is_kept() {
+    fn equivalent_partition_keeps_the_first_inserted_json_text() {
         let mut offsets = SourceOffsets::new();
         offsets.insert(
             partition(r#"{"b":1,"a":2}"#),

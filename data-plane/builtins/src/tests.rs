@@ -28,7 +28,7 @@ fn columns(key: &ConfigKey) -> String {
 }
 
 #[test]
-fn every_plugin_has_the_keys_of_kafka_connect() {
+fn every_plugin_has_the_same_config_keys_as_in_kafka_connect() {
     let mut expected: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for line in KEYS.lines().filter(|line| !line.starts_with('#')) {
         let (class, key) = line.split_once('\t').unwrap();
@@ -102,7 +102,7 @@ fn converters_are_also_header_converters_and_short_names_resolve() {
 }
 
 #[test]
-fn every_plugin_is_made_by_its_factory() {
+fn every_plugin_factory_accepts_a_valid_config() {
     let config: ConfigMap = [
         ("regex", "a"),
         ("replacement", "b"),

@@ -163,7 +163,7 @@ mod tests {
     use super::AllowedHosts;
 
     #[test]
-    fn names_domains_networks_and_ports_are_matched() {
+    fn allowlist_matches_host_names_wildcards_cidrs_and_ports() {
         let list: AllowedHosts = "DB:5432, *.example.com,10.0.0.0/8,[fd00::/8]:443"
             .parse()
             .unwrap();

@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn timestamps_are_screened_only_where_the_broker_checks_them() {
+    fn timestamps_are_screened_only_if_the_topic_limits_them() {
         let screened = |pairs: &[(&str, &str)]| {
             let config = pairs
                 .iter()
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn repeated_replays_reach_an_invalid_record_far_from_their_start() {
+    fn screening_covers_more_records_after_repeated_rejections() {
         let reaches = |rejections: &u32| {
             let mut screening = Screening::default();
             screening.set(

@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn a_custom_class_blocks_and_a_monitoring_interceptor_only_warns() {
+    fn custom_class_is_blocking_but_monitoring_interceptor_is_a_warning() {
         let monitor = "io.confluent.monitoring.clients.interceptor.MonitoringProducerInterceptor";
         let both = format!("{monitor}, com.example.Encrypt");
         for (key, value, is_blocking) in [

@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_credentials_of_tasks_may_be_left_to_connectors() {
+    fn sasl_credentials_are_optional_at_startup_only_for_task_clients() {
         let mechanism = [("sasl.mechanism", "PLAIN")];
         for prefix in ["producer.", "consumer."] {
             assert_eq!(refusal(prefix, &mechanism), None);
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn the_key_store_password_of_tasks_may_be_left_to_connectors() {
+    fn keystore_password_is_optional_at_startup_only_for_task_clients() {
         let store = concat!(
             env!("CARGO_MANIFEST_DIR"),
             "/../support/key-stores/stores/client.p12"
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_worker_with_its_own_login_may_leave_the_credentials_of_tasks_to_connectors() {
+    fn prepare_logins_requires_worker_credentials_but_not_task_credentials() {
         let mut worker = ConfigMap::new();
         for prefix in ["", "producer.", "consumer."] {
             worker.insert(format!("{prefix}security.protocol"), "SASL_SSL");

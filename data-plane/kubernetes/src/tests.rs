@@ -68,7 +68,7 @@ fn value(provider: &KubernetesConfigProvider, path: &str, key: &str) -> Result<S
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_secret_is_read_on_demand_with_the_current_token_and_shared_for_a_second() {
+async fn secret_is_fetched_lazily_with_the_current_token_and_cached_briefly() {
     let api = MockApi::start(secret("b2xk"));
     let provider = api.secrets();
     assert!(api.requests().is_empty());
@@ -84,7 +84,7 @@ async fn a_secret_is_read_on_demand_with_the_current_token_and_shared_for_a_seco
 }
 
 #[test]
-fn patterns_join_values_in_the_order_of_their_keys() {
+fn glob_pattern_joins_matching_values_in_key_order() {
     let data = json!({ "b.crt": "B", "a.crt": "A", "a.key": "K", "a-crt": "X" });
     let api = MockApi::start(json!({ "kind": "ConfigMap", "data": data }));
     let provider = api.provider(Kind::ConfigMap, &ConfigMap::new());

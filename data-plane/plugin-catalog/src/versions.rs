@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_are_printed_as_in_messages() {
+    fn version_range_is_displayed_in_interval_notation() {
         for (asked, printed) in [
             ("9", "[9,9]"),
             ("", "[,]"),

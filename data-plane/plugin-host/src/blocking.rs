@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn other_tasks_run_while_the_only_thread_waits_for_an_answer() {
+    fn blocking_read_yields_to_other_tasks_on_a_single_worker_thread() {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .build()

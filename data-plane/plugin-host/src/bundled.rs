@@ -47,7 +47,7 @@ mod tests {
     use crate::PluginWatch;
 
     #[test]
-    fn bundled_plugins_are_listed_without_a_jvm_unless_hosts_are_limited() {
+    fn bundled_plugins_are_listed_without_a_jvm_unless_allowed_hosts_is_set() {
         let host = tempfile::tempdir().unwrap();
         for folder in ["lib", "bundled"] {
             std::fs::create_dir(host.path().join(folder)).unwrap();

@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn archives_are_found_at_any_depth_and_behind_links_that_may_loop() {
+    fn archive_scan_recurses_and_follows_symlinks_without_looping() {
         let folder = tempfile::tempdir().unwrap();
         let at = |name: &str| folder.path().join(name);
         for file in [

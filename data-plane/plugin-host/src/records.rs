@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_count_that_the_frame_cannot_hold_is_an_error() {
+    fn record_count_too_large_for_the_frame_is_an_error() {
         let read = |count: i32| {
             // No flags or schemas, the count, and the smallest possible record.
             let frame = [&[0; 5][..], &count.to_be_bytes(), &[0; 32]].concat();

@@ -498,7 +498,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_hundred_errors_of_a_unit_are_kept_and_all_are_counted() {
+    fn error_history_keeps_the_last_100_errors_but_counts_all() {
         let diagnostics = Diagnostics::default();
         let history = diagnostics.begin(&unit("a", 0));
         let _other = diagnostics.begin(&unit("b", 0));

@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn a_committed_offset_never_lies_beyond_a_record_that_is_not_acknowledged() {
+    fn committable_offset_never_passes_an_unacknowledged_record() {
         let mut tracker = Tracker::new();
         let p = partition("a");
         let tokens: Vec<u64> = (0..4)
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn a_late_record_holds_back_only_its_own_partition() {
+    fn unacknowledged_record_blocks_only_its_own_source_partition() {
         let mut tracker = Tracker::new();
         let (a, b) = (partition("a"), partition("b"));
         let _waiting = tracker.submit(Some(&a), offset(1)).unwrap();
@@ -391,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn a_committed_partition_is_forgotten_and_its_tokens_stay_invalid() {
+    fn committed_partition_is_released_and_its_stale_tokens_are_ignored() {
         let mut tracker = Tracker::new();
         let old = partition("old");
         let stale = tracker.submit(Some(&old), offset(1)).unwrap();
@@ -405,7 +405,7 @@ mod tests {
     }
 
     #[test]
-    fn the_order_of_a_partitions_entries_does_not_matter() {
+    fn source_partitions_are_equal_regardless_of_key_order() {
         let mut tracker = Tracker::new();
         let one = Arc::new(OffsetMap::new().with("a", 1).with("b", "x"));
         let other = Arc::new(OffsetMap::new().with("b", "x").with("a", 1));
@@ -416,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn offsets_put_back_do_not_overwrite_newer_ones() {
+    fn put_back_does_not_overwrite_newer_offsets() {
         let mut tracker = Tracker::new();
         let p = partition("a");
         let first = tracker.submit(Some(&p), offset(1)).unwrap();

@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_a_connection_without_a_forwarder_is_confirmed_as_direct() {
+    async fn direct_route_header_is_returned_only_without_a_tcp_proxy() {
         use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
         use tokio::net::TcpStream;
 

@@ -18,7 +18,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_soft_limit_becomes_the_hard_one() {
+    fn open_file_soft_limit_is_raised_to_the_hard_limit() {
         let mut limit = getrlimit(Resource::Nofile);
         let hard_limit = limit.maximum;
         // Lower the limit only slightly, because other tests share the process.

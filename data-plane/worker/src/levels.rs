@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn a_logger_is_listed_after_it_is_set_whatever_its_name() {
+    fn logger_with_any_name_is_listed_once_its_level_is_set() {
         let control = control("info");
         for name in ["no.such.logger", "word", "towpath_j", "ro", "a=b,[c]"] {
             changed(&control, name, LevelFilter::DEBUG);

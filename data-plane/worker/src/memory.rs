@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn a_container_with_cgroup_v1_finds_its_limit_at_the_root_of_the_mount() {
+    fn cgroup_v1_container_limit_is_read_from_the_mount_root() {
         let membership = "5:cpu,cpuacct:/docker/1\n4:memory:/docker/1\n0::/\n";
         let root = "memory/memory.limit_in_bytes";
         assert_eq!(limit(membership, &[(root, "512")]), Some(512));

@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stopped_connector_has_no_task() {
+    fn stopped_connector_is_settled_only_without_tasks() {
         let stopped =
             |tasks: &[v1::UnitState]| listed(v1::TargetState::Stopped, v1::UnitState::Stopped, tasks);
         assert_eq!(check_settled(&[stopped(&[])], &on(&[("a", 0)])), Ok(()));

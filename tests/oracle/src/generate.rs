@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn the_records_of_sources_are_valid_in_the_notation() {
+    fn generated_source_records_use_valid_value_notation() {
         for case in cases(1, 5000).iter().filter(|case| case.way == Way::Source) {
             for record in &case.records {
                 for (schema, value) in [("keySchema", "key"), ("valueSchema", "value")] {

@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_panic_is_noticed_in_the_run_and_in_its_tasks() {
+    fn panic_in_a_simulation_run_or_its_tasks_is_detected() {
         assert_eq!(noticed(|| 1), Ok(1));
         let panicked = noticed(|| panic!("one")).unwrap_err();
         assert!(panicked.contains("one"), "{panicked}");

@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_port_is_handed_out_once_and_can_be_listened_on() {
+    fn free_port_returns_distinct_bindable_ports() {
         let (first, second) = (free_port().unwrap(), free_port().unwrap());
         assert_ne!(first, second);
         for port in [first, second] {

@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_request_without_an_answer_ends_with_the_timeout() {
+    async fn unanswered_request_times_out() {
         let result = retry_policy(2)
             .run(async || std::future::pending::<Result<(), ApiError>>().await)
             .await;

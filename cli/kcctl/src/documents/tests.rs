@@ -231,7 +231,7 @@ items:
 }
 
 #[test]
-fn a_kafka_connector_whose_reconciliation_is_paused_is_left_alone() {
+fn kafka_connector_with_paused_reconciliation_is_skipped() {
     let yaml = "{apiVersion: v1, kind: KafkaConnector, metadata: {name: a, annotations: {strimzi.io/pause-reconciliation: 'true'}}}";
     let input = parse(yaml, true).unwrap();
     assert_eq!(input.documents, []);

@@ -28,7 +28,7 @@ fn bodies(server: &RestServer, request: &str) -> Vec<Value> {
 }
 
 #[test]
-fn a_connector_is_created_once_and_updated_after_that() {
+fn apply_creates_a_new_connector_and_updates_an_existing_one() {
     let server = RestServer::golden(&[Recorded::NoConnectors, Recorded::CreateSrc, Recorded::PutSrc]);
     let stored = r#"{"src":{"info":{"name":"src","config":{"connector.class":"X"}}}}"#;
     server.answer("GET /connectors?expand=info", 200, stored);
@@ -52,7 +52,7 @@ fn a_connector_is_created_once_and_updated_after_that() {
 }
 
 #[test]
-fn files_directories_and_standard_input_are_applied_in_their_order() {
+fn files_directories_and_stdin_are_applied_in_argument_order() {
     let server = empty_server();
     let kcctl = Kcctl::for_server(&server);
     let first = kcctl.write("first.json", &document("first"));
@@ -113,7 +113,7 @@ fn name_option_is_rejected_with_multiple_files() {
 }
 
 #[test]
-fn a_name_that_is_not_used_is_warned_about() {
+fn name_option_is_ignored_with_a_warning_if_the_document_has_a_name() {
     let server = empty_server();
     let kcctl = Kcctl::for_server(&server);
     let file = kcctl.write("a.json", &document("a"));
@@ -156,7 +156,7 @@ fn unreadable_file_aborts_apply_before_any_change() {
 }
 
 #[test]
-fn a_failure_is_reported_and_the_other_connectors_are_applied() {
+fn apply_continues_after_one_connector_fails() {
     let server = RestServer::golden(&[Recorded::NoConnectors]);
     server.answer("POST /connectors", 201, "{}");
     server.answer(

@@ -57,7 +57,7 @@ fn stored_signals(server: &RestServer) -> Value {
 }
 
 #[test]
-fn the_request_is_added_to_the_offset_and_the_target_state_is_restored() {
+fn backfill_adds_a_signal_to_the_offset_and_restores_the_target_state() {
     let server = server("PAUSED", "native", (200, "altered"));
     let output = Kcctl::for_server(&server).run(&ARGS);
     assert_eq!(output.code, 0, "{output:?}");
@@ -76,7 +76,7 @@ fn the_request_is_added_to_the_offset_and_the_target_state_is_restored() {
 }
 
 #[test]
-fn a_refused_request_resumes_the_connector() {
+fn connector_is_resumed_after_a_rejected_backfill() {
     let server = server("RUNNING", "native", (400, "the table public.t has no key"));
     let output = Kcctl::for_server(&server).run(&ARGS);
     assert!(
@@ -87,7 +87,7 @@ fn a_refused_request_resumes_the_connector() {
 }
 
 #[test]
-fn a_connector_that_would_drop_its_slot_is_not_stopped() {
+fn backfill_is_rejected_if_stopping_would_drop_the_replication_slot() {
     let server = server_with(
         "RUNNING",
         "native",
@@ -103,7 +103,7 @@ fn a_connector_that_would_drop_its_slot_is_not_stopped() {
 }
 
 #[test]
-fn the_offset_of_an_earlier_prefix_is_not_used() {
+fn backfill_ignores_the_offset_of_a_previous_topic_prefix() {
     let server = server_with("RUNNING", "native", (200, "altered"), ("topic.prefix", "new"));
     let output = Kcctl::for_server(&server).run(&ARGS);
     assert!(
@@ -117,7 +117,7 @@ fn the_offset_of_an_earlier_prefix_is_not_used() {
 }
 
 #[test]
-fn a_java_connector_is_not_touched() {
+fn backfill_is_rejected_for_a_java_connector() {
     let server = server("RUNNING", "java", (200, "altered"));
     let output = Kcctl::for_server(&server).run(&ARGS);
     assert!(

@@ -48,7 +48,7 @@ fn bash_offers(kcctl: &Kcctl, words: &[&str]) -> Vec<String> {
 }
 
 #[test]
-fn bash_completes_commands_options_and_names_of_the_cluster() {
+fn bash_completes_commands_options_and_resource_names() {
     let server = RestServer::golden(&[Recorded::Plugins, Recorded::Names, Recorded::Statuses]);
     let kcctl = Kcctl::bare();
     kcctl.run(&["config", "set-context", "local", "--cluster", &server.url()]);

@@ -81,7 +81,7 @@ fn second_context_does_not_become_current_automatically() {
 }
 
 #[test]
-fn passwords_are_in_no_output() {
+fn context_passwords_are_never_printed() {
     let kcctl = Kcctl::bare();
     let set = [
         "config",
@@ -139,7 +139,7 @@ fn context_file_update_preserves_unknown_fields() {
 
 #[cfg(unix)]
 #[test]
-fn a_new_file_is_readable_for_its_owner_only_and_a_link_stays_a_link() {
+fn context_file_is_created_owner_only_and_updated_through_symlinks() {
     use std::os::unix::fs::PermissionsExt;
     let kcctl = Kcctl::bare();
     kcctl.run(&["config", "set-context", "a"]);
@@ -238,7 +238,7 @@ fn missing_context_file_warns_and_uses_the_default_cluster() {
 }
 
 #[test]
-fn a_file_that_is_not_json_is_left_alone() {
+fn non_json_context_file_is_not_overwritten() {
     let kcctl = Kcctl::bare();
     kcctl.write(".kcctl", "cluster=http://localhost:8083\n");
     let output = kcctl.run(&["config", "set-context", "local"]);
@@ -260,7 +260,7 @@ fn a_file_that_is_not_json_is_left_alone() {
 }
 
 #[test]
-fn the_cluster_comes_from_option_environment_or_file() {
+fn cluster_is_selected_by_flag_environment_or_context_file() {
     let (one, two) = (RestServer::golden(&[]), RestServer::golden(&[]));
     let kcctl = Kcctl::bare();
     kcctl.run(&["config", "set-context", "one", "--cluster", &one.url()]);

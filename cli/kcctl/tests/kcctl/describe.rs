@@ -66,7 +66,7 @@ fn patterns_choose_connectors_by_their_whole_names() {
 }
 
 #[test]
-fn configurations_of_tasks_are_shown_when_asked_for() {
+fn tasks_config_flag_shows_task_configs() {
     let server = RestServer::golden(&[
         Recorded::Src,
         Recorded::SrcStatus,
@@ -210,7 +210,7 @@ Topics:
 }
 
 #[test]
-fn a_connector_made_a_moment_ago_is_unassigned() {
+fn connector_without_a_status_is_shown_as_unassigned() {
     let server = RestServer::golden(&[Recorded::Src, Recorded::SrcTopics]);
     let output = Kcctl::for_server(&server).run(&["describe", "connector", "src"]);
     assert!(
@@ -242,7 +242,7 @@ fn unknown_connector_error_lists_the_available_connectors() {
 }
 
 #[test]
-fn the_keys_of_a_plugin_are_described() {
+fn describe_plugin_lists_and_searches_config_keys() {
     let server = RestServer::golden(&[Recorded::FileSourceKeys]);
     let kcctl = Kcctl::for_server(&server);
     let output = kcctl.run(&["describe", "plugin", "FileStreamSource"]);
@@ -281,7 +281,7 @@ fn the_keys_of_a_plugin_are_described() {
 }
 
 #[test]
-fn a_plugin_with_a_dollar_is_found_and_an_unknown_one_is_not() {
+fn describe_plugin_encodes_dollar_signs_and_reports_unknown_plugins() {
     let server = RestServer::golden(&[Recorded::UnknownPluginKeys]);
     server.answer("GET /connector-plugins/a.Cast%24Value/config", 200, "[]");
     let kcctl = Kcctl::for_server(&server);

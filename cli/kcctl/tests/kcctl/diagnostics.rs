@@ -61,7 +61,7 @@ pub(crate) fn units() -> Vec<v1::UnitDiagnostics> {
 }
 
 #[test]
-fn a_task_shows_its_restarts_its_stall_and_its_newest_bad_records() {
+fn describe_shows_task_failures_stalls_and_recent_record_errors() {
     let server = RestServer::golden(&[Recorded::Snk, Recorded::SnkStatus, Recorded::SnkTopics]);
     server.answer("GET /connectors/snk/diagnostics", 200, REST);
     let output = Kcctl::for_server(&server).run(&["describe", "connector", "snk"]);
@@ -78,7 +78,7 @@ fn a_task_shows_its_restarts_its_stall_and_its_newest_bad_records() {
 }
 
 #[test]
-fn a_connector_is_described_though_its_workers_do_not_answer() {
+fn describe_succeeds_if_the_diagnostics_request_times_out() {
     let server = RestServer::golden(&[Recorded::Snk, Recorded::SnkStatus, Recorded::SnkTopics]);
     let busy = r#"{"error_code":500,"message":"Request timed out"}"#;
     server.answer("GET /connectors/snk/diagnostics", 500, busy);

@@ -66,7 +66,7 @@ fn rebalance_error_is_reported_after_the_timeout() {
 }
 
 #[test]
-fn a_rejected_run_is_not_retried() {
+fn run_command_is_not_retried_if_a_run_is_in_progress() {
     let server = RestServer::golden(&[]);
     let conflict = r#"{"error_code":409,"message":"Connector src cannot start a run: run 1 is in progress"}"#;
     server.answer("POST /connectors/src/runs", 409, conflict);

@@ -96,7 +96,7 @@ fn events_show_the_kind_caller_and_config_changes() {
 }
 
 #[test]
-fn events_are_followed_until_the_cluster_is_gone() {
+fn events_follow_polls_until_the_cluster_is_unavailable() {
     let server = GrpcServer::start();
     let output = Kcctl::at(&server.url()).run(&["events", "orders", "--follow"]);
     assert_eq!(

@@ -80,7 +80,7 @@ fn empty_connector_list_prints_only_the_header() {
 }
 
 #[test]
-fn connectors_as_json_are_the_statuses_of_the_rest_api() {
+fn get_connectors_json_prints_the_rest_status_objects() {
     let server = RestServer::golden(&[]);
     server.answer(
         "GET /connectors?expand=status",
@@ -110,7 +110,7 @@ fn connectors_as_json_are_the_statuses_of_the_rest_api() {
 }
 
 #[test]
-fn plugins_are_filtered_by_type_and_sorted_and_may_lack_a_version() {
+fn get_plugins_filters_by_type_and_marks_missing_versions() {
     let server = RestServer::golden(&[Recorded::Plugins]);
     Kcctl::for_server(&server)
         .run(&["get", "plugins", "--types=SOURCE,sink"])
@@ -140,7 +140,7 @@ fn get_plugins_lists_all_types_by_default() {
 }
 
 #[test]
-fn offsets_are_json_that_can_be_sent_back() {
+fn get_offsets_prints_json_in_the_rest_api_format() {
     let server = RestServer::golden(&[Recorded::SrcOffsets, Recorded::SnkOffsets]);
     let kcctl = Kcctl::for_server(&server);
     let source = r#"{
@@ -174,7 +174,7 @@ fn offsets_are_json_that_can_be_sent_back() {
 }
 
 #[test]
-fn names_for_completions_are_on_one_line() {
+fn name_completions_are_printed_on_one_line() {
     let server = RestServer::golden(&[Recorded::Names, Recorded::Statuses, Recorded::Plugins]);
     let kcctl = Kcctl::for_server(&server);
     kcctl

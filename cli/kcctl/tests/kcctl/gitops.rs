@@ -137,7 +137,7 @@ warning: skipped directory `HOME/repo/sub/up`: it was already read through anoth
 }
 
 #[test]
-fn the_wanted_state_is_compared_and_enforced() {
+fn apply_enforces_the_declared_target_state() {
     let old = json!({"old": "1"});
     let server = server(&[("a", old.clone()), ("b", old), ("c", json!({})), ("d", json!({}))]);
     let paused = |name| (name, "PAUSED", "PAUSED");
@@ -161,7 +161,7 @@ fn the_wanted_state_is_compared_and_enforced() {
 }
 
 #[test]
-fn prune_deletes_only_what_the_same_source_applied() {
+fn prune_deletes_only_connectors_applied_from_the_same_source() {
     let (server, kcctl) = shop();
     run(&kcctl, "apply -f DIR --prune --dry-run")
         .succeeds("The configuration is valid!\nWould delete connector gone\n");
@@ -251,7 +251,7 @@ fn prune_is_skipped_after_a_failure() {
 }
 
 #[test]
-fn resources_of_another_cluster_are_neither_applied_nor_deleted() {
+fn resources_of_another_strimzi_cluster_are_not_applied_or_deleted() {
     let (server, kcctl) = shop();
     statuses(&server, &[("kept", "RUNNING", "RUNNING")]);
     kcctl.write("repo/team/kept.yaml", &resource("kept", "east"));
@@ -297,7 +297,7 @@ fn delete_refuses_documents_that_are_not_connectors() {
 }
 
 #[test]
-fn a_stop_before_a_failed_update_is_reported() {
+fn failed_update_reports_that_the_connector_was_left_stopped() {
     let server = RestServer::golden(&[]);
     server.answer(
         "GET /connectors?expand=info&expand=target_state",

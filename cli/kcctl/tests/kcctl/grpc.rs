@@ -50,7 +50,7 @@ fn rest_server() -> RestServer {
 }
 
 #[test]
-fn grpc_and_rest_print_the_same() {
+fn output_is_identical_over_grpc_and_rest() {
     let grpc = GrpcServer::start();
     let rest = rest_server();
     rest.answer("GET /connectors/snk/diagnostics", 200, crate::diagnostics::REST);
@@ -145,7 +145,7 @@ fn documents_are_applied_over_grpc() {
 }
 
 #[test]
-fn a_patch_keeps_removals_over_grpc() {
+fn patch_sends_key_removals_over_grpc() {
     let server = GrpcServer::start();
     assert_eq!(
         Kcctl::at(&server.url())

@@ -7,7 +7,7 @@ use crate::rest_server::RestServer;
 const LEVELS: &str = r#"{"org.acme":{"level":"DEBUG","last_modified":1795373652677},"root":{"level":"WARN","last_modified":null}}"#;
 
 #[test]
-fn the_levels_of_kafka_connect_are_shown() {
+fn get_loggers_shows_kafka_connect_log_levels() {
     let server = RestServer::start();
     server.answer("GET /admin/loggers", 200, LEVELS).answer(
         "GET /admin/loggers/root",

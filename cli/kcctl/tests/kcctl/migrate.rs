@@ -106,7 +106,7 @@ fn server(towpath_version: Option<&str>, states: &[&str], password: &str) -> Res
 }
 
 #[test]
-fn the_plan_names_settings_that_differ_without_their_values() {
+fn plan_lists_differing_defaults_and_unknown_keys_without_secrets() {
     let output = Clusters::new(&["RUNNING"], &["STOPPED"]).migrate(&["plan"]);
     let remarks: Vec<_> = output
         .stdout
@@ -123,7 +123,7 @@ fn the_plan_names_settings_that_differ_without_their_values() {
 }
 
 #[test]
-fn an_unresolved_reference_stops_the_move_until_it_is_accepted() {
+fn unresolved_reference_blocks_migration_unless_accepted() {
     let warnings = json!([
         {"key": "region", "message": "not resolved", "kind": "UNRESOLVED"},
         {"key": "producer.metric.reporters", "message": "does nothing", "kind": "WORKER"},
@@ -161,7 +161,7 @@ fn the_plan_of_a_blocked_connector_lists_each_problem_and_warning_once() {
 }
 
 #[test]
-fn another_default_converter_stops_the_move_until_it_is_accepted() {
+fn different_default_converter_blocks_migration_unless_accepted() {
     let with = |class: Value| json!({"error_count": 0, "configs": [{"definition": {"name": "value.converter", "default_value": class}}]});
     let here = with(json!("a.JsonConverter"));
     let clusters = Clusters::validating(&with(json!("b.AvroConverter")), &here);
@@ -178,7 +178,7 @@ fn another_default_converter_stops_the_move_until_it_is_accepted() {
 }
 
 #[test]
-fn after_an_interruption_offsets_are_copied_only_if_towpath_cannot_have_run() {
+fn resumed_migration_copies_offsets_only_if_towpath_has_not_taken_over() {
     for (owner, changes) in [("connect", &[STOP, ALTER, RESUME][..]), ("towpath", &[RESUME])] {
         let clusters = Clusters::new(&["STOPPED"], &["STOPPED", "STOPPED", "RUNNING"]).interrupted(owner);
         clusters.towpath.answer(ALTER, 200, r#"{"message": "done"}"#);
@@ -189,7 +189,7 @@ fn after_an_interruption_offsets_are_copied_only_if_towpath_cannot_have_run() {
 }
 
 #[test]
-fn refused_offsets_leave_the_connector_running_in_kafka_connect() {
+fn connector_resumes_in_kafka_connect_if_towpath_rejects_its_offsets() {
     let clusters = Clusters::new(&["RUNNING", "STOPPED", "RUNNING"], &["STOPPED"]);
     clusters
         .towpath
@@ -204,7 +204,7 @@ fn refused_offsets_leave_the_connector_running_in_kafka_connect() {
 }
 
 #[test]
-fn a_connector_that_had_failed_before_leaves_no_unfinished_move() {
+fn migration_of_an_already_failed_connector_rolls_back_completely() {
     let clusters = Clusters::new(&[], &["STOPPED", "STOPPED", "FAILED"]);
     let failed =
         json!({"name": "a", "connector": {"state": "RUNNING"}, "tasks": [{"id": 0, "state": "FAILED"}]});

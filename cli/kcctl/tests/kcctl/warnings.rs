@@ -54,7 +54,7 @@ fn apply_patch_and_describe_print_warnings_and_the_same_output() {
 }
 
 #[test]
-fn a_dry_run_prints_the_connectors_warnings_and_not_the_workers() {
+fn dry_run_prints_connector_warnings_but_not_worker_warnings() {
     let server = server();
     let inherited = json!({"key": "producer.x", "message": "does nothing", "kind": "WORKER"});
     let answer = json!({"error_count": 0, "warnings": [warning(), inherited]});

@@ -297,7 +297,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_its_owner_can_enter_a_new_data_directory() {
+    fn new_data_directory_has_owner_only_permissions() {
         let folder = tempfile::tempdir().unwrap();
         let dir = folder.path().join("data");
         let _disk = Disk::open(&dir).unwrap();

@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn log_size_is_computed_after_any_index() {
+    fn log_size_counts_the_bytes_after_a_given_index() {
         let size = LogSize::default();
         assert_eq!((size.after(None), size.last_beyond(0)), (0, None));
         for index in 5..10 {

@@ -62,7 +62,7 @@ async fn acknowledged_writes_survive_a_sigkill() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_full_disk_stops_the_node_with_a_reason_and_loses_nothing_acknowledged() {
+async fn full_disk_stops_the_node_without_losing_acknowledged_writes() {
     let dir = TempDir::new().unwrap();
     // A file size limit (in 512-byte blocks) simulates a full disk: writes fail in the same way.
     let mut command = Command::new("sh");

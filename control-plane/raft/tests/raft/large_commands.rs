@@ -102,7 +102,7 @@ async fn large_task_config_command_does_not_stall_the_group() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_longest_command_is_written_and_a_longer_one_refused_with_the_limit() {
+async fn command_is_accepted_up_to_the_size_limit_and_rejected_above_it() {
     let dir = TempDir::new().unwrap();
     let store = open(dir.path()).await;
     let text = "x".repeat(MAX_COMMAND_BYTES - 300);
@@ -145,7 +145,7 @@ async fn large_command_is_discarded_when_its_proposal_is_cancelled() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn in_the_middle_of_an_upgrade_a_long_command_is_written_in_one_piece() {
+async fn large_command_is_not_split_in_a_mixed_version_group() {
     let group = Group::of_mixed(3, |_| {}, |_| &["/Canvass"]).await;
     let store = group.store(group.leader().await);
     must_put(store, "orders", "1").await;

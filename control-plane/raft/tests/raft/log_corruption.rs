@@ -87,7 +87,7 @@ async fn node_with_a_corrupt_log_never_starts_without_acknowledged_writes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_whose_log_was_cut_off_does_not_start() {
+async fn node_with_a_truncated_log_fails_to_start() {
     let dir = written().await;
     let length = file(dir.path()).metadata().unwrap().len();
     file(dir.path()).set_len(length / 2).unwrap();

@@ -48,7 +48,7 @@ async fn replacement_for_a_dead_node_counts_towards_the_quorum() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_does_not_respond_gets_no_vote() {
+async fn unresponsive_new_member_is_not_promoted_to_voter() {
     let mut group = Group::of_three(|_| {}).await;
     let (config, _never_served) = group.prepare(4);
     let store = group.store(group.leader().await);

@@ -169,7 +169,7 @@ async fn the_state_is_recovered_from_the_snapshot_and_the_log_after_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_directory_without_a_state_is_not_recovered_as_an_empty_cluster() {
+async fn recovery_fails_if_the_data_directory_has_no_state() {
     let dir = TempDir::new().unwrap();
     let mistyped = dir.path().join("mistyped");
     let refused = recover_state(&mistyped).await.unwrap_err();

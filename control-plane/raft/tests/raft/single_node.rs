@@ -121,7 +121,7 @@ async fn concurrent_proposals_are_batched_into_log_entries() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn two_hundred_connectors_are_created_one_after_the_other() {
+async fn sequential_proposals_get_consecutive_revisions() {
     let dir = TempDir::new().unwrap();
     let store = open(dir.path()).await;
     for number in 1..=200 {
@@ -136,7 +136,7 @@ async fn two_hundred_connectors_are_created_one_after_the_other() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn large_commands_survive_and_leave_no_files_beside_the_log() {
+async fn large_commands_survive_a_restart_without_sled_blob_files() {
     let dir = TempDir::new().unwrap();
     let mut config = config(dir.path());
     config.log.snapshot_every = 8;
@@ -165,7 +165,7 @@ async fn large_commands_survive_and_leave_no_files_beside_the_log() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_data_directory_belongs_to_one_node_at_a_time() {
+async fn data_directory_in_use_cannot_be_opened_by_a_second_node() {
     let dir = TempDir::new().unwrap();
     let store = open(dir.path()).await;
     let error = towpath_raft::RaftStore::open_single(config(dir.path()))

@@ -91,7 +91,7 @@ fn every_route_is_reachable_documented_and_has_its_own_id() {
 
 /// `GET /permissions` and the audit log report actions, so operations that share an action must share its rule.
 #[test]
-fn operations_with_the_same_action_have_the_same_rule() {
+fn operations_with_the_same_action_share_an_access_rule() {
     let mut rules = BTreeMap::new();
     for Operation { rule, .. } in operations() {
         assert_eq!(*rules.entry(rule.action).or_insert(rule), rule);
@@ -112,7 +112,7 @@ fn grpc_requests_of_clients_go_to_the_leader_even_if_the_method_is_newer() {
 }
 
 #[test]
-fn every_grpc_method_is_declared_and_has_its_target_in_field_1() {
+fn every_grpc_method_has_an_access_rule_with_its_target_in_field_1() {
     let schema = [
         towpath_wire::FILE_DESCRIPTOR_SET,
         tonic_health::pb::FILE_DESCRIPTOR_SET,
@@ -179,7 +179,7 @@ fn collect_references(value: &Value, found: &mut Vec<String>) {
 }
 
 #[test]
-fn the_placeholders_of_a_path_are_its_parameters() {
+fn openapi_path_placeholders_match_the_declared_parameters() {
     let description = description();
     for (path, verbs) in description["paths"].as_object().unwrap() {
         let expected: BTreeSet<&str> = path
@@ -237,7 +237,7 @@ fn recorded_responses_match_the_openapi_schemas() {
 
 /// Released names must not change, because clients may have generated code from the OpenAPI document.
 #[test]
-fn released_names_stay_in_the_openapi_document() {
+fn openapi_document_keeps_all_released_fields_and_parameters() {
     let description = description();
     for line in RELEASED.lines() {
         let words: Vec<&str> = line.split(' ').collect();

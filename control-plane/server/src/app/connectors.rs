@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn a_patch_replaces_adds_and_removes() {
+    fn patch_replaces_adds_and_removes_config_keys() {
         let before = config(r#"{"a":"1","b":"2","c":"3"}"#);
         let patch = config(r#"{"b":null,"c":"4","d":"5","unknown":null}"#);
         assert_eq!(json(&patched(&before, &patch)), r#"{"a":"1","c":"4","d":"5"}"#);

@@ -312,7 +312,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_are_sorted_by_time_and_those_of_a_worker_stay_in_order() {
+    fn log_lines_are_sorted_by_time_preserving_per_worker_order() {
         let line = |(worker, time_ms, message): (&str, i64, &str)| v1::LogLine {
             worker: worker.to_owned(),
             time_ms,

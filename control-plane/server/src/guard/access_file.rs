@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_allow_restricts_a_tenant_and_an_absent_one_does_not() {
+    fn tenant_is_restricted_by_an_empty_allow_key_but_not_by_a_missing_one() {
         let access = with_tenants("a: {connectors: [a], allow: null}, b: {connectors: [b]}").unwrap();
         let is_restricted = |name| access.tenants.owner_of(name).unwrap().rules().is_some();
         assert!(is_restricted("a") && !is_restricted("b"));

@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_is_valid_until_it_expires_wherever_the_key_is_the_same() {
+    fn session_cookie_is_valid_until_expiry_on_nodes_with_the_same_key() {
         let session = cookies(KEY).0.issue(identity(1), 1_000).unwrap();
         let headers = request(pair(&session), &session.proof);
         let (other_node, _folder) = cookies(&format!("{KEY}\n"));
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_cookie_or_the_proof_of_another_session_is_rejected() {
+    fn tampered_cookie_or_mismatched_session_proof_is_rejected() {
         let (cookies, _folder) = cookies(KEY);
         let [session, other] = [(); 2].map(|()| cookies.issue(identity(1), 0).unwrap());
         let is_valid = |cookie: &[u8], proof: &str| cookies.verify(&request(cookie, proof), 0).is_ok();

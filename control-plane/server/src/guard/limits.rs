@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn each_client_has_limits_of_its_own_that_recover() {
+    async fn request_limits_apply_per_client_and_refill_over_time() {
         let limits = Limits::new(&Security {
             max_requests_per_second: NonZeroU32::new(2),
             max_concurrent_requests: NonZeroU32::new(1),

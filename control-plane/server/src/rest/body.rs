@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn malformed_json_and_text_after_it_are_refused_without_repeating_the_body() {
+    fn malformed_json_is_rejected_without_echoing_the_body() {
         assert_eq!(
             refused("{bad json"),
             "Malformed JSON: key must be a string at line 1 column 2"
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_trimmed_and_empty_when_missing() {
+    fn connector_name_is_trimmed_and_defaults_to_empty() {
         let name = |body: &str| create_request(body.as_bytes()).unwrap().name;
         assert_eq!(name(r#"{"name":" \t lead ","config":{}}"#), "lead");
         assert_eq!(name(r#"{"name":7,"config":{}}"#), "7");

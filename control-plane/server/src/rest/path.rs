@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn segments_are_split_first_and_decoded_then() {
+    fn path_is_split_into_segments_before_percent_decoding() {
         assert_eq!(of("/"), Vec::<String>::new());
         assert_eq!(
             of("/connectors/with%2Fslash/config"),
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn matrix_parameters_are_cut_but_an_encoded_semicolon_is_part_of_the_name() {
+    fn matrix_parameters_are_stripped_but_encoded_semicolons_are_kept() {
         assert_eq!(of("/connectors;v=1/a;x/status"), ["connectors", "a", "status"]);
         assert_eq!(of("/connectors/a%3Bx"), ["connectors", "a;x"]);
     }

@@ -139,7 +139,7 @@ fn a_run_starts_exactly_once_across_leader_changes_and_daylight_saving_changes()
 }
 
 #[test]
-fn an_outage_is_followed_by_one_run_and_a_backup_keeps_the_position() {
+fn missed_runs_collapse_into_one_run_that_a_restore_does_not_repeat() {
     let mut cluster = Cluster::new("*/10 * * * *", "2026-01-01T00:05:00Z");
     cluster.advance(10 * 24 * HOUR, Some(RunOutcome::Succeeded));
     assert_eq!(
@@ -178,7 +178,7 @@ fn long_run_causes_missed_runs_and_then_times_out() {
 }
 
 #[test]
-fn stop_cancels_a_run_pause_suspends_the_schedule_and_resume_starts_a_run() {
+fn scheduled_runs_follow_the_connector_target_state() {
     let cancelled = Some(RunOutcome::Cancelled);
     let mut cluster = Cluster::new("@hourly", "2026-01-01T00:00:00Z");
     cluster.advance(HOUR, None);

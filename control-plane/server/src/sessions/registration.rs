@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_begins_with_a_registration() {
+    fn first_session_message_must_be_a_registration() {
         assert!(matches!(
             read(None, "s1".into(), None),
             Err(RegistrationError::NotFirst)

@@ -240,7 +240,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_commit_of_very_many_partitions_is_written_in_pieces() {
+    fn large_offset_commit_is_split_into_size_limited_chunks() {
         let change = |number: usize| OffsetChange {
             partition: SourcePartition::parse(format!(r#"{{"file":"{number:0>1000}"}}"#)).unwrap(),
             offset: Some(SourceOffset::parse(r#"{"n":1}"#).unwrap()),

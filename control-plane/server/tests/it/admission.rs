@@ -91,7 +91,7 @@ async fn worker_of_another_group_or_kafka_cluster_is_rejected_after_a_restart() 
 }
 
 #[tokio::test]
-async fn after_an_upgrade_the_registered_workers_decide_the_identity() {
+async fn cluster_identity_is_adopted_from_a_known_worker_after_an_upgrade() {
     let older = include_bytes!("../../../state/tests/golden/settled-snapshot-v1.json");
     let state = ClusterState::decode(older).unwrap();
     let known = state.workers().keys().next().unwrap().to_string();
@@ -104,7 +104,7 @@ async fn after_an_upgrade_the_registered_workers_decide_the_identity() {
 }
 
 #[tokio::test]
-async fn a_new_identity_disconnects_the_old_workers_and_admits_the_new_ones() {
+async fn cluster_identity_change_disconnects_old_workers_and_admits_new_ones() {
     let cluster = Cluster::in_memory().await;
     let old = ScriptedWorker::start(cluster.grpc, options("old", "prod", "kafka-a")).await;
     let change = v1::ClusterIdentity {

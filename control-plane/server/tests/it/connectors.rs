@@ -72,7 +72,7 @@ async fn a_configuration_is_kept_exactly_as_it_was_submitted() {
 }
 
 #[tokio::test]
-async fn initial_states_are_kept_until_the_connector_is_resumed() {
+async fn stopped_or_paused_initial_state_starts_no_tasks_until_resumed() {
     let (cluster, _worker) = Cluster::with_worker().await;
     for state in ["STOPPED", "paused"] {
         let request = json!({"name": state, "config": source_config(), "initial_state": state});
@@ -162,7 +162,7 @@ async fn concurrent_patches_are_all_applied() {
 }
 
 #[tokio::test]
-async fn a_failed_task_is_shown_with_its_trace_and_restarts_alone() {
+async fn only_failed_flag_restarts_the_tasks_but_not_the_running_connector() {
     let (cluster, worker) = Cluster::with_worker().await;
     let config = json!({"connector.class": "FileStreamSink", "file": "/no/such/dir/out", "topics": "t", "tasks.max": 2});
     cluster
@@ -208,7 +208,7 @@ async fn a_failed_task_is_shown_with_its_trace_and_restarts_alone() {
 }
 
 #[tokio::test]
-async fn plugins_have_names_versions_and_keys() {
+async fn plugin_config_endpoint_looks_up_plugins_by_name_and_version() {
     let (cluster, _worker) = Cluster::with_worker().await;
     let path = |query: &str| format!("/connector-plugins/FileStreamSource/config{query}");
     assert_eq!(

@@ -83,7 +83,7 @@ async fn supplied_store_keeps_its_state_and_stops_with_the_node() {
 }
 
 #[tokio::test]
-async fn a_worker_that_does_not_come_back_after_a_restart_is_expired_one_lease_later() {
+async fn units_fail_over_if_their_worker_does_not_reconnect_after_a_restart() {
     let data = tempfile::tempdir().unwrap();
     let cluster = Cluster::on_disk(data.path()).await;
     let worker = cluster.join("worker-1:8083").await;

@@ -234,7 +234,7 @@ async fn slow_watcher_does_not_block_writes_and_gets_the_latest_state() {
 }
 
 #[tokio::test]
-async fn stopping_ends_watchers_and_sessions_and_does_not_wait_for_the_deadline() {
+async fn shutdown_closes_watch_streams_and_worker_sessions() {
     let (cluster, mut worker) = Cluster::with_worker().await;
     let mut client = ConnectorsClient::new(channel(&cluster).await);
     let mut events = client

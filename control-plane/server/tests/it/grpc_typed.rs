@@ -78,7 +78,7 @@ async fn typed_source_offsets_keep_their_types_and_all_64_bits() {
 }
 
 #[tokio::test]
-async fn typed_offsets_that_do_not_fit_the_connector_change_nothing() {
+async fn invalid_typed_offsets_are_rejected_without_side_effects() {
     let (cluster, _worker) = stopping().await;
     let mut client = ConnectorsClient::new(channel(&cluster).await);
     let of_a_sink = v1::AlterOffsetsRequest {

@@ -84,7 +84,7 @@ async fn a_worker_that_cannot_enforce_a_limit_is_named_in_a_warning() {
 }
 
 #[tokio::test]
-async fn memory_pressure_is_an_event() {
+async fn worker_memory_pressure_is_recorded_as_an_event() {
     let (cluster, worker) = Cluster::with_worker().await;
     let pressure = v1::MemoryPressure {
         is_under_pressure: true,

@@ -12,7 +12,7 @@ async fn create_stopped(cluster: &Cluster, name: &str, config: Value) {
 }
 
 #[tokio::test]
-async fn a_connector_that_has_never_run_shows_only_the_topics_that_its_configuration_determines() {
+async fn overview_of_a_never_started_connector_takes_topics_from_its_config() {
     let (cluster, _worker) = Cluster::with_worker().await;
     let (source, sink) = ("FileStreamSource", "FileStreamSink");
     let cases = [

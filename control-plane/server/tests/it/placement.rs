@@ -52,7 +52,7 @@ async fn a_task_moves_to_the_worker_that_it_is_pinned_to() {
 }
 
 #[tokio::test]
-async fn a_move_that_cannot_be_made_is_refused_with_the_reason() {
+async fn impossible_move_is_rejected_with_the_reason() {
     let (cluster, _worker) = Cluster::with_worker().await;
     let mut config = crate::cluster::source_config();
     config["worker.selector"] = "zone=b".into();

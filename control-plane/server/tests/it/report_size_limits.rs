@@ -33,7 +33,7 @@ fn config(bytes: usize) -> v1::Config {
 }
 
 #[tokio::test]
-async fn hundreds_of_tasks_may_fail_with_long_traces() {
+async fn long_traces_from_hundreds_of_failed_tasks_do_not_block_reports() {
     const TASKS: usize = 600;
     let data = tempfile::tempdir().unwrap();
     let cluster = Cluster::on_disk(data.path()).await;

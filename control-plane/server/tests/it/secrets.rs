@@ -34,7 +34,7 @@ impl MakeWriter<'_> for Captured {
 }
 
 #[tokio::test]
-async fn a_password_is_in_no_line_of_the_log_at_any_level() {
+async fn passwords_are_not_logged_at_any_level() {
     let captured = Captured::default();
     let everything = tracing_subscriber::fmt()
         .with_max_level(tracing_subscriber::filter::LevelFilter::TRACE)

@@ -88,7 +88,7 @@ async fn reconnected_worker_keeps_its_running_units() {
 }
 
 #[tokio::test]
-async fn a_worker_that_was_restarted_gets_its_units_in_new_runs() {
+async fn restarted_worker_gets_its_units_with_new_epochs() {
     let (cluster, worker) = Cluster::with_worker().await;
     cluster.create("c").await;
     cluster.wait_until_running("c", 1).await;
@@ -192,7 +192,7 @@ async fn registration_is_rejected_if_the_worker_does_not_confirm_first() {
 }
 
 #[tokio::test]
-async fn a_worker_of_an_older_version_is_not_asked_to_confirm() {
+async fn older_worker_registers_without_the_confirmation_step() {
     let cluster = Cluster::in_memory().await;
     let options = WorkerOptions {
         confirms: false,
@@ -333,7 +333,7 @@ async fn unit_moves_only_after_its_worker_releases_it() {
 }
 
 #[tokio::test]
-async fn a_deleted_connector_leaves_its_worker_and_its_offsets_stay() {
+async fn connector_deletion_stops_its_units_and_keeps_its_offsets() {
     let (cluster, worker) = Cluster::with_worker().await;
     cluster.create("c").await;
     cluster.wait_until_running("c", 1).await;

@@ -14,7 +14,7 @@ use towpath_wire::v1::worker_message::Message as FromWorker;
 use crate::cluster::{Answer, Cluster, source_config};
 
 #[tokio::test]
-async fn unknown_paths_and_methods_are_errors_in_json() {
+async fn unknown_paths_and_methods_return_json_errors() {
     let cluster = Cluster::in_memory().await;
     for path in [
         "/nope",
@@ -46,7 +46,7 @@ async fn unknown_paths_and_methods_are_errors_in_json() {
 }
 
 #[tokio::test]
-async fn head_is_get_without_the_body() {
+async fn head_returns_the_headers_of_get_without_a_body() {
     let cluster = Cluster::in_memory().await;
     let (get, head) = (cluster.get("/").await, cluster.send(Method::HEAD, "/").await);
     assert_eq!((head.status, head.text.as_str()), (get.status, ""));
@@ -256,7 +256,7 @@ async fn invalid_request_bodies_are_rejected_without_side_effects() {
 }
 
 #[tokio::test]
-async fn a_configuration_of_a_megabyte_comes_back_as_it_was_sent() {
+async fn one_megabyte_config_round_trips_unchanged() {
     let (cluster, worker) = Cluster::with_worker().await;
     let mut config = source_config();
     config["padding"] = json!("ü".repeat(512 * 1024));
@@ -275,7 +275,7 @@ async fn a_configuration_of_a_megabyte_comes_back_as_it_was_sent() {
 }
 
 #[tokio::test]
-async fn two_hundred_connectors_in_a_row_are_created_listed_and_run() {
+async fn two_hundred_sequentially_created_connectors_all_run() {
     let (cluster, _worker) = Cluster::with_worker().await;
     let begun = Instant::now();
     for n in 0..200 {
@@ -302,7 +302,7 @@ async fn two_hundred_connectors_in_a_row_are_created_listed_and_run() {
 }
 
 #[tokio::test]
-async fn every_answer_has_a_request_id() {
+async fn every_response_has_a_request_id() {
     let cluster = Cluster::in_memory().await;
     let (one, other) = (cluster.get("/nope").await, cluster.get("/").await);
     assert!(one.header("x-request-id").is_some());

@@ -189,7 +189,7 @@ async fn unmovable_units_stay_on_a_draining_worker_with_the_reason() {
 }
 
 #[tokio::test]
-async fn an_empty_worker_that_loses_its_connection_stays_drained_and_a_new_process_does_not() {
+async fn drain_survives_a_reconnect_but_not_a_worker_process_restart() {
     let (cluster, worker) = Cluster::with_worker().await;
     let mut client = client(&cluster).await;
     drain(&mut client, "worker-1:8083").await;
@@ -209,7 +209,7 @@ async fn an_empty_worker_that_loses_its_connection_stays_drained_and_a_new_proce
 }
 
 #[tokio::test]
-async fn a_worker_without_a_connection_is_silent_and_an_unknown_one_is_not_found() {
+async fn disconnected_worker_is_shown_as_silent_and_unknown_worker_is_not_found() {
     let (cluster, worker) = Cluster::with_worker().await;
     let mut client = client(&cluster).await;
     worker.crash();
@@ -231,7 +231,7 @@ async fn a_worker_without_a_connection_is_silent_and_an_unknown_one_is_not_found
 }
 
 #[tokio::test]
-async fn a_worker_whose_lease_is_over_is_listed_as_lost_until_it_comes_back() {
+async fn expired_worker_is_listed_as_lost_until_it_rejoins() {
     let (cluster, worker) = Cluster::with_worker().await;
     let mut client = client(&cluster).await;
     worker.go_silent();
@@ -250,7 +250,7 @@ async fn a_worker_whose_lease_is_over_is_listed_as_lost_until_it_comes_back() {
 }
 
 #[tokio::test]
-async fn a_connector_that_no_worker_may_run_is_unassigned_and_its_status_says_why() {
+async fn connector_without_an_eligible_worker_is_unassigned_with_a_reason() {
     let (cluster, _worker) = Cluster::with_worker().await;
     let created = json!({"name": "far", "config": with_selector("zone=b")});
     cluster.send_json(Method::POST, "/connectors", &created).await;

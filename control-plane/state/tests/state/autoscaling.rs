@@ -87,7 +87,7 @@ fn autoscaler_on_a_new_leader_undershoots_only_once() {
 }
 
 #[test]
-fn partitions_and_tasks_max_limit_the_count() {
+fn task_count_is_capped_by_partition_count_and_tasks_max() {
     assert_eq!(Sink::new(1, 6).run(60, 50_000), [2, 4, 6]);
     assert_eq!(Sink::new(1, 32).run(60, 50_000), [2, 4, 8, 16]);
     assert_eq!(Sink::new(8, 3).run(60, 50_000), [3]);

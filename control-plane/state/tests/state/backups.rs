@@ -51,14 +51,14 @@ fn invalid_backup_is_rejected_with_the_reason_and_a_hint() {
 }
 
 #[test]
-fn a_backup_that_was_cut_off_anywhere_is_refused() {
+fn backup_truncated_at_any_byte_is_rejected() {
     for length in 0..GOLDEN.len() {
         assert!(ClusterState::from_backup(&GOLDEN[..length]).is_err(), "{length}");
     }
 }
 
 #[test]
-fn a_state_of_a_newer_version_in_a_backup_is_refused() {
+fn backup_with_a_newer_state_version_is_rejected() {
     let state = SNAPSHOT
         .trim_end()
         .replacen(r#"{"version":1"#, r#"{"version":2"#, 1);

@@ -206,7 +206,7 @@ fn few_heavy_tasks_among_light_ones_reach_a_stable_balance() {
 }
 
 #[test]
-fn light_tasks_make_room_for_a_heavy_one() {
+fn light_tasks_are_moved_to_make_room_for_a_heavy_task() {
     let mut led = Led::with_loads(&[0.05; 22], 1);
     let units: Vec<UnitId> = led.cores.keys().cloned().collect();
     for (number, unit) in units.iter().enumerate() {
@@ -299,7 +299,7 @@ fn tasks_are_spread_across_zones_of_different_sizes() {
 }
 
 #[test]
-fn a_worker_that_has_not_reconnected_yet_does_not_make_its_zone_look_empty() {
+fn disconnected_worker_tasks_still_count_towards_zone_balance() {
     let mut led = Led::with_zones(&["a", "b"]);
     led.cluster.put("c", &[("tasks.max", "4")]).unwrap();
     led.settle(None);
@@ -318,7 +318,7 @@ fn a_worker_that_has_not_reconnected_yet_does_not_make_its_zone_look_empty() {
 }
 
 #[test]
-fn balancing_by_load_keeps_the_spread() {
+fn load_balancing_keeps_tasks_spread_across_zones() {
     let mut led = Led::with_zones(&["a", "a", "b"]);
     led.cluster.put("c", &[("tasks.max", "8")]).unwrap();
     led.cores = (0..8).map(|number| (task("c", number), 0.1)).collect();
@@ -328,7 +328,7 @@ fn balancing_by_load_keeps_the_spread() {
 }
 
 #[test]
-fn no_rebalance_undoes_a_manual_move() {
+fn rebalance_does_not_move_pinned_tasks() {
     let mut led = Led::with_loads(&[0.1; 30], 1);
     let units: Vec<UnitId> = led.cores.keys().cloned().collect();
     let revision = led.cluster.state.revision();

@@ -14,7 +14,7 @@ fn restart(connector: &str, scope: RestartScope, filter: RestartFilter) -> Comma
 }
 
 #[test]
-fn a_connector_is_created_once() {
+fn creating_an_existing_connector_is_rejected() {
     let mut cluster = Cluster::with_workers(1);
     let expect = Expect::MustNotExist;
     let created = cluster.put_expecting("orders", &[("b", "1"), ("a", "2")], expect, TargetState::Running);
@@ -96,7 +96,7 @@ fn connector_has_no_status_until_its_instance_reports() {
 }
 
 #[test]
-fn an_edit_restarts_the_instance_and_its_new_task_configurations_restart_the_tasks() {
+fn config_change_restarts_the_connector_instance_before_its_tasks() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("orders", 2);
     let (before, task_before) = (
@@ -122,7 +122,7 @@ fn an_edit_restarts_the_instance_and_its_new_task_configurations_restart_the_tas
 }
 
 #[test]
-fn an_equal_configuration_restarts_the_instance_but_no_task() {
+fn unchanged_config_restarts_the_connector_instance_but_not_its_tasks() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("orders", 1);
     let (before, task_before) = (
@@ -182,7 +182,7 @@ fn a_stopped_connector_has_no_tasks_and_gets_them_back_when_resumed() {
 }
 
 #[test]
-fn a_paused_connector_keeps_its_tasks_and_their_runs() {
+fn pausing_a_connector_does_not_restart_its_tasks() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("orders", 2);
     let epochs = [
@@ -217,7 +217,7 @@ fn a_connector_created_paused_has_no_tasks_until_it_is_resumed() {
 }
 
 #[test]
-fn an_edit_keeps_the_target_state() {
+fn config_change_keeps_the_target_state() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("orders", 1);
     cluster.target("orders", TargetState::Stopped);
@@ -315,7 +315,7 @@ fn desired_units_include_connector_and_task_configs() {
 }
 
 #[test]
-fn setting_a_log_level_again_keeps_the_time_of_the_change() {
+fn setting_the_same_log_level_keeps_its_last_modified_time() {
     let mut cluster = Cluster::default();
     let set = |level: &str, at_ms| Command::SetLoggerLevel {
         logger: "towpath".to_owned(),

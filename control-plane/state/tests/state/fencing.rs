@@ -92,7 +92,7 @@ fn stale_epoch_reports_are_listed_and_current_reports_are_applied() {
 }
 
 #[test]
-fn task_configurations_of_an_old_run_of_the_instance_are_refused() {
+fn task_configs_from_a_stale_epoch_or_another_worker_are_rejected() {
     let mut cluster = Cluster::with_workers(2);
     cluster.running("orders", 1);
     let unit = instance("orders");
@@ -183,7 +183,7 @@ fn end_of_a_replaced_run_does_not_confirm_a_revocation() {
 }
 
 #[test]
-fn a_unit_that_is_held_or_whose_worker_is_unknown_is_not_assigned() {
+fn assignment_is_ignored_for_an_owned_unit_or_an_unknown_worker() {
     let mut cluster = Cluster::with_workers(2);
     cluster.running("orders", 1);
     let before = cluster.state.clone();
@@ -198,7 +198,7 @@ fn a_unit_that_is_held_or_whose_worker_is_unknown_is_not_assigned() {
 }
 
 #[test]
-fn a_worker_can_give_a_unit_back() {
+fn unit_released_by_its_worker_is_reassigned_with_a_new_epoch() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("orders", 1);
     let unit = task("orders", 0);

@@ -68,7 +68,7 @@ fn version_1_commands_round_trip_unchanged() {
 }
 
 #[test]
-fn every_kind_of_command_is_among_the_golden_ones() {
+fn golden_files_cover_every_command_kind() {
     let kinds: BTreeSet<&str> = commands(&[COMMANDS, JOIN_COMMANDS].concat())
         .iter()
         .map(kind)
@@ -218,7 +218,7 @@ fn runs_and_notices_match_golden_files_and_older_nodes_can_skip_them() {
 }
 
 #[test]
-fn a_node_that_skips_the_identity_agrees_on_everything_else() {
+fn older_node_that_ignores_cluster_identity_reaches_the_same_state() {
     let mut state = ClusterState::decode(SNAPSHOT.as_bytes()).unwrap();
     assert!(state.identity().is_unknown());
     let mut older = state.clone();
@@ -254,7 +254,7 @@ fn golden_command_parts_round_trip_and_reassemble() {
 }
 
 #[test]
-fn a_snapshot_from_before_exactly_once_sources_is_read() {
+fn snapshot_without_exactly_once_fields_is_readable() {
     let mut older: serde_json::Value = serde_json::from_str(SNAPSHOT).unwrap();
     let connectors = older["body"]["connectors"].as_object_mut().unwrap();
     for connector in connectors.values_mut() {
@@ -313,6 +313,6 @@ fn newer_format_version_is_rejected() {
 }
 
 #[test]
-fn a_damaged_snapshot_is_refused() {
+fn truncated_snapshot_is_rejected() {
     assert!(ClusterState::decode(&SNAPSHOT.as_bytes()[..SNAPSHOT.len() / 2]).is_err());
 }

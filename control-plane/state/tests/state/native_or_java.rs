@@ -7,7 +7,7 @@ use crate::cluster::{Cluster, instance};
 use crate::golden::{JAVA_COMMANDS, commands};
 
 #[test]
-fn a_java_connector_waits_for_a_worker_with_the_jar_and_stays_in_java_after_a_snapshot() {
+fn java_connector_is_assigned_only_to_a_worker_with_its_jar() {
     let [native_worker, connector, java_worker]: [Command; 3] = commands(JAVA_COMMANDS).try_into().unwrap();
     let mut cluster = Cluster::with_workers(0);
     cluster.must(native_worker);

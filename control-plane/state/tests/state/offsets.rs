@@ -148,7 +148,7 @@ fn the_null_partition_can_be_read_but_is_not_listed() {
 }
 
 #[test]
-fn a_run_that_is_being_replaced_commits_its_last_offsets_until_the_new_one_reports() {
+fn restarting_task_can_commit_offsets_until_its_new_epoch_reports() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("orders", 1);
     let unit = task("orders", 0);
@@ -170,7 +170,7 @@ fn a_run_that_is_being_replaced_commits_its_last_offsets_until_the_new_one_repor
 }
 
 #[test]
-fn a_task_that_is_told_to_stop_commits_its_last_offsets_until_it_confirms() {
+fn stopping_task_can_commit_offsets_until_it_confirms_the_stop() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("orders", 1);
     let (unit, epoch) = (task("orders", 0), cluster.epoch(&task("orders", 0)));
@@ -291,7 +291,7 @@ fn offsets_can_be_altered_or_reset_only_when_no_task_can_commit() {
 }
 
 #[test]
-fn active_topics_are_collected_reset_and_gone_with_the_connector() {
+fn active_topics_accumulate_until_reset_or_connector_deletion() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("orders", 1);
     let used = |cluster: &Cluster, topics: &[&str]| Command::RecordTopics {
@@ -384,7 +384,7 @@ fn a_late_commit_does_not_undo_a_reset_or_an_alteration() {
 }
 
 #[test]
-fn a_late_commit_does_not_reach_a_recreated_connector() {
+fn late_commit_is_ignored_after_the_connector_is_recreated() {
     let stored = after_late_commit(|cluster, _| {
         cluster.remove("w1");
         cluster.must(Command::DeleteConnector { name: name("orders") });

@@ -41,7 +41,7 @@ fn three_tasks_over_two_workers_are_spread() {
 }
 
 #[test]
-fn tasks_of_one_connector_are_spread_even_when_counts_would_allow_otherwise() {
+fn tasks_of_one_connector_go_to_different_workers() {
     let mut cluster = Cluster::with_workers(2);
     cluster.running("one", 1);
     cluster.running("two", 2);
@@ -50,7 +50,7 @@ fn tasks_of_one_connector_are_spread_even_when_counts_would_allow_otherwise() {
 }
 
 #[test]
-fn a_unit_without_a_worker_for_its_plugin_stays_unassigned_until_one_comes() {
+fn unit_stays_unassigned_until_a_worker_with_its_plugin_joins() {
     let mut cluster = Cluster::with_workers(2);
     cluster.put("orders", &[("connector.class", OTHER)]).unwrap();
     cluster.settle();
@@ -83,7 +83,7 @@ fn class_change_moves_the_connector_to_a_worker_with_the_plugin() {
 }
 
 #[test]
-fn a_failover_moves_only_what_the_dead_worker_ran() {
+fn failover_moves_only_the_units_of_the_dead_worker() {
     let mut cluster = Cluster::with_workers(3);
     for number in 0..6 {
         cluster.running(&format!("c{number}"), 3);
@@ -120,7 +120,7 @@ fn a_failover_moves_only_what_the_dead_worker_ran() {
 }
 
 #[test]
-fn a_worker_that_joins_gets_its_share_a_few_units_at_a_time() {
+fn rebalance_to_a_new_worker_limits_the_moves_in_flight() {
     let mut cluster = Cluster::with_workers(1);
     for number in 0..40 {
         cluster.put(&format!("c{number}"), &[("tasks.max", "4")]).unwrap();
@@ -244,7 +244,7 @@ fn moved_unit_starts_only_after_the_old_worker_confirms_the_stop() {
 }
 
 #[test]
-fn a_silent_worker_keeps_its_units_and_gets_no_more() {
+fn unresponsive_worker_keeps_its_units_but_gets_no_new_ones() {
     let mut cluster = Cluster::with_workers(2);
     cluster.running("orders", 4);
     let live: LiveWorkers = std::iter::once("w2".into()).collect();
@@ -281,7 +281,7 @@ fn draining_worker_is_emptied_once_another_worker_is_available() {
 }
 
 #[test]
-fn a_draining_worker_lets_its_units_go_one_by_one() {
+fn draining_worker_releases_one_unit_at_a_time() {
     let mut cluster = Cluster::with_workers(2);
     cluster.running("orders", 6);
     let held = cluster.state.desired_units(&"w1".into()).len();
@@ -308,7 +308,7 @@ fn a_draining_worker_lets_its_units_go_one_by_one() {
 }
 
 #[test]
-fn a_move_whose_destination_dies_goes_elsewhere() {
+fn moving_unit_is_reassigned_if_its_destination_worker_dies() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("orders", 2);
     cluster.join("w2");

@@ -47,7 +47,7 @@ fn restart_affects_only_the_units_in_its_scope() {
 }
 
 #[test]
-fn only_failed_restart_skips_healthy_units_and_keeps_trace_until_running() {
+fn restart_with_only_failed_keeps_the_trace_until_the_task_runs() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("orders", 2);
     fail(&mut cluster, task("orders", 1), "it broke");

@@ -55,7 +55,7 @@ fn ten_thousand_connectors_are_spread_over_two_hundred_workers() {
 }
 
 #[test]
-fn the_status_of_a_thousand_connectors_is_read_without_a_copy() {
+fn status_is_available_for_a_thousand_connectors() {
     let mut cluster = Cluster::with_workers(3);
     for number in 0..1_000 {
         cluster

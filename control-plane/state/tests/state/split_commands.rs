@@ -37,7 +37,7 @@ fn split_command_is_reassembled_across_snapshots() {
 }
 
 #[test]
-fn parts_of_two_commands_are_never_put_together() {
+fn parts_of_different_commands_are_never_combined() {
     let (one, two) = (
         CommandPart::cut(&put("1"), "a", 50),
         CommandPart::cut(&put("2"), "b", 50),

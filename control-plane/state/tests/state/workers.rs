@@ -111,7 +111,7 @@ fn returning_worker_does_not_regain_reassigned_units() {
 }
 
 #[test]
-fn a_reconnect_confirms_what_the_worker_no_longer_runs() {
+fn reconnect_confirms_that_unreported_units_have_stopped() {
     let mut cluster = Cluster::with_workers(1);
     cluster.running("orders", 2);
     let instance_epoch = cluster.epoch(&instance("orders"));
@@ -214,7 +214,7 @@ fn after(session: &str, replaces: Replaces) -> Command {
 }
 
 #[test]
-fn a_registration_that_is_written_after_a_newer_one_is_refused() {
+fn stale_registration_is_rejected_after_a_newer_one() {
     let mut cluster = Cluster::default();
     cluster.must(after("s1", Replaces::Nobody));
     let s1 = || Replaces::Session("s1".into());
@@ -235,7 +235,7 @@ fn a_registration_that_is_written_after_a_newer_one_is_refused() {
 
 /// A stopping worker requests its own drain, and may be restarted before the request arrives.
 #[test]
-fn a_drain_that_was_meant_for_another_process_does_nothing() {
+fn drain_request_for_another_worker_process_is_rejected() {
     let mut cluster = Cluster::default();
     register(&mut cluster, "s1", "p2");
     let of = |process: &str| Command::SetDraining {

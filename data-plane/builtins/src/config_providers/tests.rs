@@ -129,7 +129,7 @@ fn placeholders_are_unchanged_without_providers() {
 }
 
 #[test]
-fn a_file_that_cannot_be_read_is_an_error_with_its_name() {
+fn unreadable_file_error_names_the_file() {
     let files = Files::new();
     let missing = files.text("missing.properties");
     let error = resolve(&providers(&[]).unwrap(), &format!("${{file:{missing}:user}}")).unwrap_err();
@@ -210,7 +210,7 @@ fn directory_provider_prevents_path_traversal() {
 }
 
 #[test]
-fn only_variables_on_the_allowlist_are_read_and_there_is_no_path() {
+fn env_provider_enforces_its_allowlist_and_rejects_a_path() {
     let providers = providers(&[("config.providers.env.param.allowlist.pattern", "US.*")]).unwrap();
     assert_eq!(resolve(&providers, "${env:USER}").unwrap(), "app");
     assert_eq!(resolve(&providers, "${env:PASSWORD}").unwrap(), "${env:PASSWORD}");

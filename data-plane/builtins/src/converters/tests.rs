@@ -89,7 +89,7 @@ fn text_passes_through_string_converter_without_a_copy() {
 }
 
 #[test]
-fn string_converter_knows_javas_standard_character_sets() {
+fn string_converter_supports_the_standard_java_charsets() {
     for (encoding, text, bytes, back) in [
         ("ISO-8859-1", "aé€", &b"a\xe9?"[..], "aé?"),
         ("latin1", "é", b"\xe9", "é"),

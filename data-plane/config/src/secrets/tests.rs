@@ -41,7 +41,7 @@ fn provided_values_and_passwords_inside_other_values_are_masked() {
 }
 
 #[test]
-fn only_secrets_that_are_no_longer_in_use_are_forgotten() {
+fn only_unused_secrets_are_evicted_from_the_mask_list() {
     let _in_use = resolved(&[("password", "lapwing-kept")], "");
     for number in 0..1000 {
         resolved(&[("password", &format!("lapwing-{number}"))], "");
@@ -73,7 +73,7 @@ fn a_connectors_secret_is_not_masked_in_the_messages_of_another() {
 }
 
 #[test]
-fn a_password_that_is_also_a_package_name_stays_in_class_names() {
+fn password_equal_to_a_package_name_is_not_masked_in_class_names() {
     let _in_use = resolved(&[("password", "nuthatch")], "");
     assert_eq!(
         masked("io.nuthatch.connect.Filter refused nuthatch. Try again"),
@@ -89,7 +89,7 @@ fn only_placeholders_with_a_provider_are_references() {
 
 proptest! {
     #[test]
-    fn a_derived_value_loses_its_secret_and_resolves_to_the_same(
+    fn secret_in_a_derived_value_round_trips_through_its_reference(
         secret in r#"[aé"\\:@=]{12,16}"#,
         around in r#"(a|é|"|://|@|password=){0,6}"#,
     ) {

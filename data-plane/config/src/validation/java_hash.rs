@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_keys_are_in_the_order_of_a_map_that_holds_all_keys() {
+    fn unknown_keys_follow_the_order_of_a_grown_java_hash_map() {
         assert_eq!(
             ordered(&["a.x", "b.y", "c", "zz"], buckets_when_grown(28)),
             ["zz", "c", "a.x", "b.y"]
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn a_printed_configuration_is_in_the_order_of_a_copied_map() {
+    fn printed_config_follows_the_order_of_a_copied_java_hash_map() {
         assert_eq!(
             ordered(&["file", "name"], buckets_when_copied(2)),
             ["name", "file"]

@@ -78,7 +78,7 @@ fn only_the_clients_that_a_connector_uses_are_checked() {
 }
 
 #[test]
-fn a_known_override_has_the_clients_definition() {
+fn known_override_is_listed_with_its_kafka_client_definition() {
     let answer = source(json!({"producer.override.acks": "1"}));
     let definition = answer.key("producer.override.acks").definition.clone().unwrap();
     assert_eq!(
@@ -93,7 +93,7 @@ fn a_known_override_has_the_clients_definition() {
 }
 
 #[test]
-fn unknown_overrides_nulls_and_secrets_are_listed_in_the_order_of_kafka_connect() {
+fn override_keys_are_listed_in_kafka_connect_order() {
     let answer = sink(json!({
         "topics": "t", "consumer.override.fetch.min.bytes": " 1 ", "consumer.override.foo": "z",
         "consumer.override.sasl.jaas.config": "s3cret", "consumer.override.ssl.key.password": null,
@@ -129,7 +129,7 @@ fn ranges_of_client_settings_are_not_checked() {
 }
 
 #[test]
-fn an_override_that_cannot_be_read_refuses_the_request() {
+fn unparsable_override_rejects_the_request_with_400() {
     let config = source_config(&json!({"producer.override.linger.ms": "abc"}));
     let refusal = check(&config, &worker()).unwrap_err();
     assert_eq!(refusal.status(), 400);
@@ -145,7 +145,7 @@ fn an_override_that_cannot_be_read_refuses_the_request() {
 }
 
 #[test]
-fn policies_refuse_what_they_do_not_allow() {
+fn each_override_policy_rejects_its_disallowed_keys() {
     let overrides =
         json!({"producer.override.linger.ms": "5", "producer.override.sasl.jaas.config": "s3cret"});
     let errors = |policy: OverridePolicy| {
@@ -182,7 +182,7 @@ fn policies_refuse_what_they_do_not_allow() {
 }
 
 #[test]
-fn a_policy_covers_the_producer_and_admin_client_of_a_sink_without_dead_letters() {
+fn policy_checks_sink_producer_and_admin_overrides_without_a_dlq() {
     let worker = WorkerDefaults {
         override_policy: OverridePolicy::Principal,
         ..worker()

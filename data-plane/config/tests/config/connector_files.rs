@@ -88,7 +88,7 @@ fn create_request_file_yields_name_config_and_initial_state() {
 }
 
 #[test]
-fn a_creation_request_that_contradicts_itself_is_refused() {
+fn create_request_with_an_invalid_name_or_initial_state_is_rejected() {
     assert_eq!(
         refused(r#"{"name": "j", "config": {"name": "other"}}"#),
         "Connector name configuration in 'config' doesn't match the one specified in 'name' at 'c.json'"

@@ -19,7 +19,7 @@ fn with_prefix(prefix: &str) -> Vec<String> {
 }
 
 #[test]
-fn header_key_and_value_converters_are_listed_in_this_order_at_the_end() {
+fn converter_settings_are_listed_last_in_header_key_value_order() {
     let answer = source(
         json!({"key.converter": "Json", "value.converter": "JsonConverter", "header.converter": JSON, "producer.override.acks": "1"}),
     );
@@ -44,7 +44,7 @@ fn header_key_and_value_converters_are_listed_in_this_order_at_the_end() {
 }
 
 #[test]
-fn the_type_of_a_converter_can_be_set() {
+fn submitted_converter_type_is_returned_by_validation() {
     let answer = source(json!({"key.converter": "Json", "key.converter.converter.type": "value"}));
     assert_eq!(answer.value("key.converter.converter.type"), Some("value"));
 }
@@ -86,7 +86,7 @@ fn converter_errors_count_once_per_key_and_use_the_unprefixed_key() {
 }
 
 #[test]
-fn every_converter_is_offered_in_the_order_of_the_plugin_list() {
+fn recommended_converters_are_sorted_and_filtered_by_kind() {
     let answer = source(json!({}));
     for key in ["key.converter", "value.converter"] {
         let offered = answer.recommended(key);

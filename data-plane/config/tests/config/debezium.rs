@@ -98,7 +98,7 @@ impl Worker {
 }
 
 #[tokio::test]
-async fn a_new_connector_is_native_unless_that_would_change_the_format_or_a_setting_is_unsupported() {
+async fn new_connector_is_native_unless_its_format_or_settings_need_the_jar() {
     for (worker, config, expected) in [
         (Worker::default(), json!({}), Native),
         (with_jar(NEW), json!({}), Native),
@@ -129,7 +129,7 @@ async fn rejected_database_user_does_not_cause_a_fallback_to_the_jar() {
 }
 
 #[tokio::test]
-async fn without_a_jar_an_unsupported_key_is_refused_by_name() {
+async fn unsupported_key_is_named_in_an_error_if_no_jar_is_installed() {
     for is_standalone in [false, true] {
         let worker = Worker {
             is_standalone,
@@ -166,7 +166,7 @@ async fn a_connector_that_ran_in_java_stays_there_until_it_is_switched() {
 }
 
 #[tokio::test]
-async fn a_switch_from_the_jar_of_another_release_must_name_a_release() {
+async fn switch_to_native_from_an_older_jar_requires_debezium_version() {
     let refused = with_jar(OLD).validate(json!({"java.host": "none"})).await;
     let errors: Vec<_> = refused.infos.errors().collect();
     let advice = "set `debezium.version` to `3.1.3.Final`";
@@ -176,7 +176,7 @@ async fn a_switch_from_the_jar_of_another_release_must_name_a_release() {
 }
 
 #[tokio::test]
-async fn a_jar_of_another_release_than_the_named_one_gets_a_warning() {
+async fn jar_that_differs_from_debezium_version_gets_a_warning() {
     for (jar, count) in [(OLD, 0), (NEW, 1)] {
         let config = json!({"debezium.version": "3.1", "converters": "isbn"});
         let warnings = with_jar(jar).validate(config).await.warnings;
@@ -188,7 +188,7 @@ async fn a_jar_of_another_release_than_the_named_one_gets_a_warning() {
 }
 
 #[tokio::test]
-async fn a_stored_native_connector_ignores_a_later_jar_with_its_plugin_version() {
+async fn stored_native_connector_stays_native_when_a_matching_jar_is_added() {
     let config = json!({"connector.plugin.version": NEW});
     assert_eq!(with_jar(NEW).choice(config.clone()).await, Java);
     let stored = Worker {
@@ -199,7 +199,7 @@ async fn a_stored_native_connector_ignores_a_later_jar_with_its_plugin_version()
 }
 
 #[test]
-fn any_connector_may_name_a_release() {
+fn debezium_version_is_validated_for_any_connector() {
     assert_eq!(source(json!({"debezium.version": "2.5.4.Final"})).count(), 0);
     assert_eq!(
         source(json!({"debezium.version": "latest"}))

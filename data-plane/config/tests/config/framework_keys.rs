@@ -58,7 +58,7 @@ fn assert_begins_with(answer: &Answer, rows: impl Iterator<Item = &'static str>)
 }
 
 #[test]
-fn a_source_has_the_common_keys_the_source_keys_and_then_its_own() {
+fn source_keys_are_listed_in_common_source_plugin_order() {
     let answer = source(json!({}));
     let count = assert_begins_with(&answer, COMMON.into_iter().chain(SOURCE));
     assert_eq!(answer.names().split_off(count), ["file", "topic", "batch.size"]);
@@ -78,7 +78,7 @@ fn a_source_has_the_common_keys_the_source_keys_and_then_its_own() {
 }
 
 #[test]
-fn a_sink_has_the_common_keys_the_sink_keys_and_then_its_own() {
+fn sink_keys_are_listed_in_common_sink_plugin_order() {
     let answer = sink(json!({"topics": "t"}));
     let count = assert_begins_with(&answer, COMMON.into_iter().chain(SINK));
     assert_eq!(answer.names().split_off(count), ["file"]);

@@ -250,7 +250,7 @@ fn configs_are_accepted_or_rejected_as_in_kafka_connect_recordings() {
 }
 
 #[test]
-fn a_recorded_patch_that_takes_a_required_key_away_is_refused() {
+fn patch_that_removes_a_required_key_is_rejected_as_in_kafka_connect() {
     let recorded = lines();
     let before = recorded.iter().find(|line| line.n == 129).unwrap();
     let patch = recorded.iter().find(|line| line.n == 131).unwrap();

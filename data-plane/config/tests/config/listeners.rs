@@ -90,7 +90,7 @@ fn advertised_url_uses_explicit_settings_or_falls_back_to_the_listener() {
 }
 
 #[test]
-fn the_default_id_of_a_worker_names_its_machine() {
+fn default_worker_id_uses_the_host_name_for_a_wildcard_address() {
     for (lines, id) in [
         ("", "local:8083"),
         ("listeners=http://h:1", "h:1"),

@@ -151,7 +151,7 @@ fn case_insensitive_choices_are_listed_in_upper_case() {
 }
 
 #[test]
-fn nulls_of_unknown_keys_are_listed_first_without_a_definition() {
+fn unknown_keys_with_null_values_are_listed_first_as_errors() {
     let answer = source(json!({"a.x": null, "b.y": null, "c": null, "zz": null, "known": "1"}));
     assert_eq!(
         answer.names().iter().take(5).collect::<Vec<_>>(),
@@ -164,7 +164,7 @@ fn nulls_of_unknown_keys_are_listed_first_without_a_definition() {
 }
 
 #[test]
-fn nulls_of_the_connectors_own_keys_pass() {
+fn null_values_are_accepted_for_connector_specific_keys() {
     let answer = source(json!({"topic": null, "file": null, "batch.size": null}));
     assert_eq!(
         (answer.count(), answer.value("topic"), answer.value("batch.size")),
@@ -173,7 +173,7 @@ fn nulls_of_the_connectors_own_keys_pass() {
 }
 
 #[test]
-fn a_missing_required_key_is_an_error_and_checked_as_null_too() {
+fn missing_required_key_is_an_error_and_is_also_validated_as_null() {
     let answer = sink(json!({"topics": "t", "transforms": "a", "transforms.a.type": "RegexRouter"}));
     assert_eq!(
         answer.all_errors(),

@@ -37,7 +37,7 @@ fn plugin_list_is_ordered_by_type_starting_with_sinks_and_sources() {
 }
 
 #[test]
-fn own_keys_come_before_those_of_the_framework() {
+fn connector_keys_are_listed_before_framework_keys() {
     let keys = names("FileStreamSource");
     assert_eq!(
         keys.iter().take(5).collect::<Vec<_>>(),

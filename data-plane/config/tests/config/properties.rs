@@ -109,7 +109,7 @@ fn malformed_unicode_escape_is_rejected_with_its_line_number() {
 }
 
 #[test]
-fn bytes_are_utf_8_or_else_latin_1() {
+fn bytes_are_decoded_as_utf_8_with_a_latin_1_fallback() {
     assert_eq!(entries(&parse_bytes("k=ü".as_bytes()).unwrap()), [("k", "ü")]);
     assert_eq!(entries(&parse_bytes(b"k=\xfc").unwrap()), [("k", "ü")]);
 }

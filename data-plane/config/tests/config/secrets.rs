@@ -40,7 +40,7 @@ fn resolved_values_are_shown_as_submitted() {
 }
 
 #[test]
-fn resolved_secrets_of_passwords_stay_hidden() {
+fn resolved_password_is_hidden_in_the_response() {
     let answer = answered(json!({"producer.override.sasl.jaas.config": "${file:/f:k}"}));
     assert!(
         !answer.contains(SECRET) && answer.contains("[hidden]"),

@@ -55,7 +55,7 @@ fn topics_list_rejects_duplicate_and_empty_items() {
 }
 
 #[test]
-fn a_pattern_of_topics_must_compile() {
+fn invalid_or_null_topics_regex_is_rejected() {
     assert_errors(
         json!({"topics.regex": "["}),
         &[(
@@ -129,7 +129,7 @@ fn consumer_group_must_differ_from_the_worker_group() {
 }
 
 #[test]
-fn a_standalone_worker_has_no_group_to_clash_with() {
+fn standalone_worker_skips_the_consumer_group_conflict_check() {
     let worker = WorkerDefaults {
         mode: Mode::Standalone,
         ..worker()

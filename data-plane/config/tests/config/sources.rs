@@ -53,7 +53,7 @@ fn required_exactly_once_needs_worker_and_connector_support() {
 }
 
 #[test]
-fn transaction_boundaries_of_the_connector_need_a_connector_that_defines_them() {
+fn transaction_boundary_connector_requires_connector_support() {
     let errors = |mode: &str, boundary: &str| {
         odd_on(&worker(), mode, json!({"transaction.boundary": boundary}))
             .errors("transaction.boundary")
@@ -80,7 +80,7 @@ fn standalone_worker_skips_exactly_once_validation() {
 }
 
 #[test]
-fn the_file_source_has_no_exactly_once_without_a_file() {
+fn file_source_supports_exactly_once_only_with_a_file() {
     let errors = |more: Value| source(more).errors("exactly.once.support").to_vec();
     assert_eq!(
         errors(json!({"exactly.once.support": "required"})),
@@ -152,7 +152,7 @@ fn connector_validation_results_are_included_in_the_response() {
 }
 
 #[test]
-fn a_warning_from_the_connectors_checks_is_returned_and_rejects_nothing() {
+fn connector_warning_is_returned_without_failing_validation() {
     let validation = odd("warn", json!({})).unwrap();
     let expected = Warning {
         key: "mode".to_owned(),

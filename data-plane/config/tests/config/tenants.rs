@@ -75,7 +75,7 @@ async fn errors(more: Value) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn a_forbidden_setting_is_named_with_the_tenant_and_the_list_to_extend() {
+async fn forbidden_setting_error_names_the_key_tenant_and_allowlist() {
     for (key, value, list) in [
         ("topics", "orders.a, billing", "topics"),
         ("errors.deadletterqueue.topic.name", "customers", "topics"),
@@ -166,7 +166,7 @@ fn only_listed_references_to_declared_providers_are_allowed() {
 }
 
 #[test]
-fn a_regex_matches_only_readable_topics() {
+fn topics_regex_is_narrowed_to_the_topics_a_tenant_may_read() {
     let topics = ["orders.a", "ordersXa", "customers", "customers2", "billing"];
     for (regex, expected) in [
         (".*", &["orders.a", "customers"][..]),

@@ -24,7 +24,7 @@ fn router(keys: &[(&str, Value)]) -> Answer {
 }
 
 #[test]
-fn a_transform_has_type_version_its_own_keys_and_the_implicit_ones() {
+fn transform_lists_its_type_version_plugin_and_predicate_keys() {
     let answer = router(&[]);
     assert_eq!(
         answer.described("transforms.a."),
@@ -48,7 +48,7 @@ fn a_transform_has_type_version_its_own_keys_and_the_implicit_ones() {
 }
 
 #[test]
-fn a_predicate_has_type_version_and_its_own_keys() {
+fn predicate_lists_its_type_version_and_plugin_keys() {
     let answer = source(json!({
         "predicates": "p", "predicates.p.type": "TopicNameMatches", "predicates.p.pattern": "x.*",
     }));
@@ -67,7 +67,7 @@ fn a_predicate_has_type_version_and_its_own_keys() {
 }
 
 #[test]
-fn implicit_keys_are_sorted_among_the_own_keys() {
+fn negate_and_predicate_keys_are_sorted_among_the_smt_keys() {
     let answer = transform(CAST, &[("spec", json!("x:string"))]);
     let own = answer.names_with("transforms.a.").split_off(2);
     assert_eq!(
@@ -188,7 +188,7 @@ fn smt_keys_are_not_listed_if_the_type_is_invalid() {
 }
 
 #[test]
-fn a_negation_needs_a_predicate() {
+fn negate_requires_a_predicate() {
     let answer = router(&[("negate", json!("true"))]);
     assert_eq!(answer.all_errors(), [("transforms.a.type", NO_PREDICATE)]);
     assert!(answer.is_listed("transforms.a.regex"));
@@ -211,7 +211,7 @@ fn a_negation_needs_a_predicate() {
 }
 
 #[test]
-fn a_negation_without_a_predicate_comes_before_other_checks_of_the_type() {
+fn negate_without_a_predicate_hides_plugin_kind_and_version_errors() {
     let errors = |class: Value, version: Value| {
         let mut more = json!({"transforms": "a", "transforms.a.type": class, "transforms.a.negate": "true"});
         if version.is_string() {
@@ -231,7 +231,7 @@ fn a_negation_without_a_predicate_comes_before_other_checks_of_the_type() {
 }
 
 #[test]
-fn the_alias_of_an_empty_item_is_empty() {
+fn empty_item_in_transforms_is_validated_as_an_empty_alias() {
     let answer = source(json!({"transforms": "a,,b"}));
     let types: Vec<_> = answer
         .all_errors()
@@ -268,7 +268,7 @@ fn keys_of_undeclared_aliases_are_unknown_keys() {
 }
 
 #[test]
-fn a_null_among_the_own_keys_is_an_error() {
+fn null_value_for_an_smt_key_is_an_error() {
     let answer = router(&[("predicate", Value::Null)]);
     assert_eq!(
         answer.all_errors(),

@@ -168,7 +168,7 @@ fn java_options_get_a_warning_unless_the_connector_has_its_own_jvm() {
 }
 
 #[test]
-fn a_consumer_override_of_a_source_gets_a_warning_unless_the_source_has_a_consumer() {
+fn consumer_override_gets_a_warning_if_the_source_has_no_consumer() {
     let key = "consumer.override.bootstrap.servers";
     let found = warnings(&json!({key: "other:9092"}));
     assert_eq!(kinds(&found), [(key, WarningKind::Advisory)]);
@@ -208,7 +208,7 @@ fn a_correct_configuration_has_no_warning() {
 }
 
 #[test]
-fn a_filter_whose_predicate_is_misspelled_gets_both_warnings() {
+fn misspelled_filter_predicate_key_warns_of_typo_and_dropped_records() {
     let found = warnings(
         &json!({"transforms": "skip", "transforms.skip.type": FILTER, "transforms.skip.predicat": "p"}),
     );
@@ -239,7 +239,7 @@ fn undeclared_keys_that_a_plugin_may_read_warn_only_if_likely_typos() {
 }
 
 #[tokio::test]
-async fn a_blocking_key_of_any_plugin_is_an_error_unless_it_is_accepted() {
+async fn unsupported_blocking_key_is_an_error_unless_already_accepted() {
     for prefix in ["", "transforms.s.", "value.converter."] {
         let (blocking, ignored) = (format!("{prefix}encrypt"), format!("{prefix}cache.size"));
         let object = json!({
@@ -266,7 +266,7 @@ async fn a_blocking_key_of_any_plugin_is_an_error_unless_it_is_accepted() {
 }
 
 #[tokio::test]
-async fn a_new_connector_with_a_blocking_key_runs_in_java_if_the_jar_is_there() {
+async fn new_connector_with_a_blocking_key_falls_back_to_the_java_plugin() {
     let object = json!({"name": "x", "connector.class": "test.Both", "encrypt": "true"});
     let found = validate(&object, Options::default()).await;
     assert_eq!(
@@ -291,7 +291,7 @@ fn the_workers_converter_is_checked_only_for_a_connector_that_uses_it() {
 }
 
 #[test]
-fn an_unresolved_reference_is_named_without_quoting_the_value() {
+fn unresolved_reference_warning_names_the_key_but_not_the_value() {
     let worker = json!({"config.providers": "env", "config.providers.env.class": "EnvVar"});
     for (value, reason) in [
         ("${env:MISSING}", "config provider `env` has no value"),
@@ -310,7 +310,7 @@ fn an_unresolved_reference_is_named_without_quoting_the_value() {
 }
 
 #[test]
-fn a_provided_value_that_a_plugin_quotes_is_shown_as_its_reference() {
+fn plugin_warning_shows_the_placeholder_instead_of_the_resolved_value() {
     let with = |user| config(&json!({"connector.class": "Partial", "db.user": user}));
     let found = check(&with("${env:USER}"), &with("alice"), &json!({}));
     assert_eq!(kinds(&found), [("db.user", WarningKind::Advisory)]);

@@ -55,7 +55,7 @@ pub(crate) fn refused(lines: &str) -> String {
 }
 
 #[test]
-fn the_shipped_samples_are_read() {
+fn sample_distributed_and_standalone_configs_are_parsed() {
     let worker = distributed("offset.flush.interval.ms=10000");
     assert_eq!(worker.bootstrap_servers, ["a:9092", "b:9092"]);
     assert_eq!(
@@ -186,7 +186,7 @@ fn exactly_once_source_support_is_case_insensitive() {
 }
 
 #[test]
-fn override_policies_are_known_by_all_their_names() {
+fn override_policy_accepts_short_and_full_class_names() {
     for (name, expected) in [
         ("All", OverridePolicy::All),
         ("None", OverridePolicy::None),
@@ -261,7 +261,7 @@ fn invalid_values_are_rejected_with_kafka_style_messages() {
 }
 
 #[test]
-fn every_missing_key_is_named_at_once() {
+fn all_missing_keys_are_reported_in_one_error() {
     let missing = |key: &str| format!("Missing required configuration \"{key}\" which has no default value.");
     for (kind, keys) in [
         (
@@ -336,7 +336,7 @@ fn worker_labels_are_parsed_in_distributed_and_standalone_mode() {
 }
 
 #[test]
-fn sources_that_deliver_exactly_once_need_a_topic_for_their_offsets() {
+fn exactly_once_source_support_requires_an_offset_storage_topic() {
     let enabled = "exactly.once.source.support=enabled\noffset.storage.partitions=5\n\
                    offset.storage.min.insync.replicas=2\noffset.storage.cleanup.policy=delete\n";
     let found = cluster(enabled).offsets_in_kafka();

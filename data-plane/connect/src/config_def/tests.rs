@@ -219,7 +219,7 @@ fn parse_removes_duplicates_from_unique_lists_only() {
 }
 
 #[test]
-fn classes_and_secrets_are_kept_as_they_are() {
+fn class_and_password_values_are_trimmed_and_passwords_are_hidden() {
     check(
         ConfigKey::class("c"),
         "",
@@ -322,7 +322,7 @@ fn getters_return_the_parsed_value_or_a_zero_value() {
 }
 
 #[test]
-fn a_key_that_is_defined_again_replaces_the_first_in_its_place() {
+fn redefined_key_replaces_the_original_at_the_same_position() {
     let def = ConfigDef::new()
         .define(ConfigKey::int("a"))
         .define(ConfigKey::int("b"))

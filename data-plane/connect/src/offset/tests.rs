@@ -13,7 +13,7 @@ fn written(map: &OffsetMap) -> String {
 }
 
 #[test]
-fn a_static_key_is_the_same_as_a_shared_one() {
+fn insert_static_and_insert_treat_equal_keys_as_the_same() {
     let mut map = OffsetMap::new().with("position", 1);
     map.insert_static("position", 2);
     map.insert_static("fingerprint", 3);
@@ -38,7 +38,7 @@ fn kafka_connect_offset_json_round_trips() {
 }
 
 #[test]
-fn whole_numbers_are_long_and_others_double() {
+fn integers_parse_as_long_and_other_numbers_as_double() {
     let map = read(r#"{"a":1,"b":1.0,"c":1e3,"d":9223372036854775807}"#);
     assert_eq!(map.get("a"), Some(&OffsetValue::Long(1)));
     assert_eq!(map.get("b"), Some(&OffsetValue::Double(1.0)));
@@ -48,7 +48,7 @@ fn whole_numbers_are_long_and_others_double() {
 }
 
 #[test]
-fn nested_values_and_other_json_are_refused() {
+fn nested_values_and_non_object_json_are_rejected() {
     for json in [r#"{"a":[1]}"#, r#"{"a":{}}"#, "[]", "5", "null", r#"{"a":}"#] {
         assert!(serde_json::from_str::<OffsetMap>(json).is_err(), "{json}");
     }
@@ -63,7 +63,7 @@ fn the_order_of_keys_does_not_matter() {
 }
 
 #[test]
-fn entries_are_replaced_in_their_place() {
+fn replaced_entry_keeps_its_position() {
     let mut map = OffsetMap::single("a".into(), OffsetValue::Null)
         .with("b", 2)
         .with("c", "x");
@@ -90,7 +90,7 @@ fn value() -> impl Strategy<Value = OffsetValue> {
 
 proptest! {
     #[test]
-    fn any_map_reads_back(entries in prop::collection::vec((any::<String>(), value()), 0..8)) {
+    fn any_offset_map_round_trips_through_json(entries in prop::collection::vec((any::<String>(), value()), 0..8)) {
         let mut map = OffsetMap::new();
         for (key, value) in entries {
             map.insert(key, value);

@@ -124,7 +124,7 @@ fn a_connector_is_found_by_class_simple_name_and_pruned_name() {
 }
 
 #[test]
-fn a_part_of_a_name_finds_no_connector() {
+fn partial_name_matches_no_connector() {
     let set = set();
     for name in [
         "FileStream",
@@ -185,7 +185,7 @@ fn ambiguous_simple_name_requires_the_full_class_name() {
 }
 
 #[test]
-fn converters_are_found_by_short_names_in_their_own_list() {
+fn short_names_resolve_within_the_requested_plugin_kind() {
     let set = set();
     for (kind, name, expected) in [
         (PluginKind::Converter, "JsonConverter", JSON),
@@ -262,7 +262,7 @@ fn wrong_plugin_kind_error_names_the_missing_interface() {
 }
 
 #[test]
-fn the_outer_class_of_a_transform_names_its_variants() {
+fn abstract_transform_error_suggests_its_key_and_value_variants() {
     assert_eq!(
         class(set().find(
             PluginKind::Transformation,

@@ -33,7 +33,7 @@ fn headers_keep_their_order_and_may_repeat() {
 }
 
 #[test]
-fn a_checked_header_fits_its_schema() {
+fn add_checked_rejects_a_header_that_does_not_match_its_schema() {
     let mut headers = Headers::new();
     let string = Schema::required(Type::String);
     let int32 = Schema::required(Type::Int32);
@@ -59,7 +59,7 @@ fn a_checked_header_fits_its_schema() {
 }
 
 #[test]
-fn a_sink_record_remembers_where_it_was_read() {
+fn value_only_record_has_no_partition_timestamp_or_headers() {
     let record = ConnectRecord::of_value("t".into(), None, Value::Null);
     assert_eq!(
         (record.partition, record.timestamp, record.headers.is_empty()),

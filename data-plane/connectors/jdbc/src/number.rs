@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn text_of_any_length_is_read_exactly() {
+    fn decimal_text_of_any_length_is_parsed_exactly() {
         for text in [
             "0",
             "-1",

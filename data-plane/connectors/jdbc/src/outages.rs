@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn successful_read_clears_connection_errors_but_not_other_table_locks() {
+    fn successful_read_keeps_only_the_lock_errors_of_other_tables() {
         let outages = Outages::default();
         assert!(outages.error().is_none());
         outages.note("table \"a\"", lost());

@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn an_array_has_elements_that_may_be_null() {
+    fn array_schema_has_optional_elements() {
         let mut memory = SchemaMemory::default();
         let mut tags = column("tags", SqlType::Text, false);
         tags.dimensions = 2;

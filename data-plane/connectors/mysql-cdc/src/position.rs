@@ -168,14 +168,14 @@ mod tests {
     }
 
     #[test]
-    fn an_offset_of_debezium_skips_the_events_and_rows_that_it_names() {
+    fn debezium_offset_skips_already_processed_events_and_rows() {
         let found = position(r#"{"transaction_id":null,"file":"b.000003","pos":2345,"row":3,"event":2}"#);
         let done = found.unwrap().done.unwrap();
         assert_eq!([1, 2, 3].map(|event| done.rows_of(event, 0)), [i64::MAX, 3, 0]);
     }
 
     #[test]
-    fn an_offset_inside_an_xa_transaction_makes_debezium_skip_nothing() {
+    fn offset_inside_an_xa_transaction_omits_debezium_event_and_row_fields() {
         let mut inside = position(r#"{"file":"b.000003","pos":2345}"#).unwrap();
         inside.done = Some(Done {
             event: None,
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_malformed_offset_is_refused_by_key() {
+    fn malformed_offset_error_names_the_invalid_key() {
         for (json, key) in [
             (r#"{"pos":4}"#, "`file`"),
             (r#"{"file":"b.1","pos":"4"}"#, "`pos`"),

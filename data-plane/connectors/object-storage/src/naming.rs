@@ -191,7 +191,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_third_party_server_limits_the_length_of_a_directory() {
+    fn directory_name_length_is_limited_only_for_non_aws_endpoints() {
         let name = |length| Name {
             before: format!("{}/t", "x".repeat(length)),
             ..Name::default()

@@ -96,7 +96,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_stamp_is_read_back_unless_its_form_is_unknown(
+        fn metadata_stamp_round_trips_and_unknown_formats_are_rejected(
             (batch_end, last_offset, count, bytes, first_checksum, checksum) in any::<(i64, i64, u64, u64, u32, u32)>(),
         ) {
             let stamp = Stamp { batch_end, content: Content { last_offset, count, bytes, first_checksum, checksum } };

@@ -6,7 +6,7 @@ use towpath_connect::hosts::{ALLOWED_HOSTS, AllowedHosts};
 use towpath_testkit::conformance;
 
 #[tokio::test]
-async fn a_store_or_proxy_that_is_not_listed_is_refused() {
+async fn store_or_proxy_outside_the_allowed_hosts_is_rejected() {
     "listed.invalid".parse::<AllowedHosts>().unwrap().enforce();
     let keys = "format.class=JsonFormat flush.size=1 store.url=listed.invalid s3.bucket.name=b aws.access.key.id=a \
                 aws.secret.access.key=a gcs.bucket.name=b gcs.credentials.json={} azblob.account.name=a azblob.account.key=YQ==";

@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn an_offset_of_debezium_resumes_at_its_commit_and_skips_only_what_it_names() {
+    fn debezium_offset_resumes_at_its_commit_and_skips_processed_events() {
         let found = position(
             r#"{"transaction_id":null,"lsn_proc":200,"messageType":"INSERT","lsn_commit":300,"lsn":200,"txId":555,
                 "ts_usec":1,"lsn_events_processed":2}"#,
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn an_offset_without_a_count_repeats_the_changes_at_its_position() {
+    fn offset_without_an_event_count_replays_the_changes_at_its_lsn() {
         let found = position(r#"{"lsn_proc":200,"messageType":"UPDATE","lsn":200,"txId":5}"#).unwrap();
         assert_eq!(found.resume, Lsn(200));
         assert!(!found.repeated().unwrap().covers(false, Lsn(200), 1));

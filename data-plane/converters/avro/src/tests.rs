@@ -82,7 +82,7 @@ fn avro_alias_resolves_to_the_confluent_converter() {
 }
 
 #[test]
-fn the_keys_of_confluents_converter_are_known() {
+fn all_confluent_converter_config_keys_are_recognized() {
     let keys = "enhanced.avro.schema.support scrub.invalid.names connect.meta.data allow.optional.map.keys
         flatten.singleton.unions discard.type.doc.default avro.reflection.allow.null avro.use.logical.type.converters
         avro.remove.java.properties specific.avro.reader specific.avro.key.type specific.avro.value.type
@@ -93,7 +93,7 @@ fn the_keys_of_confluents_converter_are_known() {
 }
 
 #[test]
-fn bytes_after_the_value_are_refused_on_request() {
+fn trailing_bytes_are_rejected_only_with_fail_on_trailing_data() {
     let read = |config| read_by(&avro("\"int\""), &from_hex("0e00"), &settings(config));
     assert_eq!(read("").unwrap().value, Value::Int32(7));
     let error = read("avro.fail.on.trailing.data=true").unwrap_err();
@@ -101,7 +101,7 @@ fn bytes_after_the_value_are_refused_on_request() {
 }
 
 #[test]
-fn a_value_of_a_union_is_written_into_the_branch_that_it_was_read_from() {
+fn union_value_keeps_its_branch_in_a_round_trip() {
     let settings = settings("enhanced.avro.schema.support=true");
     let union = avro(
         r#"["string","bytes",{"type":"enum","name":"a.E","symbols":["A","B"]},{"type":"fixed","name":"a.F","size":1}]"#,
@@ -114,7 +114,7 @@ fn a_value_of_a_union_is_written_into_the_branch_that_it_was_read_from() {
 }
 
 #[test]
-fn a_default_that_is_not_a_number_stays_in_the_field() {
+fn nan_default_is_kept_as_the_avro_field_default() {
     let builder = towpath_connect::SchemaBuilder::new(towpath_connect::Type::Float64);
     let ratio = builder.default_value(Value::Float64(f64::NAN)).build().unwrap();
     let avro = from_connect::avro_schema(
@@ -127,7 +127,7 @@ fn a_default_that_is_not_a_number_stays_in_the_field() {
 }
 
 #[test]
-fn fixed_decimals_of_different_shapes_are_written() {
+fn fixed_decimals_of_different_sizes_and_scales_round_trip() {
     let schema = avro(
         r#"{"type":"record","name":"R","fields":[
         {"name":"a","type":{"type":"fixed","name":"A","size":1,"logicalType":"decimal","precision":2,"scale":1}},

@@ -64,7 +64,7 @@ fn read_text(schema: &str, value: &str) -> Result<String, String> {
 }
 
 #[test]
-fn a_member_that_is_not_required_may_be_missing() {
+fn missing_non_required_property_is_read_as_null() {
     let schema = r#"{"properties":{"id":{"type":"integer"},"by":{"type":"string"}},"required":["id"]}"#;
     let schema = read_schema(schema, &settings(&[])).unwrap();
     let value = read_value(r#"{"id":1}"#, &schema).unwrap();
@@ -78,14 +78,14 @@ fn a_member_that_is_not_required_may_be_missing() {
 }
 
 #[test]
-fn numbers_of_an_enum_are_not_lost() {
+fn numeric_enum_value_is_preserved() {
     let schema = read_schema(r#"{"properties":{"e":{"enum":[1,2]}}}"#, &settings(&[])).unwrap();
     let value = read_value(r#"{"e": 2 }"#, &schema).unwrap();
     assert_eq!(java_text::to_string(&value), "Struct{e=2}");
 }
 
 #[test]
-fn integers_in_float_notation_and_nan_and_infinity_strings_are_read() {
+fn integers_in_float_notation_and_non_finite_strings_are_accepted() {
     let integers = r#"{"type":"array","items":{"type":"integer"}}"#;
     assert_eq!(read_text(integers, "[2.0, 1e3]").unwrap(), "[2, 1000]");
     let numbers = r#"{"type":"array","items":{"type":"number"}}"#;
@@ -107,7 +107,7 @@ fn an_object_with_only_additional_properties_keeps_its_members() {
 }
 
 #[test]
-fn fields_of_a_converters_schema_become_optional_only_on_request() {
+fn converter_generated_schema_honors_use_optional_for_nonrequired() {
     let schema = r#"{"properties":{"id":{"type":"integer","connect.index":0}}}"#;
     let is_optional = |config| {
         read_schema(schema, &settings(config)).unwrap().fields()[0]
@@ -119,7 +119,7 @@ fn fields_of_a_converters_schema_become_optional_only_on_request() {
 }
 
 #[test]
-fn a_numeric_decimal_default_is_registered_without_trailing_zeros_and_keeps_its_scale() {
+fn numeric_decimal_default_keeps_its_scale_without_trailing_zeros() {
     let settings = settings(&[("decimal.format", "NUMERIC")]);
     for (unscaled, expected) in [(0, "0"), (150, "1.5"), (10_000, "100")] {
         let default = Value::Decimal(Decimal::new(unscaled, 2));
@@ -135,7 +135,7 @@ fn a_numeric_decimal_default_is_registered_without_trailing_zeros_and_keeps_its_
 }
 
 #[test]
-fn the_default_of_a_map_has_its_value_before_its_key() {
+fn map_default_entry_is_serialized_with_value_before_key() {
     let default = Value::Map([(Value::Int32(1), Value::Int32(2))].into_iter().collect());
     let builder = SchemaBuilder::map(Schema::required(Type::Int32), Schema::required(Type::Int32));
     let text = crate::schema::write::write(&builder.default_value(default).build().unwrap(), &settings(&[]))
@@ -144,7 +144,7 @@ fn the_default_of_a_map_has_its_value_before_its_key() {
 }
 
 #[test]
-fn the_keys_of_confluents_converter_are_known() {
+fn all_confluent_converter_config_keys_are_recognized() {
     let keys = "object.additional.properties use.optional.for.nonrequired ignore.modern.dialects decimal.format
         flatten.singleton.unions preserve.additional.properties json.fail.unknown.properties json.fail.invalid.schema
         json.validate.before.domain.rules json.write.dates.iso8601 json.schema.spec.version json.schema.scan.packages

@@ -140,7 +140,7 @@ fn input_rejected_by_the_java_converter_is_also_rejected() {
 
 /// Regression test: the file used to be parsed again for every import.
 #[test]
-fn a_file_that_is_imported_under_very_many_names_is_read_once() {
+fn file_imported_under_many_names_is_parsed_once() {
     let imports: String = (0..20_000)
         .map(|n| format!("import \"google/type/{n}\";"))
         .collect();
@@ -226,7 +226,7 @@ fn values_are_written_with_the_registered_field_numbers() {
 }
 
 #[test]
-fn the_keys_of_confluents_converter_are_known() {
+fn all_confluent_converter_config_keys_are_recognized() {
     let keys = "enhanced.protobuf.schema.support scrub.invalid.names int.for.enums optional.for.nullables
         optional.for.proto2 wrapper.for.nullables wrapper.for.raw.primitives generate.struct.for.nulls
         generate.index.for.unions flatten.unions reference.lookup.only skip.known.types reference.subject.name.strategy

@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn equal_schemas_share_a_value_until_other_schemas_fill_the_cache() {
+    fn equal_schemas_share_a_cache_entry_until_it_is_evicted() {
         let mut cache = BySchema::new(2);
         let mut get = |schema, made| *cache.get(&Arc::new(schema), || Ok(made)).unwrap();
         assert_eq!([1, 2, 3, 4].map(|made| get("a", made)), [1; 4]);

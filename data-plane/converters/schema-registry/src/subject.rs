@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn subjects_are_named_as_confluents_strategies_do() {
+    fn subject_names_match_confluent_naming_strategies() {
         let subject = |class: &str, role, record| match Strategy::from_class(class, None, None).unwrap() {
             Strategy::Plain(naming) => naming.subject("orders", role, record),
             Strategy::Associated { fallback, .. } => fallback.unwrap().subject("orders", role, record),

@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_and_indexes_are_as_confluents_serializers_write_them() {
+    fn schema_ids_and_message_indexes_match_the_confluent_wire_format() {
         let mut out = Vec::new();
         write_id(0x0102_0304, None, &mut out);
         assert_eq!(out, [0, 1, 2, 3, 4]);

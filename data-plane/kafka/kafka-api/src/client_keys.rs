@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_differ_in_their_defaults() {
+    fn producer_and_consumer_have_different_keys_and_defaults() {
         let default = |client: Client, name: &str| client.keys().key(name).unwrap().default.clone();
         assert_ne!(
             default(Client::Producer, "receive.buffer.bytes"),

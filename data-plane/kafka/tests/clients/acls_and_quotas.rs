@@ -112,7 +112,7 @@ async fn flood(producer: &mut dyn RecordProducer, topic: &Topic, from: u64) {
 }
 
 #[tokio::test]
-async fn a_busy_task_leaves_a_throttled_shared_producer_and_keeps_its_order() {
+async fn busy_task_moves_off_a_throttled_shared_producer_without_reordering() {
     let services = Services::private(&[Service::Kafka]).await.unwrap();
     let kafka = services.kafka_bootstrap();
     let (loud, calm) = (topic(kafka, "loud", 1).await, topic(kafka, "calm", 1).await);
@@ -151,7 +151,7 @@ async fn a_busy_task_leaves_a_throttled_shared_producer_and_keeps_its_order() {
 }
 
 #[tokio::test]
-async fn without_sharing_each_task_has_kafka_connects_client_id_unless_one_is_set() {
+async fn unshared_producer_defaults_to_the_kafka_connect_client_id() {
     let broker = MockBroker::start().unwrap();
     let clients = clients(
         &broker.bootstrap_servers(),

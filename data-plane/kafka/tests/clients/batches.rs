@@ -32,7 +32,7 @@ async fn topic_with_limit(kafka: &str, name: &str, bytes: &str) -> Topic {
 }
 
 #[tokio::test]
-async fn small_records_reach_a_topic_that_takes_small_batches_in_order() {
+async fn records_arrive_in_order_in_a_topic_with_small_max_message_bytes() {
     let kafka = kafka().await;
     let clients = clients(&kafka, &[]);
     for limit in ["100000", "10000"] {
@@ -60,7 +60,7 @@ async fn small_records_reach_a_topic_that_takes_small_batches_in_order() {
 }
 
 #[tokio::test]
-async fn a_record_that_is_too_large_for_its_topic_is_the_only_one_that_is_refused() {
+async fn only_the_record_above_max_message_bytes_is_rejected() {
     let kafka = kafka().await;
     let topic = topic_with_limit(&kafka, "one-too-large", "10000").await;
     let clients = clients(&kafka, &[]);

@@ -82,7 +82,7 @@ async fn sink_resumes_from_committed_group_offsets() {
 }
 
 #[tokio::test]
-async fn batches_are_as_large_as_max_poll_records_says() {
+async fn batch_size_is_capped_at_max_poll_records() {
     let kafka = kafka().await;
     let topic = topic(&kafka, "batches", 1).await;
     write(&kafka, &numbered(&topic, 0..3000)).await;
@@ -125,7 +125,7 @@ async fn partitions_can_be_paused_sought_and_resumed() {
 }
 
 #[tokio::test]
-async fn the_lag_of_paused_partitions_grows_with_what_is_written() {
+async fn lag_of_a_paused_partition_grows_as_records_are_produced() {
     let kafka = kafka().await;
     let topic = topic(&kafka, "paused-lag", 1).await;
     write(&kafka, &numbered(&topic, 0..10)).await;
@@ -170,7 +170,7 @@ async fn topics_regex_in_java_syntax_matches_existing_and_new_topics() {
 }
 
 #[tokio::test]
-async fn a_pattern_does_not_recreate_a_deleted_topic() {
+async fn topics_regex_does_not_recreate_a_deleted_topic() {
     let kafka = kafka().await;
     let prefix = unique("deleted");
     let [kept, deleted] = ["a", "b"].map(|suffix| towpath_connect::Topic::from(format!("{prefix}-{suffix}")));
@@ -200,7 +200,7 @@ async fn a_pattern_does_not_recreate_a_deleted_topic() {
 }
 
 #[tokio::test]
-async fn a_pattern_that_matches_nothing_waits() {
+async fn consumer_stays_idle_when_topics_regex_matches_no_topic() {
     let kafka = kafka().await;
     let pattern = Subscription::Pattern(unique("nothing").to_string());
     let mut reader = consumer(&kafka, &unique("waits"), &pattern).await;
@@ -242,7 +242,7 @@ async fn missing_topic_is_consumed_once_created() {
 }
 
 #[tokio::test]
-async fn a_sink_without_a_topic_has_the_broker_create_it() {
+async fn subscribing_to_a_missing_topic_auto_creates_it() {
     let kafka = kafka().await;
     let topic = unique("created");
     let owner = owner(&unique("created"), &[]);

@@ -74,7 +74,7 @@ impl SourceTask for Numbers {
 }
 
 #[tokio::test]
-async fn a_tolerant_source_skips_only_the_records_without_a_key_of_a_compacted_topic() {
+async fn tolerant_source_skips_only_keyless_records_for_a_compacted_topic() {
     let (kafka, topic) = (kafka().await, unique("compacted"));
     create_with(&kafka, &topic, 1, &[("cleanup.policy", "compact")]).await;
     let seen = Arc::new(Seen::default());

@@ -98,7 +98,7 @@ async fn member_of(kafka: &str, cluster: &str, connector: &Topic, topic: &Topic)
 }
 
 #[tokio::test]
-async fn two_clusters_with_a_connector_of_the_same_name_share_its_partitions() {
+async fn same_named_connectors_in_two_clusters_share_the_topic_partitions() {
     let kafka = kafka().await;
     let topic = topic(&kafka, "two-clusters", 2).await;
     let connector = unique("two-clusters");
@@ -118,7 +118,7 @@ async fn two_clusters_with_a_connector_of_the_same_name_share_its_partitions() {
 }
 
 #[tokio::test]
-async fn a_task_that_stops_leaves_its_partitions_to_the_others_at_once() {
+async fn partitions_of_a_stopped_task_are_reassigned_immediately() {
     let kafka = kafka().await;
     let topic = topic(&kafka, "left", 2).await;
     let connector = unique("left");

@@ -59,7 +59,7 @@ async fn uniform_sticky_ignores_keys() {
 }
 
 #[tokio::test]
-async fn offsets_in_a_transaction_go_by_key_whatever_the_partitioner() {
+async fn transactional_offset_records_are_partitioned_by_key_despite_round_robin() {
     let kafka = kafka().await;
     let (clients, offsets) = (clients(&kafka, &[]), unique("offsets"));
     let new = NewTopic {

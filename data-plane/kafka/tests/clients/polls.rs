@@ -8,7 +8,7 @@ use crate::support::{
 };
 
 #[tokio::test]
-async fn large_records_come_in_batches_of_limited_bytes() {
+async fn batch_size_is_capped_at_max_poll_bytes() {
     let kafka = kafka().await;
     let topic = topic(&kafka, "large-records", 1).await;
     let mut records = numbered(&topic, 0..60);

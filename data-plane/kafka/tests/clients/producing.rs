@@ -14,7 +14,7 @@ use crate::support::{
 };
 
 #[tokio::test]
-async fn records_arrive_in_order_with_everything_they_carry() {
+async fn records_arrive_in_order_with_key_timestamp_and_headers() {
     let kafka = kafka().await;
     let topic = topic(&kafka, "carried", 1).await;
     let mut records = numbered(&topic, 0..20_000);
@@ -38,7 +38,7 @@ async fn records_arrive_in_order_with_everything_they_carry() {
 }
 
 #[tokio::test]
-async fn tasks_with_equal_settings_share_a_producer_which_ends_with_the_last() {
+async fn tasks_with_equal_settings_share_a_producer_until_the_last_one_ends() {
     let kafka = kafka().await;
     let topic = topic(&kafka, "shared", 1).await;
     let clients = clients(&kafka, &[("producer.linger.ms", "1")]);
@@ -74,7 +74,7 @@ async fn producer_writes_to_an_auto_created_topic() {
 }
 
 #[tokio::test]
-async fn records_wait_for_a_topic_that_does_not_exist_without_taking_room() {
+async fn send_to_a_missing_topic_waits_without_blocking_other_tasks() {
     let (missing, there) = (unique("missing"), unique("there"));
     let broker = MockBroker::start().unwrap();
     broker.create_topic(&there, 1).unwrap();
@@ -103,7 +103,7 @@ async fn records_wait_for_a_topic_that_does_not_exist_without_taking_room() {
 }
 
 #[tokio::test]
-async fn waiting_for_a_topic_ends_with_max_block() {
+async fn send_to_a_missing_topic_times_out_after_max_block_ms() {
     let missing = unique("missing");
     let broker = MockBroker::start().unwrap();
     let unknown = RDKafkaRespErr::RD_KAFKA_RESP_ERR_UNKNOWN_TOPIC_OR_PART;
@@ -143,7 +143,7 @@ async fn topic_authorization_failure_is_immediately_fatal() {
 }
 
 #[tokio::test]
-async fn a_record_that_is_too_large_is_reported_with_what_to_do() {
+async fn oversized_record_error_names_max_request_size() {
     let kafka = kafka().await;
     let topic = topic(&kafka, "large", 1).await;
     let mut producer = clients(&kafka, &[]).producer(&owner("large", &[])).await.unwrap();
@@ -160,7 +160,7 @@ async fn a_record_that_is_too_large_is_reported_with_what_to_do() {
 }
 
 #[tokio::test]
-async fn failed_shared_producer_is_replaced_for_tasks_without_lost_records() {
+async fn task_that_lost_no_records_survives_a_shared_producer_failure() {
     let topic = unique("replaced");
     let broker = MockBroker::start().unwrap();
     broker.create_topic(&topic, 1).unwrap();

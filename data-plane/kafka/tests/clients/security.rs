@@ -85,7 +85,7 @@ async fn sasl_plain_and_scram_authenticate_over_tls() {
 }
 
 #[tokio::test]
-async fn tokens_come_from_the_endpoint_with_the_id_and_the_secret() {
+async fn oauth_token_is_fetched_with_the_client_id_and_secret() {
     let kafka = secure().await;
     let body = format!(r#"{{"access_token":"{TOKEN}","token_type":"bearer","expires_in":3600}}"#);
     let endpoint = Mock::start(move |_| reply_json(200, &body));
@@ -123,7 +123,7 @@ async fn unsecured_tokens_need_no_endpoint() {
 }
 
 #[tokio::test]
-async fn a_client_certificate_is_taken_from_pkcs12_pem_and_from_the_settings() {
+async fn client_certificate_loads_from_pkcs12_pem_or_inline_settings() {
     let kafka = secure().await;
     let (ca, p12, pem) = (
         key(&kafka, "ca.pem"),
@@ -174,7 +174,7 @@ async fn a_wrong_password_fails_a_transactional_producer() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wrong_password_fails_the_task_and_is_not_shown() {
+async fn wrong_password_fails_the_task_without_leaking_the_password() {
     let kafka = secure().await;
     let jaas = "PlainLoginModule required username=\"alice\" password=\"hunter2\";";
     let clients = sasl(&kafka, "PLAIN", jaas, &[("default.api.timeout.ms", "3000")]);
@@ -225,7 +225,7 @@ async fn refusal(clients: &RdKafkaClients, name: &str) -> ClientError {
 }
 
 #[tokio::test]
-async fn a_certificate_that_is_not_accepted_fails_the_task_with_the_reason() {
+async fn rejected_certificate_fails_the_task_with_the_tls_reason() {
     let kafka = secure().await;
     let (ca, client) = (key(&kafka, "ca.pem"), key(&kafka, "client.pem"));
     // Either the client does not trust the broker's certificate, or it lacks the client certificate that the broker

@@ -89,7 +89,7 @@ impl Setup {
         let variables = VARIABLES.iter().chain(self.case.variables);
         let started = Instant::now();
         let child = tokio::process::Command::new(std::env::current_exe().unwrap())
-            .arg("every_login_moves_records_across_a_token_expiry")
+            .arg("every_token_login_keeps_working_after_its_token_expires")
             .env_clear()
             .envs(variables.map(|(name, value)| (name, self.fill(value))))
             .env(
@@ -158,7 +158,7 @@ async fn move_records(broker: &str, settings: &Settings) {
 }
 
 #[tokio::test]
-async fn every_login_moves_records_across_a_token_expiry() {
+async fn every_token_login_keeps_working_after_its_token_expires() {
     if let Some(child) = std::env::var_os(CHILD) {
         let (broker, settings): (String, Settings) = serde_json::from_str(child.to_str().unwrap()).unwrap();
         return move_records(&broker, &settings).await;

@@ -38,7 +38,7 @@ async fn read(log: &mut dyn TopicLog) -> Vec<Bytes> {
 }
 
 #[tokio::test]
-async fn a_log_returns_what_was_appended_and_inherits_no_setting_from_the_worker() {
+async fn topic_log_round_trips_values_without_inheriting_worker_settings() {
     let (bootstrap, topic) = (kafka().await, unique("log"));
     let mut log = open(&bootstrap, &topic, &[]).await.unwrap();
     assert!(read(&mut *log).await.is_empty());

@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_options_that_listen_count_as_opening_a_port() {
+    fn opens_port_is_true_only_for_jvm_options_that_listen() {
         for option in [
             "-Dcom.sun.management.jmxremote.port=9010",
             "-Dcom.sun.management.jmxremote.rmi.port=9010",
@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn the_ports_are_free_again_when_their_jvm_is_gone() {
+    fn port_lease_is_exclusive_until_dropped() {
         let first = PortLease::acquire().unwrap();
         assert!(PortLease::acquire().is_none());
         drop(first);

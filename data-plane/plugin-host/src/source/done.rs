@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_range_ends_where_topic_partition_offset_or_number_jumps() {
+    fn written_ranges_split_at_a_gap_or_a_topic_partition_change() {
         let done = DoneRecords::default();
         let records = [
             (0, "a", 0, 7),

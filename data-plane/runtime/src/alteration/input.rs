@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sources_maps_hold_primitive_values_only() {
+    fn source_partition_with_a_non_primitive_value_is_rejected() {
         let refusal = |partition: Value| {
             let refused = source_changes(&[entry(partition, Value::Null)]).unwrap_err();
             (refused.status, refused.to_string())

@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_source_catches_up_only_after_a_whole_idle_period_and_a_commit() {
+    async fn source_is_caught_up_only_after_a_full_idle_period_and_a_commit() {
         let catch_up = CatchUp::default();
         assert!(
             !is_due_after(&catch_up, 9, SourceActivity::Idle).await,
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_busy_sink_commits_rarely_and_a_quiet_one_at_once() {
+    async fn sink_commit_is_requested_periodically_if_busy_and_immediately_if_idle() {
         let catch_up = CatchUp::default();
         let commits_at = |read| {
             catch_up.check(GOAL, read);

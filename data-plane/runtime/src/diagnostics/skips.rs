@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn a_streak_lasts_through_a_quiet_time_and_ends_with_a_written_record() {
+    fn skip_streak_persists_while_idle_until_a_record_is_written() {
         let samples = [
             (9, 0, 0),
             (9, 0, 0),
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn records_that_a_sink_reports_after_put_do_not_end_a_streak() {
+    fn errant_records_reported_after_put_do_not_end_a_skip_streak() {
         assert_eq!(
             verdicts(&[(100, 0, 0), (230, 100, 100), (300, 280, 280), (450, 300, 300)]),
             "..SS"
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn a_streak_that_begins_right_after_a_written_record_is_found() {
+    fn skip_streak_is_detected_right_after_a_written_record() {
         assert_eq!(verdicts(&[(9, 0, 0), (9, 0, 50), (9, 0, 50)]), "..S");
     }
 }

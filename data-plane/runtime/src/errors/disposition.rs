@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_of_poll_or_put_is_never_skipped() {
+    fn poll_and_put_errors_are_never_skipped() {
         for stage in [Stage::TaskPoll, Stage::TaskPut] {
             let of = |kind, tolerance| decide(stage, kind, tolerance, Retries::UsedUp);
             assert_eq!(of(ErrorKind::External, Tolerance::All), Disposition::Fail);

@@ -172,7 +172,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stage_that_lost_its_process_restarts_the_task() {
+    fn plugin_process_exit_during_a_transform_is_an_interruption() {
         let error = ConnectorError::bug("not ready").with_source(Interruption("killed".to_owned()));
         let failure = RecordFailure {
             stage: Stage::Transformation,

@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn an_idle_hour_allows_no_burst() {
+    fn idle_time_does_not_accumulate_burst_capacity() {
         let start = Instant::now();
         let (mut bucket, now) = (bucket(1000, start), start + Duration::from_secs(3600));
         let position = bucket.take(1200.0, now);

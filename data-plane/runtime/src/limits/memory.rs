@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn under_pressure_every_task_keeps_a_share_and_the_pressure_does_not_flap() {
+    async fn memory_pressure_keeps_minimum_shares_and_clears_only_after_a_delay() {
         let (budget, tasks) = hundred_tasks();
         budget.adjust(399_000_000);
         assert!(budget.is_under_pressure());

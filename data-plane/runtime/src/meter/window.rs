@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_window_forgets_what_is_older_than_a_minute() {
+    fn window_drops_samples_older_than_a_minute() {
         let start = Instant::now();
         let after = |seconds| start + Duration::from_secs(seconds);
         let mut window = Window::default();

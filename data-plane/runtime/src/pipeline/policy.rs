@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn retries_wait_as_in_kafka_connect() {
+    fn retry_backoff_doubles_until_the_timeout_as_in_kafka_connect() {
         let policy = policy(&[
             ("errors.retry.timeout", "6000"),
             ("errors.retry.delay.max.ms", "5000"),

@@ -99,7 +99,7 @@ async fn offset_reset_tombstones_offsets_written_by_either_runtime() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_offsets_of_an_at_least_once_source_are_changed_in_kafka_without_a_transaction() {
+async fn at_least_once_offsets_are_altered_in_kafka_without_a_transaction() {
     let mut harness = Harness::exactly_once("alter-alo");
     harness.support(Disabled);
     run_to(&mut harness, 10).await;
@@ -161,7 +161,7 @@ async fn altering_offsets_times_out_when_kafka_hangs() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_sinks_group_is_altered_and_deleted() {
+async fn sink_group_offsets_can_be_altered_and_deleted() {
     let mut harness = Harness::new("alter-sink");
     harness.kafka.append("in", "a");
     harness.kafka.append("in", "b");

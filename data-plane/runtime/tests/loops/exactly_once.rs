@@ -23,7 +23,7 @@ fn numbers(n: i64) -> Vec<i64> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn records_and_offsets_are_written_together_and_a_copy_reaches_the_control_plane() {
+async fn offsets_are_committed_with_records_and_copied_to_the_control_plane() {
     let mut harness = Harness::exactly_once("eos-all");
     harness.script.with(|s| s.numbers = 500);
     harness.start_source(&[]);
@@ -124,7 +124,7 @@ async fn fenced_task_fails_without_writing_if_revoked() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_transaction_that_takes_too_long_fails_the_task_with_advice() {
+async fn expired_transaction_fails_the_task_with_an_explanation() {
     let mut harness = Harness::exactly_once("eos-slow");
     harness.kafka.fail_next_commit(CommitFault::Expired);
     harness.script.with(|s| s.numbers = 10);
@@ -260,7 +260,7 @@ async fn pause_and_graceful_stop_commit_the_open_transaction() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_task_that_fails_commits_nothing_more() {
+async fn failed_task_does_not_commit_its_open_transaction() {
     let mut harness = Harness::exactly_once("eos-fails");
     harness.script.with(|s| s.numbers = 10);
     harness.start_source(&[

@@ -150,7 +150,7 @@ async fn control_plane_offset_is_used_when_kafka_rejects_the_offset_write() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_unreadable_offsets_topic_stops_only_a_source_without_other_offsets() {
+async fn unreadable_offsets_topic_fails_a_source_only_without_fallback_offsets() {
     let mut harness = Harness::exactly_once("switch-denied");
     harness.support(Disabled);
     java_writes(&harness, 3);
@@ -176,7 +176,7 @@ async fn an_unreadable_offsets_topic_stops_only_a_source_without_other_offsets()
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_offsets_topic_with_another_cleanup_policy_is_read_and_written() {
+async fn non_compacted_offsets_topic_is_usable_by_an_at_least_once_source() {
     let mut harness = Harness::exactly_once("switch-policy");
     harness.support(Disabled);
     java_writes(&harness, 3);
@@ -190,7 +190,7 @@ async fn an_offsets_topic_with_another_cleanup_policy_is_read_and_written() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_offsets_topic_that_cannot_be_created_stops_no_source() {
+async fn at_least_once_source_runs_if_the_offsets_topic_cannot_be_created() {
     let mut harness = Harness::exactly_once("switch-missing");
     harness.support(Disabled);
     harness

@@ -50,7 +50,7 @@ fn sources(names: [&'static str; 2]) -> [Harness; 2] {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_source_follows_its_limit_as_it_is_changed_and_removed() {
+async fn source_applies_rate_limit_changes_without_a_restart() {
     for mut harness in sources(["limited-source", "limited-eos"]) {
         harness.script.with(|s| s.numbers = 2000);
         limit(&harness, Some(100), None);
@@ -79,7 +79,7 @@ async fn a_source_follows_its_limit_as_it_is_changed_and_removed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_source_commits_pauses_and_stops_in_the_middle_of_a_batch() {
+async fn throttled_source_can_commit_pause_and_stop_mid_batch() {
     for mut harness in sources(["paced-source", "paced-eos"]) {
         harness.script.with(|s| s.numbers = 10);
         limit(&harness, Some(1), None);
@@ -127,7 +127,7 @@ async fn records_without_an_offset_are_committed_together_then_throttled() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stopping_source_sends_the_rest_of_its_poll() {
+async fn throttled_source_sends_the_rest_of_its_batch_on_stop() {
     let mut harness = Harness::new("paced-stop");
     harness.script.with(|s| s.numbers = 10);
     limit(&harness, Some(1), None);
@@ -138,7 +138,7 @@ async fn a_stopping_source_sends_the_rest_of_its_poll() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_sink_follows_its_limit_and_pauses_while_it_waits() {
+async fn sink_obeys_its_rate_limit_and_can_be_paused_while_throttled() {
     let mut harness = Harness::new("limited-sink");
     for n in 1000..4000 {
         harness.kafka.append("in", n.to_string());
@@ -169,7 +169,7 @@ async fn a_sink_follows_its_limit_and_pauses_while_it_waits() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_source_keeps_its_unacknowledged_records_within_its_share_of_the_memory() {
+async fn source_keeps_unacknowledged_records_within_its_memory_share() {
     let mut harness = Harness::new("budgeted-source");
     harness.environment.limits = Arc::new(Limits {
         memory: MemoryBudget::new(Some(400_000)),

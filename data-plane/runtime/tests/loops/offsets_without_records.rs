@@ -108,7 +108,7 @@ async fn an_idle_task_commits_one_transaction_per_flush_interval() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_offset_is_in_the_transaction_of_its_batch() {
+async fn offset_is_committed_in_the_same_transaction_as_its_batch() {
     for (name, config) in BOUNDARIES {
         let mut harness = exactly_once("alone-same", name);
         harness.script.with(|s| {
@@ -129,7 +129,7 @@ async fn an_offset_is_in_the_transaction_of_its_batch() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_offset_does_not_end_the_connectors_transaction() {
+async fn offset_without_a_record_does_not_end_a_connector_defined_transaction() {
     let mut harness = Harness::exactly_once("alone-open");
     harness
         .script
@@ -144,7 +144,7 @@ async fn an_offset_does_not_end_the_connectors_transaction() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_offset_of_a_batch_that_a_stop_interrupts_is_not_committed() {
+async fn offset_is_not_committed_if_a_stop_interrupts_its_batch() {
     for mut harness in [at_least_once("alone-cut"), Harness::exactly_once("alone-cut-eos")] {
         harness.kafka.hold_sends(true);
         harness
@@ -165,7 +165,7 @@ async fn the_offset_of_a_batch_that_a_stop_interrupts_is_not_committed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_task_is_notified_only_once_the_offsets_topic_has_the_offset() {
+async fn task_is_notified_of_a_commit_only_after_the_offsets_topic_write() {
     let mut harness = at_least_once("alone-topic");
     harness.kafka.hold_sends(true);
     harness.script.with(|s| s.passed_over = Some(8));
@@ -191,7 +191,7 @@ async fn the_task_is_notified_only_once_the_offsets_topic_has_the_offset() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_offsets_topic_that_always_rejects_the_offset_does_not_hold_the_source_back() {
+async fn rejected_offsets_topic_write_does_not_block_the_source() {
     let mut harness = at_least_once("alone-rejected");
     harness.kafka.refuse_value(r#"{"n":7}"#);
     harness.script.with(|s| s.passed_over = Some(8));
@@ -216,7 +216,7 @@ async fn a_record_without_an_offset_does_not_delete_the_stored_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stop_that_aborts_the_transaction_reports_none_of_its_records_as_written() {
+async fn records_aborted_by_a_stop_are_not_reported_as_written() {
     let mut harness = Harness::exactly_once("alone-aborted");
     harness
         .script

@@ -120,7 +120,7 @@ async fn offsets_wait_until_the_dead_letter_is_acknowledged() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stop_during_a_batch_with_bad_records_writes_their_dead_letters_and_commits() {
+async fn sink_stopped_mid_batch_still_writes_dead_letters_and_commits() {
     let mut harness = Harness::new("dead-stopped");
     harness.kafka.hold_sends(true);
     append_texts(&harness, &["\"a\"", "{", "[", "\"b\""]);
@@ -396,7 +396,7 @@ async fn record_rejected_by_kafka_fails_the_task_permanently_unless_tolerated() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn topics_are_created_as_asked_before_the_first_record() {
+async fn source_creates_its_topic_with_the_topic_creation_settings() {
     let mut harness = Harness::new("creation");
     harness.script.with(|s| s.numbers = 5);
     harness.start_source(&[

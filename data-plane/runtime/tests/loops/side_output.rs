@@ -37,7 +37,7 @@ fn lost_dead_letters(harness: &Harness) -> u64 {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failed_write_to_the_sinks_own_topic_is_not_a_lost_dead_letter() {
+async fn failed_side_output_write_is_not_counted_as_a_lost_dead_letter() {
     for (name, settings) in [("own-topic", &[][..]), ("own-topic-and-dlq", &DEAD_LETTERS[..])] {
         let mut harness = Harness::new(name);
         harness.script.with(|s| s.echoes_to = Some("responses"));
@@ -56,7 +56,7 @@ async fn a_failed_write_to_the_sinks_own_topic_is_not_a_lost_dead_letter() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_dead_letter_that_kafka_refuses_is_counted_once() {
+async fn dead_letter_rejected_by_kafka_is_counted_as_lost_once() {
     let mut harness = Harness::new("dead-counted-once");
     harness.script.with(|s| s.refused = vec!["b".to_owned()]);
     harness.kafka.refuse_value("b");
@@ -102,7 +102,7 @@ async fn a_record_that_fails_during_a_revocation_fails_the_task() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_record_that_fails_during_a_stop_caps_the_final_commit() {
+async fn record_failure_during_shutdown_limits_the_final_commit() {
     let mut harness = Harness::new("late-stopped");
     harness.environment.settings.offset_flush_interval = Duration::from_secs(3600);
     harness.script.with(|s| s.refused_late = vec!["b".to_owned()]);
@@ -125,7 +125,7 @@ async fn start_with_failing_flush(harness: &mut Harness) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn offsets_are_not_committed_after_pre_commit_reports_a_record_and_fails() {
+async fn failed_pre_commit_with_an_errant_record_commits_no_offsets() {
     let mut harness = Harness::new("late-unflushed");
     start_with_failing_flush(&mut harness).await;
     fails_before_b(&harness).await;
@@ -136,7 +136,7 @@ async fn offsets_are_not_committed_after_pre_commit_reports_a_record_and_fails()
 }
 
 #[tokio::test(start_paused = true)]
-async fn retained_partitions_are_not_committed_after_pre_commit_reports_a_record_and_fails() {
+async fn failed_pre_commit_with_an_errant_record_commits_no_retained_partition() {
     let mut harness = Harness::new("late-retained");
     harness.environment.settings.offset_flush_interval = Duration::from_secs(3600);
     start_with_failing_flush(&mut harness).await;

@@ -90,7 +90,7 @@ async fn task_is_notified_only_of_durable_offsets() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_aborted_task_retains_exactly_what_kafka_has_acknowledged() {
+async fn aborted_task_retains_only_acknowledged_offsets_for_a_later_commit() {
     let mut harness = Harness::new("source-retained");
     harness.store.is_down.store(true, Ordering::SeqCst);
     harness.script.with(|s| s.numbers = 50);
@@ -179,7 +179,7 @@ async fn failed_idle_producer_is_replaced_immediately() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_record_that_kafka_refuses_fails_the_task_and_its_offset_stays_uncommitted() {
+async fn record_rejected_by_kafka_fails_the_task_and_is_not_committed() {
     let mut harness = Harness::new("source-refused");
     harness.kafka.refuse_value("25");
     harness.script.with(|s| s.numbers = 100);
@@ -205,7 +205,7 @@ async fn a_record_that_kafka_refuses_fails_the_task_and_its_offset_stays_uncommi
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_refused_record_is_skipped_when_errors_are_tolerated() {
+async fn record_rejected_by_kafka_is_skipped_when_errors_are_tolerated() {
     let mut harness = Harness::new("source-tolerated");
     harness.kafka.refuse_value("25");
     harness.script.with(|s| s.numbers = 100);
@@ -287,7 +287,7 @@ async fn paused_task_is_not_polled_until_resumed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stop_commits_what_was_acknowledged_after_the_last_commit() {
+async fn stopping_task_commits_its_acknowledged_offsets() {
     let mut harness = Harness::new("source-stop");
     harness.script.with(|s| s.numbers = 30);
     harness.start_source(&[]);

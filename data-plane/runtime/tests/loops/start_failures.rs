@@ -124,7 +124,7 @@ async fn non_retriable_start_error_fails_the_connector_or_task_immediately() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_unit_that_waits_to_start_can_be_stopped() {
+async fn connector_or_task_in_start_backoff_can_be_stopped() {
     let mut harness = Harness::new("start-stopped");
     for start in [
         Harness::start_connector as fn(&mut Harness),
@@ -141,7 +141,7 @@ async fn a_unit_that_waits_to_start_can_be_stopped() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_unit_that_hangs_in_its_start_can_be_stopped() {
+async fn connector_or_task_that_hangs_on_start_can_be_stopped() {
     let mut harness = Harness::new("start-hangs");
     harness.script.with(|s| s.start_hangs = true);
     for (starts, start) in [

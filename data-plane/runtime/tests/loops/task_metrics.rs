@@ -78,7 +78,7 @@ async fn paused_sink_reports_its_lag() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_sources_progress_is_shown_only_while_its_instance_exists() {
+async fn source_progress_is_reported_until_the_task_fails() {
     for mut harness in [Harness::new("progress"), Harness::exactly_once("progress-eos")] {
         harness.start_source(&[("restart.policy", "none")]);
         harness

@@ -33,7 +33,7 @@ async fn fails_with(harness: &mut Harness, reason: &str) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_source_that_routes_to_a_foreign_topic_fails_and_commits_nothing() {
+async fn source_routing_to_another_tenants_topic_fails_without_committing() {
     let route = [
         ("transforms", "r"),
         (

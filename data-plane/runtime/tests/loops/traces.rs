@@ -77,7 +77,7 @@ fn contexts(harness: &Harness) -> Vec<String> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn record_trace_spans_source_poll_to_sink_put() {
+async fn record_trace_extends_from_source_poll_to_sink_put() {
     let mut source = Harness::new("traced-source");
     let spans = traced(&mut source, 1.0);
     source.script.with(|s| s.numbers = 1);
@@ -197,7 +197,7 @@ async fn successfully_retried_record_has_no_error_span() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_record_does_not_fail_because_it_is_traced() {
+async fn traced_record_is_delivered_with_the_json_header_converter() {
     let json = [("header.converter", "org.apache.kafka.connect.json.JsonConverter")];
     let (_spans, taken) = through(["json-source", "json-sink"], &json, Vec::new()).await;
     assert_eq!(taken, "0");
@@ -292,7 +292,7 @@ async fn existing_trace_context_header_is_kept_and_continued() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_connector_chooses_how_many_of_its_records_have_traces() {
+async fn connector_config_can_disable_record_tracing() {
     for (key, value) in [("tracing.enable", "false"), ("tracing.sampling.ratio", "0")] {
         let mut harness = Harness::new("traced-not");
         traced(&mut harness, 1.0);

@@ -90,7 +90,7 @@ async fn missing_plugin_version_fails_the_task_and_lists_available_versions() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_native_connector_stays_native_when_a_jar_with_its_requested_version_is_installed() {
+async fn native_connector_is_preferred_over_a_jar_with_the_requested_version() {
     for (name, host, version) in [
         ("versions-native", None, "2"),
         ("versions-java", Some("shared"), "7"),

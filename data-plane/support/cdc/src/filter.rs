@@ -184,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_list_is_split_at_unescaped_commas_and_matches_whole_names_in_any_case() {
+    fn pattern_list_matches_whole_names_case_insensitively() {
         let patterns = Patterns::parse("k", r" public.a|public.b , s\.t{1\,2},").unwrap();
         let found = ["PUBLIC.B", "s.tt", "s.ttt", "public.ab", ""].map(|name| patterns.position(name));
         assert_eq!(found, [Some(0), Some(1), None, None, None]);

@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn a_resumed_snapshot_counts_the_tables_that_were_done_before() {
+    fn resumed_snapshot_progress_includes_previously_completed_tables() {
         let metrics = Metrics::new("postgres", "shop", &BTreeMap::new());
         metrics.start_snapshot(vec!["public.b".to_owned(), "public.c".to_owned()], 1, 50);
         metrics.advance_snapshot(2, &[30, 4]);

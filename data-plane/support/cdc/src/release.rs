@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_version_is_kept_and_a_short_one_is_completed() {
+    fn short_release_version_expands_to_the_full_version() {
         let parsed = |text| Release::parse(text).unwrap();
         assert_eq!(
             parsed("3.1.0.Final"),

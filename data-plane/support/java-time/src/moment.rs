@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn moments_keep_their_fraction_before_and_after_the_epoch() {
+    fn moment_keeps_subsecond_precision_before_the_epoch() {
         let moment = Moment::from_micros(-1_500_001);
         assert_eq!((moment.seconds(), moment.nanos()), (-2, 499_999_000));
         assert_eq!(moment.millis(), -1501);

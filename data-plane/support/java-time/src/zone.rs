@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn java_zone_ids_are_understood() {
+    fn java_zone_ids_are_parsed() {
         for (id, seconds) in [
             ("UTC", 0),
             ("Z", 0),
@@ -247,14 +247,14 @@ mod tests {
     }
 
     #[test]
-    fn every_short_id_leads_to_a_zone() {
+    fn every_short_zone_id_is_parsed() {
         for (short, _) in SHORT_IDS {
             assert!(Zone::parse(short).is_some(), "{short}");
         }
     }
 
     #[test]
-    fn wall_clocks_follow_summer_time() {
+    fn utc_offset_follows_daylight_saving_time() {
         assert_eq!(hours_behind_utc("Europe/Berlin", wall(2024, 1, 10, 12, 0)), -1);
         assert_eq!(hours_behind_utc("Europe/Berlin", wall(2024, 7, 10, 12, 0)), -2);
         assert_eq!(hours_behind_utc("PST", wall(2024, 1, 10, 12, 0)), 8);
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn wall_end_stays_before_a_repeated_dst_hour_until_it_has_passed() {
+    fn wall_clock_upper_bound_excludes_a_repeated_dst_hour_until_it_ends() {
         let zone = Zone::parse("Europe/Berlin").unwrap();
         // Summer time ends at 01:00 UTC.
         let begin = wall(2024, 10, 27, 2, 0);

@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_low_bits_of_a_number_wrap_as_in_java() {
+    fn number_to_i64_conversion_wraps_as_in_java() {
         for (text, integral, expected) in [
             ("0", true, 0),
             ("-01", true, -1),

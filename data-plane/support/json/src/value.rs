@@ -411,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn allowed_nulls_get_a_default_only_in_fields() {
+    fn null_is_replaced_by_the_default_in_struct_fields_but_not_in_arrays() {
         let text = SchemaBuilder::new(Type::String)
             .optional()
             .default_value("x".into())

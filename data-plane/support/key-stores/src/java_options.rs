@@ -124,7 +124,7 @@ mod tests {
     use crate::Login;
 
     #[test]
-    fn an_entry_is_found_among_comments_and_other_entries() {
+    fn jaas_entry_is_found_among_comments_and_other_entries() {
         let file = r#"
             // KafkaClient { Commented required; };
             NotKafkaClient { Other required password="}; KafkaClient {"; };
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn the_jaas_file_is_named_in_any_of_javas_forms() {
+    fn jaas_file_path_is_parsed_from_every_java_option_syntax() {
         for form in ["=/etc/jaas", "==/etc/jaas", "=file:/etc/jaas"] {
             let options = JavaOptions::parse(&format!("-Djava.security.auth.login.config{form}"));
             assert_eq!(options.jaas_file(), Some("/etc/jaas"));

@@ -45,7 +45,7 @@ fn truststore_of_any_format_yields_its_ca_certificate() {
 }
 
 #[test]
-fn a_keystore_of_any_kind_has_the_key_and_its_chain() {
+fn keystore_of_any_format_yields_its_key_and_chain() {
     let (own, authority) = (certificate("client.pem"), certificate("authority.pem"));
     let pem = [file("client.key"), file("client.pem"), file("authority.pem")].concat();
     let other = Passwords {
@@ -65,7 +65,7 @@ fn a_keystore_of_any_kind_has_the_key_and_its_chain() {
 }
 
 #[test]
-fn a_key_is_decrypted_however_it_was_encrypted() {
+fn private_key_is_decrypted_with_each_supported_encryption_scheme() {
     for name in [
         "key-pbes2.pem",
         "key-des3.pem",
@@ -125,7 +125,7 @@ fn invalid_store_or_password_returns_a_specific_error() {
 }
 
 #[test]
-fn a_store_that_was_cut_off_is_an_error() {
+fn truncated_keystore_is_rejected() {
     for name in ["client.jks", "client.p12"] {
         let store = file(name);
         for length in 0..store.len() {

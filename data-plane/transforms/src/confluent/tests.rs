@@ -159,7 +159,7 @@ fn message_timestamp_router_builds_the_topic_from_a_value_field() {
 }
 
 #[test]
-fn tombstones_are_dropped_or_fail() {
+fn tombstone_handler_drops_tombstones_or_fails_as_configured() {
     let handled = |behavior, value| {
         apply(
             "TombstoneHandler",
@@ -177,7 +177,7 @@ fn tombstones_are_dropped_or_fail() {
 }
 
 #[test]
-fn drop_key_follows_schema_behavior() {
+fn drop_key_transform_applies_the_schema_behavior_setting() {
     let schemas = json!({ "int": { "type": "int32", "optional": false } });
     let record = || Text::new(schemas.clone()).record(&json!({ "key": ["int", 24], "value": [null, 1] }));
     let key_schema = |behavior| {
@@ -196,7 +196,7 @@ fn drop_key_follows_schema_behavior() {
 }
 
 #[test]
-fn a_condition_that_depends_on_a_missing_field_follows_the_missing_behavior() {
+fn filter_applies_missing_or_null_behavior_to_missing_fields() {
     // `None` means that the field is missing or null, so `missing.or.null.behavior` decides.
     for (condition, value, matches) in [
         ("$[?(@.a == 1)]", json!({}), None),
@@ -228,7 +228,7 @@ fn a_condition_that_depends_on_a_missing_field_follows_the_missing_behavior() {
 }
 
 #[test]
-fn times_are_read_as_iso_8601_or_with_patterns_of_java_time() {
+fn timestamp_router_parses_iso_8601_and_java_time_patterns() {
     for (pattern, time, expected) in [
         ("", "2024-03-10", Some("2024.03.10-00")),
         ("", "2024-03-10T07:30", Some("2024.03.10-07")),

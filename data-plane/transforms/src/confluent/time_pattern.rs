@@ -86,7 +86,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn an_optional_suffix_does_not_change_a_date(suffix in r"[\[\]'xZHm:é]{0,12}") {
+        fn optional_pattern_suffix_does_not_change_the_parsed_date(suffix in r"[\[\]'xZHm:é]{0,12}") {
             if let Ok(pattern) = TimePattern::new(&format!("uuuu-MM-dd[{suffix}")) {
                 let parsed = pattern.parse("1970-01-02");
                 prop_assert!(parsed == Some(86_400_000) || parsed.is_none() && suffix.contains(']'));

@@ -48,7 +48,7 @@ mod tests {
     }
 
     #[test]
-    fn deletes_are_dropped_before_3_2_and_the_legacy_keys_are_ignored_since() {
+    fn delete_handling_default_and_legacy_keys_change_in_version_3_2() {
         let (mode, old_mode) = ("delete.tombstone.handling.mode", "delete.handling.mode");
         for (version, setting, is_kept) in [
             ("", None, true),

@@ -193,7 +193,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_jvm_is_charged_only_to_the_tasks_that_it_runs() {
+    fn jvm_resource_usage_is_attributed_only_to_its_own_tasks() {
         let task = |connector: &str, is_hosted, busy_nanos| Task {
             connector: connector.to_owned(),
             is_hosted,

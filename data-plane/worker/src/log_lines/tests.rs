@@ -88,7 +88,7 @@ fn log_line_is_attributed_by_its_span_or_connector_field() {
 }
 
 #[test]
-fn errors_are_kept_when_nothing_else_is_logged() {
+fn error_line_is_attributed_to_its_connector_at_log_level_error() {
     let lines = kept_of("error", || {
         let span = tracing::error_span!("unit", connector = "orders", task = 0);
         span.in_scope(|| {
@@ -100,7 +100,7 @@ fn errors_are_kept_when_nothing_else_is_logged() {
 }
 
 #[test]
-fn a_long_line_is_cut_between_characters() {
+fn long_log_line_is_truncated_at_a_character_boundary() {
     let lines = kept_of("info", || {
         tracing::info!(
             connector = "a",

@@ -6,7 +6,7 @@ use towpath_transport::{Authority, BasicLogin, CertificateRequest, Subject, unix
 use super::*;
 
 #[test]
-fn a_security_key_that_cannot_be_honoured_is_refused_by_name() {
+fn unsupported_security_setting_is_named_in_the_error() {
     let store = tempfile::NamedTempFile::new().unwrap();
     let request = CertificateRequest {
         subject: Subject::from_name("worker:w"),

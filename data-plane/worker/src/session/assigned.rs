@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_unit_without_a_configuration_is_refused() {
+    fn assigned_unit_without_a_config_is_rejected() {
         let change = v1::AssignmentChange {
             units: vec![unit(0, 1, None)],
             ..v1::AssignmentChange::default()

@@ -81,7 +81,7 @@ mod tests {
     const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
 
     #[test]
-    fn waits_double_up_to_the_maximum_and_start_over_after_a_reset() {
+    fn backoff_doubles_up_to_the_maximum_and_restarts_after_a_reset() {
         let mut backoff = BACKOFF.with_jitter(Jitter::None);
         let waits = [(); 6].map(|()| backoff.next_wait().as_millis());
         assert_eq!(waits, [100, 200, 400, 800, 1000, 1000]);

@@ -24,7 +24,7 @@ fn unescaped(text: &str) -> String {
 }
 
 #[test]
-fn whole_texts_match_as_in_java() {
+fn full_match_results_are_the_same_as_in_java() {
     let mut wrong = Vec::new();
     for vector in vectors("M") {
         let got = Pattern::compile(&vector[0]).map(|pattern| pattern.is_full_match(&vector[1]).to_string());
@@ -51,7 +51,7 @@ fn replacements_are_made_as_in_java() {
 }
 
 #[test]
-fn bad_patterns_are_refused_in_javas_words() {
+fn invalid_patterns_are_rejected_with_java_error_messages() {
     let mut wrong = Vec::new();
     for vector in vectors("E") {
         let got = match Pattern::compile(&vector[0]) {

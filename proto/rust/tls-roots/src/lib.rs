@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_systems_roots_are_added_once_and_damaged_ones_are_skipped() {
+    fn system_roots_are_loaded_without_duplicate_or_invalid_certificates() {
         let bundled = webpki_root_certs::TLS_SERVER_ROOT_CERTS;
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("bundle.pem");

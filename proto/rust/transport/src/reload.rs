@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_broken_file_leaves_the_last_good_value_in_force() {
+    fn failed_reload_keeps_the_last_valid_value() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let path = file.path().to_owned();
         std::fs::write(&path, "1").unwrap();

@@ -314,7 +314,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_client_that_never_finishes_its_request_is_cut_off() {
+    async fn connection_with_an_incomplete_request_times_out() {
         let hello = tower::service_fn(|_| async { Ok(Response::new("hello".to_owned())) });
         let server = Server::new(hello, Protection::default());
         for sent in [

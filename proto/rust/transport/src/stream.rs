@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_client_that_stops_reading_is_cut_off() {
+    async fn write_times_out_when_the_client_stops_reading() {
         let (ours, _theirs) = tokio::io::duplex(8);
         let written = Stream::new(ours, None).write_all(&[0; 16]).await;
         assert_eq!(written.unwrap_err().kind(), io::ErrorKind::TimedOut);

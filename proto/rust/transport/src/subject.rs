@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_user_named_like_a_node_stays_a_user_when_a_request_is_forwarded() {
+    fn user_subject_with_a_node_like_name_is_not_parsed_as_a_node() {
         let user = Subject::from_name("user:node:1");
         assert!(!Subject::from_name(&user.to_string()).is_node());
     }

@@ -337,7 +337,7 @@ mod tests {
     use crate::{Authority, CertificateRequest};
 
     #[test]
-    fn ca_or_crl_of_another_authority_is_a_mismatch_for_nodes_and_workers() {
+    fn ca_or_crl_of_another_authority_does_not_match_the_member_certificate() {
         let folder = tempfile::tempdir().unwrap();
         let file = |name: &str, text: String| {
             std::fs::write(folder.path().join(name), text).unwrap();

@@ -42,7 +42,7 @@ mod tests {
     struct Wrapped<E: Error + 'static>(&'static str, #[source] E);
 
     #[test]
-    fn causes_follow_the_error_and_repeats_can_be_skipped() {
+    fn error_chain_displays_causes_with_or_without_duplicates() {
         let error = Wrapped("write: full", Wrapped("full", std::io::Error::other("disk 1")));
         assert_eq!(Chain(&error).to_string(), "write: full: full: disk 1");
         assert_eq!(Chain(&error).without_repeats(), "write: full: disk 1");

@@ -109,7 +109,7 @@ mod tests {
     const JSON: &str = r#"{"z":"1","connection.password":"s3cret","a":null}"#;
 
     #[test]
-    fn json_keeps_the_order_and_the_nulls() {
+    fn config_json_round_trip_preserves_key_order_and_nulls() {
         let config: ConnectorConfig = serde_json::from_str(JSON).unwrap();
         assert_eq!(
             config.keys().collect::<Vec<_>>(),
@@ -123,14 +123,14 @@ mod tests {
     }
 
     #[test]
-    fn neither_debug_nor_display_shows_a_value() {
+    fn config_debug_and_display_hide_values() {
         let config: ConnectorConfig = serde_json::from_str(JSON).unwrap();
         assert_eq!(config.to_string(), "{z, connection.password, a}");
         assert!(!format!("{config:?} {config:#?}").contains("s3cret"));
     }
 
     #[test]
-    fn removing_and_replacing_keep_the_order_of_the_others() {
+    fn removing_or_replacing_a_key_preserves_key_order() {
         let mut config: ConnectorConfig = serde_json::from_str(JSON).unwrap();
         config.insert("z", "2");
         assert!(config.remove("connection.password"));

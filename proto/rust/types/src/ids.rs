@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_are_plain_texts_and_numbers_in_json() {
+    fn ids_serialize_as_plain_json_strings_and_numbers() {
         assert_eq!(
             serde_json::to_string(&WorkerId::new("w1:8083")).unwrap(),
             r#""w1:8083""#

@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_may_hold_blanks_slashes_quotes_and_unicode() {
+    fn connector_name_may_contain_spaces_slashes_quotes_and_unicode() {
         for name in [
             "orders",
             " lead",
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn control_characters_are_refused_and_listed_by_code() {
+    fn name_with_control_characters_is_rejected_with_their_codes() {
         let error = ConnectorName::new("a\u{7}b\u{1b}").unwrap_err();
         assert_eq!(
             error.to_string(),
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_read_from_json_is_checked_too() {
+    fn connector_name_is_validated_on_deserialization() {
         assert!(serde_json::from_str::<ConnectorName>(r#""orders""#).is_ok());
         assert!(serde_json::from_str::<ConnectorName>(r#""""#).is_err());
     }

@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn every_short_pattern_matches_as_backtracking_does() {
+    fn pattern_matching_agrees_with_a_backtracking_reference() {
         for pattern in words("aé*") {
             for name in words("aé") {
                 let expected = by_backtracking(pattern.as_bytes(), name.as_bytes());

@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_password_key_is_also_hidden_in_a_configuration() {
+    fn password_keys_are_also_classified_as_secrets() {
         for key in [
             "connection.PASSWORD",
             "client.secret",
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn the_value_of_a_related_setting_is_not_masked_in_messages() {
+    fn credential_related_keys_are_secrets_but_not_password_keys() {
         for key in [
             "oauth2.token.url",
             "basic.auth.credentials.source",

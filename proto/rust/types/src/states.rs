@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_state_is_read_in_any_case_and_an_unknown_one_is_named() {
+    fn target_state_parses_case_insensitively_and_rejects_unknown_values() {
         assert_eq!("stopped".parse(), Ok(TargetState::Stopped));
         let error = "stoped".parse::<TargetState>().unwrap_err();
         assert_eq!(

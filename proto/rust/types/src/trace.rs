@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_message_leaves_room_for_the_causes() {
+    fn long_exception_message_is_truncated_to_keep_the_causes() {
         let long = "ü".repeat(20_000);
         let shortened = shortened_trace(format!("first {long}\nCaused by: {long}\nCaused by: short\n"));
         assert!(shortened.len() <= MAX_TRACE_BYTES);

@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_unit_with_a_bad_name_is_refused_and_named() {
+    fn unit_id_with_an_invalid_connector_name_is_rejected() {
         let error = UnitId::try_from(v1::UnitId {
             connector: "a\nb".into(),
             task: None,

@@ -27,7 +27,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_list_is_split_by_bytes_in_its_order() {
+    fn list_is_split_into_size_limited_parts_in_order() {
         let (half, whole) = (PART_BYTES / 2, PART_BYTES);
         let split = parts([half, half, 1, 3 * whole, 2, half], |bytes| *bytes);
         assert_eq!(split, [vec![half, half], vec![1], vec![3 * whole], vec![2, half]]);

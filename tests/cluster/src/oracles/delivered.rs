@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn exactly_once_repeats_nothing_and_keeps_the_order() {
+    fn exactly_once_allows_no_duplicates_loss_or_reordering() {
         assert!(wrong(Delivery::ExactlyOnce, 3, &[0, 1, 2]).is_empty());
         assert_eq!(wrong(Delivery::ExactlyOnce, 3, &[0, 1, 1, 2]).len(), 1);
         assert_eq!(wrong(Delivery::ExactlyOnce, 3, &[0, 2, 1]).len(), 1);

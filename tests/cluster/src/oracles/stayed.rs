@@ -46,7 +46,7 @@ mod tests {
     }
 
     #[test]
-    fn a_task_that_moved_or_never_stopped_was_not_restarted_in_place() {
+    fn restart_in_place_requires_a_second_run_on_the_same_worker() {
         let on = |workers: &[usize]| {
             let run = |worker: &usize| UnitRun {
                 unit: "s-0".to_owned(),

@@ -179,7 +179,7 @@ async fn no_sink_skips_or_commits_a_record_while_its_pipeline_is_broken() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_sink_names_misspelled_keys_and_refuses_an_interceptor() {
+async fn every_sink_warns_of_misspelled_keys_and_rejects_interceptors() {
     let destinations = Destinations::start("typos").await;
     let cluster = &destinations.cluster;
     for class in destinations.sink_classes().await {

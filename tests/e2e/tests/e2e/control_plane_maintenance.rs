@@ -355,7 +355,7 @@ async fn one_surviving_data_directory_recovers_a_cluster_that_has_lost_its_major
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_control_plane_that_is_down_for_longer_than_the_lease_causes_no_duplicates() {
+async fn control_plane_outage_longer_than_the_lease_causes_no_duplicates() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let mut group = Group::start(services.kafka_bootstrap()).await;
     let (numbers, arrivals) = streaming(&group, "outage").await;
@@ -375,7 +375,7 @@ async fn a_control_plane_that_is_down_for_longer_than_the_lease_causes_no_duplic
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_the_others_cannot_reach_is_not_healthy() {
+async fn node_unreachable_by_its_peers_reports_unhealthy() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let mut group = Group::start(services.kafka_bootstrap()).await;
     let follower = (group.leading().await + 1) % 3;

@@ -7,7 +7,7 @@ use towpath_testkit::{Service, Services, wait_until};
 use crate::nodes::{Group, READY, kcctl, kcctl_members, source};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn any_node_takes_any_request_and_a_killed_leader_loses_nothing() {
+async fn every_node_serves_consistent_configs_across_a_leader_kill() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let mut group = Group::start(services.kafka_bootstrap()).await;
     std::fs::write(group.file("in.txt"), "one\n").unwrap();
@@ -50,7 +50,7 @@ async fn any_node_takes_any_request_and_a_killed_leader_loses_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dead_node_is_replaced_by_one_that_joins_unattended() {
+async fn dead_node_can_be_replaced_by_an_automatically_joining_node() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let mut group = Group::start(services.kafka_bootstrap()).await;
     let dead = group.leader().await;

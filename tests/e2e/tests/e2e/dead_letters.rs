@@ -194,7 +194,7 @@ async fn killed_exactly_once_source_writes_each_bad_record_to_the_dlq_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_source_that_tolerates_no_errors_writes_nothing_after_a_record_that_is_too_large() {
+async fn source_without_error_tolerance_stops_writing_at_an_oversized_record() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let cluster = Cluster::start(services.kafka_bootstrap(), 1).await;
     let (topic, input) = (unique_name("too-large"), cluster.file("lines.txt"));

@@ -95,7 +95,7 @@ async fn interrupted_demo_reports_the_early_stop_and_exits_with_1() {
 }
 
 #[test]
-fn towpath_runs_the_program_that_it_is_invoked_as() {
+fn towpath_binary_selects_the_program_by_argv0() {
     for name in ["towpath", "towpath-control-plane", "towpath-worker"] {
         let mut command = Command::new(binary("towpath").expect("tests/run builds the binaries"));
         command.arg0(format!("/usr/bin/{name}")).arg("--version");

@@ -51,7 +51,7 @@ fn documented_example_passes_in_utf8_and_in_utf16_with_crlf() {
 }
 
 #[test]
-fn a_broken_chain_fails_with_the_field_and_the_key_that_has_no_effect() {
+fn failed_case_reports_the_mismatched_field_and_the_unused_transform() {
     let expected = [
         r#"value.card: expected "", got "4111""#,
         "`transforms` does not list `mask`",
@@ -71,7 +71,7 @@ fn source_output_is_compared_as_json_text_or_bytes() {
 }
 
 #[test]
-fn a_near_miss_or_a_case_that_checks_nothing_does_not_pass() {
+fn case_with_a_subtle_mismatch_or_no_expectation_fails() {
     let cases = r#"cases:
 - {in: {topic: a, value: 9007199254740993}, out: {value: 9007199254740992}}
 - {in: {topic: a, value: {x: 1, y: null}}, out: {value: {x: 1}}}
@@ -85,7 +85,7 @@ fn a_near_miss_or_a_case_that_checks_nothing_does_not_pass() {
 }
 
 #[test]
-fn a_sink_gets_binary_keys_and_times_without_a_schema() {
+fn sink_case_supports_binary_keys_and_schemaless_timestamps() {
     let test = json!({
         "type": "sink",
         "worker": "worker.properties",
@@ -144,7 +144,7 @@ cases:
 }
 
 #[test]
-fn a_directory_is_searched_for_tests_and_a_broken_one_is_not_skipped() {
+fn directory_search_finds_test_files_and_reports_invalid_ones() {
     let folder = tempfile::tempdir().unwrap();
     let write = |name, text: &str| std::fs::write(folder.path().join(name), text).unwrap();
     let check = |code, expected| {

@@ -223,7 +223,7 @@ async fn standalone_retries_writing_the_offsets_file() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn standalone_starts_a_file_with_a_blocking_key_and_logs_the_warning() {
+async fn standalone_starts_a_connector_despite_a_blocking_config_warning() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let standalone = Standalone::new(
         services.kafka_bootstrap(),

@@ -10,7 +10,7 @@ use crate::cluster::Cluster;
 use crate::sequence_load::{connector, unique_name};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_directory_is_applied_and_pruned_through_the_rest_address() {
+async fn kcctl_applies_and_prunes_a_directory_over_rest() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let cluster = Cluster::start(services.kafka_bootstrap(), 1).await;
     let kcctl = async |line: &str| {
@@ -61,7 +61,7 @@ async fn a_directory_is_applied_and_pruned_through_the_rest_address() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn resuming_a_connector_that_runs_nowhere_is_reported_as_a_change() {
+async fn resuming_an_unassigned_connector_is_reported_as_a_change() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let mut cluster = Cluster::start(services.kafka_bootstrap(), 1).await;
     let (file, base) = (cluster.file("a.json"), cluster.rest.base.clone());

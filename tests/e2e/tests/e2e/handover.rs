@@ -50,7 +50,7 @@ async fn workers(cluster: &Cluster) -> Vec<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_drain_under_load_loses_nothing_and_repeats_nothing() {
+async fn worker_drain_under_load_causes_no_loss_or_duplicates() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let (cluster, numbers, arrivals) = under_load(&services, "drained").await;
     for (drained, other) in [
@@ -76,7 +76,7 @@ async fn a_drain_under_load_loses_nothing_and_repeats_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_worker_that_is_stopped_under_load_loses_nothing_and_repeats_nothing() {
+async fn worker_shutdown_under_load_causes_no_loss_or_duplicates() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let (mut cluster, numbers, arrivals) = under_load(&services, "stopped").await;
     cluster.stop_worker(1).await;
@@ -155,7 +155,7 @@ async fn a_selector_chooses_workers_by_their_labels() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_worker_of_another_kafka_stops_its_tasks_and_logs_how_to_admit_it() {
+async fn worker_stops_its_tasks_and_logs_a_hint_on_a_kafka_cluster_id_mismatch() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let cluster = Cluster::start(services.kafka_bootstrap(), 1).await;
     let name = unique_name("foreign");

@@ -53,7 +53,7 @@ async fn invalid_log_level_fails_startup_with_an_error() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_log_in_a_file_is_plain_text() {
+async fn log_redirected_to_a_file_has_no_ansi_escapes() {
     let folder = tempfile::tempdir().unwrap();
     let mut command = Command::new(binary("towpath-worker").unwrap());
     command.arg("no-such.properties");

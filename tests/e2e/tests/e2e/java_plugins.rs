@@ -248,7 +248,7 @@ fn typed_row() -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_java_sink_sees_the_values_that_a_native_one_sees() {
+async fn java_and_native_sinks_receive_the_same_values() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let cluster = start(&services, "java.options=-Xmx128m -Duser.timezone=UTC\n").await;
     let topic = unique_name("java-values");

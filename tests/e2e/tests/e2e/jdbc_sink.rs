@@ -99,7 +99,7 @@ async fn jdbc_sink_has_no_loss_or_duplicates_after_a_worker_kill() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_table_follows_change_events_without_a_transform() {
+async fn jdbc_sink_applies_change_events_without_a_transform() {
     let services = Services::require(&[Service::Kafka, Service::Postgres])
         .await
         .unwrap();

@@ -182,7 +182,7 @@ async fn source_and_sink_migrate_back_and_forth_between_kafka_connect_and_towpat
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_workers_run_from_files_that_differ_in_listeners_only() {
+async fn two_workers_start_with_configs_that_differ_only_in_listeners() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let name = format!("listeners-{}", towpath_testkit::process_tag());
     let mut machine = Machine::new(services.kafka_bootstrap(), &name);

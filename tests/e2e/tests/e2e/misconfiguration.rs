@@ -30,7 +30,7 @@ async fn duplicate_worker_id_or_wrong_port_is_logged_with_its_cause() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn kcctl_explains_a_scheme_that_does_not_fit_the_port() {
+async fn kcctl_reports_a_mismatch_between_url_scheme_and_port() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let cluster = Cluster::start(services.kafka_bootstrap(), 1).await;
     let rest = cluster.rest.base.trim_start_matches("http://");

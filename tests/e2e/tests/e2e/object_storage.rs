@@ -167,7 +167,7 @@ async fn stored_times(directory: &Directory) -> Vec<usize> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn s3_has_each_record_once_after_five_kills() {
+async fn s3_sink_writes_each_record_once_across_five_worker_kills() {
     copy_and_kill(Store::S3, setting("TOWPATH_STORE_RECORDS", 20_000), None).await;
 }
 
@@ -177,7 +177,7 @@ async fn scheduled_rotation_writes_no_duplicates_after_five_kills() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn google_has_each_record_once_after_five_kills() {
+async fn gcs_sink_writes_each_record_once_across_five_worker_kills() {
     let is_emulated = setting("TOWPATH_FAKE_GCS", 0) == 1;
     copy_and_kill(
         if is_emulated {
@@ -192,6 +192,6 @@ async fn google_has_each_record_once_after_five_kills() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn azure_has_each_record_once_after_five_kills() {
+async fn azure_sink_writes_each_record_once_across_five_worker_kills() {
     copy_and_kill(Store::Azure, 2000, None).await;
 }

@@ -126,7 +126,7 @@ async fn kill_under_load(name: &str, is_exactly_once: bool) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_slot_does_not_pass_a_change_that_kafka_has_not_acknowledged() {
+async fn replication_slot_does_not_advance_past_unacknowledged_changes() {
     let services = services().await;
     let mut ledger = Ledger::create(&services, "cdc_unacknowledged", 0).await;
     let delay = json!({ "producer.override.linger.ms": "100000", "status.update.interval.ms": "100" });
@@ -158,7 +158,7 @@ async fn the_slot_does_not_pass_a_change_that_kafka_has_not_acknowledged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pause_that_outlasts_the_servers_timeout_keeps_the_connection() {
+async fn connection_survives_a_pause_longer_than_wal_sender_timeout() {
     let services = services().await;
     let ledger = Ledger::create(&services, "cdc_paused", 0).await;
     ledger

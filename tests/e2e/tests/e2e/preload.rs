@@ -8,7 +8,7 @@ const LIBRARY: &str = "void free(void *);
     __attribute__((constructor)) static void load(void) { void *volatile nothing = 0; free(nothing); }";
 
 #[test]
-fn a_library_may_call_free_before_anything_is_allocated() {
+fn preloaded_library_may_call_free_before_the_first_allocation() {
     let folder = tempfile::tempdir().unwrap();
     let (source, library) = (folder.path().join("agent.c"), folder.path().join("agent.so"));
     std::fs::write(&source, LIBRARY).unwrap();

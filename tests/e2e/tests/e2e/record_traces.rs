@@ -21,7 +21,7 @@ towpath-worker: poll rows (internal)
 ";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn record_trace_spans_database_row_to_search_document() {
+async fn record_trace_extends_from_database_row_to_search_document() {
     let servers = [
         Service::Kafka,
         Service::MariaDb,

@@ -119,7 +119,7 @@ async fn a_run_succeeds_after_its_rate_limit_is_raised() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_run_survives_its_worker_and_has_an_exit_code_for_each_outcome() {
+async fn run_survives_a_worker_kill_and_has_an_exit_code_per_outcome() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let mut cluster =
         Cluster::start_with_lines(services.kafka_bootstrap(), NO_PERIODIC_COMMIT.to_owned()).await;
@@ -170,7 +170,7 @@ async fn a_run_survives_its_worker_and_has_an_exit_code_for_each_outcome() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_scheduled_time_is_used_once_though_the_leader_is_killed() {
+async fn scheduled_runs_are_not_duplicated_after_a_leader_kill() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let mut group = Group::start(services.kafka_bootstrap()).await;
     append(&group.path("in.txt"), "one\n");

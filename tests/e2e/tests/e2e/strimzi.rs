@@ -153,7 +153,7 @@ async fn the_start_script_runs_a_worker_for_a_tls_and_scram_cluster() {
 }
 
 #[test]
-fn the_start_script_needs_a_control_plane() {
+fn start_script_fails_without_control_plane_endpoints() {
     let home = tempfile::tempdir().unwrap();
     let configuration = GENERATED.replace("control.plane.endpoints=@NODES@\n", "");
     let output = pod(home.path(), &configuration).output().unwrap();

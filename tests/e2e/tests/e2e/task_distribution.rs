@@ -81,7 +81,7 @@ async fn tasks_of_a_stopped_worker_are_reassigned_before_its_lease_expires() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_worker_without_brokers_registers_and_stops() {
+async fn worker_registers_and_shuts_down_while_kafka_is_unavailable() {
     let mut cluster = Cluster::start("127.0.0.1:1", 1).await;
     cluster.stop_worker(0).await;
 }

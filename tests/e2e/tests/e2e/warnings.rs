@@ -94,7 +94,7 @@ async fn warnings_reach_validation_apply_and_describe() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_blocking_key_refuses_a_new_connector_but_not_a_stored_one() {
+async fn blocking_warning_rejects_a_new_connector_but_not_an_existing_one() {
     let cluster = start("config.providers=dir\nconfig.providers.dir.class=DirectoryConfigProvider\n").await;
     // A config provider makes the key become blocking after the connector is stored, as an upgrade could.
     let reference = format!("${{dir:{}:classes}}", cluster.folder.path().display());

@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn the_time_of_a_transaction_may_differ_only_with_a_binlog() {
+    fn transaction_timestamp_may_differ_only_for_binlog_databases() {
         let begin = |time: i64| Output {
             records: vec![json!({ "value": { "payload": { "status": "BEGIN", "ts_ms": time } } })],
             ..Output::default()
@@ -344,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn streamed_positions_and_missing_records_are_differences() {
+    fn comparison_reports_different_stream_positions_and_missing_records() {
         let java = || output(&[("c", 1, "false", 5)]);
         assert_eq!(
             paths(java(), output(&[("c", 1, "false", 7)])),

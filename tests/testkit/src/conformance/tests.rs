@@ -83,14 +83,14 @@ fn plugin(factory: PluginFactory) -> Plugin {
 }
 
 #[tokio::test]
-async fn a_source_that_skips_a_record_after_a_restart_does_not_pass() {
+async fn source_that_skips_a_record_after_a_restart_fails_conformance() {
     let lossy = plugin(PluginFactory::Source(|| Box::<Lossy>::default()));
     let violation = source(&lossy, &ConfigMap::new(), 5).await.unwrap_err();
     assert!(violation.to_string().contains("were lost"), "{violation}");
 }
 
 #[tokio::test]
-async fn a_sink_that_commits_what_it_has_not_written_does_not_pass() {
+async fn sink_that_commits_unwritten_records_fails_conformance() {
     let lossy = plugin(PluginFactory::Sink(|| Box::<Lossy>::default()));
     let violation = sink(&lossy, &ConfigMap::new(), async || Vec::new())
         .await

@@ -30,7 +30,7 @@ fn is_linearizable(operations: &[Operation<u32>]) -> bool {
 }
 
 #[test]
-fn a_read_sees_the_last_write_that_had_returned() {
+fn read_must_return_the_last_completed_write() {
     assert!(is_linearizable(&[]));
     assert!(is_linearizable(&[
         read(0, 1, None),

@@ -31,7 +31,7 @@ async fn output_excludes_lines_of_an_earlier_process() {
 }
 
 #[tokio::test]
-async fn a_process_that_ends_without_the_line_is_reported_with_its_output() {
+async fn wait_for_line_reports_an_early_exit_with_the_process_output() {
     let folder = tempfile::tempdir().unwrap();
     let mut process = shell("echo no such file; exit 3", folder.path());
     let error = process.wait_for_line("ready", DEADLINE).await.unwrap_err();
@@ -67,7 +67,7 @@ async fn kill_ends_the_process_without_cleanup() {
 }
 
 #[tokio::test]
-async fn a_paused_process_uses_no_processor_until_it_is_resumed() {
+async fn paused_process_uses_cpu_again_after_resume() {
     let folder = tempfile::tempdir().unwrap();
     let mut process = shell("echo ready; while :; do :; done", folder.path());
     process.wait_for_line("ready", DEADLINE).await.unwrap();
@@ -107,7 +107,7 @@ fn process_is_killed_on_drop() {
 }
 
 #[test]
-fn a_binary_that_was_not_built_is_an_error_that_says_what_to_do() {
+fn missing_binary_error_suggests_the_build_command() {
     let error = binary("no-such-binary").unwrap_err();
     assert!(
         error.to_string().contains("cargo build --workspace --bins"),

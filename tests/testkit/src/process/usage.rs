@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_process_that_ended_is_an_error() {
+    fn status_of_a_zombie_process_gives_a_missing_field_error() {
         assert_eq!(
             status_field("State:\tZ (zombie)\nThreads:\t1\n", "VmRSS:"),
             Err("a field of `status` is missing")

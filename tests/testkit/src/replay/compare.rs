@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn folders_and_the_order_of_members_are_compared() {
+    fn comparison_normalizes_directories_and_checks_json_member_order() {
         assert_eq!(
             compare(
                 38,

@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connector_has_samples_only_while_it_exists_but_the_totals_keep_them() {
+    fn deleted_connector_samples_remain_only_in_the_cluster_totals() {
         let mut window = Window::default();
         push_lags(&mut window, 1, &[("old", 1)]);
         push_lags(&mut window, 2, &[("old", 2), ("new", 10)]);
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn old_samples_are_evicted_and_a_connector_takes_the_documented_memory() {
+    fn window_evicts_old_samples_to_bound_memory_per_connector() {
         let mut window = Window::default();
         for round in 0..300 {
             push_lags(&mut window, round, &[("orders", round)]);

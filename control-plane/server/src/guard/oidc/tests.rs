@@ -119,7 +119,7 @@ async fn jwks_redirects_are_followed_except_loops_and_tls_downgrades() {
 }
 
 #[tokio::test]
-async fn a_new_key_is_accepted_right_after_a_retired_one_was_refused() {
+async fn new_signing_key_is_accepted_right_after_a_retired_key_is_rejected() {
     let provider = Provider::start();
     let oidc = provider.oidc(json!({}));
     let token = |key: &Key| key.token(json!({}), json!({}));
@@ -131,7 +131,7 @@ async fn a_new_key_is_accepted_right_after_a_retired_one_was_refused() {
 }
 
 #[tokio::test]
-async fn tokens_for_another_purpose_are_refused() {
+async fn id_dpop_and_logout_tokens_are_rejected_as_bearer_tokens() {
     let provider = Provider::start();
     let oidc = provider.oidc(json!({}));
     for (header, claims, refusal) in [
@@ -185,7 +185,7 @@ async fn any_listed_issuer_and_audience_is_accepted() {
 }
 
 #[tokio::test]
-async fn the_user_is_named_by_the_first_claim_that_the_token_has() {
+async fn user_name_comes_from_the_first_configured_claim_in_the_token() {
     let provider = Provider::start();
     for (setting, claims, expected) in [
         (

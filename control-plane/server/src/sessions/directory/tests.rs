@@ -73,7 +73,7 @@ async fn silent_worker_expires_after_its_lease_plus_the_margin() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_worker_is_overdue_when_its_lease_is_over_and_removed_a_margin_later() {
+async fn worker_with_an_elapsed_lease_is_overdue_but_not_yet_expired() {
     let directory = leading();
     let state = state(&[("w", "s"), ("other", "s")]);
     directory.open(&session("w", "s"));
@@ -90,7 +90,7 @@ async fn a_worker_is_overdue_when_its_lease_is_over_and_removed_a_margin_later()
 }
 
 #[tokio::test(start_paused = true)]
-async fn every_message_begins_a_new_lease() {
+async fn every_worker_message_renews_the_lease() {
     let directory = leading();
     let state = state(&[("w", "s")]);
     directory.open(&session("w", "s"));

@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn the_total_holds_while_the_demand_keeps_shifting() {
+    fn total_rate_matches_the_limit_under_shifting_demand() {
         let patterns: [fn(u32) -> [f64; 3]; 2] = [
             |quarter| [ALL, if quarter % 4 == 0 { 2000.0 } else { 0.0 }, 0.0],
             |quarter| {
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_limit_holds_after_two_seconds() {
+    fn changed_rate_limit_takes_effect_within_two_seconds() {
         let mut cluster = Cluster::new(8000);
         for limit in [8000_u32, 80, 20_000] {
             cluster.set_limit(limit.into());

@@ -69,7 +69,7 @@ async fn cluster_views(client: &Client) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn users_see_only_their_connectors_and_only_editors_see_values() {
+async fn users_see_only_their_connectors_and_only_editors_see_config_values() {
     let cluster = Guarded::start().await;
     let (_worker, admin) = (cluster.worker().await, cluster.user("admin"));
     for name in ["billing-1", "orders-1"] {
@@ -109,7 +109,7 @@ async fn users_see_only_their_connectors_and_only_editors_see_values() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_overview_names_a_dead_letter_queue_only_to_the_editors_of_its_sink() {
+async fn overview_shows_the_dlq_topic_only_to_editors_of_the_sink() {
     let cluster = Guarded::start().await;
     let (_worker, admin) = (cluster.worker().await, cluster.user("admin"));
     let sink = json!({
@@ -151,7 +151,7 @@ async fn permissions_list_each_allowed_action_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn changes_and_refusals_are_audited_without_secrets() {
+async fn changes_and_denied_requests_are_audited_without_secrets() {
     let cluster = Guarded::start().await;
     let (_worker, orders) = (cluster.worker().await, cluster.bearer("orders-token"));
     put(&orders, "orders-1", "a").await;
@@ -205,7 +205,7 @@ async fn changes_and_refusals_are_audited_without_secrets() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_user_over_the_limit_does_not_hold_up_others() {
+async fn concurrency_limit_of_one_user_does_not_affect_other_users() {
     let cluster = Guarded::with_limits(Security {
         max_concurrent_requests: NonZeroU32::new(1),
         ..Security::default()
@@ -222,7 +222,7 @@ async fn a_user_over_the_limit_does_not_hold_up_others() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn changed_files_and_keys_take_effect_without_a_restart() {
+async fn certificates_signing_keys_and_access_file_reload_without_a_restart() {
     let cluster = Guarded::start().await;
     let oidc = || cluster.bearer(&cluster.provider.token("viewer", &json!({})));
     let becomes = async |client: &Client, path: &str, expected: Option<u16>| {
@@ -261,7 +261,7 @@ async fn changed_files_and_keys_take_effect_without_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_expired_client_and_a_server_that_is_no_node_are_refused() {
+async fn expired_client_certificate_or_non_node_server_is_rejected() {
     let cluster = Guarded::start().await;
     cluster.files.issue("editor", unix_seconds() - 60);
     assert!(cluster.user("editor").send(Method::GET, "/", None).await.is_err());

@@ -257,7 +257,7 @@ async fn every_operation_enforces_its_documented_roles() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_a_node_can_forward_a_request_for_someone_else() {
+async fn only_nodes_can_forward_requests_on_behalf_of_a_user() {
     let cluster = Guarded::start().await;
     for (certificate, expected) in [
         (None, 401),
@@ -282,7 +282,7 @@ async fn only_a_node_can_forward_a_request_for_someone_else() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_rest_port_serves_no_worker_session_and_no_grpc_call_from_a_web_page() {
+async fn rest_port_rejects_worker_sessions_and_grpc_calls_sent_as_plain_text() {
     let cluster = Guarded::start().await;
     let mut admin = cluster.user("admin");
     admin.grpc = admin.grpc_on_rest_port.clone();

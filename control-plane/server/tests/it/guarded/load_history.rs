@@ -10,7 +10,7 @@ async fn latest_lag(client: &Client, path: &str) -> Option<f64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_team_sees_the_history_of_its_own_connectors_and_no_list_of_workers() {
+async fn team_sees_only_its_own_load_history_and_no_worker_list() {
     let cluster = Guarded::start().await;
     let (_worker, admin, team) = (
         cluster.worker().await,

@@ -109,7 +109,7 @@ async fn wait_for_status(client: &Client, path: &str, status: u16) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_login_that_one_node_starts_can_be_finished_and_used_at_another() {
+async fn login_started_on_one_node_can_be_completed_on_another() {
     let cluster = start(|_| {}).await;
     let config = Config {
         rest_address: "127.0.0.1:0".to_owned(),
@@ -148,7 +148,7 @@ async fn a_login_that_one_node_starts_can_be_finished_and_used_at_another() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_response_for_another_login_or_client_creates_no_session() {
+async fn mismatched_login_callback_or_invalid_id_token_is_rejected() {
     let cluster = start(|_| {}).await;
     let (browser, unchanged) = (cluster.client(None, None), json!({}));
     for (field, status, reason) in [
@@ -183,7 +183,7 @@ async fn a_response_for_another_login_or_client_creates_no_session() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn userinfo_completes_an_id_token_that_grants_no_role() {
+async fn userinfo_supplies_the_groups_missing_from_an_id_token() {
     let cluster = start(|access| access["oidc"]["user_claim"] = json!("email")).await;
     let mut userinfo = json!({"email": "ann@example.com", "realm": {"roles": ["admin"]}});
     let thin = json!({"realm": null, "userinfo": userinfo});
@@ -207,7 +207,7 @@ async fn userinfo_completes_an_id_token_that_grants_no_role() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_id_token_may_have_more_groups_than_fit_into_a_bearer_token() {
+async fn id_token_may_exceed_the_bearer_token_size_limit() {
     let cluster = start(|_| {}).await;
     let mut groups = vec!["a-directory-group-of-another-application"; 350];
     groups.push("admin");
@@ -229,7 +229,7 @@ async fn a_session_ends_when_its_groups_lose_their_roles() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_public_client_logs_in_without_bearer_tokens_and_is_audited() {
+async fn public_oidc_client_can_log_in_while_bearer_tokens_are_disabled() {
     let cluster = start(|access| {
         access["oidc"]["sso"]["client_id"] = json!("public");
         access["oidc"]["sso"]["client_secret_file"] = Value::Null;
@@ -269,7 +269,7 @@ async fn settings_that_do_not_match_the_provider_are_reported_at_login() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_session_follows_the_access_file_and_ends_with_its_credential_or_key() {
+async fn session_is_revoked_when_its_credential_or_the_session_key_changes() {
     let cluster = start(|_| {}).await;
     let password = cluster.session(&cluster.basic("editor", "editor-password").create_session().await);
     let token = cluster.session(&cluster.bearer("editor-token").create_session().await);

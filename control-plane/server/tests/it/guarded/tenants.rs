@@ -32,7 +32,7 @@ async fn put(client: &Client, name: &str, tasks: &str) -> Answer {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn quotas_hold_for_concurrent_requests_patches_and_rollbacks() {
+async fn quotas_are_enforced_for_concurrent_requests_patches_and_rollbacks() {
     let cluster = Guarded::start().await;
     let (_worker, orders) = (enforcing_worker(&cluster).await, cluster.user("orders"));
     define(
@@ -97,7 +97,7 @@ async fn quotas_hold_for_concurrent_requests_patches_and_rollbacks() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_older_worker_loses_a_tenants_connector_and_answers_no_request_for_it() {
+async fn worker_too_old_to_enforce_tenants_does_not_serve_tenant_connectors() {
     let cluster = Guarded::start().await;
     let (older, admin) = (cluster.worker().await, cluster.user("admin"));
     put(&admin, "orders-1", "2").await;
@@ -133,7 +133,7 @@ async fn an_older_worker_loses_a_tenants_connector_and_answers_no_request_for_it
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn taps_and_reads_of_dead_letters_are_audited() {
+async fn record_taps_and_dlq_reads_are_audited() {
     let cluster = Guarded::start().await;
     let (_worker, orders) = (cluster.worker().await, cluster.user("orders"));
     put(&orders, "orders-1", "1").await;
@@ -193,7 +193,7 @@ async fn running_connectors_share_a_rate_quota() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_preview_needs_a_worker_that_can_run_it_under_the_callers_tenant() {
+async fn transform_preview_requires_a_worker_with_preview_and_tenant_support() {
     let cluster = Guarded::start().await;
     let (_older, orders) = (cluster.worker().await, cluster.user("orders"));
     let preview = async |records: Value| {

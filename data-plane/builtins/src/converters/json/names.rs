@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_pool_returns_only_the_names_that_it_has() {
+    fn full_pool_returns_interned_names_but_adds_no_new_ones() {
         let mut pool = Pool::new(2 * ENTRY_BYTES + 6);
         let id = pool.intern("id").unwrap();
         assert_eq!(pool.intern("city"), Some("city"));

@@ -38,7 +38,7 @@ fn header_type_inference_matches_kafka_connect() {
 }
 
 #[test]
-fn a_null_header_is_a_null_and_an_empty_one_is_empty_text() {
+fn null_header_is_read_as_null_and_empty_header_as_an_empty_string() {
     let mut converter = converter();
     let null = converter.to_connect_header("t", "h", None).unwrap();
     assert_eq!(null, SchemaAndValue::default());

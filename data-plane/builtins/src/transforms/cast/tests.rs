@@ -129,7 +129,7 @@ fn an_integer_beyond_int64_is_cast_without_a_schema() {
 }
 
 #[test]
-fn a_whole_value_keeps_the_attributes_of_its_schema() {
+fn whole_value_cast_keeps_the_schema_attributes() {
     let build = |builder: SchemaBuilder| builder.build().unwrap();
     let attributes = build(
         SchemaBuilder::new(Type::Int32)

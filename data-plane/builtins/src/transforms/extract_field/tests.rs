@@ -109,7 +109,7 @@ fn a_field_is_extracted_by_name_or_path() {
 }
 
 #[test]
-fn nulls_lead_to_null_with_the_schema_of_the_field() {
+fn null_value_or_parent_yields_null_with_the_field_schema() {
     let (schema, _) = row();
     let v2 = [("field", "a.b"), ("field.syntax.version", "V2")];
     let schema_of = |config: &[(&str, &str)]| extract(config, Some(SchemaRef::clone(&schema)), Value::Null);
@@ -138,7 +138,7 @@ fn null_field_stays_null_if_replace_null_with_default_is_false() {
 }
 
 #[test]
-fn only_structs_and_maps_have_fields() {
+fn value_that_is_not_a_struct_or_map_is_rejected() {
     let config = [("field", "a")];
     assert_eq!(
         extract(&config, None, Value::Int32(5)),

@@ -35,7 +35,7 @@ fn a_null_value_is_a_tombstone_whatever_its_schema() {
 }
 
 #[test]
-fn a_topic_matches_as_a_whole() {
+fn topic_name_matches_requires_a_full_match() {
     let mut predicate = TopicNameMatches::new(&config(PATTERN, "orders-.*")).unwrap();
     assert!(predicate.test(&record("orders-1")).unwrap());
     assert!(!predicate.test(&record("my-orders-1")).unwrap());

@@ -19,7 +19,7 @@ fn route(router: &mut RegexRouter, topic: &str) -> Result<String> {
 }
 
 #[test]
-fn a_topic_that_matches_as_a_whole_is_replaced() {
+fn topic_is_renamed_only_on_a_full_regex_match() {
     for (regex, replacement, topic, expected) in [
         (
             "article-events-(.*)",

@@ -184,7 +184,7 @@ fn rename_collision_fails_for_structs_and_keeps_the_last_value_for_maps() {
 }
 
 #[test]
-fn only_structs_and_maps_have_fields() {
+fn value_that_is_not_a_struct_or_map_is_rejected() {
     let mut transform = transform(&[("exclude", "a")]);
     let error = apply(&mut transform, None, Value::Int32(1)).unwrap_err();
     assert_eq!(
@@ -276,7 +276,7 @@ fn invalid_config_is_rejected_with_kafka_connect_messages() {
 }
 
 #[test]
-fn a_repeated_field_is_an_error_of_validation_only() {
+fn duplicate_exclude_field_fails_validation_but_not_construction() {
     let config = [("exclude", "a,a")].into_iter().collect();
     assert!(ReplaceField::new(Side::Value, &config).is_ok());
     let errors: Vec<String> = config_def()
@@ -288,7 +288,7 @@ fn a_repeated_field_is_an_error_of_validation_only() {
 }
 
 #[test]
-fn mappings_are_read_as_java_splits_them() {
+fn rename_mappings_are_split_as_in_java() {
     for (mapping, expected) in [
         ("a:b", Some(("a", "b"))),
         (":b", Some(("", "b"))),

@@ -42,7 +42,7 @@ fn unix(precision: &'static str, target: &'static str, value: Value) -> Value {
 }
 
 #[test]
-fn an_instant_is_converted_to_every_form() {
+fn timestamp_converts_to_every_target_type() {
     assert_eq!(to("Timestamp", Value::Instant(MILLIS)), Value::Instant(MILLIS));
     assert_eq!(to("Date", Value::Instant(MILLIS)), Value::Instant(MIDNIGHT));
     assert_eq!(to("Time", Value::Instant(MILLIS)), Value::Instant(OF_DAY));
@@ -94,7 +94,7 @@ fn extreme_negative_timestamp_converts_to_date_without_a_panic() {
 }
 
 #[test]
-fn text_is_read_by_the_pattern_and_the_rest_ignored() {
+fn string_is_parsed_by_the_format_ignoring_trailing_text() {
     assert_eq!(to("Timestamp", "2019-08-23".into()), Value::Instant(MIDNIGHT));
     assert_eq!(
         to("Timestamp", "2019-08-23T14:34".into()),
@@ -125,7 +125,7 @@ fn a_null_stays_null_and_its_schema_is_converted() {
 }
 
 #[test]
-fn a_whole_value_gets_the_plain_schema_of_its_new_form() {
+fn whole_value_conversion_uses_the_plain_schema_of_the_target_type() {
     let named = |builder: SchemaBuilder| builder.doc("lost").build().unwrap();
     let int64 = || SchemaBuilder::new(Type::Int64).name("lost");
     for (target, schema, value, expected) in [

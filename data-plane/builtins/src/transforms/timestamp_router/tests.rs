@@ -33,7 +33,7 @@ fn a_bad_format_is_refused_before_the_first_record() {
 }
 
 #[test]
-fn a_record_without_a_timestamp_is_refused_and_not_shown() {
+fn missing_timestamp_error_names_only_the_topic() {
     let mut router = TimestampRouter::new(&ConfigMap::new()).unwrap();
     let error = route(&mut router, None).unwrap_err();
     assert_eq!(

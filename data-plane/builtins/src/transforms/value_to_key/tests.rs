@@ -109,7 +109,7 @@ fn value_that_is_not_a_struct_or_map_is_rejected() {
 }
 
 #[test]
-fn equal_schemas_make_one_key_schema() {
+fn equal_value_schemas_share_a_cached_key_schema() {
     let mut transform = ValueToKey::new(&[("fields", "id")].into_iter().collect()).unwrap();
     let mut keys = Vec::new();
     for _ in 0..3 {

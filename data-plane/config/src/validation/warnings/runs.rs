@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_schedule_that_cannot_work_names_the_key_to_change() {
+    fn setting_that_conflicts_with_run_schedule_gets_a_warning() {
         for (kind, settings, expected) in [
             (PluginKind::Source, &[("mode", "bulk")][..], &[POLL_INTERVAL][..]),
             (

@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_near_miss_is_suggested() {
+    fn key_is_suggested_only_for_a_close_misspelling() {
         let keys = ["file", "topic", "topics", "tasks.max", "errors.tolerance"];
         for (key, expected) in [
             ("flie", Some("file")),

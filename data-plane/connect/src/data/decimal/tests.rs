@@ -60,7 +60,7 @@ fn to_i64_truncates_the_fraction() {
 }
 
 #[test]
-fn numbers_of_any_size_have_as_few_bytes_as_possible() {
+fn unscaled_bytes_use_the_minimal_twos_complement_encoding() {
     for text in [
         "0", "-1", "127", "128", "-128", "-129", "255", "32767", "-32768", "1E+60",
     ] {

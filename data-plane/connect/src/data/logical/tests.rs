@@ -12,7 +12,7 @@ fn decimal_schema(scale: i32) -> SchemaRef {
 }
 
 #[test]
-fn the_schemas_have_names_versions_and_a_scale() {
+fn logical_schemas_have_the_expected_type_name_and_version() {
     let schema = decimal_schema(3);
     assert_eq!(
         (schema.kind(), schema.name(), schema.version()),
@@ -33,7 +33,7 @@ fn the_schemas_have_names_versions_and_a_scale() {
 }
 
 #[test]
-fn a_decimal_is_its_unscaled_bytes() {
+fn decimal_is_encoded_as_its_unscaled_bytes() {
     for (text, scale, bytes) in [
         ("-1.500", 3, &[0xfa, 0x24][..]),
         ("12.34", 2, &[0x04, 0xd2]),
@@ -89,7 +89,7 @@ fn logical_type_errors_match_kafka_connect() {
 }
 
 #[test]
-fn dates_count_days_and_times_milliseconds() {
+fn date_is_encoded_as_days_and_time_as_milliseconds() {
     for (millis, days) in [
         (0, 0),
         (MILLIS_PER_DAY, 1),

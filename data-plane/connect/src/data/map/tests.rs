@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use super::*;
 
 #[test]
-fn a_map_keeps_the_place_of_a_key_that_is_set_again() {
+fn reinserted_key_keeps_its_position() {
     let mut map = Map::new();
     assert_eq!(map.insert("a".into(), Value::Int8(1)), None);
     map.insert("b".into(), Value::Int8(2));

@@ -39,7 +39,7 @@ fn get_of_type_rejects_a_field_of_another_type() {
 }
 
 #[test]
-fn only_a_struct_schema_makes_a_struct() {
+fn struct_requires_a_struct_schema_and_a_value_for_each_field() {
     let error = Struct::new(Schema::required(Type::String)).unwrap_err();
     assert_eq!(error.message(), "Not a struct schema: Schema{STRING}");
     assert!(

@@ -95,7 +95,7 @@ fn validation_errors_match_kafka_connect() {
 }
 
 #[test]
-fn a_struct_of_another_schema_does_not_fit() {
+fn nested_struct_with_a_different_schema_is_rejected() {
     let inner = |name| {
         SchemaBuilder::new_struct()
             .field(name, schema(Type::Int32))

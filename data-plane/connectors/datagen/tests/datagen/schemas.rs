@@ -28,7 +28,7 @@ async fn values(field: &Json) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn annotations_decide_which_values_occur() {
+async fn annotations_constrain_the_generated_values() {
     let seven = annotated("int", json!({ "options": [7] }));
     let side = json!({ "type": "enum", "name": "a.Side", "symbols": ["LEFT"] });
     for (field, expected) in [
@@ -221,7 +221,7 @@ async fn options_annotation_supports_unions_and_unicode_text_for_bytes() {
 }
 
 #[tokio::test]
-async fn connect_properties_decide_the_type() {
+async fn connect_name_and_connect_type_determine_the_schema() {
     for (field, kind, name) in [
         (
             json!({ "type": "long", "connect.name": logical::TIMESTAMP }),

@@ -26,7 +26,7 @@ pub(crate) async fn generate(more: &[(&str, &str)]) -> Vec<SourceRecord> {
 }
 
 #[tokio::test]
-async fn the_source_conforms() {
+async fn source_passes_the_conformance_suite() {
     conformance::source(&plugin(), &config(&[("quickstart", "orders")]), 50)
         .await
         .unwrap();

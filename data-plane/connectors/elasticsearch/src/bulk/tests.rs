@@ -49,7 +49,7 @@ fn the_last_entry_can_be_split_off() {
 }
 
 #[test]
-fn a_bulk_can_be_split_in_halves_until_it_is_one_entry() {
+fn bulk_splits_in_half_unless_it_has_a_single_entry() {
     let mut first = bulk(&["a", "bb", "ccc"], ENTRY);
     let second = first.split_half().unwrap();
     assert_eq!((parts(&first), first.body.len()), (vec![(0, "a")], 1));

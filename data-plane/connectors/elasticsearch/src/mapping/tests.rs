@@ -5,7 +5,7 @@ use towpath_connect::SchemaBuilder;
 use super::*;
 
 #[test]
-fn every_type_has_its_mapping() {
+fn every_connect_type_maps_to_an_elasticsearch_type() {
     let keyword =
         json!({ "type": "text", "fields": { "keyword": { "type": "keyword", "ignore_above": 256 } } });
     let cases = [

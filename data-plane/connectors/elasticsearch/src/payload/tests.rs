@@ -156,7 +156,7 @@ fn null_struct_field_gets_its_default_only_if_required() {
 }
 
 #[test]
-fn a_field_of_a_document_can_be_skipped() {
+fn write_members_omits_the_excluded_field() {
     let value = map(vec![
         ("a".into(), Value::Int32(1)),
         ("@timestamp".into(), Value::Int32(2)),

@@ -23,7 +23,7 @@ async fn assert_broken(config: &ConfigMap, topic: &str) {
 }
 
 #[tokio::test]
-async fn the_sinks_conform() {
+async fn sinks_pass_the_conformance_suite() {
     for plugin in towpath_elasticsearch::plugins() {
         let search = Search::shared("conformance").await;
         let written = async || search.ids().await.iter().map(|id| id.parse().unwrap()).collect();
@@ -42,7 +42,7 @@ fn every_key_of_the_java_connectors_is_known() {
 }
 
 #[tokio::test]
-async fn a_document_that_does_not_fit_the_mapping_is_a_bad_record() {
+async fn document_that_violates_the_mapping_is_a_bad_record() {
     for plugin in towpath_elasticsearch::plugins() {
         let search = Search::shared("bad-record").await;
         let mut records = records(&search.index);

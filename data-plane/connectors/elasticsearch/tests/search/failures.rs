@@ -170,7 +170,7 @@ async fn full_disk_is_reported_and_writes_are_retried() {
 }
 
 #[tokio::test]
-async fn a_partition_that_cannot_be_written_does_not_hold_up_the_commits_of_another() {
+async fn blocked_partition_does_not_delay_commits_of_other_partitions() {
     let blocked = Search::shared("prefix-blocked").await;
     let free = Search::at(&blocked.url, "prefix-free");
     blocked.request("PUT", &format!("/{}", blocked.index), None).await;
@@ -354,7 +354,7 @@ async fn topic_with_an_invalid_index_name_is_skipped_only_with_topics_regex() {
 }
 
 #[tokio::test]
-async fn a_synchronous_flush_waits_for_everything() {
+async fn synchronous_flush_waits_until_all_records_are_written() {
     let search = Search::shared("synchronous").await;
     let config = search.config(&[("flush.synchronously", "true"), ("linger.ms", "60000")]);
     let mut sink = Sink::start(&config).await;

@@ -52,7 +52,7 @@ async fn problems(config: &ConfigMap) -> Vec<(String, String)> {
 }
 
 #[tokio::test]
-async fn documents_go_over_tls_with_a_login() {
+async fn documents_are_written_over_tls_with_authentication() {
     let server = server().await;
     let index = Search::at(&server.url, "tls").index;
     let ways: [&[(&str, &str)]; 2] = [

@@ -149,7 +149,7 @@ proptest! {
     }
 
     #[test]
-    fn a_restart_at_any_position_loses_and_repeats_nothing(content in content(), step in 1usize..30, at in any::<prop::sample::Index>()) {
+    fn restart_at_any_position_neither_loses_nor_duplicates_lines(content in content(), step in 1usize..30, at in any::<prop::sample::Index>()) {
         let expected = reference(&content);
         prop_assume!(!expected.is_empty());
         let done = at.index(expected.len());

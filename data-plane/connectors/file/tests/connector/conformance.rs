@@ -10,7 +10,7 @@ fn plugin(name: &str) -> Plugin {
 }
 
 #[tokio::test]
-async fn the_source_conforms() {
+async fn source_passes_the_conformance_suite() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, "one\ntwo\r\nthree\nfour\nfive\n").unwrap();
     let config = ConfigMap::from_iter([("file", file.path().to_str().unwrap()), ("topic", "lines")]);
@@ -20,7 +20,7 @@ async fn the_source_conforms() {
 }
 
 #[tokio::test]
-async fn the_sink_conforms() {
+async fn sink_passes_the_conformance_suite() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let config = ConfigMap::from_iter([("file", file.path().to_str().unwrap())]);
     let written = async || {

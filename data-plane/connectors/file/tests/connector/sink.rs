@@ -80,7 +80,7 @@ async fn values_are_appended_as_java_prints_them() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
-async fn lines_of_several_tasks_stay_whole() {
+async fn lines_from_concurrent_tasks_are_not_interleaved() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("out.txt");
     let mut connector = FileStreamSinkConnector::default();

@@ -227,7 +227,7 @@ async fn a_file_that_cannot_be_read_fails_the_task() {
 }
 
 #[tokio::test]
-async fn altered_offsets_are_checked() {
+async fn alter_offsets_rejects_invalid_partitions_and_positions() {
     let mut connector = FileStreamSourceConnector::default();
     let config = source_config(Path::new("/x"));
     let partition = OffsetMap::new().with("filename", "/x");

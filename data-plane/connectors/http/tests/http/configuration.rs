@@ -5,7 +5,7 @@ use towpath_testkit::conformance;
 use crate::harness::{Server, aiven, confluent};
 
 #[tokio::test]
-async fn the_sinks_conform() {
+async fn sinks_pass_the_conformance_suite() {
     for plugin in towpath_http::plugins() {
         let server = Server::accepting();
         let config = server.config(&[("batching.enabled", "true"), ("batch.max.size", "7")]);
@@ -28,7 +28,7 @@ async fn typical_configurations_are_accepted() {
 }
 
 #[tokio::test]
-async fn validation_names_the_key_but_not_its_value_and_sends_nothing() {
+async fn validation_error_names_the_key_but_not_its_value() {
     let server = Server::accepting();
     for (key, value, blamed) in [
         ("http.api.url", "ftp://api.invalid/hush", None),
@@ -105,7 +105,7 @@ fn settings_without_effect_give_warnings() {
 }
 
 #[test]
-fn credentials_and_batch_keys_that_are_not_turned_on_give_warnings() {
+fn auth_and_batch_keys_get_a_warning_if_their_feature_is_disabled() {
     for (plugin, key, switch, value) in [
         (confluent(), "connection.user", "auth.type", "BASIC"),
         (confluent(), "bearer.token", "auth.type", "BEARER"),

@@ -26,7 +26,7 @@ fn scripted_server() -> Server {
 }
 
 #[tokio::test]
-async fn each_record_arrives_waits_or_is_dead_lettered_in_order() {
+async fn records_are_delivered_retried_or_dead_lettered_in_order() {
     let keys = [
         DEAD_LETTERS,
         &[("retry.on.status.codes", "429,500-"), ("max.retries", "2")],
@@ -63,7 +63,7 @@ async fn timed_out_request_is_retried() {
 }
 
 #[tokio::test]
-async fn a_record_that_is_never_answered_is_dead_lettered() {
+async fn record_is_dead_lettered_when_every_attempt_times_out() {
     let server = scripted_server();
     let keys = [
         DEAD_LETTERS,
@@ -147,7 +147,7 @@ async fn a_slow_server_pauses_reading_until_the_queue_has_room() {
 }
 
 #[tokio::test]
-async fn responses_and_errors_go_to_their_topics() {
+async fn reporter_writes_responses_to_the_success_and_error_topics() {
     let server = scripted_server();
     let keys = [
         ("behavior.on.error", "log"),
@@ -179,7 +179,7 @@ async fn responses_and_errors_go_to_their_topics() {
 }
 
 #[tokio::test]
-async fn only_redirects_that_keep_the_server_and_the_body_are_followed() {
+async fn only_same_server_redirects_that_preserve_the_body_are_followed() {
     let elsewhere = Server::accepting();
     let other_url = elsewhere.mock.url.clone();
     let server = Server::start(move |seen| match seen.text() {
@@ -225,7 +225,7 @@ async fn endpoint_rejecting_every_request_is_never_tolerated() {
 }
 
 #[tokio::test]
-async fn a_refused_body_a_missing_resource_and_a_tombstone_are_bad_records() {
+async fn status_400_status_404_and_tombstones_are_treated_as_bad_records() {
     let server = Server::start(|seen| match seen.text() {
         "bad" => reply(400, ""),
         "missing" => reply(404, ""),

@@ -79,7 +79,7 @@ async fn regex_patterns_and_replacements_have_java_syntax() {
 }
 
 #[tokio::test]
-async fn a_struct_becomes_json_and_fills_the_url() {
+async fn struct_is_sent_as_json_and_its_fields_fill_the_url_template() {
     let schema = SchemaBuilder::new_struct()
         .field("name", Schema::required(Type::String))
         .field("price", logical::decimal(2).build().unwrap())
@@ -140,7 +140,7 @@ async fn tombstones_are_skipped_deleted_or_reported() {
 }
 
 #[tokio::test]
-async fn a_tombstone_deletes_its_key_and_never_the_collection() {
+async fn tombstone_sends_a_delete_request_only_if_it_has_a_key() {
     let mut records = records(&["", ""]);
     for tombstone in &mut records {
         tombstone.record.value = Value::Null;
@@ -216,7 +216,7 @@ async fn requests_go_through_the_proxy() {
 }
 
 #[tokio::test]
-async fn a_token_is_reused_until_it_is_refused() {
+async fn oauth_token_is_reused_until_the_server_rejects_it() {
     let server = Server::start(|seen| match seen.line().as_str() {
         "POST /token" => reply(
             200,
@@ -234,7 +234,7 @@ async fn a_token_is_reused_until_it_is_refused() {
 }
 
 #[tokio::test]
-async fn refused_client_credentials_fail_the_task_and_skip_no_record() {
+async fn rejected_oauth_credentials_fail_the_task_without_skipping_records() {
     let server = Server::start(|_| reply(401, r#"{"error":"invalid_client","error_description":"a&b"}"#));
     let keys = [
         OAUTH,
@@ -255,7 +255,7 @@ async fn refused_client_credentials_fail_the_task_and_skip_no_record() {
 }
 
 #[tokio::test]
-async fn aivens_class_renews_a_token_after_the_listed_statuses_and_uses_its_type() {
+async fn aiven_sink_renews_the_oauth_token_on_the_configured_status_codes() {
     let server = Server::start(|seen| match (seen.line().as_str(), seen.repeats) {
         ("POST /token", 0) => reply(200, r#"{"access_token":"old","token_type":"bearer"}"#),
         ("POST /token", _) => reply(200, r#"{"access_token":"new","token_type":"Ticket"}"#),

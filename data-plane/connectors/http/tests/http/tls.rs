@@ -120,7 +120,7 @@ async fn send_to_script(steps: Vec<Step>, max_retries: &str) -> (SinkRun, JoinSe
 }
 
 #[tokio::test]
-async fn a_client_certificate_that_is_rejected_under_tls_1_3_skips_no_record() {
+async fn rejected_tls_1_3_client_certificate_fails_the_task_without_skipping() {
     for (steps, max_retries, reason) in [
         (vec![Step::Alert], "0", "rejected the TLS handshake"),
         (vec![Step::Close, Step::Alert], "0", "rejected the TLS handshake"),
@@ -149,7 +149,7 @@ async fn a_client_certificate_that_is_rejected_under_tls_1_3_skips_no_record() {
 }
 
 #[tokio::test]
-async fn a_record_that_breaks_the_connection_of_a_working_server_is_skipped() {
+async fn record_is_skipped_if_a_healthy_server_drops_its_connection() {
     let (mut run, _serving) = send_to_script(vec![Step::Close, Step::AnswerProbe], "0").await;
     run.flush().await.unwrap();
     assert_eq!(reported_offsets(&run), [0]);

@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn times_beyond_a_day_are_refused() {
+    fn negative_times_and_times_over_24_hours_are_rejected() {
         let time = |negative, days, hours| {
             let time = RawValue::Time(negative, days, hours, 0, 1, 500_000);
             decode(time, Wire::Plain, &Target::Time, ZeroDates::Refuse)

@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn the_session_has_the_time_zone_that_the_driver_would_set() {
+    fn session_time_zone_matches_the_jdbc_driver() {
         let zone = |url: &str| session_statements(&connection(url)).unwrap().pop();
         for (url, expected) in [
             (

@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_with_zone_becomes_the_time_in_utc() {
+    fn time_with_zone_is_converted_to_utc() {
         let hour = 3_600_000_000i64;
         let value = |hours: i64, west: i32| {
             let bytes = [&(hours * hour).to_be_bytes()[..], &west.to_be_bytes()].concat();
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn small_types_are_decoded() {
+    fn uuid_and_bit_values_are_decoded() {
         assert_eq!(uuid([0x12; 16]), "12121212-1212-1212-1212-121212121212");
         let eight = [0, 0, 0, 3, 0b1010_0000];
         assert_eq!(bits(&eight, 3, &Target::Int8).unwrap(), Value::Int8(5));

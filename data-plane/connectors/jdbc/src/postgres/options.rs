@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn hosts_and_options_reach_the_client() {
+    fn url_hosts_and_options_are_passed_to_the_client_config() {
         let connection =
             connection("user=app&currentSchema=my%20sales,public&options=-c%20x=1&connectTimeout=3");
         let config = config(&connection, TlsMode::Off).unwrap();

@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_beyond_the_day_is_refused() {
+    fn time_outside_the_24_hour_range_is_rejected() {
         let utc = temporal("UTC", Granularity::ConnectLogical);
         assert!(utc.time(NANOS_PER_DAY).is_err());
         assert!(utc.time(-1).is_err());

@@ -134,7 +134,7 @@ fn source_offset_fields_depend_on_the_mode() {
 }
 
 #[test]
-fn a_timestamp_is_stored_only_when_all_its_rows_were_read() {
+fn offset_advances_to_a_timestamp_after_its_last_row_except_for_aiven() {
     let rows = [(1, 1000), (2, 1000), (3, 2000)];
     let at = |seconds: i64| format!(r#"{{"timestamp_nanos":0,"timestamp":{}}}"#, seconds * 1000);
     let confluent = records(&mut fixture(Flavour::Confluent, "timestamp", "1"), &rows);

@@ -68,7 +68,7 @@ fn empty_user_and_password_fall_back_to_url_credentials() {
 }
 
 #[test]
-fn keys_that_exclude_each_other_are_refused() {
+fn mutually_exclusive_settings_are_rejected() {
     let whitelist = ("table.whitelist", "a");
     let include = ("table.include.list", "a");
     assert_eq!(

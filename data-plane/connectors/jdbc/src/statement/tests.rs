@@ -138,7 +138,7 @@ fn initial_mysql_timestamp_query_excludes_zero_dates() {
 }
 
 #[test]
-fn sqlite_compares_times_by_a_function() {
+fn sqlite_query_normalizes_timestamps_before_comparing_them() {
     let settings = settings(SQLITE, "timestamp", &[]);
     let bare = TableId {
         container: None,
@@ -153,7 +153,7 @@ fn sqlite_compares_times_by_a_function() {
 }
 
 #[test]
-fn a_query_is_verbatim_in_bulk_and_a_sub_select_otherwise() {
+fn custom_query_is_wrapped_in_a_subquery_except_in_bulk_mode() {
     let query = (
         "query",
         "SELECT a.id, b.x FROM a JOIN b USING (id) WHERE a.y = 1 ORDER BY b.x;",

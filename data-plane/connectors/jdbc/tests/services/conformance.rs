@@ -39,7 +39,7 @@ async fn all_conform(url: &str, numbers: impl AsyncFn(&str) -> Option<String>) {
 }
 
 #[tokio::test]
-async fn the_connectors_conform_on_postgres() {
+async fn connectors_pass_the_conformance_suite_on_postgres() {
     let db = Postgres::create().await;
     db.run(ROWS).await;
     all_conform(&db.url(), async |table| {
@@ -50,7 +50,7 @@ async fn the_connectors_conform_on_postgres() {
 }
 
 #[tokio::test]
-async fn the_connectors_conform_on_mariadb() {
+async fn connectors_pass_the_conformance_suite_on_mariadb() {
     let db = MariaDb::create().await;
     db.run(ROWS).await;
     all_conform(&db.url(), async |table| {
@@ -60,7 +60,7 @@ async fn the_connectors_conform_on_mariadb() {
 }
 
 #[tokio::test]
-async fn the_connectors_conform_on_sqlite() {
+async fn connectors_pass_the_conformance_suite_on_sqlite() {
     let file = Sqlite::create();
     file.run(ROWS);
     all_conform(&file.url(), async |table| {

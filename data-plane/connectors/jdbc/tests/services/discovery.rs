@@ -195,7 +195,7 @@ async fn connector_waits_for_a_table_that_does_not_exist_yet() {
 }
 
 #[tokio::test]
-async fn two_tables_of_one_name_are_refused_at_start_and_when_the_second_appears() {
+async fn duplicate_table_name_fails_the_connector_at_start_or_on_discovery() {
     let db = Postgres::create().await;
     db.run("CREATE SCHEMA a; CREATE SCHEMA b; CREATE TABLE a.t (id INT); CREATE TABLE b.u (id INT)")
         .await;
@@ -227,7 +227,7 @@ async fn two_tables_of_one_name_are_refused_at_start_and_when_the_second_appears
 }
 
 #[tokio::test]
-async fn a_table_without_columns_in_the_mapping_is_refused_at_start() {
+async fn table_missing_from_the_column_mapping_is_rejected_at_start() {
     let db = news().await;
     let mapping = "timestamp.columns.mapping";
     let entries = [

@@ -6,7 +6,7 @@ use crate::databases::{MariaDb, Postgres};
 use crate::pipeline::{Pipeline, config, field};
 
 #[tokio::test]
-async fn the_time_zone_of_a_mariadb_url_is_that_of_the_session() {
+async fn mariadb_url_timezone_sets_the_session_time_zone() {
     let db = MariaDb::create().await;
     db.run("CREATE TABLE t (at TIMESTAMP)").await;
     db.run("SET time_zone = '+00:00'; INSERT INTO t VALUES ('2024-02-29 12:00:00')")
@@ -27,7 +27,7 @@ async fn the_time_zone_of_a_mariadb_url_is_that_of_the_session() {
 }
 
 #[tokio::test]
-async fn a_connection_is_compressed_if_asked() {
+async fn use_compression_property_enables_compression() {
     let db = MariaDb::create_on_mariadb().await;
     let query = "SELECT variable_value AS state FROM information_schema.session_status \
                  WHERE variable_name = 'COMPRESSION'";

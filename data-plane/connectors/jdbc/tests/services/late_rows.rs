@@ -145,7 +145,7 @@ async fn rolled_back_insert_or_open_update_does_not_delay_reads() {
 }
 
 #[tokio::test]
-async fn a_task_is_not_idle_while_it_holds_rows_back() {
+async fn task_is_not_idle_while_rows_wait_for_an_open_transaction() {
     for db in databases().await {
         let mut slow = db.begin(INSERT).await;
         db.run(INSERT).await;
@@ -185,7 +185,7 @@ async fn open_transaction_delays_rows_only_for_the_configured_wait() {
 }
 
 #[tokio::test]
-async fn many_writers_do_not_stop_the_reader_and_no_row_is_missing() {
+async fn no_rows_are_lost_with_concurrent_writers() {
     const WRITERS: usize = 8;
     const ROWS: usize = 40;
     for db in databases().await {

@@ -233,7 +233,7 @@ async fn timestamp_mode_uses_the_first_non_null_timestamp_column() {
 }
 
 #[tokio::test]
-async fn a_query_may_have_conditions_and_joins_in_every_mode() {
+async fn custom_query_supports_joins_in_bulk_and_incrementing_modes() {
     let db = articles(10).await;
     db.run("CREATE TABLE tags (article_id INT, tag VARCHAR(10))")
         .await;
@@ -292,7 +292,7 @@ async fn record_schema_is_reused_until_the_table_is_altered() {
 }
 
 #[tokio::test]
-async fn statements_do_not_pile_up_on_the_server() {
+async fn repeated_polls_do_not_leak_prepared_statements() {
     let db = MariaDb::create().await;
     for n in 0..50 {
         db.run(&format!(

@@ -200,7 +200,7 @@ async fn decimals_keep_scale_and_precision_unless_mapped_to_primitives() {
 }
 
 #[tokio::test]
-async fn properties_of_the_driver_change_types_and_zero_dates() {
+async fn driver_properties_control_type_mapping_and_zero_dates() {
     let db = MariaDb::create().await;
     db.run("CREATE TABLE t (flag TINYINT(1), y YEAR, zero DATETIME)")
         .await;
@@ -245,7 +245,7 @@ async fn a_mariadb_url_reads_a_zero_date_as_null_but_not_a_partly_zero_date() {
 }
 
 #[tokio::test]
-async fn timestamps_keep_their_microseconds_if_asked() {
+async fn timestamp_granularity_setting_preserves_microseconds() {
     let db = MariaDb::create().await;
     db.run("CREATE TABLE t (at DATETIME(6))").await;
     db.run("INSERT INTO t VALUES ('2024-02-29 23:59:58.123456')")

@@ -82,7 +82,7 @@ async fn see_no_outage(pipeline: &mut Pipeline) {
 }
 
 #[tokio::test]
-async fn mariadb_is_killed_and_restarted_and_no_row_is_missing() {
+async fn no_rows_are_lost_when_mariadb_crashes_and_restarts() {
     let services = Services::private(&[mysql_service()]).await.unwrap();
     let db = MariaDb::create_on(&services).await;
     db.run("CREATE TABLE t (id INT PRIMARY KEY AUTO_INCREMENT, text VARCHAR(1000))")
@@ -115,7 +115,7 @@ async fn mariadb_is_killed_and_restarted_and_no_row_is_missing() {
 }
 
 #[tokio::test]
-async fn postgres_is_killed_and_restarted_and_no_row_is_missing() {
+async fn no_rows_are_lost_when_postgres_crashes_and_restarts() {
     let services = Services::private(&[Service::Postgres]).await.unwrap();
     let db = Postgres::create_on(services.postgres()).await;
     db.run("CREATE TABLE t (id SERIAL PRIMARY KEY, text TEXT)").await;

@@ -89,7 +89,7 @@ async fn timestamp_incrementing_mode_resumes_among_equal_timestamps() {
 }
 
 #[tokio::test]
-async fn integers_of_every_width_and_names_in_any_case_can_be_incrementing_columns() {
+async fn incrementing_column_accepts_any_integer_type_and_letter_case() {
     for kind in ["SMALLINT", "INT", "BIGINT", "NUMERIC(15)"] {
         let db = Postgres::create().await;
         db.run(&format!("CREATE TABLE t (\"Id\" {kind} NOT NULL)")).await;
@@ -104,7 +104,7 @@ async fn integers_of_every_width_and_names_in_any_case_can_be_incrementing_colum
 }
 
 #[tokio::test]
-async fn a_query_may_have_conditions_and_joins_in_every_mode() {
+async fn custom_query_supports_conditions_and_joins_in_every_mode() {
     let db = Postgres::create().await;
     db.run("CREATE TABLE a (id INT, at TIMESTAMP NOT NULL); CREATE TABLE b (id INT, x TEXT)")
         .await;
@@ -145,7 +145,7 @@ async fn a_query_may_have_conditions_and_joins_in_every_mode() {
 }
 
 #[tokio::test]
-async fn a_changed_table_is_seen_at_the_next_read() {
+async fn altered_table_schema_is_picked_up_on_the_next_read() {
     let db = Postgres::create().await;
     db.run("CREATE TABLE t (id SERIAL, a TEXT); INSERT INTO t (a) VALUES ('x')")
         .await;

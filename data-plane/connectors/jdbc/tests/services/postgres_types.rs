@@ -163,7 +163,7 @@ async fn column_types_map_to_the_expected_schemas_and_values() {
 
 /// A pooler may run each transaction on a different connection, where earlier prepared statements do not exist.
 #[tokio::test]
-async fn no_statement_is_left_on_the_server_between_transactions() {
+async fn prepared_statements_do_not_outlive_their_transaction() {
     let db = Postgres::create().await;
     db.run("CREATE VIEW prepared AS SELECT count(*) AS number FROM pg_prepared_statements")
         .await;

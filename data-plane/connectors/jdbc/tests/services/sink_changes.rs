@@ -40,7 +40,7 @@ async fn delete_does_not_cascade_to_rows_reparented_earlier_in_the_batch() {
 }
 
 #[tokio::test]
-async fn a_delete_finds_its_row_whatever_the_order_of_its_key_fields() {
+async fn delete_matches_its_row_regardless_of_key_field_order() {
     let db = Postgres::create().await;
     db.run("CREATE TABLE t (id int, part int, name text, PRIMARY KEY (id, part))")
         .await;
@@ -93,7 +93,7 @@ async fn delete_accepts_a_larger_key_after_its_column_is_widened() {
 }
 
 #[tokio::test]
-async fn keys_that_differ_in_a_trailing_space_are_two_rows() {
+async fn keys_differing_by_a_trailing_space_are_stored_as_separate_rows() {
     let db = MariaDb::create().await;
     let schema = SchemaBuilder::new_struct()
         .field("name", Schema::required(Type::String))
@@ -125,7 +125,7 @@ async fn generated_column_is_not_written() {
 }
 
 #[tokio::test]
-async fn an_offset_is_stored_even_if_its_row_is_gone() {
+async fn offset_is_stored_even_if_the_offsets_table_has_no_row_for_it() {
     let db = Postgres::create().await;
     db.run("CREATE TABLE o (connector text, topic text, partition int, next_offset bigint)")
         .await;
@@ -185,7 +185,7 @@ async fn put_typed(url: &str, kind: Type, type_name: &'static str, value: Value)
 }
 
 #[tokio::test]
-async fn a_duration_keeps_its_length_in_an_interval() {
+async fn micro_duration_is_written_exactly_to_an_interval_column() {
     let db = Postgres::create().await;
     db.run("CREATE TABLE t (id int PRIMARY KEY, name interval)").await;
     let micros = Value::Int64(-90_000_500_000);
@@ -194,7 +194,7 @@ async fn a_duration_keeps_its_length_in_an_interval() {
 }
 
 #[tokio::test]
-async fn bits_keep_their_order() {
+async fn bits_value_keeps_its_byte_order_in_a_mariadb_bit_column() {
     let db = MariaDb::create().await;
     db.run("CREATE TABLE t (id INT PRIMARY KEY, name BIT(16))").await;
     let one = Value::Bytes(vec![1, 0].into());
@@ -203,7 +203,7 @@ async fn bits_keep_their_order() {
 }
 
 #[tokio::test]
-async fn bits_fill_a_bit_string() {
+async fn bits_value_is_padded_to_the_length_of_a_postgres_bit_column() {
     let db = Postgres::create().await;
     db.run("CREATE TABLE t (id int PRIMARY KEY, name bit(12))").await;
     let bits = Value::Bytes(vec![3, 2].into());
@@ -223,7 +223,7 @@ async fn a_zoned_timestamp_may_have_a_year_of_five_digits() {
 }
 
 #[tokio::test]
-async fn an_array_of_json_texts_fills_an_array_column() {
+async fn array_of_json_strings_is_written_to_a_jsonb_array_column() {
     let db = Postgres::create().await;
     db.run("CREATE TABLE t (id int PRIMARY KEY, name jsonb[])").await;
     let texts = SchemaBuilder::array(Schema::required(Type::String));

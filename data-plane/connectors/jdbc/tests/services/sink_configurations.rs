@@ -14,7 +14,7 @@ async fn typical_configurations_are_accepted() {
 }
 
 #[tokio::test]
-async fn other_databases_are_referred_to_the_java_connector() {
+async fn unsupported_database_error_suggests_the_java_connector() {
     for plugin in towpath_jdbc::plugins() {
         for (key, value) in [
             ("connection.url", "jdbc:sqlserver://db.invalid:1433;password=hush"),
@@ -37,7 +37,7 @@ async fn other_databases_are_referred_to_the_java_connector() {
 }
 
 #[test]
-fn every_key_of_the_java_connectors_is_known() {
+fn all_config_keys_of_the_java_connectors_are_recognized() {
     let shared = "connection.url connection.user connection.password db.timezone dialect.name";
     let sink = "table.name.format max.retries retry.backoff.ms batch.size delete.enabled auto.create auto.evolve insert.mode \
         pk.fields pk.mode fields.whitelist";

@@ -45,7 +45,7 @@ async fn configuration_errors_are_never_tolerated() {
 }
 
 #[tokio::test]
-async fn a_bad_record_is_skipped_only_if_it_is_recorded() {
+async fn bad_record_is_skipped_only_if_it_is_reported() {
     for db in AnyDatabase::create_all().await {
         db.run("CREATE TABLE t (id INT PRIMARY KEY, name TEXT NOT NULL)")
             .await;
@@ -63,7 +63,7 @@ async fn a_bad_record_is_skipped_only_if_it_is_recorded() {
 }
 
 #[tokio::test]
-async fn a_table_that_is_renamed_and_renamed_back_loses_nothing() {
+async fn write_to_a_temporarily_renamed_table_is_retried_without_data_loss() {
     for db in AnyDatabase::create_all().await {
         db.run("CREATE TABLE t (id INT, name TEXT)").await;
         let mut sink = Sink::start(&db.url(), &[("auto.create", "false")]).await;
@@ -82,7 +82,7 @@ async fn a_table_that_is_renamed_and_renamed_back_loses_nothing() {
 }
 
 #[tokio::test]
-async fn a_row_is_retried_until_its_parent_exists_or_the_retries_are_used_up() {
+async fn foreign_key_violation_is_retried_up_to_max_retries() {
     for db in AnyDatabase::create_all().await {
         db.run("CREATE TABLE p (id INT PRIMARY KEY); CREATE TABLE t (id INT, name TEXT, FOREIGN KEY (id) REFERENCES p (id))")
             .await;
@@ -125,7 +125,7 @@ async fn rejection(url: &str, bad: &str) -> String {
 }
 
 #[tokio::test]
-async fn postgres_rejects_single_rows_in_many_ways() {
+async fn postgres_row_level_errors_reject_only_the_offending_record() {
     let table = "CREATE TABLE t (id int, name text)";
     let trigger = |body: &str| {
         format!(
@@ -160,7 +160,7 @@ async fn postgres_rejects_single_rows_in_many_ways() {
 }
 
 #[tokio::test]
-async fn faults_of_a_postgres_table_are_not_blamed_on_rows() {
+async fn postgres_table_level_errors_are_not_reported_as_bad_records() {
     let table = "CREATE TABLE t (id int PRIMARY KEY, name text)";
     let db = Postgres::create().await;
     for setup in [
@@ -189,7 +189,7 @@ async fn faults_of_a_postgres_table_are_not_blamed_on_rows() {
 }
 
 #[tokio::test]
-async fn a_delete_that_a_child_row_blocks_is_described_as_such() {
+async fn delete_blocked_by_a_foreign_key_is_reported_with_the_cause() {
     let db = Postgres::create().await;
     db.run("CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE c (id int REFERENCES t)")
         .await;
@@ -221,7 +221,7 @@ async fn a_deferred_foreign_key_stays_deferred_when_another_row_is_rejected() {
 }
 
 #[tokio::test]
-async fn mariadb_rejects_single_rows_in_many_ways() {
+async fn mariadb_row_level_errors_reject_only_the_offending_record() {
     let table = "CREATE TABLE t (id INT, name VARCHAR(3))";
     let signal = |condition: &str| {
         format!(
@@ -246,7 +246,7 @@ async fn mariadb_rejects_single_rows_in_many_ways() {
 }
 
 #[tokio::test]
-async fn a_tombstone_whose_key_the_character_set_lacks_is_a_bad_record() {
+async fn tombstone_key_outside_the_column_charset_is_a_bad_record() {
     let db = MariaDb::create().await;
     db.run(
         "CREATE TABLE t (id VARCHAR(5) CHARACTER SET utf8mb3 PRIMARY KEY); INSERT INTO t VALUES ('a'), ('b')",
@@ -275,7 +275,7 @@ async fn a_null_for_a_required_column_is_rejected_without_strict_mode() {
 }
 
 #[tokio::test]
-async fn mariadb_is_written_with_a_statement_based_binary_log() {
+async fn mariadb_sink_works_with_statement_binlog_format() {
     let db = MariaDb::create().await;
     let mut sink = Sink::start(&db.url_with("&sessionVariables=binlog_format=STATEMENT"), &[]).await;
     let records = sink.rows("t", &names(), &[name(1, "a")]);
@@ -334,7 +334,7 @@ async fn the_socket_timeout_applies_to_each_statement_and_not_to_the_batch() {
 }
 
 #[tokio::test]
-async fn an_orphan_does_not_multiply_the_rows_of_a_table_without_transactions() {
+async fn foreign_key_violation_does_not_duplicate_rows_in_a_myisam_table() {
     let db = MariaDb::create().await;
     db.run(
         "CREATE TABLE t (id INT, name TEXT) ENGINE=MyISAM; CREATE TABLE p (id INT PRIMARY KEY); \

@@ -91,7 +91,7 @@ async fn mariadb_reports_bad_records_with_the_cause_and_writes_the_rest() {
 }
 
 #[tokio::test]
-async fn a_batch_of_any_size_fits_the_packets_of_mariadb() {
+async fn large_batch_stays_within_the_mariadb_packet_size_limit() {
     const ROWS: i32 = 300;
     let db = MariaDb::create().await;
     let mut sink = Sink::start(&db.url(), &UPSERT).await;

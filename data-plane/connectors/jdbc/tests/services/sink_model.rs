@@ -255,17 +255,17 @@ async fn check(db: AnyDatabase) {
 }
 
 #[tokio::test]
-async fn batches_equal_single_statements_on_postgres() {
+async fn batched_writes_match_per_record_statements_on_postgres() {
     check(AnyDatabase::Postgres(Postgres::create().await)).await;
 }
 
 #[tokio::test]
-async fn batches_equal_single_statements_on_mariadb() {
+async fn batched_writes_match_per_record_statements_on_mariadb() {
     check(AnyDatabase::MariaDb(MariaDb::create().await)).await;
 }
 
 #[tokio::test]
-async fn batches_equal_single_statements_on_sqlite() {
+async fn batched_writes_match_per_record_statements_on_sqlite() {
     let file = Sqlite::create();
     file.run("PRAGMA foreign_keys = ON; PRAGMA journal_mode = WAL; PRAGMA synchronous = OFF");
     check(AnyDatabase::Sqlite(file)).await;

@@ -112,7 +112,7 @@ async fn offsets_table_deduplicates_redelivered_records() {
 }
 
 #[tokio::test]
-async fn stored_offset_passes_a_bad_record_only_after_it_is_reported() {
+async fn stored_offset_advances_past_a_bad_record_only_after_it_is_reported() {
     let db = Postgres::create().await;
     db.run("CREATE TABLE t (id int, name varchar(1))").await;
     let mut sink = Sink::start(&db.url(), &[("offsets.table", "o")]).await;

@@ -80,7 +80,7 @@ async fn start(db: &Postgres, proxy: &Proxy, tolerates: bool) -> (Sink, Vec<Sink
 }
 
 #[tokio::test]
-async fn a_record_that_is_not_tolerated_is_not_skipped_after_a_reconnect() {
+async fn untolerated_bad_record_is_not_skipped_after_a_reconnect() {
     let db = Postgres::create().await;
     let proxy = Proxy::start(&db).await;
     let (mut sink, records) = start(&db, &proxy, false).await;
@@ -91,7 +91,7 @@ async fn a_record_that_is_not_tolerated_is_not_skipped_after_a_reconnect() {
 }
 
 #[tokio::test]
-async fn the_offset_waits_for_dead_letters_after_a_reconnect() {
+async fn offset_advances_after_a_reconnect_only_once_bad_records_are_reported() {
     let db = Postgres::create().await;
     let mut proxy = Proxy::start(&db).await;
     let (mut sink, records) = start(&db, &proxy, true).await;

@@ -151,7 +151,7 @@ async fn postgres_columns_get_the_values_that_java_writes() {
 }
 
 #[tokio::test]
-async fn a_decimal_key_matches_only_the_integer_that_it_equals() {
+async fn decimal_key_matches_an_integer_column_without_rounding() {
     let db = Postgres::create().await;
     db.run("CREATE TABLE t (v bigint PRIMARY KEY, id int); INSERT INTO t VALUES (12), (14)")
         .await;
@@ -201,7 +201,7 @@ async fn a_column_whose_type_changes_is_written_as_its_new_type() {
 }
 
 #[tokio::test]
-async fn a_table_is_created_in_the_first_schema_of_current_schema() {
+async fn auto_create_uses_the_first_schema_in_the_search_path() {
     let db = Postgres::create().await;
     db.run("CREATE SCHEMA tenant; CREATE TABLE public.t (id int, v text)")
         .await;
@@ -241,7 +241,7 @@ async fn mariadb_columns_get_the_values_that_java_writes() {
 }
 
 #[tokio::test]
-async fn a_timestamp_column_gets_the_instant_also_in_the_repeated_hour() {
+async fn timestamp_column_keeps_its_instant_in_the_repeated_dst_hour() {
     let services = Services::private(&[mysql_service()]).await.unwrap();
     services
         .tool(mysql_service(), &["mysql", "-e", &zone_of_berlin()])
@@ -381,7 +381,7 @@ async fn upsert_with_a_null_key_follows_database_semantics() {
 }
 
 #[tokio::test]
-async fn change_events_can_be_kept_as_a_log() {
+async fn change_events_are_inserted_as_rows_if_not_unwrapped() {
     let row = built(
         SchemaBuilder::new_struct()
             .optional()
@@ -406,7 +406,7 @@ async fn change_events_can_be_kept_as_a_log() {
 }
 
 #[tokio::test]
-async fn upserts_are_not_merged_with_versioning_rules_triggers_or_no_key() {
+async fn upserts_are_not_merged_if_the_table_keeps_history_or_has_no_key() {
     let postgres = async || AnyDatabase::Postgres(Postgres::create().await);
     let mariadb = async || AnyDatabase::MariaDb(MariaDb::create_on_mariadb().await);
     for (db, mode, setup, query) in [
@@ -457,7 +457,7 @@ async fn upserts_are_not_merged_with_versioning_rules_triggers_or_no_key() {
 }
 
 #[tokio::test]
-async fn a_plain_postgres_table_gets_one_statement_for_a_batch() {
+async fn plain_postgres_table_is_written_with_one_statement_per_batch() {
     let db = Postgres::create().await;
     db.run("CREATE TABLE t (id int PRIMARY KEY, name text, at timestamptz DEFAULT now())")
         .await;
@@ -478,7 +478,7 @@ async fn a_plain_postgres_table_gets_one_statement_for_a_batch() {
 }
 
 #[tokio::test]
-async fn a_published_postgres_table_gets_every_upsert_of_a_key() {
+async fn upserts_are_not_merged_for_a_table_in_a_postgres_publication() {
     let db = Postgres::create().await;
     db.run("CREATE TABLE t (id int PRIMARY KEY, name text); CREATE PUBLICATION p FOR TABLE t")
         .await;

@@ -80,7 +80,7 @@ fn ids(records: &[SourceRecord]) -> Vec<i64> {
 }
 
 #[tokio::test]
-async fn a_backfill_resumes_from_its_own_offset_and_from_debeziums_keys() {
+async fn backfill_resumes_from_a_native_or_debezium_offset() {
     for flavor in flavors().await {
         let mut database = Database::create(flavor, &table(20)).await;
         let task = start(&mut database).await;
@@ -104,7 +104,7 @@ async fn a_backfill_resumes_from_its_own_offset_and_from_debeziums_keys() {
 }
 
 #[tokio::test]
-async fn a_backfill_follows_ddl_and_keeps_the_streams_schema() {
+async fn backfill_uses_the_streaming_schema_after_concurrent_ddl() {
     for flavor in flavors().await {
         let mut database = Database::create(flavor, &table(20)).await;
         let task = start(&mut database).await;
@@ -123,7 +123,7 @@ async fn a_backfill_follows_ddl_and_keeps_the_streams_schema() {
 }
 
 #[tokio::test]
-async fn signals_select_rows_by_a_condition_and_a_surrogate_key_with_ties() {
+async fn snapshot_signal_supports_a_filter_and_a_non_unique_surrogate_key() {
     for flavor in flavors().await {
         let create = format!(
             "{}; UPDATE t SET v = (20 - id) DIV 6; CREATE TABLE keyless (id int)",
@@ -206,7 +206,7 @@ async fn backfill_splits_a_chunk_of_large_rows_without_losing_any() {
 }
 
 #[tokio::test]
-async fn a_backfill_that_the_task_would_skip_is_refused() {
+async fn alter_offsets_rejects_a_backfill_that_cannot_run() {
     for flavor in flavors().await {
         let mut database =
             Database::create(flavor, &format!("{}; CREATE TABLE keyless (id int)", table(1))).await;
@@ -459,7 +459,7 @@ async fn assert_backfill_keeps_up(database: &mut Database) {
 }
 
 #[tokio::test]
-async fn a_commit_that_is_logged_but_invisible_wins_over_a_snapshots_row() {
+async fn logged_but_not_yet_visible_commit_supersedes_the_snapshot_row() {
     for flavor in flavors().await {
         let plugins = tempfile::tempdir().unwrap();
         let options = match flavor {

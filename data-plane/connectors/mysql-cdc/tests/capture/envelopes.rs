@@ -5,7 +5,7 @@ use towpath_mysql_wire::Flavor;
 use crate::support::{Database, TABLE, flavors, lines, to_json};
 
 #[tokio::test]
-async fn a_key_change_is_complete_although_creates_and_deletes_are_skipped() {
+async fn key_change_emits_delete_and_create_despite_skipped_operations() {
     for flavor in flavors().await {
         let mut database = Database::create(flavor, TABLE).await;
         database.set(&[("skipped.operations", "c,d")]);
@@ -21,7 +21,7 @@ async fn a_key_change_is_complete_although_creates_and_deletes_are_skipped() {
 }
 
 #[tokio::test]
-async fn statements_have_the_source_block_of_debezium() {
+async fn truncate_and_ddl_events_have_the_debezium_source_block() {
     for flavor in flavors().await {
         let mut database = Database::create(flavor, TABLE).await;
         database.set(&[("skipped.operations", "none"), ("include.schema.changes", "true")]);
@@ -62,7 +62,7 @@ async fn ddl_in_mariadb_is_not_a_transaction() {
 }
 
 #[tokio::test]
-async fn the_servers_session_defaults_change_neither_values_nor_defaults() {
+async fn session_settings_do_not_affect_column_values_or_defaults() {
     for flavor in flavors().await {
         let create = "SET time_zone = '+05:30'; \
                       CREATE TABLE t (id char(4) PRIMARY KEY, at timestamp NULL DEFAULT '2026-01-01 12:00:00'); \
@@ -112,7 +112,7 @@ async fn an_xa_transaction_has_transaction_metadata() {
 }
 
 #[tokio::test]
-async fn the_lag_follows_changes_of_uncaptured_tables() {
+async fn lag_metric_is_updated_by_changes_to_uncaptured_tables() {
     let mut database = Database::create(Flavor::MariaDb, TABLE).await;
     let mut task = database.start_streaming().await;
     database

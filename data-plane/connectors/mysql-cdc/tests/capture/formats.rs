@@ -6,7 +6,7 @@ use towpath_mysql_wire::Flavor;
 use crate::support::{Database, TABLE, flavors, has_mysql, lines, to_json, with_causes};
 
 #[tokio::test]
-async fn the_largest_unsigned_values_and_latin1_text_agree_between_snapshot_and_stream() {
+async fn max_unsigned_values_and_latin1_text_match_in_snapshot_and_stream() {
     let table = "CREATE TABLE t (id int PRIMARY KEY, a tinyint unsigned, b smallint unsigned, c mediumint unsigned, \
                  d int unsigned, e bigint unsigned, f varchar(9), g text, h char(4), i enum('é', '€')) CHARSET latin1";
     let insert = |id| {
@@ -90,7 +90,7 @@ async fn a_minimal_row_image_fails_the_task_instead_of_giving_nulls() {
 }
 
 #[tokio::test]
-async fn a_change_that_is_logged_as_a_statement_fails_the_task_only_for_a_captured_table() {
+async fn statement_format_change_fails_the_task_only_for_a_captured_table() {
     for flavor in flavors().await {
         let mut database = Database::create(flavor, TABLE).await;
         let as_statement = |sql| format!("SET binlog_format = STATEMENT; {sql}; SET binlog_format = ROW");

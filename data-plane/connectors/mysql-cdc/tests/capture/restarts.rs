@@ -55,7 +55,7 @@ pub(crate) async fn restart_everywhere(database: &mut Database, sql: &str) -> Ve
 }
 
 #[tokio::test]
-async fn a_restart_inside_an_event_or_a_key_change_delivers_exactly_the_rest() {
+async fn restart_inside_an_event_or_key_change_has_no_gaps_or_duplicates() {
     for flavor in flavors().await {
         let mut database = Database::create(flavor, TABLE).await;
         database.set(&[("provide.transaction.metadata", "true")]);
@@ -72,7 +72,7 @@ async fn a_restart_inside_an_event_or_a_key_change_delivers_exactly_the_rest() {
 }
 
 #[tokio::test]
-async fn a_restart_inside_a_compressed_transaction_delivers_exactly_the_rest() {
+async fn restart_inside_a_compressed_transaction_has_no_gaps_or_duplicates() {
     if !has_mysql().await {
         return;
     }
@@ -98,7 +98,7 @@ async fn a_restart_among_xa_transactions_skips_no_row() {
 }
 
 #[tokio::test]
-async fn a_restart_before_statements_that_the_history_already_has_applies_each_once() {
+async fn restart_does_not_reapply_ddl_that_is_already_in_the_history() {
     for flavor in flavors().await {
         let tables = format!("{TABLE}; CREATE TABLE u (id int PRIMARY KEY, w int)");
         let mut database = Database::create(flavor, &tables).await;
@@ -171,7 +171,7 @@ async fn a_frozen_connection_is_replaced_and_an_idle_one_is_kept() {
 }
 
 #[tokio::test]
-async fn a_task_is_not_idle_before_it_has_read_the_binlog_that_it_missed() {
+async fn restarted_task_is_not_idle_until_it_catches_up_with_the_binlog() {
     const NOISE: &str = "CREATE TABLE @_other.noise (v text); INSERT INTO @_other.noise SELECT repeat('x', 200) \
         FROM information_schema.collations a, information_schema.collations b LIMIT 30000";
     for flavor in flavors().await {

@@ -38,7 +38,7 @@ async fn ddl_on_uncaptured_objects_does_not_stop_the_stream() {
 }
 
 #[tokio::test]
-async fn a_half_understood_alter_is_never_applied() {
+async fn partially_parsed_alter_is_never_applied() {
     for flavor in flavors().await {
         let mut database = Database::create(flavor, TABLE).await;
         let mut task = database.start_streaming().await;
@@ -65,7 +65,7 @@ async fn a_half_understood_alter_is_never_applied() {
 }
 
 #[tokio::test]
-async fn a_deleted_history_is_rebuilt_if_no_statement_has_changed_the_table_since() {
+async fn deleted_history_is_rebuilt_if_the_table_schema_is_unchanged() {
     for flavor in flavors().await {
         let mut database = Database::create(flavor, &format!("{TABLE}; CREATE TABLE u (id int)")).await;
         let offset = database.start_streaming().await.offset;
@@ -114,7 +114,7 @@ async fn table_altered_after_history_loss_is_named_in_the_error() {
 }
 
 #[tokio::test]
-async fn the_table_that_an_online_schema_change_swaps_in_has_its_new_columns() {
+async fn table_swapped_in_by_an_online_schema_change_has_the_new_columns() {
     for (flavor, only_captured) in flavors()
         .await
         .into_iter()
@@ -146,7 +146,7 @@ async fn the_table_that_an_online_schema_change_swaps_in_has_its_new_columns() {
 }
 
 #[tokio::test]
-async fn rows_that_do_not_fit_the_definition_fail_the_task_until_the_history_is_replaced() {
+async fn schema_mismatch_fails_the_task_until_the_history_is_rebuilt() {
     for flavor in flavors().await {
         for (alter, row) in [
             ("ADD w int", r#"t c {"id":1,"v":2,"w":null}"#),

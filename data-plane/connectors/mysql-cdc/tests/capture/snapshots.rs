@@ -78,7 +78,7 @@ async fn snapshot(database: &mut Database) -> Vec<SourceRecord> {
 }
 
 #[tokio::test]
-async fn the_last_record_is_marked_whether_it_is_a_row_or_a_definition() {
+async fn last_snapshot_record_is_marked_whether_it_is_a_row_or_ddl() {
     for flavor in flavors().await {
         let create = "CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int); CREATE TABLE c (id int PRIMARY KEY)";
         let mut database = Database::create(flavor, create).await;
@@ -184,7 +184,7 @@ async fn a_parallel_snapshot_without_a_lock_misses_no_write() {
 }
 
 #[tokio::test]
-async fn ddl_during_a_snapshot_makes_it_resume() {
+async fn ddl_during_a_snapshot_is_retriable_and_the_snapshot_resumes() {
     for flavor in flavors().await {
         for ddl in [
             "OPTIMIZE TABLE t",
@@ -218,7 +218,7 @@ async fn ddl_during_a_snapshot_makes_it_resume() {
 }
 
 #[tokio::test]
-async fn a_copy_that_replaces_a_table_during_a_snapshot_is_read_whole() {
+async fn table_swapped_by_rename_during_a_snapshot_is_read_completely() {
     for flavor in flavors().await {
         let first = "CREATE TABLE a (id int PRIMARY KEY); INSERT INTO a VALUES (1), (2), (3), (4)";
         // The server keeps a table's creation time in whole seconds.
@@ -264,7 +264,7 @@ async fn invisible_columns_and_generated_keys_are_read() {
 }
 
 #[tokio::test]
-async fn the_settings_select_tables_rows_and_their_order() {
+async fn snapshot_follows_the_include_lists_and_select_overrides() {
     let create = format!(
         "{}; CREATE TABLE a AS SELECT * FROM t LIMIT 1; CREATE TABLE b AS SELECT * FROM t",
         table(3)
@@ -300,7 +300,7 @@ async fn the_settings_select_tables_rows_and_their_order() {
 }
 
 #[tokio::test]
-async fn the_mode_and_debeziums_offsets_decide_whether_rows_are_read() {
+async fn snapshot_mode_and_debezium_offset_determine_whether_a_snapshot_runs() {
     let mut database = Database::create(Flavor::MariaDb, &table(2)).await;
     let done = offset_after(&snapshot(&mut database).await).unwrap();
     for (mode, unfinished, reads) in [
@@ -319,7 +319,7 @@ async fn the_mode_and_debeziums_offsets_decide_whether_rows_are_read() {
 }
 
 #[tokio::test]
-async fn a_delayed_snapshot_reads_the_later_state_and_reports_its_progress() {
+async fn delayed_snapshot_includes_rows_inserted_during_the_delay() {
     let mut database = Database::create(Flavor::MariaDb, &table(3)).await;
     database.set(&[
         ("snapshot.mode", "initial_only"),

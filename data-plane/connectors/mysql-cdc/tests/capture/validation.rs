@@ -91,7 +91,7 @@ async fn each_missing_privilege_is_reported_with_a_grant_that_fixes_it() {
 }
 
 #[tokio::test]
-async fn privileges_from_a_role_and_on_one_database_are_enough() {
+async fn role_based_and_database_level_privileges_are_sufficient() {
     for flavor in flavors().await {
         let preposition = if flavor == Flavor::MySql { "TO" } else { "FOR" };
         let sql = format!(

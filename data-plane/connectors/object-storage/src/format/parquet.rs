@@ -213,7 +213,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nulls_take_little_room_in_rows_and_row_groups() {
+    fn mostly_null_rows_are_encoded_compactly_in_one_row_group() {
         // Use more columns than one cell's null count (255) can cover.
         let (columns, rows) = (300, 8000);
         let field = |schema: SchemaBuilder, n| schema.field(format!("c{n}"), Schema::optional(Type::Int32));

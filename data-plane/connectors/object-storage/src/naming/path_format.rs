@@ -113,7 +113,7 @@ mod tests {
     use super::{PathFormat, Zone};
 
     #[test]
-    fn fields_have_the_text_that_joda_time_documents() {
+    fn pattern_fields_are_formatted_as_in_joda_time() {
         let format = PathFormat::parse("DD/DDD/kk/K/SSS/Z/ZZ").unwrap();
         let paris = Zone::parse("Europe/Paris").unwrap();
         // 2024-01-05T00:00:00.007 and 2024-07-01T13:00.

@@ -159,7 +159,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn only_templates_that_identify_a_record_are_accepted(pieces in prop::sample::subsequence(&PIECES, 0..=5).prop_shuffle()) {
+        fn template_requires_topic_partition_and_offset(pieces in prop::sample::subsequence(&PIECES, 0..=5).prop_shuffle()) {
             let is_complete = PIECES[..3].iter().all(|piece| pieces.contains(piece));
             prop_assert_eq!(super::parse(&pieces.concat()).is_some(), is_complete);
             let unclosed = pieces.concat() + "{{";

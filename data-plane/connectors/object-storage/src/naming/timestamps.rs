@@ -134,7 +134,7 @@ mod tests {
     const HOUR: i64 = 3_600_000;
 
     #[test]
-    fn reduced_iso_forms_and_fractions_are_read() {
+    fn shortened_iso_8601_forms_and_fractional_times_are_parsed() {
         for (value, expected) in [
             (Value::Float64(1_704_448_800_123.456), TEN + 123),
             (Value::Decimal("1704448800123.9".parse().unwrap()), TEN + 123),
@@ -164,7 +164,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_time_is_read_back_in_every_form(millis in 0..4_000_000_000_000_i64, hours in -12..=12) {
+        fn iso_8601_calendar_ordinal_and_week_dates_round_trip(millis in 0..4_000_000_000_000_i64, hours in -12..=12) {
             let zone = chrono::FixedOffset::east_opt(hours * 3600).unwrap();
             let local = DateTime::from_timestamp_millis(millis).unwrap().with_timezone(&zone);
             for (format, unit) in [("%FT%T,%3f%z", 1), ("%Y-%jT%R%:z", 60_000), ("%G-W%V-%uT%H%:::z", HOUR)] {
@@ -173,7 +173,7 @@ mod tests {
         }
 
         #[test]
-        fn an_accepted_time_is_near_its_date(rest in "[0-9:.,Zé+-]{0,12}") {
+        fn any_parsed_time_is_within_48_hours_of_its_date(rest in "[0-9:.,Zé+-]{0,12}") {
             let time = iso_8601(&format!("2024-01-05T{rest}"));
             prop_assert!(time.is_none_or(|time| (time - TEN).abs() < 48 * HOUR));
         }

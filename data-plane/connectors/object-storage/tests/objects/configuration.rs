@@ -7,7 +7,7 @@ use towpath_testkit::objects::Store;
 use crate::harness::{STORES, Sink};
 
 #[tokio::test]
-async fn the_sinks_conform() {
+async fn sinks_pass_the_conformance_suite() {
     let template = "{{topic}}-{{partition}}-{{start_offset}}.json.gz";
     let mut sinks =
         vec![Sink::aiven(template, "format.output.type=jsonl format.output.envelope=false").await];
@@ -117,7 +117,7 @@ fn every_key_of_the_java_connectors_is_known() {
 }
 
 #[tokio::test]
-async fn a_setting_without_the_expected_effect_gets_a_warning() {
+async fn ineffective_or_unsupported_setting_gets_a_warning() {
     let default_provider =
         "gcs.credentials.provider.class=io.confluent.connect.gcs.auth.DefaultSinkCredentialsProvider";
     // Each case says whether the first key gets a warning, and whether that warning blocks a new connector.

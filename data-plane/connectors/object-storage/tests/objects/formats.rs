@@ -118,7 +118,7 @@ async fn keys_headers_and_tombstones_get_objects_of_their_own() {
 }
 
 #[tokio::test]
-async fn a_newer_schema_starts_an_object_and_an_older_one_is_projected() {
+async fn newer_schema_starts_a_new_object_and_older_records_are_projected() {
     let old = json!({"type": "struct", "version": 1, "fields": [{"field": "n", "type": "int32"}]});
     let new = json!({"type": "struct", "version": 2, "fields": [
         {"field": "n", "type": "int64"}, {"field": "unit", "type": "string", "default": "kg"},
@@ -138,7 +138,7 @@ async fn a_newer_schema_starts_an_object_and_an_older_one_is_projected() {
 }
 
 #[tokio::test]
-async fn aivens_class_writes_the_chosen_fields_under_its_template() {
+async fn aiven_sink_applies_output_fields_and_the_file_name_template() {
     let mut records = schemaless(&json!(["a"]));
     records[0].record.timestamp = Some(1500);
     records[0].record.headers.add("h", None, "b".into());
@@ -156,7 +156,7 @@ async fn aivens_class_writes_the_chosen_fields_under_its_template() {
 }
 
 #[tokio::test]
-async fn json_has_headers_in_an_object_and_other_values_as_jackson_writes_them() {
+async fn json_format_serializes_headers_and_values_as_jackson_does() {
     let mut records = schemaless(&json!([0]));
     let by_number = [(Value::Int32(1), Value::Decimal(Decimal::new(1234, 2)))];
     let members = [
@@ -175,7 +175,7 @@ async fn json_has_headers_in_an_object_and_other_values_as_jackson_writes_them()
 }
 
 #[tokio::test]
-async fn versions_of_an_enum_share_an_object_if_it_has_the_symbol() {
+async fn older_enum_version_is_projected_only_if_the_newer_has_the_symbol() {
     let marker = "io.confluent.connect.avro.Enum";
     let schema = |version: i32, symbols: [&str; 2]| {
         let symbols = symbols.map(|symbol| (format!("{marker}.{symbol}"), symbol));
@@ -232,7 +232,7 @@ async fn parquet_holds_decimals_whose_scale_exceeds_the_usual_precision() {
 }
 
 #[tokio::test]
-async fn avro_holds_a_namespace_with_a_hyphen_and_fixed_decimals_of_different_shapes() {
+async fn avro_supports_hyphenated_namespaces_and_mixed_fixed_decimals() {
     let field = |name: &str, scale: &str, size: &str| {
         let parameters =
             json!({"scale": scale, "connect.fixed.size": size, "connect.decimal.precision": "9"});
@@ -289,7 +289,7 @@ async fn an_integer_is_projected_to_a_float_unless_that_rounds_it() {
 }
 
 #[tokio::test]
-async fn parquet_has_confluents_columns_for_unions_and_for_maps_that_avro_cannot_hold() {
+async fn parquet_layout_of_unions_and_non_avro_maps_matches_confluent() {
     let map = |name: &str, keys: Json| json!({"field": name, "type": "map", "keys": keys, "values": {"type": "int32"}});
     let schema = json!({"type": "struct", "fields": [
         {"field": "union", "type": "struct", "name": "io.confluent.connect.avro.Union", "fields": [

@@ -50,7 +50,7 @@ async fn record_time_drives_local_time_partitioning_and_rotation() {
 }
 
 #[tokio::test]
-async fn scheduled_rotation_uploads_and_a_zombie_task_cannot_overwrite() {
+async fn zombie_task_scheduled_rotation_does_not_overwrite_an_object() {
     let records = schemaless(&json!([0, 1, 2]));
     for store in [STORES[0], STORES[2]] {
         let sink = Sink::new(
@@ -84,7 +84,7 @@ async fn topics_that_a_transform_merges_do_not_overwrite_each_other() {
 }
 
 #[tokio::test]
-async fn aivens_prefix_has_its_own_zone_and_takes_the_deprecated_keys() {
+async fn aiven_prefix_supports_deprecated_keys_and_its_own_time_zone() {
     let mut sink = Sink::aiven("unused", "timestamp.timezone=UTC+9 timestamp.source=EVENT").await;
     sink.config.remove("aws.s3.bucket.name");
     let prefix = format!(
@@ -107,7 +107,7 @@ async fn aivens_prefix_has_its_own_zone_and_takes_the_deprecated_keys() {
 }
 
 #[tokio::test]
-async fn a_tombstone_is_not_a_change_of_directory() {
+async fn tombstone_does_not_trigger_time_partition_rotation() {
     let keys = "flush.size=4 partitioner.class=TimeBasedPartitioner partition.duration.ms=3600000 path.format=HH \
                 timezone=UTC timestamp.extractor=Record rotate.interval.ms=86400000 behavior.on.null.values=write \
                 store.kafka.keys=true keys.format.class=JsonFormat";

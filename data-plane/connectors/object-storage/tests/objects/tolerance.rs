@@ -56,7 +56,7 @@ async fn key_format_misconfiguration_is_never_tolerated() {
 }
 
 #[tokio::test]
-async fn an_unreadable_time_is_skipped_only_with_a_dead_letter() {
+async fn unparsable_timestamp_is_a_bad_record() {
     let records = schemaless(&json!([{"timestamp": 1}, {"timestamp": "soon"}, {"timestamp": 2}]));
     for store in STORES {
         let sink = Sink::new(store, BY_TIME).await;

@@ -175,7 +175,7 @@ async fn a_canned_acl_is_signed_and_sent_only_when_an_object_is_created() {
 }
 
 #[tokio::test]
-async fn a_skewed_clock_makes_the_task_wait() {
+async fn clock_skew_error_is_retriable() {
     let mut sink = Sink::s3("").await;
     let relay = Relay::before(&mut sink);
     relay.follow(|_| Action::Refuse(403, "RequestTimeTooSkewed"));
@@ -222,7 +222,7 @@ async fn a_refused_certificate_fails_the_task() {
 }
 
 #[tokio::test]
-async fn a_plain_http_store_whose_url_has_no_scheme_gets_a_hint() {
+async fn store_url_without_a_scheme_gets_a_hint_if_the_server_is_plain_http() {
     let sink = Sink::s3("").await;
     let address = sink.directory.url.trim_start_matches("http://").to_owned();
     let sink = sink.with(&format!("store.url={address}"));

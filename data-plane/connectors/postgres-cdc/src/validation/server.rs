@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_version_without_pgoutput_is_an_error() {
+    fn old_server_version_is_an_error_only_if_it_lacks_pgoutput() {
         for (version, expected) in [
             (90_624, (false, 1, 0)),
             (120_022, (true, 0, 1)),

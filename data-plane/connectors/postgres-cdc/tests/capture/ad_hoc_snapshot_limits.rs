@@ -77,7 +77,7 @@ async fn failing_blocking_snapshot_is_aborted_and_streaming_resumes() {
 }
 
 #[tokio::test]
-async fn debezium_offset_fields_omit_table_names_it_cannot_parse() {
+async fn offset_omits_debezium_fields_for_table_names_debezium_cannot_parse() {
     let spaced = r#"CREATE TABLE "a b" (LIKE t INCLUDING ALL); INSERT INTO "a b" SELECT * FROM t"#;
     let mut database = Database::create(&format!("{TABLE}; {SIGNAL_TABLE}; {spaced}")).await;
     database.set(&SIGNALS_AND_NOTIFICATIONS[..1]);
@@ -195,7 +195,7 @@ async fn a_backfill_or_a_blocking_snapshot_can_be_canceled() {
 }
 
 #[tokio::test]
-async fn more_rows_than_the_chunk_size_can_share_a_key() {
+async fn snapshot_reads_all_rows_when_duplicate_keys_exceed_the_chunk_size() {
     let keyless = "CREATE TABLE keyless AS SELECT n::int8 AS id, n / 6 AS part FROM generate_series(1, 12) n";
     let mut database = Database::create(&format!("{SIGNAL_TABLE}; {keyless}")).await;
     let mut task = start(&mut database, &SIGNALS_AND_NOTIFICATIONS[..1]).await;

@@ -96,7 +96,7 @@ pub(crate) fn notifications(records: &[SourceRecord]) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn a_backfill_is_checked_and_resumes_after_its_last_row() {
+async fn backfill_is_validated_and_resumes_after_its_last_row() {
     let mut database = Database::create(&format!(
         "{TABLE}; CREATE TABLE keyless (a int); CREATE TABLE other ()"
     ))
@@ -219,7 +219,7 @@ async fn with_missing_standby() -> (Database, Connection) {
 }
 
 #[tokio::test]
-async fn a_commit_that_is_logged_but_not_visible_is_not_reselected_from_the_old_row() {
+async fn column_reselect_waits_until_a_logged_commit_is_visible() {
     let (mut database, mut writer) = with_missing_standby().await;
     let settings = [
         ("post.processors", "again"),
@@ -247,7 +247,7 @@ async fn a_commit_that_is_logged_but_not_visible_is_not_reselected_from_the_old_
 }
 
 #[tokio::test]
-async fn a_commit_that_is_logged_but_not_visible_wins_over_the_chunk() {
+async fn logged_but_not_yet_visible_commit_supersedes_the_snapshot_chunk() {
     let (mut database, mut writer) = with_missing_standby().await;
     let mut task = start(&mut database, &[("max.batch.size", "4")]).await;
     for is_streamed_by_earlier_task in [true, false] {
@@ -278,7 +278,7 @@ async fn a_commit_that_is_logged_but_not_visible_wins_over_the_chunk() {
 }
 
 #[tokio::test]
-async fn changes_during_a_snapshot_keep_their_order_and_unchanged_large_values() {
+async fn changes_during_a_snapshot_keep_their_order_and_toast_values() {
     let large = "ALTER TABLE t ADD large text; ALTER TABLE t ALTER large SET STORAGE EXTERNAL; UPDATE t SET large = repeat('x', 3000)";
     let mut database = Database::create(&format!("{TABLE}; {large}")).await;
     let task = start(&mut database, &[("max.batch.size", "3")]).await;
@@ -488,7 +488,7 @@ async fn unsupported_channels_and_too_many_tables_are_refused() {
 }
 
 #[tokio::test]
-async fn a_key_whose_operators_are_outside_the_search_path_skips_no_row() {
+async fn backfill_skips_no_row_if_key_operators_are_outside_the_search_path() {
     let mut database = Database::create(
         "CREATE SCHEMA hidden; CREATE EXTENSION citext SCHEMA hidden; CREATE TABLE t (k hidden.citext PRIMARY KEY, id int); \
          INSERT INTO t SELECT k, id FROM unnest('{a,B,c,d,E,F,g,H,i,J}'::text[]) WITH ORDINALITY u (k, id)",

@@ -25,7 +25,7 @@ fn attributes(task: &Task, context: &str) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn the_snapshot_and_the_stream_are_counted() {
+async fn metrics_count_snapshot_rows_and_streamed_events() {
     let mut database = Database::create(
         "CREATE TABLE t (id int PRIMARY KEY, v int); CREATE TABLE other (id int PRIMARY KEY); \
          INSERT INTO t SELECT generate_series(1, 30); ANALYZE t",

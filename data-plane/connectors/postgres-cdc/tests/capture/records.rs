@@ -37,7 +37,7 @@ async fn a_snapshot_is_followed_by_changes_tombstones_and_key_changes() {
 }
 
 #[tokio::test]
-async fn an_unchanged_large_value_is_kept_with_a_full_identity_and_marked_otherwise() {
+async fn unchanged_toast_value_is_a_placeholder_without_replica_identity_full() {
     let mut database = Database::create(&format!(
         "CREATE TABLE a (id int PRIMARY KEY, n int, large text); CREATE TABLE b (LIKE a INCLUDING ALL); \
          ALTER TABLE b REPLICA IDENTITY FULL; INSERT INTO a SELECT 1, 0, {LARGE}; INSERT INTO b SELECT * FROM a"
@@ -105,7 +105,7 @@ async fn unconvertible_value_fails_the_task_without_skipping_its_row() {
 }
 
 #[tokio::test]
-async fn an_older_release_has_fewer_source_fields_and_no_context_headers() {
+async fn older_debezium_version_omits_newer_source_fields_and_context_headers() {
     let mut database =
         Database::create("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)").await;
     database.set(&[
@@ -135,7 +135,7 @@ async fn an_older_release_has_fewer_source_fields_and_no_context_headers() {
 }
 
 #[tokio::test]
-async fn structs_fit_their_fields_when_source_types_are_propagated() {
+async fn records_match_their_schemas_when_source_types_are_propagated() {
     let mut database = Database::create(
         "CREATE TABLE t (id numeric PRIMARY KEY, p point); INSERT INTO t VALUES (1.5, '(1,2)')",
     )
@@ -171,7 +171,7 @@ async fn unchanged_row_check_treats_nan_as_equal_and_negative_zero_as_changed() 
 }
 
 #[tokio::test]
-async fn a_skipped_key_change_still_deletes_the_old_key() {
+async fn skipped_primary_key_update_still_deletes_the_old_key() {
     let table =
         "CREATE TABLE t (id int PRIMARY KEY, v numeric(4) NOT NULL); INSERT INTO t VALUES (1, 1), (2, 1)";
     let mut database = Database::create(table).await;
@@ -188,7 +188,7 @@ async fn a_skipped_key_change_still_deletes_the_old_key() {
 }
 
 #[tokio::test]
-async fn a_key_that_cannot_be_converted_does_not_become_its_default() {
+async fn unconvertible_key_is_not_replaced_by_the_column_default() {
     let mut database =
         Database::create("CREATE TABLE t (id numeric(4) PRIMARY KEY DEFAULT 7); INSERT INTO t VALUES (1)")
             .await;
@@ -201,7 +201,7 @@ async fn a_key_that_cannot_be_converted_does_not_become_its_default() {
 }
 
 #[tokio::test]
-async fn a_change_keeps_values_whose_types_were_dropped() {
+async fn change_event_keeps_values_whose_column_types_were_dropped() {
     let mut database = Database::create(
         "CREATE TYPE mood AS ENUM ('a', 'b'); CREATE DOMAIN amount AS int; \
          CREATE TABLE t (id int PRIMARY KEY, m mood NOT NULL, n amount); INSERT INTO t VALUES (1, 'b', 5)",

@@ -35,7 +35,7 @@ async fn write_awkward_changes(database: &mut Database) {
 }
 
 #[tokio::test]
-async fn a_restart_after_any_record_delivers_exactly_the_rest() {
+async fn restart_after_any_record_resumes_from_the_last_stored_offset() {
     for has_metadata in ["false", "true"] {
         let mut database = Database::create(TABLE).await;
         database.set(&[("provide.transaction.metadata", has_metadata)]);
@@ -163,7 +163,7 @@ async fn unresponsive_task_releases_the_slot_without_wal_sender_timeout() {
 }
 
 #[tokio::test]
-async fn a_task_is_not_idle_before_it_has_read_the_log_that_it_missed() {
+async fn restarted_task_is_not_idle_until_it_has_read_the_wal_backlog() {
     let mut database = Database::create(TABLE).await;
     let mut task = database.start(None).await;
     task.until_idle().await;

@@ -29,7 +29,7 @@ async fn the_slot_advances_only_to_stored_offsets() {
 }
 
 #[tokio::test]
-async fn the_slot_follows_writes_that_are_not_captured_without_heartbeats() {
+async fn slot_advances_past_uncaptured_writes_without_heartbeats() {
     let mut database = Database::create(TABLES).await;
     database.set(&[
         ("table.include.list", "public.t"),
@@ -95,7 +95,7 @@ async fn a_lost_or_recreated_slot_fails_the_task_unless_a_new_snapshot_is_allowe
 }
 
 #[tokio::test]
-async fn a_filtered_publication_follows_the_filters_and_identities_are_set() {
+async fn task_start_applies_publication_filters_and_replica_identities() {
     let mut database = Database::create(TABLES).await;
     database.set(&[
         ("publication.autocreate.mode", "filtered"),
@@ -116,7 +116,7 @@ async fn a_filtered_publication_follows_the_filters_and_identities_are_set() {
 }
 
 #[tokio::test]
-async fn a_slot_that_is_older_than_the_publication_is_refused_or_explained() {
+async fn slot_older_than_its_publication_fails_the_task_with_a_hint() {
     let mut database = Database::create(TABLES).await;
     let create = format!(
         "SELECT pg_create_logical_replication_slot('{}', 'pgoutput')",
@@ -155,7 +155,7 @@ async fn a_slot_that_is_older_than_the_publication_is_refused_or_explained() {
 }
 
 #[tokio::test]
-async fn heartbeats_that_are_always_due_do_not_stop_the_stream() {
+async fn continuous_heartbeats_do_not_starve_the_change_stream() {
     let mut database = Database::create(TABLES).await;
     database.set(&[
         ("heartbeat.interval.ms", "1"),

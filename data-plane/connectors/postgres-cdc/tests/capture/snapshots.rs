@@ -31,7 +31,7 @@ fn markers(records: &[SourceRecord]) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn snapshot_with_an_empty_first_table_marks_last_but_not_first() {
+async fn snapshot_omits_the_first_marker_if_the_first_table_is_empty() {
     let mut database = Database::create(
         "CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b AS SELECT generate_series(1, 3) id; \
          CREATE TABLE c AS SELECT generate_series(1, 2) id; CREATE TABLE d (id int)",
@@ -107,7 +107,7 @@ async fn parallel_snapshot_converges_to_the_table_despite_writes_and_crashes() {
 }
 
 #[tokio::test]
-async fn a_composite_text_key_resumes_in_the_servers_order() {
+async fn snapshot_resumes_on_a_composite_text_key_without_gaps_or_duplicates() {
     let mut database = Database::create(
         r"CREATE TABLE t (b text, a int, PRIMARY KEY (b, a));
           INSERT INTO t SELECT b, a FROM unnest(ARRAY['', 'it''s', 'a\b', 'Z', 'é']) b, generate_series(9, 10) a",
@@ -122,7 +122,7 @@ async fn a_composite_text_key_resumes_in_the_servers_order() {
 }
 
 #[tokio::test]
-async fn a_publications_row_filter_and_a_custom_statement_limit_the_snapshot() {
+async fn snapshot_honors_publication_row_filters_and_select_overrides() {
     let mut database = Database::create(
         "CREATE TABLE a (id int PRIMARY KEY); INSERT INTO a VALUES (1), (2); \
          CREATE TABLE b (id int PRIMARY KEY, v text); INSERT INTO b VALUES (1, 'x'), (2, 'y')",
@@ -157,7 +157,7 @@ async fn a_publications_row_filter_and_a_custom_statement_limit_the_snapshot() {
 }
 
 #[tokio::test]
-async fn a_table_that_is_rewritten_before_its_turn_is_not_read_as_empty() {
+async fn table_rewritten_before_the_snapshot_reaches_it_is_not_read_as_empty() {
     let mut database =
         Database::create("CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 7)").await;
     let mut task = database.start(None).await;
@@ -189,7 +189,7 @@ async fn table_replaced_before_the_snapshot_reaches_it_is_still_read() {
 }
 
 #[tokio::test]
-async fn ddl_that_waits_for_one_connection_does_not_block_the_others() {
+async fn ddl_waiting_for_a_lock_does_not_deadlock_a_parallel_snapshot() {
     let mut database = large_table().await;
     database.set(&[
         ("snapshot.mode", "initial_only"),
@@ -215,7 +215,7 @@ async fn ddl_that_waits_for_one_connection_does_not_block_the_others() {
 }
 
 #[tokio::test]
-async fn a_resumed_snapshot_without_a_stream_keeps_its_position() {
+async fn resumed_initial_only_snapshot_keeps_its_wal_position() {
     let mut database =
         Database::create("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1), (2), (3)").await;
     database.set(&[("snapshot.mode", "initial_only"), ("max.batch.size", "1")]);

@@ -185,7 +185,7 @@ async fn validation_reports_all_missing_privileges_with_sql_that_fixes_them() {
 }
 
 #[tokio::test]
-async fn each_publication_mode_needs_its_own_rights() {
+async fn validation_checks_the_privileges_of_each_publication_mode() {
     let mut db = Fixture::new("modes").await;
     db.run(
         "CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY); GRANT SELECT ON a, b TO @",
@@ -302,7 +302,7 @@ async fn replica_identity_warning_lists_exactly_the_tables_whose_updates_fail() 
 }
 
 #[tokio::test]
-async fn mistakes_in_filters_logins_and_slots_are_reported_on_their_keys() {
+async fn filter_login_and_slot_problems_are_reported_on_their_config_keys() {
     let mut db = Fixture::new("keys").await;
     db.run(PRIVILEGED).await;
     db.run("CREATE TABLE aa (id int PRIMARY KEY)").await;
@@ -406,7 +406,7 @@ async fn validation_lists_all_server_settings_needed_for_logical_decoding() {
 }
 
 #[tokio::test]
-async fn an_identity_index_without_the_primary_key_gives_a_warning() {
+async fn replica_identity_index_without_the_primary_key_gives_a_warning() {
     let mut fixture = Fixture::new("index").await;
     fixture
         .run(
@@ -423,7 +423,7 @@ async fn an_identity_index_without_the_primary_key_gives_a_warning() {
 }
 
 #[tokio::test]
-async fn changes_that_would_be_lost_give_warnings() {
+async fn validation_warns_about_changes_that_would_not_be_captured() {
     let mut db = Fixture::new("losses").await;
     db.run(
         "ALTER ROLE @ SUPERUSER; CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY); \

@@ -45,7 +45,7 @@ async fn start_checks_that_time_out_are_logged() {
 }
 
 #[tokio::test]
-async fn a_chunk_that_keeps_failing_is_logged_and_the_stream_continues() {
+async fn failing_backfill_chunk_is_logged_and_does_not_stop_streaming() {
     let log = capture_log();
     for (error, message) in [
         ("deadlock_detected", "cannot read a chunk"),
@@ -104,7 +104,7 @@ async fn changes_to_the_published_tables_are_logged() {
 }
 
 #[tokio::test]
-async fn an_active_slot_gives_a_warning_only_for_another_connector() {
+async fn active_slot_gives_a_warning_only_if_another_connector_uses_it() {
     let mut database = Database::create(TABLES).await;
     let mut task = database.start(None).await;
     database.catch_up(&mut task).await;
@@ -122,7 +122,7 @@ async fn an_active_slot_gives_a_warning_only_for_another_connector() {
 }
 
 #[tokio::test]
-async fn a_task_starts_and_names_the_transaction_that_blocks_its_slot() {
+async fn blocked_slot_creation_is_retriable_and_names_the_blocking_pid() {
     // An open transaction blocks the creation of every slot on its server.
     let services = Services::private(&[Service::Postgres]).await.unwrap();
     let mut database = Database::on(services, TABLES).await;
@@ -148,7 +148,7 @@ async fn a_task_starts_and_names_the_transaction_that_blocks_its_slot() {
 }
 
 #[tokio::test]
-async fn text_that_is_not_utf8_is_explained() {
+async fn non_utf8_text_error_names_the_database_encoding() {
     let mut database = Database::create(TABLES).await;
     database
         .sql("UPDATE pg_database SET encoding = pg_char_to_encoding('SQL_ASCII') WHERE datname = current_database()")

@@ -29,7 +29,7 @@ fn refusal(schema: &str, bytes: &str) -> String {
 }
 
 #[test]
-fn two_structs_of_one_name_are_refused_if_they_differ() {
+fn different_structs_with_the_same_name_are_rejected() {
     let inner = |field| record("a.Inner", &[(field, Schema::required(Type::Int32))]);
     let outer = record("a.Outer", &[("one", inner("v")), ("two", inner("w"))]);
     let one = value(&inner("v"), vec![Value::Int32(1)]);
@@ -149,14 +149,14 @@ fn array_blocks_with_a_byte_size_are_decoded() {
 }
 
 #[test]
-fn a_null_at_the_top_of_a_union_is_read_as_null() {
+fn null_in_a_top_level_union_is_read_as_null() {
     let read = read_by(&avro(r#"["null","int"]"#), &from_hex("00"), &Settings::default()).unwrap();
     assert_eq!(read.value, Value::Null);
     assert!(read.schema.unwrap().is_optional());
 }
 
 #[test]
-fn registered_schema_with_extra_fields_needs_defaults_for_writing() {
+fn extra_fields_in_the_registered_schema_must_have_defaults() {
     let schema = record("a.R", &[("n", Schema::required(Type::Int32))]);
     let latest = avro(
         r#"{"type":"record","name":"R","namespace":"a","fields":[{"name":"added","type":"string","default":"x"},
@@ -226,7 +226,7 @@ fn values_are_resolved_against_an_evolved_reader_schema() {
 }
 
 #[test]
-fn maps_with_optional_text_keys_refuse_a_null_key() {
+fn null_map_key_is_rejected_even_with_allow_optional_map_keys() {
     let keys = Schema::optional(Type::String);
     let schema = SchemaBuilder::map(keys, Schema::required(Type::Int32))
         .build()
@@ -237,7 +237,7 @@ fn maps_with_optional_text_keys_refuse_a_null_key() {
 }
 
 #[test]
-fn the_deepest_schemas_fit_on_the_stack() {
+fn schema_at_the_nesting_limit_does_not_overflow_the_stack() {
     let settings = Settings::default();
     let nested = |depth: usize| {
         let innermost = (Schema::required(Type::Int32), Value::Int32(5));
@@ -302,7 +302,7 @@ fn compatibility_check_scales_to_many_symbols_and_fields() {
 }
 
 #[test]
-fn the_schema_id_before_a_payload_changes_neither_values_nor_errors() {
+fn schema_id_prefix_does_not_affect_decoded_values_or_errors() {
     let record = r#"{"type":"record","name":"R","fields":[{"name":"a","type":"string"}]}"#;
     let decimal = r#"{"type":"bytes","logicalType":"decimal","precision":4,"scale":2}"#;
     for schema in [record, decimal, r#""bytes""#].map(avro) {

@@ -14,7 +14,7 @@ fn header(name: &str) -> towpath_connect::Result<String> {
 }
 
 #[test]
-fn a_namespace_is_written_unchanged_whatever_its_characters() {
+fn namespace_with_invalid_characters_is_written_unchanged() {
     for namespace in ["shop-db.public.order-items", "1shop.orders", "shop.V$SESSION"] {
         let text = header(&format!("{namespace}.Value")).unwrap();
         let expected = format!(r#""name":"Value","namespace":"{namespace}""#);
@@ -23,7 +23,7 @@ fn a_namespace_is_written_unchanged_whatever_its_characters() {
 }
 
 #[test]
-fn the_simple_name_is_still_checked() {
+fn invalid_simple_name_is_rejected() {
     for name in ["shop.order-items", "shop.1st", "shop..Value"] {
         assert!(header(name).is_err(), "{name}");
     }

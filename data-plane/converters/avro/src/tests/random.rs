@@ -137,7 +137,7 @@ proptest! {
     }
 
     #[test]
-    fn damaged_bytes_are_read_or_refused(
+    fn corrupted_payload_never_panics(
         (schema, value) in pair(),
         damage in proptest::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..4),
         length in any::<prop::sample::Index>(),
@@ -162,7 +162,7 @@ proptest! {
     }
 
     #[test]
-    fn noise_without_a_schema_is_read_or_refused(noise in proptest::collection::vec(0..4_u8, 0..200)) {
+    fn random_bytes_read_as_a_schemaless_value_never_panic(noise in proptest::collection::vec(0..4_u8, 0..200)) {
         let anything = super::avro(crate::anything::TEXT);
         if let Err(error) = read_by(&anything, &Bytes::from(noise), &Settings::default()) {
             prop_assert!(!error.message().is_empty());

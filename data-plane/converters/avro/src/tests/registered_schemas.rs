@@ -30,7 +30,7 @@ fn write_fields(names: &[&str]) -> Result<String, String> {
 }
 
 #[test]
-fn fields_match_by_name_then_by_alias_then_in_another_case() {
+fn fields_match_by_name_then_alias_then_case_insensitively() {
     for (names, bytes) in [
         (&["NAME", "city"][..], "0204"),
         (&["CITY", "name"], "0402"),
@@ -42,13 +42,13 @@ fn fields_match_by_name_then_by_alias_then_in_another_case() {
 }
 
 #[test]
-fn a_field_is_not_dropped_while_another_gets_its_default() {
+fn unmatched_field_is_rejected_if_another_field_would_get_its_default() {
     let error = write_fields(&["name", "place"]).unwrap_err();
     assert!(error.contains("`place`") && error.contains("`town`"), "{error}");
 }
 
 #[test]
-fn an_integer_is_promoted_to_a_floating_point_type_if_it_stays_exact() {
+fn integer_is_promoted_to_float_or_double_only_without_precision_loss() {
     let long = |number, registered| write(&Schema::required(Type::Int64), &Value::Int64(number), registered);
     assert_eq!(long(-3, r#""double""#).unwrap(), hex(&(-3.0_f64).to_le_bytes()));
     assert_eq!(long(0, r#"["null","float"]"#).unwrap(), "0200000000");
@@ -77,7 +77,7 @@ fn an_integer_is_promoted_to_a_floating_point_type_if_it_stays_exact() {
 }
 
 #[test]
-fn days_and_milliseconds_are_not_written_as_each_other() {
+fn date_or_time_is_rejected_if_the_registered_type_has_another_unit() {
     let (date, time) = (logical::date().build().unwrap(), logical::time().build().unwrap());
     for (schema, registered) in [
         (&date, r#"{"type":"long","logicalType":"timestamp-millis"}"#),

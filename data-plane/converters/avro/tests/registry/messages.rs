@@ -87,7 +87,7 @@ async fn messages_of_the_python_serializer_are_read() {
 }
 
 #[tokio::test]
-async fn the_latest_schema_of_the_registry_can_be_written() {
+async fn use_latest_version_writes_with_the_latest_registered_schema() {
     let services = registry().await;
     let url = services.schema_registry_url();
     let topic = new_topic("latest");

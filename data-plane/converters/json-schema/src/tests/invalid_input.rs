@@ -7,7 +7,7 @@ fn refusal(schema: &str) -> String {
 }
 
 #[test]
-fn schemas_without_a_connect_form_are_refused_with_the_field() {
+fn unconvertible_schema_error_names_the_cause_and_field() {
     for (schema, message) in [
         (
             "{\"type\":",
@@ -52,7 +52,7 @@ fn exponentially_expanding_schema_is_rejected() {
 }
 
 #[test]
-fn a_schema_that_is_nested_too_deep_is_not_written() {
+fn schema_beyond_the_nesting_limit_is_rejected_on_write() {
     let deep = (0..150).fold(Schema::required(Type::Int8), |inner, _| {
         SchemaBuilder::array(inner).build().unwrap()
     });
@@ -64,7 +64,7 @@ fn a_schema_that_is_nested_too_deep_is_not_written() {
 }
 
 #[test]
-fn a_value_that_does_not_fit_is_refused_with_the_field() {
+fn invalid_value_error_names_the_field_path() {
     let inner = r#"{"properties":{"n":{"type":"integer","connect.type":"int8"},"b":{"type":"string","connect.type":"bytes"}}}"#;
     let schema = format!(r#"{{"properties":{{"list":{{"type":"array","items":{inner}}}}}}}"#);
     let schema = read_schema(&schema, &settings(&[])).unwrap();
@@ -105,7 +105,7 @@ fn small_payload_that_expands_to_too_many_values_is_rejected() {
 }
 
 #[test]
-fn a_value_of_another_type_is_refused_instead_of_replaced() {
+fn value_of_the_wrong_json_type_is_rejected_not_coerced() {
     for (kind, value, found) in [
         (
             r#""integer""#,

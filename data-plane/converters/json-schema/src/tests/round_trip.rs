@@ -130,7 +130,7 @@ proptest! {
     }
 
     #[test]
-    fn a_damaged_text_is_read_or_refused(
+    fn corrupted_payload_or_schema_never_panics(
         (schema, value) in typed(),
         at in any::<usize>(),
         length in 0..9_usize,

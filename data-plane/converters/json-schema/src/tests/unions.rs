@@ -11,7 +11,7 @@ fn chosen(branches: &[&str], value: &str) -> String {
 }
 
 #[test]
-fn an_array_goes_to_the_branch_for_its_elements() {
+fn array_selects_the_union_branch_by_element_type() {
     let branches = [
         r#"{"type":"array","items":{"type":"string"}}"#,
         r#"{"type":"array","items":{"type":"integer"}}"#,

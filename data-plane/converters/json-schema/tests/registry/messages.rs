@@ -119,7 +119,7 @@ async fn messages_of_the_python_serializer_are_read() {
 }
 
 #[tokio::test]
-async fn values_without_a_schema_need_one_in_the_registry() {
+async fn schemaless_value_requires_a_registered_schema() {
     let services = registry().await;
     let url = services.schema_registry_url();
     let topic = new_topic("schemaless");
@@ -209,7 +209,7 @@ async fn invalid_payload_fails_with_kafka_connect_error_messages() {
 }
 
 #[tokio::test]
-async fn only_the_records_that_break_the_latest_schema_are_refused() {
+async fn strict_mode_rejects_only_records_that_violate_the_latest_schema() {
     let services = registry().await;
     let url = services.schema_registry_url();
     let topic = new_topic("strict");

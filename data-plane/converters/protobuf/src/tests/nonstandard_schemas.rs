@@ -73,7 +73,7 @@ fn two_enums_may_share_a_symbol() {
 }
 
 #[test]
-fn a_logical_type_may_be_the_whole_value() {
+fn logical_type_is_supported_as_a_top_level_value() {
     let instant = Value::Instant;
     for (builder, value, expected) in [
         (

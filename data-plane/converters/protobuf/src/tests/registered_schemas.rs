@@ -74,7 +74,7 @@ fn fields_are_matched_by_name_instead_of_number() {
 }
 
 #[test]
-fn a_zero_does_not_become_null() {
+fn zero_in_an_optional_field_is_not_read_back_as_null() {
     let record = [
         ("n", Value::Int32(0)),
         ("text", "".into()),
@@ -85,7 +85,7 @@ fn a_zero_does_not_become_null() {
 }
 
 #[test]
-fn fields_that_share_a_oneof_do_not_replace_each_other() {
+fn conflicting_values_for_one_oneof_are_rejected() {
     let write = |card: Value, cash| {
         let record = [("card", card), ("cash", Value::Int32(cash))];
         round_trip(&record, "oneof payment { string card = 1; int32 cash = 2; }")
@@ -142,7 +142,7 @@ fn enum_symbols_match_by_name() {
 }
 
 #[test]
-fn a_scalar_is_wrapped_as_its_registered_field_is() {
+fn scalar_is_wrapped_if_the_registered_field_has_a_wrapper_type() {
     let registered = "google.protobuf.Int64Value a = 1;";
     let read = field_round_trip(&Schema::optional(Type::Int32), Value::Int32(5), registered);
     assert_eq!(read.unwrap(), "Struct{a=5}");
@@ -170,7 +170,7 @@ fn values_are_not_written_to_a_field_of_another_type() {
 }
 
 #[test]
-fn a_required_field_that_the_records_lack_is_refused() {
+fn schema_missing_a_required_proto2_field_is_rejected() {
     let schema = SchemaBuilder::new_struct().name("A").build().unwrap();
     let text = "syntax = \"proto2\"; message A { required int32 id = 1; }";
     let error = write_and_read(&schema, &Value::Null, text).unwrap_err();
@@ -178,7 +178,7 @@ fn a_required_field_that_the_records_lack_is_refused() {
 }
 
 #[test]
-fn a_value_that_is_not_a_struct_needs_a_first_field_of_its_type() {
+fn primitive_value_must_match_the_type_of_the_first_registered_field() {
     let write = |body: &str| {
         let text = format!("syntax = \"proto3\"; message Key {{ {body} }}");
         write_and_read(&Schema::required(Type::Int32), &Value::Int32(5), &text)

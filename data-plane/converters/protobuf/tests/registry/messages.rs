@@ -120,7 +120,7 @@ async fn messages_of_the_python_serializer_are_read() {
 }
 
 #[tokio::test]
-async fn a_message_is_found_in_the_latest_schema_of_the_registry() {
+async fn use_latest_version_selects_the_matching_message_type() {
     let services = registry().await;
     let url = services.schema_registry_url();
     let topic = new_topic("latest");
@@ -187,7 +187,7 @@ async fn truncated_message_fails_with_the_kafka_connect_error_message() {
 }
 
 #[tokio::test]
-async fn a_timestamp_as_the_whole_value_is_registered_and_read() {
+async fn top_level_timestamp_is_read_back_as_a_struct() {
     let services = registry().await;
     let topic = new_topic("timestamps");
     let mut converter = converter(&[("schema.registry.url", services.schema_registry_url())]);

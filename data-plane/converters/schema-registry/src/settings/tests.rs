@@ -143,7 +143,7 @@ fn writer_schema_selection_follows_confluent_precedence() {
 }
 
 #[test]
-fn client_keys_may_have_the_prefix_of_the_registry() {
+fn client_settings_accept_the_schema_registry_prefix() {
     let login = [
         ("schema.registry.basic.auth.credentials.source", "USER_INFO"),
         ("schema.registry.basic.auth.user.info", "alice:secret"),
@@ -168,7 +168,7 @@ fn client_keys_may_have_the_prefix_of_the_registry() {
 }
 
 #[test]
-fn the_oauth_login_of_kafka_can_be_inherited() {
+fn sasl_oauthbearer_inherit_uses_the_kafka_oauth_settings() {
     let jaas = r#"OAuthBearerLoginModule required clientId="alice" clientSecret="secret" extension_identityPoolId="p1";"#;
     let entries = [
         ("bearer.auth.credentials.source", "SASL_OAUTHBEARER_INHERIT"),

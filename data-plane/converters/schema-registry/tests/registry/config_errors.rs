@@ -20,7 +20,7 @@ fn message(id: i32) -> Bytes {
 }
 
 #[tokio::test]
-async fn a_source_that_cannot_get_its_schema_fails() {
+async fn unresolvable_writer_schema_is_a_config_error() {
     let services = Services::require(&[Service::Apicurio]).await.unwrap();
     let by_record = ("value.subject.name.strategy", "RecordNameStrategy");
     let schema = Arc::new(SchemaText::new(SchemaType::Avro, r#""string""#));
@@ -37,7 +37,7 @@ async fn a_source_that_cannot_get_its_schema_fails() {
 }
 
 #[tokio::test]
-async fn a_registry_that_is_read_only_fails_the_source() {
+async fn registering_in_a_read_only_registry_is_a_config_error() {
     let mock = mock::start(|_| {
         (
             422,
@@ -50,7 +50,7 @@ async fn a_registry_that_is_read_only_fails_the_source() {
 }
 
 #[tokio::test]
-async fn wrong_converter_is_a_config_error_and_stray_message_a_data_error() {
+async fn wrong_schema_type_is_a_config_error_only_in_the_topics_own_subject() {
     let services = Services::require(&[Service::Apicurio]).await.unwrap();
     let url = services.schema_registry_url();
     let topic = new_topic("json");
@@ -78,7 +78,7 @@ async fn use_latest_version_fails_a_sink_whose_subject_is_missing() {
 }
 
 #[tokio::test]
-async fn a_message_is_not_read_across_a_migration_rule() {
+async fn read_that_needs_a_migration_rule_is_a_config_error() {
     // Each schema's ID equals its version. Version 2 has a rule for migrating from version 1, and version 3 is the
     // latest.
     let mock = mock::start(|line| {

@@ -24,7 +24,7 @@ fn paths(asked: &[Request]) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn ids_are_written_into_headers_as_guids_and_read_from_there() {
+async fn schema_guid_round_trips_through_a_record_header() {
     let mock = mock::start(|line| match line {
         line if line.starts_with("GET /schemas/guids/89791762-2336-4186-9674-299b90a802e2") => (
             200,
@@ -62,7 +62,7 @@ async fn ids_are_written_into_headers_as_guids_and_read_from_there() {
 }
 
 #[tokio::test]
-async fn a_topic_has_the_subject_that_the_registry_associates_with_it() {
+async fn subject_is_resolved_from_the_registry_topic_association() {
     let mock = mock::start(|line| match line {
         line if line.starts_with("GET /associations/resources/-/orders?") => {
             (200, r#"[{"subject":"shop/orders"}]"#)
@@ -268,7 +268,7 @@ async fn wrong_url_path_is_a_config_error_not_a_missing_schema() {
 }
 
 #[tokio::test]
-async fn an_inherited_login_uses_the_token_of_the_kafka_clients() {
+async fn inherited_oauth_login_reuses_the_kafka_client_token() {
     let mock = mock::start(|line| match line {
         "POST /token" => (200, r#"{"access_token":"abc","expires_in":3600}"#),
         _ => (200, r#"{"id":1}"#),

@@ -24,7 +24,7 @@ fn new_name(what: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_schema_that_was_registered_is_found_by_the_id_in_the_message() {
+async fn registered_schema_is_resolved_by_the_id_in_the_message() {
     let services = registry().await;
     let url = services.schema_registry_url();
     let (topic, schema) = (new_name("orders"), record("Order", &[("a", INT)]));

@@ -197,7 +197,7 @@ mod tests {
     const FAR: Duration = Duration::from_millis(80);
 
     #[test]
-    fn a_distant_backlog_is_fetched_in_responses_that_fill_the_memory_budget() {
+    fn fetch_size_grows_to_the_memory_budget_on_a_high_latency_link() {
         for (record_bytes, compression) in [(100, 1), (100, 10), (1000, 3), (100_000, 50)] {
             let memory = Backlog::new().fetch(FAR, record_bytes, compression);
             let near_budget = MEMORY_BUDGET * 9 / 10..MEMORY_BUDGET * 11 / 10;
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn responses_stay_within_a_lower_memory_limit_from_the_next_fetch_on() {
+    fn fetch_size_respects_a_lowered_memory_limit() {
         const LIMIT: usize = 1 << 20;
         for compression in [1, 10, 20] {
             let mut backlog = Backlog::new();
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn pauses_within_a_response_do_not_change_the_size() {
+    fn fetch_size_is_stable_despite_pauses_within_a_response() {
         let mut backlog = Backlog::new();
         backlog.fetch(FAR, 1000, 10);
         let settled = backlog.size.bytes();
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn on_a_slow_link_a_response_takes_about_two_seconds() {
+    fn fetch_size_targets_two_seconds_per_response_on_a_slow_link() {
         for (bytes_per_second, expected) in [(100_000, MIN_FETCH_BYTES), (1_000_000, 2_000_000)] {
             let (mut size, mut now, mut requested) = (FetchSize::new(), Instant::now(), MIN_FETCH_BYTES);
             for _ in 0..30 {
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn a_queue_far_above_the_budget_resets_the_size_at_once() {
+    fn fetch_size_resets_when_the_queue_far_exceeds_the_memory_budget() {
         let mut backlog = Backlog::new();
         backlog.fetch(FAR, 1000, 1);
         let (records, bytes) = (500, 500_000);

@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_batch_above_the_limit_is_read_in_a_few_parts_before_the_next_is_fetched() {
+    fn batch_above_the_memory_limit_is_drained_before_the_next_fetch() {
         let mut memory = Memory::new();
         memory.set_limit(100_000);
         let read = |records| Burst {

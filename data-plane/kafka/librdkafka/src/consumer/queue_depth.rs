@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_queue_restores_the_depth_at_once() {
+    fn queue_depth_resets_when_the_queue_is_empty() {
         let mut now = Instant::now();
         let mut depth = QueueDepth::new(20_000, now);
         after_reading(&mut depth, &mut now, 5000);

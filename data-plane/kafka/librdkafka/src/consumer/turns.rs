@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions_get_turns_until_each_was_read() {
+    fn unread_partitions_are_fetched_before_a_new_round_starts() {
         let mut reader = Reader::new();
         assert_eq!(reader.read(0, 100), [1, 2]);
         assert_eq!(reader.read(1, 100), [2]);
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn next_fetch_turn_waits_until_the_reader_reaches_the_previous_turn() {
+    fn fetch_rotation_waits_until_the_previous_fetch_is_being_read() {
         let mut reader = Reader::new();
         assert_eq!(reader.read(0, 100), [1, 2]);
         assert_eq!(reader.read(0, 50), [0; 0]);

@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn records_join_a_lingering_batch_but_not_one_that_is_about_to_be_sent() {
+    fn gate_admits_records_to_a_batch_until_linger_is_about_to_expire() {
         let start = Instant::now();
         let mut gate = Gate::new(start);
         assert_eq!(offer(&mut gate, 10, 10, start), 10);
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_distant_broker_gets_one_batch_and_a_near_one_two() {
+    fn gate_admits_one_batch_at_high_latency_and_two_at_low_latency() {
         let start = Instant::now();
         for (latency, size, admitted) in [(200, 10, 100), (200, 1000, 10), (12, 10, 200), (12, 1000, 20)] {
             let mut gate = Gate::new(start);
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_near_broker_that_stops_responding_gets_no_more_records() {
+    fn gate_closes_when_a_low_latency_broker_stops_responding() {
         let start = Instant::now();
         let mut gate = Gate::new(start);
         gate.note_latency(&LIMITS, ms(11), start);
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_producer_without_gates_admits_everything_even_with_tiny_batches() {
+    fn disabled_gate_admits_all_records_even_with_tiny_batches() {
         let limits = BatchLimits {
             is_gated: false,
             bytes: 0,

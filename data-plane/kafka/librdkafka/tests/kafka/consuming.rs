@@ -15,7 +15,7 @@ use crate::support::{
 };
 
 #[tokio::test]
-async fn records_arrive_as_they_were_sent() {
+async fn consumed_records_keep_their_key_value_headers_and_timestamp() {
     let kafka = kafka().await;
     let topic = topic(&kafka, "as-sent", 1).await;
     let plain = Record {
@@ -87,7 +87,7 @@ async fn records_arrive_as_they_were_sent() {
 
 /// The presence of headers is read from the raw bytes, so test every record shape with every codec.
 #[tokio::test]
-async fn headers_are_found_whatever_the_shape_of_the_record_and_its_compression() {
+async fn headers_round_trip_for_every_record_shape_and_codec() {
     let kafka = kafka().await;
     for codec in ["none", "gzip", "snappy", "lz4", "zstd"] {
         let topic = topic(&kafka, codec, 1).await;
@@ -194,7 +194,7 @@ async fn next_group_member_resumes_from_committed_offsets() {
 }
 
 #[tokio::test]
-async fn a_start_offset_given_with_the_assignment_wins_over_the_committed_one() {
+async fn start_offset_given_with_the_assignment_is_used() {
     let kafka = kafka().await;
     let topic = topic(&kafka, "start", 1).await;
     deliver(&mut producer(&kafka).lane().unwrap(), &numbered(&topic, 0..100)).await;

@@ -64,7 +64,7 @@ impl Setup {
 }
 
 #[tokio::test]
-async fn every_partition_has_a_request_in_flight_unless_the_user_sets_a_lower_limit() {
+async fn partitions_send_concurrently_up_to_max_in_flight_requests() {
     for (limit, in_flight) in [("5", 24), ("2", 2)] {
         let mut setup = Setup::start(24, Duration::from_secs(600), |config| {
             config.set("max.in.flight.requests.per.connection", limit);
@@ -82,7 +82,7 @@ async fn every_partition_has_a_request_in_flight_unless_the_user_sets_a_lower_li
 }
 
 #[tokio::test]
-async fn the_broker_thread_sleeps_while_a_backlog_waits_for_a_response() {
+async fn broker_thread_does_not_spin_while_waiting_for_a_response() {
     let mut setup = Setup::start(1, Duration::from_secs(3), |config| {
         config.set("linger.ms", "300").set("batch.num.messages", "100");
     })
@@ -101,7 +101,7 @@ async fn the_broker_thread_sleeps_while_a_backlog_waits_for_a_response() {
 }
 
 #[tokio::test]
-async fn held_records_are_written_unchanged_and_in_order_even_if_their_lane_is_dropped() {
+async fn held_records_are_delivered_in_order_after_their_lane_is_dropped() {
     let setup = Setup::start(1, Duration::from_millis(30), |config| {
         config.set("batch.num.messages", "700");
     });
@@ -132,7 +132,7 @@ async fn held_records_are_written_unchanged_and_in_order_even_if_their_lane_is_d
 }
 
 #[tokio::test]
-async fn a_record_that_is_held_for_long_keeps_the_time_at_which_it_was_sent() {
+async fn held_record_keeps_its_original_send_timestamp() {
     let setup = Setup::start(1, Duration::from_secs(3), |config| {
         config.set("batch.num.messages", "10");
     });
@@ -157,7 +157,7 @@ async fn a_record_that_is_held_for_long_keeps_the_time_at_which_it_was_sent() {
 }
 
 #[tokio::test]
-async fn held_records_time_out_with_the_batch_before_them() {
+async fn held_records_time_out_together_with_the_preceding_batch() {
     let setup = Setup::start(1, Duration::ZERO, |config| {
         config
             .set("batch.num.messages", "10")
@@ -177,7 +177,7 @@ async fn held_records_time_out_with_the_batch_before_them() {
 }
 
 #[tokio::test]
-async fn a_seek_is_not_undone_by_the_lookup_of_the_start_offset() {
+async fn seek_is_not_overwritten_by_a_pending_start_offset_lookup() {
     // librdkafka repeats a lookup that a seek has overtaken after this time.
     const BACKOFF: Duration = Duration::from_millis(500);
     let seek_during_lookup = async |round_trip: Duration| {

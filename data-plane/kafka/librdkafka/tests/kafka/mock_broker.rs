@@ -7,7 +7,7 @@ use towpath_librdkafka::MockBroker;
 use crate::support::{DEADLINE, consumer, deliver, join, numbered, numbers, producer, read, unique};
 
 #[tokio::test]
-async fn records_go_through_the_built_in_broker_in_order() {
+async fn mock_broker_delivers_records_in_order() {
     let broker = MockBroker::start().unwrap();
     let topic = unique("dev");
     broker.create_topic(&topic, 1).unwrap();
@@ -23,7 +23,7 @@ async fn records_go_through_the_built_in_broker_in_order() {
 }
 
 #[tokio::test]
-async fn a_topic_is_created_once() {
+async fn creating_an_existing_topic_is_an_error() {
     let broker = MockBroker::start().unwrap();
     broker.create_topic("a", 3).unwrap();
     let error = broker.create_topic("a", 3).unwrap_err().to_string();

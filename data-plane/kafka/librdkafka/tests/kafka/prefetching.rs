@@ -56,7 +56,7 @@ async fn wait_for_prefetch(consumer: &mut BatchConsumer) {
 }
 
 #[tokio::test]
-async fn a_slow_reader_gets_all_partitions_in_order_before_one_backlog_ends() {
+async fn slow_reader_does_not_starve_any_partition() {
     const RECORDS: u64 = 4000;
     let bootstrap = kafka().await;
     let topic = topic(&bootstrap, "backlog", 6).await;
@@ -88,7 +88,7 @@ async fn a_slow_reader_gets_all_partitions_in_order_before_one_backlog_ends() {
 }
 
 #[tokio::test]
-async fn fetches_start_small_and_grow_while_the_reader_waits_for_a_backlog() {
+async fn fetch_size_grows_while_the_reader_waits_on_a_backlog() {
     const RECORDS: usize = 30_000;
     let bootstrap = kafka().await;
     let topic = topic(&bootstrap, "growing", 1).await;
@@ -118,7 +118,7 @@ async fn fetches_start_small_and_grow_while_the_reader_waits_for_a_backlog() {
 }
 
 #[tokio::test]
-async fn a_slow_reader_prefetches_within_its_memory_limit_and_a_pause_frees_the_records() {
+async fn prefetched_records_stay_within_the_memory_limit_and_are_freed_on_pause() {
     const RECORDS: u64 = 5000;
     const LIMIT: usize = 1 << 20;
     let bootstrap = kafka().await;

@@ -29,7 +29,7 @@ async fn a_producer_asks_for_its_id_as_soon_as_a_broker_is_connected() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_producer_that_needs_no_id_asks_for_none() {
+async fn non_idempotent_producer_does_not_request_a_producer_id() {
     let heard = asked("false").await;
     assert!(!heard.contains(&INIT_PRODUCER_ID), "{heard:?}");
 }

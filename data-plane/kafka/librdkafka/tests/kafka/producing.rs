@@ -39,7 +39,7 @@ fn mixed(topic: &Arc<str>, other: &Arc<str>, count: u64) -> Vec<Record> {
 }
 
 #[tokio::test]
-async fn every_record_is_reported_once_whatever_its_shape() {
+async fn records_of_every_shape_get_exactly_one_delivery_report() {
     let (topic, other) = (unique("mixed"), unique("other"));
     let broker = broker(&topic, 3);
     broker.create_topic(&other, 1).unwrap();
@@ -131,7 +131,7 @@ async fn produce_retries_keep_order_without_loss_or_duplicates() {
 }
 
 #[tokio::test]
-async fn a_small_buffer_slows_the_sender_down_and_loses_nothing() {
+async fn full_buffer_applies_backpressure_without_losing_records() {
     let topic = unique("small");
     let broker = broker(&topic, 2);
     let small = NonZeroUsize::new(64 << 10).unwrap();
@@ -166,7 +166,7 @@ async fn records_queued_during_a_broker_outage_are_sent_after_recovery() {
 }
 
 #[tokio::test]
-async fn a_record_that_is_too_large_is_refused_and_the_others_are_sent() {
+async fn oversized_record_is_rejected_without_affecting_other_records() {
     let topic = unique("large");
     let broker = broker(&topic, 1);
     let producer = producer(&broker.bootstrap_servers());
@@ -350,7 +350,7 @@ async fn flush_started_during_a_broker_outage_still_sends_lingering_records() {
 }
 
 #[test]
-fn a_setting_that_is_refused_is_named_without_its_value() {
+fn invalid_setting_error_names_the_key_but_hides_the_value() {
     let mut config = producer_config("127.0.0.1:1");
     config.set("linger.ms", "hunter2");
     let error = BatchProducer::new(&config, BUFFER).unwrap_err().to_string();

@@ -16,7 +16,7 @@ use crate::support::{
 };
 
 #[tokio::test]
-async fn a_partition_that_comes_back_is_not_paused_any_more() {
+async fn reassigned_partition_is_no_longer_paused() {
     let kafka = kafka().await;
     let topic = topic(&kafka, "comes-back", 1).await;
     deliver(&mut producer(&kafka).lane().unwrap(), &numbered(&topic, 0..100)).await;

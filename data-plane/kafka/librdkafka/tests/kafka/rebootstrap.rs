@@ -27,7 +27,7 @@ async fn producer_rebootstraps_after_metadata_lists_no_brokers() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_producer_finds_a_cluster_that_has_moved_by_its_bootstrap_servers() {
+async fn producer_rebootstraps_when_the_advertised_broker_is_unreachable() {
     let broker = FakeBroker::start().await;
     let mut config = producer_config(&broker.address());
     config.set("enable.idempotence", "false");

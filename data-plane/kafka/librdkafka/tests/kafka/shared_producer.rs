@@ -11,7 +11,7 @@ use crate::support::{
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn fifty_lanes_at_once_get_their_own_reports() {
+async fn concurrent_lanes_receive_only_their_own_delivery_reports() {
     let broker = MockBroker::start().unwrap();
     let producer = producer(&broker.bootstrap_servers());
     let mut lanes = JoinSet::new();
@@ -70,7 +70,7 @@ async fn delivery_reports_of_a_dropped_lane_are_discarded() {
 }
 
 #[tokio::test]
-async fn a_lane_whose_partition_is_stuck_does_not_stop_the_others() {
+async fn stalled_partition_does_not_block_other_lanes() {
     let (stuck, fine) = (unique("stuck"), unique("fine"));
     let cluster = MockCluster::new(2).unwrap();
     for (topic, leader) in [(&stuck, 2), (&fine, 1)] {

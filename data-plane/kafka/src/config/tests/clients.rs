@@ -374,7 +374,7 @@ fn settings_implemented_by_towpath_are_parsed_into_local_settings() {
 }
 
 #[test]
-fn disabling_idempotence_by_the_number_of_requests_gives_a_warning() {
+fn high_max_in_flight_warns_that_it_disables_idempotence() {
     const KEY: &str = "max.in.flight.requests.per.connection";
     let (_, warnings) = one(Producer, KEY, "100", KEY);
     assert!(warnings[0].contains("disables idempotence"), "{warnings:?}");
@@ -437,7 +437,7 @@ fn compression_level_comes_from_the_selected_codec() {
 }
 
 #[test]
-fn kafkas_partitioners_are_honoured_and_other_classes_get_a_warning() {
+fn built_in_partitioners_are_translated_and_custom_ones_get_a_warning() {
     let cases = [
         (
             "org.apache.kafka.clients.producer.internals.DefaultPartitioner",
@@ -544,7 +544,7 @@ fn librdkafka_accepts_the_translated_settings() {
 }
 
 #[test]
-fn the_fetch_size_adapts_only_if_no_setting_depends_on_it() {
+fn adaptive_fetch_size_is_disabled_by_conflicting_fetch_settings() {
     let adapts = |key, value| {
         overrides(Consumer, &[(key, value)])
             .unwrap()

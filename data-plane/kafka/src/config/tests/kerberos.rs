@@ -23,14 +23,14 @@ fn translated(prefix: &str, options: &str, more: &[(&str, &str)]) -> Result<Tran
 
 #[cfg(not(feature = "kerberos"))]
 #[test]
-fn a_build_without_kerberos_says_how_to_get_it() {
+fn missing_kerberos_support_error_names_the_cargo_feature() {
     let error = translated("producer.", KEYTAB, &[]).unwrap_err().to_string();
     assert!(error.contains("--features programs,kerberos"), "{error}");
 }
 
 #[cfg(feature = "kerberos")]
 #[test]
-fn librdkafka_gets_nothing_to_pass_to_a_shell() {
+fn kinit_command_settings_are_not_passed_to_librdkafka() {
     let done = translated("producer.", KEYTAB, &[("sasl.kerberos.kinit.cmd", "/opt/kinit")]).unwrap();
     let get = |name| done.librdkafka.get(&format!("sasl.kerberos.{name}"));
     assert_eq!(get("min.time.before.relogin"), Some("0"));
@@ -40,7 +40,7 @@ fn librdkafka_gets_nothing_to_pass_to_a_shell() {
 
 #[cfg(feature = "kerberos")]
 #[test]
-fn an_incomplete_or_foreign_login_is_refused() {
+fn incomplete_conflicting_or_connector_supplied_login_is_rejected() {
     let other_service = [("sasl.kerberos.service.name", "other")];
     for (prefix, options, more, expected) in [
         (

@@ -83,7 +83,7 @@ fn plain_and_scram_take_name_and_password_from_the_login_module() {
 }
 
 #[test]
-fn token_logins_reach_librdkafka_as_oauthbearer() {
+fn token_logins_are_translated_to_oauthbearer() {
     let url = ("sasl.oauthbearer.token.endpoint.url", "https://idp/token");
     let handler = (
         "sasl.client.callback.handler.class",
@@ -136,7 +136,7 @@ fn a_connectors_token_endpoint_must_be_an_allowed_host() {
 }
 
 #[test]
-fn unknown_handlers_are_reported() {
+fn unknown_sasl_callback_handlers_are_reported() {
     let settings = [
         ("sasl.oauthbearer.token.endpoint.url", "https://idp/token"),
         ("sasl.client.callback.handler.class", "com.example.Client"),
@@ -328,7 +328,7 @@ fn a_truststore_may_be_jks_pkcs12_or_pem() {
 }
 
 #[test]
-fn a_keystore_may_be_jks_pkcs12_or_pem_and_its_key_encrypted() {
+fn keystore_accepts_jks_pkcs12_and_pem_with_an_encrypted_key() {
     let folder = tempfile::tempdir().unwrap();
     let pem = folder.path().join("keystore.pem").display().to_string();
     fs::write(&pem, text("key-sha1-3des.pem") + &text("client.pem")).unwrap();
@@ -360,7 +360,7 @@ fn a_keystore_may_be_jks_pkcs12_or_pem_and_its_key_encrypted() {
 }
 
 #[test]
-fn certificates_and_keys_in_the_settings_may_be_in_one_line() {
+fn inline_pem_settings_are_accepted_without_line_breaks() {
     let folded = |name| text(name).replace('\n', " ");
     let (ca, chain, key) = (
         folded("authority.pem"),

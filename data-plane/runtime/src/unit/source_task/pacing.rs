@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn an_offset_is_withheld_until_the_last_record_that_shares_it() {
+    fn shared_offset_is_attached_only_to_its_last_record() {
         let mut parts = parts("a1 b1 a1 b2 a1 a1");
         let mut have_offsets = || Vec::from_iter(parts.take(2).iter().map(|r| r.source_offset.is_some()));
         assert_eq!(have_offsets(), [false, true]);

@@ -22,7 +22,7 @@ fn excluded_key_column_stays_in_the_key() {
 }
 
 #[test]
-fn excluded_column_need_not_be_read() {
+fn excluded_column_is_marked_as_unused() {
     let layout = Fixture::new("column.exclude.list=s.t.*").layout;
     assert_eq!(layout.used_columns(), [true, false]);
 }

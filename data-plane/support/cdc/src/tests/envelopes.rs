@@ -31,7 +31,7 @@ fn envelope_schema_has_debeziums_names_and_field_order() {
 }
 
 #[test]
-fn operation_decides_before_and_after() {
+fn before_and_after_fields_depend_on_the_operation() {
     let mut fixture = Fixture::new("skipped.operations=none");
     let (a, b) = (json!({"id": 1, "v": "a"}), json!({"id": 1, "v": "b"}));
     let (before, after) = (None, fixture.row(1, "b"));
@@ -75,7 +75,7 @@ fn tombstone_follows_a_delete_unless_disabled() {
 }
 
 #[test]
-fn key_change_is_a_delete_and_a_create_that_name_the_other_key() {
+fn key_change_emits_delete_and_create_with_new_and_old_key_headers() {
     let mut fixture = Fixture::new("");
     let records = fixture.emit(fixture.update(2, "a"));
     let expected = r#"t d {"id":1}; t tombstone {"id":1}; t c {"id":2,"v":"a"}"#;
@@ -150,7 +150,7 @@ async fn metrics_separate_snapshot_rows_from_changes() {
 }
 
 #[test]
-fn failure_mode_skips_and_counts_only_data_errors() {
+fn failure_handling_mode_skips_only_data_errors() {
     for mode in ["fail", "warn", "skip", "ignore"] {
         let mut fixture = Fixture::new(&format!("event.processing.failure.handling.mode={mode}"));
         let (emitter, skips) = (&mut fixture.state.emitter, mode != "fail");

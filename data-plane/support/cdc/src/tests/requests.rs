@@ -174,7 +174,7 @@ fn pause_survives_a_restart() {
 }
 
 #[test]
-fn stop_signal_keeps_the_position_only_if_its_table_continues() {
+fn stop_signal_resets_the_cursor_only_if_it_stops_the_current_table() {
     for (stopped, left) in [(json!(["s.u"]), "s.t"), (json!(["s.t"]), "s.u"), (json!([]), "")] {
         let mut fixture = reading();
         fixture.emit_chunk(vec![1], false);
@@ -229,7 +229,7 @@ fn last_chunk_finishes_its_table_even_if_it_is_empty() {
 }
 
 #[test]
-fn chunk_buffer_is_cut_after_16_mib() {
+fn chunk_buffer_is_limited_to_16_mib() {
     let mut buffer = ChunkBuffer::default();
     for count in 1..=17 {
         buffer.push(1 << 20, ());
@@ -250,7 +250,7 @@ fn cursor_is_discarded_if_the_key_has_changed() {
 }
 
 #[test]
-fn debezium_offset_resumes_only_if_its_key_fits() {
+fn debezium_offset_is_resumed_only_if_its_key_matches_the_key_types() {
     let stored = offset(&json!({
         "incremental_snapshot_collections": r#"[{"incremental_snapshot_collections_id": "s.t"}]"#,
         "incremental_snapshot_primary_key": serialized("2"),
@@ -268,7 +268,7 @@ fn debezium_offset_resumes_only_if_its_key_fits() {
 }
 
 #[test]
-fn offset_hides_names_that_debezium_cannot_parse() {
+fn table_names_that_debezium_cannot_parse_are_omitted_from_its_offset_field() {
     let mut fixture = requested(&json!({"data-collections": ["x.a b", "nothing.*"]}));
     assert_eq!(fixture.stored().get("incremental_snapshot_collections"), None);
     fixture.restart();
@@ -276,7 +276,7 @@ fn offset_hides_names_that_debezium_cannot_parse() {
 }
 
 #[test]
-fn malformed_offset_field_is_named() {
+fn malformed_offset_error_names_the_field() {
     for key in [
         "incremental_snapshot_collections",
         "towpath_incremental_cursor",

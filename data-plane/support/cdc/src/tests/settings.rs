@@ -60,7 +60,7 @@ fn topic_delimiter_applies_to_every_topic() {
 }
 
 #[test]
-fn signal_table_is_read_only_by_the_source_channel() {
+fn signal_table_is_used_only_if_the_source_channel_is_enabled() {
     for (channel, listens) in [("source", true), ("file", false)] {
         let entries = format!(r#"signal.data.collection="sys".t signal.enabled.channels={channel}"#);
         let signals = settings(&entries).signals;
@@ -71,7 +71,7 @@ fn signal_table_is_read_only_by_the_source_channel() {
 }
 
 #[test]
-fn guardrail_fails_only_above_its_limit_and_on_request() {
+fn table_count_guardrail_fails_above_the_limit_only_if_action_is_fail() {
     let strict = settings("guardrail.collections.max=2 guardrail.collections.limit.action=fail");
     assert!(strict.check_table_count(2).is_ok() && strict.check_table_count(3).is_err());
     assert!(

@@ -117,7 +117,7 @@ proptest! {
 }
 
 #[test]
-fn markers_show_the_ends_of_each_table_and_of_the_snapshot() {
+fn snapshot_markers_flag_the_table_and_snapshot_boundaries() {
     use Marker::{First, FirstInTable, Last, LastInTable, Snapshot};
     let expected = [First, Snapshot, LastInTable, FirstInTable, Last];
     assert_eq!(snapshot(&[3, 0, 2, 0], 100).markers, expected);
@@ -144,7 +144,7 @@ fn snapshot_mode_and_offset_decide_whether_rows_are_read() {
 }
 
 #[test]
-fn debezium_offset_shows_an_unfinished_initial_snapshot() {
+fn unfinished_initial_snapshot_is_detected_in_a_debezium_offset() {
     for (stored, is_unfinished) in [
         (json!({"snapshot": "INITIAL", "snapshot_completed": false}), true),
         (json!({"snapshot": "INITIAL", "snapshot_completed": true}), false),
@@ -157,7 +157,7 @@ fn debezium_offset_shows_an_unfinished_initial_snapshot() {
 }
 
 #[test]
-fn progress_keeps_its_stored_form() {
+fn snapshot_progress_round_trips_through_the_offset() {
     let text = r#"{"done":[1],"left":{"2":{"key":"id","ranges":[{"after":["5"],"through":null}]}}}"#;
     for (release, mark) in [
         (Release::new(2, 7), json!(true)),

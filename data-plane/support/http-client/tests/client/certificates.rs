@@ -86,7 +86,7 @@ async fn a_trusted_certificate_is_refused_if_the_server_lacks_its_key() {
 }
 
 #[tokio::test]
-async fn a_trusted_certificate_is_refused_outside_its_validity() {
+async fn trusted_certificate_is_rejected_outside_its_validity_period() {
     for (from, until) in [(2000, 2001), (3000, 3001)] {
         let mut params = authority("x", &[HOST]);
         params.not_before = rcgen::date_time_ymd(from, 1, 1);
@@ -121,7 +121,7 @@ async fn common_name_is_used_only_without_dns_subject_alternative_names() {
 }
 
 #[tokio::test]
-async fn an_ip_address_must_be_among_the_alternative_names() {
+async fn ip_address_must_match_a_subject_alternative_name() {
     for (alternatives, expected) in [(&["127.0.0.1"][..], true), (&[], false)] {
         let own = Identity::self_signed(&authority("127.0.0.1", alternatives));
         let tls = read_tls(&[("https.ssl.truststore.certificates", &own.pem())], Full).unwrap();

@@ -66,7 +66,7 @@ async fn a_token_is_refreshed_before_it_expires() {
 }
 
 #[tokio::test]
-async fn a_refusal_and_a_response_without_a_usable_token_are_errors() {
+async fn token_request_fails_on_http_401_or_an_unusable_response() {
     let (_server, source, client) = start(401, "no", Refresh::NearExpiry);
     let error = source.token(&client).await.unwrap_err();
     assert!(matches!(error, TokenError::Refused { status, body } if status == 401 && body == b"no"));

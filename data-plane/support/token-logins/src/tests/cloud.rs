@@ -71,7 +71,7 @@ fn the_msk_token_equals_that_of_the_java_library() {
 }
 
 #[test]
-fn the_region_is_found_in_a_brokers_name() {
+fn aws_region_is_parsed_from_the_broker_host_name() {
     for (servers, region) in [
         (
             "boot-x.c1.kafka-serverless.ap-southeast-2.amazonaws.com:9098",
@@ -124,7 +124,7 @@ async fn aws_role_is_assumed_with_the_access_key_from_jaas_options() {
 }
 
 #[tokio::test]
-async fn only_a_role_that_is_denied_from_the_start_is_replaced_by_the_default_credentials() {
+async fn default_credentials_are_used_only_if_a_denied_role_was_never_assumed() {
     let mock = Mock::start();
     let (login, environment) = (mock.read(ROLE, IAM, AWS).unwrap().0, mock.environment(AWS));
     let denied = (
@@ -155,7 +155,7 @@ async fn only_a_role_that_is_denied_from_the_start_is_replaced_by_the_default_cr
 }
 
 #[tokio::test]
-async fn a_service_account_signs_an_assertion_and_its_access_token_is_wrapped() {
+async fn google_service_account_login_yields_a_managed_kafka_token() {
     let mock = Mock::start();
     let key = include_str!("../../../key-stores/stores/client.key");
     let file = json!({
@@ -186,7 +186,7 @@ async fn a_service_account_signs_an_assertion_and_its_access_token_is_wrapped() 
 }
 
 #[test]
-fn unsupported_google_credentials_are_refused_by_name() {
+fn unsupported_google_credentials_are_named_in_the_error() {
     let mock = Mock::start();
     mock.write("google.json", r#"{"type": "external_account"}"#);
     for (variable, expected) in [

@@ -15,7 +15,7 @@ const ASSERTION_TYPE: &str =
     "client_assertion_type=urn%3Aietf%3Aparams%3Aoauth%3Aclient-assertion-type%3Ajwt-bearer";
 
 #[tokio::test]
-async fn kafkas_handler_sends_the_request_that_its_settings_describe() {
+async fn kafka_oauth_handler_builds_the_token_request_from_its_settings() {
     let mock = Mock::start();
     mock.write("assertion", "a.b.c\n");
     let newer = [
@@ -181,7 +181,7 @@ fn unsupported_login_settings_are_reported_by_name() {
 }
 
 #[test]
-fn kafkas_lists_of_allowed_urls_and_files_apply_if_they_are_set() {
+fn kafka_url_and_file_allowlists_are_enforced_if_set() {
     const FILE: (&str, &str) = ("sasl.oauthbearer.assertion.file", "{home}/assertion");
     const KEY: (&str, &str) = ("sasl.oauthbearer.assertion.private.key.file", FILE.1);
     let mock = Mock::start();
@@ -208,7 +208,7 @@ fn kafkas_lists_of_allowed_urls_and_files_apply_if_they_are_set() {
 }
 
 #[tokio::test]
-async fn equal_logins_share_a_token_which_outlasts_a_failed_refresh() {
+async fn identical_logins_share_a_token_that_survives_a_failed_refresh() {
     let mock = Mock::start();
     let login = |options: &str| mock.read(options, &[URL], &[]).unwrap().0;
     let token = login(CLIENT).tokens().token().await.unwrap();

@@ -25,14 +25,14 @@ fn expanded(text: &str) -> Result<(String, String), String> {
 }
 
 #[test]
-fn elements_with_different_fields_keep_all_of_them() {
+fn expanded_json_array_keeps_the_fields_of_all_elements() {
     let (fields, value) = expanded(r#"[{"a":1,"b":{"c":1}},{"b":{"d":"x"},"e":[]},null]"#).unwrap();
     assert_eq!(fields, "a,b");
     assert_eq!(value, "[Struct{a=1,b=Struct{c=1}}, Struct{b=Struct{d=x}}, null]");
 }
 
 #[test]
-fn numbers_in_an_array_get_a_type_that_holds_all_of_them() {
+fn mixed_numbers_in_a_json_array_are_widened_to_a_common_type() {
     let (_, value) = expanded(r#"[{"price":10,"n":1},{"price":12.5,"n":3000000000}]"#).unwrap();
     assert_eq!(value, "[Struct{price=10.0,n=1}, Struct{price=12.5,n=3000000000}]");
     assert_eq!(expanded("[1.5, 3000000000]").unwrap().1, "[1.5, 3.0E9]");
@@ -57,7 +57,7 @@ fn json_payload_without_an_inferable_schema_is_not_expanded() {
 }
 
 #[test]
-fn the_schema_of_a_value_is_named_after_its_own_topic() {
+fn value_schema_is_named_after_the_routed_topic() {
     let data: Json = serde_json::from_str(include_str!("../../../testdata/debezium.json")).unwrap();
     let mut text = Text::new(data["schemas"].clone());
     let config = [("table.fields.additional.placement", "type:envelope")]

@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn any_cursor_is_read_back_and_a_damaged_one_is_refused() {
+    fn cursor_round_trips_and_is_rejected_if_malformed() {
         let mut random = StdRng::seed_from_u64(22);
         for size in 0..200 {
             let entry = |_| {

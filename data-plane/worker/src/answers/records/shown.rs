@@ -159,7 +159,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_is_cut_between_characters_and_other_bytes_are_base64() {
+    fn content_is_shown_as_truncated_text_or_base64() {
         for (bytes, expected) in [
             ("größe".as_bytes(), ("text", "gr", true)),
             (b"a\nb", ("text", "a\nb", false)),

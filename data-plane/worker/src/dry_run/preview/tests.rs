@@ -34,7 +34,7 @@ fn preview(config: &str, records: &[Value], tenant: Option<&Tenant>) -> std::res
 }
 
 #[test]
-fn each_record_is_transformed_dropped_or_failed() {
+fn preview_reports_each_record_as_transformed_dropped_or_failed() {
     let config = "connector.class=FileStreamSink transforms=skip,cast,place predicates=deleted
         transforms.skip.type=K.Filter transforms.skip.predicate=deleted
         predicates.deleted.type=K.predicates.RecordIsTombstone
@@ -58,7 +58,7 @@ fn each_record_is_transformed_dropped_or_failed() {
 }
 
 #[test]
-fn invalid_or_excessive_input_is_an_error_that_names_it() {
+fn invalid_or_oversized_preview_input_gets_a_specific_error() {
     let record = json!({"topic": "t"});
     let hosted = format!("transforms=a transforms.a.type={SCRIPT}");
     let long_chain = format!(

@@ -34,7 +34,7 @@ fn next_three(expression: &str, zone: Tz, after: &str) -> String {
 }
 
 #[test]
-fn fields_have_the_meaning_of_crontab() {
+fn cron_fields_follow_crontab_semantics() {
     for (expression, expected) in [
         ("*/20 * * * *", "01-01 00:20+00, 01-01 00:40+00, 01-01 01:00+00"),
         (
@@ -98,7 +98,7 @@ fn a_skipped_or_repeated_local_time_is_scheduled_once() {
 }
 
 #[test]
-fn an_error_names_the_field() {
+fn cron_parse_error_names_the_invalid_field() {
     for (expression, expected) in [
         ("* * * *", "five fields"),
         ("60 * * * *", "The minute is `60`"),
@@ -124,7 +124,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn any_text_is_rejected_or_has_a_next_time(text in "([0-9*]{1,2}([-/,][0-9a-z]{1,2})? ){4,5}[0-7*]") {
+    fn every_accepted_cron_expression_has_a_next_time(text in "([0-9*]{1,2}([-/,][0-9a-z]{1,2})? ){4,5}[0-7*]") {
         if let Ok(schedule) = Schedule::parse(&text, Tz::UTC) {
             prop_assert!(schedule.next_after(1_000).is_some_and(|next| next > 1_000));
         }
@@ -141,7 +141,7 @@ proptest! {
     }
 
     #[test]
-    fn a_frequent_schedule_keeps_its_pace_when_clocks_change(
+    fn frequent_schedule_keeps_its_interval_across_dst_changes(
         change in prop::sample::select(vec!["2026-03-08T05:00:00Z", "2026-11-01T04:00:00Z"]),
         later_ms in 0..14_400_000_u64,
     ) {

@@ -39,7 +39,7 @@ fn lines(say: impl FnOnce()) -> Vec<Map<String, Value>> {
 }
 
 #[test]
-fn a_line_has_its_own_fields_and_those_of_the_spans_around_it() {
+fn log_line_includes_event_fields_and_enclosing_span_fields() {
     let [mut line, plain] = lines(|| {
         info_span!("unit", connector = "orders", task = 3_u32, epoch = 1).in_scope(|| {
             warn!(epoch = 7, elapsed_ms = 1.5, after_ms = 40_u128, error = %"a \"b\"\nc", is_last = true, "not written");

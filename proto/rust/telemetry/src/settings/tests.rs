@@ -158,7 +158,7 @@ fn invalid_variable_value_is_ignored_with_a_warning() {
 }
 
 #[test]
-fn an_address_that_cannot_be_used_is_an_error() {
+fn invalid_endpoint_url_is_rejected() {
     assert_eq!(
         read(&[(ENDPOINT, "collector:4317")]).unwrap_err().to_string(),
         "the variable `OTEL_EXPORTER_OTLP_ENDPOINT` is not a valid URL: write `http://HOST:PORT` or \
@@ -167,7 +167,7 @@ fn an_address_that_cannot_be_used_is_an_error() {
 }
 
 #[test]
-fn no_error_shows_a_secret() {
+fn settings_errors_do_not_leak_secrets() {
     for (name, value) in [
         (ENDPOINT, "http://me:hush@c:1"),
         (ENDPOINT, "http://me:hush@c:99999"),

@@ -108,7 +108,7 @@ fn the_log_is_the_same_with_and_without_a_collector() {
 }
 
 #[test]
-fn a_long_lived_span_neither_holds_its_command_open_nor_extends_its_trace() {
+fn long_lived_span_does_not_prolong_its_command_span_or_trace() {
     let (_, spans) = run_exporting("info", 1.0, || {
         let reader = Operation::begin("start task").in_scope(|| {
             let reader = info_span!("reader");
@@ -137,7 +137,7 @@ fn spans_outside_of_commands_are_sampled_at_the_record_ratio() {
 }
 
 #[test]
-fn a_program_without_a_parent_starts_a_sampled_trace() {
+fn program_without_a_parent_span_starts_a_sampled_trace() {
     let run = || drop(Operation::for_program("kcctl apply", (None, None)));
     assert_eq!(edges(&run_exporting("off", 0.0, run).1), ["kcctl apply"]);
 }
@@ -155,7 +155,7 @@ fn secrets_in_spans_are_masked() {
 }
 
 #[test]
-fn an_event_whose_field_logs_is_not_exported() {
+fn event_is_not_exported_when_evaluating_its_field_logs_another_event() {
     let describe = || {
         info!("describing");
         "db://u:hunter2@h"
@@ -184,7 +184,7 @@ fn warn_in_background(spawn: impl FnOnce() -> tracing::Span) {
 }
 
 #[test]
-fn a_task_spawned_below_an_operation_keeps_its_unit() {
+fn task_spawned_in_an_operation_logs_with_its_unit_span() {
     for levels in ["warn", "info"] {
         let (log, spans) = run_exporting(levels, 0.0, || {
             warn_in_background(|| {
@@ -206,7 +206,7 @@ fn a_task_spawned_below_an_operation_keeps_its_unit() {
 
 /// Checks the advice in `docs/operate/traces.md`.
 #[test]
-fn a_task_with_its_own_error_span_keeps_its_unit_below_a_hidden_span() {
+fn task_with_an_error_span_logs_its_unit_under_a_disabled_parent_span() {
     let (log, _) = run_exporting("warn", 0.0, || {
         warn_in_background(|| info_span!("start").in_scope(|| error_span!("reader")));
     });

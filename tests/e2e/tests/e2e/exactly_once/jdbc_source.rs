@@ -121,7 +121,7 @@ async fn every_row_arrives_exactly_once_though_the_worker_is_killed_under_load()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tables_that_go_from_three_tasks_to_one_and_back_are_copied_exactly_once() {
+async fn tables_are_copied_exactly_once_across_task_count_changes() {
     let mut copy = Copy::begin("eos-tasks", 3).await;
     for tasks in [1, 3, 2, 3] {
         copy.wait_progress(1).await;

@@ -126,7 +126,7 @@ async fn sinks_seek_pause_and_filter(cluster: &Cluster, topic: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_source_that_acts_on_commits_is_not_polled_ahead_of_them() {
+async fn source_that_acts_on_commits_gets_each_commit_before_the_next_poll() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let lines = exactly_once_lines("enabled", &unique_name("java-queue-offsets"));
     // Select the garbage collector that Kafka's scripts use, which must override the default one.

@@ -279,7 +279,7 @@ async fn new_connector_prefers_native_and_existing_connector_keeps_its_implement
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_record_is_skipped_as_bad_when_the_jvm_of_its_transform_is_killed() {
+async fn killing_the_transform_jvm_skips_no_records_despite_error_tolerance() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let shop = Workshop::new(&services).await;
     shop.compile("plugins/shout", &["new/Words", "Shout"]);

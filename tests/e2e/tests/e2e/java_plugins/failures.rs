@@ -28,7 +28,7 @@ async fn measure_gaps(file: &Path, longest: &mut Duration) -> Infallible {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ten_kills_of_the_jvm_lose_nothing_and_do_not_touch_native_connectors() {
+async fn repeated_jvm_kills_lose_no_records_and_do_not_affect_native_connectors() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let lines = exactly_once_lines("enabled", &unique_name("java-eos-offsets"));
     let cluster = start_with(&services, &["file", "picky"], &lines).await;
@@ -164,7 +164,7 @@ async fn wait_failure(cluster: &Cluster, name: &str, reason: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_jvm_that_is_stuck_or_out_of_memory_is_replaced_and_says_why() {
+async fn stuck_or_out_of_memory_jvm_is_restarted_with_the_cause_reported() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let lines = "java.stuck.timeout.ms=5000\ntask.shutdown.graceful.timeout.ms=1000\n";
     let cluster = start_with(&services, &["picky"], lines).await;

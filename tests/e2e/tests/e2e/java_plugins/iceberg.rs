@@ -23,7 +23,7 @@ fn rows(warehouse: &Path) -> Option<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_record_is_committed_to_the_table_through_a_rebalance() {
+async fn iceberg_sink_commits_every_record_across_a_rebalance() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     // A task asks for its group's description when it stops, which takes a while on a busy machine.
     let cluster = start_with(

@@ -54,7 +54,7 @@ fn mirror(services: &Services, kind: &str, name: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topic_and_its_group_are_copied_between_two_brokers() {
+async fn mirror_maker_replicates_a_topic_and_its_consumer_group_offsets() {
     let services = Services::require(&[Service::Kafka, Service::KafkaSecure])
         .await
         .unwrap();

@@ -55,7 +55,7 @@ fn sink(services: &Services, name: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_table_is_replicated_through_a_restart_and_a_move() {
+async fn table_replication_survives_a_task_restart_and_a_worker_drain() {
     let services = Services::require(&[Service::Kafka, Service::MariaDb, Service::Postgres])
         .await
         .unwrap();
@@ -141,7 +141,7 @@ async fn a_bad_record_becomes_a_dead_letter(cluster: &Cluster, name: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_native_sink_keeps_tables_equal_while_both_databases_restart() {
+async fn native_sink_keeps_replica_tables_in_sync_across_database_restarts() {
     let shared = Services::require(&[Service::Kafka]).await.unwrap();
     let databases = Services::private(&[Service::MariaDb, Service::Postgres])
         .await

@@ -164,7 +164,7 @@ async fn plugin_setup_error_fails_the_task_without_committing_offsets() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_record_nested_too_deep_for_a_native_sink_is_a_bad_record() {
+async fn too_deeply_nested_record_fails_a_native_sink_or_goes_to_the_dlq() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let cluster = start_with(&services, &["picky"], "").await;
     let topic = topic_with(&cluster, "java-deep", &["nested-100", "nested-101", "nested-1"]).await;
@@ -202,7 +202,7 @@ async fn java_transform_sees_map_entries_in_json_converter_order() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn unusual_values_of_a_source_are_written_as_kafka_connect_writes_them() {
+async fn unusual_source_values_are_serialized_as_in_kafka_connect() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let cluster = start_with(&services, &["picky"], "").await;
     let values = "first,uuid,timestamp,no-record,json,bad-default,unnamed-field,libraries,last";
@@ -288,7 +288,7 @@ async fn source_and_its_stages_run_in_a_dedicated_jvm_without_a_jmx_port_conflic
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn java_sink_gets_its_retry_backoff_and_an_early_commit_to_bound_memory() {
+async fn java_sink_honors_retry_backoff_and_commits_early_to_limit_memory() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let cluster = start_with(&services, &["picky"], "offset.flush.interval.ms=3600000\n").await;
     let topic = topic_with(&cluster, "java-paused", &["schema"]).await;

@@ -104,7 +104,7 @@ pub(super) fn link(heading: &str) -> String {
 }
 
 #[test]
-fn markup_in_a_description_stays_text() {
+fn markup_in_a_description_is_escaped() {
     for (description, expected) in [
         ("<topic>_* or `<a>_*`", r"\<topic>\_\* or `<a>_*`"),
         ("[a](b), \\d,\n  pg_stat, __op", r"\[a\](b), \\d, pg_stat, \_\_op"),

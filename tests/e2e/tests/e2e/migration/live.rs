@@ -235,7 +235,7 @@ async fn insert_rows(shop: &Shop<'_>, is_done: &Cell<bool>) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ten_connectors_move_under_load_and_every_record_arrives_once() {
+async fn live_migration_of_ten_connectors_delivers_every_record_once() {
     let services = Services::require(&[Service::Kafka, Service::Postgres])
         .await
         .unwrap();

@@ -123,7 +123,7 @@ async fn client_settings_take_precedence_over_kafka_opts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_impossible_login_stops_the_worker() {
+async fn invalid_kafka_login_settings_fail_worker_startup() {
     let shell = secure_shell().await;
     shell.login_file(&["sasl.mechanism=PLAIN"]);
     shell.refuses_to_start(
@@ -143,7 +143,7 @@ async fn an_impossible_login_stops_the_worker() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_registry_client_uses_both_stores_of_kafka_opts() {
+async fn registry_client_uses_the_keystore_and_truststore_from_kafka_opts() {
     let shell = secure_shell().await;
     shell.write(
         "jaas",

@@ -31,7 +31,7 @@ async fn reload(browser: &Browser) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_login_by_sso_or_password_returns_to_the_view_and_survives_a_reload() {
+async fn login_by_sso_or_password_survives_a_page_reload() {
     let (shell, ports) = (Shell::new().await, ports());
     let ui = format!("https://127.0.0.1:{}/ui", ports[0]);
     let (provider, _) = Endpoints::serve(&ui, None);

@@ -189,7 +189,7 @@ async fn worker_https_listener_forwards_client_credentials() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_does_not_start_with_settings_that_would_leave_it_open() {
+async fn node_startup_rejects_inconsistent_or_invalid_security_flags() {
     let shell = Shell::new().await;
     shell.run("towpath certs; towpath certs --dir other").unwrap();
     for (tls, flags, said) in [

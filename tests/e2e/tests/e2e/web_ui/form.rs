@@ -49,7 +49,7 @@ async fn validate(cluster: &Cluster, config: &Value) -> (Vec<String>, Value) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_native_connector_has_an_example_that_lacks_only_its_server() {
+async fn every_native_connector_example_validates_except_for_connection_errors() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let cluster = Cluster::start(services.kafka_bootstrap(), 1).await;
     let classes = |list: &Value| -> BTreeSet<String> {
@@ -128,7 +128,7 @@ async fn open_an_example(browser: &Browser) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_form_guides_from_the_catalog_to_a_reviewed_change() {
+async fn form_creates_a_connector_and_shows_a_diff_before_saving_changes() {
     let (cluster, browser) = start().await;
     let topic = unique(&cluster);
     cluster.rest.create("source", file_source(&cluster)).await;

@@ -121,7 +121,7 @@ async fn connectors_are_found_by_class_and_topic_and_changed_in_bulk() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_worker_shows_its_zone_and_budget_and_is_drained_and_undrained() {
+async fn workers_view_shows_zone_and_budget_and_can_drain_and_undrain() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let lines = "worker.memory.budget.bytes=4000000000".to_owned();
     let arguments = &["--zone-label", "number"];

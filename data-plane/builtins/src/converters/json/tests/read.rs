@@ -50,7 +50,7 @@ fn read(converter: &mut JsonConverter, text: &str) -> SchemaAndValue {
 }
 
 #[test]
-fn text_is_read_as_kafka_connect_does() {
+fn json_deserialization_matches_kafka_connect() {
     let mut wrong = Vec::new();
     let mut seen = 0;
     for vector in VECTORS.lines().filter(|line| !line.starts_with('#')) {

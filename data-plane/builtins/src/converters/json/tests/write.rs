@@ -88,7 +88,7 @@ fn values_without_a_schema_have_a_null_schema_in_the_envelope() {
 }
 
 #[test]
-fn primitive_values_are_json_in_javas_form() {
+fn primitive_values_are_serialized_as_in_java() {
     let floats = [
         (1.0, "1.0"),
         (0.1, "0.1"),

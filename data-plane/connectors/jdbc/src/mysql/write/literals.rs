@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_becomes_a_number_with_all_its_digits() {
+    fn numeric_string_becomes_a_literal_without_precision_loss() {
         for (text, expected) in [
             (" +01800000000000000001 ", Some("1800000000000000001")),
             ("-1.50", Some("-1.50")),

@@ -24,7 +24,7 @@ fn numeric_type_modifier_decodes_to_precision_and_scale() {
 }
 
 #[test]
-fn bits_are_a_boolean_a_number_or_bytes_by_their_length() {
+fn bit_column_type_depends_on_its_length() {
     assert_eq!(bits(1).0, SqlType::Boolean);
     assert_eq!(bits(8).0, SqlType::Bit);
     assert_eq!(bits(9).0, SqlType::Binary);

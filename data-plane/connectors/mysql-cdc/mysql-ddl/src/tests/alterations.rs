@@ -17,7 +17,7 @@ fn layout(table: &TableDef) -> String {
 }
 
 #[test]
-fn clauses_apply_to_the_old_definition() {
+fn alter_clauses_resolve_columns_against_the_original_table() {
     for (clauses, expected) in [
         (
             "ADD d DATE FIRST, ADD COLUMN e TIME AFTER d",

@@ -98,7 +98,7 @@ fn types_have_debeziums_names_and_dimensions() {
 }
 
 #[test]
-fn attributes_are_recorded_or_skipped() {
+fn column_attributes_are_parsed_and_irrelevant_ones_are_ignored() {
     for (definition, expected) in [
         (
             "INT NOT NULL DEFAULT - 1 COMMENT 'it''s'",

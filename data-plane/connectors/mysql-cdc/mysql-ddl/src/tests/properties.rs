@@ -81,7 +81,7 @@ proptest! {
 }
 
 #[test]
-fn deep_and_long_statements_need_no_recursion() {
+fn deeply_nested_and_long_statements_do_not_overflow_the_stack() {
     let nested = format!("{}1{}", "(".repeat(100_000), ")".repeat(100_000));
     let catalog = after(false, &format!("CREATE TABLE t (a INT DEFAULT {nested})"));
     assert_eq!(table(&catalog, "t").columns.len(), 1);

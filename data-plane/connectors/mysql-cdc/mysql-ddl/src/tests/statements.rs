@@ -97,7 +97,7 @@ fn other_statements_have_no_effect() {
 }
 
 #[test]
-fn events_have_the_text_that_debezium_shows() {
+fn ddl_event_text_matches_debezium() {
     let texts = |is_mariadb, sql| {
         let events = after(is_mariadb, TABLES).apply_with_text(sql, SESSION);
         events
@@ -198,7 +198,7 @@ fn tables_inherit_the_character_set_of_their_database() {
 }
 
 #[test]
-fn the_text_of_a_dumped_database_restores_its_character_set() {
+fn ddl_text_of_a_dumped_create_database_keeps_the_charset() {
     let sql = "CREATE DATABASE /*!32312 IF NOT EXISTS*/ `shop` /*!40100 DEFAULT CHARACTER SET latin1 */";
     for is_mariadb in [false, true] {
         let events = after(is_mariadb, "").apply_with_text(sql, SESSION);
@@ -208,7 +208,7 @@ fn the_text_of_a_dumped_database_restores_its_character_set() {
 }
 
 #[test]
-fn case_is_ignored_only_if_the_server_does() {
+fn table_names_are_case_insensitive_only_if_the_server_ignores_case() {
     let sql = "CREATE TABLE Shop.Orders (x INT); ALTER TABLE ORDERS ADD y INT";
     assert_eq!(table(&after(false, sql), "Shop.Orders").columns.len(), 1);
     let mut catalog = Catalog::new(Options {

@@ -21,7 +21,7 @@ fn last_record(history: &History) -> Json {
 }
 
 #[tokio::test]
-async fn a_record_has_debeziums_fields_and_restores_the_definition_without_its_statement() {
+async fn history_record_matches_debezium_and_restores_the_table_without_ddl() {
     const SQL: &str = "CREATE TABLE `t\"1` (id INT PRIMARY KEY, e ENUM('a','b') DEFAULT 'a')";
     let (history, mut schemas) = started(&[]).await;
     apply(
@@ -57,7 +57,7 @@ async fn a_record_has_debeziums_fields_and_restores_the_definition_without_its_s
 }
 
 #[tokio::test]
-async fn every_state_of_a_captured_table_survives_a_recovery() {
+async fn captured_tables_are_recovered_correctly_after_each_ddl_statement() {
     for settings in [&[][..], &[ONLY_TABLES]] {
         let (history, mut schemas) = started(settings).await;
         let steps = [
@@ -94,7 +94,7 @@ async fn every_state_of_a_captured_table_survives_a_recovery() {
 }
 
 #[tokio::test]
-async fn the_settings_select_the_published_statements() {
+async fn store_only_captured_settings_filter_the_published_ddl() {
     let only_databases = (
         "schema.history.internal.store.only.captured.databases.ddl",
         "true",
@@ -153,7 +153,7 @@ async fn an_event_has_debeziums_topic_and_schemas() {
 }
 
 #[tokio::test]
-async fn a_database_keeps_the_character_set_that_it_inherited_from_a_session() {
+async fn database_charset_inherited_from_the_session_survives_recovery() {
     let (history, mut schemas) = started(&[]).await;
     let session = Session {
         server_charset: Some("koi8r"),
@@ -182,7 +182,7 @@ fn unsupported_history_store_gives_a_blocking_warning() {
 }
 
 #[tokio::test]
-async fn a_unique_index_becomes_the_key_only_of_a_captured_table() {
+async fn unique_index_becomes_the_primary_key_only_for_captured_tables() {
     let history = History::new(Flavor::MariaDb, &[]);
     let mut schemas = history.open().await;
     for (name, key) in [("t", &["id"][..]), ("_uncaptured", &[])] {

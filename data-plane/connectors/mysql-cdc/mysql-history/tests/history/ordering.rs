@@ -96,7 +96,7 @@ async fn gtids_take_precedence_over_files() {
 }
 
 #[tokio::test]
-async fn statements_of_a_filtered_gtid_source_are_ordered_by_the_whole_set() {
+async fn ddl_from_an_excluded_gtid_source_is_ordered_by_the_full_gtid_set() {
     // The history's scope does not admit the source `9-9`.
     let offset = with(at(100), "gtids", "0-1-5,9-9-7");
     for (gtids, expected) in [

@@ -188,7 +188,7 @@ fn nested(depth: usize, count: u16) -> Vec<u8> {
 }
 
 #[test]
-fn json_that_is_too_deep_or_repeats_its_bytes_is_an_error() {
+fn json_with_excessive_nesting_or_overlapping_values_is_rejected() {
     let converter = converter("JSON", "");
     let convert = |document: Vec<u8>| converter.from_log(logged(245), Cell::Value(&document), &Bytes::new());
     assert_eq!(shown(convert(nested(99, 1))), "[".repeat(100) + &"]".repeat(100));
@@ -203,7 +203,7 @@ const DIFF: &[u8] =
     b"\0\x09$.a[last]\x02\x04\x01\x01\x06$.a[9]\x03\x05\x07\0\x01\x07$.\"\\\"b\"\x02\x04\0\x02\x06$.a[0]";
 
 #[test]
-fn a_partial_update_applies_only_to_a_document_that_has_its_paths() {
+fn partial_json_update_fails_if_the_document_lacks_its_paths() {
     let converter = converter("JSON", "");
     assert_eq!(
         shown(converter.from_json_diff(&unhex(OLD), DIFF)),
@@ -241,7 +241,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(3000))]
 
     #[test]
-    fn any_cell_gives_an_error_or_a_value_that_fits_the_schema(other in any::<Index>(), edits in edits()) {
+    fn mutated_cell_converts_to_an_error_or_a_schema_valid_value(other in any::<Index>(), edits in edits()) {
         let other = other.get(&CASES);
         for (case, source) in CASES.iter().flat_map(|case| [(case, case), (case, other)]) {
             let (converter, cell, buffer) = (&case.converter, edited(&source.cell, &edits), Bytes::new());
@@ -256,7 +256,7 @@ proptest! {
     }
 
     #[test]
-    fn any_partial_update_gives_an_error_or_text(old in edits(), diff in edits()) {
+    fn mutated_partial_json_update_returns_an_error_or_a_string(old in edits(), diff in edits()) {
         let converter = &CASES.last().unwrap().converter;
         for (old, diff) in [(edited(&unhex(OLD), &old), DIFF.to_vec()), (unhex(OLD), edited(DIFF, &diff))] {
             prop_assert!(matches!(converter.from_json_diff(&old, &diff), Ok(Value::String(_)) | Err(_)));

@@ -80,7 +80,7 @@ fn columns_get_the_schemas_and_defaults_of_debezium() {
 }
 
 #[test]
-fn a_table_has_its_key_and_comments_and_omits_unmapped_columns() {
+fn table_schema_has_its_key_and_comments_and_omits_unmapped_columns() {
     let ddl = "CREATE TABLE t (a INT COMMENT 'first', u UUID, b CHAR(2), PRIMARY KEY (B, a))";
     let table = described(ddl, "mariadb 3.1").table;
     assert_eq!(table.key, [2, 0]);
@@ -91,7 +91,7 @@ fn a_table_has_its_key_and_comments_and_omits_unmapped_columns() {
 }
 
 #[test]
-fn a_table_map_with_another_type_or_precision_does_not_fit() {
+fn table_map_with_a_different_type_or_precision_is_a_mismatch() {
     for (definition, kind, metadata) in [
         ("INT", 8, 0),
         ("VARCHAR(5)", 3, 0),

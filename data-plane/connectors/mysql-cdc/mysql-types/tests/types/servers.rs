@@ -201,12 +201,12 @@ async fn check_every_type(service: Service, types: &str, flavor: &str) {
 }
 
 #[tokio::test]
-async fn every_type_of_mariadb_agrees_between_the_log_and_the_text_protocol() {
+async fn mariadb_binlog_and_text_protocol_values_match_for_every_type() {
     check_every_type(Service::MariaDb, &format!("{TYPES}; {MARIADB_TYPES}"), "mariadb").await;
 }
 
 #[tokio::test]
-async fn every_type_of_mysql_agrees_between_the_log_and_the_text_protocol() {
+async fn mysql_binlog_and_text_protocol_values_match_for_every_type() {
     if Services::available("mysql-types: every type", &[Service::MySql])
         .await
         .unwrap()
@@ -283,7 +283,7 @@ async fn partial_json_updates_give_the_documents_that_mysql_stores() {
 }
 
 #[tokio::test]
-async fn dates_that_do_not_exist_are_range_keys_in_the_default_sql_mode() {
+async fn invalid_dates_work_as_key_range_bounds_in_the_default_sql_mode() {
     for service in [Service::MariaDb, Service::MySql] {
         if !Services::available("mysql-types: range keys", &[service])
             .await

@@ -119,7 +119,7 @@ fn last_rows(input: &[Vec<u8>]) -> Rows {
 }
 
 #[test]
-fn a_change_of_any_byte_is_detected() {
+fn corruption_of_any_event_byte_is_detected() {
     let intact = event(16, &[0; 8]);
     for index in 0..intact.len() {
         let mut damaged = intact.clone();
@@ -148,7 +148,7 @@ fn a_compressed_transaction_is_returned_event_by_event() {
 }
 
 #[test]
-fn the_events_of_a_compressed_transaction_have_its_time() {
+fn events_in_a_compressed_transaction_inherit_its_timestamp() {
     let plain = transaction(1);
     let mut outer = encode(40, 0, 0, &payload(&zstd(&plain), plain.len()), 4);
     outer[0] = 9;
@@ -158,7 +158,7 @@ fn the_events_of_a_compressed_transaction_have_its_time() {
 }
 
 #[test]
-fn a_damaged_payload_fails_before_its_commit() {
+fn corrupt_compressed_transaction_fails_before_its_commit_event() {
     let plain = transaction(2);
     let (compressed, size) = (zstd(&plain), plain.len());
     let longer = [&plain[..], b"xyz"].concat();
@@ -302,7 +302,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(3000))]
 
     #[test]
-    fn any_bytes_never_panic(
+    fn decoder_never_panics_on_arbitrary_bytes(
         kind in prop_oneof![0..44_u8, 159..173_u8],
         end in any::<u32>(),
         body in prop::collection::vec(prop_oneof![any::<u8>(), 0..6_u8], 0..90),

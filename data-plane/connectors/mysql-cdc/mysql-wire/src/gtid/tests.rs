@@ -42,7 +42,7 @@ proptest! {
     }
 
     #[test]
-    fn any_text_is_rejected_or_survives_printing(text in "[-:,01239a_é ]{0,16}") {
+    fn any_parsed_gtid_set_round_trips_through_text(text in "[-:,01239a_é ]{0,16}") {
         for (flavor, text) in [(Flavor::MySql, format!("{A}:{text}")), (Flavor::MariaDb, format!("1-{text}"))] {
             if let Ok(set) = GtidSet::parse(flavor, &text) {
                 prop_assert_eq!(GtidSet::parse(flavor, &set.to_string()).unwrap(), set);
@@ -52,7 +52,7 @@ proptest! {
 }
 
 #[test]
-fn the_servers_text_prints_as_in_debezium() {
+fn gtid_set_is_formatted_as_in_debezium() {
     let text = format!("{B}:9,\n{}:7:1-3:4:Tag:2-5", A.to_uppercase());
     let mut set = GtidSet::parse(Flavor::MySql, &text).unwrap();
     assert_eq!(set.to_string(), format!("{A}:1-4:7-7:tag:2-5,{B}:9-9"));

@@ -10,7 +10,7 @@ fn read(entries: &str) -> Result<Settings, SettingError> {
 }
 
 #[test]
-fn each_connector_has_its_default_tls_mode_and_both_spellings_work() {
+fn tls_mode_defaults_by_connector_and_accepts_mysql_and_mariadb_names() {
     const MARIADB: &str = "connector.class=io.debezium.connector.mariadb.MariaDbConnector";
     for (class, entries, expected) in [
         ("", "", TlsMode::Prefer),

@@ -106,7 +106,7 @@ async fn character_sets_convert_as_on_the_server() {
 }
 
 #[tokio::test]
-async fn every_collation_has_its_character_set() {
+async fn every_server_collation_id_maps_to_the_correct_charset() {
     for server in Server::shared("collations").await {
         let table = match server.flavor {
             Flavor::MySql => "collations",

@@ -112,7 +112,7 @@ async fn a_malformed_rsa_key_is_an_error() {
 }
 
 #[tokio::test]
-async fn a_wrong_port_or_a_busy_server_is_explained() {
+async fn wrong_port_and_busy_server_errors_are_classified() {
     let error = login("", async |mut socket| {
         socket.write_all(b"SSH-2.0-OpenSSH\r\n").await.unwrap();
     })

@@ -5,7 +5,7 @@ use towpath_mysql_wire::{Fetched, quote_identifier, quote_literal};
 use crate::server::{Server, run, value};
 
 #[tokio::test]
-async fn a_session_has_fixed_settings_after_the_initial_statements() {
+async fn required_session_settings_override_the_initial_statements() {
     for server in Server::shared("session settings").await {
         let overrides = "initial.statements=SET @a = 'x;;y'; SET time_zone = '+02:00', NAMES latin1";
         let mut connection = server.try_open(overrides).await.unwrap();
@@ -37,7 +37,7 @@ async fn quoted_text_survives_every_sql_mode() {
 }
 
 #[tokio::test]
-async fn pipelined_statements_keep_their_order_around_failures() {
+async fn pipelined_results_stay_in_order_when_some_statements_fail() {
     for server in Server::shared("pipelining").await {
         let mut connection = server.open().await;
         let statements: Vec<String> = (0..1500)

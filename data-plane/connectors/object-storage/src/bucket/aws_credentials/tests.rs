@@ -31,7 +31,7 @@ impl HttpSend for Sts {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_role_is_assumed_with_the_key_of_a_profile_and_renewed_before_it_expires() {
+async fn role_is_assumed_with_profile_credentials_and_renewed_before_expiry() {
     let home = tempfile::tempdir().unwrap();
     std::fs::create_dir(home.path().join(".aws")).unwrap();
     let profile = "[lake]\naws_access_key_id=FROMPROFILE\naws_secret_access_key=s\n";
@@ -154,7 +154,7 @@ fn instance(token: Option<&str>, request: &http::Request<Bytes>) -> Option<Strin
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_instance_without_tokens_is_asked_with_imds_v1_unless_that_is_disabled() {
+async fn credentials_lookup_falls_back_to_imds_v1_unless_it_is_disabled() {
     for (token, is_v1_disabled, is_found) in [
         (Some("v2"), "false", true),
         (None, "false", true),
@@ -167,7 +167,7 @@ async fn an_instance_without_tokens_is_asked_with_imds_v1_unless_that_is_disable
 }
 
 #[tokio::test(start_paused = true)]
-async fn valid_credentials_outlast_a_failed_renewal() {
+async fn unexpired_credentials_are_kept_when_renewal_fails() {
     let requests = Arc::new(AtomicUsize::new(0));
     let counter = Arc::clone(&requests);
     // One lookup takes three requests.

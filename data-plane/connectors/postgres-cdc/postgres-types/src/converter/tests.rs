@@ -89,7 +89,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(3000))]
 
     #[test]
-    fn any_cell_gives_an_error_or_a_value_that_fits_the_schema(
+    fn mutated_cell_converts_to_an_error_or_a_schema_valid_value(
         (name, sample) in select(&SAMPLES[..]),
         options in any_options(),
         modifier in prop_oneof![Just(-1), 0..8, any::<i32>().prop_map(|modifier| modifier & !0xff00)],
@@ -152,7 +152,7 @@ fn money_is_read_in_other_locales() {
 }
 
 #[test]
-fn the_infinite_intervals_of_postgresql_17_are_the_limits_of_int64() {
+fn infinite_intervals_convert_to_int64_min_and_max() {
     let converter = converter("interval", DecimalMode::Precise);
     let convert = |text| converter.convert(Cell::Text(text), &Bytes::new());
     assert_eq!(convert(b"infinity"), Ok(Value::Int64(i64::MAX)));

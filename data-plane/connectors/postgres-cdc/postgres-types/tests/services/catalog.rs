@@ -33,7 +33,7 @@ async fn relations(database: &mut Database, catalog: &mut Catalog, sql: &str) ->
 }
 
 #[tokio::test]
-async fn the_key_is_the_one_that_debezium_picks() {
+async fn key_columns_are_chosen_as_in_debezium() {
     let mut database = Database::create("keys").await;
     let mut catalog = Catalog::new(options(""));
     for (statements, expected) in [
@@ -74,7 +74,7 @@ async fn the_key_is_the_one_that_debezium_picks() {
 }
 
 #[tokio::test]
-async fn tables_are_listed_and_dropped_ones_are_not_described() {
+async fn describe_tables_skips_a_table_dropped_after_listing() {
     let mut database = Database::create("list").await;
     let sql = "CREATE TABLE parent (a int) PARTITION BY LIST (a); CREATE TABLE child PARTITION OF parent DEFAULT; \
                CREATE UNLOGGED TABLE empty (); CREATE TEMPORARY TABLE temporary (); CREATE VIEW v AS TABLE parent; \

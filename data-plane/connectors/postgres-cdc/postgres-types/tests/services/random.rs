@@ -47,7 +47,7 @@ fn properties() -> Vec<(&'static str, i32, &'static str, String, &'static str)> 
 }
 
 #[tokio::test]
-async fn parsers_agree_with_the_server() {
+async fn parsed_random_values_match_the_server_results() {
     let mut database = Database::create("random").await;
     database
         .run("CREATE EXTENSION hstore; SELECT setseed(0.32)")

@@ -226,7 +226,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
     #[test]
-    fn a_message_decodes_to_itself_and_fails_if_shortened_or_extended(message in messages()) {
+    fn message_round_trips_and_is_rejected_if_truncated_or_extended(message in messages()) {
         let bytes = encode(&message);
         let lsn = Lsn(0x16_B374_D848);
         prop_assert_eq!(Received::decode(bytes.clone()).unwrap(), Received::Data { lsn, message });
@@ -237,7 +237,7 @@ proptest! {
     }
 
     #[test]
-    fn a_corrupt_byte_anywhere_is_handled(message in messages(), byte in any::<u8>()) {
+    fn decoder_never_panics_on_a_corrupt_byte(message in messages(), byte in any::<u8>()) {
         let bytes = encode(&message);
         for (index, replacement) in (0..bytes.len()).flat_map(|index| [(index, byte), (index, 0xFF)]) {
             let mut corrupt = bytes.to_vec();
@@ -247,7 +247,7 @@ proptest! {
     }
 
     #[test]
-    fn arbitrary_bytes_are_handled(bytes in vec(any::<u8>(), 0..40)) {
+    fn decoder_never_panics_on_arbitrary_bytes(bytes in vec(any::<u8>(), 0..40)) {
         for kind in b"BCORYIUDTM" {
             check_bounded(&wal_data(&[&[*kind], &bytes[..]].concat()));
         }
@@ -259,7 +259,7 @@ proptest! {
 }
 
 #[test]
-fn an_unknown_type_or_kind_is_a_permanent_error_with_the_byte_and_the_position() {
+fn unknown_type_byte_is_a_permanent_error_naming_the_byte_and_lsn() {
     for (message, expected) in [
         (
             &b"S\0\0\0\x01\x01"[..],

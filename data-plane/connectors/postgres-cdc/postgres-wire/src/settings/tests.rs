@@ -48,7 +48,7 @@ fn the_password_keeps_its_spaces_and_is_not_printed() {
 }
 
 #[test]
-fn driver_keys_take_precedence_and_factories_affect_verification() {
+fn tls_mode_follows_driver_sslmode_and_sslfactory() {
     let mode = |pairs| parse(pairs).unwrap().tls.mode;
     assert_eq!(
         mode(&[("database.sslmode", "disable"), ("driver.sslmode", "require")]),

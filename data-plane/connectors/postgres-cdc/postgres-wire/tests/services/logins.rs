@@ -114,7 +114,7 @@ impl Server {
 }
 
 #[tokio::test]
-async fn every_login_method_and_tls_mode_works_and_a_shutdown_is_transient() {
+async fn all_auth_methods_and_tls_modes_work_and_shutdown_is_a_transient_error() {
     let server = Server::start().await;
     for (properties, expected) in [
         ("user=trusted password=", true),

@@ -33,7 +33,7 @@ async fn several_statements_return_all_their_rows() {
 }
 
 #[tokio::test]
-async fn value_formats_override_options_and_initial_statements() {
+async fn required_output_formats_override_options_and_initial_statements() {
     let overrides = [
         (
             "options",
@@ -169,7 +169,7 @@ async fn a_terminated_session_and_too_many_connections_are_transient() {
 }
 
 #[tokio::test]
-async fn a_wrong_setting_is_permanent_and_names_its_key() {
+async fn invalid_setting_is_a_permanent_error_that_names_its_key() {
     for (name, value, key) in [
         ("password", "hush", "database.password"),
         ("password", "", "database.password"),

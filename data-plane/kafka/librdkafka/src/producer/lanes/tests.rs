@@ -68,7 +68,7 @@ fn lane_id_is_reused_only_after_its_last_delivery_report() {
 }
 
 #[test]
-fn one_lane_alone_gets_three_quarters_of_the_buffer() {
+fn single_lane_may_use_three_quarters_of_the_buffer() {
     let mut lanes = Lanes::new(1000 * COST, Window::from_config(&ClientConfig::new()));
     let (lane, _) = lanes.open().unwrap();
     assert_eq!(fill(&mut lanes, lane), 750);
@@ -98,7 +98,7 @@ fn a_new_lane_is_limited_to_its_window_however_large_the_buffer() {
 }
 
 #[test]
-fn lanes_that_are_stuck_leave_room_for_the_others() {
+fn stalled_lanes_leave_buffer_space_for_other_lanes() {
     let mut lanes = Lanes::new(10_000 * COST, Window::from_config(&ClientConfig::new()));
     let stuck: Vec<_> = (0..20).map(|_| lanes.open().unwrap().0).collect();
     for &lane in &stuck {
@@ -142,7 +142,7 @@ fn lane_in_flight_limit_grows_with_recent_deliveries_up_to_the_buffer() {
 }
 
 #[test]
-fn draining_into_a_vector_that_is_not_empty_appends() {
+fn drain_appends_to_a_non_empty_vector() {
     let mut lanes = Lanes::new(1 << 20, Window::from_config(&ClientConfig::new()));
     let (lane, _) = lanes.open().unwrap();
     let mut out = Vec::new();
@@ -158,7 +158,7 @@ fn draining_into_a_vector_that_is_not_empty_appends() {
 }
 
 #[test]
-fn lane_flush_lasts_until_earlier_in_flight_records_are_reported() {
+fn lane_flush_waits_only_for_records_sent_before_it() {
     let mut lanes = Lanes::new(1 << 20, Window::from_config(&ClientConfig::new()));
     let (lane, _) = lanes.open().unwrap();
     assert_eq!(
