@@ -6,6 +6,6 @@ TOWPATH_POSTGRES_VERSION=${TOWPATH_POSTGRES_VERSION:-18} source "$files/postgres
 
 fetch() {
     ((${postgres_version%%.*} >= 17)) || die "failover slots need PostgreSQL 17 or later, not $postgres_version"
-    build_once "$postgres_home" postgres_packages
+    build_once "$postgres_home" conda_packages "postgresql=$postgres_version"
     need_command psql postgresql-client
 }
