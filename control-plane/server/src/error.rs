@@ -30,6 +30,15 @@ pub(crate) enum ApiError {
     NoStatusToRestart(String),
     #[error("Unknown plugin {0}.")]
     UnknownPlugin(String),
+    #[error(
+        "Invalid plugin class {0}. Valid types are sink, source, converter, header_converter, transformation, predicate."
+    )]
+    UnsupportedPluginKind(String),
+    /// The name is the abstract outer class of a transform that has `$Key` and `$Value` variants.
+    #[error("Instantiation error")]
+    AbstractPlugin,
+    #[error("Invalid version specification: {0}")]
+    InvalidVersionRange(String),
     #[error("Worker {0} not found: it is not registered, or its lease has run out")]
     WorkerNotFound(String),
     #[error("Logger {0} not found.")]
@@ -160,6 +169,8 @@ impl ApiError {
             | Self::TypeMismatch { .. }
             | Self::ClassNotFound { .. }
             | Self::InvalidConfig { .. }
+            | Self::UnsupportedPluginKind(_)
+            | Self::InvalidVersionRange(_)
             | Self::NoSuchPluginVersion { .. }
             | Self::NoOffsetsGiven
             | Self::NotStopped(_)
@@ -176,7 +187,7 @@ impl ApiError {
             | Self::LeaderLost
             | Self::Unavailable(_)
             | Self::Overloaded => StatusCode::SERVICE_UNAVAILABLE,
-            Self::TimedOut | Self::Internal(_) => StatusCode::INTERNAL_SERVER_ERROR,
+            Self::AbstractPlugin | Self::TimedOut | Self::Internal(_) => StatusCode::INTERNAL_SERVER_ERROR,
         }
     }
 

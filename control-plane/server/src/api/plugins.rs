@@ -30,9 +30,12 @@ pub(super) fn operations() -> Vec<Operation> {
             .grpc("Plugins/Describe")
             .rest("GET /connector-plugins/{name}/config", "getPluginConfig", keys)
             .summary("List the configuration keys of a plugin")
-            .query::<String>("version", "An installed version, or `latest`.")
+            .query::<String>("version", "A version, a range such as `[4,5)`, or `latest`.")
             .returns::<Vec<ConfigKeyInfo>>(200, "The keys.")
-            .error(400, "The version is not installed.")
+            .error(
+                400,
+                "The version is invalid or not installed, or keys cannot be listed for this plugin type.",
+            )
             .error(404, "The plugin does not exist.")
             .error(503, NO_WORKER),
         Operation::audited("plugin.validate", Need::Anywhere(Editor))
@@ -62,10 +65,9 @@ async fn list(call: Call) -> Answer {
 }
 
 async fn keys(call: Call) -> Answer {
-    let keys = call
-        .app
-        .plugin_keys(&call.name, call.query.text("version"))
-        .await?;
+    // An empty value is a version that matches nothing, not a missing parameter.
+    let version = call.query.all("version").next();
+    let keys = call.app.plugin_keys(&call.name, version).await?;
     Ok(reply::raw_json(StatusCode::OK, keys.get().to_owned()))
 }
 

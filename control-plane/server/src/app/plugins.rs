@@ -5,13 +5,37 @@ use std::sync::Arc;
 
 use serde_json::value::RawValue;
 use towpath_rest::plugins::PluginInfo;
-use towpath_types::{Implementation, PluginKind, compare_versions};
+use towpath_types::{Implementation, LATEST_VERSION, PluginKind, VersionRange, compare_versions};
 
 use super::App;
 use crate::error::ApiError;
 use crate::sessions::{LiveSession, OfferedPlugin};
 
 const BOTH: &str = "both";
+
+/// The simple names and kinds of Kafka Connect plugins that a configuration may name, but whose keys cannot be listed.
+const OTHER_KINDS: [(&str, &str); 8] = [
+    ("FileConfigProvider", "ConfigProvider"),
+    ("DirectoryConfigProvider", "ConfigProvider"),
+    ("EnvVarConfigProvider", "ConfigProvider"),
+    ("BasicAuthSecurityRestExtension", "RestExtension"),
+    (
+        "AllConnectorClientConfigOverridePolicy",
+        "ConnectorClientConfigOverridePolicy",
+    ),
+    (
+        "NoneConnectorClientConfigOverridePolicy",
+        "ConnectorClientConfigOverridePolicy",
+    ),
+    (
+        "PrincipalConnectorClientConfigOverridePolicy",
+        "ConnectorClientConfigOverridePolicy",
+    ),
+    (
+        "AllowlistConnectorClientConfigOverridePolicy",
+        "ConnectorClientConfigOverridePolicy",
+    ),
+];
 
 impl App {
     /// Lists the plugins, sorted by kind, class and version. Empty while no worker is connected.
@@ -27,12 +51,15 @@ impl App {
         Ok(classes.flat_map(views_of).collect())
     }
 
-    /// Returns a plugin's configuration keys as a JSON array.
+    /// Returns a plugin's configuration keys as a JSON array. `version` may be a range.
     pub(crate) async fn plugin_keys(
         &self,
         name: &str,
         version: Option<&str>,
     ) -> Result<Arc<RawValue>, ApiError> {
+        let version = version.unwrap_or(LATEST_VERSION);
+        let range =
+            VersionRange::parse(version).map_err(|_| ApiError::InvalidVersionRange(version.to_owned()))?;
         let workers = self.connected_workers().await?;
         let mut named: Vec<&OfferedPlugin> = offered(&workers)
             .filter(|plugin| plugin.is_called(name))
@@ -45,21 +72,39 @@ impl App {
                 .then_with(|| is_native(b).cmp(&is_native(a)))
                 .then_with(|| by_version(b, a))
         });
-        let first = *named
-            .first()
-            .ok_or_else(|| ApiError::UnknownPlugin(name.to_owned()))?;
-        let Some(wanted) = version.filter(|version| *version != "latest") else {
+        let first = *named.first().ok_or_else(|| lookup_error(&workers, name))?;
+        let Some(range) = range else {
             return Ok(Arc::clone(&first.keys));
         };
         let found = named
             .iter()
-            .find(|plugin| plugin.version.as_deref() == Some(wanted));
+            .find(|plugin| plugin.version.as_deref().is_some_and(|own| range.contains(own)));
         let found = found.ok_or_else(|| ApiError::NoSuchPluginVersion {
             class: first.class.clone(),
-            range: format!("[{wanted},{wanted}]"),
+            range: range.to_string(),
             available: versions_of(&first.class, &named),
         })?;
         Ok(Arc::clone(&found.keys))
+    }
+}
+
+/// Returns Kafka Connect's error for a name that matches no offered plugin.
+fn lookup_error(workers: &[Arc<LiveSession>], name: &str) -> ApiError {
+    let is_abstract = offered(workers)
+        .filter(|plugin| plugin.kind == PluginKind::Transformation)
+        .filter_map(|plugin| plugin.class.rsplit_once('$'))
+        .any(|(outer, _)| outer == name);
+    if is_abstract {
+        return ApiError::AbstractPlugin;
+    }
+    let simple = name.rsplit('.').next().unwrap_or(name);
+    let is_other_kind = OTHER_KINDS
+        .iter()
+        .any(|(class, kind)| *class == simple || class.strip_suffix(*kind) == Some(simple));
+    if is_other_kind {
+        ApiError::UnsupportedPluginKind(name.to_owned())
+    } else {
+        ApiError::UnknownPlugin(name.to_owned())
     }
 }
 

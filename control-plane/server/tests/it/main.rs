@@ -18,6 +18,7 @@ mod multi_node;
 mod offset_changes;
 mod overview;
 mod placement;
+mod plugin_keys;
 mod recorded_responses;
 mod report_size_limits;
 mod script;

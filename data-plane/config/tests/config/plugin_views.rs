@@ -1,17 +1,12 @@
 //! Tests of the plugin list and of the keys listed for one plugin.
 
-use towpath_config::plugin_view::{PluginViewError, config_keys};
+use towpath_config::plugin_view::keys_of;
 
 use crate::fixture::{ROUTER, plugins, plugins_with_odd_ones};
 
 fn names(plugin: &str) -> Vec<String> {
-    let keys = config_keys(&plugins_with_odd_ones(), plugin, None).unwrap();
+    let keys = keys_of(plugins_with_odd_ones().find_any(plugin).unwrap());
     keys.into_iter().map(|key| key.name).collect()
-}
-
-fn refused(plugin: &str, version: Option<&str>) -> (u16, String) {
-    let error: PluginViewError = config_keys(&plugins(), plugin, version).unwrap_err();
-    (error.status(), error.to_string())
 }
 
 #[test]
@@ -57,7 +52,7 @@ fn redefined_framework_key_is_listed_once_among_the_connector_keys() {
 
 #[test]
 fn key_defaults_are_static_except_for_the_connector_version() {
-    let keys = config_keys(&plugins(), "FileStreamSink", None).unwrap();
+    let keys = keys_of(plugins().find_any("FileStreamSink").unwrap());
     let default = |name: &str| {
         keys.iter()
             .find(|key| key.name == name)
@@ -79,61 +74,4 @@ fn key_defaults_are_static_except_for_the_connector_version() {
 fn non_connector_plugins_list_only_their_own_keys() {
     assert_eq!(names(ROUTER), ["regex", "replacement"]);
     assert!(names("SimpleHeaderConverter").is_empty());
-}
-
-#[test]
-fn config_key_lookup_rejects_unknown_and_unsupported_plugins() {
-    assert_eq!(
-        refused("nope.Nope", None),
-        (404, "Unknown plugin nope.Nope.".to_owned())
-    );
-    assert_eq!(refused("Key", None), (404, "Unknown plugin Key.".to_owned()));
-    for name in [
-        "FileConfigProvider",
-        "File",
-        "org.apache.kafka.common.config.provider.EnvVarConfigProvider",
-        "All",
-        "BasicAuthSecurityRestExtension",
-    ] {
-        let message = format!(
-            "Invalid plugin class {name}. Valid types are sink, source, converter, header_converter, transformation, predicate."
-        );
-        assert_eq!(refused(name, None), (400, message));
-    }
-    assert_eq!(
-        refused("org.apache.kafka.connect.transforms.Cast", None),
-        (500, "Instantiation error".to_owned())
-    );
-}
-
-#[test]
-fn config_key_lookup_accepts_a_version_or_range() {
-    for version in ["4.3.1", "latest", "[4,5)"] {
-        assert!(config_keys(&plugins(), "RegexRouter", Some(version)).is_ok());
-    }
-    let unmet = |class: &str, range: &str, available: &str| {
-        (
-            400,
-            format!(
-                "Plugin {class} not found that matches the version range {range}, available versions: [{available}]"
-            ),
-        )
-    };
-    assert_eq!(
-        refused("RegexRouter", Some("1.0")),
-        unmet(ROUTER, "[1.0,1.0]", "4.3.1")
-    );
-    assert_eq!(refused("RegexRouter", Some("")), unmet(ROUTER, "[,]", "4.3.1"));
-    assert_eq!(
-        refused("JsonConverter", Some("[1,2]")),
-        unmet(
-            "org.apache.kafka.connect.json.JsonConverter",
-            "[1,2]",
-            "4.3.1, 4.3.1"
-        )
-    );
-    assert_eq!(
-        refused("JsonConverter", Some("[1,")),
-        (400, "Invalid version specification: [1,".to_owned())
-    );
 }

@@ -12,6 +12,7 @@ mod rate_limit;
 pub mod secrets;
 mod states;
 mod trace;
+mod version_range;
 mod versions;
 
 pub use chain::Chain;
@@ -24,4 +25,5 @@ pub use patterns::{matches_pattern, patterns_overlap};
 pub use rate_limit::{BYTE_RATE_LIMIT, RECORD_RATE_LIMIT, RateLimit};
 pub use states::{ConnectorKind, Implementation, PluginKind, TargetState, UnitState, UnknownWord};
 pub use trace::{MAX_TRACE_BYTES, shortened_trace};
+pub use version_range::{LATEST_VERSION, VersionRange};
 pub use versions::compare_versions;
