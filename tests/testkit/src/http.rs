@@ -1,6 +1,7 @@
 //! A mock HTTP/1 server on a loopback port. It runs on its own thread until it is dropped, so it also serves tests that
-//! block or pause their clock.
+//! block or pause their clock. If a handler panics, dropping the server resumes the panic and so fails the test.
 
+use std::any::Any;
 use std::fmt;
 use std::future::{Ready, poll_fn, ready};
 use std::net::SocketAddr;
@@ -18,11 +19,13 @@ use hyper_util::rt::TokioIo;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
-use tokio::task::JoinSet;
+use tokio::task::{JoinError, JoinSet};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+
+type Panic = Box<dyn Any + Send>;
 
 #[derive(Debug)]
 pub struct Mock {
@@ -30,7 +33,7 @@ pub struct Mock {
     /// The scheme and the address, without a trailing slash.
     pub url: String,
     requests: Arc<Mutex<Vec<Request>>>,
-    running: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
+    running: Option<(oneshot::Sender<()>, JoinHandle<Option<Panic>>)>,
 }
 
 #[derive(Debug, Default)]
@@ -99,8 +102,7 @@ impl Mock {
         let thread = std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
             let runtime = runtime.expect("file descriptors are available");
-            runtime.spawn(server.accept(listener));
-            runtime.block_on(stopped).ok();
+            runtime.block_on(server.run(listener, stopped))
         });
         Self {
             address,
@@ -125,7 +127,12 @@ impl Drop for Mock {
     fn drop(&mut self) {
         if let Some((stop, thread)) = self.running.take() {
             drop(stop);
-            thread.join().ok();
+            // A second panic during unwinding would abort the process.
+            if let Ok(Some(panic)) | Err(panic) = thread.join()
+                && !std::thread::panicking()
+            {
+                std::panic::resume_unwind(panic);
+            }
         }
     }
 }
@@ -245,13 +252,31 @@ struct Server<H> {
 }
 
 impl<R: Reply, H: FnMut(Request) -> R + Send + 'static> Server<H> {
-    async fn accept(self: Arc<Self>, listener: std::net::TcpListener) {
+    /// Serves connections until `stopped` resolves. Returns the first panic of a handler.
+    async fn run(
+        self: Arc<Self>,
+        listener: std::net::TcpListener,
+        mut stopped: oneshot::Receiver<()>,
+    ) -> Option<Panic> {
         let listener = TcpListener::from_std(listener).expect("the runtime has I/O enabled");
         let mut connections = JoinSet::new();
-        while let Ok((stream, _)) = listener.accept().await {
-            connections.spawn(Arc::clone(&self).serve(stream));
-            while connections.try_join_next().is_some() {}
+        let mut panics = Vec::new();
+        loop {
+            tokio::select! {
+                accepted = listener.accept() => {
+                    let Ok((stream, _)) = accepted else { break };
+                    connections.spawn(Arc::clone(&self).serve(stream));
+                }
+                Some(ended) = connections.join_next() => panics.extend(panic_of(ended)),
+                _stopped = &mut stopped => break,
+            }
         }
+        // A connection may have panicked without being joined yet.
+        connections.abort_all();
+        while let Some(ended) = connections.join_next().await {
+            panics.extend(panic_of(ended));
+        }
+        panics.into_iter().next()
     }
 
     /// Ignores connection errors, which many tests provoke.
@@ -317,6 +342,39 @@ impl<R: Reply, H: FnMut(Request) -> R + Send + 'static> Server<H> {
     }
 }
 
+fn panic_of<T>(ended: Result<T, JoinError>) -> Option<Panic> {
+    ended.err()?.try_into_panic().ok()
+}
+
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    async fn mock_with_a_failed_assertion() -> Mock {
+        let mock = Mock::start(|request| {
+            assert_eq!(request.line(), "GET /expected", "the handler failed");
+            reply(200, "")
+        });
+        let client = reqwest::Client::builder().no_proxy().build().unwrap();
+        // The panic closes the connection. Ignore the error, as a client that retries would.
+        client.get(&mock.url).send().await.ok();
+        mock
+    }
+
+    #[tokio::test]
+    #[should_panic(expected = "the handler failed")]
+    async fn handler_panic_fails_the_test_when_the_mock_is_dropped() {
+        drop(mock_with_a_failed_assertion().await);
+    }
+
+    #[tokio::test]
+    #[should_panic(expected = "the test failed")]
+    async fn handler_panic_does_not_abort_a_test_that_is_already_panicking() {
+        let _mock = mock_with_a_failed_assertion().await;
+        panic!("the test failed");
+    }
 }
