@@ -18,12 +18,15 @@ use crate::worker::{ScriptedWorker, WorkerOptions};
 const ANY_PORT: &str = "127.0.0.1:0";
 /// How long a test waits for a condition. Long enough for a machine that is busy with other tests.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(30);
-/// The worker lease: short enough for fast expiry tests, but long enough not to expire accidentally on a busy machine.
-pub(crate) const LEASE: Duration = Duration::from_secs(2);
+/// The default worker lease: long enough that no worker expires during a test, however busy the machine is.
+pub(crate) const LONG_LEASE: Duration = Duration::from_secs(600);
+/// The lease for tests that wait for it to expire. If the test stalls for this long, its healthy workers expire too.
+pub(crate) const SHORT_LEASE: Duration = Duration::from_secs(2);
 
 pub(crate) struct Cluster {
     pub(crate) rest: SocketAddr,
     pub(crate) grpc: SocketAddr,
+    lease: Duration,
     client: reqwest::Client,
     shutdown: CancellationToken,
     node: JoinSet<Result<(), RunError>>,
@@ -31,31 +34,38 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     pub(crate) async fn in_memory() -> Self {
-        Self::start(Storage::Memory).await
+        Self::start(Storage::Memory, LONG_LEASE).await
+    }
+
+    pub(crate) async fn with_short_lease() -> Self {
+        Self::start(Storage::Memory, SHORT_LEASE).await
     }
 
     pub(crate) async fn on_disk(data_dir: &Path) -> Self {
-        let data_dir = data_dir.to_owned();
-        Self::start(Storage::Disk {
-            data_dir,
+        Self::on_disk_with_lease(data_dir, LONG_LEASE).await
+    }
+
+    pub(crate) async fn on_disk_with_lease(data_dir: &Path, lease: Duration) -> Self {
+        let storage = Storage::Disk {
+            data_dir: data_dir.to_owned(),
             node: NodeId(1),
             peer_address: ANY_PORT.to_owned(),
             advertised_host: None,
             group: Group::Alone,
-        })
-        .await
+        };
+        Self::start(storage, lease).await
     }
 
     pub(crate) async fn on(store: Arc<dyn ClusterStore>) -> Self {
-        Self::start(Storage::Given(store)).await
+        Self::start(Storage::Given(store), LONG_LEASE).await
     }
 
-    async fn start(storage: Storage) -> Self {
+    async fn start(storage: Storage, lease: Duration) -> Self {
         let config = Config {
             rest_address: ANY_PORT.to_owned(),
             grpc_address: ANY_PORT.to_owned(),
             storage,
-            lease: LEASE,
+            lease,
             ..Config::in_memory()
         };
         let shutdown = CancellationToken::new();
@@ -66,6 +76,7 @@ impl Cluster {
         Self {
             rest,
             grpc,
+            lease,
             client: reqwest::Client::new(),
             shutdown,
             node,
@@ -80,7 +91,11 @@ impl Cluster {
     }
 
     pub(crate) async fn join(&self, id: &str) -> ScriptedWorker {
-        ScriptedWorker::start(self.grpc, WorkerOptions::named(id)).await
+        let options = WorkerOptions {
+            lease: self.lease,
+            ..WorkerOptions::named(id)
+        };
+        ScriptedWorker::start(self.grpc, options).await
     }
 
     pub(crate) async fn stop(mut self) {

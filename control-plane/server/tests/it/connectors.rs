@@ -237,13 +237,15 @@ async fn plugin_config_endpoint_looks_up_plugins_by_name_and_version() {
 
 #[tokio::test]
 async fn sink_offsets_come_from_its_consumer_group() {
-    let (cluster, worker) = Cluster::with_worker().await;
+    let cluster = Cluster::with_short_lease().await;
+    let worker = cluster.join("worker-1:8083").await;
     let config = json!({"connector.class": "FileStreamSink", "topics": "rec-topic"});
     cluster
         .send_json(Method::PUT, "/connectors/snk/config", &config)
         .await;
     let expected = r#"{"offsets":[{"partition":{"kafka_partition":0,"kafka_topic":"rec-topic"},"offset":{"kafka_offset":30}}]}"#;
     assert_eq!(cluster.get("/connectors/snk/offsets").await.text, expected);
+    // The request waits for the worker to reconnect until its lease expires.
     drop(worker);
     let gone = cluster
         .wait_for("/connectors/snk/offsets", |answer| answer.status.as_u16() == 503)

@@ -8,7 +8,7 @@ use towpath_raft::{ClusterStore as _, MemoryStore, Reads as _, Role};
 use towpath_state::{ClusterState, SourceOffset, SourcePartition};
 use towpath_types::ConnectorName;
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, SHORT_LEASE};
 use crate::worker::{ScriptedWorker, WorkerOptions};
 
 #[tokio::test]
@@ -92,7 +92,7 @@ async fn units_fail_over_if_their_worker_does_not_reconnect_after_a_restart() {
     cluster.stop().await;
     drop(worker);
 
-    let cluster = Cluster::on_disk(data.path()).await;
+    let cluster = Cluster::on_disk_with_lease(data.path(), SHORT_LEASE).await;
     let other = cluster.join("worker-2:8083").await;
     other.wait_until_running(|units| units.len() == 2).await;
     let status = cluster.wait_until_running("c", 1).await;

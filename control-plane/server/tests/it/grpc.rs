@@ -181,7 +181,8 @@ async fn watch_streams_initial_state_updates_and_deletions() {
 
 #[tokio::test]
 async fn watch_reports_lease_expiry_without_a_new_revision() {
-    let (cluster, worker) = Cluster::with_worker().await;
+    let cluster = Cluster::with_short_lease().await;
+    let worker = cluster.join("worker-1:8083").await;
     cluster.create("c").await;
     cluster.wait_until_running("c", 1).await;
     let mut client = ConnectorsClient::new(channel(&cluster).await);

@@ -28,7 +28,7 @@ use towpath_transport::{
 use towpath_types::NodeId;
 
 use self::provider::Provider;
-use crate::cluster::{Answer, DEADLINE, LEASE};
+use crate::cluster::{Answer, DEADLINE, LONG_LEASE};
 use crate::worker::{ScriptedWorker, WorkerOptions};
 
 /// User names and roles. Each user can use every authentication method, and is also a group at the identity provider.
@@ -139,7 +139,7 @@ impl Guarded {
                 advertised_host: None,
                 group: Group::Alone,
             },
-            lease: LEASE,
+            lease: LONG_LEASE,
             placement: PlacementSettings {
                 load_interval: Duration::from_millis(100),
                 ..PlacementSettings::default()

@@ -73,7 +73,8 @@ async fn metrics_count_running_units_and_requests() {
 
 #[tokio::test]
 async fn metrics_count_lost_workers_and_failed_over_units() {
-    let (cluster, worker) = Cluster::with_worker().await;
+    let cluster = Cluster::with_short_lease().await;
+    let worker = cluster.join("worker-1:8083").await;
     cluster.create("c").await;
     worker.wait_until_running(|units| units.len() == 2).await;
     worker.go_silent();

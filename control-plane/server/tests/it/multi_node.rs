@@ -20,11 +20,9 @@ use towpath_wire::v1;
 use towpath_wire::v1::members_client::MembersClient;
 use towpath_wire::v1::workers_client::WorkersClient;
 
-use crate::cluster::{Answer, DEADLINE, source_config};
+use crate::cluster::{Answer, DEADLINE, LONG_LEASE, source_config};
 use crate::worker::{ScriptedWorker, WorkerOptions};
 
-/// A lease long enough that no worker expires during a test.
-const LONG_LEASE: Duration = Duration::from_secs(600);
 /// Long enough that a busy machine causes no election. `towpath-raft` tests elections, on a paused clock.
 const LONG_ELECTION_TIMEOUT: Duration = Duration::from_secs(20);
 /// The index of the node that forms the group, and so leads it.
@@ -216,10 +214,7 @@ async fn hanging_up() -> (SocketAddr, JoinSet<()>) {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_node_reports_a_crashed_worker_as_silent() {
     let trio = Trio::start().await;
-    let options = WorkerOptions {
-        lease: LONG_LEASE,
-        ..WorkerOptions::named("worker-1:8083")
-    };
+    let options = WorkerOptions::named("worker-1:8083");
     let worker = ScriptedWorker::start(trio.nodes[LEADER].grpc, options).await;
     for node in 0..3 {
         let live = ("worker-1:8083".to_owned(), v1::WorkerState::Live);
@@ -244,10 +239,7 @@ async fn every_node_reports_a_crashed_worker_as_silent() {
 #[tokio::test(flavor = "multi_thread")]
 async fn event_names_the_caller_not_the_forwarding_node() {
     let trio = Trio::start().await;
-    let options = WorkerOptions {
-        lease: LONG_LEASE,
-        ..WorkerOptions::named("worker-1:8083")
-    };
+    let options = WorkerOptions::named("worker-1:8083");
     let _worker = ScriptedWorker::start(trio.nodes[LEADER].grpc, options).await;
     let client = reqwest::Client::builder()
         .local_address(Some([127, 0, 0, 2].into()))

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use towpath_types::UnitId;
 use towpath_wire::v1;
 use towpath_wire::v1::connectors_client::ConnectorsClient;
+use towpath_wire::v1::worker_message::Message as FromWorker;
 
 use crate::cluster::{Answer, Cluster};
 use crate::sessions::commit;
@@ -134,14 +135,10 @@ async fn offset_change_requires_an_existing_stopped_connector() {
 
 #[tokio::test]
 async fn offset_reset_without_workers_fails_with_503() {
-    let (cluster, worker) = stopping().await;
+    let (cluster, mut worker) = stopping().await;
     alter(&cluster, &one(json!({"a": 1}), json!({"n": 1}))).await;
-    drop(worker);
-    cluster
-        .wait_for("/connectors/c/status", |status| {
-            status.body["connector"]["state"] == "UNASSIGNED"
-        })
-        .await;
+    worker.say(FromWorker::Goodbye(v1::Goodbye {})).await;
+    worker.ended().await;
     let reset = cluster.send(Method::DELETE, OFFSETS).await;
     assert_eq!(reset.status.as_u16(), 503, "{}", reset.text);
     assert_eq!(

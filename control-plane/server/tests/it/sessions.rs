@@ -8,7 +8,7 @@ use towpath_wire::v1;
 use towpath_wire::v1::control_message::Message as ToWorker;
 use towpath_wire::v1::worker_message::Message as FromWorker;
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, SHORT_LEASE};
 use crate::worker::{ScriptedWorker, WorkerOptions};
 
 fn connector(name: &str) -> UnitId {
@@ -36,7 +36,7 @@ pub(crate) fn commit(request_id: u64, unit: &UnitId, epoch: u64, position: u32) 
 
 #[tokio::test]
 async fn units_of_a_silent_worker_fail_over_when_its_lease_expires() {
-    let cluster = Cluster::in_memory().await;
+    let cluster = Cluster::with_short_lease().await;
     let mut first = cluster.join("w1:8083").await;
     cluster.create("c").await;
     cluster.wait_until_running("c", 1).await;
@@ -51,7 +51,8 @@ async fn units_of_a_silent_worker_fail_over_when_its_lease_expires() {
 
 #[tokio::test]
 async fn units_become_unassigned_when_the_only_worker_dies() {
-    let (cluster, worker) = Cluster::with_worker().await;
+    let cluster = Cluster::with_short_lease().await;
+    let worker = cluster.join("worker-1:8083").await;
     cluster.create("c").await;
     cluster.wait_until_running("c", 1).await;
     drop(worker);
@@ -112,8 +113,9 @@ async fn a_worker_that_registers_again_ends_its_older_session() {
 
 #[tokio::test]
 async fn process_with_a_duplicate_worker_id_is_rejected_until_lease_expiry() {
-    let cluster = Cluster::in_memory().await;
+    let cluster = Cluster::with_short_lease().await;
     let of = |process: &str| WorkerOptions {
+        lease: SHORT_LEASE,
         process: process.into(),
         ..WorkerOptions::named("w:8083")
     };

@@ -18,7 +18,7 @@ use towpath_wire::v1::control_message::Message as ToWorker;
 use towpath_wire::v1::worker_message::Message as FromWorker;
 use towpath_wire::v1::worker_sessions_client::WorkerSessionsClient;
 
-use crate::cluster::{DEADLINE, LEASE};
+use crate::cluster::{DEADLINE, LONG_LEASE};
 use crate::script;
 use crate::worker_log::ScriptedLog;
 
@@ -64,7 +64,7 @@ impl WorkerOptions {
             running: BTreeMap::new(),
             answers: true,
             knows_monitoring: true,
-            lease: LEASE,
+            lease: LONG_LEASE,
             group_id: "connect-cluster",
             kafka_cluster_id: "CLUSTERID",
             features: Vec::new(),

@@ -232,7 +232,8 @@ async fn disconnected_worker_is_shown_as_silent_and_unknown_worker_is_not_found(
 
 #[tokio::test]
 async fn expired_worker_is_listed_as_lost_until_it_rejoins() {
-    let (cluster, worker) = Cluster::with_worker().await;
+    let cluster = Cluster::with_short_lease().await;
+    let worker = cluster.join("worker-1:8083").await;
     let mut client = client(&cluster).await;
     worker.go_silent();
     let lost = wait_for(&mut client, "worker-1:8083", |worker| {
