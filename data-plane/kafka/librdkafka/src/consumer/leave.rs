@@ -3,6 +3,8 @@
 //! With `group.instance.id`, librdkafka does not leave the group on close, which is the purpose of static membership.
 //! Unsubscribing is the only way to make it leave.
 
+use std::sync::Arc;
+use std::thread;
 use std::time::Duration;
 
 use rdkafka::Offset;
@@ -79,18 +81,12 @@ impl BatchConsumer {
         while self.poll_event().is_some() {
             self.confirm_pending();
         }
-        let is_eager = self.is_eager();
         let closed = async {
             if self.inner.close_queue().is_err() {
                 return;
             }
             while !self.inner.closed() {
-                while self.poll_event().is_some() {
-                    // Closing causes only revocations, so an assignment is from just before it.
-                    self.pending
-                        .take_if(|pending| is_eager && matches!(pending, Pending::Assign(_)));
-                    self.confirm_pending();
-                }
+                self.confirm_while_closing();
                 if self.inner.closed() {
                     return;
                 }
@@ -106,6 +102,25 @@ impl BatchConsumer {
         }
         // Dropping joins librdkafka's threads, so do it on a blocking thread. A panic there is ignored.
         let _closed = tokio::task::spawn_blocking(move || drop_here(self)).await;
+    }
+
+    /// Confirms the queued rebalances of a closing consumer, which treats any confirmation as unassigning everything.
+    /// If the group terminates first, the call never returns, so it runs on a detached thread.
+    fn confirm_while_closing(&mut self) {
+        let mut is_due = false;
+        while self.poll_event().is_some() {
+            is_due |= self.pending.take().is_some();
+        }
+        if !is_due {
+            return;
+        }
+        self.prefetch.remove(&self.data, |_| true);
+        self.data.forget_topics();
+        let inner = Arc::clone(&self.inner);
+        let thread = thread::Builder::new().name("kafka-ending".to_owned());
+        if let Err(error) = thread.spawn(move || inner.unassign()) {
+            tracing::debug!(%error, "a rebalance while closing was not confirmed");
+        }
     }
 
     /// Confirms pending events. If there are none, waits briefly for one.
@@ -136,7 +151,7 @@ impl BatchConsumer {
     /// Returns the member id, which is empty before joining and after leaving. This is a round trip to librdkafka's
     /// main thread.
     async fn member_id(&self) -> Result<String, ConsumerError> {
-        let inner = std::sync::Arc::clone(&self.inner);
+        let inner = Arc::clone(&self.inner);
         blocking(move || {
             let client = inner.client().native_ptr();
             // SAFETY: the client is alive.

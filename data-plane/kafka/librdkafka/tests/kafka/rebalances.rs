@@ -256,12 +256,14 @@ async fn close_returns_while_an_assignment_is_unread() {
     let kafka = kafka().await;
     let topic = topic(&kafka, "unread", 2).await;
     let (done, mut finished) = tokio::sync::mpsc::channel(1);
-    for _ in 0..8 {
+    for strategy in ["range", "cooperative-sticky"].repeat(4) {
         let (kafka, topic, done) = (kafka.clone(), Arc::clone(&topic), done.clone());
         let runtime = tokio::runtime::Handle::current();
         let closing = async move {
             for _ in 0..50 {
-                let mut member = consumer(&kafka, &unique("unread"));
+                let mut config = consumer_config(&kafka, &unique("unread"));
+                config.set("partition.assignment.strategy", strategy);
+                let mut member = BatchConsumer::new(&config).unwrap();
                 member.subscribe([&*topic]).unwrap();
                 member.ready().await;
                 member.close(DEADLINE).await;
