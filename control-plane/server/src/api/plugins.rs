@@ -65,8 +65,7 @@ async fn list(call: Call) -> Answer {
 }
 
 async fn keys(call: Call) -> Answer {
-    // An empty value is a version that matches nothing, not a missing parameter.
-    let version = call.query.all("version").next();
+    let version = call.query.text("version");
     let keys = call.app.plugin_keys(&call.name, version).await?;
     Ok(reply::raw_json(StatusCode::OK, keys.get().to_owned()))
 }

@@ -41,13 +41,12 @@ async fn config_key_lookup_rejects_unknown_and_unsupported_plugins() {
 #[tokio::test]
 async fn config_key_lookup_accepts_a_version_or_range() {
     let (cluster, _worker) = Cluster::with_worker().await;
-    for version in ["4.3.1", "latest", "[4,5)"] {
+    for version in ["4.3.1", "latest", "", "[4,5)"] {
         let answer = keys(&cluster, "RegexRouter", version).await;
         assert_eq!(answer.body[0]["name"], "regex", "{version}: {answer:?}");
     }
     for (class, version, range, available) in [
         (ROUTER, "1.0", "[1.0,1.0]", "4.3.1"),
-        (ROUTER, "", "[,]", "4.3.1"),
         (JSON, "[1,2]", "[1,2]", "4.3.1, 4.3.1"),
     ] {
         let message = format!(
