@@ -188,10 +188,14 @@ impl Client {
     }
 
     async fn call(&self, path: &str) -> DenialStatus {
-        let message = v1::GetConnectorRequest {
-            name: "orders-x".to_owned(),
+        // `SetIdentity` reads the first field as a group ID, and a new one would disconnect the worker.
+        let name = if path.ends_with("/SetIdentity") {
+            ""
+        } else {
+            "orders-x"
         }
-        .encode_to_vec();
+        .to_owned();
+        let message = v1::GetConnectorRequest { name }.encode_to_vec();
         let framed = [vec![0, 0, 0, 0, message.len().try_into().unwrap()], message].concat();
         let answer = self
             .over_http2(Method::POST, path, "application/grpc", framed)
