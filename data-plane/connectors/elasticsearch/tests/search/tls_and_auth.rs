@@ -26,6 +26,9 @@ fn config(server: &SecureSearch, topic: &str, more: &[(&str, &str)]) -> ConfigMa
         ("elastic.security.protocol", "SSL"),
         ("elastic.https.ssl.truststore.location", authority),
         ("elastic.https.ssl.truststore.type", "PEM"),
+        // The defaults are one and three seconds, which a new JVM can need for its first TLS handshakes.
+        ("connection.timeout.ms", "10000"),
+        ("read.timeout.ms", "30000"),
         ("topics", topic),
         ("schema.ignore", "true"),
     ]
