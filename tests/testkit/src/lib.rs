@@ -19,7 +19,7 @@ pub mod waiting;
 pub use ports::free_port;
 pub use process::{Process, binary};
 pub use services::{Service, Services};
-pub use waiting::{TimedOut, wait_until, wait_until_eq};
+pub use waiting::{TimedOut, wait_for_count, wait_until, wait_until_eq};
 
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;

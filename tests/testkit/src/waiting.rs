@@ -7,8 +7,10 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// The delay between polls: short enough not to slow tests down, and long enough not to load the polled server.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The limits of the pause between polls. Within them it is twice as long as the last poll, so that an expensive poll,
+/// such as one that reads a whole topic, does not starve the work that it waits for.
+const MIN_PAUSE: Duration = Duration::from_millis(50);
+const MAX_PAUSE: Duration = Duration::from_secs(1);
 
 /// A condition was not met in time. Describes what was awaited and what was last observed.
 #[derive(Debug, thiserror::Error)]
@@ -62,15 +64,20 @@ where
 {
     let end = Instant::now() + deadline;
     let mut last_seen = "no answer".to_owned();
-    while let Ok(seen) = timeout_at(end, look()).await {
+    loop {
+        let begun = Instant::now();
+        let Ok(seen) = timeout_at(end, look()).await else {
+            break;
+        };
         match seen.outcome() {
             Ok(value) => return Ok(value),
             Err(seen) => last_seen = seen,
         }
-        if Instant::now() + POLL_INTERVAL > end {
+        let pause = pause_after(begun);
+        if Instant::now() + pause > end {
             break;
         }
-        sleep(POLL_INTERVAL).await;
+        sleep(pause).await;
     }
     Err(TimedOut {
         what: what.to_owned(),
@@ -105,6 +112,42 @@ where
         }
     })
     .await
+}
+
+/// Polls until a growing count is at least `target`. The timeout restarts whenever the count grows, so that bulk work
+/// fails when it stalls, and not when the machine is slow.
+pub async fn wait_for_count<F, Fut>(
+    what: &str,
+    timeout: Duration,
+    target: u64,
+    count: F,
+) -> Result<(), TimedOut>
+where
+    F: Fn() -> Fut,
+    Fut: Future<Output = u64>,
+{
+    let what = format!("{what} to grow towards {target}");
+    let mut reached = 0;
+    loop {
+        let grown = || async {
+            let seen = count().await;
+            if seen > reached || seen >= target {
+                Ok(seen)
+            } else {
+                Err(seen)
+            }
+        };
+        let begun = Instant::now();
+        reached = wait_until(&what, timeout, grown).await?;
+        if reached >= target {
+            return Ok(());
+        }
+        sleep(pause_after(begun)).await;
+    }
+}
+
+fn pause_after(poll_start: Instant) -> Duration {
+    (2 * poll_start.elapsed()).clamp(MIN_PAUSE, MAX_PAUSE)
 }
 
 #[cfg(test)]
@@ -150,5 +193,17 @@ mod tests {
             .await
             .unwrap_err();
         assert_eq!(error.last_seen, "no answer");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn wait_for_count_times_out_only_when_the_count_stalls() {
+        let begun = Instant::now();
+        let count = || async { begun.elapsed().as_secs().min(60) };
+        wait_for_count("rows", DEADLINE, 50, count).await.unwrap();
+        let error = wait_for_count("rows", DEADLINE, 70, count).await.unwrap_err();
+        assert_eq!(
+            error.to_string(),
+            "timed out after waiting 10s for rows to grow towards 70; last seen: 60"
+        );
     }
 }

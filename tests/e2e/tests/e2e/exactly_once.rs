@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use reqwest::Method;
 use serde_json::{Value, json};
-use towpath_testkit::{Service, Services, wait_until};
+use towpath_testkit::{Service, Services, wait_for_count, wait_until};
 
 use crate::cluster::Cluster;
 use crate::file_connectors::append;
@@ -58,8 +58,8 @@ async fn position(rest: &Rest, connector: &str) -> usize {
 }
 
 async fn wait_position(cluster: &Cluster, connector: &str, at_least: usize) {
-    let reached = || async { position(&cluster.rest, connector).await >= at_least };
-    let waited = wait_until("the source to make progress", TIMEOUT, reached).await;
+    let reached = || async { position(&cluster.rest, connector).await as u64 };
+    let waited = wait_for_count("the source's position", TIMEOUT, at_least as u64, reached).await;
     if let Err(error) = waited {
         panic!("{error}; {}", cluster.rest.traces(connector).await);
     }

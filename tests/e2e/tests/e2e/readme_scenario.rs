@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use serde_json::json;
-use towpath_testkit::{Service, Services, wait_until, wait_until_eq};
+use towpath_testkit::{Service, Services, wait_for_count, wait_until, wait_until_eq};
 
 use crate::cluster::Cluster;
 use crate::news_database::{Index, News, merge, search, with_transforms};
 
-/// How long loading may take. Ten thousand rows take seconds, but longer on a busy machine.
+/// How long loading may take without progress.
 const LOAD: Duration = Duration::from_secs(120);
 const SERVERS: [Service; 3] = [Service::Kafka, Service::MariaDb, Service::OpenSearch];
 
@@ -56,9 +56,10 @@ async fn articles_become_documents(services: &Services, cluster: &Cluster, datab
     rest.wait_running(&sink_name, 1).await;
 
     let index = Index::new(services, &format!("{prefix}v2-articles"));
-    wait_until_eq("documents", LOAD, 10_000, || index.count())
+    wait_for_count("documents", LOAD, 10_000, || index.count())
         .await
         .unwrap();
+    assert_eq!(index.count().await, 10_000);
     assert_eq!(index.distinct_ids().await, 10_000);
     documents_are_as_the_transforms_made_them(&index).await;
 

@@ -1,7 +1,7 @@
 //! The JDBC source, with a task for each table.
 
 use serde_json::{Value, json};
-use towpath_testkit::{Service, Services, wait_until};
+use towpath_testkit::{Service, Services, wait_for_count};
 
 use super::{STRING, TIMEOUT, committed, unique_name};
 use crate::cluster::Cluster;
@@ -83,8 +83,7 @@ impl Copy {
     }
 
     async fn wait_progress(&self, at_least: u64) {
-        let reached = || async { self.progress().await >= at_least };
-        let waited = wait_until("the source to make progress", TIMEOUT, reached).await;
+        let waited = wait_for_count("the copied rows", TIMEOUT, at_least, || self.progress()).await;
         if let Err(error) = waited {
             panic!("{error}; {}", self.cluster.rest.traces(&self.name).await);
         }
