@@ -49,6 +49,13 @@ pub(crate) struct DevArgs {
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DevError {
+    #[error(
+        "`{option}` needs connectors that this build omits: install Towpath again, and add `{features}` to `--features`"
+    )]
+    MissingFeatures {
+        option: &'static str,
+        features: &'static str,
+    },
     #[error("the worker's settings cannot be used")]
     Settings(#[from] SettingsError),
     #[error("Kafka cannot be used")]
@@ -72,6 +79,17 @@ impl DevArgs {
     pub(crate) fn log_levels(&self) -> &'static str {
         if self.demo { "error" } else { "warn,towpath=info" }
     }
+
+    fn check_features(&self) -> Result<(), DevError> {
+        let missing = |option, features| Err(DevError::MissingFeatures { option, features });
+        if self.demo && !cfg!(all(feature = "jdbc", feature = "file")) {
+            return missing("--demo", "jdbc,file");
+        }
+        if !self.datagen.is_empty() && !cfg!(feature = "datagen") {
+            return missing("--datagen", "datagen");
+        }
+        Ok(())
+    }
 }
 
 /// Runs until `stop` is cancelled, or until the demo ends.
@@ -80,6 +98,7 @@ pub(crate) async fn run(
     printer: &mut Printer,
     stop: CancellationToken,
 ) -> Result<(), DevError> {
+    args.check_features()?;
     let broker = Broker::start(args.bootstrap_servers.as_deref(), &[demo::TOPIC])?;
     let config = worker_config(broker.bootstrap_servers());
     let settings = WorkerSettings::new(config, WorkerKind::Distributed)?;
