@@ -16,8 +16,8 @@ fetch() {
 
 apicurio_archive() { # FOLDER
     local archive=io.apicurio:apicurio-registry-app:$apicurio_version:tar.gz:all
-    mvn -q -B dependency:get "-Dartifact=$archive" -Dtransitive=false
-    mvn -q -B dependency:copy "-Dartifact=$archive" "-DoutputDirectory=$1/archive"
+    maven dependency:get "-Dartifact=$archive" -Dtransitive=false
+    maven dependency:copy "-Dartifact=$archive" "-DoutputDirectory=$1/archive"
     tar -xzf "$1"/archive/*.tar.gz -C "$1"
     rm -r "$1/archive"
 }

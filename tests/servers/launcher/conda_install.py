@@ -13,3 +13,5 @@ async def main(prefix: str, packages: list[str]) -> None:
 
 
 asyncio.run(main(sys.argv[1], sys.argv[2:]))
+# rattler's threads can abort the process while the interpreter shuts down, so skip that.
+os._exit(0)

@@ -91,10 +91,13 @@ build_once() { # FOLDER BUILD ARG...
     ) 8>>"$1.lock"
 }
 
+# One at a time, because Maven 3.8 does not lock its local repository.
+maven() { flock "$TOWPATH_CACHE/maven.lock" mvn -q -B "$@"; } # ARG...
+
 # All jars that a pom names, with what they need, into FOLDER/lib.
 maven_jars() { # POM FOLDER
     cp "$1" "$2/pom.xml"
-    mvn -q -B -f "$2/pom.xml" dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory="$2/lib"
+    maven -f "$2/pom.xml" dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory="$2/lib"
 }
 
 pip_packages() { # FOLDER PIP_ARG...

@@ -12,8 +12,9 @@ fetch() {
 
 # The classes are made for the oldest JDK that may run them, whichever is here today.
 opensearch_node() { # FOLDER
-    maven_jars "$files/opensearch/pom.xml" "$1"
-    "$(need_jdk 21)/bin/javac" -nowarn --release 21 -d "$1/classes" -cp "$1/lib/*" "$files/opensearch/OsNode.java"
+    maven_jars "$files/opensearch/pom.xml" "$1" || return
+    "$(need_jdk 21)/bin/javac" -nowarn --release 21 -d "$1/classes" -cp "$1/lib/*" "$files/opensearch/OsNode.java" ||
+        return
     cp "$files/opensearch/log4j2.properties" "$1/classes/"
 }
 
