@@ -2,6 +2,7 @@
 //! `commit()`, which could then acknowledge the extra batch to the external system before Kafka has that batch.
 
 mod done;
+mod key_changes;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -15,6 +16,7 @@ use towpath_connect::{
 use towpath_plugin_catalog::stages::held_number;
 
 use self::done::DoneRecords;
+use self::key_changes::KeyChanges;
 use crate::HostedPlugin;
 use crate::failure;
 use crate::link::{Frame, Link};
@@ -39,6 +41,7 @@ struct Running {
     context: SourceTaskContext,
     records: SourceRecordReader,
     plain: PlainRecords,
+    key_changes: KeyChanges,
     is_poll_in_flight: bool,
     /// Whether the last `poll` returned before the plugin's own poll did.
     is_blocked: bool,
@@ -160,6 +163,7 @@ impl Running {
             Frame::Message(FromHost::Error(thrown)) => return Err(failure::thrown(thrown)),
             Frame::Message(other) => return Err(failure::unexpected(&other)),
         };
+        let records = self.key_changes.regroup(records);
         self.is_blocked = false;
         if let Some(last) = records.last() {
             self.is_in_snapshot = last.source_offset.as_ref().is_some_and(is_in_snapshot);
@@ -193,6 +197,7 @@ impl SourceTask for HostedSourceTask {
             context,
             records: SourceRecordReader::default(),
             plain: PlainRecords::default(),
+            key_changes: KeyChanges::default(),
             is_poll_in_flight: false,
             is_blocked: false,
             is_in_snapshot: false,
