@@ -1,7 +1,7 @@
-//! Admin operations on a Kafka cluster. Each call creates its own client and drops it afterwards, because an idle
-//! client would keep threads running.
+//! Admin operations on a Kafka cluster.
 
 mod probe;
+mod shared;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,23 +9,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::TryFutureExt as _;
-use rdkafka::admin::{
-    AdminClient, AdminOptions, NewTopic as KafkaTopic, ResourceSpecifier, TopicReplication,
-};
+use rdkafka::admin::{AdminOptions, NewTopic as KafkaTopic, ResourceSpecifier, TopicReplication};
 use rdkafka::consumer::Consumer;
 use rdkafka::error::KafkaResult;
 use rdkafka::metadata::MetadataTopic;
-use rdkafka::{ClientConfig, Offset, TopicPartitionList};
+use rdkafka::{Offset, TopicPartitionList};
 use tokio::time::Instant;
 use towpath_connect::{TopicPartition, TopicPartitionOffsets};
 use towpath_kafka_api::{ClientError, NewTopic, Subscription};
 use towpath_librdkafka::{
-    Authenticated, DropOnThread, ErrorCode, GroupOffsets, GroupOffsetsError, LoggingContext,
-    TopicPartition as GroupPartition, change_group_offsets, controller_id, take_connection_error,
+    Authenticated, ErrorCode, GroupOffsets, GroupOffsetsError, TopicPartition as GroupPartition,
+    change_group_offsets, controller_id,
 };
 
 pub(crate) use self::probe::Probe;
-use crate::config::Translated;
+use self::shared::KafkaAdmin;
+pub(crate) use self::shared::SharedAdmins;
+use crate::config::{Settings, Translated};
 use crate::errors::{client_error, is_unrecoverable, kafka_error};
 use crate::subscription::TopicPattern;
 
@@ -37,15 +37,12 @@ const NEW_TOPIC_PAUSE: Duration = Duration::from_millis(100);
 /// How often to check for connection errors while waiting for a response.
 const ERROR_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
-type KafkaAdmin = DropOnThread<Authenticated<AdminClient<LoggingContext>>>;
-
 /// Runs admin operations with a given set of admin client settings.
 #[derive(Clone)]
 pub struct Admin {
-    config: ClientConfig,
+    settings: Settings,
     timeout: Duration,
-    /// A clone of the worker's `admins` counter, whose reference count gives the number of admin clients.
-    _live_count: Arc<()>,
+    clients: Arc<SharedAdmins>,
 }
 
 /// The result of a metadata lookup for a topic.
@@ -61,13 +58,13 @@ enum Found {
 }
 
 impl Admin {
-    pub(crate) fn new(mut translated: Translated, live_count: Arc<()>) -> Self {
+    pub(crate) fn new(mut translated: Translated, clients: Arc<SharedAdmins>) -> Self {
         // A metadata request must not auto-create the topic.
         translated.librdkafka.set("allow.auto.create.topics", "false");
         Self {
-            config: translated.librdkafka.to_client_config(),
+            settings: translated.librdkafka,
             timeout: translated.local.api_timeout,
-            _live_count: live_count,
+            clients,
         }
     }
 
@@ -79,7 +76,7 @@ impl Admin {
     /// Returns whether the topic exists, or `Fatal` if the principal is not authorized to describe it.
     pub(crate) async fn topic_exists(&self, topic: &str) -> Result<bool, ClientError> {
         let what = format!("topic \"{topic}\" could not be described");
-        let client = Arc::new(self.client().map_err(|error| kafka_error(&what, &error))?);
+        let client = self.client().map_err(|error| kafka_error(&what, &error))?;
         match self.look_for(&client, topic).await? {
             Found::Topic => Ok(true),
             Found::Nothing | Found::NoController => Ok(false),
@@ -104,7 +101,7 @@ impl Admin {
     /// Creates a topic and waits until it is usable. Returns `false` if it already exists.
     pub async fn create_topic(&self, topic: &NewTopic) -> Result<bool, ClientError> {
         let what = format!("topic \"{}\" could not be created", topic.name);
-        let client = Arc::new(self.client().map_err(|error| kafka_error(&what, &error))?);
+        let client = self.client().map_err(|error| kafka_error(&what, &error))?;
         // Check first: a principal that may write to a topic may lack the permission to create it.
         let found = self.look_for(&client, &topic.name).await?;
         if found == Found::Topic {
@@ -260,9 +257,8 @@ impl Admin {
         }
     }
 
-    /// Creates a client for one request. It is dropped on another thread, so cancelling the request does not block.
-    fn client(&self) -> KafkaResult<KafkaAdmin> {
-        Authenticated::admin(&self.config).map(DropOnThread::new)
+    fn client(&self) -> KafkaResult<Arc<KafkaAdmin>> {
+        self.clients.get(&self.settings)
     }
 
     fn options(&self) -> AdminOptions {
@@ -271,13 +267,13 @@ impl Admin {
             .request_timeout(Some(self.timeout))
     }
 
-    /// Creates a client, runs `question` with it on a blocking thread, and drops it.
+    /// Runs `question` on a blocking thread.
     async fn ask<T: Send + 'static>(
         &self,
         what: &str,
         question: impl FnOnce(&Arc<KafkaAdmin>) -> KafkaResult<T> + Send + 'static,
     ) -> Result<T, ClientError> {
-        let client = Arc::new(self.client().map_err(|error| kafka_error(what, &error))?);
+        let client = self.client().map_err(|error| kafka_error(what, &error))?;
         let asked = Arc::clone(&client);
         answered(&client, what, blocking(what, move || question(&asked))).await
     }
@@ -299,19 +295,15 @@ async fn answered<T>(
     answer: impl Future<Output = Result<T, ClientError>>,
 ) -> Result<T, ClientError> {
     let mut answer = std::pin::pin!(answer);
-    let mut reason = None;
     loop {
         let answered = tokio::time::timeout(ERROR_CHECK_INTERVAL, &mut answer).await;
-        if let Some(trouble) = take_connection_error(client.inner()) {
-            if answered.is_err() && is_unrecoverable(trouble.code, &trouble.text) {
-                return Err(ClientError::Fatal(format!("{what}: {}", trouble.text)));
+        match (answered, client.connection_error()) {
+            (Err(_), Some(error)) if is_unrecoverable(error.code, &error.text) => {
+                return Err(ClientError::Fatal(format!("{what}: {}", error.text)));
             }
-            reason = Some(trouble.text);
-        }
-        match (answered, reason.as_deref()) {
             (Err(_), _) => {}
-            (Ok(Err(ClientError::Retriable(error))), Some(reason)) => {
-                return Err(ClientError::Retriable(format!("{error}: {reason}")));
+            (Ok(Err(ClientError::Retriable(text))), Some(error)) => {
+                return Err(ClientError::Retriable(format!("{text}: {}", error.text)));
             }
             (Ok(answered), _) => return answered,
         }

@@ -13,7 +13,7 @@ use towpath_kafka_api::{
     TransactionalProducer,
 };
 
-use crate::admin::{Admin, Probe};
+use crate::admin::{Admin, Probe, SharedAdmins};
 use crate::batches::BatchSizes;
 use crate::compacted;
 use crate::config::{self, Layer, Translated, Warning};
@@ -65,8 +65,8 @@ pub struct RdKafkaClients {
     instance_ids: Arc<InstanceIds>,
     outages: Arc<Outages>,
     statistics: Arc<Statistics>,
-    /// Counts the admin clients: the reference count is their number plus one.
-    admins: Arc<()>,
+    /// Each [`Admin`] holds a reference, which counts them.
+    admins: Arc<SharedAdmins>,
     warned: Mutex<HashMap<String, Vec<Warning>>>,
     /// Offsets topics that are known to exist. A std mutex: never held across an await.
     ensured: Mutex<HashSet<String>>,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use rdkafka::error::{KafkaError, KafkaResult};
 use tokio::time::Instant;
 use towpath_kafka_api::ClientError;
-use towpath_librdkafka::{ErrorCode, TOKEN_LOGIN, ping, take_connection_error};
+use towpath_librdkafka::{ErrorCode, TOKEN_LOGIN, ping};
 
 use super::{Admin, KafkaAdmin, answered, blocking};
 use crate::errors::kafka_error;
@@ -30,11 +30,11 @@ impl Probe {
         const WHAT: &str = "the id of the cluster could not be read";
         let client = match self.kept.get() {
             Some(kept) => {
-                // Discard connection errors from before this check.
-                take_connection_error(kept.inner());
+                kept.forget_connection_errors();
                 Arc::clone(kept)
             }
-            None => Arc::new(admin.client().map_err(|error| kafka_error(WHAT, &error))?),
+            // Not a shared client, whose cache would answer.
+            None => KafkaAdmin::new(&admin.settings).map_err(|error| kafka_error(WHAT, &error))?,
         };
         // `caller` is dropped with this future, which tells the blocking call to stop.
         let caller = Arc::new(());
@@ -55,7 +55,7 @@ impl Probe {
             Err(KafkaError::MetadataFetch(ErrorCode::OperationTimedOut))
         });
         let id = answered(&client, WHAT, found).await?;
-        if admin.config.get(TOKEN_LOGIN).is_some() {
+        if admin.settings.get(TOKEN_LOGIN).is_some() {
             self.kept.get_or_init(|| client);
         }
         Ok(id)

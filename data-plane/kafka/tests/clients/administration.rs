@@ -4,6 +4,9 @@ use std::time::Duration;
 
 use rdkafka_sys::RDKafkaApiKey;
 use rdkafka_sys::types::RDKafkaRespErr;
+use tokio::io::copy_bidirectional;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
 use towpath_connect::{ConfigMap, TopicPartition, TopicPartitionOffsets};
 use towpath_kafka::MockBroker;
 use towpath_kafka_api::{ClientError, KafkaClients, NewTopic};
@@ -149,4 +152,33 @@ async fn altering_group_offsets_retries_while_the_coordinator_loads() {
         .await
         .unwrap();
     assert_eq!(found, [(entry, 5)].into());
+}
+
+#[tokio::test]
+async fn consecutive_operations_share_one_admin_client() {
+    const OPERATIONS: usize = 30;
+    let kafka = kafka().await;
+    let topic = topic(&kafka, "shared-admin", 1).await;
+    // Each new client bootstraps through this port.
+    let bootstrap = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let clients = clients(&bootstrap.local_addr().unwrap().to_string(), &[]);
+    let mut connections = JoinSet::new();
+    let forward = async {
+        loop {
+            let mut client = bootstrap.accept().await.unwrap().0;
+            let mut broker = TcpStream::connect(&kafka).await.unwrap();
+            connections.spawn(async move { copy_bidirectional(&mut client, &mut broker).await });
+        }
+    };
+    let operate = async {
+        for _ in 0..OPERATIONS {
+            assert!(clients.topic_exists(&owner("c", &[]), &topic).await.unwrap());
+        }
+    };
+    tokio::select! {
+        () = forward => {}
+        () = operate => {}
+    }
+    // A client expires if the machine stalls for seconds.
+    assert!(connections.len() < OPERATIONS / 3, "{}", connections.len());
 }

@@ -1,0 +1,97 @@
+//! Shares an admin client between operations that have the same settings. Managed brokers limit the rate of new
+//! connections, and an idle client keeps threads running, so a client is closed shortly after its last use.
+
+use std::collections::HashMap;
+use std::ops::Deref;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use rdkafka::admin::AdminClient;
+use rdkafka::error::KafkaResult;
+use tokio::task::JoinSet;
+use towpath_librdkafka::{
+    Authenticated, ConnectionError, DropOnThread, LoggingContext, take_connection_error,
+};
+
+use crate::config::Settings;
+
+/// How long a client is kept after the start of its last operation.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// An admin client. It is dropped on another thread, so cancelling a request does not block.
+pub(super) struct KafkaAdmin {
+    client: DropOnThread<Authenticated<AdminClient<LoggingContext>>>,
+    /// The last connection error. librdkafka reports it once, but it concerns every waiting operation.
+    error: Mutex<Option<ConnectionError>>,
+}
+
+impl KafkaAdmin {
+    pub(super) fn new(settings: &Settings) -> KafkaResult<Arc<Self>> {
+        Ok(Arc::new(Self {
+            client: DropOnThread::new(Authenticated::admin(&settings.to_client_config())?),
+            error: Mutex::default(),
+        }))
+    }
+
+    pub(super) fn connection_error(&self) -> Option<ConnectionError> {
+        let mut error = self.error();
+        *error = take_connection_error(self.inner()).or(error.take());
+        error.clone()
+    }
+
+    pub(super) fn forget_connection_errors(&self) {
+        take_connection_error(self.inner());
+        *self.error() = None;
+    }
+
+    fn error(&self) -> MutexGuard<'_, Option<ConnectionError>> {
+        self.error.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Deref for KafkaAdmin {
+    type Target = AdminClient<LoggingContext>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.client
+    }
+}
+
+/// The clients that were used recently.
+#[derive(Default)]
+pub(crate) struct SharedAdmins(Mutex<HashMap<Settings, Entry>>);
+
+struct Entry {
+    client: Arc<KafkaAdmin>,
+    /// The task that removes this entry. Replacing the entry aborts it.
+    _expiry: JoinSet<()>,
+}
+
+impl SharedAdmins {
+    /// Returns the client with these settings. One that has had a connection error is replaced, so that an operation
+    /// never fails for an error from before it began.
+    pub(super) fn get(self: &Arc<Self>, settings: &Settings) -> KafkaResult<Arc<KafkaAdmin>> {
+        let mut entries = self.entries();
+        let client = match entries.remove(settings) {
+            Some(entry) if entry.client.connection_error().is_none() => entry.client,
+            _ => KafkaAdmin::new(settings)?,
+        };
+        let (admins, key, mut expiry) = (Arc::downgrade(self), settings.clone(), JoinSet::new());
+        expiry.spawn(async move {
+            tokio::time::sleep(IDLE_TIMEOUT).await;
+            if let Some(admins) = admins.upgrade() {
+                admins.entries().remove(&key);
+            }
+        });
+        let entry = Entry {
+            client: Arc::clone(&client),
+            _expiry: expiry,
+        };
+        entries.insert(settings.clone(), entry);
+        Ok(client)
+    }
+
+    fn entries(&self) -> MutexGuard<'_, HashMap<Settings, Entry>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
