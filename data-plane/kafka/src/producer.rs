@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use towpath_backoff::{Backoff, Jitter};
@@ -42,6 +42,8 @@ pub(crate) struct TaskProducer {
     batch_sizes: Arc<BatchSizes>,
     /// Whether a record is waiting for its topic to exist.
     waits: bool,
+    /// When the task last sent a record while none was in flight or waiting.
+    busy_since: Instant,
 }
 
 /// What to do when the producer has a fatal error.
@@ -71,6 +73,7 @@ impl TaskProducer {
             on_fatal_error,
             batch_sizes,
             waits: false,
+            busy_since: Instant::now(),
         }
     }
 
@@ -81,6 +84,10 @@ impl TaskProducer {
 
     pub(crate) fn pooled(&mut self) -> &mut PooledLane {
         &mut self.pooled
+    }
+
+    fn is_idle(&self) -> bool {
+        !self.waits && self.pooled.in_flight() == 0
     }
 
     /// Counts the leading records whose topics are known to exist.
@@ -376,6 +383,9 @@ fn view(record: &OutgoingRecord) -> RecordRef<'_> {
 #[async_trait]
 impl RecordProducer for TaskProducer {
     async fn send(&mut self, records: &[OutgoingRecord]) -> Result<usize, ClientError> {
+        if self.is_idle() {
+            self.busy_since = Instant::now();
+        }
         let mut has_fetched_metadata = false;
         loop {
             let sendable = self.sendable(records);
@@ -460,12 +470,13 @@ impl RecordProducer for TaskProducer {
     }
 
     fn connection_failure(&self) -> Option<ConnectionFailure> {
-        if !self.waits && self.pooled.in_flight() == 0 {
+        if self.is_idle() {
             return None;
         }
         let trouble = self.pooled.producer().connection_error()?;
         Some(ConnectionFailure {
-            since: trouble.since,
+            // An idle producer does not reconnect, so an older error says nothing about the time since.
+            since: trouble.since.max(self.busy_since),
             needs_user_action: is_unrecoverable(trouble.code, &trouble.text),
             reason: trouble.text,
         })

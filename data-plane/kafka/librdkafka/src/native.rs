@@ -3,6 +3,7 @@
 //! The calls that carry records are in the `producer` and `consumer` modules.
 
 pub(crate) mod admin;
+mod broker_news;
 mod client;
 mod pipelining;
 

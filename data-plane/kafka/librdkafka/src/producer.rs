@@ -216,7 +216,7 @@ impl BatchProducer {
 
     /// When a broker last throttled this producer because of a quota.
     pub fn throttled_at(&self) -> Option<Instant> {
-        self.shared.client.throttled_at()
+        self.shared.client.news().throttled_at()
     }
 
     /// Opens a new lane for one user of this producer.
@@ -244,10 +244,11 @@ impl BatchProducer {
         self.shared.client.fatal_code()
     }
 
-    /// Returns the last connection error, unless a request has succeeded since.
+    /// Returns the last connection error, unless a request or a connection has succeeded since.
     pub fn connection_error(&self) -> Option<ConnectionError> {
         self.shared.pump();
-        self.shared.connection_error().clone()
+        let error = self.shared.connection_error().clone();
+        error.filter(|_| !self.shared.client.news().has_connected())
     }
 
     /// Processes pending events. Needed only while all lanes are idle, because active lanes do this on every call.

@@ -1,17 +1,17 @@
 //! A native client that is created without the `rdkafka` wrapper, and the forwarding of its log lines.
 
-use std::ffi::{CStr, c_char, c_int, c_void};
+use std::ffi::{CStr, c_char, c_int};
 use std::fmt;
 use std::mem::ManuallyDrop;
 use std::ptr::NonNull;
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Instant;
+use std::sync::Arc;
 
 use rdkafka::ClientConfig;
 use rdkafka::config::NativeClientConfig;
 use rdkafka_sys as sys;
 use rdkafka_sys::types::RDKafkaErrorCode;
 
+use super::broker_news::BrokerNews;
 use super::{client_name, pipelining, text};
 use crate::drop_on_thread::DropOnThread;
 use crate::error::ClientError;
@@ -20,9 +20,6 @@ use crate::tokens::TokenFeed;
 
 /// librdkafka writes at most this much of an error text.
 const ERROR_TEXT_BYTES: usize = 512;
-
-/// When a broker last throttled a client.
-type ThrottledAt = Mutex<Option<Instant>>;
 
 /// A native librdkafka client. Its log lines go directly to `tracing`, so no queue must be polled for them.
 pub(crate) struct Client {
@@ -40,8 +37,8 @@ struct NativeOwner {
     rk: NonNull<sys::rd_kafka_t>,
     guard: Option<RebootstrapGuard>,
     feed: Option<TokenFeed>,
-    /// The client's opaque, which the throttle callback writes to.
-    throttled_at: Arc<ThrottledAt>,
+    /// The client's callbacks write to it.
+    news: Arc<BrokerNews>,
 }
 
 // SAFETY: as for the client.
@@ -66,12 +63,8 @@ impl Client {
         unsafe { sys::rd_kafka_conf_set_events(native.ptr(), events) };
         // SAFETY: as above. `log_line` is a static function with the signature that librdkafka requires.
         unsafe { sys::rd_kafka_conf_set_log_cb(native.ptr(), Some(log_line)) };
-        let throttled_at = Arc::<ThrottledAt>::default();
-        let opaque = Arc::as_ptr(&throttled_at).cast_mut().cast::<c_void>();
-        // SAFETY: as above; `NativeOwner` keeps the opaque's object until the client is destroyed.
-        unsafe { sys::rd_kafka_conf_set_opaque(native.ptr(), opaque) };
-        // SAFETY: as above. `note_throttle` is a static function with the signature that librdkafka requires.
-        unsafe { sys::rd_kafka_conf_set_throttle_cb(native.ptr(), Some(note_throttle)) };
+        // SAFETY: as above; `NativeOwner` keeps the value until the client is destroyed.
+        let news = unsafe { BrokerNews::subscribe(&native) };
         pipelining::configure(config, &native);
         let rk = Self::create(sys::rd_kafka_type_t::RD_KAFKA_PRODUCER, native)?;
         // SAFETY: `NativeOwner` drops this value before it destroys the client.
@@ -82,7 +75,7 @@ impl Client {
             rk,
             guard: Some(guard),
             feed,
-            throttled_at,
+            news,
         };
         Ok(Self {
             rk,
@@ -120,12 +113,8 @@ impl Client {
         client_name(self.ptr())
     }
 
-    pub(crate) fn throttled_at(&self) -> Option<Instant> {
-        *self
-            .owner
-            .throttled_at
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn news(&self) -> &BrokerNews {
+        &self.owner.news
     }
 
     /// Returns the client's fatal error, if any.
@@ -156,21 +145,6 @@ impl Client {
 impl fmt::Debug for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Client").field("name", &self.name()).finish()
-    }
-}
-
-/// Runs on the thread that polls the main queue.
-unsafe extern "C" fn note_throttle(
-    _client: *mut sys::rd_kafka_t,
-    _broker_name: *const c_char,
-    _broker_id: i32,
-    throttle_ms: c_int,
-    opaque: *mut c_void,
-) {
-    // SAFETY: the opaque is the `ThrottledAt` that `NativeOwner` keeps for as long as the client exists.
-    let throttled_at = unsafe { &*opaque.cast_const().cast::<ThrottledAt>() };
-    if throttle_ms > 0 {
-        *throttled_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
     }
 }
 

@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
-use towpath_librdkafka::MockBroker;
+use towpath_librdkafka::{BatchProducer, MockBroker};
+use towpath_testkit::wait_until_eq;
 
-use crate::support::{DEADLINE, consumer, deliver, join, numbered, numbers, producer, read, unique};
+use crate::support::{
+    BUFFER, DEADLINE, consumer, deliver, join, numbered, numbers, producer, producer_config, read, unique,
+};
 
 #[tokio::test]
 async fn mock_broker_delivers_records_in_order() {
@@ -41,4 +44,24 @@ async fn topic_config_returns_none_immediately_on_the_mock_broker() {
     let asked = producer.topic_config(&topic, Duration::from_secs(600));
     let limit = tokio::time::timeout(DEADLINE, asked).await;
     assert_eq!(limit.expect("nobody waits for a broker that it has not"), None);
+}
+
+#[tokio::test]
+async fn idle_producer_forgets_a_connection_error_when_it_reconnects() {
+    let broker = MockBroker::start().unwrap();
+    let topic = unique("idle");
+    broker.create_topic(&topic, 1).unwrap();
+    let mut config = producer_config(&broker.bootstrap_servers());
+    config.set("topic.metadata.refresh.interval.ms", "200");
+    let producer = BatchProducer::new(&config, BUFFER).unwrap();
+    deliver(&mut producer.lane().unwrap(), &numbered(&topic, 0..1)).await;
+    let has_error = || async { producer.connection_error().is_some() };
+    broker.cluster().broker_down(1).unwrap();
+    wait_until_eq("an error", DEADLINE, true, has_error)
+        .await
+        .unwrap();
+    broker.cluster().broker_up(1).unwrap();
+    wait_until_eq("an error", DEADLINE, false, has_error)
+        .await
+        .unwrap();
 }

@@ -1,0 +1,104 @@
+//! What a producer's callbacks learn about its brokers: throttling, and whether a connection has succeeded.
+
+use std::ffi::{CStr, c_char, c_int, c_void};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Instant;
+
+use rdkafka::config::NativeClientConfig;
+use rdkafka_sys as sys;
+
+const INTERCEPTOR: &CStr = c"towpath-broker-news";
+
+#[derive(Debug, Default)]
+pub(crate) struct BrokerNews {
+    throttled_at: Mutex<Option<Instant>>,
+    has_connected: AtomicBool,
+}
+
+impl BrokerNews {
+    /// # Safety
+    /// No client has taken over `native` yet, and the returned value outlives the one that does.
+    pub(super) unsafe fn subscribe(native: &NativeClientConfig) -> Arc<Self> {
+        let news = Arc::<Self>::default();
+        let opaque = Arc::as_ptr(&news).cast_mut().cast::<c_void>();
+        // SAFETY: guaranteed by the caller.
+        unsafe { sys::rd_kafka_conf_set_opaque(native.ptr(), opaque) };
+        // SAFETY: as above. The callback is a static function with the signature that librdkafka requires.
+        unsafe { sys::rd_kafka_conf_set_throttle_cb(native.ptr(), Some(note_throttle)) };
+        // SAFETY: as above.
+        unsafe {
+            sys::rd_kafka_conf_interceptor_add_on_new(
+                native.ptr(),
+                INTERCEPTOR.as_ptr(),
+                Some(watch_brokers),
+                opaque,
+            )
+        };
+        news
+    }
+
+    /// When a broker last throttled the client.
+    pub(crate) fn throttled_at(&self) -> Option<Instant> {
+        *self.throttled_at.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether a connection has succeeded, including its login, since one last failed or ended.
+    pub(crate) fn has_connected(&self) -> bool {
+        self.has_connected.load(Ordering::Relaxed)
+    }
+}
+
+/// Runs on the thread that polls the main queue.
+unsafe extern "C" fn note_throttle(
+    _client: *mut sys::rd_kafka_t,
+    _broker_name: *const c_char,
+    _broker_id: i32,
+    throttle_ms: c_int,
+    opaque: *mut c_void,
+) {
+    // SAFETY: the opaque is the `BrokerNews` that outlives the client.
+    let news = unsafe { &*opaque.cast_const().cast::<BrokerNews>() };
+    if throttle_ms > 0 {
+        *news.throttled_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+    }
+}
+
+unsafe extern "C" fn watch_brokers(
+    client: *mut sys::rd_kafka_t,
+    _config: *const sys::rd_kafka_conf_t,
+    opaque: *mut c_void,
+    _error_text: *mut c_char,
+    _error_text_size: usize,
+) -> sys::rd_kafka_resp_err_t {
+    // SAFETY: the client is under construction, which is when interceptors may be added.
+    unsafe {
+        sys::rd_kafka_interceptor_add_on_broker_state_change(
+            client,
+            INTERCEPTOR.as_ptr(),
+            Some(note_state),
+            opaque,
+        )
+    }
+}
+
+/// Runs on librdkafka's broker threads.
+unsafe extern "C" fn note_state(
+    _client: *mut sys::rd_kafka_t,
+    _broker_id: i32,
+    _protocol: *const c_char,
+    _host: *const c_char,
+    _port: c_int,
+    state: *const c_char,
+    opaque: *mut c_void,
+) -> sys::rd_kafka_resp_err_t {
+    // SAFETY: the opaque is the `BrokerNews` that outlives the client.
+    let news = unsafe { &*opaque.cast_const().cast::<BrokerNews>() };
+    // SAFETY: librdkafka passes a C string that lives for the call.
+    match unsafe { CStr::from_ptr(state) }.to_bytes() {
+        b"UP" => news.has_connected.store(true, Ordering::Relaxed),
+        b"DOWN" => news.has_connected.store(false, Ordering::Relaxed),
+        _ => {}
+    }
+    sys::rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_NO_ERROR
+}
