@@ -31,7 +31,7 @@ use crate::errors::{client_error, is_unrecoverable, kafka_error};
 use crate::membership::{InstanceId, OnClose};
 use crate::outage::{ConnectionState, Outages};
 use crate::statistics::ClientStats;
-use crate::subscription::SubscriptionWatcher;
+use crate::subscription::{Change, SubscriptionWatcher};
 
 /// The most that one partition contributes to a fetch of adaptive size.
 const ADAPTIVE_PARTITION_FETCH_BYTES: &str = "4194304";
@@ -40,6 +40,8 @@ const ADAPTIVE_PARTITION_FETCH_BYTES: &str = "4194304";
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for one attempt to read committed offsets, which occupies a thread.
 const COMMITTED_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a task waits for partitions of a recreated topic before it restarts. The deletion may cause a rebalance.
+const REASSIGNMENT_WAIT: Duration = Duration::from_secs(10);
 /// librdkafka's default for `max.poll.interval.ms`.
 const MAX_POLL_INTERVAL_MS: u64 = 300_000;
 /// The minimum number of polls per `max.poll.interval.ms`, so that an idle consumer stays in its group.
@@ -50,6 +52,9 @@ pub(crate) struct TaskConsumer {
     consumer: Option<BatchConsumer>,
     local: LocalSettings,
     watched: SubscriptionWatcher,
+    /// The topics that were recreated, which makes this consumer unusable, and when that was noticed.
+    recreated: Vec<String>,
+    recreated_at: Instant,
     check: GroupCheck,
     /// The assigned partitions.
     own: Vec<KafkaPartition>,
@@ -109,6 +114,8 @@ impl TaskConsumer {
             consumer: Some(consumer),
             local,
             watched,
+            recreated: Vec::new(),
+            recreated_at: Instant::now(),
             last_error: None,
             stats,
         })
@@ -199,21 +206,61 @@ impl TaskConsumer {
         Ok(())
     }
 
-    /// Waits until there is something to poll. Returns `true` if `wake` was reached first.
-    async fn wait(&mut self, wake: Instant) -> Result<bool, ClientError> {
+    /// Waits until there is something to poll. Returns `true` if the deadline was reached first.
+    async fn wait(&mut self, deadline: Instant) -> Result<bool, ClientError> {
         let closed = || ClientError::Fatal("the consumer was closed".to_owned());
         let consumer = self.consumer.as_mut().ok_or_else(closed)?;
         // Skip the end offset query while the cluster is unreachable, because it would block one thread per task.
         let is_reachable = self.connection.connection_failure().is_none();
+        let topics = Arc::clone(self.watched.topics());
         tokio::select! {
-            waited = tokio::time::timeout_at(wake, consumer.ready()) => Ok(waited.is_err()),
-            must = self.check.must_rejoin(consumer, self.watched.topics(), &self.own) => {
+            waited = tokio::time::timeout_at(deadline, consumer.ready()) => Ok(waited.is_err()),
+            must = self.check.must_rejoin(consumer, &topics, &self.own) => {
                 self.rejoin_if(must);
                 Ok(false)
             }
-            () = self.connection.wait_until_reachable(consumer, self.watched.topics().first()) => Ok(false),
+            change = self.watched.change(consumer) => self.follow(change).map(|()| false),
+            () = self.connection.wait_until_reachable(consumer, topics.first()) => Ok(false),
             never = self.paused.follow(consumer), if is_reachable => match never {},
         }
+    }
+
+    fn follow(&mut self, change: Change) -> Result<(), ClientError> {
+        match change {
+            Change::Resubscribe => {
+                let topics = Arc::clone(self.watched.topics());
+                let subscribed = self.consumer()?.subscribe(topics.iter().map(String::as_str));
+                subscribed.map_err(|error| self.cause_of(error))
+            }
+            Change::Recreated(topics) => {
+                self.recreated.extend(topics);
+                self.recreated_at = Instant::now();
+                Ok(())
+            }
+        }
+    }
+
+    /// Restarts the task if topics were recreated. It first commits their beginning, because an offset of the old
+    /// topic may have been committed to the new one. Cancel safe.
+    async fn restart_if_recreated(&mut self) -> Result<(), ClientError> {
+        if self.recreated.is_empty() {
+            return Ok(());
+        }
+        let is_recreated = |own: &&KafkaPartition| self.recreated.iter().any(|topic| **topic == *own.topic);
+        let beginnings = self.own.iter().filter(is_recreated).map(|own| (own.clone(), 0));
+        let beginnings = to_runtime_offsets(beginnings.collect());
+        if beginnings.is_empty() && self.recreated_at.elapsed() < REASSIGNMENT_WAIT {
+            return Ok(());
+        }
+        if !beginnings.is_empty()
+            && let Err(error) = self.commit(&beginnings).await
+        {
+            tracing::warn!(%error, "could not reset the offsets of a recreated topic");
+        }
+        Err(ClientError::RestartTask(format!(
+            "topic \"{}\" was deleted and created again, so the task restarts and reads it from the beginning",
+            self.recreated.join("\", \"")
+        )))
     }
 
     /// Advances the [`GroupCheck`] without waiting, so that the check also runs while records keep arriving.
@@ -313,24 +360,18 @@ impl GroupConsumer for TaskConsumer {
         let deadline = Instant::now() + max_wait.min(self.longest_wait);
         loop {
             self.check_group().await;
+            if let Some(change) = self
+                .consumer
+                .as_ref()
+                .and_then(|consumer| self.watched.poll_change(consumer))
+            {
+                self.follow(change)?;
+            }
+            self.restart_if_recreated().await?;
             if let Some(event) = self.poll(batch)? {
                 return Ok(event);
             }
-            let mut wake = deadline;
-            if let (Some(refresh), Some(consumer)) = (self.watched.next_refresh(), &mut self.consumer) {
-                if refresh <= Instant::now()
-                    && let Err(error) = self.watched.refresh(consumer).await
-                {
-                    // Always retry here. If the error is fatal, the consumer also reports it as an event.
-                    tracing::warn!(error = %Chain(&error), "could not subscribe to the topics; retrying");
-                    self.watched.retry_later();
-                }
-                wake = self
-                    .watched
-                    .next_refresh()
-                    .map_or(deadline, |refresh| refresh.min(deadline));
-            }
-            if self.wait(wake).await? && Instant::now() >= deadline {
+            if self.wait(deadline).await? {
                 return Ok(ConsumerEvent::Idle);
             }
         }

@@ -19,6 +19,7 @@ mod pool;
 mod producer;
 mod quota;
 mod reader;
+mod scheduled;
 mod screening;
 mod setting_warnings;
 mod startup;

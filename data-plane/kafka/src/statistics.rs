@@ -46,11 +46,17 @@ struct ClientInfo {
     reads_committed: bool,
     /// The queried end offsets of paused partitions. A std mutex: held only briefly.
     ends: Mutex<HashMap<TopicPartition, i64>>,
+    /// The next offsets that the consumer will return. A std mutex: held only briefly.
+    positions: Mutex<HashMap<TopicPartition, i64>>,
 }
 
 impl ClientInfo {
     fn ends(&self) -> MutexGuard<'_, HashMap<TopicPartition, i64>> {
         self.ends.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn positions(&self) -> MutexGuard<'_, HashMap<TopicPartition, i64>> {
+        self.positions.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -67,6 +73,7 @@ impl Statistics {
                 task,
                 reads_committed: settings.get("isolation.level") == Some("read_committed"),
                 ends: Mutex::default(),
+                positions: Mutex::default(),
             },
             latest: Mutex::default(),
             failures: Mutex::default(),
@@ -146,6 +153,10 @@ impl Listener for ClientStats {
                 tracing::debug!(client = %self.info.client_id, %error, "could not parse the statistics of a Kafka client");
             }
         }
+    }
+
+    fn positions(&self, next: HashMap<TopicPartition, i64>) {
+        *self.info.positions() = next;
     }
 
     fn not_written(&self, topic: &str) {

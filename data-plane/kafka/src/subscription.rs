@@ -5,54 +5,63 @@
 //!
 //! Missing topics: the Java consumer requests their metadata continuously, which also lets brokers auto-create them.
 //! librdkafka requests it only every five minutes and does not trigger auto-creation.
+//!
+//! Recreated topics: librdkafka ignores a partition's new leader epoch if it is lower, and then never fetches it again
+//! (its issue 4898). Towpath therefore compares topic IDs, so that the consumer can be replaced.
 
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
 use std::time::Duration;
 
+use futures::{FutureExt as _, StreamExt as _};
 use tokio::time::Instant;
 use towpath_connect::Pattern;
 use towpath_connect::error::Chain;
 use towpath_kafka_api::{ClientError, Subscription};
-use towpath_librdkafka::{BatchConsumer, ConsumerError};
+use towpath_librdkafka::{BatchConsumer, ConsumerError, TopicId};
 
 use crate::config::LocalSettings;
+use crate::scheduled::Scheduled;
 
 /// Kafka's internal topics, to which `exclude.internal.topics` applies.
 const INTERNAL_TOPICS: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
 
-/// The interval between checks for a missing topic.
+/// The interval between descriptions of the subscribed topics, and the shorter one while a named topic is missing.
+const DESCRIBE_INTERVAL: Duration = Duration::from_secs(10);
 const MISSING_TOPIC: Duration = Duration::from_secs(1);
-/// The delay before the next check when no topic matches a pattern yet, or the cluster did not respond.
+/// The timeout for a description. It is short, because the next one may go to a broker that is available.
+const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The delay before the next listing when no topic matches a pattern yet, or the cluster did not respond.
 const NOTHING_YET: Duration = Duration::from_secs(5);
+/// The interval between requests to auto-create the missing topics. Each topic needs a request and a thread.
+const CREATE_INTERVAL: Duration = Duration::from_secs(10);
+const CONCURRENT_CREATIONS: usize = 4;
 
-/// A subscription and the time of its next refresh.
-#[derive(Debug)]
+/// A subscription, and the requests that keep it current.
 pub(crate) struct SubscriptionWatcher {
-    target: Target,
+    /// The subscribed topics, sorted and distinct.
+    topics: Arc<[String]>,
+    /// The pattern that selects `topics`, if they are not named.
+    pattern: Option<TopicPattern>,
+    listing: Scheduled<Result<Vec<String>, ConsumerError>>,
+    listing_interval: Duration,
+    description: Scheduled<Option<HashMap<String, TopicId>>>,
+    /// The ID of every topic that was ever subscribed to, because librdkafka can remember a topic as long.
+    ids: HashMap<String, TopicId>,
+    /// The named topics that did not exist at the last description.
+    missing: BTreeSet<String>,
+    /// Whether librdkafka has reported since then that a topic is missing. It does not say which.
+    is_any_reported: bool,
+    creation: Scheduled<()>,
     timeout: Duration,
-    next_refresh: Option<Instant>,
 }
 
-#[derive(Debug)]
-enum Target {
-    Topics {
-        names: Vec<String>,
-        missing: Missing,
-    },
-    Pattern {
-        pattern: TopicPattern,
-        interval: Duration,
-        topics: Vec<String>,
-    },
-}
-
-/// Which of the subscribed topics do not exist.
-#[derive(Debug)]
-enum Missing {
-    /// No topic is known to be missing.
-    Nothing,
-    /// librdkafka has reported that a topic is missing, but not which one.
-    Something,
-    These(Vec<String>),
+/// What the consumer must do about a change of its topics.
+pub(crate) enum Change {
+    /// Subscribe to [`SubscriptionWatcher::topics`] again. The group notices a new topic only then.
+    Resubscribe,
+    /// These topics have a new ID.
+    Recreated(Vec<String>),
 }
 
 /// A compiled `topics.regex`.
@@ -80,137 +89,146 @@ impl TopicPattern {
 
 impl SubscriptionWatcher {
     pub(crate) fn new(subscription: &Subscription, local: &LocalSettings) -> Result<Self, ClientError> {
-        let timeout = local.api_timeout;
-        Ok(match subscription {
-            Subscription::Topics(names) => Self {
-                target: Target::Topics {
-                    names: names.clone(),
-                    missing: Missing::Nothing,
-                },
-                timeout,
-                next_refresh: None,
-            },
+        let now = Instant::now();
+        let (topics, pattern, listing, description) = match subscription {
+            Subscription::Topics(names) => {
+                let names = BTreeSet::from_iter(names.iter().cloned());
+                (Vec::from_iter(names), None, Scheduled::Never, Scheduled::At(now))
+            }
             Subscription::Pattern(text) => {
                 let pattern = TopicPattern::new(text, local)?;
-                let target = Target::Pattern {
-                    pattern,
-                    interval: local.metadata_max_age,
-                    topics: Vec::new(),
-                };
-                Self {
-                    target,
-                    timeout,
-                    next_refresh: Some(Instant::now()),
-                }
+                (Vec::new(), Some(pattern), Scheduled::At(now), Scheduled::Never)
             }
+        };
+        Ok(Self {
+            topics: topics.into(),
+            pattern,
+            listing,
+            listing_interval: local.metadata_max_age,
+            description,
+            ids: HashMap::new(),
+            missing: BTreeSet::new(),
+            is_any_reported: false,
+            creation: Scheduled::Never,
+            timeout: local.api_timeout,
         })
     }
 
     /// The topics that are subscribed to.
-    pub(crate) fn topics(&self) -> &[String] {
-        match &self.target {
-            Target::Topics { names, .. } => names,
-            Target::Pattern { topics, .. } => topics,
-        }
+    pub(crate) fn topics(&self) -> &Arc<[String]> {
+        &self.topics
     }
 
-    /// When [`Self::refresh`] is due next.
-    pub(crate) fn next_refresh(&self) -> Option<Instant> {
-        self.next_refresh
-    }
-
-    /// Schedules an immediate refresh because a subscribed topic does not exist.
+    /// Describes the topics at once, because librdkafka has reported that one does not exist.
     pub(crate) fn mark_topic_missing(&mut self) {
-        if let Target::Topics {
-            missing: missing @ Missing::Nothing,
-            ..
-        } = &mut self.target
-        {
-            *missing = Missing::Something;
-            self.next_refresh = Some(Instant::now());
+        if self.pattern.is_none() && self.missing.is_empty() && !self.is_any_reported {
+            self.is_any_reported = true;
+            self.description = Scheduled::At(Instant::now());
         }
     }
 
-    /// Schedules another refresh after a failure.
-    pub(crate) fn retry_later(&mut self) {
-        self.next_refresh = Some(Instant::now() + NOTHING_YET);
+    /// Advances the requests without waiting, so that they also run while records keep arriving.
+    pub(crate) fn poll_change(&mut self, consumer: &BatchConsumer) -> Option<Change> {
+        let is_active = self.listing.is_active() || self.description.is_active() || self.creation.is_active();
+        is_active.then(|| self.change(consumer).now_or_never()).flatten()
     }
 
-    /// Fetches topic metadata and subscribes to new topics. If the future is dropped, the refresh happens later.
-    pub(crate) async fn refresh(&mut self, consumer: &mut BatchConsumer) -> Result<(), ConsumerError> {
-        match &mut self.target {
-            Target::Topics { names, missing } => {
-                let looked_for = if let Missing::These(these) = &missing {
-                    these
-                } else {
-                    &*names
-                };
-                let mut still = Vec::new();
-                for topic in looked_for {
-                    if !consumer.has_topic(topic, self.timeout).await.unwrap_or(false) {
-                        still.push(topic.clone());
-                    }
+    /// Waits until the topics change. Cancel safe.
+    pub(crate) async fn change(&mut self, consumer: &BatchConsumer) -> Change {
+        loop {
+            let create = || {
+                let requests = self
+                    .missing
+                    .iter()
+                    .map(|topic| consumer.has_topic(topic, self.timeout));
+                // The next description shows the outcome.
+                futures::stream::iter(Vec::from_iter(requests))
+                    .for_each_concurrent(CONCURRENT_CREATIONS, |request| request.map(drop))
+            };
+            let change = tokio::select! {
+                found = self.listing.answer(|| consumer.topics(self.timeout)) => self.listed(found),
+                found = self.description.answer(|| consumer.topic_ids(&self.topics, DESCRIBE_TIMEOUT)) => self.described(found),
+                () = self.creation.answer(create) => {
+                    self.creation = Scheduled::At(Instant::now() + CREATE_INTERVAL);
+                    None
                 }
-                let found = match missing {
-                    Missing::These(before) => still.len() < before.len(),
-                    // The topic that was reported missing exists now.
-                    Missing::Nothing | Missing::Something => still.is_empty(),
-                };
-                if found {
-                    // The group notices a new topic only when the consumer subscribes again.
-                    consumer.subscribe(names.iter().map(String::as_str))?;
-                }
-                self.next_refresh = (!still.is_empty()).then(|| Instant::now() + MISSING_TOPIC);
-                *missing = if still.is_empty() {
-                    Missing::Nothing
-                } else {
-                    Missing::These(still)
-                };
-            }
-            Target::Pattern {
-                pattern,
-                interval,
-                topics,
-            } => {
-                let pause = match consumer.topics(self.timeout).await {
-                    Ok(found) => {
-                        resubscribe(consumer, pattern, topics, found)?;
-                        if topics.is_empty() {
-                            NOTHING_YET.min(*interval)
-                        } else {
-                            *interval
-                        }
-                    }
-                    Err(error) => {
-                        tracing::warn!(error = %Chain(&error), "the topics for a pattern could not be listed");
-                        NOTHING_YET
-                    }
-                };
-                self.next_refresh = Some(Instant::now() + pause);
+            };
+            if let Some(change) = change {
+                return change;
             }
         }
-        Ok(())
     }
-}
 
-fn resubscribe(
-    consumer: &mut BatchConsumer,
-    pattern: &TopicPattern,
-    topics: &mut Vec<String>,
-    found: Vec<String>,
-) -> Result<(), ConsumerError> {
-    let mut matching: Vec<_> = found.into_iter().filter(|topic| pattern.matches(topic)).collect();
-    matching.sort_unstable();
-    if matching != *topics {
+    fn listed(&mut self, found: Result<Vec<String>, ConsumerError>) -> Option<Change> {
+        self.listing = Scheduled::At(Instant::now() + NOTHING_YET);
+        let warn =
+            |error: &_| tracing::warn!(error = %Chain(error), "the topics for a pattern could not be listed");
+        let (pattern, mut matching) = (self.pattern.as_ref()?, found.inspect_err(warn).ok()?);
+        matching.retain(|topic| pattern.matches(topic));
+        matching.sort_unstable();
+        if !matching.is_empty() || self.listing_interval < NOTHING_YET {
+            self.listing = Scheduled::At(Instant::now() + self.listing_interval);
+        }
+        if *matching == *self.topics {
+            return None;
+        }
         tracing::info!(
             topics = matching.len(),
             pattern = pattern.pattern.as_str(),
             "topics match the pattern"
         );
-        consumer.subscribe(matching.iter().map(String::as_str))?;
-        *topics = matching;
+        self.topics = matching.into();
+        self.description = Scheduled::At(Instant::now());
+        Some(Change::Resubscribe)
     }
-    Ok(())
+
+    fn described(&mut self, found: Option<HashMap<String, TopicId>>) -> Option<Change> {
+        let Some(found) = found else {
+            self.description = Scheduled::At(Instant::now() + MISSING_TOPIC);
+            return None;
+        };
+        let has_appeared = self.pattern.is_none() && self.note_missing(&found);
+        let pause = if self.missing.is_empty() {
+            DESCRIBE_INTERVAL
+        } else {
+            MISSING_TOPIC
+        };
+        self.description = Scheduled::At(Instant::now() + pause);
+        let mut recreated = Vec::new();
+        for (topic, id) in found {
+            if self
+                .ids
+                .insert(topic.clone(), id)
+                .is_some_and(|known| known != id)
+            {
+                recreated.push(topic);
+            }
+        }
+        if recreated.is_empty() {
+            return has_appeared.then_some(Change::Resubscribe);
+        }
+        recreated.sort_unstable();
+        Some(Change::Recreated(recreated))
+    }
+
+    /// Returns whether a topic that was missing exists now.
+    fn note_missing(&mut self, found: &HashMap<String, TopicId>) -> bool {
+        let missing: BTreeSet<_> = self
+            .topics
+            .iter()
+            .filter(|topic| !found.contains_key(*topic))
+            .cloned()
+            .collect();
+        let was_reported = std::mem::take(&mut self.is_any_reported);
+        let has_appeared = !self.missing.is_subset(&missing) || (was_reported && missing.is_empty());
+        if missing.is_empty() {
+            self.creation = Scheduled::Never;
+        } else if !missing.is_subset(&self.missing) {
+            self.creation = Scheduled::At(Instant::now());
+        }
+        self.missing = missing;
+        has_appeared
+    }
 }
 
 #[cfg(test)]

@@ -19,6 +19,7 @@ mod headers;
 mod leave;
 mod memory;
 mod partitions;
+mod positions;
 mod prefetch;
 mod queries;
 mod queue_backoff;
@@ -57,6 +58,7 @@ pub use fetch_size::MIN_FETCH_BYTES;
 pub use group_view::{GroupMetadata, GroupView};
 use leave::Membership;
 use partitions::{list_of, list_with_offsets, offsets_of};
+use positions::Positions;
 use prefetch::Prefetch;
 
 /// A partition of a topic.
@@ -96,6 +98,7 @@ pub enum TimestampKind {
 /// A consumer in one group. It is polled by a single task and must not be shared.
 pub struct BatchConsumer {
     prefetch: Prefetch,
+    positions: Positions,
     data: DataQueue,
     events: Queue,
     ready: Arc<Notify>,
@@ -144,6 +147,7 @@ impl BatchConsumer {
         let data = DataQueue::new(inner.client().native_ptr(), Arc::clone(&ready), keep());
         Ok(Self {
             prefetch: Prefetch::new(&inner, config),
+            positions: Positions::default(),
             data,
             events,
             ready,
@@ -224,6 +228,7 @@ impl BatchConsumer {
         while let Some(event) = self.events.poll() {
             if event.kind() == sys::RD_KAFKA_EVENT_STATS {
                 if let Some(listener) = &self.listener {
+                    listener.positions(self.positions.known().collect());
                     listener.statistics(&event.statistics(), None);
                 }
                 continue;
@@ -275,7 +280,8 @@ impl BatchConsumer {
     /// Counts as a poll for `max.poll.interval.ms`, while the caller waits for something else.
     pub fn keep_alive(&mut self) {
         self.data.poll_nothing();
-        self.prefetch.note_read(&self.data, Burst::default(), 0);
+        self.prefetch
+            .note_read(&self.data, &mut self.positions, Burst::default(), 0);
     }
 
     /// Whether errors arrived with the records. [`Self::poll_event`] returns them.
@@ -294,11 +300,17 @@ impl BatchConsumer {
             for (name, value) in &message.headers {
                 header_bytes += name.len() + value.as_ref().map_or(0, Bytes::len);
             }
+            self.positions.note(&message);
             out(message);
         };
         let mut read = self.data.read(limits, measure, &mut self.errors);
         read.bytes += header_bytes;
-        self.prefetch.note_read(&self.data, read, limits.records);
+        let rewound = self.positions.end_read();
+        if !rewound.is_empty() {
+            self.correct_positions(&rewound);
+        }
+        self.prefetch
+            .note_read(&self.data, &mut self.positions, read, limits.records);
         read.records
     }
 

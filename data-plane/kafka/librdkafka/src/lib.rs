@@ -36,6 +36,7 @@ pub use groups::{GroupOffsets, change_group_offsets};
 pub use gssapi::Gssapi;
 pub use listener::{BufferUsage, Listener};
 pub use mock::{MockBroker, MockBrokerError};
+pub use native::TopicId;
 pub use producer::{
     BatchProducer, ConnectionError, Delivery, Lane, MAX_TOKEN, MESSAGE_OVERHEAD_BYTES, Position, ROUND_ROBIN,
     RecordRef, Sent, Stop, TOKEN_BITS,

@@ -1,5 +1,9 @@
 //! The callback interface for client statistics.
 
+use std::collections::HashMap;
+
+use crate::TopicPartition;
+
 /// The state of a producer's buffer. It includes held records, which librdkafka's own statistics do not know of.
 #[derive(Clone, Copy, Debug)]
 pub struct BufferUsage {
@@ -12,6 +16,10 @@ pub trait Listener: Send + Sync {
     /// Receives cumulative and per-interval statistics as JSON (see librdkafka's STATISTICS.md). Called every
     /// `statistics.interval.ms`, and never if that is unset. `buffer` is `None` for a consumer.
     fn statistics(&self, json: &str, buffer: Option<BufferUsage>);
+
+    /// Receives a consumer's next offsets, just before its statistics. librdkafka reports them only for partitions
+    /// that have returned a record since they were assigned or sought.
+    fn positions(&self, _next: HashMap<TopicPartition, i64>) {}
 
     /// A record for this topic failed. Its lane also gets a delivery report.
     fn not_written(&self, topic: &str);

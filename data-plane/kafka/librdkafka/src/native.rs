@@ -6,6 +6,7 @@ pub(crate) mod admin;
 mod broker_news;
 mod client;
 mod pipelining;
+mod topic_ids;
 
 use std::any::Any;
 use std::borrow::Cow;
@@ -19,6 +20,8 @@ use tokio::sync::Notify;
 
 use crate::producer::layout::note_layout;
 pub(crate) use client::{Client, log};
+pub use topic_ids::TopicId;
+pub(crate) use topic_ids::topic_ids;
 
 /// Borrows a C string from librdkafka. Null becomes the empty string.
 ///

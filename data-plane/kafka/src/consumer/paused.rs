@@ -6,10 +6,10 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
 use tokio::time::Instant;
 use towpath_librdkafka::{BatchConsumer, TopicPartition};
 
+use crate::scheduled::Scheduled;
 use crate::statistics::ClientStats;
 
 /// The interval between end offset queries, and the delay before the first, so that a short pause causes none.
@@ -21,8 +21,7 @@ type Ends = Vec<(TopicPartition, i64)>;
 
 pub(super) struct Paused {
     partitions: BTreeSet<TopicPartition>,
-    due: Instant,
-    answer: Option<BoxFuture<'static, Option<Ends>>>,
+    query: Scheduled<Option<Ends>>,
     stats: Arc<ClientStats>,
 }
 
@@ -30,15 +29,14 @@ impl Paused {
     pub(super) fn new(stats: Arc<ClientStats>) -> Self {
         Self {
             partitions: BTreeSet::new(),
-            due: Instant::now(),
-            answer: None,
+            query: Scheduled::Never,
             stats,
         }
     }
 
     pub(super) fn add(&mut self, partitions: &[TopicPartition]) {
         if self.partitions.is_empty() {
-            self.due = Instant::now() + QUERY_INTERVAL;
+            self.query = Scheduled::At(Instant::now() + QUERY_INTERVAL);
         }
         self.partitions.extend(partitions.iter().cloned());
     }
@@ -48,7 +46,9 @@ impl Paused {
         for partition in partitions {
             self.partitions.remove(partition);
         }
-        self.answer = None;
+        if matches!(self.query, Scheduled::InFlight(_)) {
+            self.query = Scheduled::At(Instant::now());
+        }
         self.stats
             .ends()
             .retain(|known, _| self.partitions.contains(known));
@@ -60,14 +60,9 @@ impl Paused {
             return std::future::pending().await;
         }
         loop {
-            tokio::time::sleep_until(self.due).await;
-            let partitions = &self.partitions;
-            let answer = self.answer.get_or_insert_with(|| {
-                Box::pin(consumer.ends(partitions.iter().cloned().collect(), QUERY_TIMEOUT))
-            });
-            let ends = answer.await;
-            self.answer = None;
-            self.due = Instant::now() + QUERY_INTERVAL;
+            let query = || consumer.ends(self.partitions.iter().cloned().collect(), QUERY_TIMEOUT);
+            let ends = self.query.answer(query).await;
+            self.query = Scheduled::At(Instant::now() + QUERY_INTERVAL);
             if let Some(ends) = ends {
                 self.stats.ends().extend(ends);
             } else {

@@ -95,7 +95,6 @@ struct Partition {
     leader: i32,
     fetch_state: String,
     app_offset: i64,
-    committed_offset: i64,
     next_offset: i64,
     lo_offset: i64,
     hi_offset: i64,
@@ -270,7 +269,7 @@ impl Reader<'_> {
         // A partition in one of these fetch states is not assigned.
         let is_assigned = |p: &&Partition| !matches!(p.fetch_state.as_str(), "none" | "stopping" | "stopped");
         let assigned = topic.partitions.values().filter(is_assigned);
-        let (name, ends) = (Arc::<str>::from(name), self.info.ends());
+        let (name, ends, positions) = (Arc::<str>::from(name), self.info.ends(), self.info.positions());
         let mut partitions: Vec<_> = assigned
             .map(|partition| {
                 let mut before = before.into_iter().flat_map(|before| &before.partitions);
@@ -280,12 +279,12 @@ impl Reader<'_> {
                 } else {
                     partition.hi_offset
                 };
-                let asked = ends.get(&TopicPartition {
+                let key = TopicPartition {
                     topic: Arc::clone(&name),
                     partition: partition.partition,
-                });
-                let end = asked.map_or(end, |&asked| asked.max(end));
-                let position = partition.position();
+                };
+                let end = ends.get(&key).map_or(end, |&asked| asked.max(end));
+                let position = partition.position(positions.get(&key).copied());
                 PartitionStatistics {
                     partition: partition.partition,
                     lag: distance(position, end),
@@ -356,10 +355,14 @@ impl Reader<'_> {
 }
 
 impl Partition {
-    /// Returns the offset after the last consumed record, or the start offset if none was consumed.
-    fn position(&self) -> i64 {
-        let known = [self.app_offset, self.committed_offset, self.next_offset];
-        known.into_iter().find(|&offset| offset >= 0).unwrap_or(-1)
+    /// Returns the next offset to consume. librdkafka's position is preferred to `own`, because it includes
+    /// transaction markers. Its `next_offset` is where prefetching is, so it serves only for a start at the end.
+    fn position(&self, own: Option<i64>) -> i64 {
+        match own {
+            _ if self.app_offset >= 0 => self.app_offset,
+            Some(own) => own.max(self.lo_offset),
+            None => self.next_offset,
+        }
     }
 }
 

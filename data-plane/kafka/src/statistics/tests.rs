@@ -147,7 +147,7 @@ fn consumer(seconds: u32, requests: u32) -> String {
     let partition = |number: i32, state: &str, broker: i32| {
         json!({
             "partition": number, "broker": broker, "leader": 1, "fetch_state": state, "app_offset": -1001,
-            "committed_offset": 40, "next_offset": 70, "lo_offset": 10, "hi_offset": 100, "ls_offset": 90,
+            "next_offset": 70, "lo_offset": 10, "hi_offset": 100, "ls_offset": 90,
             "txmsgs": 0, "txbytes": 0, "rxmsgs": 5, "rxbytes": 50,
         })
     };
@@ -176,6 +176,11 @@ fn librdkafka_statistics_map_to_java_client_metrics() {
     let mut read = settings(&[("client.id", "c"), ("isolation.level", "read_committed")]);
     let stats = statistics.register(&mut read, Some(&owner()));
     assert_eq!(read.get("statistics.interval.ms"), Some("10000"));
+    let partition = towpath_librdkafka::TopicPartition {
+        topic: "t".into(),
+        partition: 0,
+    };
+    stats.positions([(partition, 40)].into());
     stats.statistics(&consumer(10, 100), None);
     stats.statistics("no JSON", None);
     stats.statistics(&consumer(20, 150), None);

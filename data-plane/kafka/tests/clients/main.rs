@@ -17,5 +17,6 @@ mod security;
 mod settings;
 mod support;
 mod token_logins;
+mod topic_changes;
 mod topic_logs;
 mod transactions;

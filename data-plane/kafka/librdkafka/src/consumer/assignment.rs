@@ -106,11 +106,18 @@ impl BatchConsumer {
             let _answer = self.is_eager();
             self.forward(&partitions);
         }
-        self.prefetch
-            .add(partitions.iter().cloned().zip(offsets.iter().copied()));
+        self.positions
+            .set(partitions.iter().cloned().zip(offsets.iter().copied()));
         self.assigned = true;
         self.held = if is_eager { partitions } else { Vec::new() };
         Ok(())
+    }
+
+    /// Must be called before librdkafka stops fetching the partitions for which `is_revoked` is true.
+    pub(super) fn forget(&mut self, is_revoked: impl Fn(&TopicPartition) -> bool) {
+        self.prefetch.abandon_round(&self.data);
+        self.positions.remove(is_revoked);
+        self.data.forget_topics();
     }
 
     fn forward(&self, partitions: &[TopicPartition]) {
@@ -139,8 +146,7 @@ impl BatchConsumer {
         let partitions = match self.pending.take() {
             Some(Pending::Revoke(partitions)) => partitions,
             Some(Pending::Supersede(next)) => {
-                self.prefetch.remove(&self.data, |_| true);
-                self.data.forget_topics();
+                self.forget(|_| true);
                 self.assigned = false;
                 self.supersedes = true;
                 self.next = Some(next);
@@ -152,9 +158,7 @@ impl BatchConsumer {
             }
         };
         let (is_eager, revoked) = (self.is_eager(), partitions.iter().collect::<HashSet<_>>());
-        self.prefetch
-            .remove(&self.data, |partition| is_eager || revoked.contains(partition));
-        self.data.forget_topics();
+        self.forget(|partition| is_eager || revoked.contains(partition));
         let done = if is_eager {
             self.assigned = false;
             self.held.clear();

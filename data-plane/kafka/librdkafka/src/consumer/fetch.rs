@@ -179,10 +179,7 @@ impl Batch<'_> {
                 NO_ERROR => {
                     read_message(message, topics, &mut arena).map_err(|code| unreadable(message, code))
                 }
-                _ => {
-                    stay_at(message);
-                    Err(error_of(message))
-                }
+                _ => Err(error_of(message)),
             };
             match read {
                 Ok(message) => {
@@ -314,17 +311,6 @@ fn unreadable(message: &sys::rd_kafka_message_t, code: RDKafkaErrorCode) -> Grou
         text,
         fatal: true,
     }
-}
-
-/// Seeks back to the offset of an error. librdkafka advances the position past an error as if it were a record, so a
-/// pause right after it would skip a record.
-fn stay_at(message: &sys::rd_kafka_message_t) {
-    if message.offset < 0 || message.rkt.is_null() {
-        return;
-    }
-    // SAFETY: the message is alive and keeps its topic alive. With a timeout of 0 the call does not block. The result
-    // is ignored, because a partition that is no longer fetched needs no position.
-    unsafe { sys::rd_kafka_seek(message.rkt, message.partition, message.offset, 0) };
 }
 
 fn error_of(message: &sys::rd_kafka_message_t) -> GroupError {

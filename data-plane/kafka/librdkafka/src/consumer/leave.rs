@@ -114,8 +114,7 @@ impl BatchConsumer {
         if !is_due {
             return;
         }
-        self.prefetch.remove(&self.data, |_| true);
-        self.data.forget_topics();
+        self.forget(|_| true);
         let inner = Arc::clone(&self.inner);
         let thread = thread::Builder::new().name("kafka-ending".to_owned());
         if let Err(error) = thread.spawn(move || inner.unassign()) {

@@ -6,7 +6,6 @@
 //! keeps each partition in order.
 
 use std::any::Any;
-use std::collections::BTreeMap;
 use std::ffi::{CStr, CString};
 use std::ptr;
 use std::sync::Arc;
@@ -21,6 +20,7 @@ use super::fetch::DataQueue;
 use super::fetch_size::{Burst, FetchSize};
 use super::memory::Memory;
 use super::partitions::list_of;
+use super::positions::Positions;
 use super::queue_backoff::QueueBackoff;
 use super::queue_depth::QueueDepth;
 use super::turns::{Progress, Turns};
@@ -54,12 +54,6 @@ pub(super) struct Prefetch {
     wait_ms: usize,
     /// When the last turn ended, if `wait_ms` has not been restored since.
     turn_ended: Option<Instant>,
-    assignment: Assignment,
-}
-
-/// The assigned partitions, each with the offset at which it started.
-struct Assignment {
-    starts: BTreeMap<TopicPartition, Offset>,
     consumer: Arc<ResilientConsumer>,
 }
 
@@ -87,10 +81,7 @@ impl Prefetch {
             turn_queue: unsafe { Queue::create(consumer.client().native_ptr(), Arc::default(), keep) },
             wait_ms: number("fetch.wait.max.ms", DEFAULT_WAIT_MS),
             turn_ended: None,
-            assignment: Assignment {
-                starts: BTreeMap::new(),
-                consumer: Arc::clone(consumer),
-            },
+            consumer: Arc::clone(consumer),
         }
     }
 
@@ -123,33 +114,25 @@ impl Prefetch {
         }
     }
 
-    pub(super) fn add(&mut self, starts: impl Iterator<Item = (TopicPartition, Offset)>) {
-        self.assignment.starts.extend(starts);
-    }
-
-    /// Whether librdkafka has to look up the offset at which this partition starts.
-    pub(super) fn starts_with_lookup(&self, partition: &TopicPartition) -> bool {
-        let start = self.assignment.starts.get(partition);
-        matches!(start, Some(Offset::Beginning | Offset::End))
-    }
-
-    /// Must be called before librdkafka stops fetching the partitions for which `is_revoked` is true.
-    pub(super) fn remove(&mut self, data: &DataQueue, is_revoked: impl Fn(&TopicPartition) -> bool) {
+    /// Ends the current turn, because the assignment changes.
+    pub(super) fn abandon_round(&mut self, data: &DataQueue) {
         let turn = self.turns.reset(Instant::now());
         self.end_turn(data, &turn);
-        self.assignment
-            .starts
-            .retain(|partition, _| !is_revoked(partition));
     }
 
     /// Must be called after each read of at most `wanted` records, also if it returned nothing.
-    pub(super) fn note_read(&mut self, data: &DataQueue, read: Burst, wanted: usize) {
+    pub(super) fn note_read(
+        &mut self,
+        data: &DataQueue,
+        positions: &mut Positions,
+        read: Burst,
+        wanted: usize,
+    ) {
         let (now, queued) = (Instant::now(), data.queue().len());
         if let Some(size) = &mut self.size {
             let before = size.bytes();
             let is_behind = || {
-                self.assignment
-                    .progress()
+                progress(&self.consumer, positions)
                     .iter()
                     .any(|partition| partition.is_behind)
             };
@@ -173,7 +156,7 @@ impl Prefetch {
             let turn = self.turns.end_if_due(now, queued, self.turn_queue.len());
             self.end_turn(data, &turn);
         } else {
-            let progress = || self.assignment.progress();
+            let progress = || progress(&self.consumer, positions);
             let turn = self
                 .turns
                 .begin_if_due(now, read.records, queued, progress)
@@ -194,7 +177,7 @@ impl Prefetch {
         self.turn_ended = None;
         self.turn_queue.forward_to(None);
         for partition in partitions {
-            self.assignment.forward(partition, &self.turn_queue);
+            forward(&self.consumer, partition, &self.turn_queue);
         }
     }
 
@@ -205,14 +188,14 @@ impl Prefetch {
         // First move the turn's records, so that later records of these partitions cannot overtake them.
         self.turn_queue.forward_to(Some(data.queue()));
         for partition in partitions {
-            self.assignment.forward(partition, data.queue());
+            forward(&self.consumer, partition, data.queue());
         }
         self.turn_ended = Some(Instant::now());
     }
 
     /// Forwards a partition's records to the data queue. Must be called before the partition is assigned.
     pub(super) fn forward(&self, partition: &TopicPartition, data: &DataQueue) {
-        self.assignment.forward(partition, data.queue());
+        forward(&self.consumer, partition, data.queue());
     }
 
     /// Changes an integer setting that librdkafka reads again for each fetch. librdkafka has no call for changing a
@@ -220,7 +203,7 @@ impl Prefetch {
     fn set(&mut self, name: &CStr, value: usize) {
         let value = CString::new(value.to_string()).expect("a number has no NUL");
         // SAFETY: the client is alive.
-        let config = unsafe { sys::rd_kafka_conf(self.assignment.client()) }.cast_mut();
+        let config = unsafe { sys::rd_kafka_conf(self.consumer.client().native_ptr()) }.cast_mut();
         // SAFETY: the configuration is a writable field of the client, and only this method changes it. Broker threads
         // read the setting without a lock, which C formally calls a data race. But it is one aligned `int` that they
         // load once per use, so they see either the old or the new value, and both are valid.
@@ -228,70 +211,68 @@ impl Prefetch {
     }
 }
 
-impl Assignment {
-    fn client(&self) -> *mut sys::rd_kafka_t {
-        self.consumer.client().native_ptr()
+fn forward(consumer: &ResilientConsumer, partition: &TopicPartition, queue: &Queue) {
+    let Ok(topic) = CString::new(&*partition.topic) else {
+        return;
+    };
+    let rk = consumer.client().native_ptr();
+    // SAFETY: the client is alive.
+    let source = unsafe { sys::rd_kafka_queue_get_partition(rk, topic.as_ptr(), partition.partition) };
+    if source.is_null() {
+        return;
     }
+    // SAFETY: both queues are alive.
+    unsafe { sys::rd_kafka_queue_forward(source, queue.ptr()) };
+    // SAFETY: this releases only our reference. The partition keeps its queue.
+    unsafe { sys::rd_kafka_queue_destroy(source) };
+}
 
-    fn forward(&self, partition: &TopicPartition, queue: &Queue) {
-        let Ok(topic) = CString::new(&*partition.topic) else {
-            return;
-        };
-        // SAFETY: the client is alive.
-        let source =
-            unsafe { sys::rd_kafka_queue_get_partition(self.client(), topic.as_ptr(), partition.partition) };
-        if source.is_null() {
-            return;
+/// Reads only what librdkafka has cached, so it never blocks.
+fn progress(consumer: &ResilientConsumer, positions: &mut Positions) -> Vec<Progress> {
+    let partitions: Vec<_> = positions
+        .iter_mut()
+        .map(|(partition, _)| partition.clone())
+        .collect();
+    let Ok(list) = list_of(&partitions) else {
+        return Vec::new();
+    };
+    // SAFETY: the client and the list are alive. An entry without a position keeps its invalid offset.
+    unsafe { sys::rd_kafka_position(consumer.client().native_ptr(), list.ptr()) };
+    let mut all = Vec::with_capacity(partitions.len());
+    for (entry, (partition, next)) in list.elements().iter().zip(positions.iter_mut()) {
+        let (low, high) = watermarks(consumer, partition);
+        if *next == Offset::End && high > 0 {
+            // librdkafka does not reveal where the end was, but it was no later than this.
+            *next = Offset::Offset(high);
         }
-        // SAFETY: both queues are alive.
-        unsafe { sys::rd_kafka_queue_forward(source, queue.ptr()) };
-        // SAFETY: this releases only our reference. The partition keeps its queue.
-        unsafe { sys::rd_kafka_queue_destroy(source) };
-    }
-
-    /// Reads only what librdkafka has cached, so it never blocks.
-    fn progress(&mut self) -> Vec<Progress> {
-        let partitions: Vec<_> = self.starts.keys().cloned().collect();
-        let Ok(list) = list_of(&partitions) else {
-            return Vec::new();
+        // librdkafka's position is preferred, because it includes transaction markers.
+        let position = match (entry.offset(), *next) {
+            (Offset::Offset(offset), _) | (_, Offset::Offset(offset)) => Some(offset),
+            _ => None,
         };
-        // SAFETY: the client and the list are alive. An entry without a position keeps its invalid offset.
-        unsafe { sys::rd_kafka_position(self.client(), list.ptr()) };
-        let mut all = Vec::with_capacity(partitions.len());
-        for (entry, partition) in list.elements().iter().zip(partitions) {
-            let (low, high) = self.watermarks(&partition);
-            let start = self.starts.entry(partition.clone()).or_insert(Offset::Beginning);
-            if *start == Offset::End && high > 0 {
-                // librdkafka does not reveal where the end was, but it was no later than this.
-                *start = Offset::Offset(high);
-            }
-            let position = match (entry.offset(), *start) {
-                (Offset::Offset(offset), _) | (_, Offset::Offset(offset)) => Some(offset),
-                _ => None,
-            };
-            all.push(Progress {
-                partition,
-                position,
-                is_behind: position.unwrap_or(low) < high,
-            });
-        }
-        all
+        all.push(Progress {
+            partition: partition.clone(),
+            position,
+            is_behind: position.unwrap_or(low) < high,
+        });
     }
+    all
+}
 
-    /// Returns the first and the end offset according to the last fetch response. They are equal if they are unknown.
-    fn watermarks(&self, partition: &TopicPartition) -> (i64, i64) {
-        let (mut low, mut high) = (0, 0);
-        let topic = CString::new(&*partition.topic).unwrap_or_default();
-        // SAFETY: the client is alive, and the call writes only the two offsets.
-        unsafe {
-            sys::rd_kafka_get_watermark_offsets(
-                self.client(),
-                topic.as_ptr(),
-                partition.partition,
-                &raw mut low,
-                &raw mut high,
-            )
-        };
-        (low.max(0), high.max(0))
-    }
+/// Returns the first and the end offset according to the last fetch response. They are equal if they are unknown.
+fn watermarks(consumer: &ResilientConsumer, partition: &TopicPartition) -> (i64, i64) {
+    let (mut low, mut high) = (0, 0);
+    let topic = CString::new(&*partition.topic).unwrap_or_default();
+    let rk = consumer.client().native_ptr();
+    // SAFETY: the client is alive, and the call writes only the two offsets.
+    unsafe {
+        sys::rd_kafka_get_watermark_offsets(
+            rk,
+            topic.as_ptr(),
+            partition.partition,
+            &raw mut low,
+            &raw mut high,
+        )
+    };
+    (low.max(0), high.max(0))
 }

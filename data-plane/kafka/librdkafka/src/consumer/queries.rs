@@ -1,5 +1,6 @@
 //! Metadata and offset queries through a consumer.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,30 +9,57 @@ use rdkafka::consumer::Consumer as _;
 use super::{BatchConsumer, TopicPartition, blocking, partitions};
 use crate::context;
 use crate::error::ConsumerError;
+use crate::native::{self, TopicId};
 
 impl BatchConsumer {
     /// Returns the names of all topics, including internal ones.
-    pub async fn topics(&self, timeout: Duration) -> Result<Vec<String>, ConsumerError> {
+    pub fn topics(
+        &self,
+        timeout: Duration,
+    ) -> impl Future<Output = Result<Vec<String>, ConsumerError>> + Send + use<> {
         let inner = Arc::clone(&self.inner);
-        let found = blocking(move || inner.fetch_metadata(None, timeout)).await?;
-        let metadata = found.map_err(|source| ConsumerError::Metadata { source })?;
-        Ok(metadata
-            .topics()
-            .iter()
-            .map(|topic| topic.name().to_owned())
-            .collect())
+        async move {
+            let found = blocking(move || inner.fetch_metadata(None, timeout)).await?;
+            let metadata = found.map_err(|source| ConsumerError::Metadata { source })?;
+            Ok(metadata
+                .topics()
+                .iter()
+                .map(|topic| topic.name().to_owned())
+                .collect())
+        }
     }
 
     /// Whether a topic exists. With `allow.auto.create.topics`, this request lets the broker auto-create the topic,
     /// which subscribing alone does not.
-    pub async fn has_topic(&self, topic: &str, timeout: Duration) -> Result<bool, ConsumerError> {
+    pub fn has_topic(
+        &self,
+        topic: &str,
+        timeout: Duration,
+    ) -> impl Future<Output = Result<bool, ConsumerError>> + Send + use<> {
         let (inner, topic) = (Arc::clone(&self.inner), topic.to_owned());
-        let found = blocking(move || inner.fetch_metadata(Some(&topic), timeout)).await?;
-        let metadata = found.map_err(|source| ConsumerError::Metadata { source })?;
-        Ok(metadata
-            .topics()
-            .iter()
-            .any(|topic| topic.error().is_none() && !topic.partitions().is_empty()))
+        async move {
+            let found = blocking(move || inner.fetch_metadata(Some(&topic), timeout)).await?;
+            let metadata = found.map_err(|source| ConsumerError::Metadata { source })?;
+            let mut topics = metadata.topics().iter();
+            Ok(topics.any(|topic| topic.error().is_none() && !topic.partitions().is_empty()))
+        }
+    }
+
+    /// Returns the IDs of those topics that exist, or `None` if no broker responds. The names must be distinct.
+    pub fn topic_ids(
+        &self,
+        names: &[String],
+        timeout: Duration,
+    ) -> impl Future<Output = Option<HashMap<String, TopicId>>> + Send + use<> {
+        // SAFETY: the second argument owns the client.
+        unsafe {
+            native::topic_ids(
+                self.inner.client().native_ptr(),
+                Arc::clone(&self.inner) as _,
+                names,
+                timeout,
+            )
+        }
     }
 
     /// Returns the end offsets of these partitions, or `None` if the request fails or times out.

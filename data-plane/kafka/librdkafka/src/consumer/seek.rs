@@ -30,11 +30,8 @@ const MARGIN: Duration = Duration::from_millis(100);
 impl BatchConsumer {
     /// Sets the next offset to read from each of these partitions. Their prefetched records are dropped.
     pub async fn seek(&mut self, offsets: &[(TopicPartition, i64)]) -> Result<(), ConsumerError> {
-        let has_read = self.position()?;
         let mut starting = offsets.to_vec();
-        starting.retain(|(partition, _)| {
-            self.prefetch.starts_with_lookup(partition) && has_read.iter().all(|(read, _)| read != partition)
-        });
+        starting.retain(|(partition, _)| self.positions.starts_with_lookup(partition));
         let began = Instant::now();
         self.seek_each(offsets).await?;
         if !starting.is_empty() {
@@ -49,9 +46,20 @@ impl BatchConsumer {
             }
         }
         let starts = offsets.iter().cloned();
-        self.prefetch
-            .add(starts.map(|(partition, offset)| (partition, rdkafka::Offset::Offset(offset))));
+        self.positions
+            .set(starts.map(|(partition, offset)| (partition, rdkafka::Offset::Offset(offset))));
         Ok(())
+    }
+
+    /// Seeks to where these partitions already are, which clears librdkafka's stale [position](super::positions).
+    #[cold]
+    pub(super) fn correct_positions(&self, positions: &[(TopicPartition, i64)]) {
+        // With a timeout of zero the call does not block, and a later pause is still applied after it.
+        let sought =
+            list_with_offsets(positions).and_then(|list| self.inner.seek_partitions(list, Duration::ZERO));
+        if let Err(error) = sought {
+            tracing::warn!(%error, "could not seek after an offset reset");
+        }
     }
 
     /// Waits for the lookups in flight by sending another one, because a broker responds in order.

@@ -31,7 +31,7 @@ async fn reassigned_partition_is_no_longer_paused() {
     assert!(numbers(&read(&mut reader, 100, 100).await).into_iter().eq(0..100));
 }
 
-/// librdkafka counts the error as a record, and resuming continues after the last position.
+/// Resuming continues at librdkafka's position, which an error must not advance.
 #[tokio::test]
 async fn pause_after_a_fetch_error_skips_no_record() {
     let broker = MockBroker::start().unwrap();
@@ -62,6 +62,25 @@ async fn pause_after_a_fetch_error_skips_no_record() {
     reader.pause(&partitions).unwrap();
     reader.resume(&partitions).unwrap();
     assert!(numbers(&read(&mut reader, 100, 100).await).into_iter().eq(0..100));
+}
+
+#[tokio::test]
+async fn pause_after_an_offset_reset_skips_no_record() {
+    let broker = MockBroker::start().unwrap();
+    let (kafka, topic) = (broker.bootstrap_servers(), unique("reset"));
+    broker.create_topic(&topic, 1).unwrap();
+    deliver(&mut producer(&kafka).lane().unwrap(), &numbered(&topic, 0..100)).await;
+    let mut reader = consumer(&kafka, "reset");
+    let partitions = join(&mut reader, &[&topic]).await;
+    read(&mut reader, 100, 100).await;
+    let out_of_range = [RDKafkaRespErr::RD_KAFKA_RESP_ERR_OFFSET_OUT_OF_RANGE];
+    broker
+        .cluster()
+        .request_errors(RDKafkaApiKey::Fetch, &out_of_range);
+    assert!(numbers(&read(&mut reader, 10, 1).await).into_iter().eq(0..10));
+    reader.pause(&partitions).unwrap();
+    reader.resume(&partitions).unwrap();
+    assert!(numbers(&read(&mut reader, 90, 100).await).into_iter().eq(10..100));
 }
 
 #[tokio::test]

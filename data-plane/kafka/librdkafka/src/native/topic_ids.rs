@@ -1,0 +1,146 @@
+//! Reads the IDs of topics, which tell a recreated topic from its predecessor.
+
+use std::any::Any;
+use std::collections::HashMap;
+use std::ffi::CString;
+use std::ptr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rdkafka_sys as sys;
+
+use super::admin::Options;
+use super::{Event, Queue, text};
+
+/// The number of topics per request. librdkafka's time for a response grows with its square.
+const TOPICS_PER_REQUEST: usize = 500;
+
+/// The ID of a topic. Brokers before Kafka 2.8 report the same one for all topics.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TopicId(i64, i64);
+
+/// Returns the IDs of those topics that exist and may be described, or `None` if no broker responds. It creates no
+/// topic and occupies no thread. The names must be distinct.
+///
+/// # Safety
+/// `client` keeps `rk` alive.
+pub(crate) unsafe fn topic_ids(
+    rk: *mut sys::rd_kafka_t,
+    client: Arc<dyn Any + Send + Sync>,
+    names: &[String],
+    timeout: Duration,
+) -> impl Future<Output = Option<HashMap<String, TopicId>>> + Send + use<> {
+    // SAFETY: guaranteed by the caller.
+    let replies = unsafe { Queue::create(rk, Arc::default(), client) };
+    let mut unanswered = 0;
+    for names in names.chunks(TOPICS_PER_REQUEST) {
+        // SAFETY: `replies` keeps the client alive.
+        unsafe { describe(rk, names, timeout, &replies) };
+        unanswered += 1;
+    }
+    async move {
+        let mut ids = HashMap::new();
+        while unanswered > 0 {
+            let reply = replies.poll().map(|reply| ids_in(&reply));
+            if let Some(found) = reply {
+                ids.extend(found?);
+                unanswered -= 1;
+            } else {
+                replies.ready().notified().await;
+            }
+        }
+        Some(ids)
+    }
+}
+
+/// # Safety
+/// The client is alive.
+unsafe fn describe(rk: *mut sys::rd_kafka_t, names: &[String], timeout: Duration, replies: &Queue) {
+    let names: Vec<_> = names
+        .iter()
+        .filter_map(|name| CString::new(name.as_str()).ok())
+        .collect();
+    let mut pointers: Vec<_> = names.iter().map(|name| name.as_ptr()).collect();
+    // SAFETY: the client outlives the options.
+    let mut options = unsafe {
+        Options::new(
+            rk,
+            sys::rd_kafka_admin_op_t::RD_KAFKA_ADMIN_OP_DESCRIBETOPICS,
+            timeout,
+        )
+    };
+    // SAFETY: the client is alive.
+    if let Some(broker) = unsafe { substitute_for_controller(rk) } {
+        options = options.for_broker(broker);
+    }
+    // SAFETY: the pointers are C strings, which the call copies.
+    let topics =
+        unsafe { sys::rd_kafka_TopicCollection_of_topic_names(pointers.as_mut_ptr(), pointers.len()) };
+    // SAFETY: everything is alive, and librdkafka copies the topics and options. It always sends one reply.
+    unsafe { sys::rd_kafka_DescribeTopics(rk, topics, options.ptr(), replies.ptr()) };
+    // SAFETY: the collection is ours and not used after this.
+    unsafe { sys::rd_kafka_TopicCollection_destroy(topics) };
+}
+
+/// librdkafka asks the controller. Returns another broker if that is not one of the brokers, as in its mock cluster.
+///
+/// # Safety
+/// The client is alive.
+unsafe fn substitute_for_controller(rk: *mut sys::rd_kafka_t) -> Option<i32> {
+    let mut count = 0;
+    // SAFETY: the client is alive.
+    let list = unsafe { sys::rd_kafka_brokers_learned_ids(rk, &raw mut count) };
+    // SAFETY: the list has `count` elements.
+    let brokers = unsafe { elements(list, count) }.to_vec();
+    // SAFETY: the list is ours, and nothing borrows from it.
+    unsafe { sys::rd_kafka_mem_free(ptr::null_mut(), list.cast()) };
+    // SAFETY: the client is alive. With a timeout of 0 the call does not block.
+    let controller = unsafe { sys::rd_kafka_controllerid(rk, 0) };
+    brokers
+        .first()
+        .copied()
+        .filter(|_| !brokers.contains(&controller))
+}
+
+fn ids_in(reply: &Event) -> Option<Vec<(String, TopicId)>> {
+    // SAFETY: the event is alive. The result is null for other event types.
+    let result = unsafe { sys::rd_kafka_event_DescribeTopics_result(reply.ptr()) };
+    if result.is_null() || reply.error() != sys::rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_NO_ERROR {
+        return None;
+    }
+    let mut count = 0;
+    // SAFETY: the result lives as long as the event.
+    let topics = unsafe { sys::rd_kafka_DescribeTopics_result_topics(result, &raw mut count) };
+    // SAFETY: the array has `count` elements, which live as long as the event.
+    let topics = unsafe { elements(topics, count) };
+    let described = topics
+        .iter()
+        .filter(|topic| !topic.is_null())
+        .filter_map(|&topic| {
+            // SAFETY: the description is alive.
+            if !unsafe { sys::rd_kafka_TopicDescription_error(topic) }.is_null() {
+                return None;
+            }
+            // SAFETY: the description is alive and owns its name.
+            let name = unsafe { sys::rd_kafka_TopicDescription_name(topic) };
+            // SAFETY: the description is alive and owns its ID.
+            let id = unsafe { sys::rd_kafka_TopicDescription_topic_id(topic) };
+            // SAFETY: the ID is alive.
+            let high = unsafe { sys::rd_kafka_Uuid_most_significant_bits(id) };
+            // SAFETY: as above.
+            let low = unsafe { sys::rd_kafka_Uuid_least_significant_bits(id) };
+            // SAFETY: the name is a C string.
+            Some((unsafe { text(name) }.into_owned(), TopicId(high, low)))
+        });
+    Some(described.collect())
+}
+
+/// # Safety
+/// Unless `count` is 0, `first` points to `count` elements that live for `'a`.
+unsafe fn elements<'a, T>(first: *const T, count: usize) -> &'a [T] {
+    if count == 0 {
+        return &[];
+    }
+    // SAFETY: guaranteed by the caller.
+    unsafe { std::slice::from_raw_parts(first, count) }
+}

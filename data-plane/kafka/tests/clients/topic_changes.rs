@@ -1,0 +1,113 @@
+//! Tests for topics that are created, deleted or recreated while tasks run.
+
+use std::time::Duration;
+
+use rdkafka::ClientConfig;
+use rdkafka::admin::{AdminClient, AdminOptions};
+use rdkafka::client::DefaultClientContext;
+use towpath_connect::{Topic, TopicPartition};
+use towpath_kafka_api::{BatchLimit, ClientError, ConsumerEvent, GroupConsumer, KafkaClients, Subscription};
+use towpath_testkit::wait_until;
+
+use crate::support::{
+    DEADLINE, assigned, clients, consumer, create, kafka, map, numbered, numbers, owner, read, topic, topics,
+    unique, write,
+};
+
+async fn exists(kafka: &str, topic: &Topic) -> bool {
+    let all = clients(kafka, &[]).admin(&map(&[])).unwrap().topics().await;
+    all.unwrap().contains_key(&**topic)
+}
+
+async fn delete(kafka: &str, topic: &Topic) {
+    let admin: AdminClient<DefaultClientContext> = ClientConfig::new()
+        .set("bootstrap.servers", kafka)
+        .create()
+        .unwrap();
+    let results = admin.delete_topics(&[topic], &AdminOptions::new()).await.unwrap();
+    assert!(results.iter().all(Result::is_ok), "{results:?}");
+    let is_gone = || async { !exists(kafka, topic).await };
+    wait_until("the deletion", DEADLINE, is_gone).await.unwrap();
+}
+
+/// Polls once, and confirms a rebalance.
+async fn poll(consumer: &mut dyn GroupConsumer) -> Result<ConsumerEvent, ClientError> {
+    let event = consumer.next(Duration::from_secs(1), &mut Vec::new()).await?;
+    match &event {
+        ConsumerEvent::Assigned(partitions) => {
+            let start = consumer.committed(partitions).await?;
+            consumer.complete_assignment(&start).await?;
+        }
+        ConsumerEvent::Revoked(_) | ConsumerEvent::Lost(_) => consumer.complete_revocation().await?,
+        ConsumerEvent::Records | ConsumerEvent::Idle => {}
+    }
+    Ok(event)
+}
+
+#[tokio::test]
+async fn sink_restarts_at_the_beginning_of_a_recreated_topic() {
+    let kafka = kafka().await;
+    let topic = topic(&kafka, "recreated", 1).await;
+    write(&kafka, &numbered(&topic, 0..100)).await;
+    let (clients, subscription) = (clients(&kafka, &[]), topics(&[&topic]));
+    let owner = owner(&topic, &[("allow.auto.create.topics", "false")]);
+    let mut reader = clients.consumer(&owner, &subscription).await.unwrap();
+    let partitions = assigned(reader.as_mut(), &[&topic]).await;
+    read(reader.as_mut(), 100).await;
+
+    // The new topic is longer than the old one, so the old offset is valid in it.
+    delete(&kafka, &topic).await;
+    create(&kafka, &topic, 1).await;
+    write(&kafka, &numbered(&topic, 1000..1200)).await;
+    let stale = [(TopicPartition::clone(&partitions[0]), 100)].into();
+    reader.commit(&stale).await.unwrap();
+    let failed = async {
+        loop {
+            if let Err(error) = poll(reader.as_mut()).await {
+                return error;
+            }
+        }
+    };
+    let error = tokio::time::timeout(DEADLINE, failed).await.unwrap();
+    assert!(
+        matches!(&error, ClientError::RestartTask(reason) if reason.contains(&*topic)),
+        "{error}"
+    );
+    reader.close().await;
+
+    let mut reader = clients.consumer(&owner, &subscription).await.unwrap();
+    assigned(reader.as_mut(), &[&topic]).await;
+    assert!(
+        numbers(&read(reader.as_mut(), 200).await)
+            .into_iter()
+            .eq(1000..1200)
+    );
+    reader.close().await;
+}
+
+#[tokio::test]
+async fn topics_regex_finds_a_new_topic_during_a_backlog() {
+    const BACKLOG: u64 = 20_000;
+    let (kafka, prefix) = (kafka().await, unique("busy"));
+    let [busy, new] = ["a", "b"].map(|suffix| Topic::from(format!("{prefix}-{suffix}")));
+    create(&kafka, &busy, 1).await;
+    write(&kafka, &numbered(&busy, 0..BACKLOG)).await;
+    let mut reader = consumer(&kafka, &prefix, &Subscription::Pattern(format!("{prefix}-.*"))).await;
+    reader.limit_batches(BatchLimit {
+        records: 1,
+        ..BatchLimit::UNLIMITED
+    });
+    assigned(reader.as_mut(), &[&busy]).await;
+    read(reader.as_mut(), 1).await;
+
+    create(&kafka, &new, 1).await;
+    let mut pace = tokio::time::interval(Duration::from_millis(5));
+    for _ in 1..BACKLOG {
+        pace.tick().await;
+        if let ConsumerEvent::Assigned(partitions) = poll(reader.as_mut()).await.unwrap() {
+            assert_eq!(partitions.len(), 2);
+            return reader.close().await;
+        }
+    }
+    panic!("the new topic was not assigned during the backlog");
+}
