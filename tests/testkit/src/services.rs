@@ -28,6 +28,10 @@ const MYSQL_OPTIONS: &str = "TOWPATH_MYSQL_OPTIONS";
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Service {
     Kafka,
+    /// The brokers of [`Service::KAFKA_CLUSTER`].
+    Kafka1,
+    Kafka2,
+    Kafka3,
     /// Kafka behind TLS, with SASL and with client certificates.
     KafkaSecure,
     /// MIT Kerberos's KDC, for the GSSAPI login of `KafkaSecure`.
@@ -72,10 +76,16 @@ pub enum Service {
 }
 
 impl Service {
+    /// Three brokers with a separate controller. Topics have three replicas by default, of which two must be in sync.
+    pub const KAFKA_CLUSTER: [Self; 3] = [Self::Kafka1, Self::Kafka2, Self::Kafka3];
+
     /// The server's name on the `tests/services` command line.
     pub fn name(self) -> &'static str {
         match self {
             Self::Kafka => "kafka",
+            Self::Kafka1 => "kafka-1",
+            Self::Kafka2 => "kafka-2",
+            Self::Kafka3 => "kafka-3",
             Self::KafkaSecure => "kafka-secure",
             Self::Kdc => "kdc",
             Self::Connect => "connect",

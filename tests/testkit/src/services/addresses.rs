@@ -54,6 +54,13 @@ impl Services {
         self.get("KAFKA_BOOTSTRAP")
     }
 
+    /// The brokers of [`super::Service::KAFKA_CLUSTER`], for `bootstrap.servers`.
+    pub fn kafka_cluster_bootstrap(&self) -> String {
+        [1, 2, 3]
+            .map(|node| self.get(&format!("KAFKA_NODE_{node}")))
+            .join(",")
+    }
+
     #[cfg(feature = "topics")]
     pub fn topics(&self) -> crate::topics::Topics {
         crate::topics::Topics::new(self.kafka_bootstrap())
