@@ -5,6 +5,7 @@
 pub(crate) mod admin;
 mod broker_news;
 mod client;
+pub(crate) mod message;
 mod pipelining;
 mod topic_ids;
 
@@ -104,18 +105,12 @@ impl Queue {
     }
 
     /// Returns the main queue of `client`.
-    pub(crate) fn main(client: &Arc<Client>) -> Self {
+    pub(crate) fn main(client: &Arc<Client>, ready: Arc<Notify>) -> Self {
         // SAFETY: the client is alive.
         let queue = unsafe { sys::rd_kafka_queue_get_main(client.ptr()) };
         let queue = NonNull::new(queue).expect("every client has a main queue");
         // SAFETY: we own the queue reference, and the `Arc` keeps the client alive.
-        unsafe {
-            Self::new(
-                queue,
-                Arc::new(Notify::new()),
-                Arc::clone(client) as Arc<dyn Any + Send + Sync>,
-            )
-        }
+        unsafe { Self::new(queue, ready, Arc::clone(client) as Arc<dyn Any + Send + Sync>) }
     }
 
     pub(crate) fn ptr(&self) -> *mut sys::rd_kafka_queue_t {

@@ -18,12 +18,15 @@ mod lanes;
 pub(crate) mod layout;
 mod limits;
 mod partitioner;
+mod replacement;
 mod reports;
+mod returned;
 mod topic;
+mod topics;
 mod transactions;
 mod window;
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::fmt;
 use std::num::NonZeroUsize;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -48,7 +51,9 @@ use lanes::Lanes;
 use limits::BatchLimits;
 pub use partitioner::ROUND_ROBIN;
 use partitioner::{Partitioner, Partitioning};
+use replacement::Replacement;
 use topic::{ProducerTopic, Reported};
+use topics::Topics;
 use window::Window;
 
 /// The width of the caller's token. The remaining bits of librdkafka's 64-bit opaque identify the lane.
@@ -78,7 +83,8 @@ pub struct RecordRef<'a> {
     /// Milliseconds since the Unix epoch. `None` means now, and librdkafka treats 0 as now too.
     pub timestamp: Option<i64>,
     pub headers: &'a [Header],
-    /// Returned with the delivery report. At most [`MAX_TOKEN`].
+    /// Returned with the delivery report. At most [`MAX_TOKEN`]. The tokens that a lane sends to a topic must increase,
+    /// because they order records that have to be sent again.
     pub token: u64,
 }
 
@@ -142,9 +148,9 @@ pub struct BatchProducer {
     shared: Arc<Shared>,
 }
 
-/// The state that all lanes share. The client is declared last because it must outlive the topics and the queue.
+/// The state that all lanes share.
 struct Shared {
-    topics: Mutex<HashMap<Arc<str>, Option<Arc<ProducerTopic>>>>,
+    topics: Mutex<Topics>,
     partitioning: Partitioning,
     /// Topics that are partitioned by key regardless of `partitioning`.
     keyed_topics: OnceLock<HashSet<String>>,
@@ -154,7 +160,8 @@ struct Shared {
     limits: BatchLimits,
     batches: Batches,
     lanes: Mutex<Lanes>,
-    queue: Queue,
+    /// Notified when the client has events.
+    ready: Arc<Notify>,
     /// Notified when delivery reports free buffer space.
     freed: Notify,
     connection_error: Mutex<Option<ConnectionError>>,
@@ -163,7 +170,27 @@ struct Shared {
     listener: OnceLock<Arc<dyn Listener>>,
     /// The task of [`Shared::pump_in_background`]. It is aborted when the producer is dropped.
     background: OnceLock<JoinSet<()>>,
+    is_transactional: bool,
+    replacement: Replacement,
+    /// The tasks that carry out a [`replacement`].
+    upkeep: OnceLock<JoinSet<()>>,
+    config: ClientConfig,
+    native: Mutex<Arc<Native>>,
+}
+
+/// A librdkafka client and its event queue.
+#[derive(Debug)]
+struct Native {
+    queue: Queue,
     client: Arc<Client>,
+}
+
+impl Native {
+    fn new(config: &ClientConfig, ready: &Arc<Notify>) -> Result<Self, ClientError> {
+        let client = Arc::new(Client::producer(config)?);
+        let queue = Queue::main(&client, Arc::clone(ready));
+        Ok(Self { queue, client })
+    }
 }
 
 impl BatchProducer {
@@ -177,8 +204,8 @@ impl BatchProducer {
         if partitioning == Partitioning::RoundRobin {
             config.remove("partitioner");
         }
-        let client = Arc::new(Client::producer(&config)?);
-        let queue = Queue::main(&client);
+        let ready = Arc::default();
+        let native = Mutex::new(Arc::new(Native::new(&config, &ready)?));
         let lanes = Mutex::new(Lanes::new(buffer_bytes.get(), Window::from_config(&config)));
         let (freed, connection_error) = (Notify::new(), Mutex::default());
         let shared = Shared {
@@ -190,13 +217,17 @@ impl BatchProducer {
             limits: BatchLimits::from_config(&config),
             batches: Batches::from_config(&config),
             lanes,
-            queue,
+            ready,
             freed,
             connection_error,
             may_lack_id: AtomicBool::new(may_lack_id(&config)),
             listener: OnceLock::new(),
             background: OnceLock::new(),
-            client,
+            is_transactional: config.get("transactional.id").is_some(),
+            replacement: Replacement::default(),
+            upkeep: OnceLock::new(),
+            config,
+            native,
         };
         Ok(Self {
             shared: Arc::new(shared),
@@ -216,7 +247,7 @@ impl BatchProducer {
 
     /// When a broker last throttled this producer because of a quota.
     pub fn throttled_at(&self) -> Option<Instant> {
-        self.shared.client.news().throttled_at()
+        self.shared.native().client.news().throttled_at()
     }
 
     /// Opens a new lane for one user of this producer.
@@ -236,19 +267,19 @@ impl BatchProducer {
 
     /// Returns the fatal error, if any. A producer that has one must be replaced.
     pub fn fatal_error(&self) -> Option<String> {
-        self.shared.client.fatal_error()
+        self.shared.fatal(Client::fatal_error)
     }
 
     /// Returns the code of [`BatchProducer::fatal_error`].
     pub fn fatal_code(&self) -> Option<RDKafkaErrorCode> {
-        self.shared.client.fatal_code()
+        self.shared.fatal(Client::fatal_code)
     }
 
     /// Returns the last connection error, unless a request or a connection has succeeded since.
     pub fn connection_error(&self) -> Option<ConnectionError> {
         self.shared.pump();
         let error = self.shared.connection_error().clone();
-        error.filter(|_| !self.shared.client.news().has_connected())
+        error.filter(|_| !self.shared.native().client.news().has_connected())
     }
 
     /// Processes pending events. Needed only while all lanes are idle, because active lanes do this on every call.
@@ -287,11 +318,30 @@ impl Shared {
             .unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn topics(&self) -> MutexGuard<'_, Topics> {
+        self.topics.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn native(&self) -> Arc<Native> {
+        Arc::clone(&self.native.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    fn set_native(&self, native: Arc<Native>) {
+        *self.native.lock().unwrap_or_else(PoisonError::into_inner) = native;
+    }
+
+    /// Reads the client's fatal error. One that follows a purge does not count, because that client is being replaced.
+    fn fatal<T>(&self, read: impl Fn(&Client) -> Option<T>) -> Option<T> {
+        read(&self.native().client)?;
+        let _no_replacement = self.topics();
+        read(&self.native().client).filter(|_| !self.replacement.is_purging())
+    }
+
     /// Returns the handle of a topic, or `None` if the name is invalid.
     fn topic(&self, name: &Arc<str>) -> Option<Arc<ProducerTopic>> {
-        let mut topics = self.topics.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut topics = self.topics();
         if let Some(known) = topics.get(name) {
-            return known.clone();
+            return Some(known);
         }
         let is_keyed = self
             .keyed_topics
@@ -303,29 +353,27 @@ impl Shared {
             self.partitioning
         };
         let partitioner = Partitioner::new(partitioning, self.sticky_bytes);
-        let topic = Topic::new(&self.client, name).map(|native| {
-            Arc::new(ProducerTopic::new(
-                Arc::clone(name),
-                native,
-                self.limits,
-                partitioner,
-            ))
-        });
-        topics.insert(Arc::clone(name), topic.clone());
-        topic
+        let native = Topic::new(&self.native().client, name)?;
+        Some(topics.insert(ProducerTopic::new(
+            Arc::clone(name),
+            native,
+            self.limits,
+            partitioner,
+        )))
     }
 
     fn partition_count(&self, name: &Arc<str>, timeout: Duration) -> Result<Option<i32>, RDKafkaErrorCode> {
         let Some(topic) = self.topic(name) else {
             return Err(RDKafkaErrorCode::InvalidTopic);
         };
-        let answer = enqueue::describe(&self.client, &topic.native, timeout);
+        let native = topic.native();
+        let answer = enqueue::describe(&native, timeout);
         if matches!(answer, Ok(Some(_))) {
             topic.lock().mark_described();
         }
         if answer.is_ok() {
             *self.connection_error() = None;
-            self.hasten_id(&topic.native, timeout);
+            self.hasten_id(&native, timeout);
         }
         Ok(answer?.map(|topic| topic.partitions))
     }
@@ -341,16 +389,32 @@ impl Shared {
         let end = Instant::now() + timeout.min(PRODUCER_ID_TIMEOUT);
         let asks = || {
             let left = end.saturating_duration_since(Instant::now());
-            enqueue::describe(&self.client, topic, left).is_ok()
+            enqueue::describe(topic, left).is_ok()
         };
         // Retry, because a request on the closing bootstrap connection fails at once.
         let _asked = (0..MAX_PRODUCER_ID_ATTEMPTS).any(|_| asks());
     }
 
+    /// Does the same for a client that has replaced another one.
+    fn hasten_new_id(self: &Arc<Self>) {
+        self.may_lack_id
+            .store(may_lack_id(&self.config), Ordering::Relaxed);
+        let (shared, topic) = (Arc::clone(self), self.topics().any());
+        let _ends_by_itself = topic.map(|topic| {
+            tokio::task::spawn_blocking(move || shared.partition_count(&topic.name, PRODUCER_ID_TIMEOUT))
+        });
+    }
+
+    fn start_upkeep(self: &Arc<Self>) {
+        if !self.is_transactional {
+            self.upkeep.get_or_init(|| Replacement::start(self));
+        }
+    }
+
     /// Keeps processing delivery reports from now on, because held records must be released even while no lane waits.
     fn pump_in_background(self: &Arc<Self>) {
         self.background.get_or_init(|| {
-            let (shared, ready) = (Arc::downgrade(self), Arc::clone(self.queue.ready()));
+            let (shared, ready) = (Arc::downgrade(self), Arc::clone(&self.ready));
             let mut tasks = JoinSet::new();
             tasks.spawn(async move {
                 while shared.upgrade().map(|shared| shared.pump()).is_some() {
@@ -363,11 +427,11 @@ impl Shared {
 
     /// Processes pending events: distributes delivery reports to the lanes, and releases the records held for them.
     fn pump(&self) {
-        let mut has_reports = false;
+        let (native, mut has_reports) = (self.native(), false);
         loop {
             let lanes = self.lanes();
             // Poll under the lock, so that concurrent lanes preserve the order of the reports.
-            let Some(event) = self.queue.poll() else { break };
+            let Some(event) = native.queue.poll() else { break };
             if event.kind() == sys::RD_KAFKA_EVENT_DR {
                 self.distribute(&event, lanes);
                 has_reports = true;
@@ -376,7 +440,7 @@ impl Shared {
             let buffer = lanes.usage();
             drop(lanes);
             match (event.kind(), self.listener.get()) {
-                (sys::RD_KAFKA_EVENT_ERROR, _) => self.note_connection_error(&event),
+                (sys::RD_KAFKA_EVENT_ERROR, _) => self.note_connection_error(&native.client, &event),
                 (sys::RD_KAFKA_EVENT_STATS, Some(listener)) => {
                     listener.statistics(&event.statistics(), Some(buffer));
                 }
@@ -390,6 +454,7 @@ impl Shared {
 
     fn distribute(&self, event: &Event, mut lanes: MutexGuard<'_, Lanes>) {
         let (mut name, mut partitions, mut written) = (None, Vec::<Reported>::new(), false);
+        let (is_purging, mut returned) = (self.replacement.is_purging(), Vec::new());
         reports::read(event, |report| {
             written |= report.result.is_ok();
             match partitions.last_mut() {
@@ -403,6 +468,10 @@ impl Shared {
                     });
                 }
             }
+            if is_purging && report.is_purged() {
+                returned.push(report.copy());
+                return;
+            }
             let judge = |code| {
                 self.not_written(&report.topic());
                 self.batches.judge(code, report.bytes, &report.topic())
@@ -414,10 +483,12 @@ impl Shared {
         }
         drop(lanes);
         if let Some(topic) = name.and_then(|name| self.topic(&name)) {
-            let mut rejected = Vec::new();
+            let (mut state, mut rejected) = (topic.lock(), Vec::new());
+            state.take_back(returned);
             for reported in partitions {
-                topic.lock().finish(&topic.native, reported, &mut rejected);
+                state.finish(reported, &mut rejected);
             }
+            drop(state);
             self.report_rejected(&topic.name, &rejected);
         }
     }
@@ -440,11 +511,10 @@ impl Shared {
         }
     }
 
-    fn note_connection_error(&self, event: &Event) {
-        let (code, text) =
-            crate::tokens::reclassify(self.client.ptr(), event.error().into(), event.error_text());
+    fn note_connection_error(&self, client: &Client, event: &Event) {
+        let (code, text) = crate::tokens::reclassify(client.ptr(), event.error().into(), event.error_text());
         let mut connection_error = ConnectionError::new(code, text);
-        tracing::debug!(client = %self.client.name(), code = %connection_error.code, "{}", connection_error.text);
+        tracing::debug!(client = %client.name(), code = %connection_error.code, "{}", connection_error.text);
         // A fatal error is not about the connection, and `AllBrokersDown` does not include the cause.
         if !matches!(
             connection_error.code,
@@ -462,7 +532,7 @@ impl Shared {
 impl fmt::Debug for Shared {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Shared")
-            .field("client", &self.client)
+            .field("client", &self.native().client)
             .finish_non_exhaustive()
     }
 }

@@ -4,8 +4,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use rdkafka::ClientConfig;
-use rdkafka::admin::{AdminClient, AdminOptions};
-use rdkafka::client::DefaultClientContext;
 use rdkafka_sys::RDKafkaApiKey;
 use rdkafka_sys::types::RDKafkaRespErr;
 use towpath_connect::{ConfigMap, TimestampType, TopicPartition, TopicPartitionOffsets};
@@ -13,8 +11,8 @@ use towpath_kafka::MockBroker;
 use towpath_kafka_api::{ClientError, ClientOwner, ConsumerEvent, KafkaClients, Subscription};
 
 use crate::support::{
-    DEADLINE, assigned, clients, consumer, create, event, kafka, numbered, numbers, owner, read, shared_out,
-    topic, topics, unique, write,
+    DEADLINE, assigned, clients, consumer, create, delete, event, kafka, numbered, numbers, owner, read,
+    shared_out, topic, topics, unique, write,
 };
 
 fn zero(topic: &towpath_connect::Topic) -> TopicPartition {
@@ -179,15 +177,7 @@ async fn topics_regex_does_not_recreate_a_deleted_topic() {
     let mut reader = consumer(&kafka, &prefix, &Subscription::Pattern(format!("{prefix}-.*"))).await;
     assigned(reader.as_mut(), &[&kept, &deleted]).await;
 
-    let admin: AdminClient<DefaultClientContext> = ClientConfig::new()
-        .set("bootstrap.servers", &kafka)
-        .create()
-        .unwrap();
-    let results = admin
-        .delete_topics(&[&deleted], &AdminOptions::new())
-        .await
-        .unwrap();
-    assert!(results.iter().all(Result::is_ok), "{results:?}");
+    delete(&kafka, &deleted).await;
     assert_eq!(assigned(reader.as_mut(), &[&kept]).await, [zero(&kept)]);
     reader.close().await;
     let topics = clients(&kafka, &[])

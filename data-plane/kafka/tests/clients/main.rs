@@ -13,6 +13,7 @@ mod outages;
 mod partitioners;
 mod polls;
 mod producing;
+mod replicated;
 mod security;
 mod settings;
 mod support;

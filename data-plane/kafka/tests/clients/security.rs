@@ -232,13 +232,16 @@ async fn rejected_certificate_fails_the_task_with_the_tls_reason() {
     // requires.
     let of_broker: &[(&str, &str)] = &[("ssl.keystore.location", &client)];
     let of_client: &[(&str, &str)] = &[("ssl.truststore.location", &ca)];
-    for (settings, reason) in [
-        (of_broker, "certificate verify failed"),
-        (of_client, "alert bad certificate"),
+    for (settings, reasons) in [
+        (of_broker, &["certificate verify failed"][..]),
+        // The alert depends on the broker's JDK.
+        (
+            of_client,
+            &["alert bad certificate", "alert certificate required"],
+        ),
     ] {
         let clients = worker(&kafka.tls, &[settings, &[("security.protocol", "SSL")]].concat());
-        let is_named =
-            |error: &ClientError| matches!(error, ClientError::Fatal(text) if text.contains(reason));
+        let is_named = |error: &ClientError| matches!(error, ClientError::Fatal(text) if reasons.iter().any(|reason| text.contains(reason)));
         let error = refusal(&clients, "untrusted").await;
         assert!(is_named(&error), "{error}");
         let error = clients.cluster_id().await.unwrap_err();

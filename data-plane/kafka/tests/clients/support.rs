@@ -5,13 +5,16 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use rdkafka::ClientConfig;
+use rdkafka::admin::{AdminClient, AdminOptions};
+use rdkafka::client::DefaultClientContext;
 use towpath_connect::{ConfigMap, Topic, TopicPartition};
 use towpath_kafka::RdKafkaClients;
 use towpath_kafka_api::{
     ClientError, ClientOwner, ConsumedRecord, ConsumerEvent, Delivery, GroupConsumer, KafkaClients, NewTopic,
     OutgoingRecord, RecordProducer, Subscription,
 };
-use towpath_testkit::{Service, Services};
+use towpath_testkit::{Service, Services, wait_until};
 
 pub(crate) const DEADLINE: Duration = Duration::from_secs(120);
 
@@ -72,6 +75,22 @@ pub(crate) async fn create_with(bootstrap: &str, name: &Topic, partitions: i32, 
         configs: map(configs),
     };
     assert!(admin.create_topic(&topic).await.unwrap());
+}
+
+async fn exists(kafka: &str, topic: &Topic) -> bool {
+    let all = clients(kafka, &[]).admin(&map(&[])).unwrap().topics().await;
+    all.unwrap().contains_key(&**topic)
+}
+
+pub(crate) async fn delete(kafka: &str, topic: &Topic) {
+    let admin: AdminClient<DefaultClientContext> = ClientConfig::new()
+        .set("bootstrap.servers", kafka)
+        .create()
+        .unwrap();
+    let results = admin.delete_topics(&[topic], &AdminOptions::new()).await.unwrap();
+    assert!(results.iter().all(Result::is_ok), "{results:?}");
+    let is_gone = || async { !exists(kafka, topic).await };
+    wait_until("the deletion", DEADLINE, is_gone).await.unwrap();
 }
 
 /// Records whose values are their tokens.

@@ -2,33 +2,13 @@
 
 use std::time::Duration;
 
-use rdkafka::ClientConfig;
-use rdkafka::admin::{AdminClient, AdminOptions};
-use rdkafka::client::DefaultClientContext;
 use towpath_connect::{Topic, TopicPartition};
 use towpath_kafka_api::{BatchLimit, ClientError, ConsumerEvent, GroupConsumer, KafkaClients, Subscription};
-use towpath_testkit::wait_until;
 
 use crate::support::{
-    DEADLINE, assigned, clients, consumer, create, kafka, map, numbered, numbers, owner, read, topic, topics,
-    unique, write,
+    DEADLINE, assigned, clients, consumer, create, delete, kafka, numbered, numbers, owner, read, topic,
+    topics, unique, write,
 };
-
-async fn exists(kafka: &str, topic: &Topic) -> bool {
-    let all = clients(kafka, &[]).admin(&map(&[])).unwrap().topics().await;
-    all.unwrap().contains_key(&**topic)
-}
-
-async fn delete(kafka: &str, topic: &Topic) {
-    let admin: AdminClient<DefaultClientContext> = ClientConfig::new()
-        .set("bootstrap.servers", kafka)
-        .create()
-        .unwrap();
-    let results = admin.delete_topics(&[topic], &AdminOptions::new()).await.unwrap();
-    assert!(results.iter().all(Result::is_ok), "{results:?}");
-    let is_gone = || async { !exists(kafka, topic).await };
-    wait_until("the deletion", DEADLINE, is_gone).await.unwrap();
-}
 
 /// Polls once, and confirms a rebalance.
 async fn poll(consumer: &mut dyn GroupConsumer) -> Result<ConsumerEvent, ClientError> {

@@ -2,7 +2,6 @@
 
 use std::any::Any;
 use std::collections::VecDeque;
-use std::ffi::c_void;
 use std::fmt;
 use std::ptr;
 use std::sync::Arc;
@@ -14,9 +13,8 @@ use tokio::sync::Notify;
 
 use super::events::GroupError;
 use super::fetch_size::Burst;
-use super::headers;
-use super::{Message, Timestamp, TimestampKind};
-use crate::native::{self, Queue};
+use super::{Message, headers};
+use crate::native::{self, Queue, message};
 
 const NO_ERROR: sys::rd_kafka_resp_err_t = sys::rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_NO_ERROR;
 
@@ -211,8 +209,8 @@ impl Arena {
         let records = || batch.messages().filter(|message| message.err == NO_ERROR);
         let mut bytes = Vec::with_capacity(records().map(|message| message.len + message.key_len).sum());
         for message in records() {
-            bytes.extend_from_slice(key_of(message).unwrap_or_default());
-            bytes.extend_from_slice(value_of(message).unwrap_or_default());
+            bytes.extend_from_slice(message::key(message).unwrap_or_default());
+            bytes.extend_from_slice(message::value(message).unwrap_or_default());
         }
         Self {
             bytes: bytes.into(),
@@ -246,31 +244,11 @@ fn read_message(
         topic: topic_of(message, topics),
         partition: message.partition,
         offset: message.offset,
-        timestamp: timestamp_of(message),
-        key: key_of(message).map(|key| arena.next(key)),
-        value: value_of(message).map(|value| arena.next(value)),
+        timestamp: message::timestamp(message),
+        key: message::key(message).map(|key| arena.next(key)),
+        value: message::value(message).map(|value| arena.next(value)),
         headers: headers::read(message)?,
     })
-}
-
-fn key_of(message: &sys::rd_kafka_message_t) -> Option<&[u8]> {
-    // SAFETY: the key has `key_len` bytes and lives as long as the message.
-    unsafe { slice(message.key, message.key_len) }
-}
-
-fn value_of(message: &sys::rd_kafka_message_t) -> Option<&[u8]> {
-    // SAFETY: as above.
-    unsafe { slice(message.payload, message.len) }
-}
-
-/// # Safety
-/// `start` is null or has `len` bytes that live for `'a`.
-pub(super) unsafe fn slice<'a>(start: *const c_void, len: usize) -> Option<&'a [u8]> {
-    if start.is_null() {
-        return None;
-    }
-    // SAFETY: guaranteed by the caller.
-    Some(unsafe { std::slice::from_raw_parts(start.cast::<u8>(), len) })
 }
 
 fn topic_of(message: &sys::rd_kafka_message_t, topics: &mut Topics) -> Arc<str> {
@@ -285,19 +263,6 @@ fn topic_of(message: &sys::rd_kafka_message_t, topics: &mut Topics) -> Arc<str> 
     let name: Arc<str> = Arc::from(unsafe { native::text(name) });
     topics.push((message.rkt, Arc::clone(&name)));
     name
-}
-
-fn timestamp_of(message: &sys::rd_kafka_message_t) -> Option<Timestamp> {
-    use sys::rd_kafka_timestamp_type_t as kind;
-    let mut found = kind::RD_KAFKA_TIMESTAMP_NOT_AVAILABLE;
-    // SAFETY: the message is alive.
-    let millis = unsafe { sys::rd_kafka_message_timestamp(message, &raw mut found) };
-    let kind = match found {
-        kind::RD_KAFKA_TIMESTAMP_NOT_AVAILABLE => return None,
-        kind::RD_KAFKA_TIMESTAMP_CREATE_TIME => TimestampKind::Create,
-        kind::RD_KAFKA_TIMESTAMP_LOG_APPEND_TIME => TimestampKind::LogAppend,
-    };
-    (millis >= 0).then_some(Timestamp { kind, millis })
 }
 
 /// Builds a fatal error. Skipping the record would lose it, so no later record may count as consumed.

@@ -1,29 +1,22 @@
 //! Reads the headers of a consumed message.
 
-use std::ptr;
-use std::sync::Arc;
-
-use bytes::Bytes;
 use rdkafka_sys as sys;
 use rdkafka_sys::types::RDKafkaErrorCode;
 
-use super::fetch::slice;
 use crate::Header;
-use crate::native;
-
-const NO_ERROR: sys::rd_kafka_resp_err_t = sys::rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_NO_ERROR;
+use crate::native::message;
 
 /// Returns the headers of a message, or an error if they cannot be parsed.
 pub(super) fn read(message: &sys::rd_kafka_message_t) -> Result<Vec<Header>, RDKafkaErrorCode> {
     if has_none(message) {
         debug_assert_eq!(
-            parse(message),
+            message::headers(message),
             Ok(Vec::new()),
             "a message without headers by its bytes has none"
         );
         return Ok(Vec::new());
     }
-    parse(message)
+    message::headers(message)
 }
 
 /// Whether the record's raw bytes show that it has no headers.
@@ -56,31 +49,4 @@ fn has_none(message: &sys::rd_kafka_message_t) -> bool {
     }
     // SAFETY: the header count follows the length of a null value.
     unsafe { last.wrapping_add(1).read() == 0 }
-}
-
-fn parse(message: &sys::rd_kafka_message_t) -> Result<Vec<Header>, RDKafkaErrorCode> {
-    let mut list = ptr::null_mut();
-    // SAFETY: the message is alive and keeps the list.
-    let error = unsafe { sys::rd_kafka_message_headers(message, &raw mut list) };
-    match RDKafkaErrorCode::from(error) {
-        RDKafkaErrorCode::NoError => {}
-        RDKafkaErrorCode::NoEnt => return Ok(Vec::new()),
-        code => return Err(code),
-    }
-    let mut headers = Vec::new();
-    loop {
-        let (mut name, mut value, mut len) = (ptr::null(), ptr::null(), 0);
-        // SAFETY: the list is alive, and an index past its end returns an error.
-        let error = unsafe {
-            sys::rd_kafka_header_get_all(list, headers.len(), &raw mut name, &raw mut value, &raw mut len)
-        };
-        if error != NO_ERROR {
-            return Ok(headers);
-        }
-        // SAFETY: a header's name is a C string and lives as long as the list.
-        let name = Arc::from(unsafe { native::text(name) });
-        // SAFETY: the value has `len` bytes and lives as long as the list.
-        let value = unsafe { slice(value, len) };
-        headers.push((name, value.map(Bytes::copy_from_slice)));
-    }
 }

@@ -99,13 +99,11 @@ impl BatchProducer {
     pub async fn topic_config(&self, topic: &str, timeout: Duration) -> Option<TopicConfig> {
         let (shared, name) = (Arc::clone(&self.shared), Arc::<str>::from(topic));
         let asked = tokio::task::spawn_blocking(move || {
-            let topic = shared.topic(&name)?;
+            let topic = shared.topic(&name)?.native();
             // Ask a partition leader instead of librdkafka's default, the controller: the leader is known to exist, and
             // records go to it anyway.
-            let leader = enqueue::describe(&shared.client, &topic.native, timeout)
-                .ok()??
-                .leader;
-            topic_config(&shared.client, &name, leader, timeout)
+            let leader = enqueue::describe(&topic, timeout).ok()??.leader;
+            topic_config(topic.client(), &name, leader, timeout)
         });
         asked.await.ok()?
     }

@@ -10,7 +10,7 @@ use rdkafka_sys::types::RDKafkaErrorCode;
 use crate::Header;
 use crate::native::{Client, Topic};
 
-const NO_ERROR: sys::rd_kafka_resp_err_t = sys::rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_NO_ERROR;
+pub(super) const NO_ERROR: sys::rd_kafka_resp_err_t = sys::rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_NO_ERROR;
 
 /// The maximum number of records per native call, so that their descriptors stay in the CPU cache.
 const CHUNK: usize = 128;
@@ -261,15 +261,12 @@ pub(super) struct Described {
 }
 
 /// Fetches a topic's metadata. Returns `None` if the topic does not exist. Blocks for up to `timeout`.
-pub(super) fn describe(
-    client: &Client,
-    topic: &Topic,
-    timeout: Duration,
-) -> Result<Option<Described>, RDKafkaErrorCode> {
+pub(super) fn describe(topic: &Topic, timeout: Duration) -> Result<Option<Described>, RDKafkaErrorCode> {
     let mut metadata = ptr::null::<sys::rd_kafka_metadata_t>();
     let timeout = c_int::try_from(timeout.as_millis()).unwrap_or(c_int::MAX);
     // SAFETY: client and topic are alive, and `metadata` is written only on success.
-    let error = unsafe { sys::rd_kafka_metadata(client.ptr(), 0, topic.ptr(), &raw mut metadata, timeout) };
+    let error =
+        unsafe { sys::rd_kafka_metadata(topic.client().ptr(), 0, topic.ptr(), &raw mut metadata, timeout) };
     if error != NO_ERROR {
         return Err(RDKafkaErrorCode::from(error));
     }
@@ -311,4 +308,15 @@ pub(super) fn flush(client: &Client, limit: Duration) {
     let limit = c_int::try_from(limit.as_millis()).unwrap_or(c_int::MAX);
     // SAFETY: the client is alive. A timeout is not an error here, so the result is ignored.
     let _all_sent = unsafe { sys::rd_kafka_flush(client.ptr(), limit) };
+}
+
+/// Fails the records that are not on their way to a broker, with `PurgeQueue`. Does not block.
+pub(super) fn purge(client: &Client) {
+    // SAFETY: the client is alive. The call fails only for a consumer or unknown flags.
+    let _purged = unsafe {
+        sys::rd_kafka_purge(
+            client.ptr(),
+            sys::RD_KAFKA_PURGE_F_QUEUE | sys::RD_KAFKA_PURGE_F_NON_BLOCKING,
+        )
+    };
 }

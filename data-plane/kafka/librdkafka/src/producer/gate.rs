@@ -20,6 +20,8 @@ pub(super) struct Gate {
     bytes: usize,
     /// When the first record of the current batch was admitted, or when a nearby broker last responded.
     opened: Instant,
+    /// When a record was last admitted with none outstanding, or last reported.
+    progressed: Instant,
     /// Whether the last response took no longer than the linger time. A second batch can then wait in librdkafka
     /// without polling, and is sent sooner.
     is_broker_near: bool,
@@ -31,6 +33,7 @@ impl Gate {
             records: 0,
             bytes: 0,
             opened: now,
+            progressed: now,
             is_broker_near: false,
         }
     }
@@ -46,6 +49,7 @@ impl Gate {
     ) -> usize {
         if self.records == 0 {
             self.opened = now;
+            self.progressed = now;
         }
         let age = now.saturating_duration_since(self.opened);
         // The other half of the linger time is a margin for enqueuing.
@@ -80,8 +84,14 @@ impl Gate {
         self.records = left;
     }
 
+    /// Returns since when the partition has been waiting for a report, if it has outstanding records.
+    pub(super) fn waiting_since(&self) -> Option<Instant> {
+        (self.records > 0).then_some(self.progressed)
+    }
+
     /// Notes how long a record took from librdkafka's queue to its report, which includes the linger time.
     pub(super) fn note_latency(&mut self, limits: &BatchLimits, latency: Duration, now: Instant) {
+        self.progressed = now;
         self.is_broker_near = latency <= limits.linger * 2;
         if self.is_broker_near {
             self.opened = now;

@@ -1,5 +1,6 @@
 //! A lane: one user's handle to a shared producer.
 
+use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,6 +14,7 @@ use super::layout::UNASSIGNED;
 use super::topic::ProducerTopic;
 use super::{BatchProducer, Delivery, MAX_TOKEN, MESSAGE_OVERHEAD_BYTES, RecordRef, Sent, Shared, Stop};
 use crate::error::SendError;
+use crate::native::Client;
 
 /// Records are accepted in runs of at most this many records and about this many bytes. A run is long enough to give
 /// each of many partitions several records, and short enough to stay in the CPU cache.
@@ -24,14 +26,16 @@ const RUN_BYTES: usize = 1 << 20;
 const FLUSH_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// One user's handle to a shared producer. Its records keep their order within each partition, including across
-/// retries, if the producer's settings guarantee that. Dropping a lane discards its outstanding delivery reports but
-/// does not cancel the records.
+/// retries, if the producer's settings guarantee that. Dropping a lane cancels its records, except those that are on
+/// their way to a broker.
 pub struct Lane {
     shared: Arc<Shared>,
     index: LaneIndex,
     delivered: Arc<Notify>,
     /// The producer's count of completed messages when this lane last tried to reserve space.
     drained_seen: u64,
+    /// The topics that this lane has used. The producer forgets a topic that no lane holds.
+    topics: HashMap<Arc<str>, Arc<ProducerTopic>>,
     /// Caches the last topic handle, because most records go to the same topic as the previous one.
     last_topic: Option<(Arc<str>, Option<Arc<ProducerTopic>>)>,
 }
@@ -45,6 +49,7 @@ impl Lane {
             index,
             delivered,
             drained_seen: 0,
+            topics: HashMap::new(),
             last_topic: None,
         })
     }
@@ -59,7 +64,8 @@ impl Lane {
         view: impl Fn(&'r R) -> RecordRef<'r>,
     ) -> Result<Sent, SendError> {
         self.shared.pump();
-        if let Some(reason) = self.shared.client.fatal_error() {
+        self.shared.start_upkeep();
+        if let Some(reason) = self.shared.fatal(Client::fatal_error) {
             return Err(SendError::Fatal { reason });
         }
         let (mut count, mut run) = (0, Vec::with_capacity(records.len().min(RUN_RECORDS)));
@@ -113,7 +119,7 @@ impl Lane {
             }
             tokio::select! {
                 () = freed => {}
-                () = self.shared.queue.ready().notified() => {}
+                () = self.shared.ready.notified() => {}
             }
         }
     }
@@ -139,7 +145,7 @@ impl Lane {
             // No wakeup is lost: both store a permit if they were notified since the check above.
             tokio::select! {
                 () = self.delivered.notified() => {}
-                () = self.shared.queue.ready().notified() => {}
+                () = self.shared.ready.notified() => {}
             }
         }
     }
@@ -156,7 +162,7 @@ impl Lane {
             let (shared, index) = (Arc::clone(&self.shared), self.index);
             let _ends_by_itself = tokio::task::spawn_blocking(move || {
                 while shared.lanes().keep_flushing(index) {
-                    enqueue::flush(&shared.client, FLUSH_TIMEOUT);
+                    enqueue::flush(&shared.native().client, FLUSH_TIMEOUT);
                     shared.pump();
                 }
             });
@@ -175,7 +181,7 @@ impl Lane {
             }
             tokio::select! {
                 () = freed => {}
-                () = self.shared.queue.ready().notified() => {}
+                () = self.shared.ready.notified() => {}
             }
         }
     }
@@ -208,14 +214,14 @@ impl Lane {
             return Some(self.reject(name, run, RDKafkaErrorCode::InvalidTopic));
         };
         let (mut state, now) = (topic.lock(), Instant::now());
-        match state.refresh(&topic.native, now) {
+        match state.refresh(now) {
             Ok(()) => {}
             Err(RDKafkaErrorCode::UnknownTopic) => return None,
             Err(code) => return Some(self.reject(name, run, code)),
         }
         let count = self.reserve(run, (!state.has_backlog()).then_some(now));
         let mut rejected = Vec::new();
-        if state.accept(&topic.native, &mut run[..count], &mut rejected) {
+        if state.accept(&mut run[..count], &mut rejected) {
             self.shared.pump_in_background();
         }
         drop(state);
@@ -245,7 +251,11 @@ impl Lane {
         match &self.last_topic {
             Some((last, topic)) if Arc::ptr_eq(last, name) || last == name => topic.clone(),
             _ => {
-                let topic = self.shared.topic(name);
+                let topic = self.topics.get(name).cloned().or_else(|| {
+                    let topic = self.shared.topic(name)?;
+                    self.topics.insert(Arc::clone(name), Arc::clone(&topic));
+                    Some(topic)
+                });
                 self.last_topic = Some((Arc::clone(name), topic.clone()));
                 topic
             }
@@ -255,7 +265,14 @@ impl Lane {
 
 impl Drop for Lane {
     fn drop(&mut self) {
-        self.shared.lanes().close(self.index);
+        self.shared.pump();
+        let mut lanes = self.shared.lanes();
+        let has_records = lanes.in_flight(self.index) > 0;
+        lanes.close(self.index);
+        drop(lanes);
+        if has_records && !self.shared.is_transactional {
+            self.shared.begin_purge();
+        }
     }
 }
 

@@ -41,6 +41,15 @@ impl LaneIndex {
     }
 }
 
+/// The lanes that are closed and still have records.
+pub(super) struct ClosedLanes(Vec<bool>);
+
+impl ClosedLanes {
+    pub(super) fn owns(&self, opaque: u64) -> bool {
+        self.0.get(LaneIndex::split_opaque(opaque).0.slot()) == Some(&true)
+    }
+}
+
 #[derive(Debug)]
 struct Lane {
     mailbox: Vec<Delivery>,
@@ -130,6 +139,15 @@ impl Lanes {
         lane.mailbox = Vec::new();
         self.open -= 1;
         self.retire(index);
+    }
+
+    pub(super) fn closed(&self) -> ClosedLanes {
+        ClosedLanes(
+            self.slots
+                .iter()
+                .map(|slot| slot.as_ref().is_some_and(|lane| lane.closed))
+                .collect(),
+        )
     }
 
     pub(super) fn open_count(&self) -> usize {

@@ -8,9 +8,10 @@ use rdkafka_sys as sys;
 use rdkafka_sys::types::RDKafkaErrorCode;
 
 use super::Position;
-use super::enqueue::of_known_partition;
+use super::enqueue::{NO_ERROR, of_known_partition};
 use super::layout::PROBE;
-use crate::native::{Event, text};
+use super::returned::Returned;
+use crate::native::{Event, message, text};
 
 /// How many reports are read from an event at a time.
 const REPORTS: usize = 256;
@@ -36,6 +37,28 @@ impl Report<'_> {
         Duration::from_micros(u64::try_from(micros).unwrap_or(0))
     }
 
+    /// Whether the record failed only because the client's queues were purged. That also leaves gaps in the sequence.
+    pub(super) fn is_purged(&self) -> bool {
+        use RDKafkaErrorCode as Code;
+        matches!(
+            self.result,
+            Err(Code::PurgeQueue | Code::PurgeInflight | Code::OutOfOrderSequenceNumber)
+        )
+    }
+
+    #[cold]
+    pub(super) fn copy(&self) -> Returned {
+        Returned {
+            opaque: self.opaque,
+            partition: self.partition(),
+            key: message::key(self.message).map(<[u8]>::to_vec),
+            value: message::value(self.message).map(<[u8]>::to_vec),
+            timestamp: message::timestamp(self.message).map(|timestamp| timestamp.millis),
+            headers: message::headers(self.message)
+                .expect("a produced message has its headers in parsed form"),
+        }
+    }
+
     pub(super) fn topic(&self) -> Cow<'_, str> {
         // SAFETY: the message is alive and keeps its topic.
         let name = unsafe { sys::rd_kafka_topic_name(self.message.rkt) };
@@ -57,19 +80,22 @@ pub(super) fn read(event: &Event, mut each: impl FnMut(Report<'_>)) {
             return;
         }
         for &message in messages.iter().take(count) {
+            // librdkafka hides the timestamp of a message that has an error, so take the error out.
+            // SAFETY: the message is on the heap, and only this thread has the event that owns it.
+            let error = std::mem::replace(unsafe { &mut (*message.cast_mut()).err }, NO_ERROR);
             // SAFETY: the event owns the message and outlives this loop.
             let message = unsafe { &*message };
             let opaque = message._private.addr() as u64;
             if opaque == PROBE {
                 continue;
             }
-            let result = if message.err == sys::rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_NO_ERROR {
+            let result = if error == NO_ERROR {
                 Ok(Position {
                     partition: message.partition,
                     offset: message.offset,
                 })
             } else {
-                Err(match of_known_partition(message.err.into()) {
+                Err(match of_known_partition(error.into()) {
                     // librdkafka gives these codes to all records of a batch that has exactly one invalid record, so only a
                     // record that was sent alone is known to be invalid.
                     RDKafkaErrorCode::InvalidRecord | RDKafkaErrorCode::InvalidTimestamp if !is_alone => {

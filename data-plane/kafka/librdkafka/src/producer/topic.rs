@@ -11,6 +11,7 @@ use super::held::Held;
 use super::layout::{self, Layout, UNASSIGNED};
 use super::limits::{self, BatchLimits};
 use super::partitioner::Partitioner;
+use super::returned::Returned;
 use crate::native::Topic;
 
 /// How long a topic's layout is used before it is read from librdkafka again.
@@ -22,13 +23,17 @@ const RELEASE_CHUNK: usize = 512;
 #[derive(Debug)]
 pub(super) struct ProducerTopic {
     pub(super) name: Arc<str>,
-    pub(super) native: Topic,
     /// Locked while records are enqueued, which keeps them in order. Lock it before the producer's lanes.
     state: Mutex<TopicState>,
 }
 
 #[derive(Debug)]
 pub(super) struct TopicState {
+    native: Arc<Topic>,
+    /// Whether all records are held, because the client is being [replaced](super::replacement).
+    is_suspended: bool,
+    /// Records that were purged meanwhile. They are older than the held ones.
+    returned: Vec<Returned>,
     limits: BatchLimits,
     partitioner: Partitioner,
     /// Whether a broker has confirmed that the topic exists. Until then a probe would be queued and fail later, which
@@ -52,6 +57,9 @@ struct Partition {
 impl ProducerTopic {
     pub(super) fn new(name: Arc<str>, native: Topic, limits: BatchLimits, partitioner: Partitioner) -> Self {
         let state = Mutex::new(TopicState {
+            native: Arc::new(native),
+            is_suspended: false,
+            returned: Vec::new(),
             limits,
             partitioner,
             is_described: false,
@@ -60,7 +68,12 @@ impl ProducerTopic {
             partitions: Vec::new(),
             backlogs: 0,
         });
-        Self { name, native, state }
+        Self { name, state }
+    }
+
+    /// Returns the topic's handle in the current client.
+    pub(super) fn native(&self) -> Arc<Topic> {
+        Arc::clone(&self.lock().native)
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, TopicState> {
@@ -79,12 +92,13 @@ impl TopicState {
     ///
     /// # Errors
     /// `UnknownTopic` if the partitions are not known. Any other error is the one that every record would get.
-    pub(super) fn refresh(&mut self, topic: &Topic, now: Instant) -> Result<(), RDKafkaErrorCode> {
+    pub(super) fn refresh(&mut self, now: Instant) -> Result<(), RDKafkaErrorCode> {
         if self.probed.is_some_and(|probed| now - probed < LAYOUT_MAX_AGE) {
             return Ok(());
         }
         if self.is_described
-            && let Some(layout) = layout::probe(topic)?
+            && !self.is_suspended
+            && let Some(layout) = layout::probe(&self.native)?
         {
             let count = usize::try_from(layout.partitions).unwrap_or(0);
             let new = || Partition {
@@ -107,12 +121,7 @@ impl TopicState {
     }
 
     /// Assigns partitions to `records`, and enqueues or holds each of them. Returns whether any is held.
-    pub(super) fn accept(
-        &mut self,
-        topic: &Topic,
-        records: &mut [Outgoing<'_>],
-        rejected: &mut Vec<Rejected>,
-    ) -> bool {
+    pub(super) fn accept(&mut self, records: &mut [Outgoing<'_>], rejected: &mut Vec<Rejected>) -> bool {
         let layout = self.layout.as_ref().expect("`refresh` has succeeded");
         for record in records.iter_mut().filter(|record| record.partition == UNASSIGNED) {
             record.partition = self.partitioner.choose(layout, record.key, record.bytes());
@@ -124,7 +133,7 @@ impl TopicState {
         let (existing, mut is_holding) = (0..layout.partitions, false);
         for run in records.chunk_by(|one, other| one.partition == other.partition) {
             if existing.contains(&run[0].partition) {
-                self.update(run[0].partition, |partition, limits| {
+                self.update(run[0].partition, |partition, topic, limits| {
                     partition.accept(topic, limits, run, rejected);
                     is_holding |= partition.held.records() > 0;
                 });
@@ -137,8 +146,8 @@ impl TopicState {
     }
 
     /// Notes delivery reports, and enqueues the records that waited for them.
-    pub(super) fn finish(&mut self, topic: &Topic, reported: Reported, rejected: &mut Vec<Rejected>) {
-        self.update(reported.partition, |partition, limits| {
+    pub(super) fn finish(&mut self, reported: Reported, rejected: &mut Vec<Rejected>) {
+        self.update(reported.partition, |partition, topic, limits| {
             partition.gate.finish(reported.records);
             partition
                 .gate
@@ -147,11 +156,81 @@ impl TopicState {
         });
     }
 
-    fn update(&mut self, number: i32, change: impl FnOnce(&mut Partition, &BatchLimits)) {
+    /// Whether a partition's batch has been waiting for its report for this long.
+    pub(super) fn is_stalled(&self, after: Duration) -> bool {
+        let now = Instant::now();
+        let mut waits = self
+            .partitions
+            .iter()
+            .filter_map(|partition| partition.gate.waiting_since());
+        waits.any(|since| now - since >= after)
+    }
+
+    /// Whether librdkafka has reported every record.
+    pub(super) fn is_drained(&self) -> bool {
+        self.partitions
+            .iter()
+            .all(|partition| partition.gate.waiting_since().is_none())
+    }
+
+    /// Whether no record waits to be passed to librdkafka.
+    pub(super) fn is_empty(&self) -> bool {
+        self.returned.is_empty()
+            && self
+                .partitions
+                .iter()
+                .all(|partition| partition.held.records() == 0)
+    }
+
+    pub(super) fn suspend(&mut self) {
+        self.is_suspended = true;
+    }
+
+    pub(super) fn take_back(&mut self, records: Vec<Returned>) {
+        self.returned.extend(records);
+    }
+
+    pub(super) fn rebind(&mut self, native: Topic) {
+        self.native = Arc::new(native);
+    }
+
+    /// Sends the returned records and then the held ones, and rejects those whose opaque `is_cancelled`.
+    pub(super) fn resume(&mut self, is_cancelled: impl Fn(u64) -> bool, rejected: &mut Vec<Rejected>) {
+        self.is_suspended = false;
+        let mut returned = std::mem::take(&mut self.returned);
+        // Purges return records in any order, but the opaques of a lane increase.
+        returned.sort_by_key(|record| (record.partition, record.opaque));
+        let (mut returned, now) = (returned.iter().peekable(), Instant::now());
+        for number in (0..).take(self.partitions.len()) {
+            let own = std::iter::from_fn(|| returned.next_if(|record| record.partition == number));
+            self.update(number, |partition, topic, limits| {
+                let held = std::mem::take(&mut partition.held);
+                let mut records: Vec<_> = own.map(Returned::outgoing).collect();
+                records.extend(held.front(number, held.records(), now));
+                let (cancelled, kept): (Vec<_>, Vec<_>) = records
+                    .into_iter()
+                    .partition(|record| is_cancelled(record.opaque));
+                rejected.extend(
+                    cancelled
+                        .iter()
+                        .map(|record| record.rejected(RDKafkaErrorCode::PurgeQueue)),
+                );
+                partition.held.push(&kept, now);
+                partition.release(topic, limits, number, rejected);
+            });
+        }
+    }
+
+    /// Calls `change` with a partition, and with the topic's handle unless the topic is suspended.
+    fn update(&mut self, number: i32, change: impl FnOnce(&mut Partition, Option<&Topic>, &BatchLimits)) {
         let index = usize::try_from(number).ok();
         if let Some(partition) = index.and_then(|index| self.partitions.get_mut(index)) {
             self.backlogs -= usize::from(partition.has_backlog(&self.limits));
-            change(partition, &self.limits);
+            change(
+                partition,
+                (!self.is_suspended).then_some(&self.native),
+                &self.limits,
+            );
             self.backlogs += usize::from(partition.has_backlog(&self.limits));
         }
     }
@@ -176,13 +255,16 @@ impl Partition {
     /// Enqueues records directly while none is held, which saves copying them.
     fn accept(
         &mut self,
-        topic: &Topic,
+        topic: Option<&Topic>,
         limits: &BatchLimits,
         mut records: &[Outgoing<'_>],
         rejected: &mut Vec<Rejected>,
     ) {
         let now = Instant::now();
-        while self.held.records() == 0 && !records.is_empty() {
+        while let Some(topic) = topic
+            && self.held.records() == 0
+            && !records.is_empty()
+        {
             let sizes = records.iter().map(Outgoing::batch_bytes);
             let (admitted, rest) = records.split_at(self.gate.admit(limits, sizes, records.len(), now));
             if admitted.is_empty() {
@@ -194,7 +276,13 @@ impl Partition {
         self.held.push(records, now);
     }
 
-    fn release(&mut self, topic: &Topic, limits: &BatchLimits, number: i32, rejected: &mut Vec<Rejected>) {
+    fn release(
+        &mut self,
+        topic: Option<&Topic>,
+        limits: &BatchLimits,
+        number: i32,
+        rejected: &mut Vec<Rejected>,
+    ) {
         // librdkafka's timeout starts when a record is enqueued, so it does not cover the time held.
         if let Some(timeout) = limits.timeout {
             let now = Instant::now();
@@ -207,7 +295,9 @@ impl Partition {
             );
             self.held.remove(count);
         }
-        while self.held.records() > 0 {
+        while let Some(topic) = topic
+            && self.held.records() > 0
+        {
             let now = Instant::now();
             let front = self.held.front(number, RELEASE_CHUNK, now);
             let sizes = front.iter().map(Outgoing::batch_bytes);

@@ -61,8 +61,9 @@ impl BatchProducer {
     /// from the transaction: on a healthy transaction it would commit. Blocks briefly on librdkafka's main thread.
     pub fn abort_cause(&self) -> Option<TransactionError> {
         // SAFETY: the client is alive.
-        let error =
-            unsafe { sys::rd_kafka_commit_transaction(self.shared.client.ptr(), millis(LOCAL_CALL_TIMEOUT)) };
+        let error = unsafe {
+            sys::rd_kafka_commit_transaction(self.shared.native().client.ptr(), millis(LOCAL_CALL_TIMEOUT))
+        };
         let cause = outcome("commit a transaction", error).err()?;
         cause.requires_abort.then_some(cause)
     }
@@ -73,7 +74,7 @@ impl BatchProducer {
         call: impl FnOnce(&Client) -> *mut sys::rd_kafka_error_t + Send + 'static,
     ) -> Result<(), TransactionError> {
         let shared: Arc<Shared> = Arc::clone(&self.shared);
-        let done = tokio::task::spawn_blocking(move || outcome(attempt, call(&shared.client))).await;
+        let done = tokio::task::spawn_blocking(move || outcome(attempt, call(&shared.native().client))).await;
         done.unwrap_or(Err(TransactionError {
             attempt,
             code: RDKafkaErrorCode::BrokerDestroy,

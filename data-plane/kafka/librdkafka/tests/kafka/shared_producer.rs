@@ -1,13 +1,16 @@
 //! Tests several lanes that share one producer.
 
 use std::num::NonZeroUsize;
+use std::sync::Arc;
 
 use rdkafka::mocking::MockCluster;
 use tokio::task::JoinSet;
 use towpath_librdkafka::{BatchProducer, MockBroker, Stop};
+use towpath_testkit::{wait_until, wait_until_eq};
 
 use crate::support::{
-    DEADLINE, Record, deliver, deliveries, describe, numbered, producer, producer_config, unique,
+    BUFFER, DEADLINE, Latest, Record, collect_deliveries, consumer, deliver, deliveries, describe, join,
+    kafka, numbered, numbers, producer, producer_config, read, send_all, topic, unique,
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
@@ -67,6 +70,122 @@ async fn delivery_reports_of_a_dropped_lane_are_discarded() {
         assert_eq!(tokens, (0..10).collect::<Vec<_>>());
         assert_eq!(lane.in_flight(), 0);
     }
+}
+
+#[tokio::test]
+async fn dropped_lane_sends_nothing_more_and_other_lanes_keep_their_records() {
+    let topic = unique("cancelled");
+    let broker = MockBroker::start().unwrap();
+    broker.create_topic(&topic, 1).unwrap();
+    let kafka = broker.bootstrap_servers();
+    let producer = producer(&kafka);
+    let (mut kept, mut dropped) = (producer.lane().unwrap(), producer.lane().unwrap());
+    let mut records = numbered(&topic, 0..301);
+    for record in records.iter_mut().step_by(3) {
+        record.key = Some(Vec::new());
+        record.timestamp = Some(1_000);
+        record.headers = vec![("a".into(), None), ("a".into(), Some("b".into()))];
+    }
+    deliver(&mut kept, &records[..1]).await;
+    broker.cluster().broker_down(1).unwrap();
+    let is_down = || async { producer.connection_error().is_some() };
+    wait_until("the outage", DEADLINE, is_down).await.unwrap();
+
+    kept.try_send(&records[1..100], Record::view).unwrap();
+    dropped
+        .try_send(&numbered(&topic, 1000..1500), Record::view)
+        .unwrap();
+    kept.try_send(&records[100..200], Record::view).unwrap();
+    drop(dropped);
+    kept.try_send(&records[200..300], Record::view).unwrap();
+    broker.cluster().broker_up(1).unwrap();
+    assert!(
+        deliveries(&mut kept, 299)
+            .await
+            .iter()
+            .all(|delivery| delivery.result.is_ok())
+    );
+    deliver(&mut kept, &records[300..]).await;
+
+    let mut reader = consumer(&kafka, "cancelled");
+    join(&mut reader, &[&topic]).await;
+    let messages = read(&mut reader, 301, 100).await;
+    assert_eq!(numbers(&messages), Vec::from_iter(0..301));
+    for (message, record) in messages.iter().zip(&records) {
+        assert_eq!(
+            (message.key.as_deref(), &message.headers),
+            (record.key.as_deref(), &record.headers)
+        );
+        assert_eq!(
+            message.timestamp.unwrap().millis == 1_000,
+            record.timestamp.is_some()
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn busy_lane_repeats_and_reorders_nothing_while_other_lanes_are_dropped() {
+    let kafka = kafka().await;
+    let (busy, other) = (topic(&kafka, "busy", 1).await, topic(&kafka, "other", 1).await);
+    let producer = producer(&kafka);
+    let (mut lane, mut reports) = (producer.lane().unwrap(), Vec::new());
+    describe(&lane, &other).await;
+    for round in 0..20 {
+        let mut dropped = producer.lane().unwrap();
+        send_all(
+            &mut lane,
+            &numbered(&busy, round * 2000..(round + 1) * 2000),
+            &mut reports,
+        )
+        .await;
+        send_all(&mut dropped, &numbered(&other, 0..100), &mut Vec::new()).await;
+        drop(dropped);
+        collect_deliveries(
+            &mut lane,
+            usize::try_from(round).unwrap() * 2000 + 1,
+            &mut reports,
+        )
+        .await;
+    }
+    collect_deliveries(&mut lane, 40_000, &mut reports).await;
+    assert_eq!(reports.iter().find(|report| report.result.is_err()), None);
+    let mut reader = consumer(&kafka, &busy);
+    join(&mut reader, &[&busy]).await;
+    assert!(
+        numbers(&read(&mut reader, 40_000, 500).await)
+            .into_iter()
+            .eq(0..40_000)
+    );
+}
+
+/// librdkafka's metadata requests would recreate the topic after its deletion.
+#[tokio::test]
+async fn producer_forgets_a_topic_that_no_lane_uses() {
+    let broker = MockBroker::start().unwrap();
+    let (kept, left) = (unique("kept"), unique("left"));
+    let mut config = producer_config(&broker.bootstrap_servers());
+    config.set("statistics.interval.ms", "100");
+    let latest = Arc::new(Latest::default());
+    let producer = BatchProducer::new(&config, BUFFER)
+        .unwrap()
+        .with_listener(latest.clone());
+    let (mut staying, mut leaving) = (producer.lane().unwrap(), producer.lane().unwrap());
+    for (lane, topic) in [(&mut staying, &kept), (&mut leaving, &left)] {
+        broker.create_topic(topic, 1).unwrap();
+        deliver(lane, &numbered(topic, 0..1)).await;
+    }
+    let known = || async {
+        producer.listen();
+        [&kept, &left].map(|topic| latest.knows_topic(topic))
+    };
+    wait_until_eq("the known topics", DEADLINE, [true, true], known)
+        .await
+        .unwrap();
+    drop(leaving);
+    wait_until_eq("the known topics", DEADLINE, [true, false], known)
+        .await
+        .unwrap();
+    deliver(&mut staying, &numbered(&kept, 1..2)).await;
 }
 
 #[tokio::test]

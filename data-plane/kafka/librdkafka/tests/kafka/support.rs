@@ -43,6 +43,10 @@ impl Latest {
             .sum()
     }
 
+    pub(crate) fn knows_topic(&self, name: &str) -> bool {
+        self.0.lock().unwrap()["topics"].get(name).is_some()
+    }
+
     fn time(&self) -> u64 {
         self.0.lock().unwrap()["ts"].as_u64().unwrap_or(0)
     }
