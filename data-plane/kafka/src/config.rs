@@ -199,8 +199,6 @@ pub fn translate_transactional(
 }
 
 fn drafted<'a>(client: Client, defaults: &[(&'a str, &'a str)], layers: &[Layer<'a>]) -> Draft<'a> {
-    // Every client's settings pass through here before it uses OpenSSL.
-    towpath_librdkafka::skip_openssl_cleanup();
     let mut draft = Draft::new(client, defaults, layers);
     connection::apply(&mut draft);
     rules::apply(&mut draft);

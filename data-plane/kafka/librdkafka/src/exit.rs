@@ -10,8 +10,13 @@ unsafe extern "C" {
     fn OPENSSL_init_crypto(options: u64, settings: *const c_void) -> c_int;
 }
 
-/// Disables OpenSSL's cleanup at exit. It has no effect once OpenSSL has been used.
-pub fn skip_openssl_cleanup() {
+/// Runs before `main`, because the option has no effect once any client, even a mock broker, has used OpenSSL.
+#[used]
+#[cfg_attr(target_vendor = "apple", unsafe(link_section = "__DATA,__mod_init_func"))]
+#[cfg_attr(not(target_vendor = "apple"), unsafe(link_section = ".init_array"))]
+static AT_START: extern "C" fn() = skip_openssl_cleanup;
+
+extern "C" fn skip_openssl_cleanup() {
     // SAFETY: the settings are optional, and the function is thread-safe.
     unsafe { OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, ptr::null()) };
 }

@@ -31,7 +31,6 @@ pub use consumer::{
 pub use context::{LoggingContext, controller_id, ping, take_connection_error};
 pub use drop_on_thread::DropOnThread;
 pub use error::{ClientError, ConsumerError, GroupOffsetsError, SendError, TransactionError};
-pub use exit::skip_openssl_cleanup;
 pub use groups::{GroupOffsets, change_group_offsets};
 pub use gssapi::Gssapi;
 pub use listener::{BufferUsage, Listener};
