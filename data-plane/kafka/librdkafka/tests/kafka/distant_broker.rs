@@ -101,7 +101,7 @@ async fn broker_thread_does_not_spin_while_waiting_for_a_response() {
 }
 
 #[tokio::test]
-async fn held_records_are_delivered_in_order_after_their_lane_is_dropped() {
+async fn held_records_are_delivered_in_order_while_their_lane_is_not_polled() {
     let setup = Setup::start(1, Duration::from_millis(30), |config| {
         config.set("batch.num.messages", "700");
     });
@@ -118,7 +118,6 @@ async fn held_records_are_delivered_in_order_after_their_lane_is_dropped() {
         }
     }
     records.chunks(300).for_each(|chunk| setup.send(chunk));
-    drop(setup.lane);
 
     let mut reader = consumer(&setup.broker.bootstrap_servers(), "held");
     join(&mut reader, &[&setup.topic]).await;

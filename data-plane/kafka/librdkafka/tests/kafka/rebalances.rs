@@ -73,7 +73,8 @@ async fn pause_after_an_offset_reset_skips_no_record() {
     let mut reader = consumer(&kafka, "reset");
     let partitions = join(&mut reader, &[&topic]).await;
     read(&mut reader, 100, 100).await;
-    let out_of_range = [RDKafkaRespErr::RD_KAFKA_RESP_ERR_OFFSET_OUT_OF_RANGE];
+    // Two errors, because librdkafka takes any response to its first fetch at the end for the end of the partition.
+    let out_of_range = [RDKafkaRespErr::RD_KAFKA_RESP_ERR_OFFSET_OUT_OF_RANGE; 2];
     broker
         .cluster()
         .request_errors(RDKafkaApiKey::Fetch, &out_of_range);
