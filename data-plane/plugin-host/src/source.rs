@@ -163,7 +163,11 @@ impl Running {
             Frame::Message(FromHost::Error(thrown)) => return Err(failure::thrown(thrown)),
             Frame::Message(other) => return Err(failure::unexpected(&other)),
         };
-        let records = self.key_changes.regroup(records);
+        // Transaction boundaries that the connector defines refer to its own batches.
+        let records = match self.context.transactions() {
+            Some(_) => records,
+            None => self.key_changes.regroup(records),
+        };
         self.is_blocked = false;
         if let Some(last) = records.last() {
             self.is_in_snapshot = last.source_offset.as_ref().is_some_and(is_in_snapshot);
