@@ -1,4 +1,4 @@
-//! A request that runs beside a consumer's polls, so that it never delays records.
+//! A request that runs concurrently with a consumer's polls, so that it never delays records.
 
 use futures::future::BoxFuture;
 use tokio::time::Instant;

@@ -28,11 +28,11 @@ const INTERNAL_TOPICS: [&str; 3] = ["__consumer_offsets", "__transaction_state",
 
 /// The interval between descriptions of the subscribed topics, and the shorter one while a named topic is missing.
 const DESCRIBE_INTERVAL: Duration = Duration::from_secs(10);
-const MISSING_TOPIC: Duration = Duration::from_secs(1);
+const MISSING_TOPIC_INTERVAL: Duration = Duration::from_secs(1);
 /// The timeout for a description. It is short, because the next one may go to a broker that is available.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay before the next listing when no topic matches a pattern yet, or the cluster did not respond.
-const NOTHING_YET: Duration = Duration::from_secs(5);
+const LISTING_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// The interval between requests to auto-create the missing topics. Each topic needs a request and a thread.
 const CREATE_INTERVAL: Duration = Duration::from_secs(10);
 const CONCURRENT_CREATIONS: usize = 4;
@@ -160,13 +160,13 @@ impl SubscriptionWatcher {
     }
 
     fn listed(&mut self, found: Result<Vec<String>, ConsumerError>) -> Option<Change> {
-        self.listing = Scheduled::At(Instant::now() + NOTHING_YET);
+        self.listing = Scheduled::At(Instant::now() + LISTING_RETRY_INTERVAL);
         let warn =
             |error: &_| tracing::warn!(error = %Chain(error), "the topics for a pattern could not be listed");
         let (pattern, mut matching) = (self.pattern.as_ref()?, found.inspect_err(warn).ok()?);
         matching.retain(|topic| pattern.matches(topic));
         matching.sort_unstable();
-        if !matching.is_empty() || self.listing_interval < NOTHING_YET {
+        if !matching.is_empty() || self.listing_interval < LISTING_RETRY_INTERVAL {
             self.listing = Scheduled::At(Instant::now() + self.listing_interval);
         }
         if *matching == *self.topics {
@@ -184,14 +184,14 @@ impl SubscriptionWatcher {
 
     fn described(&mut self, found: Option<HashMap<String, TopicId>>) -> Option<Change> {
         let Some(found) = found else {
-            self.description = Scheduled::At(Instant::now() + MISSING_TOPIC);
+            self.description = Scheduled::At(Instant::now() + MISSING_TOPIC_INTERVAL);
             return None;
         };
         let has_appeared = self.pattern.is_none() && self.note_missing(&found);
         let pause = if self.missing.is_empty() {
             DESCRIBE_INTERVAL
         } else {
-            MISSING_TOPIC
+            MISSING_TOPIC_INTERVAL
         };
         self.description = Scheduled::At(Instant::now() + pause);
         let mut recreated = Vec::new();
@@ -199,7 +199,7 @@ impl SubscriptionWatcher {
             if self
                 .ids
                 .insert(topic.clone(), id)
-                .is_some_and(|known| known != id)
+                .is_some_and(|known| known.contradicts(id))
             {
                 recreated.push(topic);
             }

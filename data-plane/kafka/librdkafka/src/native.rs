@@ -3,7 +3,7 @@
 //! The calls that carry records are in the `producer` and `consumer` modules.
 
 pub(crate) mod admin;
-mod broker_news;
+mod broker_status;
 mod client;
 pub(crate) mod message;
 mod pipelining;

@@ -83,8 +83,7 @@ pub struct RecordRef<'a> {
     /// Milliseconds since the Unix epoch. `None` means now, and librdkafka treats 0 as now too.
     pub timestamp: Option<i64>,
     pub headers: &'a [Header],
-    /// Returned with the delivery report. At most [`MAX_TOKEN`]. The tokens that a lane sends to a topic must increase,
-    /// because they order records that have to be sent again.
+    /// Returned with the delivery report. At most [`MAX_TOKEN`]. It should differ from those of the lane's other records in flight.
     pub token: u64,
 }
 
@@ -173,7 +172,7 @@ struct Shared {
     is_transactional: bool,
     replacement: Replacement,
     /// The tasks that carry out a [`replacement`].
-    upkeep: OnceLock<JoinSet<()>>,
+    maintenance_tasks: OnceLock<JoinSet<()>>,
     config: ClientConfig,
     native: Mutex<Arc<Native>>,
 }
@@ -225,7 +224,7 @@ impl BatchProducer {
             background: OnceLock::new(),
             is_transactional: config.get("transactional.id").is_some(),
             replacement: Replacement::default(),
-            upkeep: OnceLock::new(),
+            maintenance_tasks: OnceLock::new(),
             config,
             native,
         };
@@ -247,7 +246,7 @@ impl BatchProducer {
 
     /// When a broker last throttled this producer because of a quota.
     pub fn throttled_at(&self) -> Option<Instant> {
-        self.shared.native().client.news().throttled_at()
+        self.shared.native().client.broker_status().throttled_at()
     }
 
     /// Opens a new lane for one user of this producer.
@@ -279,7 +278,7 @@ impl BatchProducer {
     pub fn connection_error(&self) -> Option<ConnectionError> {
         self.shared.pump();
         let error = self.shared.connection_error().clone();
-        error.filter(|_| !self.shared.native().client.news().has_connected())
+        error.filter(|_| !self.shared.native().client.broker_status().has_connected())
     }
 
     /// Processes pending events. Needed only while all lanes are idle, because active lanes do this on every call.
@@ -396,18 +395,18 @@ impl Shared {
     }
 
     /// Does the same for a client that has replaced another one.
-    fn hasten_new_id(self: &Arc<Self>) {
+    fn request_producer_id(self: &Arc<Self>) {
         self.may_lack_id
             .store(may_lack_id(&self.config), Ordering::Relaxed);
         let (shared, topic) = (Arc::clone(self), self.topics().any());
-        let _ends_by_itself = topic.map(|topic| {
+        let _detached = topic.map(|topic| {
             tokio::task::spawn_blocking(move || shared.partition_count(&topic.name, PRODUCER_ID_TIMEOUT))
         });
     }
 
-    fn start_upkeep(self: &Arc<Self>) {
+    fn start_maintenance(self: &Arc<Self>) {
         if !self.is_transactional {
-            self.upkeep.get_or_init(|| Replacement::start(self));
+            self.maintenance_tasks.get_or_init(|| Replacement::start(self));
         }
     }
 
@@ -454,22 +453,25 @@ impl Shared {
 
     fn distribute(&self, event: &Event, mut lanes: MutexGuard<'_, Lanes>) {
         let (mut name, mut partitions, mut written) = (None, Vec::<Reported>::new(), false);
-        let (is_purging, mut returned) = (self.replacement.is_purging(), Vec::new());
+        let is_purging = self.replacement.is_purging();
         reports::read(event, |report| {
             written |= report.result.is_ok();
-            match partitions.last_mut() {
-                Some(last) if last.partition == report.partition() => last.records += 1,
-                _ => {
-                    name.get_or_insert_with(|| Arc::from(report.topic()));
-                    partitions.push(Reported {
-                        partition: report.partition(),
-                        records: 1,
-                        latency: report.latency(),
-                    });
-                }
+            if partitions
+                .last()
+                .is_none_or(|last| last.partition != report.partition())
+            {
+                name.get_or_insert_with(|| Arc::from(report.topic()));
+                partitions.push(Reported {
+                    partition: report.partition(),
+                    records: 0,
+                    returned: Vec::new(),
+                    latency: report.latency(),
+                });
             }
-            if is_purging && report.is_purged() {
-                returned.push(report.copy());
+            let reported = partitions.last_mut().expect("one was pushed above");
+            reported.records += 1;
+            if is_purging && (report.result.is_ok() || report.is_purged()) {
+                reported.returned.push(report.copy());
                 return;
             }
             let judge = |code| {
@@ -484,7 +486,6 @@ impl Shared {
         drop(lanes);
         if let Some(topic) = name.and_then(|name| self.topic(&name)) {
             let (mut state, mut rejected) = (topic.lock(), Vec::new());
-            state.take_back(returned);
             for reported in partitions {
                 state.finish(reported, &mut rejected);
             }

@@ -11,7 +11,7 @@ use rdkafka::config::NativeClientConfig;
 use rdkafka_sys as sys;
 use rdkafka_sys::types::RDKafkaErrorCode;
 
-use super::broker_news::BrokerNews;
+use super::broker_status::BrokerStatus;
 use super::{client_name, pipelining, text};
 use crate::drop_on_thread::DropOnThread;
 use crate::error::ClientError;
@@ -38,7 +38,7 @@ struct NativeOwner {
     guard: Option<RebootstrapGuard>,
     feed: Option<TokenFeed>,
     /// The client's callbacks write to it.
-    news: Arc<BrokerNews>,
+    status: Arc<BrokerStatus>,
 }
 
 // SAFETY: as for the client.
@@ -64,7 +64,7 @@ impl Client {
         // SAFETY: as above. `log_line` is a static function with the signature that librdkafka requires.
         unsafe { sys::rd_kafka_conf_set_log_cb(native.ptr(), Some(log_line)) };
         // SAFETY: as above; `NativeOwner` keeps the value until the client is destroyed.
-        let news = unsafe { BrokerNews::subscribe(&native) };
+        let status = unsafe { BrokerStatus::subscribe(&native) };
         pipelining::configure(config, &native);
         let rk = Self::create(sys::rd_kafka_type_t::RD_KAFKA_PRODUCER, native)?;
         // SAFETY: `NativeOwner` drops this value before it destroys the client.
@@ -75,7 +75,7 @@ impl Client {
             rk,
             guard: Some(guard),
             feed,
-            news,
+            status,
         };
         Ok(Self {
             rk,
@@ -113,8 +113,8 @@ impl Client {
         client_name(self.ptr())
     }
 
-    pub(crate) fn news(&self) -> &BrokerNews {
-        &self.owner.news
+    pub(crate) fn broker_status(&self) -> &BrokerStatus {
+        &self.owner.status
     }
 
     /// Returns the client's fatal error, if any.

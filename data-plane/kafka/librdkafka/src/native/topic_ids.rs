@@ -15,9 +15,19 @@ use super::{Event, Queue, text};
 /// The number of topics per request. librdkafka's time for a response grows with its square.
 const TOPICS_PER_REQUEST: usize = 500;
 
-/// The ID of a topic. Brokers before Kafka 2.8 report the same one for all topics.
+/// The ID of a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TopicId(i64, i64);
+
+impl TopicId {
+    /// What brokers before Kafka 2.8 report.
+    const UNKNOWN: Self = Self(0, 0);
+
+    /// Whether the two IDs show that a topic was recreated, and not just that its brokers were upgraded.
+    pub fn contradicts(self, other: Self) -> bool {
+        self != other && self != Self::UNKNOWN && other != Self::UNKNOWN
+    }
+}
 
 /// Returns the IDs of those topics that exist and may be described, or `None` if no broker responds. It creates no
 /// topic and occupies no thread. The names must be distinct.
@@ -143,4 +153,16 @@ unsafe fn elements<'a, T>(first: *const T, count: usize) -> &'a [T] {
     }
     // SAFETY: guaranteed by the caller.
     unsafe { std::slice::from_raw_parts(first, count) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn broker_upgrade_that_introduces_topic_ids_is_not_a_recreation() {
+        assert!(!TopicId::UNKNOWN.contradicts(TopicId(1, 2)));
+        assert!(!TopicId(1, 2).contradicts(TopicId::UNKNOWN));
+        assert!(TopicId(1, 2).contradicts(TopicId(1, 3)));
+    }
 }

@@ -64,7 +64,7 @@ impl Lane {
         view: impl Fn(&'r R) -> RecordRef<'r>,
     ) -> Result<Sent, SendError> {
         self.shared.pump();
-        self.shared.start_upkeep();
+        self.shared.start_maintenance();
         if let Some(reason) = self.shared.fatal(Client::fatal_error) {
             return Err(SendError::Fatal { reason });
         }

@@ -5,8 +5,8 @@
 //! - accept the lower leader epoch of a recreated topic (its issue 4898).
 //!
 //! New records are held until the old client has reported all of its own, so each lane keeps its order. If those cannot
-//! be waited for, the client's queues are purged, and the records of open lanes are sent again by the new client. Only
-//! a record whose request was lost with its connection can then be written twice.
+//! be waited for, the client's queues are purged, and the records of open lanes are sent again by the new client. They
+//! are written twice only if an earlier request for their partition was unanswered or failed after the append.
 //!
 //! A transactional producer is never replaced. It has one lane, and its successor fences it.
 
@@ -23,7 +23,7 @@ use crate::native::{self, Topic};
 /// The interval between checks for unused and recreated topics.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long no lane must have used a topic before it is forgotten. A task that restarts is back sooner.
-const UNUSED_AFTER: Duration = Duration::from_secs(2);
+const UNUSED_AFTER: Duration = Duration::from_secs(3);
 /// How long a partition may wait for a report before its topic's ID is checked.
 const STALLED_AFTER: Duration = Duration::from_secs(5);
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -91,12 +91,20 @@ impl Shared {
         let is_replaced = is_due && self.install_client(&mut topics);
         self.replacement.is_purging.store(false, Ordering::SeqCst);
         // Report only at the end, because a closed lane's index is reused after its last report.
-        let (closed, mut reports) = (self.lanes().closed(), Vec::new());
+        let (closed, mut settled, mut reports) = (self.lanes().closed(), Vec::new(), Vec::new());
         for topic in topics.resume() {
             let mut rejected = Vec::new();
-            topic.lock().resume(|opaque| closed.owns(opaque), &mut rejected);
+            topic
+                .lock()
+                .resume(|opaque| closed.owns(opaque), &mut settled, &mut rejected);
             reports.push((&topic.name, rejected));
         }
+        let mut lanes = self.lanes();
+        for report in settled {
+            lanes.deliver(report.opaque, report.bytes, report.result);
+        }
+        drop(lanes);
+        self.freed.notify_waiters();
         for (topic, rejected) in reports {
             self.report_rejected(topic, &rejected);
         }
@@ -134,7 +142,7 @@ async fn replace_when_due(shared: Weak<Shared>, purge_began: Arc<Notify>) {
             if let Some(is_replaced) = shared.try_replace(began.elapsed() >= DRAIN_TIMEOUT) {
                 shared.pump_in_background();
                 if is_replaced {
-                    shared.hasten_new_id();
+                    shared.request_producer_id();
                 }
                 break is_replaced;
             }

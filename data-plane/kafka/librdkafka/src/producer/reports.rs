@@ -49,6 +49,7 @@ impl Report<'_> {
     #[cold]
     pub(super) fn copy(&self) -> Returned {
         Returned {
+            position: self.result.ok(),
             opaque: self.opaque,
             partition: self.partition(),
             key: message::key(self.message).map(<[u8]>::to_vec),

@@ -5,13 +5,13 @@ use std::time::{Duration, Instant};
 
 use rdkafka_sys::types::RDKafkaErrorCode;
 
-use super::enqueue::{self, Outgoing, Rejected};
+use super::enqueue::{Outgoing, Rejected};
 use super::gate::Gate;
 use super::held::Held;
 use super::layout::{self, Layout, UNASSIGNED};
 use super::limits::{self, BatchLimits};
 use super::partitioner::Partitioner;
-use super::returned::Returned;
+use super::returned::{Enqueued, Returned, Settled};
 use crate::native::Topic;
 
 /// How long a topic's layout is used before it is read from librdkafka again.
@@ -32,8 +32,6 @@ pub(super) struct TopicState {
     native: Arc<Topic>,
     /// Whether all records are held, because the client is being [replaced](super::replacement).
     is_suspended: bool,
-    /// Records that were purged meanwhile. They are older than the held ones.
-    returned: Vec<Returned>,
     limits: BatchLimits,
     partitioner: Partitioner,
     /// Whether a broker has confirmed that the topic exists. Until then a probe would be queued and fail later, which
@@ -51,6 +49,7 @@ pub(super) struct TopicState {
 #[derive(Debug)]
 struct Partition {
     gate: Gate,
+    enqueued: Enqueued,
     held: Held,
 }
 
@@ -59,7 +58,6 @@ impl ProducerTopic {
         let state = Mutex::new(TopicState {
             native: Arc::new(native),
             is_suspended: false,
-            returned: Vec::new(),
             limits,
             partitioner,
             is_described: false,
@@ -103,6 +101,7 @@ impl TopicState {
             let count = usize::try_from(layout.partitions).unwrap_or(0);
             let new = || Partition {
                 gate: Gate::new(now),
+                enqueued: Enqueued::default(),
                 held: Held::default(),
             };
             self.partitions.resize_with(count.max(self.partitions.len()), new);
@@ -150,6 +149,13 @@ impl TopicState {
         self.update(reported.partition, |partition, topic, limits| {
             partition.gate.finish(reported.records);
             partition
+                .enqueued
+                .finish(reported.records - reported.returned.len());
+            reported
+                .returned
+                .into_iter()
+                .for_each(|record| partition.enqueued.take_back(record));
+            partition
                 .gate
                 .note_latency(limits, reported.latency, Instant::now());
             partition.release(topic, limits, reported.partition, rejected);
@@ -175,47 +181,41 @@ impl TopicState {
 
     /// Whether no record waits to be passed to librdkafka.
     pub(super) fn is_empty(&self) -> bool {
-        self.returned.is_empty()
-            && self
-                .partitions
-                .iter()
-                .all(|partition| partition.held.records() == 0)
+        let has_records =
+            |partition: &Partition| partition.enqueued.has_returned() || partition.held.records() > 0;
+        !self.partitions.iter().any(has_records)
     }
 
     pub(super) fn suspend(&mut self) {
         self.is_suspended = true;
     }
 
-    pub(super) fn take_back(&mut self, records: Vec<Returned>) {
-        self.returned.extend(records);
-    }
-
     pub(super) fn rebind(&mut self, native: Topic) {
         self.native = Arc::new(native);
     }
 
-    /// Sends the returned records and then the held ones, and rejects those whose opaque `is_cancelled`.
-    pub(super) fn resume(&mut self, is_cancelled: impl Fn(u64) -> bool, rejected: &mut Vec<Rejected>) {
+    /// Sends the unwritten returned records and then the held ones, except those whose opaque `is_cancelled`.
+    pub(super) fn resume(
+        &mut self,
+        is_cancelled: impl Fn(u64) -> bool,
+        settled: &mut Vec<Settled>,
+        rejected: &mut Vec<Rejected>,
+    ) {
         self.is_suspended = false;
-        let mut returned = std::mem::take(&mut self.returned);
-        // Purges return records in any order, but the opaques of a lane increase.
-        returned.sort_by_key(|record| (record.partition, record.opaque));
-        let (mut returned, now) = (returned.iter().peekable(), Instant::now());
+        let now = Instant::now();
         for number in (0..).take(self.partitions.len()) {
-            let own = std::iter::from_fn(|| returned.next_if(|record| record.partition == number));
             self.update(number, |partition, topic, limits| {
+                let unwritten = partition.enqueued.take_unwritten(&is_cancelled, settled);
+                let mut records: Vec<_> = unwritten.iter().map(Returned::outgoing).collect();
                 let held = std::mem::take(&mut partition.held);
-                let mut records: Vec<_> = own.map(Returned::outgoing).collect();
-                records.extend(held.front(number, held.records(), now));
-                let (cancelled, kept): (Vec<_>, Vec<_>) = records
-                    .into_iter()
-                    .partition(|record| is_cancelled(record.opaque));
-                rejected.extend(
-                    cancelled
-                        .iter()
-                        .map(|record| record.rejected(RDKafkaErrorCode::PurgeQueue)),
-                );
-                partition.held.push(&kept, now);
+                for record in held.front(number, held.records(), now) {
+                    if is_cancelled(record.opaque) {
+                        settled.push(Settled::new(&record, Err(RDKafkaErrorCode::PurgeQueue)));
+                    } else {
+                        records.push(record);
+                    }
+                }
+                partition.held.push(&records, now);
                 partition.release(topic, limits, number, rejected);
             });
         }
@@ -237,10 +237,12 @@ impl TopicState {
 }
 
 /// Consecutive delivery reports of one partition.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub(super) struct Reported {
     pub(super) partition: i32,
     pub(super) records: usize,
+    /// Those of the records whose reports are not final.
+    pub(super) returned: Vec<Returned>,
     /// How long ago the first of the records was enqueued.
     pub(super) latency: Duration,
 }
@@ -270,7 +272,7 @@ impl Partition {
             if admitted.is_empty() {
                 break;
             }
-            self.gate.finish(enqueue::all(topic, admitted, rejected));
+            self.gate.finish(self.enqueued.enqueue(topic, admitted, rejected));
             records = rest;
         }
         self.held.push(records, now);
@@ -305,7 +307,8 @@ impl Partition {
             if count == 0 {
                 return;
             }
-            self.gate.finish(enqueue::all(topic, &front[..count], rejected));
+            self.gate
+                .finish(self.enqueued.enqueue(topic, &front[..count], rejected));
             self.held.remove(count);
         }
     }

@@ -88,7 +88,7 @@ impl Topics {
                 .entries
                 .get_mut(&*name)
                 .and_then(|entry| entry.id.replace(id));
-            if known.is_some_and(|known| known != id) {
+            if known.is_some_and(|known| known.contradicts(id)) {
                 changed.push(name);
             }
         }

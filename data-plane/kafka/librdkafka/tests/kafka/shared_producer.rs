@@ -86,6 +86,10 @@ async fn dropped_lane_sends_nothing_more_and_other_lanes_keep_their_records() {
         record.timestamp = Some(1_000);
         record.headers = vec![("a".into(), None), ("a".into(), Some("b".into()))];
     }
+    // The tokens of a source with several partitions are in no order.
+    records
+        .iter_mut()
+        .for_each(|record| record.token = 1000 - record.token);
     deliver(&mut kept, &records[..1]).await;
     broker.cluster().broker_down(1).unwrap();
     let is_down = || async { producer.connection_error().is_some() };

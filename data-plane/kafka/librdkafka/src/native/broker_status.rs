@@ -8,20 +8,20 @@ use std::time::Instant;
 use rdkafka::config::NativeClientConfig;
 use rdkafka_sys as sys;
 
-const INTERCEPTOR: &CStr = c"towpath-broker-news";
+const INTERCEPTOR: &CStr = c"towpath-broker-status";
 
 #[derive(Debug, Default)]
-pub(crate) struct BrokerNews {
+pub(crate) struct BrokerStatus {
     throttled_at: Mutex<Option<Instant>>,
     has_connected: AtomicBool,
 }
 
-impl BrokerNews {
+impl BrokerStatus {
     /// # Safety
     /// No client has taken over `native` yet, and the returned value outlives the one that does.
     pub(super) unsafe fn subscribe(native: &NativeClientConfig) -> Arc<Self> {
-        let news = Arc::<Self>::default();
-        let opaque = Arc::as_ptr(&news).cast_mut().cast::<c_void>();
+        let status = Arc::<Self>::default();
+        let opaque = Arc::as_ptr(&status).cast_mut().cast::<c_void>();
         // SAFETY: guaranteed by the caller.
         unsafe { sys::rd_kafka_conf_set_opaque(native.ptr(), opaque) };
         // SAFETY: as above. The callback is a static function with the signature that librdkafka requires.
@@ -35,7 +35,7 @@ impl BrokerNews {
                 opaque,
             )
         };
-        news
+        status
     }
 
     /// When a broker last throttled the client.
@@ -57,10 +57,10 @@ unsafe extern "C" fn note_throttle(
     throttle_ms: c_int,
     opaque: *mut c_void,
 ) {
-    // SAFETY: the opaque is the `BrokerNews` that outlives the client.
-    let news = unsafe { &*opaque.cast_const().cast::<BrokerNews>() };
+    // SAFETY: the opaque is the `BrokerStatus` that outlives the client.
+    let status = unsafe { &*opaque.cast_const().cast::<BrokerStatus>() };
     if throttle_ms > 0 {
-        *news.throttled_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        *status.throttled_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
     }
 }
 
@@ -92,12 +92,12 @@ unsafe extern "C" fn note_state(
     state: *const c_char,
     opaque: *mut c_void,
 ) -> sys::rd_kafka_resp_err_t {
-    // SAFETY: the opaque is the `BrokerNews` that outlives the client.
-    let news = unsafe { &*opaque.cast_const().cast::<BrokerNews>() };
+    // SAFETY: the opaque is the `BrokerStatus` that outlives the client.
+    let status = unsafe { &*opaque.cast_const().cast::<BrokerStatus>() };
     // SAFETY: librdkafka passes a C string that lives for the call.
     match unsafe { CStr::from_ptr(state) }.to_bytes() {
-        b"UP" => news.has_connected.store(true, Ordering::Relaxed),
-        b"DOWN" => news.has_connected.store(false, Ordering::Relaxed),
+        b"UP" => status.has_connected.store(true, Ordering::Relaxed),
+        b"DOWN" => status.has_connected.store(false, Ordering::Relaxed),
         _ => {}
     }
     sys::rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_NO_ERROR
