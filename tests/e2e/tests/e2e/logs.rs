@@ -17,14 +17,17 @@ async fn json(cluster: &Cluster, arguments: &[&str]) -> Vec<Value> {
     documents.unwrap_or_else(|error| panic!("{arguments:?}: {error}: {stdout}{stderr}"))
 }
 
-/// Starts a cluster and waits until both of its workers have registered.
+/// Starts a cluster and waits until both of its workers have registered and reached Kafka, so either can take tasks.
 async fn cluster_of_two(services: &Services) -> Cluster {
-    let cluster = Cluster::start(services.kafka_bootstrap(), 2).await;
+    let mut cluster = Cluster::start(services.kafka_bootstrap(), 2).await;
     wait_until_eq("both workers", TIMEOUT, 2, || async {
         json(&cluster, &["get", "workers", "-o", "json"]).await.len()
     })
     .await
     .unwrap();
+    for worker in &mut cluster.workers {
+        worker.wait_for_line("Kafka answers", TIMEOUT).await.unwrap();
+    }
     cluster
 }
 
