@@ -120,7 +120,7 @@ impl Enqueued {
                     ));
                 }
                 Some(position) if unwritten.is_empty() => {
-                    settled.push(Settled::new(&record.outgoing(), Ok(position)))
+                    settled.push(Settled::new(&record.outgoing(), Ok(position)));
                 }
                 _ => unwritten.push(record),
             }
