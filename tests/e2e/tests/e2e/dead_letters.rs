@@ -159,6 +159,9 @@ async fn a_source_keeps_bad_records(cluster: &mut Cluster, services: &Services, 
             .unwrap();
         cluster.kill_worker(0);
     }
+    // The source may have finished before the last kill, and the caller needs a worker.
+    let registered = cluster.workers[0].wait_for_line("registered with the control plane", TIMEOUT);
+    registered.await.unwrap();
     wait_until_eq("the last offset", TIMEOUT, text.len(), || position(cluster))
         .await
         .unwrap();
