@@ -10,13 +10,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use towpath_connect::Topic;
-use towpath_librdkafka::BatchProducer;
+use towpath_librdkafka::{BatchProducer, TopicConfig};
 
 use crate::config::Settings;
 use crate::screening::Suspects;
 
-/// Timeout for fetching a topic's configuration. On timeout, the default batch size is used.
-const TIMEOUT: Duration = Duration::from_secs(5);
 /// The divisor for the batch size after each rejection. Four rejections reduce librdkafka's default size to one record
 /// per batch.
 const SHRINK_FACTOR: usize = 16;
@@ -52,13 +50,8 @@ pub(crate) struct BatchSizes {
 }
 
 impl BatchSizes {
-    pub(crate) async fn for_topic(
-        &self,
-        producer: &BatchProducer,
-        settings: &Settings,
-        topic: &Topic,
-    ) -> TopicLimits {
-        let config = producer.topic_config(topic, TIMEOUT).await.unwrap_or_default();
+    /// `config` is empty if it could not be read.
+    pub(crate) fn for_topic(&self, config: &TopicConfig, settings: &Settings, topic: &Topic) -> TopicLimits {
         let limits = LIMITS
             .iter()
             .filter_map(|key| config.get(*key)?.parse::<usize>().ok());
@@ -70,7 +63,7 @@ impl BatchSizes {
             Some(refused) if limit >= refused => (refused / SHRINK_FACTOR).max(1),
             _ => limit,
         };
-        let mut suspects = Suspects::from_config(&config);
+        let mut suspects = Suspects::from_config(config);
         if let Some(rejections) = self.rejected().get(&topic_key) {
             suspects = suspects.after_rejection(rejections.last.elapsed() < REPLAY_WINDOW, rejections.count);
         }

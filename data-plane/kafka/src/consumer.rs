@@ -65,6 +65,8 @@ pub(crate) struct TaskConsumer {
     /// Whether the consumer was dropped from its group and has not rejoined yet.
     is_lost: bool,
     connection: ConnectionState,
+    /// Whether `group.protocol` is `consumer`.
+    has_new_protocol: bool,
     /// The last error, so that a recurring error is logged as a warning only once.
     last_error: Option<ErrorCode>,
     stats: Arc<ClientStats>,
@@ -104,6 +106,7 @@ impl TaskConsumer {
         let servers = librdkafka.get("bootstrap.servers").unwrap_or_default();
         Ok(Self {
             connection: ConnectionState::new(outages, servers),
+            has_new_protocol: librdkafka.get("group.protocol") == Some("consumer"),
             longest_wait,
             instance,
             is_lost: false,
@@ -462,6 +465,18 @@ impl GroupConsumer for TaskConsumer {
             view: self.consumer.as_ref()?.group_view(),
             timeout: self.local.api_timeout,
         }))
+    }
+
+    fn stall(&self) -> Option<String> {
+        let is_refused = self.has_new_protocol
+            && self.own.is_empty()
+            && !self.watched.topics().is_empty()
+            && !self.connection.has_error()
+            && self.stats.never_heartbeats();
+        is_refused.then(|| {
+            "the task cannot join its consumer group: `group.protocol=consumer` needs Kafka 4.0 or later. Set \
+             `consumer.override.group.protocol=classic`".to_owned()
+        })
     }
 
     fn connection_failure(&self) -> Option<ConnectionFailure> {

@@ -92,6 +92,10 @@ impl ConnectionState {
         self.trouble.clone()
     }
 
+    pub(crate) fn has_error(&self) -> bool {
+        self.reason.is_some() || self.trouble.is_some()
+    }
+
     /// Records a client error. Returns whether it is a connection error.
     pub(crate) fn note(&mut self, code: ErrorCode, text: &str) -> bool {
         match code {

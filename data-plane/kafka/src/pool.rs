@@ -122,6 +122,10 @@ impl PooledLane {
         self.lane.as_ref().map_or(0, Lane::in_flight)
     }
 
+    pub(crate) fn stall(&self) -> Option<String> {
+        self.lane.as_ref()?.stall()
+    }
+
     pub(crate) fn producer(&self) -> &BatchProducer {
         &self.producer
     }

@@ -1,16 +1,17 @@
 //! The producer of a source task. It sends through a lane: the task's own handle on a producer that may be shared.
 
-use std::collections::HashSet;
+mod topics;
+
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use towpath_backoff::{Backoff, Jitter};
 use towpath_connect::Topic;
 use towpath_connect::source::Position;
 use towpath_kafka_api::{ClientError, ConnectionFailure, Delivery, OutgoingRecord, RecordProducer};
 use towpath_librdkafka::{Delivery as Report, ErrorCode, RecordRef, SendError, Stop};
 
+use self::topics::KnownTopics;
 use crate::batches::BatchSizes;
 use crate::errors::{is_permanent, is_unrecoverable};
 use crate::pool::PooledLane;
@@ -19,9 +20,10 @@ use crate::screening::Screening;
 
 /// The timeout for one topic metadata request.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
-/// The initial and maximum backoff between metadata requests.
+/// The initial backoff between metadata requests.
 const METADATA_BACKOFF: Duration = Duration::from_millis(100);
-const METADATA_BACKOFF_MAX: Duration = Duration::from_secs(2);
+/// How often a send that waits for buffer space checks whether the brokers' reason is known.
+const STALL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) struct TaskProducer {
     /// The lane in use. No other lane of the task has records in flight, so records keep their order.
@@ -33,9 +35,7 @@ pub(crate) struct TaskProducer {
     screening: Screening,
     /// Decides when the task moves to its own producer. `None` unless the task uses the shared client id.
     quota: Option<QuotaWatch>,
-    /// Topics that are known to exist. Records for other topics are held back, so they cannot fill a shared buffer.
-    known: HashSet<Topic>,
-    last_known: Option<Topic>,
+    known: KnownTopics,
     /// Delivery reports that are not drained yet, such as those of a previous lane. The buffer is reused between polls.
     reports: Vec<Report>,
     on_fatal_error: OnFatalError,
@@ -67,8 +67,7 @@ impl TaskProducer {
             spare: None,
             screening: Screening::default(),
             quota: None,
-            known: HashSet::new(),
-            last_known: None,
+            known: KnownTopics::default(),
             reports: Vec::new(),
             on_fatal_error,
             batch_sizes,
@@ -88,97 +87,6 @@ impl TaskProducer {
 
     fn is_idle(&self) -> bool {
         !self.waits && self.pooled.in_flight() == 0
-    }
-
-    /// Counts the leading records whose topics are known to exist.
-    fn sendable(&mut self, records: &[OutgoingRecord]) -> usize {
-        let is_known = |record: &&OutgoingRecord| {
-            // Most records go to the same topic as the previous one.
-            if self
-                .last_known
-                .as_ref()
-                .is_some_and(|last| Arc::ptr_eq(last, &record.topic))
-            {
-                return true;
-            }
-            let known = self.known.contains(&record.topic);
-            if known {
-                self.last_known = Some(Topic::clone(&record.topic));
-            }
-            known
-        };
-        records.iter().take_while(is_known).count()
-    }
-
-    /// Waits until a topic exists, whether it is auto-created or created by an operator. Returns `false` if the topic
-    /// name is invalid.
-    async fn topic_exists(&mut self, topic: &Topic) -> Result<bool, ClientError> {
-        let started = tokio::time::Instant::now();
-        let max_block = self.pooled.local().max_block;
-        let mut backoff = Backoff::new(METADATA_BACKOFF, METADATA_BACKOFF_MAX).with_jitter(Jitter::None);
-        loop {
-            let wait = backoff.next_wait();
-            match self
-                .pooled
-                .producer()
-                .partition_count(topic, METADATA_TIMEOUT)
-                .await
-            {
-                Ok(Some(1..)) => {
-                    self.waits = false;
-                    self.fit_batches(topic).await?;
-                    self.known.insert(Topic::clone(topic));
-                    return Ok(true);
-                }
-                Ok(_) if wait == METADATA_BACKOFF_MAX => {
-                    tracing::warn!(%topic, "the topic does not exist and brokers do not create it: waiting for it");
-                }
-                Ok(_) => {}
-                // Fail only this record: a transform may produce an invalid name for one record and a valid one for the
-                // next.
-                Err(ErrorCode::InvalidTopic) => return Ok(false),
-                Err(code) if is_permanent(code) => {
-                    self.check_idempotence()?;
-                    return Err(ClientError::Fatal(format!(
-                        "topic \"{topic}\" cannot be written: {code}"
-                    )));
-                }
-                Err(_) => self.fail_if_unrecoverable(topic)?,
-            }
-            self.waits = true;
-            if max_block.is_some_and(|limit| started.elapsed() >= limit) {
-                let millis = started.elapsed().as_millis();
-                let text = format!("Topic {topic} not present in metadata after {millis} ms.");
-                return Err(ClientError::Retriable(text));
-            }
-            tokio::time::sleep(wait).await;
-        }
-    }
-
-    /// Reduces the batch size to the topic's limit if needed. Cancel safe.
-    async fn fit_batches(&mut self, topic: &Topic) -> Result<(), ClientError> {
-        let pooled = &mut self.pooled;
-        let limits = self
-            .batch_sizes
-            .for_topic(pooled.producer(), pooled.settings(), topic);
-        let limits = limits.await;
-        // Screen only without transactions. An invalid record aborts a transaction even if it is sent alone.
-        if self.on_fatal_error == OnFatalError::Replace {
-            self.screening.set(topic, limits.suspects);
-        }
-        let most = limits.batch_bytes;
-        if most >= pooled.producer().batch_bytes() {
-            return Ok(());
-        }
-        tracing::info!(%topic, bytes = most, "the topic accepts only small batches; reducing the task's batch size");
-        if self.on_fatal_error == OnFatalError::Fail {
-            let id = pooled.settings().get("transactional.id").unwrap_or_default();
-            self.batch_sizes.keep_for(id, most);
-            return Err(ClientError::RestartTask(format!(
-                "topic \"{topic}\" accepts batches of at most {most} bytes, so the transaction restarts with smaller batches"
-            )));
-        }
-        self.change_setting("batch.size", &most.to_string()).await
     }
 
     /// Switches to the producer that has this setting. Cancel safe.
@@ -212,7 +120,7 @@ impl TaskProducer {
             .await
             .is_err()
         {
-            if let Some(topic) = &self.last_known {
+            if let Some(topic) = self.known.last() {
                 self.fail_if_unrecoverable(topic)?;
             }
         }
@@ -269,14 +177,21 @@ impl TaskProducer {
         )))
     }
 
-    /// Waits for buffer space. Fails on a permanent connection error.
-    async fn room(&mut self, topic: &Topic) -> Result<(), ClientError> {
+    /// Waits for buffer space, and returns `false` instead once there is a [`RecordProducer::stall`] to report. Fails on
+    /// a permanent connection error.
+    async fn room(&mut self, topic: &Topic) -> Result<bool, ClientError> {
+        let began = tokio::time::Instant::now();
         loop {
             let room = self.pooled.lane().room();
-            if tokio::time::timeout(METADATA_TIMEOUT, room).await.is_ok() {
-                return Ok(());
+            if tokio::time::timeout(STALL_CHECK_INTERVAL, room).await.is_ok() {
+                return Ok(true);
             }
-            self.fail_if_unrecoverable(topic)?;
+            if began.elapsed() >= METADATA_TIMEOUT {
+                self.fail_if_unrecoverable(topic)?;
+            }
+            if self.stall().is_some() {
+                return Ok(false);
+            }
         }
     }
 
@@ -353,11 +268,6 @@ impl TaskProducer {
         self.batch_sizes
             .learn(self.pooled.producer(), self.pooled.settings());
     }
-
-    fn forget(&mut self, topic: &Topic) {
-        self.known.remove(topic);
-        self.last_known = None;
-    }
 }
 
 #[inline]
@@ -386,13 +296,17 @@ impl RecordProducer for TaskProducer {
         if self.is_idle() {
             self.busy_since = Instant::now();
         }
-        let mut has_fetched_metadata = false;
+        let (mut has_fetched_metadata, mut has_prepared, began) = (false, false, Instant::now());
         loop {
-            let sendable = self.sendable(records);
+            let sendable = self.known.sendable(records);
             let Some(first) = records.first() else {
                 return Ok(0);
             };
             if sendable == 0 {
+                if !std::mem::replace(&mut has_prepared, true) {
+                    self.prepare_topics(records).await?;
+                    continue;
+                }
                 if self.topic_exists(&first.topic).await? {
                     continue;
                 }
@@ -426,7 +340,13 @@ impl RecordProducer for TaskProducer {
                 return Ok(sent.count);
             }
             match sent.stop {
-                Stop::Full => self.room(&first.topic).await?,
+                Stop::Full => {
+                    // Other lanes' deliveries can end each wait, so check the total time too.
+                    let has_room = self.room(&first.topic).await?;
+                    if !has_room || (began.elapsed() >= STALL_CHECK_INTERVAL && self.stall().is_some()) {
+                        return Ok(0);
+                    }
+                }
                 // After a switch to another producer, that producer has not fetched the topic's metadata yet.
                 Stop::UnknownTopic(topic) if !std::mem::replace(&mut has_fetched_metadata, true) => {
                     let _checked_by_next_send = self
@@ -437,7 +357,7 @@ impl RecordProducer for TaskProducer {
                 }
                 // The topic was deleted, or the client's cached metadata still lacks it.
                 Stop::UnknownTopic(topic) => {
-                    self.forget(&topic);
+                    self.known.forget(&topic);
                     tokio::time::sleep(METADATA_BACKOFF).await;
                 }
                 Stop::Done | Stop::TooLarge => {}
@@ -467,6 +387,11 @@ impl RecordProducer for TaskProducer {
 
     fn flush(&mut self) {
         self.pooled.lane().start_flush();
+    }
+
+    fn stall(&self) -> Option<String> {
+        let reason = self.pooled.stall()?;
+        Some(format!("Kafka is not accepting records: {reason}"))
     }
 
     fn connection_failure(&self) -> Option<ConnectionFailure> {

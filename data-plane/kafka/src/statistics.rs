@@ -7,7 +7,7 @@ mod tests;
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-use towpath_kafka_api::{ClientOwner, ClientStatistics};
+use towpath_kafka_api::{ClientOwner, ClientStatistics, RoleStatistics};
 use towpath_librdkafka::{BufferUsage, Listener, TopicPartition};
 
 use crate::config::Settings;
@@ -34,6 +34,8 @@ pub(crate) struct ClientStats {
     latest: Mutex<Option<Arc<ClientStatistics>>>,
     /// The number of failed records, by topic.
     failures: Mutex<HashMap<Box<str>, u64>>,
+    /// The reports of a producer's additional clients, until its next own report.
+    additional: Mutex<Vec<String>>,
 }
 
 /// Facts about a client that librdkafka's statistics omit or report unreliably.
@@ -77,6 +79,7 @@ impl Statistics {
             },
             latest: Mutex::default(),
             failures: Mutex::default(),
+            additional: Mutex::default(),
         });
         clients.retain(|known| known.strong_count() > 0);
         clients.push(Arc::downgrade(&stats));
@@ -129,6 +132,15 @@ impl ClientStats {
         self.lock().as_ref()?.lag()
     }
 
+    /// Whether a consumer has connected to its coordinator several times without ever sending a heartbeat. That is
+    /// all that librdkafka shows if the coordinator lacks the protocol of `group.protocol=consumer`.
+    pub(crate) fn never_heartbeats(&self) -> bool {
+        matches!(
+            self.lock().as_ref().map(|latest| &latest.role),
+            Some(RoleStatistics::Consumer(own)) if own.coordinator_responses >= 3.0 && own.heartbeats.total < 1.0
+        )
+    }
+
     /// The end offsets of the consumer's paused partitions.
     pub(crate) fn ends(&self) -> MutexGuard<'_, HashMap<TopicPartition, i64>> {
         self.info.ends()
@@ -146,13 +158,24 @@ impl ClientStats {
 impl Listener for ClientStats {
     fn statistics(&self, json: &str, buffer: Option<BufferUsage>) {
         let before = self.latest();
-        let read = reading::read(json, buffer, &self.info, (before.as_deref(), &self.failures()));
+        let additional = std::mem::take(&mut *self.additional.lock().unwrap_or_else(PoisonError::into_inner));
+        let read = reading::read(
+            json,
+            &additional,
+            buffer,
+            &self.info,
+            (before.as_deref(), &self.failures()),
+        );
         match read {
             Ok(new) => *self.lock() = Some(Arc::new(new)),
             Err(error) => {
                 tracing::debug!(client = %self.info.client_id, %error, "could not parse the statistics of a Kafka client");
             }
         }
+    }
+
+    fn additional_statistics(&self, json: Vec<String>) {
+        *self.additional.lock().unwrap_or_else(PoisonError::into_inner) = json;
     }
 
     fn positions(&self, next: HashMap<TopicPartition, i64>) {

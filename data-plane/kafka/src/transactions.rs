@@ -92,8 +92,11 @@ impl TaskTransactions {
     }
 
     /// Returns an error if this producer has failed but a new one could succeed: it was fenced, its transaction timed
-    /// out (Kafka uses the same code for both), or its transactional id expired.
+    /// out (Kafka uses the same code for both), its transactional id expired, or a topic was recreated.
     fn lost(&mut self) -> Option<ClientError> {
+        if let Some(recreated) = self.recreated() {
+            return Some(recreated);
+        }
         let code = self.producer.pooled().producer().fatal_code()?;
         let id = &self.id;
         match code {
@@ -115,6 +118,13 @@ impl TaskTransactions {
         )))
     }
 
+    fn recreated(&mut self) -> Option<ClientError> {
+        let topic = self.producer.pooled().producer().recreated_topic()?;
+        Some(ClientError::RestartTask(format!(
+            "topic \"{topic}\" was deleted and created again"
+        )))
+    }
+
     /// Builds the error for an expired id. Kafka expires an id after `transactional.id.expiration.ms` without use, or
     /// when its records have been deleted.
     fn forgotten(&self) -> ClientError {
@@ -124,16 +134,20 @@ impl TaskTransactions {
         ))
     }
 
-    /// Builds the error for a transaction timeout. If the brokers were unreachable, returns `RestartTask`, because the
-    /// task's settings are not the cause.
+    /// Builds the error for a transaction timeout. If brokers or replicas were unavailable, returns `RestartTask`,
+    /// because the task's settings are not the cause.
     fn too_late(&mut self) -> ClientError {
         let text = format!(
             "the transaction of \"{}\" was open for longer than `transaction.timeout.ms` ({} ms)",
             self.id,
             self.timeout.as_millis()
         );
-        match self.producer.pooled().producer().connection_error() {
-            Some(trouble) => ClientError::RestartTask(format!("{text}: {}", trouble.text)),
+        let producer = self.producer.pooled().producer();
+        match producer
+            .last_stall()
+            .or_else(|| Some(producer.connection_error()?.text))
+        {
+            Some(cause) => ClientError::RestartTask(format!("{text}: {cause}")),
             None => ClientError::TransactionExpired(text),
         }
     }
@@ -181,6 +195,9 @@ impl TaskTransactions {
 #[async_trait]
 impl RecordProducer for TaskTransactions {
     async fn send(&mut self, records: &[OutgoingRecord]) -> Result<usize, ClientError> {
+        if let Some(recreated) = self.recreated() {
+            return Err(recreated);
+        }
         match self.producer.send(records).await {
             Err(error) => Err(self.lost().unwrap_or(error)),
             taken => taken,
@@ -208,6 +225,10 @@ impl RecordProducer for TaskTransactions {
         self.producer.flush();
     }
 
+    fn stall(&self) -> Option<String> {
+        self.producer.stall()
+    }
+
     fn connection_failure(&self) -> Option<ConnectionFailure> {
         self.producer.connection_failure()
     }
@@ -215,6 +236,10 @@ impl RecordProducer for TaskTransactions {
 
 #[async_trait]
 impl TransactionalProducer for TaskTransactions {
+    async fn prepare(&mut self, records: &[OutgoingRecord]) -> Result<(), ClientError> {
+        self.producer.prepare_topics(records).await
+    }
+
     async fn begin(&mut self) -> Result<(), ClientError> {
         self.begun = Instant::now();
         self.cause = None;

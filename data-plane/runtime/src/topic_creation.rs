@@ -3,6 +3,7 @@
 
 use std::collections::HashSet;
 
+use futures::future::join_all;
 use towpath_connect::{ConfigMap, ConnectorError, Pattern, Result, Topic};
 use towpath_kafka_api::{ClientOwner, KafkaClients, NewTopic};
 use tracing::{info, warn};
@@ -68,16 +69,23 @@ impl TopicCreation {
         Err(ConnectorError::config(what))
     }
 
-    /// Creates a topic unless it exists.
+    /// Creates those of the topics that do not exist, concurrently.
     ///
     /// # Errors
     /// `Retriable` while no broker responds. Other errors carry the broker's reason.
     pub(crate) async fn ensure(
         &mut self,
-        topic: &Topic,
+        topics: &[Topic],
         clients: &dyn KafkaClients,
         admin: &ClientOwner,
     ) -> Result<()> {
+        let results = join_all(topics.iter().map(|topic| self.ensure_one(topic, clients, admin))).await;
+        let existing = topics.iter().zip(&results).filter(|(_, result)| result.is_ok());
+        self.known.extend(existing.map(|(topic, _)| Topic::clone(topic)));
+        results.into_iter().collect()
+    }
+
+    async fn ensure_one(&self, topic: &Topic, clients: &dyn KafkaClients, admin: &ClientOwner) -> Result<()> {
         if self.known.contains(topic) {
             return Ok(());
         }
@@ -104,7 +112,6 @@ impl TopicCreation {
             let (partitions, replicas) = (new.partitions, new.replication_factor);
             info!(%topic, group = group.name, partitions, replicas, "topic created");
         }
-        self.known.insert(Topic::clone(topic));
         Ok(())
     }
 }

@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use tokio::sync::{Mutex, mpsc};
 use tokio::task::spawn_blocking;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 use towpath_config::tenant::{Tenant, TopicAccess};
 use towpath_connect::topic_log::{TopicLog, TopicLogSettings, TopicLogs};
 use towpath_connect::{ConfigMap, ConnectorError, Result, Topic, TopicPartition};
@@ -234,7 +234,7 @@ fn read_all(
 
 async fn write_all(producer: &mut dyn RecordProducer, records: &[OutgoingRecord]) -> Result<(), ClientError> {
     let (mut sent, mut acknowledged) = (0, 0);
-    let mut deliveries = Vec::new();
+    let (mut deliveries, mut deadline) = (Vec::new(), Instant::now() + PROGRESS_TIMEOUT);
     while acknowledged < records.len() {
         let step = async {
             if sent < records.len() {
@@ -244,15 +244,21 @@ async fn write_all(producer: &mut dyn RecordProducer, records: &[OutgoingRecord]
             producer.delivered().await;
             Ok(0)
         };
-        let Ok(count) = timeout(PROGRESS_TIMEOUT, step).await else {
-            let reason = producer.connection_failure().map(|failure| failure.reason);
+        let Ok(count) = timeout_at(deadline, step).await else {
+            let reason = producer
+                .stall()
+                .or_else(|| Some(producer.connection_failure()?.reason));
             let seconds = PROGRESS_TIMEOUT.as_secs();
             return Err(ClientError::Retriable(reason.unwrap_or_else(|| {
                 format!("Kafka has acknowledged no record for {seconds} s")
             })));
         };
-        sent += count?;
+        let count = count?;
+        sent += count;
         producer.drain_deliveries(&mut deliveries);
+        if count > 0 || !deliveries.is_empty() {
+            deadline = Instant::now() + PROGRESS_TIMEOUT;
+        }
         for delivery in deliveries.drain(..) {
             delivery.result?;
             acknowledged += 1;

@@ -42,6 +42,8 @@ struct State {
     committed: HashMap<String, TopicPartitionOffsets>,
     /// Records are accepted but not acknowledged.
     acks_are_held: bool,
+    /// What producers with records in flight report as their stall.
+    stall: Option<String>,
     /// Producers block as if their buffer were full.
     sends_are_held: bool,
     /// The error that `ensure_topic` returns.
@@ -124,6 +126,13 @@ impl MemoryKafka {
     /// Sets whether acknowledgements are withheld.
     pub fn hold_acks(&self, held: bool) {
         self.change(|state| state.acks_are_held = held);
+    }
+
+    /// Withholds acknowledgements for this reason, or stops doing so.
+    pub fn stall(&self, reason: Option<&str>) {
+        self.change(|state| {
+            (state.acks_are_held, state.stall) = (reason.is_some(), reason.map(str::to_owned));
+        });
     }
 
     /// Sets whether producers block as if their buffer were full.

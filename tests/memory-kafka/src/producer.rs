@@ -117,4 +117,12 @@ impl RecordProducer for MemoryProducer {
     }
 
     fn flush(&mut self) {}
+
+    fn stall(&self) -> Option<String> {
+        self.shared
+            .lock()
+            .stall
+            .clone()
+            .filter(|_| !self.in_flight.is_empty())
+    }
 }

@@ -99,6 +99,10 @@ impl RecordProducer for MemoryTransactions {
     }
 
     fn flush(&mut self) {}
+
+    fn stall(&self) -> Option<String> {
+        self.producer.stall()
+    }
 }
 
 #[async_trait]

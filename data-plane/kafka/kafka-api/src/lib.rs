@@ -95,8 +95,8 @@ pub struct Delivery {
 #[async_trait]
 pub trait RecordProducer: Send {
     /// Enqueues the longest prefix of `records` that fits in the buffer, waiting until one fits, and returns its
-    /// length. Order within a partition is preserved, even across retries. Cancel-safe: a dropped future has enqueued
-    /// nothing.
+    /// length. While there is a [`Self::stall`], it returns 0 about once a second instead of waiting. Order within a
+    /// partition is preserved, even across retries. Cancel-safe: a dropped future has enqueued nothing.
     ///
     /// # Errors
     /// `Fatal` or `Config` for the first record that was not enqueued.
@@ -111,6 +111,12 @@ pub trait RecordProducer: Send {
     /// Sends the enqueued records without waiting for `linger.ms`. If the brokers are unavailable, the records are sent
     /// as soon as possible: the flush lasts until their delivery reports arrive.
     fn flush(&mut self);
+
+    /// Returns why reachable brokers do not accept the records in flight, such as too few in-sync replicas. The reason
+    /// is looked up in the background, so call this regularly.
+    fn stall(&self) -> Option<String> {
+        None
+    }
 
     /// Returns the connection error that is delaying records, if any.
     fn connection_failure(&self) -> Option<ConnectionFailure> {
@@ -245,6 +251,11 @@ pub trait GroupConsumer: Send {
 
     /// Leaves the group.
     async fn close(&mut self);
+
+    /// Returns why the consumer gets no partitions from reachable brokers, if that is known.
+    fn stall(&self) -> Option<String> {
+        None
+    }
 
     /// Returns the connection error that is preventing consumption, if any.
     fn connection_failure(&self) -> Option<ConnectionFailure> {

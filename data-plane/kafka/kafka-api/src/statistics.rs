@@ -140,6 +140,8 @@ pub struct ConsumerStatistics {
     pub rebalances: Count,
     pub fetch_latency: Summary,
     pub throttle_time: Summary,
+    /// The responses of the group's coordinator so far, including those that open a connection.
+    pub coordinator_responses: f64,
     pub assigned_partitions: f64,
     /// Seconds since the last rebalance.
     pub rebalance_age: Option<f64>,

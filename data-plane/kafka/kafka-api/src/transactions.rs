@@ -6,12 +6,21 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use towpath_connect::ConfigMap;
 
-use super::{ClientError, RawHeader, RecordProducer};
+use super::{ClientError, OutgoingRecord, RawHeader, RecordProducer};
 
 /// The transactional producer of one task, with its own connection. All records sent between `begin` and `commit`
 /// become visible atomically.
 #[async_trait]
 pub trait TransactionalProducer: RecordProducer {
+    /// Looks up the topics of records that are about to be sent, so that this does not count towards the timeout of
+    /// their transaction. Cancel-safe.
+    ///
+    /// # Errors
+    /// `RestartTask` when a topic needs a producer with other settings.
+    async fn prepare(&mut self, _records: &[OutgoingRecord]) -> Result<(), ClientError> {
+        Ok(())
+    }
+
     /// Begins a transaction. Must be called before sending.
     ///
     /// # Errors

@@ -37,8 +37,8 @@ pub use listener::{BufferUsage, Listener};
 pub use mock::{MockBroker, MockBrokerError};
 pub use native::TopicId;
 pub use producer::{
-    BatchProducer, ConnectionError, Delivery, Lane, MAX_TOKEN, MESSAGE_OVERHEAD_BYTES, Position, ROUND_ROBIN,
-    RecordRef, Sent, Stop, TOKEN_BITS,
+    BatchProducer, ConnectionError, Delivery, Lane, MAX_TOKEN, MESSAGE_OVERHEAD_BYTES, PartitionCount,
+    Position, ROUND_ROBIN, RecordRef, Sent, Stop, TOKEN_BITS, TopicConfig,
 };
 pub use rdkafka_sys::types::RDKafkaErrorCode as ErrorCode;
 pub use rebootstrap::ResilientConsumer;

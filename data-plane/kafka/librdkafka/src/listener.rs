@@ -21,6 +21,9 @@ pub trait Listener: Send + Sync {
     /// that have returned a record since they were assigned or sought.
     fn positions(&self, _next: HashMap<TopicPartition, i64>) {}
 
+    /// Receives the latest statistics of a producer's additional clients, just before those of its first one.
+    fn additional_statistics(&self, _json: Vec<String>) {}
+
     /// A record for this topic failed. Its lane also gets a delivery report.
     fn not_written(&self, topic: &str);
 }

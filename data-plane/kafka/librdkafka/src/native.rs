@@ -7,6 +7,8 @@ mod broker_status;
 mod client;
 pub(crate) mod message;
 mod pipelining;
+mod requests;
+mod sockets;
 mod topic_ids;
 
 use std::any::Any;
@@ -21,6 +23,7 @@ use tokio::sync::Notify;
 
 use crate::producer::layout::note_layout;
 pub(crate) use client::{Client, log};
+pub(crate) use requests::{Request, RequestObserver};
 pub use topic_ids::TopicId;
 pub(crate) use topic_ids::topic_ids;
 
@@ -34,6 +37,18 @@ pub(crate) unsafe fn text<'a>(text: *const c_char) -> Cow<'a, str> {
     }
     // SAFETY: guaranteed by the caller.
     unsafe { CStr::from_ptr(text) }.to_string_lossy()
+}
+
+/// Borrows an array from librdkafka.
+///
+/// # Safety
+/// Unless `count` is 0, `first` points to `count` elements that live for `'a`.
+pub(crate) unsafe fn elements<'a, T>(first: *const T, count: usize) -> &'a [T] {
+    if count == 0 {
+        return &[];
+    }
+    // SAFETY: guaranteed by the caller.
+    unsafe { std::slice::from_raw_parts(first, count) }
 }
 
 /// Strips the elapsed time and repeat count from a connection error, so that repeated errors compare equal.

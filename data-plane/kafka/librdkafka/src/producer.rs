@@ -2,14 +2,15 @@
 //!
 //! A record is booked against its lane's share of the buffer ([`lanes`], [`window`]) and gets its partition
 //! ([`partitioner`]). It is then passed to librdkafka's batch call ([`enqueue`]), or [`held`] while its partition has a
-//! batch in flight ([`gate`]). Delivery reports come out of librdkafka's event queue: a callback wakes one waiter, which
-//! distributes them to all lanes and releases held records. Log lines bypass the queue, so an idle producer needs no
-//! polling.
+//! batch in flight ([`gate`]) or the brokers are under [`load`]. Delivery reports come out of librdkafka's event queue: a
+//! callback wakes one waiter, which distributes them to all lanes and releases held records. Log lines bypass the queue,
+//! so an idle producer needs no polling.
 //!
 //! Payloads are copied: librdkafka allocates one block per message anyway, so copying a small record costs almost
 //! nothing, whereas a borrowed payload would have to be kept and looked up again for each report.
 
 mod batches;
+mod clients;
 mod enqueue;
 mod gate;
 mod held;
@@ -17,10 +18,14 @@ mod lane;
 mod lanes;
 pub(crate) mod layout;
 mod limits;
+mod load;
+mod metadata;
+mod partition;
 mod partitioner;
 mod replacement;
 mod reports;
 mod returned;
+mod stalls;
 mod topic;
 mod topics;
 mod transactions;
@@ -29,9 +34,9 @@ mod window;
 use std::collections::HashSet;
 use std::fmt;
 use std::num::NonZeroUsize;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use rdkafka::ClientConfig;
 use rdkafka_sys as sys;
@@ -43,16 +48,22 @@ use crate::Header;
 use crate::drop_on_thread::drop_here;
 use crate::error::{ClientError, SendError};
 use crate::listener::Listener;
-use crate::native::{Client, Event, Queue, Topic};
+use crate::native::{Client, Event, Topic};
 use batches::Batches;
+pub use batches::TopicConfig;
+use clients::{Clients, Native};
 use enqueue::Rejected;
 pub use lane::Lane;
 use lanes::Lanes;
 use limits::BatchLimits;
+use load::Load;
+pub use metadata::PartitionCount;
+use partition::Reported;
 pub use partitioner::ROUND_ROBIN;
 use partitioner::{Partitioner, Partitioning};
 use replacement::Replacement;
-use topic::{ProducerTopic, Reported};
+use stalls::Stalls;
+use topic::ProducerTopic;
 use topics::Topics;
 use window::Window;
 
@@ -66,10 +77,6 @@ pub const MESSAGE_OVERHEAD_BYTES: usize = 256;
 
 /// Java's default `batch.size`: how many bytes of keyless records go to one partition before the next is chosen.
 const STICKY_BYTES: usize = 16_384;
-
-/// The time limit for prompting librdkafka to request a producer id early.
-const PRODUCER_ID_TIMEOUT: Duration = Duration::from_secs(1);
-const MAX_PRODUCER_ID_ATTEMPTS: usize = 3;
 
 /// A borrowed view of a record to send.
 #[derive(Debug, Clone, Copy)]
@@ -171,25 +178,12 @@ struct Shared {
     background: OnceLock<JoinSet<()>>,
     is_transactional: bool,
     replacement: Replacement,
-    /// The tasks that carry out a [`replacement`].
+    load: Arc<Load>,
+    stalls: Mutex<Stalls>,
+    /// The tasks that carry out a [`replacement`] and adapt to the [`load`].
     maintenance_tasks: OnceLock<JoinSet<()>>,
     config: ClientConfig,
-    native: Mutex<Arc<Native>>,
-}
-
-/// A librdkafka client and its event queue.
-#[derive(Debug)]
-struct Native {
-    queue: Queue,
-    client: Arc<Client>,
-}
-
-impl Native {
-    fn new(config: &ClientConfig, ready: &Arc<Notify>) -> Result<Self, ClientError> {
-        let client = Arc::new(Client::producer(config)?);
-        let queue = Queue::main(&client, Arc::clone(ready));
-        Ok(Self { queue, client })
-    }
+    clients: Mutex<Clients>,
 }
 
 impl BatchProducer {
@@ -203,8 +197,9 @@ impl BatchProducer {
         if partitioning == Partitioning::RoundRobin {
             config.remove("partitioner");
         }
-        let ready = Arc::default();
-        let native = Mutex::new(Arc::new(Native::new(&config, &ready)?));
+        let (ready, limits) = (Arc::default(), BatchLimits::from_config(&config));
+        let load = Arc::new(Load::new(&config, &limits));
+        let clients = Mutex::new(Clients::from([Native::new(&config, &ready, &load)?]));
         let lanes = Mutex::new(Lanes::new(buffer_bytes.get(), Window::from_config(&config)));
         let (freed, connection_error) = (Notify::new(), Mutex::default());
         let shared = Shared {
@@ -213,7 +208,7 @@ impl BatchProducer {
             keyed_topics: OnceLock::new(),
             sticky_bytes: limits::number(&config, "batch.size", STICKY_BYTES),
             max_record_bytes: limits::number(&config, "message.max.bytes", limits::DEFAULT_BYTES),
-            limits: BatchLimits::from_config(&config),
+            limits,
             batches: Batches::from_config(&config),
             lanes,
             ready,
@@ -225,8 +220,10 @@ impl BatchProducer {
             is_transactional: config.get("transactional.id").is_some(),
             replacement: Replacement::default(),
             maintenance_tasks: OnceLock::new(),
+            load,
+            stalls: Mutex::default(),
             config,
-            native,
+            clients,
         };
         Ok(Self {
             shared: Arc::new(shared),
@@ -246,7 +243,11 @@ impl BatchProducer {
 
     /// When a broker last throttled this producer because of a quota.
     pub fn throttled_at(&self) -> Option<Instant> {
-        self.shared.native().client.broker_status().throttled_at()
+        let clients = self.shared.clients();
+        let times = clients
+            .iter()
+            .filter_map(|native| native.client.broker_status().throttled_at());
+        times.max()
     }
 
     /// Opens a new lane for one user of this producer.
@@ -257,6 +258,11 @@ impl BatchProducer {
     /// How many lanes are open.
     pub fn lane_count(&self) -> usize {
         self.shared.lanes().open_count()
+    }
+
+    /// How many librdkafka clients the producer has. Each has its own connections.
+    pub fn client_count(&self) -> usize {
+        self.shared.clients().len()
     }
 
     /// Whether both handles refer to the same producer.
@@ -286,18 +292,6 @@ impl BatchProducer {
         self.shared.pump();
     }
 
-    /// Returns a topic's partition count, or `None` if it does not exist. The request lets the broker auto-create the
-    /// topic. Runs on a blocking thread.
-    pub async fn partition_count(
-        &self,
-        topic: &str,
-        timeout: Duration,
-    ) -> Result<Option<i32>, RDKafkaErrorCode> {
-        let (shared, topic) = (Arc::clone(&self.shared), Arc::<str>::from(topic));
-        let answer = tokio::task::spawn_blocking(move || shared.partition_count(&topic, timeout)).await;
-        answer.unwrap_or(Err(RDKafkaErrorCode::BrokerDestroy))
-    }
-
     /// Closes the producer if this is the last handle. Unsent records are dropped.
     pub async fn close(self) {
         // Dropping joins librdkafka's threads, so do it on a blocking thread. A panic there is ignored.
@@ -319,21 +313,6 @@ impl Shared {
 
     fn topics(&self) -> MutexGuard<'_, Topics> {
         self.topics.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn native(&self) -> Arc<Native> {
-        Arc::clone(&self.native.lock().unwrap_or_else(PoisonError::into_inner))
-    }
-
-    fn set_native(&self, native: Arc<Native>) {
-        *self.native.lock().unwrap_or_else(PoisonError::into_inner) = native;
-    }
-
-    /// Reads the client's fatal error. One that follows a purge does not count, because that client is being replaced.
-    fn fatal<T>(&self, read: impl Fn(&Client) -> Option<T>) -> Option<T> {
-        read(&self.native().client)?;
-        let _no_replacement = self.topics();
-        read(&self.native().client).filter(|_| !self.replacement.is_purging())
     }
 
     /// Returns the handle of a topic, or `None` if the name is invalid.
@@ -361,53 +340,12 @@ impl Shared {
         )))
     }
 
-    fn partition_count(&self, name: &Arc<str>, timeout: Duration) -> Result<Option<i32>, RDKafkaErrorCode> {
-        let Some(topic) = self.topic(name) else {
-            return Err(RDKafkaErrorCode::InvalidTopic);
-        };
-        let native = topic.native();
-        let answer = enqueue::describe(&native, timeout);
-        if matches!(answer, Ok(Some(_))) {
-            topic.lock().mark_described();
-        }
-        if answer.is_ok() {
-            *self.connection_error() = None;
-            self.hasten_id(&native, timeout);
-        }
-        Ok(answer?.map(|topic| topic.partitions))
-    }
-
-    /// Avoids a 500 ms delay before an idempotent producer's first send. librdkafka requests the producer id after each
-    /// metadata response. After the first one, the bootstrap connection is closing and no other may be open yet, so it
-    /// retries only after 500 ms. A second metadata request waits for a connected broker, and so triggers the id
-    /// request as soon as there is one.
-    fn hasten_id(&self, topic: &Topic, timeout: Duration) {
-        if !self.may_lack_id.swap(false, Ordering::Relaxed) {
-            return;
-        }
-        let end = Instant::now() + timeout.min(PRODUCER_ID_TIMEOUT);
-        let asks = || {
-            let left = end.saturating_duration_since(Instant::now());
-            enqueue::describe(topic, left).is_ok()
-        };
-        // Retry, because a request on the closing bootstrap connection fails at once.
-        let _asked = (0..MAX_PRODUCER_ID_ATTEMPTS).any(|_| asks());
-    }
-
-    /// Does the same for a client that has replaced another one.
-    fn request_producer_id(self: &Arc<Self>) {
-        self.may_lack_id
-            .store(may_lack_id(&self.config), Ordering::Relaxed);
-        let (shared, topic) = (Arc::clone(self), self.topics().any());
-        let _detached = topic.map(|topic| {
-            tokio::task::spawn_blocking(move || shared.partition_count(&topic.name, PRODUCER_ID_TIMEOUT))
-        });
-    }
-
     fn start_maintenance(self: &Arc<Self>) {
-        if !self.is_transactional {
-            self.maintenance_tasks.get_or_init(|| Replacement::start(self));
-        }
+        self.maintenance_tasks.get_or_init(|| {
+            let mut tasks = Replacement::start(self);
+            Load::start(self, &mut tasks);
+            tasks
+        });
     }
 
     /// Keeps processing delivery reports from now on, because held records must be released even while no lane waits.
@@ -426,24 +364,36 @@ impl Shared {
 
     /// Processes pending events: distributes delivery reports to the lanes, and releases the records held for them.
     fn pump(&self) {
-        let (native, mut has_reports) = (self.native(), false);
-        loop {
-            let lanes = self.lanes();
-            // Poll under the lock, so that concurrent lanes preserve the order of the reports.
-            let Some(event) = native.queue.poll() else { break };
-            if event.kind() == sys::RD_KAFKA_EVENT_DR {
-                self.distribute(&event, lanes);
-                has_reports = true;
-                continue;
-            }
-            let buffer = lanes.usage();
-            drop(lanes);
-            match (event.kind(), self.listener.get()) {
-                (sys::RD_KAFKA_EVENT_ERROR, _) => self.note_connection_error(&native.client, &event),
-                (sys::RD_KAFKA_EVENT_STATS, Some(listener)) => {
-                    listener.statistics(&event.statistics(), Some(buffer));
+        let (clients, mut has_reports) = (self.clients(), false);
+        for (index, native) in clients.iter().enumerate() {
+            loop {
+                let lanes = self.lanes();
+                // Poll under the lock, so that concurrent lanes preserve the order of the reports.
+                let Some(event) = native.queue.poll() else { break };
+                if event.kind() == sys::RD_KAFKA_EVENT_DR {
+                    self.distribute(&event, lanes);
+                    has_reports = true;
+                    continue;
                 }
-                _ => {}
+                let buffer = lanes.usage();
+                drop(lanes);
+                match (event.kind(), self.listener.get()) {
+                    // An additional client that cannot connect is removed, and does not fail any task.
+                    (sys::RD_KAFKA_EVENT_ERROR, _) if index > 0 => {
+                        tracing::debug!(client = %native.client.name(), "{}", event.error_text());
+                    }
+                    (sys::RD_KAFKA_EVENT_ERROR, _) => self.note_connection_error(&native.client, &event),
+                    (sys::RD_KAFKA_EVENT_STATS, Some(_)) if index > 0 => {
+                        native.keep_statistics(event.statistics().into_owned());
+                    }
+                    (sys::RD_KAFKA_EVENT_STATS, Some(listener)) => {
+                        listener.additional_statistics(
+                            clients.iter().filter_map(|other| other.statistics()).collect(),
+                        );
+                        listener.statistics(&event.statistics(), Some(buffer));
+                    }
+                    _ => {}
+                }
             }
         }
         if has_reports {
@@ -465,11 +415,13 @@ impl Shared {
                     partition: report.partition(),
                     records: 0,
                     returned: Vec::new(),
+                    has_failed: false,
                     latency: report.latency(),
                 });
             }
             let reported = partitions.last_mut().expect("one was pushed above");
             reported.records += 1;
+            reported.has_failed |= report.result.is_err();
             if is_purging && (report.result.is_ok() || report.is_purged()) {
                 reported.returned.push(report.copy());
                 return;

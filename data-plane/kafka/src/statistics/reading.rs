@@ -74,6 +74,7 @@ struct Requests {
     produce: f64,
     fetch: f64,
     heartbeat: f64,
+    consumer_group_heartbeat: f64,
     join_group: f64,
     sync_group: f64,
     offset_commit: f64,
@@ -116,14 +117,51 @@ struct Group {
 /// The previous statistics, and the number of failed records by topic.
 type Known<'a> = (Option<&'a ClientStatistics>, &'a HashMap<Box<str>, u64>);
 
+impl Client {
+    fn parse(json: &str) -> Result<Self, ReadError> {
+        let (_, numbers) = json.split_once(BEGIN).ok_or(ReadError::NoBegin)?;
+        Ok(serde_json::from_str(&format!("{{{BEGIN}{numbers}"))?)
+    }
+
+    /// Adds the connections and partitions of a producer's additional client, under keys of their own.
+    fn absorb(&mut self, number: usize, other: Self) {
+        let brokers = other.brokers.into_iter().filter(|(_, broker)| broker.nodeid >= 0);
+        self.brokers
+            .extend(brokers.map(|(key, broker)| (format!("{key}#{number}"), broker)));
+        for (name, other) in other.topics {
+            if let Some(topic) = self.topics.get_mut(&name) {
+                topic.batchsize = topic.batchsize.merge(other.batchsize);
+                topic.batchcnt = topic.batchcnt.merge(other.batchcnt);
+                let partitions = other.partitions.into_iter();
+                topic
+                    .partitions
+                    .extend(partitions.map(|(key, partition)| (format!("{key}#{number}"), partition)));
+            }
+        }
+    }
+}
+
+impl Window {
+    fn merge(self, other: Self) -> Self {
+        Self {
+            max: self.max.max(other.max),
+            sum: self.sum + other.sum,
+            cnt: self.cnt + other.cnt,
+        }
+    }
+}
+
 pub(super) fn read(
     json: &str,
+    additional: &[String],
     buffer: Option<BufferUsage>,
     info: &ClientInfo,
     (before, failures): Known<'_>,
 ) -> Result<ClientStatistics, ReadError> {
-    let (_, numbers) = json.split_once(BEGIN).ok_or(ReadError::NoBegin)?;
-    let client: Client = serde_json::from_str(&format!("{{{BEGIN}{numbers}"))?;
+    let mut client = Client::parse(json)?;
+    for (number, json) in additional.iter().enumerate() {
+        client.absorb(number, Client::parse(json)?);
+    }
     let now = towpath_clock::now_ms();
     let reader = Reader {
         client: &client,
@@ -203,7 +241,7 @@ impl Reader<'_> {
 
     fn nodes(&self) -> Vec<NodeStatistics> {
         let mut servers = 0;
-        let mut nodes: Vec<NodeStatistics> = Vec::new();
+        let mut connections = BTreeMap::<i32, Vec<&Broker>>::new();
         for broker in self.client.brokers.values() {
             let id = match broker.source.as_str() {
                 "logical" => match self.node_at(&broker.nodename) {
@@ -218,14 +256,15 @@ impl Reader<'_> {
                 }
                 _ => broker.nodeid,
             };
-            let before = self.before.into_iter().flat_map(|before| &before.nodes);
-            let before = before
-                .map(|node| (node.id, &node.traffic))
-                .find(|(known, _)| *known == id);
-            let traffic = self.traffic(std::iter::once(broker), before.map(|(_, traffic)| traffic));
-            nodes.push(NodeStatistics { id, traffic });
+            connections.entry(id).or_default().push(broker);
         }
-        nodes
+        let nodes = connections.into_iter().map(|(id, brokers)| {
+            let mut before = self.before.into_iter().flat_map(|before| &before.nodes);
+            let before = before.find(|node| node.id == id).map(|node| &node.traffic);
+            let traffic = self.traffic(brokers.into_iter(), before);
+            NodeStatistics { id, traffic }
+        });
+        nodes.collect()
     }
 
     /// The id of the node that has this address.
@@ -339,13 +378,20 @@ impl Reader<'_> {
             .filter(|broker| broker.req.fetch > 0.0);
         ConsumerStatistics {
             fetches: counted(|r| r.fetch, |c| c.fetches),
-            heartbeats: counted(|r| r.heartbeat, |c| c.heartbeats),
+            heartbeats: counted(|r| r.heartbeat + r.consumer_group_heartbeat, |c| c.heartbeats),
             joins: counted(|r| r.join_group, |c| c.joins),
             syncs: counted(|r| r.sync_group, |c| c.syncs),
             commits: counted(|r| r.offset_commit, |c| c.commits),
             rebalances: self.count(rebalances, before.map(|before| before.rebalances)),
             fetch_latency: summary(leaders.clone().map(|broker| broker.rtt), MICROS_IN_MILLI),
             throttle_time: throttled(leaders),
+            coordinator_responses: self
+                .client
+                .brokers
+                .values()
+                .filter(|broker| broker.source == "logical")
+                .map(|broker| broker.rx)
+                .sum(),
             assigned_partitions: group.map_or(0.0, |group| group.assignment_size),
             rebalance_age: group
                 .filter(|group| group.rebalance_cnt > 0.0)
@@ -394,15 +440,10 @@ fn batches<'a>(topics: impl Iterator<Item = &'a Topic> + Clone) -> Batches {
 
 /// Merges several windows and divides the result by `unit`.
 fn summary(windows: impl Iterator<Item = Window>, unit: f64) -> Summary {
-    let (mut all, mut max) = (Window::default(), None::<f64>);
-    for window in windows.filter(|window| window.cnt > 0.0) {
-        all.sum += window.sum;
-        all.cnt += window.cnt;
-        max = Some(max.map_or(window.max, |max| max.max(window.max)));
-    }
+    let all = windows.filter(|window| window.cnt > 0.0).reduce(Window::merge);
     Summary {
-        average: max.map(|_| all.sum / all.cnt / unit),
-        max: max.map(|max| max / unit),
+        average: all.map(|all| all.sum / all.cnt / unit),
+        max: all.map(|all| all.max / unit),
     }
 }
 

@@ -305,3 +305,27 @@ async fn topic_authorization_failure_in_a_transaction_is_reported_as_fatal() {
         assert!(text.contains("TopicAuthorizationFailed"), "{text}");
     }
 }
+
+/// One round trip per topic would take longer than the deadline, and than the transaction may last.
+#[tokio::test]
+async fn transaction_prepares_many_topics_together() {
+    let mock = Misbehaving::new("many");
+    let topics = Vec::from_iter((0..400).map(|_| unique("many")));
+    for topic in &topics {
+        mock.broker.create_topic(topic, 1).unwrap();
+    }
+    let records = Vec::from_iter(topics.iter().flat_map(|topic| numbered(topic, 0..2)));
+    let mut producer = open(&mock.clients, "many").await;
+    let round_trip = DEADLINE / u32::try_from(topics.len()).unwrap();
+    mock.broker
+        .cluster()
+        .broker_round_trip_time(1, round_trip)
+        .unwrap();
+    let written = async {
+        producer.prepare(&records).await.unwrap();
+        producer.begin().await.unwrap();
+        deliver(producer.as_mut(), &records).await;
+        producer.commit().await.unwrap();
+    };
+    tokio::time::timeout(DEADLINE, written).await.unwrap();
+}

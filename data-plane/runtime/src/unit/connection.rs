@@ -14,31 +14,52 @@ const FAIL_AFTER: Duration = Duration::from_secs(5);
 /// The connection state of one client.
 #[derive(Debug, Default)]
 pub(in crate::unit) struct Connection {
-    is_disconnected: bool,
+    is_blocked: bool,
 }
 
 impl Connection {
-    /// Updates the unit's wait state from the client's current connection error.
+    /// Whether the unit's wait state shows a problem with Kafka.
+    pub(in crate::unit) fn is_blocked(&self) -> bool {
+        self.is_blocked
+    }
+
+    /// Updates the unit's wait state from the client's current connection error and from `stall`, the reason why
+    /// reachable brokers let it make no progress.
     ///
     /// # Errors
     /// `Config` when a certificate, credential or ACL must be changed.
     pub(in crate::unit) fn check(
         &mut self,
         failure: Option<ConnectionFailure>,
+        stall: Option<String>,
         history: &UnitHistory,
     ) -> Result<()> {
-        let Some(failure) = failure else {
-            if std::mem::take(&mut self.is_disconnected) {
-                history.clear_wait();
-            }
-            return Ok(());
-        };
-        let what = format!("there is no connection to Kafka: {}", failure.reason);
-        if failure.needs_user_action && failure.since.elapsed() >= FAIL_AFTER {
-            return Err(ConnectorError::config(what));
+        let needs_action =
+            |failure: &&ConnectionFailure| failure.needs_user_action && failure.since.elapsed() >= FAIL_AFTER;
+        if let Some(failure) = failure.as_ref().filter(needs_action) {
+            return Err(ConnectorError::config(no_connection(failure)));
         }
-        self.is_disconnected = true;
-        history.set_waiting(&ConnectorError::retriable(what));
+        self.report(failure.as_ref(), stall, history);
         Ok(())
     }
+
+    /// Only updates the wait state. A stall comes first, because a stopped broker causes a connection error too.
+    pub(in crate::unit) fn report(
+        &mut self,
+        failure: Option<&ConnectionFailure>,
+        stall: Option<String>,
+        history: &UnitHistory,
+    ) {
+        let problem = stall.or_else(|| failure.map(no_connection));
+        let was_blocked = std::mem::replace(&mut self.is_blocked, problem.is_some());
+        match problem {
+            Some(what) => history.set_waiting(&ConnectorError::retriable(what)),
+            None if was_blocked => history.clear_wait(),
+            None => {}
+        }
+    }
+}
+
+fn no_connection(failure: &ConnectionFailure) -> String {
+    format!("there is no connection to Kafka: {}", failure.reason)
 }

@@ -290,6 +290,12 @@ impl Harness {
             .collect()
     }
 
+    /// Whether the current status has a trace.
+    pub(crate) fn has_trace(&self) -> bool {
+        let reports = self.seen.reports.lock().unwrap();
+        reports.last().is_some_and(|report| report.trace.is_some())
+    }
+
     pub(crate) fn diagnostics(&self) -> UnitDiagnostics {
         let name = ConnectorName::new(self.name).unwrap();
         self.environment.diagnostics.for_connector(&name).remove(0)

@@ -297,3 +297,23 @@ async fn stopping_task_commits_its_acknowledged_offsets() {
     harness.stop().await;
     assert_eq!(harness.stored(), Some(29));
 }
+
+#[tokio::test(start_paused = true)]
+async fn source_status_shows_why_kafka_accepts_no_records_until_it_does() {
+    for mut harness in [Harness::new("stalled"), Harness::exactly_once("stalled-eos")] {
+        harness.kafka.stall(Some("too few replicas"));
+        harness.script.with(|s| s.numbers = 25);
+        harness.start_source(&[]);
+        harness
+            .until("the reason is shown", |h| h.trace().contains("too few replicas"))
+            .await;
+        assert_eq!(harness.last_state(), Some(UnitState::Running));
+        harness.kafka.stall(None);
+        harness
+            .until("the task has recovered", |h| {
+                !h.has_trace() && h.produced().len() == 25
+            })
+            .await;
+        harness.stop().await;
+    }
+}

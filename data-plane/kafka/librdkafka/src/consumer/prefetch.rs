@@ -205,8 +205,9 @@ impl Prefetch {
         // SAFETY: the client is alive.
         let config = unsafe { sys::rd_kafka_conf(self.consumer.client().native_ptr()) }.cast_mut();
         // SAFETY: the configuration is a writable field of the client, and only this method changes it. Broker threads
-        // read the setting without a lock, which C formally calls a data race. But it is one aligned `int` that they
-        // load once per use, so they see either the old or the new value, and both are valid.
+        // read the setting without a lock, which C formally calls a data race; librdkafka offers nothing to synchronize
+        // with. It is one aligned `int` that sizes no memory, and both values are valid. Only `fetch.wait.max.ms` is
+        // loaded more than once per request, for the wait and its timeout. At worst, one fetch times out and is retried.
         unsafe { sys::rd_kafka_conf_set(config, name.as_ptr(), value.as_ptr(), ptr::null_mut(), 0) };
     }
 }

@@ -1,4 +1,4 @@
-//! What a producer's callbacks learn about its brokers: throttling, and whether a connection has succeeded.
+//! What a producer's callbacks learn about its brokers: throttling, whether a connection has succeeded, and the sockets.
 
 use std::ffi::{CStr, c_char, c_int, c_void};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,24 +8,34 @@ use std::time::Instant;
 use rdkafka::config::NativeClientConfig;
 use rdkafka_sys as sys;
 
+use super::sockets::Sockets;
+
 const INTERCEPTOR: &CStr = c"towpath-broker-status";
 
 #[derive(Debug, Default)]
 pub(crate) struct BrokerStatus {
     throttled_at: Mutex<Option<Instant>>,
     has_connected: AtomicBool,
+    /// Empty with `acks=0`, where a record counts as delivered once it is in a socket.
+    pub(crate) sockets: Sockets,
 }
 
 impl BrokerStatus {
     /// # Safety
     /// No client has taken over `native` yet, and the returned value outlives the one that does.
-    pub(super) unsafe fn subscribe(native: &NativeClientConfig) -> Arc<Self> {
+    pub(super) unsafe fn subscribe(native: &NativeClientConfig, is_acknowledged: bool) -> Arc<Self> {
         let status = Arc::<Self>::default();
         let opaque = Arc::as_ptr(&status).cast_mut().cast::<c_void>();
         // SAFETY: guaranteed by the caller.
         unsafe { sys::rd_kafka_conf_set_opaque(native.ptr(), opaque) };
         // SAFETY: as above. The callback is a static function with the signature that librdkafka requires.
         unsafe { sys::rd_kafka_conf_set_throttle_cb(native.ptr(), Some(note_throttle)) };
+        if is_acknowledged {
+            // SAFETY: as above.
+            unsafe { sys::rd_kafka_conf_set_socket_cb(native.ptr(), Some(create_socket)) };
+            // SAFETY: as above.
+            unsafe { sys::rd_kafka_conf_set_closesocket_cb(native.ptr(), Some(close_socket)) };
+        }
         // SAFETY: as above.
         unsafe {
             sys::rd_kafka_conf_interceptor_add_on_new(
@@ -47,6 +57,24 @@ impl BrokerStatus {
     pub(crate) fn has_connected(&self) -> bool {
         self.has_connected.load(Ordering::Relaxed)
     }
+}
+
+unsafe extern "C" fn create_socket(
+    domain: c_int,
+    kind: c_int,
+    protocol: c_int,
+    opaque: *mut c_void,
+) -> c_int {
+    // SAFETY: the opaque is the `BrokerStatus` that outlives the client.
+    let status = unsafe { &*opaque.cast_const().cast::<BrokerStatus>() };
+    status.sockets.create(domain, kind, protocol)
+}
+
+unsafe extern "C" fn close_socket(socket: c_int, opaque: *mut c_void) -> c_int {
+    // SAFETY: the opaque is the `BrokerStatus` that outlives the client.
+    let status = unsafe { &*opaque.cast_const().cast::<BrokerStatus>() };
+    // SAFETY: librdkafka passes a socket that it has finished with.
+    unsafe { status.sockets.close(socket) }
 }
 
 /// Runs on the thread that polls the main queue.

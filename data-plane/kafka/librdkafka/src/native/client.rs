@@ -12,6 +12,7 @@ use rdkafka_sys as sys;
 use rdkafka_sys::types::RDKafkaErrorCode;
 
 use super::broker_status::BrokerStatus;
+use super::requests::{RequestObserver, Subscription};
 use super::{client_name, pipelining, text};
 use crate::drop_on_thread::DropOnThread;
 use crate::error::ClientError;
@@ -39,6 +40,7 @@ struct NativeOwner {
     feed: Option<TokenFeed>,
     /// The client's callbacks write to it.
     status: Arc<BrokerStatus>,
+    _requests: Option<Arc<Subscription>>,
 }
 
 // SAFETY: as for the client.
@@ -56,7 +58,10 @@ impl Drop for NativeOwner {
 impl Client {
     /// Creates a producer whose delivery reports and errors arrive as events on its main queue. Errors are rare:
     /// librdkafka repeats one at most twice a minute per broker.
-    pub(crate) fn producer(config: &ClientConfig) -> Result<Self, ClientError> {
+    pub(crate) fn producer(
+        config: &ClientConfig,
+        observer: Option<Box<dyn RequestObserver>>,
+    ) -> Result<Self, ClientError> {
         let native = config.create_native_config().map_err(ClientError::from)?;
         let events = sys::RD_KAFKA_EVENT_DR | sys::RD_KAFKA_EVENT_ERROR | sys::RD_KAFKA_EVENT_STATS;
         // SAFETY: `native` owns a valid configuration that no client has taken over yet.
@@ -64,7 +69,9 @@ impl Client {
         // SAFETY: as above. `log_line` is a static function with the signature that librdkafka requires.
         unsafe { sys::rd_kafka_conf_set_log_cb(native.ptr(), Some(log_line)) };
         // SAFETY: as above; `NativeOwner` keeps the value until the client is destroyed.
-        let status = unsafe { BrokerStatus::subscribe(&native) };
+        let status = unsafe { BrokerStatus::subscribe(&native, config.get("acks") != Some("0")) };
+        // SAFETY: as above.
+        let requests = observer.map(|observer| unsafe { Subscription::new(&native, observer) });
         pipelining::configure(config, &native);
         let rk = Self::create(sys::rd_kafka_type_t::RD_KAFKA_PRODUCER, native)?;
         // SAFETY: `NativeOwner` drops this value before it destroys the client.
@@ -76,6 +83,7 @@ impl Client {
             guard: Some(guard),
             feed,
             status,
+            _requests: requests,
         };
         Ok(Self {
             rk,

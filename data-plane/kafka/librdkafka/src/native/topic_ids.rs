@@ -10,7 +10,7 @@ use std::time::Duration;
 use rdkafka_sys as sys;
 
 use super::admin::Options;
-use super::{Event, Queue, text};
+use super::{Event, Queue, elements, text};
 
 /// The number of topics per request. librdkafka's time for a response grows with its square.
 const TOPICS_PER_REQUEST: usize = 500;
@@ -143,16 +143,6 @@ fn ids_in(reply: &Event) -> Option<Vec<(String, TopicId)>> {
             Some((unsafe { text(name) }.into_owned(), TopicId(high, low)))
         });
     Some(described.collect())
-}
-
-/// # Safety
-/// Unless `count` is 0, `first` points to `count` elements that live for `'a`.
-unsafe fn elements<'a, T>(first: *const T, count: usize) -> &'a [T] {
-    if count == 0 {
-        return &[];
-    }
-    // SAFETY: guaranteed by the caller.
-    unsafe { std::slice::from_raw_parts(first, count) }
 }
 
 #[cfg(test)]

@@ -252,57 +252,6 @@ impl Drop for Headers {
     }
 }
 
-/// The metadata of a topic.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Described {
-    pub(super) partitions: i32,
-    /// The leader of one of its partitions, or -1 if none has a leader.
-    pub(super) leader: i32,
-}
-
-/// Fetches a topic's metadata. Returns `None` if the topic does not exist. Blocks for up to `timeout`.
-pub(super) fn describe(topic: &Topic, timeout: Duration) -> Result<Option<Described>, RDKafkaErrorCode> {
-    let mut metadata = ptr::null::<sys::rd_kafka_metadata_t>();
-    let timeout = c_int::try_from(timeout.as_millis()).unwrap_or(c_int::MAX);
-    // SAFETY: client and topic are alive, and `metadata` is written only on success.
-    let error =
-        unsafe { sys::rd_kafka_metadata(topic.client().ptr(), 0, topic.ptr(), &raw mut metadata, timeout) };
-    if error != NO_ERROR {
-        return Err(RDKafkaErrorCode::from(error));
-    }
-    // SAFETY: the call succeeded, so there is metadata, which is ours until it is destroyed.
-    let found = unsafe { &*metadata };
-    let answer = if found.topic_cnt == 1 {
-        // SAFETY: the array has `topic_cnt` entries.
-        described(unsafe { &*found.topics })
-    } else {
-        Ok(None)
-    };
-    // SAFETY: it is ours and not used after this.
-    unsafe { sys::rd_kafka_metadata_destroy(metadata) };
-    answer
-}
-
-fn described(topic: &sys::rd_kafka_metadata_topic_t) -> Result<Option<Described>, RDKafkaErrorCode> {
-    match RDKafkaErrorCode::from(topic.err) {
-        RDKafkaErrorCode::NoError => {}
-        RDKafkaErrorCode::UnknownTopicOrPartition | RDKafkaErrorCode::LeaderNotAvailable => return Ok(None),
-        code => return Err(code),
-    }
-    let partitions = match usize::try_from(topic.partition_cnt) {
-        Ok(count @ 1..) => {
-            // SAFETY: the array has `partition_cnt` entries, which live as long as the topic.
-            unsafe { std::slice::from_raw_parts(topic.partitions, count) }
-        }
-        _ => &[],
-    };
-    let leader = partitions.iter().map(|partition| partition.leader).max();
-    Ok(Some(Described {
-        partitions: topic.partition_cnt,
-        leader: leader.unwrap_or(-1),
-    }))
-}
-
 /// Sends all queued records without lingering. Blocks until all are reported, or for at most `limit`.
 pub(super) fn flush(client: &Client, limit: Duration) {
     let limit = c_int::try_from(limit.as_millis()).unwrap_or(c_int::MAX);

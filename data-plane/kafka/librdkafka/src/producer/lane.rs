@@ -11,6 +11,7 @@ use tokio::sync::Notify;
 use super::enqueue::{self, Outgoing};
 use super::lanes::{FlushAction, LaneIndex};
 use super::layout::UNASSIGNED;
+use super::load::Allowance;
 use super::topic::ProducerTopic;
 use super::{BatchProducer, Delivery, MAX_TOKEN, MESSAGE_OVERHEAD_BYTES, RecordRef, Sent, Shared, Stop};
 use crate::error::SendError;
@@ -34,6 +35,7 @@ pub struct Lane {
     delivered: Arc<Notify>,
     /// The producer's count of completed messages when this lane last tried to reserve space.
     drained_seen: u64,
+    allowance: Allowance,
     /// The topics that this lane has used. The producer forgets a topic that no lane holds.
     topics: HashMap<Arc<str>, Arc<ProducerTopic>>,
     /// Caches the last topic handle, because most records go to the same topic as the previous one.
@@ -49,6 +51,7 @@ impl Lane {
             index,
             delivered,
             drained_seen: 0,
+            allowance: Allowance::of_lane(Instant::now()),
             topics: HashMap::new(),
             last_topic: None,
         })
@@ -107,8 +110,16 @@ impl Lane {
         })
     }
 
+    /// Keeps the producer from forgetting topics that this lane is about to write to.
+    pub fn hold_topics(&mut self, names: &[Arc<str>]) {
+        for name in names {
+            self.topic_of(name);
+        }
+    }
+
     /// Waits until a delivery on any lane has freed space since the last send that found the buffer full. Cancel safe.
     pub async fn room(&self) {
+        self.shared.hasten_round();
         loop {
             let freed = self.shared.freed.notified();
             tokio::pin!(freed);
@@ -158,11 +169,18 @@ impl Lane {
     /// Starts a background flush, which ends when as many records are reported as are in flight now, or when the lane
     /// is dropped. Other lanes' records do not linger during that time either.
     pub fn start_flush(&mut self) {
+        if self.in_flight() > 0 {
+            self.shared.end_round();
+        }
         if self.shared.lanes().start_flush(self.index) == FlushAction::Begin {
             let (shared, index) = (Arc::clone(&self.shared), self.index);
             let _ends_by_itself = tokio::task::spawn_blocking(move || {
                 while shared.lanes().keep_flushing(index) {
-                    enqueue::flush(&shared.native().client, FLUSH_TIMEOUT);
+                    let clients = shared.clients();
+                    let timeout = FLUSH_TIMEOUT / u32::try_from(clients.len()).unwrap_or(1);
+                    clients
+                        .iter()
+                        .for_each(|native| enqueue::flush(&native.client, timeout));
                     shared.pump();
                 }
             });
@@ -184,6 +202,15 @@ impl Lane {
                 () = self.shared.ready.notified() => {}
             }
         }
+    }
+
+    /// Returns why the brokers do not accept this lane's records, once that is known. Call it regularly while records
+    /// are in flight, within a Tokio runtime.
+    pub fn stall(&self) -> Option<String> {
+        if self.in_flight() == 0 {
+            return None;
+        }
+        self.shared.stall(|topic| self.topics.contains_key(topic))
     }
 
     /// The producer behind this lane.
@@ -221,7 +248,8 @@ impl Lane {
         }
         let count = self.reserve(run, (!state.has_backlog()).then_some(now));
         let mut rejected = Vec::new();
-        if state.accept(&mut run[..count], &mut rejected) {
+        let urgency = self.shared.load.urgency(&mut self.allowance, count, now);
+        if state.accept(&mut run[..count], urgency, &mut rejected) {
             self.shared.pump_in_background();
         }
         drop(state);
@@ -254,6 +282,7 @@ impl Lane {
                 let topic = self.topics.get(name).cloned().or_else(|| {
                     let topic = self.shared.topic(name)?;
                     self.topics.insert(Arc::clone(name), Arc::clone(&topic));
+                    self.shared.replacement.note_new_topic();
                     Some(topic)
                 });
                 self.last_topic = Some((Arc::clone(name), topic.clone()));

@@ -52,6 +52,10 @@ pub(super) fn is_idempotent(config: &ClientConfig) -> bool {
     config.get("enable.idempotence") == Some("true")
 }
 
+pub(super) fn waits_for_replicas(config: &ClientConfig) -> bool {
+    matches!(config.get("acks"), None | Some("-1" | "all"))
+}
+
 /// Reads the whole part of a numeric setting. `linger.ms` may have a fraction.
 pub(super) fn number(config: &ClientConfig, key: &str, default: usize) -> usize {
     let whole = config.get(key).and_then(|text| text.split('.').next());

@@ -8,16 +8,17 @@
 //! be waited for, the client's queues are purged, and the records of open lanes are sent again by the new client. They
 //! are written twice only if an earlier request for their partition was unanswered or failed after the append.
 //!
-//! A transactional producer is never replaced. It has one lane, and its successor fences it.
+//! A transactional producer is never replaced. It has one lane, and its successor fences it. If one of its topics is
+//! recreated, its records fail, so that the task starts a new producer.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
-use super::{Native, Shared, Topics, enqueue};
+use super::{BatchProducer, Shared, Topics, enqueue};
 use crate::native::{self, Topic};
 
 /// The interval between checks for unused and recreated topics.
@@ -29,6 +30,8 @@ const STALLED_AFTER: Duration = Duration::from_secs(5);
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The interval between purges. It is shorter than librdkafka's backoff, so a failed request is purged, not retried.
 const PURGE_INTERVAL: Duration = Duration::from_millis(10);
+/// How long a purge waits for requests in flight before it discards those that have not reached their broker.
+const RESET_AFTER: Duration = Duration::from_millis(500);
 /// How long records are held only to forget a topic. A stalled partition must not block the other lanes.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// The delay before the next attempt to forget a topic.
@@ -39,6 +42,11 @@ pub(super) struct Replacement {
     /// Whether the client's queues are being purged. Changed only under the lock of the producer's topics.
     is_purging: AtomicBool,
     purge_began: Arc<Notify>,
+    topic_added: Arc<Notify>,
+    /// Whether the clients should be replaced as soon as that needs no purge.
+    is_requested: AtomicBool,
+    /// The recreated topic that has ended a transactional producer.
+    recreated: OnceLock<String>,
 }
 
 impl Replacement {
@@ -46,30 +54,58 @@ impl Replacement {
         self.is_purging.load(Ordering::SeqCst)
     }
 
+    /// Has the topic's ID read at once. If the topic were recreated before that, the change could not be seen.
+    pub(super) fn note_new_topic(&self) {
+        self.topic_added.notify_one();
+    }
+
     /// Returns the tasks that replace the client when necessary. They end with the producer.
     pub(super) fn start(shared: &Arc<Shared>) -> JoinSet<()> {
         let mut tasks = JoinSet::new();
         let purge_began = Arc::clone(&shared.replacement.purge_began);
-        tasks.spawn(replace_when_due(Arc::downgrade(shared), purge_began));
-        tasks.spawn(watch_topic_ids(Arc::downgrade(shared)));
+        if !shared.is_transactional {
+            tasks.spawn(replace_when_due(Arc::downgrade(shared), purge_began));
+        }
+        let topic_added = Arc::clone(&shared.replacement.topic_added);
+        tasks.spawn(watch_topic_ids(Arc::downgrade(shared), topic_added));
         tasks
     }
 }
 
+impl BatchProducer {
+    /// Returns the topic whose recreation has ended this transactional producer. Its outstanding records are purged.
+    pub fn recreated_topic(&self) -> Option<&str> {
+        self.shared.replacement.recreated.get().map(String::as_str)
+    }
+}
+
+/// Asks for a single new client, without any record being repeated.
+pub(super) fn request(shared: &Shared) {
+    shared.replacement.is_requested.store(true, Ordering::Relaxed);
+}
+
 impl Shared {
+    fn purge(&self) {
+        self.clients()
+            .iter()
+            .for_each(|native| enqueue::purge(&native.client));
+    }
+
     /// Stops all sending at once. The client is replaced when the requests in flight have ended.
     pub(super) fn begin_purge(&self) {
         let mut topics = self.topics();
         topics.suspend();
         self.replacement.is_purging.store(true, Ordering::SeqCst);
-        enqueue::purge(&self.native().client);
+        self.purge();
         self.replacement.purge_began.notify_one();
     }
 
-    /// Begins to replace the client if a topic is unused. Returns whether it has.
+    /// Begins to replace the client if a topic is unused or that was requested. Returns whether it has.
     fn begin_forgetting(&self) -> bool {
         let mut topics = self.topics();
-        let is_due = topics.has_unused(UNUSED_AFTER) && !topics.has_stalled(STALLED_AFTER);
+        let is_wanted =
+            topics.has_unused(UNUSED_AFTER) || self.replacement.is_requested.load(Ordering::Relaxed);
+        let is_due = is_wanted && !topics.has_stalled(STALLED_AFTER);
         if is_due {
             topics.suspend();
         }
@@ -79,7 +115,7 @@ impl Shared {
     /// Advances a replacement. Returns `None` while it continues, and then whether the client was replaced.
     fn try_replace(&self, has_timed_out: bool) -> Option<bool> {
         if self.replacement.is_purging() {
-            enqueue::purge(&self.native().client);
+            self.purge();
         }
         self.pump();
         let mut topics = self.topics();
@@ -112,8 +148,8 @@ impl Shared {
     }
 
     fn install_client(&self, topics: &mut Topics) -> bool {
-        let native = match Native::new(&self.config, &self.ready) {
-            Ok(native) => Arc::new(native),
+        let native = match self.new_client() {
+            Ok(native) => native,
             Err(error) => {
                 tracing::warn!(%error, "could not replace a producer's Kafka client; continuing with the old one");
                 return false;
@@ -121,7 +157,8 @@ impl Shared {
         };
         topics.rebind(UNUSED_AFTER, |name| Topic::new(&native.client, name));
         tracing::debug!(client = %native.client.name(), "replaced a producer's Kafka client");
-        self.set_native(native);
+        self.set_clients([native].into());
+        self.replacement.is_requested.store(false, Ordering::Relaxed);
         true
     }
 }
@@ -137,8 +174,16 @@ async fn replace_when_due(shared: Weak<Shared>, purge_began: Arc<Notify>) {
         if !shared.upgrade().is_some_and(is_due) {
             continue;
         }
+        let mut reset_at = None;
         let is_replaced = loop {
             let Some(shared) = shared.upgrade() else { return };
+            let now = Instant::now();
+            if shared.replacement.is_purging() && now >= *reset_at.get_or_insert(now + RESET_AFTER) {
+                for native in shared.clients().iter() {
+                    native.client.broker_status().sockets.reset_retransmitting();
+                }
+                reset_at = Some(now + RESET_AFTER);
+            }
             if let Some(is_replaced) = shared.try_replace(began.elapsed() >= DRAIN_TIMEOUT) {
                 shared.pump_in_background();
                 if is_replaced {
@@ -156,10 +201,9 @@ async fn replace_when_due(shared: Weak<Shared>, purge_began: Arc<Notify>) {
 }
 
 /// Learns the ID of each new topic, and compares it while one of the topic's partitions is stalled.
-async fn watch_topic_ids(shared: Weak<Shared>) {
-    let mut pause = CHECK_INTERVAL;
+async fn watch_topic_ids(shared: Weak<Shared>, topic_added: Arc<Notify>) {
     loop {
-        tokio::time::sleep(std::mem::replace(&mut pause, CHECK_INTERVAL)).await;
+        let _either = tokio::time::timeout(CHECK_INTERVAL, topic_added.notified()).await;
         let request = shared.upgrade().and_then(|shared| {
             let names = shared.topics().needing_id(STALLED_AFTER);
             let client = Arc::clone(&shared.native().client);
@@ -169,14 +213,33 @@ async fn watch_topic_ids(shared: Weak<Shared>) {
         });
         let Some(request) = request else { continue };
         let ids = request.await.unwrap_or_default();
-        let Some(shared) = shared.upgrade() else { return };
-        let recreated = shared.topics().note_ids(ids);
+        let Some(producer) = shared.upgrade() else { return };
+        let recreated = producer.topics().note_ids(ids);
         if !recreated.is_empty() {
             tracing::info!(
                 topics = recreated.join(", "),
                 "topics were deleted and created again; reconnecting"
             );
-            shared.begin_purge();
+            if producer.is_transactional {
+                producer
+                    .replacement
+                    .recreated
+                    .get_or_init(|| recreated[0].clone());
+                break;
+            }
+            producer.begin_purge();
         }
+    }
+    // Each report releases held records, which must fail too.
+    while let Some(producer) = shared.upgrade() {
+        producer.purge();
+        let is_drained = producer.topics().is_drained();
+        drop(producer);
+        tokio::time::sleep(if is_drained {
+            CHECK_INTERVAL
+        } else {
+            PURGE_INTERVAL
+        })
+        .await;
     }
 }

@@ -6,19 +6,16 @@ use std::time::{Duration, Instant};
 use rdkafka_sys::types::RDKafkaErrorCode;
 
 use super::enqueue::{Outgoing, Rejected};
-use super::gate::Gate;
-use super::held::Held;
 use super::layout::{self, Layout, UNASSIGNED};
-use super::limits::{self, BatchLimits};
+use super::limits::BatchLimits;
+use super::load::{Route, Spreading, Urgency};
+use super::partition::{Partition, Reported};
 use super::partitioner::Partitioner;
-use super::returned::{Enqueued, Returned, Settled};
+use super::returned::Settled;
 use crate::native::Topic;
 
 /// How long a topic's layout is used before it is read from librdkafka again.
 const LAYOUT_MAX_AGE: Duration = Duration::from_millis(100);
-
-/// Held records are released in chunks of this size, because the gate checks the time before each chunk.
-const RELEASE_CHUNK: usize = 512;
 
 #[derive(Debug)]
 pub(super) struct ProducerTopic {
@@ -37,6 +34,8 @@ pub(super) struct TopicState {
     /// Whether a broker has confirmed that the topic exists. Until then a probe would be queued and fail later, which
     /// aborts a transaction.
     is_described: bool,
+    /// A broker that led one of the partitions when the topic was last described.
+    leader: Option<i32>,
     layout: Option<Layout>,
     /// When the layout was last read. `None` if it must be read before the next record.
     probed: Option<Instant>,
@@ -44,13 +43,9 @@ pub(super) struct TopicState {
     partitions: Vec<Partition>,
     /// The number of partitions that [have a backlog](Partition::has_backlog).
     backlogs: usize,
-}
-
-#[derive(Debug)]
-struct Partition {
-    gate: Gate,
-    enqueued: Enqueued,
-    held: Held,
+    /// The partitions that began to wait in the current round.
+    waiting: Vec<i32>,
+    pub(super) spreading: Spreading,
 }
 
 impl ProducerTopic {
@@ -61,15 +56,18 @@ impl ProducerTopic {
             limits,
             partitioner,
             is_described: false,
+            leader: None,
             layout: None,
             probed: None,
             partitions: Vec::new(),
             backlogs: 0,
+            waiting: Vec::new(),
+            spreading: Spreading::new(),
         });
         Self { name, state }
     }
 
-    /// Returns the topic's handle in the current client.
+    /// Returns the topic's handle in the first client.
     pub(super) fn native(&self) -> Arc<Topic> {
         Arc::clone(&self.lock().native)
     }
@@ -81,9 +79,18 @@ impl ProducerTopic {
 
 impl TopicState {
     /// Notes that a broker has just described the topic, possibly with other partitions than before.
-    pub(super) fn mark_described(&mut self) {
+    pub(super) fn mark_described(&mut self, leader: Option<i32>) {
         self.is_described = true;
+        self.leader = leader;
         self.probed = None;
+    }
+
+    pub(super) fn leader(&self) -> Option<i32> {
+        self.leader
+    }
+
+    pub(super) fn partition_count(&self) -> usize {
+        self.partitions.len()
     }
 
     /// Updates the layout if it is due. Call it before [`Self::accept`].
@@ -99,12 +106,10 @@ impl TopicState {
             && let Some(layout) = layout::probe(&self.native)?
         {
             let count = usize::try_from(layout.partitions).unwrap_or(0);
-            let new = || Partition {
-                gate: Gate::new(now),
-                enqueued: Enqueued::default(),
-                held: Held::default(),
-            };
-            self.partitions.resize_with(count.max(self.partitions.len()), new);
+            if count > self.partitions.len() {
+                self.partitions.resize_with(count, || Partition::new(now));
+                self.use_first_client();
+            }
             self.layout = Some(layout);
         }
         // After a long outage librdkafka's metadata expires. The last layout is used until it has new metadata, and a
@@ -120,7 +125,13 @@ impl TopicState {
     }
 
     /// Assigns partitions to `records`, and enqueues or holds each of them. Returns whether any is held.
-    pub(super) fn accept(&mut self, records: &mut [Outgoing<'_>], rejected: &mut Vec<Rejected>) -> bool {
+    pub(super) fn accept(
+        &mut self,
+        records: &mut [Outgoing<'_>],
+        urgency: Urgency,
+        rejected: &mut Vec<Rejected>,
+    ) -> bool {
+        self.spreading.is_active = true;
         let layout = self.layout.as_ref().expect("`refresh` has succeeded");
         for record in records.iter_mut().filter(|record| record.partition == UNASSIGNED) {
             record.partition = self.partitioner.choose(layout, record.key, record.bytes());
@@ -132,10 +143,16 @@ impl TopicState {
         let (existing, mut is_holding) = (0..layout.partitions, false);
         for run in records.chunk_by(|one, other| one.partition == other.partition) {
             if existing.contains(&run[0].partition) {
-                self.update(run[0].partition, |partition, topic, limits| {
-                    partition.accept(topic, limits, run, rejected);
-                    is_holding |= partition.held.records() > 0;
-                });
+                let mut begins_to_wait = false;
+                self.update(
+                    run[0].partition,
+                    rejected,
+                    |partition, topic, limits, rejected| {
+                        begins_to_wait = partition.accept(topic, limits, run, urgency, rejected);
+                        is_holding |= partition.is_holding();
+                    },
+                );
+                self.waiting.extend(begins_to_wait.then_some(run[0].partition));
             } else {
                 let reject = |record: &Outgoing<'_>| record.rejected(RDKafkaErrorCode::UnknownPartition);
                 rejected.extend(run.iter().map(reject));
@@ -146,52 +163,77 @@ impl TopicState {
 
     /// Notes delivery reports, and enqueues the records that waited for them.
     pub(super) fn finish(&mut self, reported: Reported, rejected: &mut Vec<Rejected>) {
-        self.update(reported.partition, |partition, topic, limits| {
-            partition.gate.finish(reported.records);
-            partition
-                .enqueued
-                .finish(reported.records - reported.returned.len());
-            reported
-                .returned
-                .into_iter()
-                .for_each(|record| partition.enqueued.take_back(record));
-            partition
-                .gate
-                .note_latency(limits, reported.latency, Instant::now());
-            partition.release(topic, limits, reported.partition, rejected);
-        });
+        if reported.has_failed {
+            self.use_first_client();
+        }
+        self.update(
+            reported.partition,
+            rejected,
+            |partition, topic, limits, rejected| {
+                partition.finish(topic, limits, reported, rejected);
+            },
+        );
     }
 
-    /// Whether a partition's batch has been waiting for its report for this long.
-    pub(super) fn is_stalled(&self, after: Duration) -> bool {
+    /// Enqueues the records that waited for the end of a round.
+    pub(super) fn end_round(&mut self, rejected: &mut Vec<Rejected>) {
+        for number in std::mem::take(&mut self.waiting) {
+            self.update(number, rejected, |partition, topic, limits, rejected| {
+                partition.stop_waiting(topic, limits, number, rejected);
+            });
+        }
+    }
+
+    /// Lets a partition use this handle of an additional client.
+    pub(super) fn move_partition(&mut self, index: usize, handle: &Arc<Topic>) {
+        if let Some(partition) = self.partitions.get_mut(index) {
+            partition.route.move_to(Some(handle));
+        }
+    }
+
+    /// Called when the topic may have changed, because a task refreshes only the first client's metadata.
+    fn use_first_client(&mut self) {
+        if !self.spreading.detach() {
+            return;
+        }
+        for partition in &mut self.partitions {
+            partition.route.move_to(None);
+        }
+    }
+
+    /// Returns the partitions whose batch has been waiting for its report for this long.
+    pub(super) fn stalled(&self, after: Duration) -> impl Iterator<Item = i32> {
         let now = Instant::now();
-        let mut waits = self
-            .partitions
-            .iter()
-            .filter_map(|partition| partition.gate.waiting_since());
-        waits.any(|since| now - since >= after)
+        (0..)
+            .zip(&self.partitions)
+            .filter_map(move |(number, partition)| {
+                (now.saturating_duration_since(partition.waiting_since()?) >= after).then_some(number)
+            })
     }
 
     /// Whether librdkafka has reported every record.
     pub(super) fn is_drained(&self) -> bool {
         self.partitions
             .iter()
-            .all(|partition| partition.gate.waiting_since().is_none())
+            .all(|partition| partition.waiting_since().is_none())
     }
 
     /// Whether no record waits to be passed to librdkafka.
     pub(super) fn is_empty(&self) -> bool {
-        let has_records =
-            |partition: &Partition| partition.enqueued.has_returned() || partition.held.records() > 0;
-        !self.partitions.iter().any(has_records)
+        self.partitions.iter().all(Partition::is_empty)
     }
 
     pub(super) fn suspend(&mut self) {
         self.is_suspended = true;
     }
 
+    /// Replaces the handles in all clients with one in the new client.
     pub(super) fn rebind(&mut self, native: Topic) {
         self.native = Arc::new(native);
+        self.spreading.detach();
+        for partition in &mut self.partitions {
+            partition.route = Route::default();
+        }
     }
 
     /// Sends the unwritten returned records and then the held ones, except those whose opaque `is_cancelled`.
@@ -202,114 +244,30 @@ impl TopicState {
         rejected: &mut Vec<Rejected>,
     ) {
         self.is_suspended = false;
-        let now = Instant::now();
         for number in (0..).take(self.partitions.len()) {
-            self.update(number, |partition, topic, limits| {
-                let unwritten = partition.enqueued.take_unwritten(&is_cancelled, settled);
-                let mut records: Vec<_> = unwritten.iter().map(Returned::outgoing).collect();
-                let held = std::mem::take(&mut partition.held);
-                for record in held.front(number, held.records(), now) {
-                    if is_cancelled(record.opaque) {
-                        settled.push(Settled::new(&record, Err(RDKafkaErrorCode::PurgeQueue)));
-                    } else {
-                        records.push(record);
-                    }
-                }
-                partition.held.push(&records, now);
-                partition.release(topic, limits, number, rejected);
+            self.update(number, rejected, |partition, topic, limits, rejected| {
+                partition.restore(number, &is_cancelled, settled);
+                partition.stop_waiting(topic, limits, number, rejected);
             });
         }
     }
 
-    /// Calls `change` with a partition, and with the topic's handle unless the topic is suspended.
-    fn update(&mut self, number: i32, change: impl FnOnce(&mut Partition, Option<&Topic>, &BatchLimits)) {
-        let index = usize::try_from(number).ok();
-        if let Some(partition) = index.and_then(|index| self.partitions.get_mut(index)) {
-            self.backlogs -= usize::from(partition.has_backlog(&self.limits));
-            change(
-                partition,
-                (!self.is_suspended).then_some(&self.native),
-                &self.limits,
-            );
-            self.backlogs += usize::from(partition.has_backlog(&self.limits));
-        }
-    }
-}
-
-/// Consecutive delivery reports of one partition.
-#[derive(Debug)]
-pub(super) struct Reported {
-    pub(super) partition: i32,
-    pub(super) records: usize,
-    /// Those of the records whose reports are not final.
-    pub(super) returned: Vec<Returned>,
-    /// How long ago the first of the records was enqueued.
-    pub(super) latency: Duration,
-}
-
-impl Partition {
-    /// Small batches count as the default size, because several are sent in the time of a large one.
-    fn has_backlog(&self, batch: &BatchLimits) -> bool {
-        self.held.records() >= batch.records.max(limits::DEFAULT_RECORDS)
-            || self.held.bytes() >= batch.bytes.max(limits::DEFAULT_BYTES)
-    }
-
-    /// Enqueues records directly while none is held, which saves copying them.
-    fn accept(
+    /// Calls `change` with a partition, and with the topic's first handle unless the topic is suspended.
+    fn update(
         &mut self,
-        topic: Option<&Topic>,
-        limits: &BatchLimits,
-        mut records: &[Outgoing<'_>],
-        rejected: &mut Vec<Rejected>,
-    ) {
-        let now = Instant::now();
-        while let Some(topic) = topic
-            && self.held.records() == 0
-            && !records.is_empty()
-        {
-            let sizes = records.iter().map(Outgoing::batch_bytes);
-            let (admitted, rest) = records.split_at(self.gate.admit(limits, sizes, records.len(), now));
-            if admitted.is_empty() {
-                break;
-            }
-            self.gate.finish(self.enqueued.enqueue(topic, admitted, rejected));
-            records = rest;
-        }
-        self.held.push(records, now);
-    }
-
-    fn release(
-        &mut self,
-        topic: Option<&Topic>,
-        limits: &BatchLimits,
         number: i32,
         rejected: &mut Vec<Rejected>,
+        change: impl FnOnce(&mut Partition, Option<&Topic>, &BatchLimits, &mut Vec<Rejected>),
     ) {
-        // librdkafka's timeout starts when a record is enqueued, so it does not cover the time held.
-        if let Some(timeout) = limits.timeout {
-            let now = Instant::now();
-            let count = self.held.count_expired(timeout, now);
-            let expired = self.held.front(number, count, now);
-            rejected.extend(
-                expired
-                    .iter()
-                    .map(|record| record.rejected(RDKafkaErrorCode::MessageTimedOut)),
-            );
-            self.held.remove(count);
+        let (index, before) = (usize::try_from(number).ok(), rejected.len());
+        if let Some(partition) = index.and_then(|index| self.partitions.get_mut(index)) {
+            self.backlogs -= usize::from(partition.has_backlog(&self.limits));
+            let topic = (!self.is_suspended).then_some(&*self.native);
+            change(partition, topic, &self.limits, rejected);
+            self.backlogs += usize::from(partition.has_backlog(&self.limits));
         }
-        while let Some(topic) = topic
-            && self.held.records() > 0
-        {
-            let now = Instant::now();
-            let front = self.held.front(number, RELEASE_CHUNK, now);
-            let sizes = front.iter().map(Outgoing::batch_bytes);
-            let count = self.gate.admit(limits, sizes, self.held.records(), now);
-            if count == 0 {
-                return;
-            }
-            self.gate
-                .finish(self.enqueued.enqueue(topic, &front[..count], rejected));
-            self.held.remove(count);
+        if rejected.len() > before {
+            self.use_first_client();
         }
     }
 }

@@ -54,8 +54,12 @@ impl Topics {
         topic
     }
 
-    pub(super) fn any(&self) -> Option<Arc<ProducerTopic>> {
-        self.entries.values().next().map(|entry| Arc::clone(&entry.topic))
+    pub(super) fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Arc<ProducerTopic>> {
+        self.entries.values().map(|entry| &entry.topic)
     }
 
     pub(super) fn has_unused(&mut self, after: Duration) -> bool {
@@ -65,16 +69,15 @@ impl Topics {
     }
 
     pub(super) fn has_stalled(&self, after: Duration) -> bool {
-        self.entries
-            .values()
-            .any(|entry| entry.topic.lock().is_stalled(after))
+        self.iter()
+            .any(|topic| topic.lock().stalled(after).next().is_some())
     }
 
     /// Returns the topics that are stalled, or in use without a known ID.
     pub(super) fn needing_id(&self, stalled_after: Duration) -> Vec<String> {
         let needs_id = |entry: &&Entry| {
             let is_new = entry.id.is_none() && Arc::strong_count(&entry.topic) > 1;
-            is_new || entry.topic.lock().is_stalled(stalled_after)
+            is_new || entry.topic.lock().stalled(stalled_after).next().is_some()
         };
         let topics = self.entries.values().filter(needs_id);
         topics.map(|entry| entry.topic.name.to_string()).collect()
@@ -120,6 +123,6 @@ impl Topics {
     /// Ends the suspension. The caller must resume each returned topic.
     pub(super) fn resume(&mut self) -> impl Iterator<Item = &Arc<ProducerTopic>> {
         self.is_suspended = false;
-        self.entries.values().map(|entry| &entry.topic)
+        self.iter()
     }
 }

@@ -13,6 +13,7 @@ mod rebalances;
 mod rebootstrap;
 mod restarts;
 mod shared_producer;
+mod spreading;
 mod sticky_partitioning;
 mod support;
 mod transactions;

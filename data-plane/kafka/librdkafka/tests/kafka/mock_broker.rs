@@ -41,9 +41,15 @@ async fn topic_config_returns_none_immediately_on_the_mock_broker() {
     let topic = unique("unlimited");
     broker.create_topic(&topic, 1).unwrap();
     let producer = producer(&broker.bootstrap_servers());
-    let asked = producer.topic_config(&topic, Duration::from_secs(600));
-    let limit = tokio::time::timeout(DEADLINE, asked).await;
-    assert_eq!(limit.expect("nobody waits for a broker that it has not"), None);
+    assert_eq!(producer.partition_count(&topic, DEADLINE).await, Ok(Some(1)));
+    let topics = [topic];
+    let asked = producer.topic_configs(&topics, Duration::from_secs(600));
+    let configs = tokio::time::timeout(DEADLINE, asked).await;
+    assert!(
+        configs
+            .expect("the request went to a broker that exists")
+            .is_empty()
+    );
 }
 
 #[tokio::test]

@@ -82,7 +82,7 @@ impl Consumer {
         let failure = self.client.connection_failure();
         // While Kafka is unreachable the end offsets are stale, so a lag of zero is meaningless.
         meter.set_lag(self.client.lag().filter(|lag| *lag > 0 || failure.is_none()));
-        self.connection.check(failure, history)
+        self.connection.check(failure, self.client.stall(), history)
     }
 
     /// Applies the task's timeout, pause, resume and seek requests. Partitions stay paused while a batch awaits a

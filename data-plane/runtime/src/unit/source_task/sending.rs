@@ -23,6 +23,8 @@ const SEND_RETRY: Duration = Duration::from_millis(100);
 const RECORD_OVERHEAD_BYTES: usize = 300;
 /// A task that waits for memory checks this often whether its share has grown or its connection has failed.
 const MEMORY_RECHECK: Duration = Duration::from_millis(500);
+/// A task that waits for delivery reports checks this often why they do not arrive.
+const STATUS_RECHECK: Duration = Duration::from_secs(1);
 
 pub(super) struct Sending<P: ?Sized> {
     pub(super) producer: Box<P>,
@@ -58,8 +60,17 @@ impl<P: RecordProducer + ?Sized> Sending<P> {
     /// Updates the task's status from the producer's connection. Fails if a certificate, credential or ACL must be
     /// fixed.
     pub(super) fn check_connection(&mut self) -> Result<(), ConnectorError> {
+        self.connection.check(
+            self.producer.connection_failure(),
+            self.producer.stall(),
+            &self.history,
+        )
+    }
+
+    fn report_connection(&mut self) {
+        let failure = self.producer.connection_failure();
         self.connection
-            .check(self.producer.connection_failure(), &self.history)
+            .report(failure.as_ref(), self.producer.stall(), &self.history);
     }
 
     /// Stops expecting delivery reports for the records sent so far.
@@ -79,7 +90,7 @@ impl<P: RecordProducer + ?Sized> Sending<P> {
         self.measure(records);
         let mut sent = 0;
         while let Some(rest) = records.get(sent..).filter(|rest| !rest.is_empty()) {
-            if let Some(first) = rest.first() {
+            if let Some(first) = rest.first().filter(|_| !self.connection.is_blocked()) {
                 self.history.set_waiting_for_producer(&first.topic);
             }
             let fitting = rest.get(..self.room(stop)).unwrap_or(rest);
@@ -91,9 +102,14 @@ impl<P: RecordProducer + ?Sized> Sending<P> {
                 () = stop.cancelled() => if fitting.is_empty() { continue } else { return Ok(sent) },
             };
             match taken {
-                Ok(0) => {}
+                Ok(0) => self.report_connection(),
                 Ok(taken) => {
-                    self.history.clear_wait();
+                    // The buffer takes records also while Kafka does not.
+                    if self.connection.is_blocked() {
+                        self.report_connection();
+                    } else {
+                        self.history.clear_wait();
+                    }
                     meter.record_bytes(rest.iter().take(taken).map(|record| [&record.key, &record.value]));
                     sent += taken;
                     self.in_flight += taken;
@@ -191,18 +207,21 @@ impl<P: RecordProducer + ?Sized> Sending<P> {
         self.producer.flush();
         self.settle(&mut delivered);
         while self.in_flight > 0 {
-            let next = self.producer.delivered();
-            let is_late = match deadline {
-                Some(deadline) => tokio::time::timeout_at(deadline, next).await.is_err(),
-                None => {
-                    next.await;
-                    false
+            let recheck = Instant::now() + STATUS_RECHECK;
+            let until = deadline.map_or(recheck, |deadline| deadline.min(recheck));
+            if tokio::time::timeout_at(until, self.producer.delivered())
+                .await
+                .is_err()
+            {
+                if deadline == Some(until) {
+                    return false;
                 }
-            };
-            if is_late {
-                return false;
+                self.report_connection();
             }
             self.settle(&mut delivered);
+        }
+        if self.connection.is_blocked() {
+            self.report_connection();
         }
         true
     }

@@ -18,6 +18,9 @@ const RETRY: (std::time::Duration, std::time::Duration) = (
     std::time::Duration::from_secs(10),
 );
 
+/// The number of topics that are checked and created at a time. Each check occupies a thread.
+const CONCURRENT_TOPICS: usize = 32;
+
 pub(super) struct TaskTopics {
     known: Vec<Topic>,
     /// Topics that have not been reported yet.
@@ -114,14 +117,14 @@ impl TaskTopics {
             return Ok(true);
         };
         let mut backoff = Backoff::new(RETRY.0, RETRY.1);
-        while let Some(topic) = self.wanted.last() {
+        while let Some(topics) = self.wanted.rchunks(CONCURRENT_TOPICS).next() {
             let ensured = tokio::select! {
-                ensured = creation.ensure(topic, &*context.environment.clients, &self.admin) => ensured,
+                ensured = creation.ensure(topics, &*context.environment.clients, &self.admin) => ensured,
                 () = context.stop.cancelled() => return Ok(false),
             };
             match ensured {
                 Ok(()) => {
-                    self.wanted.pop();
+                    self.wanted.truncate(self.wanted.len() - topics.len());
                     context.history.clear_wait();
                 }
                 Err(error) if error.kind() == ErrorKind::Retriable => {

@@ -28,6 +28,8 @@ const DEAD_LETTER_TOKEN: u64 = 2;
 /// The token of record number 0 if the task has a `RecordFollower`. Later records count up from it.
 pub(super) const FIRST_FOLLOWED_TOKEN: u64 = 3;
 
+const SEND_FAILED: &str = "Unrecoverable exception trying to send";
+
 /// Records to be sent, each with its source offset.
 #[derive(Default)]
 pub(super) struct Batch {
@@ -146,6 +148,15 @@ impl Transaction {
             )
             .into());
         }
+        if !self.is_open {
+            // A stopping task skips this, and `enqueue` then sends only what it can at once.
+            let prepared = stop
+                .run_until_cancelled(self.sending.producer.prepare(&batch.records))
+                .await;
+            prepared
+                .transpose()
+                .map_err(|error| Ended::from_client_error(error, SEND_FAILED, &self.task))?;
+        }
         self.begin().await?;
         let sent = self.enqueue(&batch.records, meter, stop).await?;
         self.sent += sent;
@@ -178,9 +189,7 @@ impl Transaction {
             .await;
         self.count(meter);
         self.check()?;
-        sent.map_err(|error| {
-            Ended::from_client_error(error, "Unrecoverable exception trying to send", &self.task)
-        })
+        sent.map_err(|error| Ended::from_client_error(error, SEND_FAILED, &self.task))
     }
 
     fn count(&mut self, meter: &TaskMeter) {

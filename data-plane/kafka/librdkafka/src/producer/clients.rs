@@ -1,0 +1,77 @@
+//! The librdkafka clients of a producer. The first one knows all topics. Others are added under [load](super::load).
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use rdkafka::ClientConfig;
+use tokio::sync::Notify;
+
+use super::Shared;
+use super::load::Load;
+use crate::error::ClientError;
+use crate::native::{Client, Queue};
+
+/// Never empty.
+pub(super) type Clients = Arc<[Arc<Native>]>;
+
+/// A librdkafka client and its event queue.
+#[derive(Debug)]
+pub(super) struct Native {
+    pub(super) queue: Queue,
+    pub(super) client: Arc<Client>,
+    /// The latest statistics of an additional client. They are reported with those of the first one.
+    statistics: Mutex<Option<String>>,
+}
+
+impl Native {
+    pub(super) fn new(
+        config: &ClientConfig,
+        ready: &Arc<Notify>,
+        load: &Arc<Load>,
+    ) -> Result<Arc<Self>, ClientError> {
+        let client = Arc::new(Client::producer(config, load.observer())?);
+        Ok(Arc::new(Self {
+            queue: Queue::main(&client, Arc::clone(ready)),
+            client,
+            statistics: Mutex::default(),
+        }))
+    }
+
+    pub(super) fn statistics(&self) -> Option<String> {
+        self.statistics
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
+    }
+
+    pub(super) fn keep_statistics(&self, json: String) {
+        *self.statistics.lock().unwrap_or_else(PoisonError::into_inner) = Some(json);
+    }
+}
+
+impl Shared {
+    pub(super) fn new_client(&self) -> Result<Arc<Native>, ClientError> {
+        Native::new(&self.config, &self.ready, &self.load)
+    }
+
+    pub(super) fn clients(&self) -> Clients {
+        Arc::clone(&self.clients.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Returns the first client.
+    pub(super) fn native(&self) -> Arc<Native> {
+        Arc::clone(&self.clients()[0])
+    }
+
+    /// Call it under the lock of the topics.
+    pub(super) fn set_clients(&self, clients: Clients) {
+        *self.clients.lock().unwrap_or_else(PoisonError::into_inner) = clients;
+    }
+
+    /// Reads a client's fatal error. One that follows a purge does not count, because that client is being replaced.
+    pub(super) fn fatal<T>(&self, read: impl Fn(&Client) -> Option<T>) -> Option<T> {
+        let find = || self.clients().iter().find_map(|native| read(&native.client));
+        find()?;
+        let _no_replacement = self.topics();
+        find().filter(|_| !self.replacement.is_purging())
+    }
+}

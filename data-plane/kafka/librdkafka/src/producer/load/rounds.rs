@@ -1,0 +1,151 @@
+//! Decides how long records are held so that they can share requests. It does no I/O.
+//!
+//! A round lasts twice the sum of the service times of its requests, so that on average a request waits for replication
+//! half of the time. A producer that stays below that load never holds records.
+
+use std::time::{Duration, Instant};
+
+/// Records are held only if the round would last this much longer, so that short bursts are sent at once.
+const SHORTEST_HOLD: Duration = Duration::from_millis(75);
+/// A round lasts at most this long times the square root of its requests. Few partitions thus keep a low latency,
+/// while many, whose requests cost the brokers most, wait longer.
+const ROUND_UNIT: Duration = Duration::from_millis(60);
+const LONGEST_ROUND: Duration = Duration::from_millis(500);
+
+#[derive(Debug)]
+pub(super) struct Rounds {
+    began: Instant,
+    requests: u32,
+    /// The sum of the requests' service times.
+    cost: Duration,
+    is_holding: bool,
+}
+
+impl Rounds {
+    pub(super) fn new(now: Instant) -> Self {
+        Self {
+            began: now,
+            requests: 0,
+            cost: Duration::ZERO,
+            is_holding: false,
+        }
+    }
+
+    /// Notes a request. Returns whether records must be held from now on.
+    pub(super) fn note_request(&mut self, cost: Duration, now: Instant) -> bool {
+        if !self.is_holding && now >= self.end() {
+            *self = Self::new(now);
+        }
+        self.requests += 1;
+        self.cost += cost;
+        let begins = !self.is_holding && self.end() > now + SHORTEST_HOLD;
+        self.is_holding |= begins;
+        begins
+    }
+
+    /// Whether the `unanswered` requests are at most an eighth of the round's.
+    pub(super) fn is_nearly_answered(&self, unanswered: u32) -> bool {
+        unanswered <= self.requests / 8
+    }
+
+    pub(super) fn held_until(&self) -> Option<Instant> {
+        self.is_holding.then(|| self.end())
+    }
+
+    fn end(&self) -> Instant {
+        let longest = ROUND_UNIT.mul_f64(f64::from(self.requests).sqrt());
+        self.began + (self.cost * 2).min(longest).min(LONGEST_ROUND)
+    }
+}
+
+/// A rate of records that do not wait for a round, so that a quiet task keeps its low latency beside a busy one.
+#[derive(Debug)]
+pub(in crate::producer) struct Allowance {
+    per_record: Duration,
+    /// When the records so far are paid for.
+    paid_at: Instant,
+}
+
+impl Allowance {
+    /// The time whose allowance may be used at once.
+    const BURST: Duration = Duration::from_millis(500);
+
+    pub(in crate::producer) fn of_lane(now: Instant) -> Self {
+        Self::per_second(20, now)
+    }
+
+    pub(super) fn of_all_lanes(now: Instant) -> Self {
+        Self::per_second(50, now)
+    }
+
+    fn per_second(records: u32, now: Instant) -> Self {
+        Self {
+            per_record: Duration::from_secs(1) / records,
+            paid_at: now,
+        }
+    }
+
+    /// Returns whether the records are within the rate. They count either way, so that none of a busy stream is.
+    pub(super) fn take(&mut self, records: usize, now: Instant) -> bool {
+        let cost = self.per_record * u32::try_from(records).unwrap_or(u32::MAX);
+        self.paid_at = (self.paid_at.max(now) + cost).min(now + Self::BURST * 2);
+        self.paid_at <= now + Self::BURST
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    /// Sends one record to the next partition at every `interval_ms`, for ten seconds. Returns the number of requests
+    /// and the longest wait of a record in milliseconds.
+    fn simulate(interval_ms: usize, partitions: u64, cost_ms: u64) -> (u32, u128) {
+        let (start, cost) = (Instant::now(), Duration::from_millis(cost_ms));
+        let (mut rounds, mut held, mut oldest) = (Rounds::new(start), BTreeSet::new(), None);
+        let (mut requests, mut longest) = (0, 0);
+        for (millis, partition) in (0..10_000).step_by(interval_ms).zip((0..partitions).cycle()) {
+            let now = start + Duration::from_millis(millis);
+            held.insert(partition);
+            let since = *oldest.get_or_insert(now);
+            match rounds.held_until() {
+                Some(end) if now < end => continue,
+                Some(_) => rounds = Rounds::new(now),
+                None => {}
+            }
+            (longest, oldest) = (longest.max((now - since).as_millis()), None);
+            for _ in std::mem::take(&mut held) {
+                rounds.note_request(cost, now);
+                requests += 1;
+            }
+        }
+        (requests, longest)
+    }
+
+    #[test]
+    fn rounds_hold_nothing_at_a_low_rate_or_with_fast_brokers() {
+        assert_eq!(simulate(100, 200, 20), (100, 0));
+        assert_eq!(simulate(25, 200, 10), (400, 0));
+        assert_eq!(simulate(4, 200, 1), (2500, 0));
+    }
+
+    #[test]
+    fn rounds_under_load_reduce_requests_and_bound_the_wait() {
+        let (requests, longest) = simulate(1, 24, 20);
+        assert!(requests < 900 && longest < 300, "{requests}, {longest} ms");
+        let (requests, longest) = simulate(1, 200, 20);
+        assert!(requests < 4200 && longest <= 500, "{requests}, {longest} ms");
+    }
+
+    #[test]
+    fn allowance_covers_a_quiet_stream_and_none_of_a_busy_one() {
+        let start = Instant::now();
+        for (interval_ms, covered) in [(100, 100), (1, 10)] {
+            let mut allowance = Allowance::of_lane(start);
+            let times = (0..10_000).step_by(interval_ms).map(Duration::from_millis);
+            let taken = times.filter(|time| allowance.take(1, start + *time));
+            assert_eq!(taken.count(), covered);
+        }
+    }
+}
