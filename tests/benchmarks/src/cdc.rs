@@ -3,7 +3,7 @@
 
 mod latency;
 mod mysql;
-mod postgres;
+pub(crate) mod postgres;
 mod runs;
 
 use clap::ValueEnum;

@@ -4,6 +4,7 @@
 //!   calls (the upper bound) and by the Java runtime after a warm-up.
 //! - Network: throughput and latency of the same three systems when the brokers are far away.
 //! - CDC: snapshots, backlogs and latency of change data capture, compared with Debezium.
+//! - Replicas: the same into many partitions with three replicas, including the cost in the brokers.
 //! - Failover: how long records and API requests are delayed when a process fails.
 //! - Limits: how closely rate limits and the memory budget hold.
 //! - Scale: the resources that a thousand connectors need.
@@ -23,6 +24,7 @@ mod limits;
 mod network;
 mod placement;
 mod quiet;
+mod replicas;
 mod report;
 mod rest;
 mod scale;
@@ -69,6 +71,8 @@ enum Command {
     JdbcSink(Throughput),
     /// Capture changes from PostgreSQL or MySQL, compared with Debezium
     Cdc(cdc::Args),
+    /// Capture changes from PostgreSQL into many partitions with three replicas, compared with Debezium
+    Replicas(replicas::Args),
     /// Send 10,000 REST requests from 200 clients, some malformed, slow or too large, while a source runs
     ApiLoad,
     /// Count instructions per record with and without tracing; needs valgrind
@@ -122,6 +126,7 @@ async fn main() -> ExitCode {
         Command::JavaPlugins(args) => measure(Case::JavaPlugins, &args).await,
         Command::JdbcSink(args) => measure(Case::JdbcSink, &args).await,
         Command::Cdc(args) => cdc::run(&args).await,
+        Command::Replicas(args) => replicas::run(&args).await,
         Command::ApiLoad => api_load::run().await,
         Command::Tracing => tracing_cost::run().await,
         Command::Failover(args) => failover::run(&args).await,

@@ -1,9 +1,9 @@
 //! `tests/bench network`: the file connectors against brokers behind a delaying proxy.
 
 mod cases;
-mod cluster;
+pub(crate) mod cluster;
 mod latency;
-mod observer;
+pub(crate) mod observer;
 mod runs;
 mod table;
 
@@ -78,13 +78,14 @@ async fn measure(site: &mut Site, case: &Case, args: &Args) -> Outcome<Vec<Measu
         // Interleave the systems so that background noise affects all of them equally.
         for measured in &mut all {
             quiet::wait().await?;
-            let figures = site.throughput(measured.system, case).await?;
+            let (figures, brokers) = site.throughput(measured.system, case).await?;
             let rate = figures.records / figures.seconds;
             note(&format!(
                 "{name}: {} run {run}: {rate:.0} records/s, {figures}",
                 measured.system
             ));
             measured.runs.push(figures);
+            measured.brokers.push(brokers);
         }
     }
     for measured in &mut all {

@@ -18,11 +18,12 @@ use crate::report::note;
 const DATABASE: &str = "app";
 /// The timeout for a statement or a client program.
 const TIMEOUT: Duration = Duration::from_secs(600);
-const COLUMNS: &str = "id bigint PRIMARY KEY, customer text, city text, quantity int, price numeric(10,2), \
+pub(crate) const COLUMNS: &str = "id bigint PRIMARY KEY, customer text, city text, quantity int, price numeric(10,2), \
                        gift boolean, note text, created timestamp";
-const ROW: &str = "id, 'Customer ' || id, 'Rotterdam', id % 90, id % 900 + 0.25, false, NULL, now()";
+pub(crate) const ROW: &str =
+    "id, 'Customer ' || id, 'Rotterdam', id % 90, id % 900 + 0.25, false, NULL, now()";
 
-pub(super) struct Postgres {
+pub(crate) struct Postgres {
     server: Server,
     client: Client,
     /// The tables that exist, each with the log position after its last insert.
@@ -31,7 +32,7 @@ pub(super) struct Postgres {
 }
 
 impl Postgres {
-    pub(super) async fn connect(server: Server) -> Outcome<Self> {
+    pub(crate) async fn connect(server: Server) -> Outcome<Self> {
         let mut config = Config::new();
         config.host(&server.host).port(server.port).dbname(DATABASE);
         config.user(&server.user).password(&server.password);
@@ -46,7 +47,7 @@ impl Postgres {
         })
     }
 
-    async fn execute(&self, sql: &str) -> Outcome<()> {
+    pub(crate) async fn execute(&self, sql: &str) -> Outcome<()> {
         let result = timeout(TIMEOUT, self.client.batch_execute(sql)).await;
         Ok(result.map_err(|_| format!("timed out: {sql}"))??)
     }
@@ -107,20 +108,28 @@ impl Postgres {
     }
 
     pub(super) fn config(&self, slot: &str, table: Table, takes_snapshot: bool) -> Value {
+        let mut config = self.streaming_config(slot, table.name);
+        config["table.include.list"] = format!("public.{}", table.name).into();
+        if takes_snapshot {
+            config["snapshot.mode"] = "initial".into();
+        }
+        config
+    }
+
+    pub(crate) fn streaming_config(&self, slot: &str, publication: &str) -> Value {
         let server = &self.server;
         json!({
             "connector.class": "io.debezium.connector.postgresql.PostgresConnector",
             "database.hostname": server.host, "database.port": server.port.to_string(),
             "database.user": server.user, "database.password": server.password, "database.dbname": DATABASE,
             "plugin.name": "pgoutput", "slot.name": slot,
-            "table.include.list": format!("public.{}", table.name),
-            "publication.name": table.name, "publication.autocreate.mode": "disabled",
-            "snapshot.mode": if takes_snapshot { "initial" } else { "no_data" },
+            "publication.name": publication, "publication.autocreate.mode": "disabled",
+            "snapshot.mode": "no_data",
         })
     }
 
     /// Fails while the slot is in use.
-    pub(super) async fn drop_slot(&self, slot: &str) -> Outcome<()> {
+    pub(crate) async fn drop_slot(&self, slot: &str) -> Outcome<()> {
         let sql = "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots";
         self.execute(&format!("{sql} WHERE slot_name = '{slot}'")).await
     }

@@ -74,10 +74,12 @@ impl Ends {
     fn open(observer: &Observer, case: &Case, topic: &str, file: &Path) -> Outcome<Self> {
         let mut config = observer.config.clone();
         if case.direction == Direction::Sink {
+            // Small requests that each wait for replication would queue, and that would count as the sink's latency.
+            // A sink still gets only replicated records.
             config
                 .set("linger.ms", "0")
+                .set("acks", "1")
                 .set("compression.type", case.compression);
-            config.set("sticky.partitioning.linger.ms", "0");
             return Ok(Self::Sink(config.create()?, File::open(file)?, Vec::new()));
         }
         config

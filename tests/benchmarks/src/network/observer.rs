@@ -13,14 +13,14 @@ use crate::Outcome;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(super) struct Observer {
-    pub(super) config: ClientConfig,
+pub(crate) struct Observer {
+    pub(crate) config: ClientConfig,
     admin: AdminClient<DefaultClientContext>,
     consumer: BaseConsumer,
 }
 
 impl Observer {
-    pub(super) fn new(bootstrap: &str) -> Outcome<Self> {
+    pub(crate) fn new(bootstrap: &str) -> Outcome<Self> {
         let mut config = ClientConfig::new();
         config.set("bootstrap.servers", bootstrap);
         Ok(Self {
@@ -30,35 +30,47 @@ impl Observer {
         })
     }
 
-    /// Creates a topic and waits until all its partitions have leaders.
-    pub(super) async fn create(&self, name: &str, case: &Case) -> Outcome<()> {
-        let topic = NewTopic::new(name, case.partitions, TopicReplication::Fixed(case.brokers));
-        for result in self.admin.create_topics([&topic], &AdminOptions::new()).await? {
+    /// Creates topics and waits until all their partitions have leaders.
+    pub(crate) async fn create(&self, names: &[String], partitions: i32, replicas: i32) -> Outcome<()> {
+        let new = |name| NewTopic::new(name, partitions, TopicReplication::Fixed(replicas));
+        let topics: Vec<_> = names.iter().map(String::as_str).map(new).collect();
+        for result in self.admin.create_topics(&topics, &AdminOptions::new()).await? {
             result.map_err(|(_, code)| code)?;
         }
         let has_leaders = || async {
-            self.consumer.fetch_metadata(Some(name), TIMEOUT).is_ok() && self.records(name, case).is_ok()
+            self.consumer.fetch_metadata(None, TIMEOUT).is_ok()
+                && self.ends(names, partitions).and_then(|ends| sum(&ends)).is_ok()
         };
-        Ok(wait_until("the topic's leaders", TIMEOUT, has_leaders).await?)
+        Ok(wait_until("the topics' leaders", TIMEOUT, has_leaders).await?)
     }
 
-    pub(super) async fn delete(&self, name: &str) -> Outcome<()> {
+    pub(crate) async fn delete(&self, name: &str) -> Outcome<()> {
         self.admin.delete_topics(&[name], &AdminOptions::new()).await?;
         Ok(())
     }
 
+    pub(crate) fn ends(&self, names: &[String], partitions: i32) -> Outcome<TopicPartitionList> {
+        let mut list = TopicPartitionList::new();
+        for name in names {
+            list.add_partition_range(name, 0, partitions - 1);
+        }
+        list.set_all_offsets(Offset::End)?;
+        Ok(self.consumer.offsets_for_times(list, TIMEOUT)?)
+    }
+
     /// Returns the sum of the end offsets, which includes transaction markers.
     pub(super) fn records(&self, name: &str, case: &Case) -> Outcome<usize> {
-        let ends = self
-            .consumer
-            .offsets_for_times(partitions(name, case, Offset::End)?, TIMEOUT)?;
-        let mut total = 0;
-        for end in ends.elements() {
-            end.error()?;
-            total += usize::try_from(end.offset().to_raw().unwrap_or(-1))?;
-        }
-        Ok(total)
+        sum(&self.ends(&[name.to_owned()], case.partitions)?)
     }
+}
+
+pub(crate) fn sum(offsets: &TopicPartitionList) -> Outcome<usize> {
+    let mut total = 0;
+    for entry in offsets.elements() {
+        entry.error()?;
+        total += usize::try_from(entry.offset().to_raw().unwrap_or(-1))?;
+    }
+    Ok(total)
 }
 
 /// Lists all partitions of a topic, each with `offset`.

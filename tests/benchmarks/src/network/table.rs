@@ -8,10 +8,19 @@ use crate::Outcome;
 use crate::report::{Figures, median, print_line};
 use crate::systems::System;
 
+/// What a run costs the brokers.
+#[derive(Clone, Copy)]
+pub(super) struct BrokerFigures {
+    pub(super) percent_of_core: f64,
+    /// Per produce request of a source, or per fetch request of a sink.
+    pub(super) records_per_request: f64,
+}
+
 /// What was measured for one system in one case.
 pub(super) struct Measured {
     pub(super) system: System,
     pub(super) runs: Vec<Figures>,
+    pub(super) brokers: Vec<BrokerFigures>,
     pub(super) latency: Option<Latency>,
 }
 
@@ -20,6 +29,7 @@ impl Measured {
         Self {
             system,
             runs: Vec::new(),
+            brokers: Vec::new(),
             latency: None,
         }
     }
@@ -32,6 +42,8 @@ struct Row {
     records_per_s: f64,
     records_per_cpu_s: f64,
     percent_of_core: f64,
+    broker_percent_of_core: f64,
+    records_per_request: f64,
     peak_rss_mb: f64,
     latency: Option<Latency>,
 }
@@ -47,6 +59,7 @@ impl Table {
             |Measured {
                  system,
                  runs,
+                 brokers,
                  latency,
              }| Row {
                 case: case.name(),
@@ -54,6 +67,8 @@ impl Table {
                 records_per_s: median(&runs, |run| run.records / run.seconds),
                 records_per_cpu_s: median(&runs, |run| run.records / run.cpu_seconds),
                 percent_of_core: median(&runs, |run| 100.0 * run.cpu_seconds / run.seconds),
+                broker_percent_of_core: median(&brokers, |run| run.percent_of_core),
+                records_per_request: median(&brokers, |run| run.records_per_request),
                 peak_rss_mb: runs.iter().map(|run| run.peak_rss_mb).fold(0.0, f64::max),
                 latency,
             },
@@ -73,6 +88,8 @@ impl Table {
             "per CPU-s",
             "x Java",
             "% of core",
+            "brokers %",
+            "per req.",
             "peak MB",
             "median ms",
             "p99 ms",
@@ -90,6 +107,8 @@ impl Table {
                 format!("{:.0}", row.records_per_cpu_s),
                 decimal(java.map(|java| row.records_per_cpu_s / java.records_per_cpu_s)),
                 decimal(Some(row.percent_of_core)),
+                decimal(Some(row.broker_percent_of_core)),
+                format!("{:.0}", row.records_per_request),
                 format!("{:.0}", row.peak_rss_mb),
                 decimal(row.latency.map(|latency| latency.median_ms)),
                 decimal(row.latency.map(|latency| latency.p99_ms)),
