@@ -1,13 +1,15 @@
-//! The Kafka broker of a run, started by `tests/services` in its own network namespace.
+//! The Kafka broker of a run, or its three brokers, started by `tests/services` in its own network namespace.
 
 use std::path::{Path, PathBuf};
 
 use tokio::process::Command;
 use towpath_testkit::repository_root;
 
+use crate::plan::Plan;
 use crate::shell::{self, ShellError};
 
 const NAME: &str = "kafka";
+const REPLICATED: [&str; 3] = ["kafka-1", "kafka-2", "kafka-3"];
 
 /// A running Kafka broker. Dropping it stops the broker and deletes its data.
 #[derive(Debug)]
@@ -16,6 +18,7 @@ pub struct Broker {
     host: String,
     folder: PathBuf,
     partitions: u32,
+    names: &'static [&'static str],
 }
 
 impl Broker {
@@ -27,17 +30,18 @@ impl Broker {
         enter: Vec<String>,
         host: String,
         folder: PathBuf,
-        partitions: u32,
+        plan: &Plan,
     ) -> Result<Self, ShellError> {
         let broker = Self {
             enter,
             host,
             folder,
-            partitions,
+            partitions: plan.partitions,
+            names: if plan.is_replicated { &REPLICATED } else { &[NAME] },
         };
         // Download from outside the broker's namespace, which has no external network.
         shell::output_of(broker.with_environment(Command::new(launcher()), &["fetch", NAME])).await?;
-        shell::output_of(broker.command(&["up", NAME])).await?;
+        shell::output_of(broker.command(&[&["up"], broker.names].concat())).await?;
         Ok(broker)
     }
 
@@ -52,6 +56,14 @@ impl Broker {
     /// Restarts the broker after it was killed or stopped.
     pub async fn start_again(&self) -> Result<(), ShellError> {
         shell::output_of(self.command(&["start", NAME])).await.map(drop)
+    }
+
+    /// Runs `stop`, `kill` or `start` for some of three brokers.
+    pub(crate) async fn control(&self, verb: &str, brokers: &[usize]) -> Result<(), ShellError> {
+        let words: Vec<_> = std::iter::once(verb)
+            .chain(brokers.iter().map(|index| self.names[*index]))
+            .collect();
+        shell::output_of(self.command(&words)).await.map(drop)
     }
 
     pub async fn freeze(&self) -> Result<(), ShellError> {
@@ -78,12 +90,16 @@ impl Broker {
 
     /// The bootstrap address for clients.
     pub fn bootstrap(&self) -> String {
-        let addresses = std::fs::read_to_string(self.folder.join(NAME).join("env")).unwrap_or_default();
-        let own = addresses
-            .lines()
-            .find_map(|line| line.strip_prefix("KAFKA_BOOTSTRAP="));
-        own.expect("a server that was started has written its addresses")
-            .to_owned()
+        let address = |name: &&str| {
+            let addresses = std::fs::read_to_string(self.folder.join(name).join("env")).unwrap_or_default();
+            let own = addresses
+                .lines()
+                .find_map(|line| line.strip_prefix("KAFKA_")?.split_once('='));
+            own.expect("a server that was started has written its addresses")
+                .1
+                .to_owned()
+        };
+        Vec::from_iter(self.names.iter().map(address)).join(",")
     }
 
     async fn signal(&self, signal: &str) -> Result<(), ShellError> {

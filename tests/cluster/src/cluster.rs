@@ -1,4 +1,4 @@
-//! The processes of a run, each in its own network namespace: three nodes, three workers and a broker.
+//! The processes of a run, each in its own network namespace: three nodes, three workers and Kafka.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -92,7 +92,7 @@ impl Cluster {
             network.enter(Place::Broker),
             network.address(Place::Broker),
             folder.join("services"),
-            plan.partitions,
+            plan,
         );
         let broker = broker.await?;
         for worker in 0..WORKERS {
@@ -173,13 +173,14 @@ impl Setting<'_> {
         let endpoints: Vec<String> = (0..NODES)
             .map(|node| format!("{}:{GRPC_PORT}", self.network.address(Place::Node(node))))
             .collect();
+        let replicas = if self.plan.is_replicated { 3 } else { 1 };
         let exactly_once = match self.plan.delivery {
             Delivery::AtLeastOnce => String::new(),
             Delivery::ExactlyOnce => format!(
                 "exactly.once.source.support=enabled\n\
                  offset.storage.topic={OFFSETS}\n\
                  offset.storage.partitions={OFFSETS_PARTITIONS}\n\
-                 offset.storage.replication.factor=1\n\
+                 offset.storage.replication.factor={replicas}\n\
                  consumer.isolation.level=read_committed\n"
             ),
         };

@@ -15,6 +15,7 @@ pub mod oracles;
 pub mod outage;
 pub mod plan;
 pub mod program;
+pub mod replicated;
 pub mod run;
 pub mod settled;
 pub mod shell;

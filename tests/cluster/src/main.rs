@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 use tokio::signal::unix::{SignalKind, signal};
-use towpath_cluster::{Plan, Report, RunError, run};
+use towpath_cluster::{Plan, Report, RunError, replicated, run};
 
 const NOT_MADE: u8 = 2;
 
@@ -23,6 +23,9 @@ struct Args {
     /// How long faults are injected in each run, in seconds.
     #[arg(long, default_value_t = 45)]
     seconds: u64,
+    /// Use three brokers and keyed records, and restart the brokers while tasks move.
+    #[arg(long)]
+    replicated: bool,
     /// Also keep the logs of runs that passed.
     #[arg(long)]
     keep: bool,
@@ -48,13 +51,17 @@ async fn make_runs(args: &Args) -> io::Result<ExitCode> {
     let (mut passed, mut failed, mut not_made) = (0, 0, 0);
     for seed in first..first + args.runs {
         let begin = Instant::now();
-        let plan = Plan::new(seed, Duration::from_secs(args.seconds));
+        let faulty = Duration::from_secs(args.seconds);
         let folder = tempfile::Builder::new()
             .prefix(&format!("towpath-cluster-{seed}-"))
             .tempdir()?;
         // Some servers run as another user.
         std::fs::set_permissions(folder.path(), std::os::unix::fs::PermissionsExt::from_mode(0o711))?;
-        let outcome = run(&plan, folder.path()).await;
+        let outcome = if args.replicated {
+            replicated::run(seed, faulty, folder.path()).await
+        } else {
+            run(&Plan::new(seed, faulty), folder.path()).await
+        };
         match &outcome {
             Ok(report) if report.violations.is_empty() => passed += 1,
             Ok(_) => failed += 1,
@@ -67,8 +74,9 @@ async fn make_runs(args: &Args) -> io::Result<ExitCode> {
             writeln!(out, "  logs and events: {}", folder.display())?;
             writeln!(
                 out,
-                "  repeat it with: tests/run cluster --seed {seed} --seconds {}",
-                args.seconds
+                "  repeat it with: tests/run cluster --seed {seed} --seconds {}{}",
+                args.seconds,
+                if args.replicated { " --replicated" } else { "" }
             )?;
         }
     }

@@ -42,7 +42,7 @@ impl Outage<'_> {
     /// # Errors
     /// If no records flow before the outage, or a node cannot be stopped or started.
     pub async fn run(&self, seed: u64, numbers: &[Numbers]) -> Result<OutageReport, RunError> {
-        let first_lines = numbers.iter().map(|source| (source.source().to_owned(), 1));
+        let first_lines = numbers.iter().map(|source| (source.source().to_owned(), 0..1));
         self.work.wait_for_all(&first_lines.collect()).await?;
         let mut report = OutageReport::default();
         report.violations.extend(self.interrupt(seed).await?);
@@ -50,7 +50,7 @@ impl Outage<'_> {
             settled::wait(self.api, self.watch).await?;
             let written = numbers
                 .iter()
-                .map(|source| (source.source().to_owned(), source.written()));
+                .map(|source| (source.source().to_owned(), 0..source.written()));
             self.work.wait_for_all(&written.collect::<Written>()).await
         };
         report

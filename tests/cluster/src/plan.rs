@@ -92,6 +92,8 @@ pub struct Timed {
 pub struct Plan {
     pub seed: u64,
     pub faulty: Duration,
+    /// Whether Kafka has three brokers, which share the place [`Place::Broker`], and records have keys.
+    pub is_replicated: bool,
     pub delivery: Delivery,
     /// The number of partitions of each topic.
     pub partitions: u32,
@@ -119,6 +121,7 @@ impl Plan {
         Self {
             seed,
             faulty,
+            is_replicated: false,
             delivery,
             partitions: if rng.random_bool(0.7) { 1 } else { 2 },
             rates: (0..rng.random_range(2..=3))

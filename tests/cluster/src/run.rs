@@ -37,8 +37,10 @@ pub enum RunError {
     Fault(#[from] FaultError),
     #[error("a file of the run could not be written")]
     File(#[from] std::io::Error),
-    #[error("the topics could not be read")]
-    Topics(#[from] ShellError),
+    #[error("a command of Kafka has failed")]
+    Command(#[from] ShellError),
+    #[error("a Kafka client could not be created")]
+    Client(#[from] rdkafka::error::KafkaError),
 }
 
 /// The results of a run.
@@ -108,7 +110,7 @@ pub async fn run(plan: &Plan, folder: &Path) -> Result<Report, RunError> {
     Ok(run.report)
 }
 
-async fn keep_looking(watch: Arc<Watch>) {
+pub(crate) async fn keep_looking(watch: Arc<Watch>) {
     let mut pace = tokio::time::interval(POLL_INTERVAL);
     loop {
         pace.tick().await;
@@ -144,7 +146,7 @@ impl Run<'_> {
         for source in &mut numbers {
             let count = Numbers::stop(source).await?;
             self.report.numbers += count;
-            written.insert(source.source().to_owned(), count);
+            written.insert(source.source().to_owned(), 0..count);
         }
         Ok(written)
     }

@@ -44,7 +44,11 @@ impl Work {
         for index in 0..plan.rates.len() {
             let topic = format!("numbers-{index}");
             let input = folder.join(format!("{topic}.txt"));
-            create(rest, &format!("source-{index}"), source(&input, &topic)).await?;
+            let mut config = source(&input, &topic);
+            if plan.is_replicated {
+                config.extend(line_as_key());
+            }
+            create(rest, &format!("source-{index}"), config).await?;
             inputs.insert(topic, input);
         }
         let topics: Vec<&str> = inputs.keys().map(String::as_str).collect();
@@ -53,7 +57,7 @@ impl Work {
             let output = folder.join(format!("arrived-{index}.txt"));
             let pairs = [
                 ("connector.class", "FileStreamSink"),
-                ("tasks.max", &plan.partitions.to_string()),
+                ("tasks.max", &plan.partitions.min(2).to_string()),
                 ("file", &output.to_string_lossy()),
                 ("topics", &topics.join(",")),
                 ("consumer.override.auto.offset.reset", "earliest"),
@@ -140,6 +144,25 @@ impl Work {
     }
 }
 
+/// The transforms that make each line its record's key.
+fn line_as_key() -> Vec<(String, String)> {
+    let steps = [
+        ("wrap", "HoistField$Value", "field"),
+        ("copy", "ValueToKey", "fields"),
+        ("key", "ExtractField$Key", "field"),
+        ("value", "ExtractField$Value", "field"),
+    ];
+    let mut config = vec![("transforms".to_owned(), steps.map(|(name, ..)| name).join(","))];
+    for (name, class, key) in steps {
+        config.push((
+            format!("transforms.{name}.type"),
+            format!("org.apache.kafka.connect.transforms.{class}"),
+        ));
+        config.push((format!("transforms.{name}.{key}"), "line".to_owned()));
+    }
+    config
+}
+
 async fn read_topics(broker: &Broker) -> Result<Vec<Line>, ShellError> {
     let arguments = [
         "ConsoleConsumer",
@@ -154,21 +177,12 @@ async fn read_topics(broker: &Broker) -> Result<Vec<Line>, ShellError> {
         IDLE_MS,
     ];
     let output = broker.tool(&arguments).await?;
-    Ok(output.lines().map(line).collect())
+    Ok(output.lines().map(Line::read).collect())
 }
 
 fn lines_of_file(file: &Path) -> Vec<Line> {
     let text = std::fs::read_to_string(file).unwrap_or_default();
-    text.lines().map(line).collect()
-}
-
-/// Parses a line. A malformed line is attributed to an unknown source, which the checks report as a violation.
-fn line(text: &str) -> Line {
-    Line::parse(text).unwrap_or_else(|| Line {
-        partition: 0,
-        source: text.to_owned(),
-        number: 0,
-    })
+    text.lines().map(Line::read).collect()
 }
 
 async fn create(rest: &Rest, name: &str, config: Vec<(String, String)>) -> Result<(), TimedOut> {

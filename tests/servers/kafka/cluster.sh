@@ -5,6 +5,7 @@
 # shellcheck source=tests/servers/kafka/jars.sh
 source "$files/kafka/jars.sh"
 
+host=${TOWPATH_KAFKA_HOST:-127.0.0.1}
 controller_node=100
 cluster_id=dG93cGF0aC10aHJlZS1icg
 
@@ -15,9 +16,9 @@ write_configuration() {
     cat >"$dir/node.properties" <<END
 process.roles=$role
 node.id=$node
-controller.quorum.voters=$controller_node@127.0.0.1:$(load kafka-controller && port main)
+controller.quorum.voters=$controller_node@$host:$(load kafka-controller && port main)
 controller.listener.names=CONTROLLER
-listeners=$listener://127.0.0.1:$(port main)
+listeners=$listener://$host:$(port main)
 listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT
 log.dirs=$data
 default.replication.factor=3
@@ -44,4 +45,4 @@ launch() {
 
 ready() { tail -c "+$log_start" "$log" | grep -q 'Kafka Server started'; }
 
-addresses() { echo "KAFKA_NODE_$node=127.0.0.1:$(port main)"; }
+addresses() { echo "KAFKA_NODE_$node=$host:$(port main)"; }

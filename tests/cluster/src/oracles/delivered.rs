@@ -7,6 +7,7 @@
 //! therefore checked only for single-partition topics, or when there are no duplicates.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use crate::plan::Delivery;
 
@@ -18,10 +19,19 @@ pub struct Line {
     pub number: u64,
 }
 
-/// How many numbers each source was given.
-pub type Written = BTreeMap<String, u64>;
+/// The numbers of each source that must arrive. Lower ones may arrive.
+pub type Written = BTreeMap<String, Range<u64>>;
 
 impl Line {
+    /// Parses a line. A malformed line is attributed to an unknown source, which the checks report as a violation.
+    pub fn read(text: &str) -> Self {
+        Self::parse(text).unwrap_or_else(|| Self {
+            partition: 0,
+            source: text.to_owned(),
+            number: 0,
+        })
+    }
+
     /// Parses `Partition:0\tsource:17`, or the same without the partition, as in a file.
     pub fn parse(text: &str) -> Option<Self> {
         let (partition, line) = match text.split_once('\t') {
@@ -40,13 +50,16 @@ impl Line {
 /// Reports the numbers that were written but have not arrived.
 pub fn missing(written: &Written, lines: &[Line]) -> Vec<String> {
     let mut wrong = Vec::new();
-    for (source, count) in written {
+    for (source, numbers) in written {
         let arrived = lines.iter().filter(|line| line.source == *source);
         let arrived: BTreeSet<u64> = arrived.map(|line| line.number).collect();
-        let missing: Vec<u64> = (0..*count).filter(|number| !arrived.contains(number)).collect();
+        let missing: Vec<u64> = numbers
+            .clone()
+            .filter(|number| !arrived.contains(number))
+            .collect();
         if let (Some(first), Some(last)) = (missing.first(), missing.last()) {
             wrong.push(format!(
-                "{} of the {count} numbers of \"{source}\" are missing, between {first} and {last}",
+                "{} of the numbers {numbers:?} of \"{source}\" are missing, between {first} and {last}",
                 missing.len()
             ));
         }
@@ -60,7 +73,7 @@ pub fn check(delivery: Delivery, partitions: u32, written: &Written, lines: &[Li
     for line in lines {
         if written
             .get(&line.source)
-            .is_none_or(|count| line.number >= *count)
+            .is_none_or(|numbers| line.number >= numbers.end)
         {
             wrong.push(format!("{line:?} arrived but was never written"));
         }
@@ -121,6 +134,27 @@ fn out_of_order(lines: &[&Line]) -> Option<String> {
     None
 }
 
+/// Finds an old record that ends up behind a newer one of its partition. If the two had the same key, a compacted topic
+/// or an upsert would keep the old value. Sending again is fine as long as all later records follow again.
+pub fn stale(lines: &[Line]) -> Option<String> {
+    let (mut seen, mut following) = (BTreeSet::new(), BTreeMap::new());
+    let last_arrivals = lines
+        .iter()
+        .rev()
+        .filter(|line| seen.insert((&line.source, line.number)));
+    for line in last_arrivals {
+        if let Some(older) = following.insert((&line.source, line.partition), line.number)
+            && older < line.number
+        {
+            return Some(format!(
+                "\"{}\": {older} was last written after {} in partition {}",
+                line.source, line.number, line.partition
+            ));
+        }
+    }
+    None
+}
+
 /// Counts the duplicates, for the report.
 pub fn repeats(lines: &[Line]) -> usize {
     let numbers: BTreeSet<(&str, u64)> = lines
@@ -149,7 +183,7 @@ mod tests {
     }
 
     fn wrong(delivery: Delivery, count: u64, numbers: &[u64]) -> Vec<String> {
-        let written = Written::from([("s".to_owned(), count)]);
+        let written = Written::from([("s".to_owned(), 0..count)]);
         check(delivery, 1, &written, &lines(numbers))
     }
 
@@ -169,6 +203,15 @@ mod tests {
         assert_eq!(wrong(Delivery::ExactlyOnce, 3, &[0, 1, 1, 2]).len(), 1);
         assert_eq!(wrong(Delivery::ExactlyOnce, 3, &[0, 2, 1]).len(), 1);
         assert_eq!(wrong(Delivery::ExactlyOnce, 3, &[0, 1]).len(), 1);
+    }
+
+    #[test]
+    fn old_records_may_be_repeated_only_if_the_newer_ones_follow_again() {
+        assert_eq!(stale(&lines(&[0, 1, 2, 3, 1, 2, 3, 4])), None);
+        assert_eq!(
+            stale(&lines(&[0, 1, 2, 3, 4, 5, 1, 2, 3])).unwrap(),
+            "\"s\": 1 was last written after 5 in partition 0"
+        );
     }
 
     #[test]
