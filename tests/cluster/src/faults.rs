@@ -68,7 +68,7 @@ pub async fn keep_alive(cluster: Arc<Cluster>, journal: Arc<Journal>, ended: End
 }
 
 impl Cluster {
-    async fn inject(&self, timed: Timed, journal: &Journal) -> Result<(), FaultError> {
+    pub(crate) async fn inject(&self, timed: Timed, journal: &Journal) -> Result<(), FaultError> {
         let Timed { lasts, fault, .. } = timed;
         let begins = || journal.note(&format!("{fault}, for {:.1} s", lasts.as_secs_f64()));
         match fault {

@@ -5,6 +5,7 @@ mod plan;
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
 use rdkafka::client::DefaultClientContext;
 use rdkafka::types::RDKafkaErrorCode;
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, sleep_until};
 use towpath_testkit::topics::{Message as _, Topics};
 use towpath_testkit::{TimedOut, wait_until};
 
@@ -68,11 +69,15 @@ pub async fn run(seed: u64, faulty: Duration, folder: &Path) -> Result<Report, R
     ));
 
     let mut numbers = work.begin(&plan)?;
-    let (of_workers, firsts) = tokio::join!(
-        faults::carry_out(&plan, &cluster, &journal),
-        disturb_kafka(&kafka_faults, (&cluster, &admin), &numbers, &journal)
+    let is_kafka_calm = AtomicBool::new(false);
+    let (moves, firsts) = tokio::join!(
+        disturb_workers(&plan, &cluster, &is_kafka_calm, &journal),
+        async {
+            let firsts = disturb_kafka(&kafka_faults, (&cluster, &admin), &numbers, &journal).await;
+            is_kafka_calm.store(true, Ordering::Relaxed);
+            firsts
+        }
     );
-    of_workers?;
     let (firsts, mut written) = (firsts?, Written::new());
     journal.note("all faults are repaired");
     for source in &mut numbers {
@@ -82,7 +87,7 @@ pub async fn run(seed: u64, faulty: Duration, folder: &Path) -> Result<Report, R
 
     let from = journal.now();
     let mut report = Report {
-        faults: plan.faults.len() + kafka_faults.len(),
+        faults: moves? + kafka_faults.len(),
         numbers: written.values().map(|numbers| numbers.end).sum(),
         ..Report::default()
     };
@@ -102,6 +107,24 @@ pub async fn run(seed: u64, faulty: Duration, folder: &Path) -> Result<Report, R
         .violations
         .append(&mut ended.lock().unwrap_or_else(PoisonError::into_inner));
     Ok(report)
+}
+
+/// Injects the workers' faults for the plan's time, and until Kafka's are over. Returns how many there were.
+async fn disturb_workers(
+    plan: &Plan,
+    cluster: &Cluster,
+    is_kafka_calm: &AtomicBool,
+    journal: &Journal,
+) -> Result<usize, RunError> {
+    let began = Instant::now();
+    for (count, timed) in plan.faults.iter().enumerate() {
+        sleep_until(began + timed.at).await;
+        if timed.at >= plan.faulty && is_kafka_calm.load(Ordering::Relaxed) {
+            return Ok(count);
+        }
+        cluster.inject(*timed, journal).await?;
+    }
+    Ok(plan.faults.len())
 }
 
 /// Returns, for each recreated topic, the first number that was written afterwards. Earlier ones may be gone.

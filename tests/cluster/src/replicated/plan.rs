@@ -9,6 +9,8 @@ use rand::{Rng, SeedableRng as _};
 use crate::plan::{Delivery, Fault, NODES, Place, Plan, Timed, WORKERS};
 
 pub(super) const SOURCES: usize = 3;
+/// Faults of workers are planned for this long, so that they last as long as those of Kafka on a slow machine.
+const LONGEST_KAFKA_FAULTS: Duration = Duration::from_secs(300);
 
 /// A fault of Kafka. They follow one another, because a broker takes an unknown time to start.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -37,7 +39,7 @@ pub(super) fn new(seed: u64, faulty: Duration) -> (Plan, Vec<KafkaFault>) {
         },
         partitions: *[3, 12, 24].choose(&mut rng).expect("there are some"),
         rates: (0..SOURCES).map(|_| rng.random_range(20..=300)).collect(),
-        faults: worker_faults(&mut rng, faulty),
+        faults: worker_faults(&mut rng, faulty.max(LONGEST_KAFKA_FAULTS)),
     };
     let mut order = [0, 1, 2];
     order.shuffle(&mut rng);
