@@ -1,7 +1,8 @@
-//! Discards requests that a producer has written to a socket and that have not reached the broker.
+//! Resets a producer's connections instead of closing them, so that a broker serves none of their remaining requests.
 //!
-//! The kernel retransmits such data until the network is back, even after the socket is closed. The records of a task
-//! that has moved away meanwhile would then be written after those of its next run.
+//! After a normal close, the kernel retransmits unsent data until the network is back, and a broker still reads the
+//! request behind one that waits for replication. The records of a task that has moved away meanwhile would then be
+//! written after those of its next run.
 
 use std::collections::HashSet;
 use std::ffi::c_int;
@@ -15,21 +16,34 @@ pub(crate) struct Sockets {
 }
 
 impl Sockets {
-    /// Resets the connections whose peer has stopped acknowledging data. librdkafka then reconnects. A broker that only
-    /// reads slowly is spared, because losing its responses would repeat records.
-    pub(crate) fn reset_retransmitting(&self) {
-        self.open()
-            .iter()
-            .copied()
-            .filter(|socket| is_retransmitting(*socket))
-            .for_each(reset);
+    /// Resets all connections now. librdkafka then fails their requests and reconnects.
+    pub(crate) fn reset(&self) {
+        // On Linux, connecting to `AF_UNSPEC` resets a connection but keeps its descriptor valid.
+        let nowhere = libc::sockaddr {
+            sa_family: libc::AF_UNSPEC.try_into().unwrap_or(0),
+            sa_data: [0; 14],
+        };
+        for &socket in self.open().iter() {
+            // SAFETY: the address has the length that is passed. A failure only leaves the connection as it is.
+            unsafe { libc::connect(socket, &raw const nowhere, length_of(&nowhere)) };
+        }
     }
 
+    /// Creates a socket that resets its connection when it is closed, also if the process is killed.
     pub(super) fn create(&self, domain: c_int, kind: c_int, protocol: c_int) -> c_int {
         let mut open = self.open();
         // SAFETY: the call takes no pointers.
         let socket = unsafe { libc::socket(domain, kind | libc::SOCK_CLOEXEC, protocol) };
-        open.extend((socket >= 0).then_some(socket));
+        if socket >= 0 {
+            let linger = libc::linger {
+                l_onoff: 1,
+                l_linger: 0,
+            };
+            let (value, length) = ((&raw const linger).cast(), length_of(&linger));
+            // SAFETY: the value has the length that is passed. A failure only leaves the normal way of closing.
+            unsafe { libc::setsockopt(socket, libc::SOL_SOCKET, libc::SO_LINGER, value, length) };
+            open.insert(socket);
+        }
         socket
     }
 
@@ -38,9 +52,6 @@ impl Sockets {
     pub(super) unsafe fn close(&self, socket: c_int) -> c_int {
         let mut open = self.open();
         open.remove(&socket);
-        if has_unacknowledged_data(socket) {
-            reset(socket);
-        }
         // SAFETY: guaranteed by the caller.
         unsafe { libc::close(socket) }
     }
@@ -50,79 +61,49 @@ impl Sockets {
     }
 }
 
-fn is_retransmitting(socket: c_int) -> bool {
-    // The start of `struct tcp_info`: `tcpi_state`, `tcpi_ca_state` and `tcpi_retransmits`.
-    let (mut info, mut length) = ([0_u8; 3], 3);
-    // SAFETY: the kernel writes at most `length` bytes. On failure they stay 0.
-    unsafe {
-        libc::getsockopt(
-            socket,
-            libc::IPPROTO_TCP,
-            libc::TCP_INFO,
-            info.as_mut_ptr().cast(),
-            &raw mut length,
-        )
-    };
-    info[2] > 0
-}
-
-fn has_unacknowledged_data(socket: c_int) -> bool {
-    let mut bytes: c_int = 0;
-    // SAFETY: this request writes one `int`. On failure `bytes` stays 0.
-    unsafe { libc::ioctl(socket, libc::TIOCOUTQ, &raw mut bytes) };
-    bytes > 0
-}
-
-fn reset(socket: c_int) {
-    // On Linux, connecting to `AF_UNSPEC` resets the connection and empties its queues, but keeps the descriptor valid.
-    let nowhere = libc::sockaddr {
-        sa_family: libc::AF_UNSPEC.try_into().unwrap_or(0),
-        sa_data: [0; 14],
-    };
-    let length = size_of_val(&nowhere).try_into().unwrap_or(0);
-    // SAFETY: the address has the length that is passed. A failure only leaves the connection as it is.
-    unsafe { libc::connect(socket, &raw const nowhere, length) };
+fn length_of<T>(value: &T) -> libc::socklen_t {
+    size_of_val(value).try_into().unwrap_or(0)
 }
 
 #[cfg(test)]
 mod tests {
-    use std::io::{ErrorKind, Read, Write};
-    use std::net::{TcpListener, TcpStream};
-    use std::os::fd::{AsRawFd, IntoRawFd};
+    use std::io::{ErrorKind, Read};
+    use std::net::{Ipv4Addr, TcpListener, TcpStream};
 
     use super::*;
 
-    /// Returns a connection whose peer does not read, that peer, and the number of bytes written.
-    fn blocked() -> (TcpStream, TcpStream, usize) {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let mut near = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-        near.set_nonblocking(true).unwrap();
-        let written = std::iter::from_fn(|| near.write(&[0; 65_536]).ok()).sum();
-        (near, listener.accept().unwrap().0, written)
+    /// Returns a connected socket and its peer.
+    fn connect(sockets: &Sockets) -> (c_int, TcpStream) {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        let socket = sockets.create(libc::AF_INET, libc::SOCK_STREAM, 0);
+        let address = libc::sockaddr_in {
+            sin_family: libc::AF_INET.try_into().unwrap(),
+            sin_port: listener.local_addr().unwrap().port().to_be(),
+            sin_addr: libc::in_addr {
+                s_addr: Ipv4Addr::LOCALHOST.to_bits().to_be(),
+            },
+            sin_zero: [0; 8],
+        };
+        // SAFETY: the address has the length that is passed.
+        let result = unsafe { libc::connect(socket, (&raw const address).cast(), length_of(&address)) };
+        assert_eq!(result, 0);
+        (socket, listener.accept().unwrap().0)
     }
 
     #[test]
-    fn closing_a_socket_discards_data_that_has_not_reached_the_peer() {
-        let (near, mut peer, written) = blocked();
-        // SAFETY: the stream has given up the socket.
-        assert_eq!(unsafe { Sockets::default().close(near.into_raw_fd()) }, 0);
-        let mut received = Vec::new();
-        let error = peer.read_to_end(&mut received).unwrap_err();
-        assert_eq!(error.kind(), ErrorKind::ConnectionReset);
-        assert!(received.len() < written);
-    }
-
-    #[test]
-    fn reset_spares_an_idle_connection() {
-        let (near, mut peer, written) = blocked();
-        peer.read_exact(&mut vec![0; written]).unwrap();
-        peer.write_all(b"x").unwrap();
-        near.set_nonblocking(false).unwrap();
-        (&near).read_exact(&mut [0]).unwrap();
+    fn peer_sees_a_reset_after_a_close_and_after_an_explicit_reset() {
         let sockets = Sockets::default();
-        sockets.open().insert(near.as_raw_fd());
-        sockets.reset_retransmitting();
-        (&near).write_all(b"y").unwrap();
-        peer.read_exact(&mut [0]).unwrap();
+        let ((closed, mut first), (_kept, mut second)) = (connect(&sockets), connect(&sockets));
+        // SAFETY: the socket is not used afterwards.
+        unsafe { sockets.close(closed) };
+        assert_eq!(
+            first.read(&mut [0]).unwrap_err().kind(),
+            ErrorKind::ConnectionReset
+        );
+        sockets.reset();
+        assert_eq!(
+            second.read(&mut [0]).unwrap_err().kind(),
+            ErrorKind::ConnectionReset
+        );
     }
 }

@@ -64,6 +64,10 @@ impl Partition {
         !self.is_holding() && !self.enqueued.has_returned()
     }
 
+    pub(super) fn is_sending(&self, matches: impl Fn(u64) -> bool) -> bool {
+        self.enqueued.has_unreported(matches)
+    }
+
     /// Returns since when the partition has been waiting for a report, if librdkafka has any of its records.
     pub(super) fn waiting_since(&self) -> Option<Instant> {
         self.gate.waiting_since()
@@ -126,11 +130,14 @@ impl Partition {
         rejected: &mut Vec<Rejected>,
     ) {
         self.gate.finish(reported.records);
+        // A purge is no sign of progress.
+        if reported.returned.is_empty() {
+            self.gate.note_latency(limits, reported.latency, Instant::now());
+        }
         self.enqueued.finish(reported.records - reported.returned.len());
         for record in reported.returned {
             self.enqueued.take_back(record);
         }
-        self.gate.note_latency(limits, reported.latency, Instant::now());
         self.release(topic, limits, reported.partition, rejected);
     }
 

@@ -30,8 +30,11 @@ const STALLED_AFTER: Duration = Duration::from_secs(5);
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The interval between purges. It is shorter than librdkafka's backoff, so a failed request is purged, not retried.
 const PURGE_INTERVAL: Duration = Duration::from_millis(10);
-/// How long a purge waits for requests in flight before it discards those that have not reached their broker.
-const RESET_AFTER: Duration = Duration::from_millis(500);
+/// A purge resets the connections if a closed lane's request is unanswered for this long. That can repeat records of
+/// other lanes, which is better than old records landing after those of the task's next run.
+const RESET_AFTER: Duration = Duration::from_secs(3);
+/// The delay before each check for that. It lets the requests that are being answered end first.
+const RESET_INTERVAL: Duration = Duration::from_millis(300);
 /// How long records are held only to forget a topic. A stalled partition must not block the other lanes.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// The delay before the next attempt to forget a topic.
@@ -98,6 +101,20 @@ impl Shared {
         self.replacement.is_purging.store(true, Ordering::SeqCst);
         self.purge();
         self.replacement.purge_began.notify_one();
+    }
+
+    fn reset_if_sending_for_closed_lanes(&self) {
+        self.pump();
+        let closed = self.lanes().closed();
+        let topics = self.topics();
+        if topics
+            .iter()
+            .any(|topic| topic.lock().is_sending(RESET_AFTER, |opaque| closed.owns(opaque)))
+        {
+            for native in self.clients().iter() {
+                native.client.broker_status().sockets.reset();
+            }
+        }
     }
 
     /// Begins to replace the client if a topic is unused or that was requested. Returns whether it has.
@@ -178,11 +195,9 @@ async fn replace_when_due(shared: Weak<Shared>, purge_began: Arc<Notify>) {
         let is_replaced = loop {
             let Some(shared) = shared.upgrade() else { return };
             let now = Instant::now();
-            if shared.replacement.is_purging() && now >= *reset_at.get_or_insert(now + RESET_AFTER) {
-                for native in shared.clients().iter() {
-                    native.client.broker_status().sockets.reset_retransmitting();
-                }
-                reset_at = Some(now + RESET_AFTER);
+            if shared.replacement.is_purging() && now >= *reset_at.get_or_insert(now + RESET_INTERVAL) {
+                shared.reset_if_sending_for_closed_lanes();
+                reset_at = Some(now + RESET_INTERVAL);
             }
             if let Some(is_replaced) = shared.try_replace(began.elapsed() >= DRAIN_TIMEOUT) {
                 shared.pump_in_background();

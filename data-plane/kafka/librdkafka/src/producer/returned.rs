@@ -93,6 +93,12 @@ impl Enqueued {
         self.returned.push(record);
     }
 
+    /// Whether a record whose opaque `matches` has not been returned yet.
+    pub(super) fn has_unreported(&self, matches: impl Fn(u64) -> bool) -> bool {
+        let returned = self.returned.iter().filter(|record| matches(record.opaque));
+        self.order.iter().filter(|opaque| matches(**opaque)).count() > returned.count()
+    }
+
     pub(super) fn has_returned(&self) -> bool {
         !self.returned.is_empty()
     }

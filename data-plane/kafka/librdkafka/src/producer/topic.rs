@@ -218,6 +218,19 @@ impl TopicState {
             .all(|partition| partition.waiting_since().is_none())
     }
 
+    /// Whether librdkafka has a record whose opaque `matches`, in a partition that has waited this long for a report.
+    pub(super) fn is_sending(&self, after: Duration, matches: impl Fn(u64) -> bool) -> bool {
+        let has_waited = |partition: &&Partition| {
+            partition
+                .waiting_since()
+                .is_some_and(|since| since.elapsed() >= after)
+        };
+        self.partitions
+            .iter()
+            .filter(has_waited)
+            .any(|partition| partition.is_sending(&matches))
+    }
+
     /// Whether no record waits to be passed to librdkafka.
     pub(super) fn is_empty(&self) -> bool {
         self.partitions.iter().all(Partition::is_empty)
