@@ -76,6 +76,13 @@ async fn a_rejected_batch_is_replayed_without_the_right_to_describe_configs(
     // The flush sends them as one batch.
     let owner = owner("c", &[("linger.ms", "600000")]);
     let mut first_run = clients.producer(&owner).await.unwrap();
+    // A partition's first record is sent alone.
+    send(first_run.as_mut(), &records[..1]).await;
+    first_run.flush();
+    deliveries(first_run.as_mut(), 1).await[0]
+        .result
+        .as_ref()
+        .unwrap();
     send(first_run.as_mut(), &records).await;
     first_run.flush();
     for delivery in deliveries(first_run.as_mut(), records.len()).await {

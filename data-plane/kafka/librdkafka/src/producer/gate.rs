@@ -4,6 +4,10 @@
 //! records are queued for that partition and their linger time has passed, the broker thread polls without sleeping
 //! until the response arrives. So records are admitted only while they can still join a lingering batch. The others are
 //! held until that batch is acknowledged.
+//!
+//! A broker accepts any sequence number from a producer that it does not know (KAFKA-14312). If it rejects a first
+//! batch, for example while it becomes the leader, and accepts the second, librdkafka reports both as written. So only
+//! one record is admitted until the partition has acknowledged one.
 
 use std::time::{Duration, Instant};
 
@@ -11,6 +15,8 @@ use super::limits::BatchLimits;
 
 /// librdkafka sends another batch for a partition that has fewer records than this in flight.
 const PIPELINED_RECORDS: usize = 5;
+/// After this idle time, a broker may have forgotten the producer. It does so when the producer's records are deleted.
+const FORGOTTEN_AFTER: Duration = Duration::from_secs(300);
 
 #[derive(Debug)]
 pub(super) struct Gate {
@@ -25,6 +31,8 @@ pub(super) struct Gate {
     /// Whether the last response took no longer than the linger time. A second batch can then wait in librdkafka
     /// without polling, and is sent sooner.
     is_broker_near: bool,
+    /// Whether the partition has the current client's sequence number.
+    pub(super) is_known: bool,
 }
 
 impl Gate {
@@ -35,6 +43,7 @@ impl Gate {
             opened: now,
             progressed: now,
             is_broker_near: false,
+            is_known: false,
         }
     }
 
@@ -43,13 +52,21 @@ impl Gate {
     pub(super) fn admit(
         &mut self,
         limits: &BatchLimits,
-        sizes: impl Iterator<Item = usize>,
+        mut sizes: impl Iterator<Item = usize>,
         waiting: usize,
         now: Instant,
     ) -> usize {
         if self.records == 0 {
+            self.is_known &= now.saturating_duration_since(self.progressed) < FORGOTTEN_AFTER;
             self.opened = now;
             self.progressed = now;
+        }
+        if limits.is_idempotent && !self.is_known {
+            let Some(size) = sizes.next().filter(|_| self.records == 0) else {
+                return 0;
+            };
+            (self.records, self.bytes) = (1, size);
+            return 1;
         }
         let age = now.saturating_duration_since(self.opened);
         // The other half of the linger time is a margin for enqueuing.
@@ -107,6 +124,7 @@ mod tests {
         linger: Duration::from_millis(10),
         records: 100,
         bytes: 10_000,
+        is_idempotent: true,
         is_gated: true,
         timeout: None,
     };
@@ -115,14 +133,34 @@ mod tests {
         Duration::from_millis(millis)
     }
 
+    fn known(now: Instant) -> Gate {
+        Gate {
+            is_known: true,
+            ..Gate::new(now)
+        }
+    }
+
     fn offer(gate: &mut Gate, records: usize, size: usize, now: Instant) -> usize {
         gate.admit(&LIMITS, std::iter::repeat_n(size, records), records, now)
     }
 
     #[test]
-    fn gate_admits_records_to_a_batch_until_linger_is_about_to_expire() {
+    fn gate_admits_one_record_while_the_broker_may_not_know_the_producer() {
         let start = Instant::now();
         let mut gate = Gate::new(start);
+        assert_eq!(offer(&mut gate, 10, 10, start), 1);
+        assert_eq!(offer(&mut gate, 9, 10, start), 0);
+        gate.finish(1);
+        gate.is_known = true;
+        assert_eq!(offer(&mut gate, 9, 10, start), 9);
+        gate.finish(9);
+        assert_eq!(offer(&mut gate, 10, 10, start + FORGOTTEN_AFTER), 1);
+    }
+
+    #[test]
+    fn gate_admits_records_to_a_batch_until_linger_is_about_to_expire() {
+        let start = Instant::now();
+        let mut gate = known(start);
         assert_eq!(offer(&mut gate, 10, 10, start), 10);
         assert_eq!(offer(&mut gate, 10, 10, start + ms(4)), 10);
         assert_eq!(offer(&mut gate, 10, 10, start + ms(9)), 0);
@@ -134,7 +172,7 @@ mod tests {
     fn gate_admits_one_batch_at_high_latency_and_two_at_low_latency() {
         let start = Instant::now();
         for (latency, size, admitted) in [(200, 10, 100), (200, 1000, 10), (12, 10, 200), (12, 1000, 20)] {
-            let mut gate = Gate::new(start);
+            let mut gate = known(start);
             gate.note_latency(&LIMITS, ms(latency), start);
             assert_eq!(
                 offer(&mut gate, 1000, size, start),
@@ -147,7 +185,7 @@ mod tests {
     #[test]
     fn gate_closes_when_a_low_latency_broker_stops_responding() {
         let start = Instant::now();
-        let mut gate = Gate::new(start);
+        let mut gate = known(start);
         gate.note_latency(&LIMITS, ms(11), start);
         assert_eq!(offer(&mut gate, 10, 10, start), 10);
         assert_eq!(offer(&mut gate, 10, 10, start + ms(15)), 10);
@@ -157,7 +195,7 @@ mod tests {
     #[test]
     fn gate_pipelines_single_records_but_admits_a_backlog_as_one_batch() {
         let start = Instant::now();
-        let mut gate = Gate::new(start);
+        let mut gate = known(start);
         let admitted: Vec<_> = (0..6)
             .map(|n| offer(&mut gate, 1, 10, start + ms(20 * n)))
             .collect();
@@ -176,7 +214,7 @@ mod tests {
             ..LIMITS
         };
         let start = Instant::now();
-        let mut gate = Gate::new(start);
+        let mut gate = known(start);
         for now in [start, start + ms(50)] {
             assert_eq!(gate.admit(&limits, std::iter::repeat_n(10, 500), 500, now), 500);
         }
@@ -185,6 +223,6 @@ mod tests {
     #[test]
     fn records_larger_than_a_batch_are_admitted() {
         let start = Instant::now();
-        assert_eq!(offer(&mut Gate::new(start), 20, 50_000, start), PIPELINED_RECORDS);
+        assert_eq!(offer(&mut known(start), 20, 50_000, start), PIPELINED_RECORDS);
     }
 }

@@ -23,6 +23,7 @@ pub(super) struct BatchLimits {
     pub(super) records: usize,
     /// The total size of the records, including their framing.
     pub(super) bytes: usize,
+    pub(super) is_idempotent: bool,
     /// Whether records are held back while their partition has a batch in flight; see [`super::gate`].
     pub(super) is_gated: bool,
     /// `delivery.timeout.ms`, if it is finite.
@@ -37,6 +38,7 @@ impl BatchLimits {
             linger: Duration::from_millis(linger_ms as u64),
             records: number(config, "batch.num.messages", DEFAULT_RECORDS),
             bytes: batch_bytes(config).saturating_sub(REQUEST_HEADER_BYTES),
+            is_idempotent: is_idempotent(config),
             is_gated: is_idempotent(config) && linger_ms >= LEAST_GATED_LINGER_MS,
             timeout: (timeout_ms > 0).then(|| Duration::from_millis(timeout_ms as u64)),
         }

@@ -97,7 +97,8 @@ impl Partition {
             && !self.is_holding()
             && !records.is_empty()
         {
-            let topic = self.route.choose(first, self.gate.waiting_since().is_none());
+            self.move_if_idle();
+            let topic = self.route.handle(first);
             let sizes = records.iter().map(Outgoing::batch_bytes);
             let (admitted, rest) = records.split_at(self.gate.admit(limits, sizes, records.len(), now));
             if admitted.is_empty() {
@@ -130,6 +131,7 @@ impl Partition {
         rejected: &mut Vec<Rejected>,
     ) {
         self.gate.finish(reported.records);
+        self.gate.is_known = !reported.has_failed;
         // A purge is no sign of progress.
         if reported.returned.is_empty() {
             self.gate.note_latency(limits, reported.latency, Instant::now());
@@ -162,6 +164,18 @@ impl Partition {
         self.held.push(&records, now);
     }
 
+    /// Forgets the clients, which a new one replaces.
+    pub(super) fn rebind(&mut self) {
+        self.route = Route::default();
+        self.gate.is_known = false;
+    }
+
+    fn move_if_idle(&mut self) {
+        if self.gate.waiting_since().is_none() && self.route.advance() {
+            self.gate.is_known = false;
+        }
+    }
+
     fn release(
         &mut self,
         topic: Option<&Topic>,
@@ -186,7 +200,8 @@ impl Partition {
             && self.is_holding()
         {
             let now = Instant::now();
-            let topic = self.route.choose(first, self.gate.waiting_since().is_none());
+            self.move_if_idle();
+            let topic = self.route.handle(first);
             let front = self.held.front(number, RELEASE_CHUNK, now);
             let sizes = front.iter().map(Outgoing::batch_bytes);
             let count = self.gate.admit(limits, sizes, self.held.records(), now);

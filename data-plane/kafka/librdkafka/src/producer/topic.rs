@@ -8,7 +8,7 @@ use rdkafka_sys::types::RDKafkaErrorCode;
 use super::enqueue::{Outgoing, Rejected};
 use super::layout::{self, Layout, UNASSIGNED};
 use super::limits::BatchLimits;
-use super::load::{Route, Spreading, Urgency};
+use super::load::{Spreading, Urgency};
 use super::partition::{Partition, Reported};
 use super::partitioner::Partitioner;
 use super::returned::Settled;
@@ -244,9 +244,7 @@ impl TopicState {
     pub(super) fn rebind(&mut self, native: Topic) {
         self.native = Arc::new(native);
         self.spreading.detach();
-        for partition in &mut self.partitions {
-            partition.route = Route::default();
-        }
+        self.partitions.iter_mut().for_each(Partition::rebind);
     }
 
     /// Sends the unwritten returned records and then the held ones, except those whose opaque `is_cancelled`.

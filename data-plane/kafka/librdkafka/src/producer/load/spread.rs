@@ -47,12 +47,17 @@ pub(in crate::producer) struct Route {
 }
 
 impl Route {
-    /// Returns the handle for the partition's next records. `is_idle` tells whether librdkafka has reported all others.
-    pub(in crate::producer) fn choose<'a>(&'a mut self, first: &'a Topic, is_idle: bool) -> &'a Topic {
-        if is_idle {
+    pub(in crate::producer) fn handle<'a>(&'a self, first: &'a Topic) -> &'a Topic {
+        self.current.as_deref().unwrap_or(first)
+    }
+
+    /// Completes a move, and returns whether there was one. Call it only while librdkafka has none of the records.
+    pub(in crate::producer) fn advance(&mut self) -> bool {
+        let has_moved = self.current.as_ref().map(Arc::as_ptr) != self.next.as_ref().map(Arc::as_ptr);
+        if has_moved {
             self.current.clone_from(&self.next);
         }
-        self.current.as_deref().unwrap_or(first)
+        has_moved
     }
 
     pub(in crate::producer) fn move_to(&mut self, handle: Option<&Arc<Topic>>) {
