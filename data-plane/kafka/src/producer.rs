@@ -424,6 +424,7 @@ pub(crate) fn is_transient(code: ErrorCode) -> bool {
     matches!(
         code,
         ErrorCode::InvalidProducerEpoch
+            | ErrorCode::OutOfOrderSequenceNumber
             | ErrorCode::UnknownTopic
             | ErrorCode::UnknownTopicOrPartition
             | ErrorCode::UnknownTopicId

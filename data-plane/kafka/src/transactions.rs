@@ -171,9 +171,7 @@ impl TaskTransactions {
                 restart_error(code)
             }
             // The brokers have lost some of this producer's records, so only a new producer can continue.
-            ErrorCode::OutOfOrderSequenceNumber
-            | ErrorCode::UnknownProducerId
-            | ErrorCode::InvalidProducerIdMapping => restart_error(code),
+            ErrorCode::UnknownProducerId | ErrorCode::InvalidProducerIdMapping => restart_error(code),
             code if is_transient(code) => restart_error(code),
             // Some record of the batch is invalid, and the transaction cannot be committed without it.
             ErrorCode::InvalidDifferentRecord => not_written(ErrorCode::InvalidRecord),

@@ -404,7 +404,7 @@ impl Shared {
     fn distribute(&self, event: &Event, mut lanes: MutexGuard<'_, Lanes>) {
         let (mut name, mut partitions, mut written) = (None, Vec::<Reported>::new(), false);
         let is_purging = self.replacement.is_purging();
-        reports::read(event, |report| {
+        reports::read(event, self.limits.is_idempotent, |report| {
             written |= report.result.is_ok();
             if partitions
                 .last()

@@ -18,6 +18,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
+use super::returned::Settled;
 use super::{BatchProducer, Shared, Topics, enqueue};
 use crate::native::{self, Topic};
 
@@ -103,6 +104,25 @@ impl Shared {
         self.replacement.purge_began.notify_one();
     }
 
+    /// Fails the held records, and those that are not on their way to a broker.
+    fn fail_all(&self) {
+        let mut settled = Vec::new();
+        for topic in self.topics().iter() {
+            topic.lock().resume(|_| true, &mut settled, &mut Vec::new());
+        }
+        self.settle(settled);
+        self.purge();
+    }
+
+    fn settle(&self, settled: Vec<Settled>) {
+        let mut lanes = self.lanes();
+        for report in settled {
+            lanes.deliver(report.opaque, report.bytes, report.result);
+        }
+        drop(lanes);
+        self.freed.notify_waiters();
+    }
+
     fn reset_if_sending_for_closed_lanes(&self) {
         self.pump();
         let closed = self.lanes().closed();
@@ -152,12 +172,7 @@ impl Shared {
                 .resume(|opaque| closed.owns(opaque), &mut settled, &mut rejected);
             reports.push((&topic.name, rejected));
         }
-        let mut lanes = self.lanes();
-        for report in settled {
-            lanes.deliver(report.opaque, report.bytes, report.result);
-        }
-        drop(lanes);
-        self.freed.notify_waiters();
+        self.settle(settled);
         for (topic, rejected) in reports {
             self.report_rejected(topic, &rejected);
         }
@@ -245,9 +260,9 @@ async fn watch_topic_ids(shared: Weak<Shared>, topic_added: Arc<Notify>) {
             producer.begin_purge();
         }
     }
-    // Each report releases held records, which must fail too.
+    // A request in flight can fail later, and its records are then queued again.
     while let Some(producer) = shared.upgrade() {
-        producer.purge();
+        producer.fail_all();
         let is_drained = producer.topics().is_drained();
         drop(producer);
         tokio::time::sleep(if is_drained {

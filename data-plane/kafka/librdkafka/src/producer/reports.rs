@@ -16,6 +16,9 @@ use crate::native::{Event, message, text};
 /// How many reports are read from an event at a time.
 const REPORTS: usize = 256;
 
+/// librdkafka's `RD_KAFKA_OFFSET_INVALID`.
+const NO_OFFSET: i64 = -1001;
+
 /// The delivery report of one message.
 pub(super) struct Report<'a> {
     pub(super) opaque: u64,
@@ -69,7 +72,7 @@ impl Report<'_> {
 }
 
 /// Calls `each` with the report of every record of a delivery event. All records belong to one topic.
-pub(super) fn read(event: &Event, mut each: impl FnMut(Report<'_>)) {
+pub(super) fn read(event: &Event, is_idempotent: bool, mut each: impl FnMut(Report<'_>)) {
     // SAFETY: the event is alive. It holds the messages of one batch.
     let is_alone = unsafe { sys::rd_kafka_event_message_count(event.ptr()) } == 1;
     let mut messages = [ptr::null::<sys::rd_kafka_message_t>(); REPORTS];
@@ -90,7 +93,11 @@ pub(super) fn read(event: &Event, mut each: impl FnMut(Report<'_>)) {
             if opaque == PROBE {
                 continue;
             }
-            let result = if error == NO_ERROR {
+            let result = if error == NO_ERROR && is_idempotent && message.offset == NO_OFFSET {
+                // No broker has acknowledged the record. librdkafka assumes that it was written because a later batch
+                // was, which is wrong if the broker had lost the producer's sequence number.
+                Err(RDKafkaErrorCode::OutOfOrderSequenceNumber)
+            } else if error == NO_ERROR {
                 Ok(Position {
                     partition: message.partition,
                     offset: message.offset,
