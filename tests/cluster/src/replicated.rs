@@ -9,10 +9,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use rdkafka::ClientConfig;
-use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
-use rdkafka::client::DefaultClientContext;
-use rdkafka::types::RDKafkaErrorCode;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 use towpath_testkit::topics::{Message as _, Topics};
@@ -36,7 +32,7 @@ const PAUSE: Duration = Duration::from_secs(2);
 
 /// Creates and deletes the sources' topics.
 struct Admin {
-    client: AdminClient<DefaultClientContext>,
+    topics: Topics,
     partitions: i32,
 }
 
@@ -57,7 +53,10 @@ pub async fn run(seed: u64, faulty: Duration, folder: &Path) -> Result<Report, R
         Arc::clone(&ended),
     ));
     let bootstrap = cluster.broker.lock().await.bootstrap();
-    let admin = Admin::new(&bootstrap, &plan)?;
+    let admin = Admin {
+        topics: Topics::new(&bootstrap),
+        partitions: plan.partitions.cast_signed(),
+    };
     for source in 0..SOURCES {
         admin.create(source).await?;
     }
@@ -100,7 +99,7 @@ pub async fn run(seed: u64, faulty: Duration, folder: &Path) -> Result<Report, R
             .filter_map(Result::err)
             .map(|error| error.to_string()),
     );
-    judge_topics(&plan, &bootstrap, &written, &mut report).await;
+    judge_topics(&plan, &admin.topics, &written, &mut report).await;
     looking.shutdown().await;
     report.violations.extend(watch.panics());
     report
@@ -165,8 +164,7 @@ async fn disturb_kafka(
     Ok(firsts)
 }
 
-async fn judge_topics(plan: &Plan, bootstrap: &str, written: &Written, report: &mut Report) {
-    let topics = Topics::new(bootstrap);
+async fn judge_topics(plan: &Plan, topics: &Topics, written: &Written, report: &mut Report) {
     // A task that has restarted may still be sending records again, so the order is judged once it is right or final.
     let is_right = || async {
         let records = topics.read(written.keys().cloned().collect()).await;
@@ -195,36 +193,19 @@ fn topic(source: usize) -> String {
 }
 
 impl Admin {
-    fn new(bootstrap: &str, plan: &Plan) -> Result<Self, RunError> {
-        Ok(Self {
-            client: ClientConfig::new().set("bootstrap.servers", bootstrap).create()?,
-            partitions: plan.partitions.cast_signed(),
-        })
-    }
-
     /// The first topic needs all its replicas, so any stopped broker blocks it while its producer serves other topics.
+    /// The brokers may already have auto-created a deleted topic for its source.
     async fn create(&self, source: usize) -> Result<(), TimedOut> {
-        let (name, options) = (topic(source), AdminOptions::new());
-        let new = NewTopic::new(&name, self.partitions, TopicReplication::Fixed(3))
-            .set("min.insync.replicas", if source == 0 { "3" } else { "2" });
-        let created = || async {
-            match self.client.create_topics([&new], &options).await.as_deref() {
-                // The brokers may have auto-created it for the source.
-                Ok([Ok(_) | Err((_, RDKafkaErrorCode::TopicAlreadyExists))]) => Ok(()),
-                other => Err(format!("{other:?}")),
-            }
-        };
+        let (name, min_in_sync) = (topic(source), if source == 0 { 3 } else { 2 });
+        let created = || self.topics.ensure_replicated(&name, self.partitions, min_in_sync);
         wait_until("the topic's creation", ADMIN_TIMEOUT, created).await
     }
 
     async fn delete(&self, source: usize) -> Result<(), TimedOut> {
-        let (name, options) = (topic(source), AdminOptions::new());
-        let deleted = || async {
-            match self.client.delete_topics(&[&name], &options).await.as_deref() {
-                Ok([Ok(_) | Err((_, RDKafkaErrorCode::UnknownTopicOrPartition))]) => Ok(()),
-                other => Err(format!("{other:?}")),
-            }
-        };
-        wait_until("the topic's deletion", ADMIN_TIMEOUT, deleted).await
+        let name = topic(source);
+        wait_until("the topic's deletion", ADMIN_TIMEOUT, || {
+            self.topics.delete(&name)
+        })
+        .await
     }
 }

@@ -39,8 +39,6 @@ pub enum RunError {
     File(#[from] std::io::Error),
     #[error("a command of Kafka has failed")]
     Command(#[from] ShellError),
-    #[error("a Kafka client could not be created")]
-    Client(#[from] rdkafka::error::KafkaError),
 }
 
 /// The results of a run.

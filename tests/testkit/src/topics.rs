@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
+use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication, TopicResult};
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
 pub use rdkafka::message::{Headers, Message, OwnedMessage};
@@ -40,6 +40,13 @@ struct Extent {
     end: i64,
 }
 
+fn succeeded_or(results: &[TopicResult], harmless: RDKafkaErrorCode) -> KafkaResult<()> {
+    match results {
+        [Err((_, code))] if *code != harmless => Err(KafkaError::AdminOp(*code)),
+        _ => Ok(()),
+    }
+}
+
 impl Topics {
     pub fn new(bootstrap: &str) -> Self {
         let mut config = ClientConfig::new();
@@ -55,6 +62,22 @@ impl Topics {
             result.map_err(|(_, code)| KafkaError::AdminOp(code))?;
         }
         Ok(())
+    }
+
+    /// Creates a topic with three replicas, unless it exists.
+    pub async fn ensure_replicated(&self, topic: &str, partitions: i32, min_in_sync: u8) -> KafkaResult<()> {
+        let (admin, min_in_sync): (AdminClient<_>, _) = (self.config.create()?, min_in_sync.to_string());
+        let topic = NewTopic::new(topic, partitions, TopicReplication::Fixed(3))
+            .set("min.insync.replicas", &min_in_sync);
+        let results = admin.create_topics([&topic], &AdminOptions::new()).await?;
+        succeeded_or(&results, RDKafkaErrorCode::TopicAlreadyExists)
+    }
+
+    /// Deletes a topic, if it exists.
+    pub async fn delete(&self, topic: &str) -> KafkaResult<()> {
+        let admin: AdminClient<_> = self.config.create()?;
+        let results = admin.delete_topics(&[topic], &AdminOptions::new()).await?;
+        succeeded_or(&results, RDKafkaErrorCode::UnknownTopicOrPartition)
     }
 
     /// Writes keys and values in order, to the partitions that Java's producer would choose.
