@@ -53,6 +53,8 @@ async fn write(dir: &str, first: u64) -> Result<(), String> {
         });
     }
     let ended: Result<Result<(), StoreError>, _> = writers.join_next().await.expect("there are writers");
+    // Another writer may still be printing a number, and the reason must be the last line.
+    writers.shutdown().await;
     ended
         .map_err(|error| error.to_string())?
         .map_err(|error| error.to_string())
