@@ -42,6 +42,8 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 const COMMITTED_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a task waits for partitions of a recreated topic before it restarts. The deletion may cause a rebalance.
 const REASSIGNMENT_WAIT: Duration = Duration::from_secs(10);
+/// The part of [`CLOSE_TIMEOUT`] in which a closing consumer looks for recreated topics.
+const LAST_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 /// librdkafka's default for `max.poll.interval.ms`.
 const MAX_POLL_INTERVAL_MS: u64 = 300_000;
 /// The minimum number of polls per `max.poll.interval.ms`, so that an idle consumer stays in its group.
@@ -243,22 +245,38 @@ impl TaskConsumer {
         }
     }
 
-    /// Restarts the task if topics were recreated. It first commits their beginning, because an offset of the old
-    /// topic may have been committed to the new one. Cancel safe.
-    async fn restart_if_recreated(&mut self) -> Result<(), ClientError> {
-        if self.recreated.is_empty() {
-            return Ok(());
-        }
+    /// Commits the beginning of the assigned partitions of recreated topics, because an offset of the old topic may
+    /// have been committed to the new one. Returns whether there were any. Cancel safe.
+    async fn reset_recreated(&mut self) -> bool {
         let is_recreated = |own: &&KafkaPartition| self.recreated.iter().any(|topic| **topic == *own.topic);
         let beginnings = self.own.iter().filter(is_recreated).map(|own| (own.clone(), 0));
         let beginnings = to_runtime_offsets(beginnings.collect());
-        if beginnings.is_empty() && self.recreated_at.elapsed() < REASSIGNMENT_WAIT {
-            return Ok(());
+        if beginnings.is_empty() {
+            return false;
         }
-        if !beginnings.is_empty()
-            && let Err(error) = self.commit(&beginnings).await
-        {
+        if let Err(error) = self.commit(&beginnings).await {
             tracing::warn!(%error, "could not reset the offsets of a recreated topic");
+        }
+        true
+    }
+
+    /// Looks for recreated topics once more, because the next consumer knows only their new IDs.
+    async fn reset_recreated_on_close(&mut self) {
+        let is_useful = !self.own.is_empty() && self.connection.connection_failure().is_none();
+        let Some(consumer) = self.consumer.as_ref().filter(|_| is_useful) else {
+            return;
+        };
+        let recreated = self.watched.newly_recreated(consumer);
+        self.recreated.extend(recreated.await);
+        self.reset_recreated().await;
+    }
+
+    /// Restarts the task if topics were recreated. Cancel safe.
+    async fn restart_if_recreated(&mut self) -> Result<(), ClientError> {
+        if self.recreated.is_empty()
+            || (!self.reset_recreated().await && self.recreated_at.elapsed() < REASSIGNMENT_WAIT)
+        {
+            return Ok(());
         }
         Err(ClientError::RestartTask(format!(
             "topic \"{}\" was deleted and created again, so the task restarts and reads it from the beginning",
@@ -488,14 +506,17 @@ impl GroupConsumer for TaskConsumer {
     }
 
     async fn close(&mut self) {
+        let end = Instant::now() + CLOSE_TIMEOUT;
+        let _best_effort = tokio::time::timeout(LAST_CHECK_TIMEOUT, self.reset_recreated_on_close()).await;
         let Some(mut consumer) = self.consumer.take() else {
             return;
         };
         // Cancel any end offset query in flight, which would keep the client alive.
         self.paused.remove(&self.own);
-        let end = Instant::now() + CLOSE_TIMEOUT;
         if self.instance.on_close == OnClose::Leave {
-            consumer.leave(CLOSE_TIMEOUT).await;
+            consumer
+                .leave(end.saturating_duration_since(Instant::now()))
+                .await;
         }
         consumer
             .close(end.saturating_duration_since(Instant::now()))

@@ -194,6 +194,24 @@ impl SubscriptionWatcher {
             MISSING_TOPIC_INTERVAL
         };
         self.description = Scheduled::At(Instant::now() + pause);
+        let recreated = self.note_ids(found);
+        if recreated.is_empty() {
+            return has_appeared.then_some(Change::Resubscribe);
+        }
+        Some(Change::Recreated(recreated))
+    }
+
+    /// Describes the topics now, and returns those that were recreated since the last description.
+    pub(crate) fn newly_recreated(
+        &mut self,
+        consumer: &BatchConsumer,
+    ) -> impl Future<Output = Vec<String>> + use<'_> {
+        let found = consumer.topic_ids(&self.topics, DESCRIBE_TIMEOUT);
+        found.map(|found| self.note_ids(found.unwrap_or_default()))
+    }
+
+    /// Returns the topics whose ID has changed, sorted.
+    fn note_ids(&mut self, found: HashMap<String, TopicId>) -> Vec<String> {
         let mut recreated = Vec::new();
         for (topic, id) in found {
             if self
@@ -204,11 +222,8 @@ impl SubscriptionWatcher {
                 recreated.push(topic);
             }
         }
-        if recreated.is_empty() {
-            return has_appeared.then_some(Change::Resubscribe);
-        }
         recreated.sort_unstable();
-        Some(Change::Recreated(recreated))
+        recreated
     }
 
     /// Returns whether a topic that was missing exists now.

@@ -24,8 +24,8 @@ async fn poll(consumer: &mut dyn GroupConsumer) -> Result<ConsumerEvent, ClientE
     Ok(event)
 }
 
-#[tokio::test]
-async fn sink_restarts_at_the_beginning_of_a_recreated_topic() {
+/// Recreates a topic under a consumer, which commits an old offset and closes. The next one must read the whole new topic.
+async fn recreate_under_a_consumer(polls_until_restart: bool) {
     let kafka = kafka().await;
     let topic = topic(&kafka, "recreated", 1).await;
     write(&kafka, &numbered(&topic, 0..100)).await;
@@ -48,11 +48,15 @@ async fn sink_restarts_at_the_beginning_of_a_recreated_topic() {
             }
         }
     };
-    let error = tokio::time::timeout(DEADLINE, failed).await.unwrap();
-    assert!(
-        matches!(&error, ClientError::RestartTask(reason) if reason.contains(&*topic)),
-        "{error}"
-    );
+    if polls_until_restart {
+        let error = tokio::time::timeout(DEADLINE, failed).await.unwrap();
+        assert!(
+            matches!(&error, ClientError::RestartTask(reason) if reason.contains(&*topic)),
+            "{error}"
+        );
+    } else {
+        drop(failed);
+    }
     reader.close().await;
 
     let mut reader = clients.consumer(&owner, &subscription).await.unwrap();
@@ -63,6 +67,16 @@ async fn sink_restarts_at_the_beginning_of_a_recreated_topic() {
             .eq(1000..1200)
     );
     reader.close().await;
+}
+
+#[tokio::test]
+async fn sink_restarts_at_the_beginning_of_a_recreated_topic() {
+    recreate_under_a_consumer(true).await;
+}
+
+#[tokio::test]
+async fn sink_that_stops_right_after_a_recreation_leaves_no_old_offset() {
+    recreate_under_a_consumer(false).await;
 }
 
 #[tokio::test]
