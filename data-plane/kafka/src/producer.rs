@@ -434,7 +434,13 @@ pub(crate) fn is_transient(code: ErrorCode) -> bool {
 
 #[cold]
 pub(crate) fn restart_error(code: ErrorCode) -> ClientError {
-    ClientError::RestartTask(format!("a record was not written to Kafka: {code}"))
+    let hint = match code {
+        ErrorCode::OutOfOrderSequenceNumber => {
+            "; the broker has lost this producer's earlier records, for example because a topic was recreated"
+        }
+        _ => "",
+    };
+    ClientError::RestartTask(format!("a record was not written to Kafka: {code}{hint}"))
 }
 
 /// Builds the error for a record that failed after librdkafka exhausted its retries.

@@ -74,6 +74,8 @@ impl TaskProducer {
         if missing.len() < 2 {
             return Ok(());
         }
+        let max_block = self.pooled.local().max_block;
+        let patience = max_block.map_or(METADATA_BACKOFF_MAX, |limit| limit.min(METADATA_BACKOFF_MAX));
         let mut progressed = Instant::now();
         loop {
             let counts = self
@@ -93,7 +95,7 @@ impl TaskProducer {
                 self.adopt(found).await?;
                 progressed = Instant::now();
             }
-            if missing.is_empty() || progressed.elapsed() >= METADATA_BACKOFF_MAX {
+            if missing.is_empty() || progressed.elapsed() >= patience {
                 return Ok(());
             }
             tokio::time::sleep(METADATA_BACKOFF).await;
@@ -151,6 +153,10 @@ impl TaskProducer {
             .producer()
             .topic_configs(&topics, METADATA_TIMEOUT)
             .await;
+        if let Some(topic) = topics.iter().find(|topic| !configs.contains_key(*topic)) {
+            let count = topics.len().saturating_sub(configs.len());
+            tracing::info!(%topic, count, "could not read the topic's configuration; assuming the default limits");
+        }
         let (unreadable, mut smallest) = (TopicConfig::new(), None);
         for topic in &topics {
             let config = configs.get(topic).unwrap_or(&unreadable);
