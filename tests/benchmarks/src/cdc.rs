@@ -10,7 +10,7 @@ use clap::ValueEnum;
 use serde::Serialize;
 
 use self::runs::Bench;
-use crate::report::{median, note, print_line};
+use crate::report::{cell, median, note, print_line, print_row};
 use crate::{Outcome, quiet};
 
 /// Records with schemas are several times larger, so those cases use this fraction of `--records`.
@@ -227,10 +227,6 @@ impl Figures {
 }
 
 fn print(lines: &[Line], as_json: bool) -> Outcome<()> {
-    let row = |case: &str, system: &str, cells: [String; 8]| {
-        let cells = cells.map(|cell| format!("{cell:>15}")).concat();
-        print_line(format!("{case:<18}{system:<14}{cells}").trim_end());
-    };
     if !as_json {
         let headings = [
             "records/s",
@@ -242,7 +238,7 @@ fn print(lines: &[Line], as_json: bool) -> Outcome<()> {
             "p99 ms",
             "seconds",
         ];
-        row("case", "system", headings.map(str::to_owned));
+        print_row("case", "system", &headings);
     }
     for line in lines {
         if as_json {
@@ -264,9 +260,7 @@ fn print(lines: &[Line], as_json: bool) -> Outcome<()> {
             (own.p99_ms, 1),
             (own.seconds, 1),
         ];
-        let cells =
-            cells.map(|(value, digits)| value.map_or_else(String::new, |value| format!("{value:.digits$}")));
-        row(&name(&line.case), &name(&line.system), cells);
+        print_row(&name(&line.case), &name(&line.system), &cells.map(cell));
     }
     Ok(())
 }

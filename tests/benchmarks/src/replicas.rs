@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use self::runs::Site;
 use crate::Outcome;
-use crate::report::{median, note, print_line};
+use crate::report::{cell, median, note, print_line, print_row};
 use crate::systems::System;
 
 #[derive(Debug, clap::Args)]
@@ -143,10 +143,6 @@ impl Figures {
 }
 
 fn print(lines: &[Line], as_json: bool) -> Outcome<()> {
-    let row = |case: &str, system: &str, cells: [String; 7]| {
-        let cells = cells.map(|cell| format!("{cell:>14}")).concat();
-        print_line(format!("{case:<16}{system:<14}{cells}").trim_end());
-    };
     if !as_json {
         let headings = [
             "records/s",
@@ -157,7 +153,7 @@ fn print(lines: &[Line], as_json: bool) -> Outcome<()> {
             "p99 ms",
             "first p99 ms",
         ];
-        row("case", "system", headings.map(str::to_owned));
+        print_row("case", "system", &headings);
     }
     for line in lines {
         if as_json {
@@ -174,13 +170,11 @@ fn print(lines: &[Line], as_json: bool) -> Outcome<()> {
             (figures.p99_ms, 0),
             (figures.first_p99_ms, 0),
         ];
-        let cells =
-            cells.map(|(value, digits)| value.map_or_else(String::new, |value| format!("{value:.digits$}")));
         let (tables, partitions) = line.shape.size();
-        row(
+        print_row(
             &format!("{tables}x{partitions} {:?}", line.load).to_lowercase(),
             line.system,
-            cells,
+            &cells.map(cell),
         );
     }
     Ok(())

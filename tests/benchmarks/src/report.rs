@@ -120,6 +120,17 @@ pub(crate) fn print_line(text: &str) {
     println!("{text}");
 }
 
+/// Prints a row of a table whose figures are right-aligned.
+pub(crate) fn print_row(case: &str, system: &str, cells: &[impl fmt::Display]) {
+    let cells: Vec<_> = cells.iter().map(|cell| format!("{cell:>15}")).collect();
+    print_line(format!("{case:<18}{system:<14}{}", cells.concat()).trim_end());
+}
+
+/// Formats a figure with a number of decimal places. The cell is empty if the figure was not measured.
+pub(crate) fn cell((value, digits): (Option<f64>, usize)) -> String {
+    value.map_or_else(String::new, |value| format!("{value:.digits$}"))
+}
+
 /// Prints a progress message.
 pub(crate) fn note(text: &str) {
     eprintln!("{text}");
