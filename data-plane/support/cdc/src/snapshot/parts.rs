@@ -15,6 +15,11 @@ pub trait RowSink<R> {
     /// # Errors
     /// If the row cannot be converted and may not be skipped.
     fn emit(&mut self, table: usize, row: &R, marker: Marker) -> Result<()>;
+
+    /// Whether [`Self::emit`] will skip the row. The last marker then goes to an earlier row.
+    fn is_skipped(&self, _row: &R) -> bool {
+        false
+    }
 }
 
 /// What is left to read of one table.
@@ -36,6 +41,8 @@ struct Part<R> {
     last: Option<R>,
     /// The row after `last`. It is held back until it is known whether it is the last of its table or of the snapshot.
     next: Option<R>,
+    /// Whether a skipped row came after `next`. As in Debezium, `next` is then not the last of its table.
+    is_followed: bool,
     is_done: bool,
 }
 
@@ -70,6 +77,7 @@ impl<R> Parts<R> {
                 range,
                 last: None,
                 next: None,
+                is_followed: false,
                 is_done: false,
             }));
         }
@@ -107,11 +115,30 @@ impl<R> Parts<R> {
     /// # Errors
     /// Those of `output`.
     pub(super) fn row(&mut self, index: usize, row: R, output: &mut impl RowSink<R>) -> Result<()> {
+        if output.is_skipped(&row) {
+            return self.skip(index, row, output);
+        }
         self.release_ended(false, output)?;
+        self.parts[index].is_followed = false;
         match self.parts[index].next.replace(row) {
             Some(previous) => self.emit(index, previous, None, output),
             None => Ok(()),
         }
+    }
+
+    /// Passes on a row that gives no record, without releasing a row that is held back. Its own marker is lost.
+    #[cold]
+    fn skip(&mut self, index: usize, row: R, output: &mut impl RowSink<R>) -> Result<()> {
+        let part = &mut self.parts[index];
+        output.emit(part.table, &row, Marker::Snapshot)?;
+        self.rows[part.table] += 1;
+        if part.next.is_some() {
+            part.is_followed = true;
+        } else {
+            self.has_emitted |= self.ended.is_none();
+            (self.has_started[part.table], part.last) = (true, Some(row));
+        }
+        Ok(())
     }
 
     /// Notes that a part has no more rows.
@@ -140,7 +167,7 @@ impl<R> Parts<R> {
         let end = if is_last {
             Some(Marker::Last)
         } else {
-            (self.open[part.table] == 1).then_some(Marker::LastInTable)
+            (self.open[part.table] == 1 && !part.is_followed).then_some(Marker::LastInTable)
         };
         if let Some(row) = part.next.take() {
             self.emit(index, row, end, output)?;

@@ -22,6 +22,8 @@ type Connection = RangeInclusive<u32>;
 /// Tables with the ids from 1 to their size.
 struct Database {
     sizes: Vec<u32>,
+    /// The ids of the rows that cannot be converted, in every table.
+    skipped: Vec<u32>,
     batch: Batch,
     rows: Vec<(usize, u32)>,
     markers: Vec<Marker>,
@@ -29,11 +31,18 @@ struct Database {
 
 impl RowSink<u32> for Database {
     fn emit(&mut self, table: usize, row: &u32, marker: Marker) -> Result<()> {
+        if self.is_skipped(row) {
+            return Ok(());
+        }
         let record = ConnectRecord::of_value(Topic::from("t".to_owned()), None, Value::Null);
         self.batch.push(record);
         self.rows.push((table, *row));
         self.markers.push(marker);
         Ok(())
+    }
+
+    fn is_skipped(&self, row: &u32) -> bool {
+        self.skipped.contains(row)
     }
 }
 
@@ -64,10 +73,11 @@ impl PartReader<Connection, u32> for Database {
 }
 
 /// Reads tables that are split in halves over two connections, and restarts from the offset after every third batch.
-fn snapshot(sizes: &[u32], batch_size: usize) -> Database {
+fn snapshot(sizes: &[u32], skipped: &[u32], batch_size: usize) -> Database {
     let timeout = QueryTimeout::read(&Values::parse(Class, &config("")).unwrap(), &"server");
     let mut database = Database {
         sizes: sizes.to_vec(),
+        skipped: skipped.to_vec(),
         batch: batch(batch_size),
         rows: Vec::new(),
         markers: Vec::new(),
@@ -105,14 +115,15 @@ proptest! {
     #[test]
     fn restarted_snapshot_emits_each_row_once(
         sizes in prop::collection::vec(0..12_u32, 1..5),
+        skipped in prop::collection::vec(1..12_u32, 0..6),
         batch_size in 1..5_usize,
     ) {
-        let Database { mut rows, markers, .. } = snapshot(&sizes, batch_size);
+        let Database { mut rows, markers, .. } = snapshot(&sizes, &skipped, batch_size);
         let last = markers.iter().position(|marker| *marker == Marker::Last);
         prop_assert_eq!(last, rows.len().checked_sub(1));
         rows.sort_unstable();
         let all = sizes.iter().enumerate().flat_map(|(table, size)| (1..=*size).map(move |id| (table, id)));
-        prop_assert_eq!(rows, Vec::from_iter(all));
+        prop_assert_eq!(rows, Vec::from_iter(all.filter(|(_, id)| !skipped.contains(id))));
     }
 }
 
@@ -120,7 +131,7 @@ proptest! {
 fn snapshot_markers_flag_the_table_and_snapshot_boundaries() {
     use Marker::{First, FirstInTable, Last, LastInTable, Snapshot};
     let expected = [First, Snapshot, LastInTable, FirstInTable, Last];
-    assert_eq!(snapshot(&[3, 0, 2, 0], 100).markers, expected);
+    assert_eq!(snapshot(&[3, 0, 2, 0], &[], 100).markers, expected);
 }
 
 #[test]
