@@ -35,6 +35,16 @@ const SESSION_SETTINGS: [(u32, &str); 11] = [
     (170_000, "transaction_timeout = 0"),
 ];
 
+const ACTIVE_TRANSACTION: &str = "25001";
+const INVALID_TERMINATION: &str = "2D000";
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    Queries,
+    Trial,
+    Replication,
+}
+
 /// The result of [`Connection::try_next_row`].
 #[derive(Debug)]
 pub enum Fetched {
@@ -65,23 +75,30 @@ impl fmt::Debug for Connection {
 impl Connection {
     /// Opens an ordinary session, and runs `database.initial.statements`.
     pub async fn open(settings: &Settings) -> Result<Self, Error> {
-        Box::pin(Self::open_any(settings, false)).await
+        Box::pin(Self::open_any(settings, Purpose::Queries)).await
+    }
+
+    /// Opens an ordinary session that runs `database.initial.statements` in a transaction that is never committed. Later
+    /// queries see their effects. Statements that cannot be part of a transaction are skipped.
+    pub async fn open_trial(settings: &Settings) -> Result<Self, Error> {
+        Box::pin(Self::open_any(settings, Purpose::Trial)).await
     }
 
     /// Opens a session that accepts replication commands as well as SQL. As in Debezium, it does not run
     /// `database.initial.statements`.
     pub async fn open_replication(settings: &Settings) -> Result<Self, Error> {
-        Box::pin(Self::open_any(settings, true)).await
+        Box::pin(Self::open_any(settings, Purpose::Replication)).await
     }
 
     /// Tries the hosts in order. If all fail, a transient error takes precedence, because that host may come back.
-    async fn open_any(settings: &Settings, is_replication: bool) -> Result<Self, Error> {
+    async fn open_any(settings: &Settings, purpose: Purpose) -> Result<Self, Error> {
+        let is_replication = purpose == Purpose::Replication;
         let (preferred, fallback) = settings.server_kinds;
         let mut failure = None;
         for kind in std::iter::once(preferred).chain(fallback) {
             for host in &settings.hosts {
                 match Self::open_host(settings, host, kind, is_replication).await {
-                    Ok(connection) => return connection.prepare(settings, is_replication).await,
+                    Ok(connection) => return connection.prepare(settings, purpose).await,
                     Err(error) if failure.as_ref().is_some_and(Error::is_transient) => {
                         tracing::debug!("could not connect to {host}: {error}");
                     }
@@ -161,14 +178,20 @@ impl Connection {
     }
 
     /// The session settings come last, so that the initial statements cannot change the format of values.
-    async fn prepare(mut self, settings: &Settings, is_replication: bool) -> Result<Self, Error> {
-        let initial = if is_replication {
-            &[][..]
-        } else {
-            &settings.initial_statements
+    async fn prepare(mut self, settings: &Settings, purpose: Purpose) -> Result<Self, Error> {
+        let initial = match purpose {
+            Purpose::Replication => &[][..],
+            Purpose::Queries | Purpose::Trial => &settings.initial_statements,
         };
+        if purpose == Purpose::Trial && !initial.is_empty() {
+            self.query("BEGIN").await?;
+        }
         for statement in initial {
-            self.query(statement).await.map_err(|error| {
+            let outcome = match purpose {
+                Purpose::Trial => self.try_statement(statement).await,
+                Purpose::Queries | Purpose::Replication => self.query(statement).await.map(drop),
+            };
+            outcome.map_err(|error| {
                 let error = error.with_context("could not run `database.initial.statements`");
                 if error.is_transient() {
                     error
@@ -185,6 +208,20 @@ impl Connection {
         }
         self.query(&sql).await?;
         Ok(self)
+    }
+
+    /// Runs a statement in the open transaction, unless it would end that or cannot be part of one.
+    async fn try_statement(&mut self, statement: &str) -> Result<(), Error> {
+        if ends_transaction(statement) {
+            return Ok(());
+        }
+        self.query("SAVEPOINT initial_statement").await?;
+        match self.query(statement).await {
+            Err(error) if matches!(error.code(), Some(ACTIVE_TRANSACTION | INVALID_TERMINATION)) => {
+                self.query("ROLLBACK TO initial_statement").await.map(drop)
+            }
+            outcome => outcome.map(drop),
+        }
     }
 
     /// The version in the form of `server_version_num`: 150004 for 15.4.
@@ -338,6 +375,18 @@ impl Connection {
         frontend::terminate(&mut self.session.transport.outbox);
         drop(timeout(CLOSE_TIMEOUT, self.session.transport.flush()).await);
     }
+}
+
+/// `END` counts only at the start, because it also closes the blocks of a `DO` statement.
+fn ends_transaction(sql: &str) -> bool {
+    sql.split(';').enumerate().any(|(index, part)| {
+        let word = part
+            .split_whitespace()
+            .next()
+            .unwrap_or_default()
+            .to_ascii_lowercase();
+        matches!(word.as_str(), "commit" | "rollback" | "abort") || (index == 0 && word == "end")
+    })
 }
 
 fn timed_out(limit: Duration) -> Error {
