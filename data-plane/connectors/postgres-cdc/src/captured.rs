@@ -3,10 +3,13 @@
 use bytes::Bytes;
 use bytestring::ByteString;
 use towpath_cdc::modes::FailureMode;
-use towpath_cdc::{CommonSettings, Layout, Row, Table, intern};
+use towpath_cdc::{Layout, Row, Table, intern};
 use towpath_connect::{Result, SchemaRef, Value};
-use towpath_postgres_types::{Converter, Described};
+use towpath_postgres_types::{Converter, Described, KeyFlaw};
 use towpath_postgres_wire::{Cell, Tuple};
+
+use crate::record_key;
+use crate::settings::{Settings, UnreliableKeyMode};
 
 pub(crate) struct Captured {
     pub(crate) table: Table,
@@ -21,8 +24,16 @@ pub(crate) struct Captured {
 }
 
 impl Captured {
-    pub(crate) fn new(described: Described, settings: &CommonSettings, source: &SchemaRef) -> Result<Self> {
-        let Described { table, converters } = described;
+    pub(crate) fn new(described: Described, settings: &Settings, source: &SchemaRef) -> Result<Self> {
+        let (mode, settings) = (settings.on_unreliable_key, &settings.common);
+        if mode != UnreliableKeyMode::Allow
+            && record_key::flaw(&described, &settings.filters) == Some(KeyFlaw::Partial)
+        {
+            return Err(record_key::error(&record_key::describe_partial(&described.table)));
+        }
+        let Described {
+            table, converters, ..
+        } = described;
         Ok(Self {
             layout: Layout::new(&table, settings, source)?,
             names: [intern(&table.id.namespace), intern(&table.id.name)],
@@ -87,7 +98,10 @@ impl Captured {
 }
 
 /// The cells of an update's new row. An unchanged TOAST value is taken from the old row if that has it.
-fn updated_cells<'a>(old: &'a Tuple, new: &'a Tuple) -> impl Iterator<Item = (Cell<'a>, &'a Bytes)> {
+pub(crate) fn updated_cells<'a>(
+    old: &'a Tuple,
+    new: &'a Tuple,
+) -> impl Iterator<Item = (Cell<'a>, &'a Bytes)> {
     new.cells().zip(old.cells()).map(|cells| match cells {
         (Cell::Unchanged, kept @ Cell::Text(_)) => (kept, old.buffer()),
         (cell, _) => (cell, new.buffer()),

@@ -124,6 +124,10 @@ fn content() -> Vec<ConfigKey> {
         list("message.prefix.exclude.list", "")
             .low()
             .doc("Regular expressions for the prefixes of logical messages to exclude."),
+        choice("unreliable.key.handling.mode", &["fail", "skip_delete", "allow"]).doc(
+            "What happens if a record's key may not identify its row. `skip_delete` omits such deletes, and `allow` \
+             writes Debezium's keys.",
+        ),
         choice("hstore.handling.mode", &["json", "map"])
             .low()
             .doc("How `hstore` values are represented."),

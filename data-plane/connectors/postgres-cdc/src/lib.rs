@@ -4,12 +4,16 @@
 mod captured;
 mod connector;
 mod database;
+mod gap;
 mod keys;
 mod messages;
 mod on_demand;
+mod partitions;
 mod position;
 mod publication;
+mod record_key;
 mod records;
+mod server_history;
 mod settings;
 mod slot;
 mod snapshot;

@@ -9,6 +9,27 @@ use std::sync::{Arc, LazyLock};
 use towpath_connect::{ConnectorError, OffsetMap, OffsetValue, Result};
 use towpath_postgres_wire::Lsn;
 
+/// Towpath's own fields, which Debezium ignores. The identifier is a string, because JavaScript would round it.
+const SYSTEM_KEY: &str = "towpath_system_id";
+const TIMELINE_KEY: &str = "towpath_timeline";
+const STARTED_KEY: &str = "towpath_server_start_ms";
+const GAP_KEY: &str = "towpath_gap";
+
+/// The server whose log a position refers to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ServerId {
+    pub(crate) system: Arc<str>,
+    /// `None` for a standby, whose timeline can change while it streams.
+    pub(crate) run: Option<Run>,
+}
+
+/// A primary's time between a start and a stop.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Run {
+    pub(crate) timeline: i64,
+    pub(crate) started_ms: i64,
+}
+
 /// The kind of the last message that was processed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
@@ -51,6 +72,10 @@ pub(crate) struct Position {
     /// The number of row changes processed at `lsn`.
     changes_at_lsn: i64,
     pub(crate) xmin: Option<i64>,
+    /// `None` in the offsets of Debezium and of earlier releases.
+    pub(crate) server: Option<ServerId>,
+    /// Why the position is no longer part of the server's log.
+    pub(crate) gap: Option<Arc<str>>,
 }
 
 pub(crate) fn signed(lsn: Lsn) -> i64 {
@@ -70,6 +95,8 @@ impl Position {
             time: towpath_clock::now_ms().saturating_mul(1000),
             changes_at_lsn: 0,
             xmin: None,
+            server: None,
+            gap: None,
         }
     }
 
@@ -87,29 +114,33 @@ impl Position {
                 "the offset must have `lsn`, `lsn_proc` or `lsn_commit`",
             ));
         };
-        let kind = match offset.get("messageType") {
-            Some(OffsetValue::String(text)) => KINDS
-                .iter()
-                .find(|(_, name)| *name == &**text)
-                .map(|(kind, _)| *kind),
+        let text = |key| match offset.get(key) {
+            Some(OffsetValue::String(text)) => Some(Arc::clone(text)),
             _ => None,
         };
+        let kind = text("messageType").and_then(|text| KINDS.into_iter().find(|(_, name)| **name == *text));
+        let run = offset.get_long(TIMELINE_KEY).zip(offset.get_long(STARTED_KEY));
+        let run = run.map(|(timeline, started_ms)| Run { timeline, started_ms });
         Ok(Self {
             resume,
             lsn: last.unwrap_or(resume),
             processed: processed.unwrap_or(resume),
             last_commit: commit.or(processed),
-            kind,
+            kind: kind.map(|(kind, _)| kind),
             xid: offset.get_long("txId"),
             time: offset.get_long("ts_usec").unwrap_or_default(),
             changes_at_lsn: offset.get_long("lsn_events_processed").unwrap_or_default(),
             xmin: offset.get_long("xmin"),
+            server: text(SYSTEM_KEY).map(|system| ServerId { system, run }),
+            gap: text(GAP_KEY),
         })
     }
 
     pub(crate) fn to_offset(&self) -> OffsetMap {
         let streamed = |lsn| self.kind.map(|_| signed(lsn).into());
         let name = |kind: Kind| OffsetValue::String(Arc::clone(&KIND_NAMES[kind as usize]));
+        let server = self.server.as_ref();
+        let run = server.and_then(|server| server.run);
         OffsetMap::of_distinct([
             ("lsn", Some(signed(self.lsn).into())),
             ("ts_usec", Some(self.time.into())),
@@ -122,6 +153,13 @@ impl Position {
                 "lsn_events_processed",
                 (self.changes_at_lsn > 0).then(|| self.changes_at_lsn.into()),
             ),
+            (
+                SYSTEM_KEY,
+                server.map(|server| OffsetValue::String(Arc::clone(&server.system))),
+            ),
+            (TIMELINE_KEY, run.map(|run| run.timeline.into())),
+            (STARTED_KEY, run.map(|run| run.started_ms.into())),
+            (GAP_KEY, self.gap.clone().map(OffsetValue::String)),
         ])
     }
 

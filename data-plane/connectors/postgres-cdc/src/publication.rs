@@ -1,14 +1,16 @@
-//! Creates or updates the publication, and sets the replica identities that the configuration asks for.
+//! The publication: creates or updates it, sets the replica identities that the configuration asks for, and reads which
+//! rows and columns it omits.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 
 use towpath_connect::{ConnectorError, Result};
-use towpath_postgres_types::ListedTable;
-use towpath_postgres_wire::{quote_identifier, quote_literal};
+use towpath_postgres_types::{ListedTable, list_tables};
+use towpath_postgres_wire::{Connection, quote_identifier, quote_literal};
 use tracing::{info, warn};
 
 use crate::database::{Database, is_true, joined, parsed, quoted};
-use crate::settings::{Creation, ReplicaIdentity};
+use crate::partitions::Partitions;
+use crate::settings::{Creation, ReplicaIdentity, Settings};
 use crate::slot;
 
 /// Must run before the slot is created: the server cannot decode changes that are older than the publication.
@@ -17,12 +19,19 @@ pub(crate) async fn prepare(database: &mut Database, has_position: bool) -> Resu
     let (publication, name) = (&settings.publication, &settings.publication.name);
     let tables = database.captured_tables().await?;
     settings.common.check_table_count(tables.len())?;
-    set_replica_identities(database, &tables).await?;
     let sql = format!(
-        "SELECT puballtables, oid FROM pg_catalog.pg_publication WHERE pubname = {}",
+        "SELECT puballtables, oid, (pg_catalog.to_jsonb(p) ->> 'pubviaroot')::bool FROM pg_catalog.pg_publication p \
+         WHERE pubname = {}",
         quote_literal(name)
     );
     let rows = database.connection.query(&sql).await?;
+    let is_via_root = rows
+        .first()
+        .map_or(publication.is_via_root, |row| is_true(row, 2));
+    set_replica_identities(database, &tables).await?;
+    if is_via_root && tables.iter().any(|table| table.is_partitioned) {
+        prepare_partitions(database, &tables).await?;
+    }
     let create = |what: &str| {
         let options = if publication.is_via_root {
             " WITH (publish_via_partition_root = true)"
@@ -144,41 +153,145 @@ async fn run(database: &mut Database, statement: &str) -> Result<()> {
 async fn set_replica_identities(database: &mut Database, tables: &[ListedTable]) -> Result<()> {
     let settings = database.settings.clone();
     for table in tables {
-        let name = table.id.to_string();
-        let mut entries = settings.publication.replica_identities.iter();
-        let Some((_, wanted)) = entries.find(|(patterns, _)| patterns.matches(&name)) else {
-            continue;
-        };
-        let (code, clause) = match wanted {
-            ReplicaIdentity::Default => ("d".to_owned(), "DEFAULT".to_owned()),
-            ReplicaIdentity::Full => ("f".to_owned(), "FULL".to_owned()),
-            ReplicaIdentity::Nothing => ("n".to_owned(), "NOTHING".to_owned()),
-            ReplicaIdentity::Index(index) => (
-                format!("i{index}"),
-                format!("USING INDEX {}", quote_identifier(index)),
-            ),
-        };
-        let sql = format!(
-            "SELECT relreplident::text || COALESCE((SELECT x.relname FROM pg_catalog.pg_index i JOIN pg_catalog.pg_class x \
-             ON x.oid = i.indexrelid WHERE i.indrelid = c.oid AND i.indisreplident), '') FROM pg_catalog.pg_class c \
-             WHERE c.oid = {}",
-            table.oid
-        );
-        if database
-            .value::<String>(&sql)
-            .await?
-            .is_none_or(|current| current == code)
-        {
-            continue;
-        }
-        let statement = format!("ALTER TABLE {} REPLICA IDENTITY {clause}", quoted(&table.id));
-        match database.connection.query(&statement).await {
-            Ok(_) => info!(statement, "set the replica identity"),
-            Err(error) if error.is_transient() => return Err(error.into()),
-            Err(error) => {
-                warn!(statement, %error, "failed to apply `replica.identity.autoset.values`; run the statement as the table's owner");
-            }
+        if let Some(wanted) = settings.replica_identity(&table.id) {
+            set_replica_identity(database, table, wanted).await?;
         }
     }
     Ok(())
+}
+
+/// Passes `FULL` on to the partitions of tables that are published through their root. The server logs a change with
+/// the partition's identity, and `ALTER TABLE` on the parent does not change that.
+async fn prepare_partitions(database: &mut Database, captured: &[ListedTable]) -> Result<()> {
+    info!(
+        "attaching, detaching, dropping or truncating a partition gives no records; after attaching one with rows, run \
+         `kcctl backfill CONNECTOR TABLE`"
+    );
+    let settings = database.settings.clone();
+    let is_full = |table: &&ListedTable| {
+        table.is_partitioned && settings.replica_identity(&table.id) == Some(&ReplicaIdentity::Full)
+    };
+    let parents: BTreeSet<u32> = captured.iter().filter(is_full).map(|table| table.oid).collect();
+    if parents.is_empty() {
+        return Ok(());
+    }
+    let partitions = Partitions::read(database).await?;
+    for table in list_tables(&mut database.connection).await? {
+        let is_inside = partitions.ancestors(table.oid).any(|oid| parents.contains(&oid));
+        if is_inside && settings.replica_identity(&table.id).is_none() {
+            set_replica_identity(database, &table, &ReplicaIdentity::Full).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn set_replica_identity(
+    database: &mut Database,
+    table: &ListedTable,
+    wanted: &ReplicaIdentity,
+) -> Result<()> {
+    let (code, clause) = match wanted {
+        ReplicaIdentity::Default => ("d".to_owned(), "DEFAULT".to_owned()),
+        ReplicaIdentity::Full => ("f".to_owned(), "FULL".to_owned()),
+        ReplicaIdentity::Nothing => ("n".to_owned(), "NOTHING".to_owned()),
+        ReplicaIdentity::Index(index) => (
+            format!("i{index}"),
+            format!("USING INDEX {}", quote_identifier(index)),
+        ),
+    };
+    let sql = format!(
+        "SELECT relreplident::text || COALESCE((SELECT x.relname FROM pg_catalog.pg_index i JOIN pg_catalog.pg_class x \
+         ON x.oid = i.indexrelid WHERE i.indrelid = c.oid AND i.indisreplident), '') FROM pg_catalog.pg_class c \
+         WHERE c.oid = {}",
+        table.oid
+    );
+    let current: Option<String> = database.value(&sql).await?;
+    if current.is_none_or(|current| current == code) {
+        return Ok(());
+    }
+    let statement = format!("ALTER TABLE {} REPLICA IDENTITY {clause}", quoted(&table.id));
+    match database.connection.query(&statement).await {
+        Ok(_) => info!(statement, "set the replica identity"),
+        Err(error) if error.is_transient() => return Err(error.into()),
+        Err(error) => {
+            warn!(statement, %error, "failed to apply `replica.identity.autoset.values`; run the statement as the table's owner");
+        }
+    }
+    Ok(())
+}
+
+/// The conditions that select the published rows, by table OID. Without them, a snapshot would publish rows that the
+/// stream never updates. A filter also applies when the rows are read through a partition or a parent of its table.
+pub(crate) async fn row_filters(database: &mut Database) -> Result<HashMap<u32, String>> {
+    if database.connection.server_version() < 150_000 {
+        return Ok(HashMap::new());
+    }
+    let sql = format!(
+        "SELECT c.oid, t.rowfilter FROM pg_catalog.pg_publication_tables t \
+         JOIN pg_catalog.pg_namespace n ON n.nspname = t.schemaname \
+         JOIN pg_catalog.pg_class c ON c.relnamespace = n.oid AND c.relname = t.tablename \
+         WHERE t.pubname = {} AND t.rowfilter IS NOT NULL",
+        quote_literal(&database.settings.publication.name)
+    );
+    let rows = database.connection.query(&sql).await?;
+    if rows.is_empty() {
+        return Ok(HashMap::new());
+    }
+    let partitions = Partitions::read(database).await?;
+    let mut conditions: HashMap<u32, Vec<String>> = HashMap::new();
+    for (table, filter) in rows.iter().filter_map(|row| parsed(row, 0).zip(row.text(1))) {
+        for member in partitions.tree(table) {
+            conditions.entry(member).or_default().push(format!("({filter})"));
+        }
+        for ancestor in partitions.ancestors(table) {
+            let members = joined(partitions.tree(table).map(|oid| oid.to_string()));
+            let condition = format!("(tableoid <> ALL ('{{{members}}}') OR ({filter}))");
+            conditions.entry(ancestor).or_default().push(condition);
+        }
+    }
+    let conditions = conditions.into_iter();
+    Ok(conditions
+        .map(|(table, all)| (table, all.join(" AND ")))
+        .collect())
+}
+
+/// A column that a snapshot can read, but that the server omits from changes.
+pub(crate) struct Unpublished {
+    pub(crate) table: u32,
+    pub(crate) column: String,
+    /// Otherwise, the publication's column list omits it.
+    pub(crate) is_generated: bool,
+}
+
+pub(crate) async fn unpublished_columns(
+    connection: &mut Connection,
+    settings: &Settings,
+    tables: &[u32],
+) -> Result<Vec<Unpublished>> {
+    let is_published = match connection.server_version() {
+        ..120_000 => return Ok(Vec::new()),
+        120_000..150_000 => "a.attgenerated = ''",
+        150_000..180_000 => "COALESCE(a.attnum = ANY (r.prattrs), a.attgenerated = '')",
+        180_000.. => {
+            "COALESCE(a.attnum = ANY (r.prattrs), a.attgenerated = '' OR a.attgenerated = 's' AND p.pubgencols = 's')"
+        }
+    };
+    let sql = format!(
+        "SELECT a.attrelid, a.attname, a.attgenerated <> '' FROM pg_catalog.pg_attribute a \
+         LEFT JOIN pg_catalog.pg_publication p ON p.pubname = {} \
+         LEFT JOIN pg_catalog.pg_publication_rel r ON r.prpubid = p.oid AND r.prrelid = a.attrelid \
+         WHERE a.attrelid = ANY ('{{{}}}') AND a.attnum > 0 AND NOT a.attisdropped AND ({is_published}) IS NOT TRUE \
+         ORDER BY 1, a.attnum",
+        quote_literal(&settings.publication.name),
+        joined(tables.iter().map(u32::to_string))
+    );
+    let rows = connection.query(&sql).await?;
+    let columns = rows.iter().filter_map(|row| {
+        Some(Unpublished {
+            table: parsed(row, 0)?,
+            column: parsed(row, 1)?,
+            is_generated: is_true(row, 2),
+        })
+    });
+    Ok(columns.collect())
 }

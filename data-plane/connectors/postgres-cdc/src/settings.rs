@@ -18,6 +18,7 @@ pub(crate) struct Settings {
     pub(crate) publication: PublicationSettings,
     pub(crate) types: TypeOptions,
     pub(crate) message_prefixes: Selection,
+    pub(crate) on_unreliable_key: UnreliableKeyMode,
     pub(crate) locks_tables: bool,
     pub(crate) status_interval: Duration,
     pub(crate) replication_timeout: Duration,
@@ -25,6 +26,15 @@ pub(crate) struct Settings {
     pub(crate) xmin_interval: Duration,
     pub(crate) query_timeout: QueryTimeout,
     ignores_builtin: bool,
+}
+
+/// The value of `unreliable.key.handling.mode`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum UnreliableKeyMode {
+    Fail,
+    SkipDelete,
+    /// Write the keys that Debezium writes.
+    Allow,
 }
 
 #[derive(Clone, Debug)]
@@ -53,7 +63,7 @@ pub(crate) struct PublicationSettings {
     pub(crate) name: String,
     pub(crate) creation: Creation,
     pub(crate) is_via_root: bool,
-    pub(crate) replica_identities: Vec<(Patterns, ReplicaIdentity)>,
+    replica_identities: Vec<(Patterns, ReplicaIdentity)>,
 }
 
 /// The value of `publication.autocreate.mode`.
@@ -100,6 +110,11 @@ impl Settings {
                 money_scale: i32::try_from(values.long("money.fraction.digits")).unwrap_or_default(),
             },
             message_prefixes: Selection::read(values, "message.prefix")?,
+            on_unreliable_key: match values.word("unreliable.key.handling.mode").as_str() {
+                "skip_delete" => UnreliableKeyMode::SkipDelete,
+                "allow" => UnreliableKeyMode::Allow,
+                _ => UnreliableKeyMode::Fail,
+            },
             locks_tables: match values.word("snapshot.locking.mode").as_str() {
                 "none" => false,
                 "shared" => true,
@@ -126,6 +141,13 @@ impl Settings {
             || id.name == "spatial_ref_sys";
         (!(is_builtin && self.ignores_builtin) && self.common.filters.admits_table(id))
             || self.common.signals.is_table(id)
+    }
+
+    /// The identity that `replica.identity.autoset.values` gives to a captured table.
+    pub(crate) fn replica_identity(&self, id: &TableId) -> Option<&ReplicaIdentity> {
+        let mut entries = self.publication.replica_identities.iter();
+        let (_, identity) = entries.find(|(patterns, _)| patterns.matches(&id.to_string()))?;
+        self.captures(id).then_some(identity)
     }
 }
 

@@ -1,4 +1,4 @@
-//! The replication slot: its state, its creation, and whether it still holds the changes after an offset.
+//! The replication slot: its state, its creation and its removal.
 
 use std::time::Duration;
 
@@ -8,8 +8,7 @@ use towpath_postgres_wire::{Connection, Fetched, Lsn, Tuple, quote_identifier, q
 use tracing::{info, warn};
 
 use crate::database::{Database, is_true, parsed};
-use crate::position::Position;
-use crate::settings::{Settings, WhenAhead};
+use crate::settings::Settings;
 
 /// The end of the log, on a primary or on a standby.
 pub(crate) const WAL_END: &str = "CASE WHEN pg_catalog.pg_is_in_recovery() THEN pg_catalog.pg_last_wal_replay_lsn() \
@@ -25,8 +24,6 @@ pub(crate) struct Slot {
     pub(crate) confirmed: Lsn,
     /// The oldest position that the slot retains, or `None` if the server has invalidated the slot.
     pub(crate) restart: Option<Lsn>,
-    wal_end: Lsn,
-    is_on_standby: bool,
 }
 
 /// A new slot and the snapshot at its start, which other sessions can import while `connection` stays idle.
@@ -43,13 +40,13 @@ pub(crate) async fn find(database: &mut Database) -> Result<Option<Slot>> {
     let restart =
         "CASE WHEN pg_catalog.to_jsonb(s) ->> 'wal_status' IS DISTINCT FROM 'lost' THEN restart_lsn END";
     let sql = format!(
-        "SELECT plugin, database, confirmed_flush_lsn, {restart}, {WAL_END}, pg_catalog.pg_is_in_recovery(), \
-         database = pg_catalog.current_database() FROM pg_catalog.pg_replication_slots s WHERE slot_name = {}",
+        "SELECT plugin, database, confirmed_flush_lsn, {restart}, database = pg_catalog.current_database() \
+         FROM pg_catalog.pg_replication_slots s WHERE slot_name = {}",
         quote_literal(name)
     );
     let rows = database.connection.query(&sql).await?;
     let Some(row) = rows.first() else { return Ok(None) };
-    if row.text(0) != Some("pgoutput") || !is_true(row, 6) {
+    if row.text(0) != Some("pgoutput") || !is_true(row, 4) {
         let (plugin, owner) = (row.text(0).unwrap_or("none"), row.text(1).unwrap_or("none"));
         return Err(ConnectorError::config(format!(
             "the slot `{name}` has the plugin `{plugin}` and the database `{owner}`, but this connector needs `pgoutput` \
@@ -63,8 +60,6 @@ pub(crate) async fn find(database: &mut Database) -> Result<Option<Slot>> {
     Ok(Some(Slot {
         confirmed,
         restart: parsed(row, 3),
-        wal_end: parsed(row, 4).unwrap_or(confirmed),
-        is_on_standby: is_true(row, 5),
     }))
 }
 
@@ -182,63 +177,4 @@ pub(crate) async fn drop_slot(settings: &Settings) -> Result<()> {
     connection.close().await;
     info!(slot = settings.slot.name, "dropped the replication slot");
     Ok(())
-}
-
-/// Returns why the changes after `position` are no longer available, or `None` if they are.
-///
-/// # Errors
-/// `Retriable` if the server is a standby that has not replayed `position` yet.
-pub(crate) fn find_gap(
-    slot: Option<&Slot>,
-    position: &Position,
-    settings: &Settings,
-) -> Result<Option<String>> {
-    let Some(slot) = slot else {
-        return Ok(Some("does not exist".to_owned()));
-    };
-    let Some(restart) = slot.restart else {
-        return Ok(Some(
-            "was invalidated by the server, for example because of `max_slot_wal_keep_size`".to_owned(),
-        ));
-    };
-    let (resume, confirmed) = (position.resume, slot.confirmed);
-    if resume > slot.wal_end {
-        let behind = format!(
-            "is on a server whose log ends at {}, before the offset",
-            slot.wal_end
-        );
-        if slot.is_on_standby {
-            return Err(ConnectorError::retriable(format!(
-                "the slot `{}` {behind}; waiting for the standby",
-                settings.slot.name
-            )));
-        }
-        return Ok(Some(behind));
-    }
-    if confirmed <= resume {
-        return Ok(None);
-    }
-    let is_gap = match settings.slot.when_ahead {
-        WhenAhead::Fail => true,
-        WhenAhead::TrustSlot => false,
-        // Debezium's driver can advance a slot over changes that are not captured, so being ahead is not proof of a loss.
-        WhenAhead::Warn => restart > resume.max(position.lsn),
-    };
-    if is_gap {
-        return Ok(Some(format!(
-            "starts at {confirmed}, so it was recreated, or advanced by another client, such as a connector with \
-             the same `slot.name`"
-        )));
-    }
-    warn!(slot = settings.slot.name, offset = %resume, %confirmed, "the slot is ahead of the stored offset, so the changes in between may be lost; continuing from the slot. Check that no other connector has the same `slot.name`");
-    Ok(None)
-}
-
-pub(crate) fn gap_error(reason: &str, position: &Position, settings: &Settings) -> ConnectorError {
-    ConnectorError::external(format!(
-        "the changes after the stored offset {} are not available: the slot `{}` {reason}. Check \
-         `database.hostname`, and that no other connector has the same `slot.name`. To start over with a new snapshot, \
-         set `snapshot.mode=when_needed`, or stop the connector and reset its offsets",
-        position.resume, settings.slot.name
-    ))
 }

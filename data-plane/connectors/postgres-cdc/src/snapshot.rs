@@ -1,21 +1,22 @@
 //! Reads the existing rows of tables over one or more connections that all see the same state of the database.
 //!
 //! A snapshot that resumes sees a newer state than the one it began with. The stream still starts at the original
-//! position, so it repeats the changes in between, and the last record of each key is correct.
+//! position, so it repeats the changes in between, and the last record of each key has the row's last logged value.
 
 mod plan;
 
+use std::cell::Cell;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use tokio::time::Instant;
+use towpath_cdc::modes::FailureMode;
 use towpath_cdc::snapshot::{PartReader, Parts, Progress, Range, Readers, Received, RowSink};
-use towpath_cdc::{Batch, CommonState, Marker};
+use towpath_cdc::{Batch, CommonState, Marker, Row};
 use towpath_connect::{ConnectorError, OffsetMap, Result};
 use towpath_postgres_wire::{Connection, Error, Fetched, Tuple, quote_literal};
 
 use self::plan::TableRead;
-pub(crate) use self::plan::row_filters;
 use crate::database::{Database, UNDEFINED_TABLE, joined, quoted};
 use crate::records::Records;
 
@@ -25,7 +26,17 @@ const NO_JIT: &str = "SET LOCAL jit = off";
 
 pub(crate) struct Snapshot {
     tables: Vec<TableRead>,
-    readers: Readers<Connection, Tuple>,
+    readers: Readers<Connection, ReadRow>,
+    /// Whether a row that cannot be converted is skipped.
+    skips_failures: bool,
+}
+
+/// A row is converted when it arrives, because the marker of the row before it depends on whether it is skipped.
+struct ReadRow {
+    tuple: Tuple,
+    /// `None` once the row has been emitted.
+    converted: Cell<Option<Result<Row>>>,
+    is_skipped: bool,
 }
 
 /// Where a snapshot's records go.
@@ -35,19 +46,28 @@ struct Output<'a> {
     batch: &'a mut Batch,
     /// The offset at the start of the batch, which is safe for each of its records.
     offset: &'a OffsetMap,
+    skips_failures: bool,
 }
 
-impl RowSink<Tuple> for Output<'_> {
+impl RowSink<ReadRow> for Output<'_> {
     #[inline]
-    fn emit(&mut self, table: usize, row: &Tuple, marker: Marker) -> Result<()> {
+    fn emit(&mut self, table: usize, row: &ReadRow, marker: Marker) -> Result<()> {
+        let Some(converted) = row.converted.take() else {
+            return Err(ConnectorError::bug("a row of the snapshot was emitted twice"));
+        };
         let table = &self.tables[table];
         let source = self.records.source_block(&table.captured.names, marker)?;
         let emitter = &mut self.records.common.emitter;
-        if emitter.emit_read(&table.captured.layout, table.convert(row), source, self.batch)? {
+        if emitter.emit_read(&table.captured.layout, converted, source, self.batch)? {
             self.batch.set_offset(self.offset.clone());
         }
-        self.batch.add_bytes(row.byte_len());
+        self.batch.add_bytes(row.tuple.byte_len());
         Ok(())
+    }
+
+    #[inline]
+    fn is_skipped(&self, row: &ReadRow) -> bool {
+        row.is_skipped
     }
 }
 
@@ -113,6 +133,7 @@ impl Snapshot {
         Ok(Self {
             tables: reads,
             readers: Readers::new(parts, connections, &settings.query_timeout),
+            skips_failures: settings.common.on_event_failure != FailureMode::Fail,
         })
     }
 
@@ -130,6 +151,7 @@ impl Snapshot {
             records,
             batch,
             offset: &offset.to_shared(),
+            skips_failures: self.skips_failures,
         };
         self.readers.read(&mut output, deadline).await
     }
@@ -137,7 +159,7 @@ impl Snapshot {
     pub(crate) fn progress(&self) -> Progress {
         self.readers
             .parts
-            .progress(&|table, row| self.tables[table].key.as_ref()?.of(row))
+            .progress(&|table, row| self.tables[table].key.as_ref()?.of(&row.tuple))
     }
 
     pub(crate) fn report(&self, common: &mut CommonState) {
@@ -152,7 +174,7 @@ impl Snapshot {
 }
 
 #[async_trait]
-impl PartReader<Connection, Tuple> for Output<'_> {
+impl PartReader<Connection, ReadRow> for Output<'_> {
     fn batch(&self) -> &Batch {
         self.batch
     }
@@ -160,28 +182,32 @@ impl PartReader<Connection, Tuple> for Output<'_> {
     async fn begin(&mut self, connection: &mut Connection, table: usize, range: &Range) -> Result<()> {
         let table = &self.tables[table];
         let name = &table.captured.layout.name;
-        if let Some(check) = table.rewrite_check() {
-            let has_changed = match connection.query(&check).await {
-                Ok(rows) => !rows.is_empty(),
-                Err(error) if error.code() == Some(UNDEFINED_TABLE) => true,
-                Err(error) => return Err(unreadable(name, error)),
-            };
-            if has_changed {
-                return Err(ConnectorError::retriable(format!(
-                    "the table {name} was rewritten, replaced or dropped during the snapshot; resuming with the current state"
-                )));
-            }
+        let has_changed = match connection.query(&table.rewrite_check()).await {
+            Ok(rows) => !rows.is_empty(),
+            Err(error) if error.code() == Some(UNDEFINED_TABLE) => true,
+            Err(error) => return Err(unreadable(name, error)),
+        };
+        if has_changed {
+            return Err(ConnectorError::retriable(format!(
+                "the table {name} was rewritten, replaced or dropped, or got a partition, during the snapshot; resuming \
+                 with the current state"
+            )));
         }
         Ok(connection.start_query(&table.statement(range)).await?)
     }
 
     #[inline]
-    fn next_row(&mut self, connection: &mut Connection, table: usize) -> Result<Received<Tuple>> {
+    fn next_row(&mut self, connection: &mut Connection, table: usize) -> Result<Received<ReadRow>> {
         let table = &mut self.tables[table];
         match connection.try_next_row() {
-            Ok(Fetched::Row(row)) => {
+            Ok(Fetched::Row(tuple)) => {
                 table.match_columns(connection.column_names());
-                Ok(Received::Row(row))
+                let converted = table.convert(&tuple);
+                Ok(Received::Row(ReadRow {
+                    is_skipped: self.skips_failures && converted.is_err(),
+                    converted: Cell::new(Some(converted)),
+                    tuple,
+                }))
             }
             Ok(Fetched::Pending) => Ok(Received::Nothing),
             Ok(Fetched::End) => Ok(Received::End),

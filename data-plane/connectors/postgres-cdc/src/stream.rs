@@ -1,6 +1,7 @@
 //! Reads the changes of the slot.
 
 mod decoder;
+mod key_guard;
 mod relations;
 mod reselect;
 mod status;

@@ -33,7 +33,7 @@ impl Running for PostgresTask {
         let settings = Arc::new(Settings::parse(config)?);
         validation::log_findings(&settings, config).await;
         let (polls, stored) = Polls::start(&settings.common, context).await?;
-        let mut capture = Capture::new(Arc::clone(&settings), stored.as_ref())?;
+        let mut capture = Capture::new(Arc::clone(&settings), stored.as_ref(), context)?;
         match capture.connect().await {
             Err(error) if capture.is_creating_slot() => tracing::warn!("{}", error.message()),
             outcome => outcome?,
@@ -54,7 +54,7 @@ impl Running for PostgresTask {
     }
 
     fn commit(&mut self, offset: &OffsetMap) -> Result<()> {
-        self.capture.confirm(Position::from_offset(offset)?.confirmable());
+        self.capture.confirm(&Position::from_offset(offset)?);
         Ok(())
     }
 

@@ -3,6 +3,7 @@
 //! A finding is an error only if the task is certain to fail. Everything else is a warning, so that a configuration
 //! that works in Debezium, or belongs to a running connector, stays acceptable.
 
+mod columns;
 mod identity;
 mod patterns;
 mod publication;
@@ -12,11 +13,12 @@ mod tables;
 use std::collections::BTreeSet;
 
 use towpath_cdc::validation::{Findings, MAX_LISTED, limit_start_checks};
-use towpath_connect::ConfigMap;
 use towpath_connect::config_def::{ConfigWarning, KeyResult};
+use towpath_connect::{ConfigMap, ConnectorError};
 use towpath_connector_kit::Values;
 use towpath_postgres_wire::{Connection, Error};
 
+use self::identity::Identities;
 use self::server::Server;
 use self::tables::{Table, Tables};
 use crate::database::joined;
@@ -84,7 +86,7 @@ pub(crate) fn property_warnings(config: &ConfigMap) -> Vec<ConfigWarning> {
 }
 
 async fn check(settings: &Settings, config: &ConfigMap, findings: &mut Findings) {
-    let mut connection = match Connection::open(&settings.connection).await {
+    let mut connection = match Connection::open_trial(&settings.connection).await {
         Ok(connection) => connection,
         Err(error) => return findings.error(error.key().unwrap_or(HOSTNAME), error.to_string()),
     };
@@ -102,7 +104,7 @@ async fn check_connected(
     settings: &Settings,
     config: &ConfigMap,
     findings: &mut Findings,
-) -> Result<(), Error> {
+) -> Result<(), ConnectorError> {
     if !server::check_version(connection.server_version(), findings) {
         return Ok(());
     }
@@ -121,7 +123,9 @@ async fn check_connected(
         let publication = publication::Publication::read(connection, settings, &tables).await?;
         tables.check_streaming(findings);
         publication.check(&server, findings);
-        identity::check(connection, &publication, findings).await?;
+        let identities = Identities::read(connection, &publication).await?;
+        identities.check(connection, findings).await?;
+        columns::check(connection, &publication, &identities, findings).await?;
     }
     Ok(())
 }

@@ -7,13 +7,23 @@ use towpath_postgres_wire::{Connection, Relation};
 use crate::column::{self, Origin};
 use crate::queries::{self, Attribute};
 use crate::types::TypeCache;
-use crate::{Converter, ListedTable, TypeOptions};
+use crate::{Converter, KeyFlaw, ListedTable, TypeOptions};
 
 /// A table with one converter for each of its columns.
 #[derive(Clone, Debug)]
 pub struct Described {
     pub table: Table,
     pub converters: Vec<Converter>,
+    pub key_flaw: Option<KeyFlaw>,
+    /// For a relation, the table's current columns that the message lacks.
+    pub omitted: Vec<OmittedColumn>,
+}
+
+/// A column that is not published, or that was added or renamed after a change was logged.
+#[derive(Clone, Debug)]
+pub struct OmittedColumn {
+    pub name: String,
+    pub is_key: bool,
 }
 
 /// Describes the tables of one database, and caches its types.
@@ -93,7 +103,17 @@ impl Catalog {
             namespace: relation.schema.clone(),
             name: relation.name.clone(),
         };
-        self.describe(id, &attributes, Origin::Stream)
+        let omitted = current
+            .into_iter()
+            .filter(|column| attributes.iter().all(|sent| sent.name != column.name))
+            .map(|column| OmittedColumn {
+                is_key: column.key_position.is_some(),
+                name: column.name,
+            });
+        Ok(Described {
+            omitted: omitted.collect(),
+            ..self.describe(id, &attributes, Origin::Stream)?
+        })
     }
 
     fn describe(
@@ -116,6 +136,8 @@ impl Catalog {
         Ok(Described {
             table: Table { id, columns, key },
             converters,
+            key_flaw: attributes.iter().find_map(|attribute| attribute.key_flaw),
+            omitted: Vec::new(),
         })
     }
 }
@@ -155,6 +177,7 @@ fn merge(relation: &Relation, current: &[Attribute]) -> Vec<Attribute> {
             } else {
                 known.and_then(|known| known.key_position)
             },
+            key_flaw: known.and_then(|known| known.key_flaw).filter(|_| !uses_identity),
         });
     }
     merged

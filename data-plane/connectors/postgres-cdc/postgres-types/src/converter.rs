@@ -5,7 +5,7 @@ use towpath_connect::{Schema, SchemaRef, Type, Value};
 use towpath_postgres_wire::Cell;
 
 use crate::column::{self, Origin};
-use crate::mapping::Kind;
+use crate::mapping::{Kind, Shape};
 use crate::queries::Attribute;
 use crate::types::PgType;
 use crate::{TypeOptions, ValueError, parse, placeholder};
@@ -49,6 +49,7 @@ impl Converter {
             is_required: true,
             default: None,
             key_position: None,
+            key_flaw: None,
         };
         let (column, converter) =
             column::describe(&attribute, &PgType::from_name(name), Origin::Stream, options).ok()?;
@@ -77,6 +78,23 @@ impl Converter {
             },
             _ => Ok(Value::Null),
         }
+    }
+
+    /// Whether the type's values are often large, and nothing can stand in for one that an update did not change.
+    pub fn lacks_placeholder(&self) -> bool {
+        let is_large = matches!(
+            self.kind,
+            Some(
+                Kind::Array { .. }
+                    | Kind::DoubleVector
+                    | Kind::FloatVector
+                    | Kind::SparseVector
+                    | Kind::Geometry
+                    | Kind::Geography
+                    | Kind::Shape(Shape::Path | Shape::Polygon)
+            )
+        );
+        is_large && self.unchanged.is_none()
     }
 
     /// Whether the column's type is an enum or a domain over one.

@@ -16,7 +16,8 @@ pub enum ValueError {
     #[error("the field's schema cannot hold an array of `bit`")]
     BitArray,
     #[error(
-        "the server omitted an unchanged TOAST value, and the type has no placeholder; set the table's REPLICA IDENTITY to FULL"
+        "the server omitted an unchanged TOAST value, and the type has no placeholder; read it from the table with the \
+         reselect post-processor (`post.processors`). `REPLICA IDENTITY FULL` helps only for later changes"
     )]
     NoPlaceholder,
 }

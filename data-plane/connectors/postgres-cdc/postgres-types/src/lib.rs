@@ -14,10 +14,10 @@ mod schemas;
 mod size;
 mod types;
 
-pub use catalog::{Catalog, Described};
+pub use catalog::{Catalog, Described, OmittedColumn};
 pub use converter::Converter;
 pub use error::ValueError;
-pub use queries::{ListedTable, list_tables};
+pub use queries::{KeyFlaw, ListedTable, list_tables};
 
 use towpath_cdc::modes::ValueModes;
 

@@ -33,6 +33,15 @@ pub(crate) struct TypeRow {
     pub(crate) delimiter: u8,
 }
 
+/// Why several rows can have the same values in the index that serves as a table's key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyFlaw {
+    /// The index has a `WHERE` clause.
+    Partial,
+    /// Uniqueness is checked only at the end of a statement or transaction.
+    Deferrable,
+}
+
 /// A column as `pg_attribute` has it.
 #[derive(Clone, Debug)]
 pub(crate) struct Attribute {
@@ -44,6 +53,8 @@ pub(crate) struct Attribute {
     pub(crate) default: Option<String>,
     /// The position in the table's key.
     pub(crate) key_position: Option<u32>,
+    /// The same for all columns of a table.
+    pub(crate) key_flaw: Option<KeyFlaw>,
 }
 
 /// Lists the ordinary, unlogged and partitioned tables outside the system schemas, ordered by schema and name.
@@ -108,10 +119,11 @@ async fn attributes_where(
     // the first by name. It counts the INCLUDE columns of such an index, but not those of a primary key.
     let sql = format!(
         "SELECT c.oid, a.attname, a.atttypid, a.atttypmod, a.attnotnull OR (t.typtype = 'd' AND t.typnotnull), \
-         pg_catalog.pg_get_expr(d.adbin, d.adrelid), pg_catalog.array_position(k.columns, a.attnum) \
+         pg_catalog.pg_get_expr(d.adbin, d.adrelid), pg_catalog.array_position(k.columns, a.attnum), k.flaw \
          FROM pg_catalog.pg_class c \
          LEFT JOIN LATERAL (SELECT (i.indkey::int2[])[0:CASE WHEN i.indisprimary THEN i.indnkeyatts ELSE i.indnatts END - 1] \
-           AS columns FROM pg_catalog.pg_index i JOIN pg_catalog.pg_class x ON x.oid = i.indexrelid \
+           AS columns, CASE WHEN i.indpred IS NOT NULL THEN 'p' WHEN NOT i.indimmediate THEN 'd' END AS flaw \
+           FROM pg_catalog.pg_index i JOIN pg_catalog.pg_class x ON x.oid = i.indexrelid \
            WHERE i.indrelid = c.oid AND i.indisunique AND i.indexprs IS NULL \
            ORDER BY i.indisprimary DESC, i.indisclustered DESC, x.relname LIMIT 1) k ON true \
          LEFT JOIN pg_catalog.pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped \
@@ -130,6 +142,11 @@ async fn attributes_where(
             is_required: letter(row, 4) == b't',
             default: row.text(5).map(str::to_owned),
             key_position: row.text(6).map(|_| number(row, 6)),
+            key_flaw: match letter(row, 7) {
+                b'p' => Some(KeyFlaw::Partial),
+                b'd' => Some(KeyFlaw::Deferrable),
+                _ => None,
+            },
         }));
     }
     Ok(tables)

@@ -12,8 +12,8 @@ use towpath_postgres_wire::{Connection, Error, Fetched, Tuple, quote_identifier,
 use super::visibility::{HORIZON, Horizon};
 use crate::captured::Captured;
 use crate::database::{Database, joined, parsed, quoted};
+use crate::publication::row_filters;
 use crate::settings::Settings;
-use crate::snapshot::row_filters;
 
 /// Each statement sees at least what the one before it saw. The stream stands still during a chunk, so a lock is not
 /// awaited for long.
@@ -71,17 +71,17 @@ impl Reader {
         let listed = tables
             .find(|table| !request.is_unmatched && table.id.to_string() == *name)
             .ok_or_else(unknown)?;
-        let (oid, id) = (listed.oid, listed.id.clone());
+        let oid = listed.oid;
         let definition = database.value(&format!("SELECT {}", definition(oid))).await?;
         let mut described = database
             .catalog
             .describe_tables(&mut database.connection, &[listed])
             .await?;
-        let captured = Captured::new(described.pop().ok_or_else(unknown)?, &settings.common, source)?;
+        let captured = Captured::new(described.pop().ok_or_else(unknown)?, &settings, source)?;
         let key = request.key_of(&captured.table, &settings.common.filters)?;
         let filters = [
             request.condition.clone(),
-            row_filters(database).await?.remove(&id),
+            row_filters(database).await?.remove(&oid),
         ];
         let filters = filters
             .into_iter()

@@ -10,6 +10,7 @@ use towpath_postgres_wire::{Cell, Tuple, quote_identifier, quote_literal};
 
 use crate::captured::Captured;
 use crate::database::{Database, joined, parsed, quoted};
+use crate::publication::row_filters;
 
 /// The smallest table that is split among several connections.
 const MIN_SPLIT_BYTES: i64 = 1 << 20;
@@ -35,6 +36,8 @@ pub(super) struct TableRead {
     pub(super) key: Option<RangeKey>,
     /// The statement of `snapshot.select.statement.overrides`, whose columns are matched by name.
     custom_statement: Option<String>,
+    /// False if the role has no privilege on the table, which a custom statement that reads a view does not need.
+    is_readable: bool,
     /// For a custom statement, the index in its result of each of the table's columns.
     cells: Option<Vec<Option<usize>>>,
     row_filter: Option<String>,
@@ -86,18 +89,25 @@ impl TableRead {
             .row_of(&mut indexes.iter().map(|index| (cell(index), row.buffer())))
     }
 
-    /// Locks the table, and returns a row if `ALTER TABLE` or `TRUNCATE` has replaced its storage since the snapshot began,
-    /// or if another table has taken its name. The table would then appear empty.
-    pub(super) fn rewrite_check(&self) -> Option<String> {
+    /// Locks the table, and returns a row if the snapshot would miss rows of it: `ALTER TABLE` or `TRUNCATE` has replaced
+    /// its storage since the snapshot began, a partition has been attached, or another table has taken its name. Queries
+    /// see the catalog of the snapshot, while the catalog functions see the current one.
+    pub(super) fn rewrite_check(&self) -> String {
         let (oid, table) = (self.oid, quoted(&self.captured.table.id));
-        self.custom_statement.is_none().then(|| {
-            format!(
-                "SELECT FROM {table} LIMIT 0; SELECT oid FROM pg_catalog.pg_class WHERE oid IN (SELECT {oid}::oid UNION \
-                 SELECT relid FROM pg_catalog.pg_partition_tree({oid})) AND relfilenode <> 0 \
-                 AND relfilenode <> pg_catalog.pg_relation_filenode(oid); SELECT 1 WHERE {}::regclass::oid <> {oid}::oid",
-                quote_literal(&table)
-            )
-        })
+        let storage = format!(
+            "WITH RECURSIVE known (member) AS (SELECT {oid}::oid UNION \
+               SELECT inhrelid FROM pg_catalog.pg_inherits JOIN known ON inhparent = member) \
+             SELECT oid FROM pg_catalog.pg_class WHERE oid = ANY (ARRAY(TABLE known)) AND relfilenode <> 0 \
+               AND relfilenode <> pg_catalog.pg_relation_filenode(oid) \
+             UNION ALL SELECT relid::oid FROM pg_catalog.pg_partition_tree({oid}::oid) WHERE relid::oid NOT IN (TABLE known)"
+        );
+        if !self.is_readable {
+            return storage;
+        }
+        format!(
+            "SELECT FROM {table} LIMIT 0; {storage}; SELECT 1 WHERE {}::regclass::oid <> {oid}::oid",
+            quote_literal(&table)
+        )
     }
 
     pub(super) fn statement(&self, range: &Range) -> String {
@@ -176,7 +186,7 @@ pub(super) async fn plan(
         let Some(described) = described.remove(&listed.id) else {
             continue;
         };
-        let captured = Captured::new(described, &settings.common, source)?;
+        let captured = Captured::new(described, &settings, source)?;
         let custom_statement = snapshot.overrides.get(&listed.id.to_string()).cloned();
         let key = keys
             .remove(&listed.oid)
@@ -212,7 +222,8 @@ pub(super) async fn plan(
         };
         let read = TableRead {
             oid: listed.oid,
-            row_filter: row_filters.remove(&listed.id),
+            is_readable: custom_statement.is_none() || is_readable(database, listed.oid).await?,
+            row_filter: row_filters.remove(&listed.oid),
             captured,
             key,
             custom_statement,
@@ -244,26 +255,12 @@ async fn range_keys(database: &mut Database) -> Result<HashMap<u32, Option<Range
     Ok(keys)
 }
 
-/// The row filters of the publication. Without them, the snapshot would publish rows that the stream never updates.
-pub(crate) async fn row_filters(database: &mut Database) -> Result<HashMap<TableId, String>> {
-    if database.connection.server_version() < 150_000 {
-        return Ok(HashMap::new());
-    }
+async fn is_readable(database: &mut Database, table: u32) -> Result<bool> {
     let sql = format!(
-        "SELECT schemaname, tablename, rowfilter FROM pg_catalog.pg_publication_tables WHERE pubname = {} AND rowfilter IS NOT NULL",
-        quote_literal(&database.settings.publication.name)
+        "SELECT FROM pg_catalog.pg_class WHERE oid = {table} AND pg_catalog.has_schema_privilege(relnamespace, 'USAGE') \
+         AND pg_catalog.has_any_column_privilege(oid, 'SELECT')"
     );
-    let rows = database.connection.query(&sql).await?;
-    let entry = |row: &Tuple| {
-        Some((
-            TableId {
-                namespace: parsed(row, 0)?,
-                name: parsed(row, 1)?,
-            },
-            parsed(row, 2)?,
-        ))
-    };
-    Ok(rows.iter().filter_map(entry).collect())
+    Ok(!database.connection.query(&sql).await?.is_empty())
 }
 
 /// Splits a table into one range for each connection, at the quantiles of a sample.

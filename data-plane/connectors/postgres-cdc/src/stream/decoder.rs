@@ -7,6 +7,7 @@ use towpath_cdc::{Batch, Change, Marker, Operation};
 use towpath_connect::{ConnectorError, Result};
 use towpath_postgres_wire::{Lsn, Message, Relation, Tuple};
 
+use super::key_guard::{Doubt, NewKeys};
 use super::relations::Relations;
 use crate::captured::Captured;
 use crate::messages::Messages;
@@ -25,6 +26,9 @@ pub(super) struct Decoder {
     initial_wal_end: Lsn,
     /// The position of the last row change, and the number of changes at it.
     counted: (Lsn, i64),
+    new_keys: NewKeys,
+    /// The table that the previous message announced.
+    announced: Option<u32>,
 }
 
 impl Decoder {
@@ -37,6 +41,8 @@ impl Decoder {
             repeated: records.position.repeated(),
             initial_wal_end,
             counted: (Lsn(0), 0),
+            new_keys: NewKeys::new(),
+            announced: None,
         })
     }
 
@@ -68,15 +74,18 @@ impl Decoder {
         batch: &mut Batch,
     ) -> Result<()> {
         let before = batch.len();
+        let doubt = self.relations.inspect_key(&message, &mut self.new_keys);
+        let mut announced = None;
         match message {
             Message::Begin { time, xid, .. } => self.begin(lsn, xid, time, records, batch)?,
             Message::Commit { end_lsn, time } => self.commit(end_lsn, time, records, batch)?,
             Message::Origin { lsn, name } => records.origin = Some((name.into(), lsn)),
-            Message::Relation(_) | Message::Type { .. } => {}
+            Message::Relation(relation) => announced = Some(relation.oid),
+            Message::Type { .. } => {}
             Message::Insert { relation, new } => {
                 batch.add_bytes(new.byte_len());
                 self.change(Kind::Insert, lsn, relation, records, batch, &|table| {
-                    Ok(Change::Create(table.row(&new)?))
+                    Ok(Some(Change::Create(table.row(&new)?)))
                 })?;
             }
             Message::Update {
@@ -84,27 +93,34 @@ impl Decoder {
             } => {
                 batch.add_bytes(new.byte_len() + old.as_ref().map_or(0, Tuple::byte_len));
                 let is_tolerated = self.change(Kind::Update, lsn, relation, records, batch, &|table| {
-                    let (before, after) = match &old {
-                        Some(old) => (Some(table.row(old)?), table.updated_row(old, &new)?),
-                        None => (None, table.row(&new)?),
-                    };
-                    Ok(Change::Update { before, after })
+                    update(table, old.as_ref(), &new, doubt.as_ref()).map(Some)
                 })?;
-                if is_tolerated && let Some(old) = &old {
+                if is_tolerated
+                    && doubt.is_none()
+                    && let Some(old) = &old
+                {
                     self.delete_old_key(relation, old, &new, records, batch)?;
                 }
             }
             Message::Delete { relation, old } => {
                 batch.add_bytes(old.byte_len());
-                self.change(Kind::Delete, lsn, relation, records, batch, &|table| {
-                    Ok(Change::Delete(table.row(&old)?))
-                })?;
+                self.change(
+                    Kind::Delete,
+                    lsn,
+                    relation,
+                    records,
+                    batch,
+                    &|table| match &doubt {
+                        Some(doubt) => doubt.tolerate().map(|()| None),
+                        None => Ok(Some(Change::Delete(table.row(&old)?))),
+                    },
+                )?;
             }
             Message::Truncate { .. } if records.common.emitter.skips(Operation::Truncate) => {}
             Message::Truncate { relations } => {
                 for relation in relations {
                     self.change(Kind::Truncate, lsn, relation, records, batch, &|_| {
-                        Ok(Change::Truncate)
+                        Ok(Some(Change::Truncate))
                     })?;
                 }
             }
@@ -117,6 +133,7 @@ impl Decoder {
                 self.message(lsn, is_transactional, &prefix, content, records, batch)?;
             }
         }
+        self.announced = announced;
         if batch.len() > before {
             batch.set_offset(records.offset());
         }
@@ -148,7 +165,7 @@ impl Decoder {
     }
 
     fn commit(&mut self, end: Lsn, time: i64, records: &mut Records, batch: &mut Batch) -> Result<()> {
-        (self.is_in_transaction, self.repeated) = (false, None);
+        (self.is_in_transaction, self.repeated, self.new_keys) = (false, None, NewKeys::new());
         records.position.commit(Kind::Commit, end);
         records.common.emitter.counts.transactions += 1;
         records.label_transaction();
@@ -172,7 +189,7 @@ impl Decoder {
         self.repeated.is_none().then_some(count)
     }
 
-    /// Emits a row change. Returns whether it was skipped because it cannot be converted.
+    /// Emits a row change, unless `convert` omits it. Returns whether it was skipped because it cannot be converted.
     fn change(
         &mut self,
         kind: Kind,
@@ -180,7 +197,7 @@ impl Decoder {
         relation: u32,
         records: &mut Records,
         batch: &mut Batch,
-        convert: &dyn Fn(&Captured) -> Result<Change>,
+        convert: &dyn Fn(&Captured) -> Result<Option<Change>>,
     ) -> Result<bool> {
         if !self.is_in_transaction {
             return Err(ConnectorError::external(format!(
@@ -191,13 +208,21 @@ impl Decoder {
             return Ok(false);
         };
         let Some(table) = self.relations.get(relation)? else {
+            if kind != Kind::Truncate {
+                self.check_uncaptured()?;
+            }
             records.common.emitter.counts.filtered += 1;
             records.position.change(kind, lsn, count);
             return Ok(false);
         };
         // Convert first: the position must not pass a change that fails the task.
         let change = match convert(table) {
-            Ok(change) => change,
+            Ok(Some(change)) => change,
+            Ok(None) => {
+                records.common.emitter.counts.erroneous += 1;
+                records.position.change(kind, lsn, count);
+                return Ok(false);
+            }
             Err(error) => {
                 records.common.emitter.skip_change(error, &lsn.to_string())?;
                 records.position.change(kind, lsn, count);
@@ -214,6 +239,20 @@ impl Decoder {
         records.label_transaction();
         records.emit(table, change, batch)?;
         Ok(false)
+    }
+
+    /// Fails if a change to an uncaptured table belongs to a captured partition. The server announces a partition
+    /// directly before its first change, even if it sends that change under the name of a parent.
+    fn check_uncaptured(&self) -> Result<()> {
+        let Some(oid) = self.announced else { return Ok(()) };
+        let Some(partition) = self.relations.get(oid)? else {
+            return Ok(());
+        };
+        Err(ConnectorError::config(format!(
+            "the changes of the partition {} are published under the name of its parent table, which the filters do not \
+             match, so they would be lost; add the parent to `table.include.list`, or exclude the partition",
+            partition.table.id
+        )))
     }
 
     /// Emits the delete of a skipped update that changed the key, so that consumers do not keep the old row.
@@ -264,4 +303,17 @@ impl Decoder {
         }
         Ok(())
     }
+}
+
+/// Converts an update. If the old key is in doubt, the update is written as one that keeps the new key.
+fn update(table: &Captured, old: Option<&Tuple>, new: &Tuple, doubt: Option<&Doubt>) -> Result<Change> {
+    doubt.map_or(Ok(()), Doubt::tolerate)?;
+    let (mut before, after) = match old {
+        Some(old) => (Some(table.row(old)?), table.updated_row(old, new)?),
+        None => (None, table.row(new)?),
+    };
+    if let (Some(before), Some(_)) = (&mut before, doubt) {
+        before.key = after.key.clone();
+    }
+    Ok(Change::Update { before, after })
 }

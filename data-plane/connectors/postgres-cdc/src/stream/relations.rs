@@ -6,13 +6,21 @@ use towpath_cdc::TableId;
 use towpath_connect::{ConnectorError, Result, SchemaRef};
 use towpath_postgres_wire::{Message, Relation, Tuple};
 
+use super::key_guard::{Doubt, KeyGuard, NewKeys};
 use super::reselect::Reselection;
 use crate::captured::Captured;
 use crate::database::Database;
 
 /// The tables by OID. The value is `None` if the filters exclude the table.
 #[derive(Default)]
-pub(super) struct Relations(HashMap<u32, Option<(Relation, Captured, Option<Reselection>)>>);
+pub(super) struct Relations(HashMap<u32, Option<Announced>>);
+
+struct Announced {
+    relation: Relation,
+    captured: Captured,
+    reselection: Option<Reselection>,
+    key_guard: Option<KeyGuard>,
+}
 
 impl Relations {
     /// Describes a table. As in Debezium, nullability, defaults and the key come from the current catalog.
@@ -34,21 +42,27 @@ impl Relations {
             .catalog
             .describe_relation(&mut database.connection, &relation)
             .await?;
-        let captured = Captured::new(described, &database.settings.common, source)?;
+        let key_guard = KeyGuard::new(&described, &relation, database).await?;
+        let captured = Captured::new(described, &database.settings, source)?;
         let reselection = Reselection::new(
             &captured.table,
             captured.layout.used_columns(),
             &database.settings.common,
         );
-        self.0
-            .insert(relation.oid, Some((relation, captured, reselection)));
+        let announced = Announced {
+            relation,
+            captured,
+            reselection,
+            key_guard,
+        };
+        self.0.insert(announced.relation.oid, Some(announced));
         Ok(())
     }
 
     /// Returns the table, or `None` if it is not captured.
     pub(super) fn get(&self, oid: u32) -> Result<Option<&Captured>> {
         match self.0.get(&oid) {
-            Some(entry) => Ok(entry.as_ref().map(|(_, captured, _)| captured)),
+            Some(entry) => Ok(entry.as_ref().map(|announced| &announced.captured)),
             None => Err(ConnectorError::external(format!(
                 "the server sent a change of the table with the OID {oid} without describing the table"
             ))),
@@ -70,7 +84,11 @@ impl Relations {
             _ => return Ok(()),
         };
         match self.0.get(&oid) {
-            Some(Some((_, captured, Some(reselection)))) => {
+            Some(Some(Announced {
+                captured,
+                reselection: Some(reselection),
+                ..
+            })) => {
                 reselection
                     .complete(&captured.table, old, new, xid, database)
                     .await
@@ -81,7 +99,22 @@ impl Relations {
 
     /// Returns the announcement of a table that must be described again before `row` is converted.
     pub(super) fn outdated(&self, oid: u32, row: &Tuple) -> Option<&Relation> {
-        let (relation, captured, _) = self.0.get(&oid)?.as_ref()?;
-        captured.has_new_label(row).then_some(relation)
+        let announced = self.0.get(&oid)?.as_ref()?;
+        announced
+            .captured
+            .has_new_label(row)
+            .then_some(&announced.relation)
+    }
+
+    /// See [`KeyGuard::inspect`].
+    pub(super) fn inspect_key(&self, message: &Message, new_keys: &mut NewKeys) -> Option<Doubt> {
+        let (Message::Insert { relation, .. }
+        | Message::Update { relation, .. }
+        | Message::Delete { relation, .. }) = message
+        else {
+            return None;
+        };
+        let guard = self.0.get(relation)?.as_ref()?.key_guard.as_ref()?;
+        guard.inspect(message, new_keys)
     }
 }

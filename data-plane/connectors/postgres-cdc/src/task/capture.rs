@@ -9,15 +9,17 @@ use towpath_cdc::requests::Requests;
 use towpath_cdc::snapshot::Progress;
 use towpath_cdc::{Batch, Metrics, SnapshotWhen};
 use towpath_connect::source::SourceActivity;
-use towpath_connect::{ConnectorError, OffsetMap, Result};
+use towpath_connect::{ConnectorError, OffsetMap, Result, SourceTaskContext};
 use towpath_postgres_wire::Lsn;
 use tracing::{info, warn};
 
 use crate::database::{Database, UNDEFINED_TABLE};
+use crate::gap::{DelayedFailure, Gap};
 use crate::on_demand::OnDemand;
 use crate::position::Position;
 use crate::publication;
 use crate::records::Records;
+use crate::server_history::Server;
 use crate::settings::Settings;
 use crate::slot::{self, Created, PendingSlot};
 use crate::snapshot::Snapshot;
@@ -37,6 +39,9 @@ pub(super) struct Capture {
     pending_slot: Option<PendingSlot>,
     /// Nothing is read before this time (`snapshot.delay.ms` and `streaming.delay.ms`).
     delayed_until: Instant,
+    is_exactly_once: bool,
+    /// Set once the position has a new gap. Nothing is read afterwards.
+    failure: Option<DelayedFailure>,
 }
 
 enum Phase {
@@ -60,7 +65,11 @@ impl Phase {
 }
 
 impl Capture {
-    pub(super) fn new(settings: Arc<Settings>, stored: Option<&OffsetMap>) -> Result<Self> {
+    pub(super) fn new(
+        settings: Arc<Settings>,
+        stored: Option<&OffsetMap>,
+        context: &SourceTaskContext,
+    ) -> Result<Self> {
         let position = stored.map(Position::from_offset).transpose()?;
         let mut records = Records::new(
             &settings,
@@ -83,6 +92,8 @@ impl Capture {
             phase: Phase::Disconnected,
             pending_slot: None,
             delayed_until: Instant::now() + delay,
+            is_exactly_once: context.is_exactly_once(),
+            failure: None,
             settings,
         })
     }
@@ -133,10 +144,14 @@ impl Capture {
                 .is_none_or(|progress| *progress == Progress::default())
             {
                 let wal_end = database.value(&format!("SELECT {}", slot::WAL_END)).await?;
+                self.records.position.server = None;
                 self.start_at(wal_end.unwrap_or_default());
             }
             None
         };
+        if self.failure.is_some() {
+            return Ok(());
+        }
         self.phase = if Instant::now() < self.delayed_until {
             // An exported snapshot would hold back vacuum for the whole delay.
             Phase::Disconnected
@@ -169,7 +184,9 @@ impl Capture {
     }
 
     fn start_at(&mut self, lsn: Lsn) {
+        let server = self.records.position.server.take();
         (self.records.position, self.has_position, self.durable) = (Position::at(lsn), true, None);
+        self.records.position.server = server;
     }
 
     /// Makes sure that the slot holds every change after the position. Returns the slot if it had to be created.
@@ -178,14 +195,16 @@ impl Capture {
             return self.wait_for_slot(database).await.map(Some);
         }
         let settings = Arc::clone(&self.settings);
-        let (found, position) = (slot::find(database).await?, &self.records.position);
+        let (found, server) = (slot::find(database).await?, Server::read(database).await?);
         let usable = found
             .as_ref()
             .filter(|slot| slot.restart.is_some())
             .map(|slot| slot.confirmed);
         if self.has_position {
+            let position = &mut self.records.position;
             let is_first_snapshot = self.snapshot.is_some() && !position.has_streamed();
-            let Some(reason) = slot::find_gap(found.as_ref(), position, &settings)? else {
+            let Some(gap) = Gap::find(database, &server, found.as_ref(), position).await? else {
+                (position.server, position.gap) = (Some(server.id()), None);
                 // When Debezium repeats a snapshot, its offset skips the changes to rows that it has already emitted.
                 if let Some(confirmed) =
                     usable.filter(|confirmed| is_first_snapshot && *confirmed < position.resume)
@@ -197,15 +216,16 @@ impl Capture {
             let mode = settings.common.snapshot.mode;
             let is_expected = found.is_none() && settings.slot.is_dropped_on_stop;
             if !mode.recovers && !is_expected {
-                return Err(slot::gap_error(&reason, position, &settings));
+                return self.fail_at(&gap).map(|()| None);
             }
             warn!(
-                slot = settings.slot.name,
-                "the slot {reason}; starting over, and the deletes since the offset are lost"
+                "{}; starting over, and the deletes since the offset are lost",
+                gap.reason()
             );
             let reads_again = self.snapshot.is_some() || (mode.recovers && mode.when != SnapshotWhen::Never);
             self.snapshot = reads_again.then(Progress::default);
         }
+        self.records.position.server = Some(server.id());
         // An earlier attempt may have emitted rows without storing an offset, so none of the slot's changes is skipped.
         if let Some(confirmed) = usable {
             self.start_at(confirmed);
@@ -216,6 +236,17 @@ impl Capture {
         }
         self.pending_slot = Some(PendingSlot::request(&settings).await?);
         self.wait_for_slot(database).await.map(Some)
+    }
+
+    /// Returns the gap's error, unless the offset has to remember the gap first.
+    fn fail_at(&mut self, gap: &Gap) -> Result<()> {
+        let error = gap.error(&self.records.position);
+        let Gap::Rewound(reason) = gap else {
+            return Err(error);
+        };
+        self.records.position.gap = Some(reason.as_str().into());
+        self.failure = Some(DelayedFailure::new(error, self.is_exactly_once));
+        Ok(())
     }
 
     /// Cancel-safe: the request stays in `pending_slot`, where [`Self::stop`] cancels it.
@@ -235,6 +266,9 @@ impl Capture {
 
     /// Adds records to the batch. They are valid even if an error is returned.
     pub(super) async fn read(&mut self, batch: &mut Batch, deadline: Instant) -> Result<()> {
+        if let Some(failure) = &mut self.failure {
+            return failure.poll();
+        }
         // Without a position there is no valid offset, so not even a notification may be emitted.
         if !self.has_position {
             Box::pin(self.connect()).await?;
@@ -313,7 +347,14 @@ impl Capture {
     }
 
     /// Lets the slot advance to an offset that Kafka and the offset store both hold.
-    pub(super) fn confirm(&mut self, lsn: Lsn) {
+    pub(super) fn confirm(&mut self, stored: &Position) {
+        if stored.gap.is_some() {
+            if let Some(failure) = &mut self.failure {
+                failure.mark_committed();
+            }
+            return;
+        }
+        let lsn = stored.confirmable();
         // An offset from before the task started over can lie beyond the new position.
         if lsn > self.records.position.resume {
             return;

@@ -1,4 +1,5 @@
-//! Warns about tables whose UPDATE and DELETE statements the server refuses once they are published, or logs without the key.
+//! Reads the replica identities, and warns about tables whose UPDATE and DELETE statements the server refuses once they
+//! are published.
 
 use std::collections::BTreeMap;
 
@@ -20,10 +21,12 @@ const IDENTITIES: &str = "SELECT c.oid, c.relreplident, bool_or(i.indisprimary),
 const DEFERRABLE_KEYS: &str =
     "SELECT indrelid FROM pg_catalog.pg_index WHERE indisprimary AND NOT indimmediate";
 
-/// The tables whose identity index lacks a column of the primary key.
-const PARTIAL_KEYS: &str = "SELECT p.indrelid FROM pg_catalog.pg_index p JOIN pg_catalog.pg_index r ON r.indrelid = p.indrelid \
-    WHERE p.indisprimary AND r.indisreplident \
-    AND NOT (r.indkey::int2[])[0:r.indnkeyatts - 1] @> (p.indkey::int2[])[0:p.indnkeyatts - 1]";
+/// The columns of the indexes that can serve as an identity, with the index's name and whether it is the primary key or
+/// the identity index.
+const INDEX_COLUMNS: &str = "SELECT i.indrelid, a.attname, x.relname, i.indisprimary, i.indisreplident \
+    FROM pg_catalog.pg_index i JOIN pg_catalog.pg_class x ON x.oid = i.indexrelid \
+    JOIN pg_catalog.pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = ANY ((i.indkey::int2[])[0:i.indnkeyatts - 1]) \
+    WHERE i.indisunique";
 
 /// What identifies a table's old rows in the WAL.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -34,17 +37,106 @@ enum Identity {
     Full,
 }
 
-/// The identity that the table will have after `replica.identity.autoset.values` has been applied.
-fn identity(table: &Table, row: &Tuple, settings: &Settings) -> Identity {
-    let mut entries = settings.publication.replica_identities.iter();
-    let configured = entries
-        .find(|(patterns, _)| table.is_captured && table.is_owned && patterns.matches(&table.id.to_string()));
-    match (configured.map(|(_, identity)| identity), row.text(1)) {
-        (Some(ReplicaIdentity::Full), _) | (None, Some("f")) => Identity::Full,
-        (Some(ReplicaIdentity::Default), _) | (None, Some("d")) if is_true(row, 2) => Identity::PrimaryKey,
-        (Some(ReplicaIdentity::Index(_)), _) => Identity::Index,
-        (None, Some("i")) if is_true(row, 3) => Identity::Index,
-        _ => Identity::Missing,
+/// The identities that the tables will have after `replica.identity.autoset.values` has been applied.
+pub(super) struct Identities<'a> {
+    publication: &'a Publication<'a>,
+    /// The rows of [`IDENTITIES`] and [`INDEX_COLUMNS`], by table.
+    tables: BTreeMap<u32, Tuple>,
+    index_columns: BTreeMap<u32, Vec<Tuple>>,
+}
+
+impl<'a> Identities<'a> {
+    pub(super) async fn read(
+        connection: &mut Connection,
+        publication: &'a Publication<'a>,
+    ) -> Result<Self, Error> {
+        let mut index_columns: BTreeMap<u32, Vec<Tuple>> = BTreeMap::new();
+        for row in connection.query(INDEX_COLUMNS).await? {
+            index_columns
+                .entry(parsed(&row, 0).unwrap_or_default())
+                .or_default()
+                .push(row);
+        }
+        Ok(Self {
+            publication,
+            tables: by_oid(connection.query(IDENTITIES).await?),
+            index_columns,
+        })
+    }
+
+    fn configured(&self, table: &Table) -> Option<&'a ReplicaIdentity> {
+        let (publication, settings) = (self.publication, self.publication.settings);
+        let inherited = || {
+            let lineage = publication.tables.with_ancestors(table);
+            let mut identities = lineage.filter_map(|table| settings.replica_identity(&table.id));
+            identities.find(|identity| publication.is_via_root() && **identity == ReplicaIdentity::Full)
+        };
+        settings
+            .replica_identity(&table.id)
+            .or_else(inherited)
+            .filter(|_| table.is_owned)
+    }
+
+    fn identity(&self, table: &Table) -> Option<Identity> {
+        let row = self.tables.get(&table.oid)?;
+        Some(match (self.configured(table), row.text(1)) {
+            (Some(ReplicaIdentity::Full), _) | (None, Some("f")) => Identity::Full,
+            (Some(ReplicaIdentity::Default), _) | (None, Some("d")) if is_true(row, 2) => {
+                Identity::PrimaryKey
+            }
+            (Some(ReplicaIdentity::Index(_)), _) => Identity::Index,
+            (None, Some("i")) if is_true(row, 3) => Identity::Index,
+            _ => Identity::Missing,
+        })
+    }
+
+    /// Whether the server logs the table's old rows, but without this column.
+    pub(super) fn omits(&self, table: &Table, column: &str) -> bool {
+        let rows = self.index_columns.get(&table.oid).into_iter().flatten();
+        let mut indexes = rows.filter(|row| row.text(1) == Some(column));
+        match (self.identity(table), self.configured(table)) {
+            (Some(Identity::PrimaryKey), _) => !indexes.any(|row| is_true(row, 3)),
+            (Some(Identity::Index), Some(ReplicaIdentity::Index(name))) => {
+                !indexes.any(|row| row.text(2) == Some(name.as_str()))
+            }
+            (Some(Identity::Index), _) => !indexes.any(|row| is_true(row, 4)),
+            (Some(Identity::Full | Identity::Missing) | None, _) => false,
+        }
+    }
+
+    pub(super) async fn check(
+        &self,
+        connection: &mut Connection,
+        findings: &mut Findings,
+    ) -> Result<(), Error> {
+        let published = self.publication.tables_needing_identity();
+        let mut keyless = published.clone();
+        keyless.retain(|table| self.identity(table) == Some(Identity::Missing));
+        check_keyless(connection, keyless, findings).await?;
+        if connection.server_version() < 180_000 {
+            return Ok(());
+        }
+        let sql = unpublished_generated_columns(self.publication.settings);
+        let generated = by_oid(connection.query(&sql).await?);
+        let is_affected = |table: &&Table| match (generated.get(&table.oid), self.identity(table)) {
+            (Some(_), Some(Identity::Full)) => true,
+            (Some(row), Some(Identity::PrimaryKey)) => is_true(row, 1),
+            (Some(row), Some(Identity::Index)) => is_true(row, 2),
+            _ => false,
+        };
+        let affected: Vec<_> = published.iter().copied().filter(is_affected).collect();
+        if !affected.is_empty() {
+            let message = format!(
+                "the publication makes the server refuse UPDATE and DELETE on these tables, whose replica identity has a \
+                 generated column that is not published: {}; once the publication exists, run `ALTER PUBLICATION {} SET \
+                 (publish_generated_columns = stored);`. A virtual column cannot be published, so its table needs an \
+                 identity without it",
+                names(&affected),
+                self.publication.quoted
+            );
+            findings.warning(KEY, message);
+        }
+        Ok(())
     }
 }
 
@@ -52,60 +144,6 @@ fn by_oid(rows: Vec<Tuple>) -> BTreeMap<u32, Tuple> {
     rows.into_iter()
         .filter_map(|row| Some((parsed(&row, 0)?, row)))
         .collect()
-}
-
-pub(super) async fn check(
-    connection: &mut Connection,
-    publication: &Publication<'_>,
-    findings: &mut Findings,
-) -> Result<(), Error> {
-    let rows = by_oid(connection.query(IDENTITIES).await?);
-    let identity = |table: &Table| Some(identity(table, rows.get(&table.oid)?, publication.settings));
-    let published = publication.tables_needing_identity();
-    let mut keyless = published.clone();
-    keyless.retain(|table| identity(table) == Some(Identity::Missing));
-    check_keyless(connection, keyless, findings).await?;
-    let partial = by_oid(connection.query(PARTIAL_KEYS).await?);
-    let lacks_key = |table: &&Table| {
-        table.is_captured && partial.contains_key(&table.oid) && identity(table) == Some(Identity::Index)
-    };
-    let affected: Vec<_> = published.iter().copied().filter(lacks_key).collect();
-    if !affected.is_empty() {
-        let message = format!(
-            "the replica identity of these tables lacks a column of the primary key, so their delete records get a wrong \
-             key unless `message.key.columns` names the identity's columns: {}; run `{}`",
-            names(&affected),
-            alter_each(&affected, "REPLICA IDENTITY FULL")
-        );
-        findings.warning(KEY, message);
-    }
-    if connection.server_version() < 180_000 {
-        return Ok(());
-    }
-    let generated = by_oid(
-        connection
-            .query(&unpublished_generated_columns(publication.settings))
-            .await?,
-    );
-    let is_affected = |table: &&Table| match (generated.get(&table.oid), identity(table)) {
-        (Some(_), Some(Identity::Full)) => true,
-        (Some(row), Some(Identity::PrimaryKey)) => is_true(row, 1),
-        (Some(row), Some(Identity::Index)) => is_true(row, 2),
-        _ => false,
-    };
-    let affected: Vec<_> = published.iter().copied().filter(is_affected).collect();
-    if !affected.is_empty() {
-        let message = format!(
-            "the publication makes the server refuse UPDATE and DELETE on these tables, whose replica identity has a \
-             generated column that is not published: {}; once the publication exists, run `ALTER PUBLICATION {} SET \
-             (publish_generated_columns = stored);`. A virtual column cannot be published, so its table needs an \
-             identity without it",
-            names(&affected),
-            publication.quoted
-        );
-        findings.warning(KEY, message);
-    }
-    Ok(())
 }
 
 async fn check_keyless(
@@ -120,7 +158,8 @@ async fn check_keyless(
     if !deferrable.is_empty() {
         let message = format!(
             "the publication makes the server refuse UPDATE and DELETE on these tables, because a deferrable primary \
-             key cannot be a replica identity: {}; run `{}`, or recreate the key as NOT DEFERRABLE",
+             key cannot be a replica identity: {}; recreate the key as NOT DEFERRABLE, or run `{}`, after which a \
+             transaction that shifts or swaps keys fails the task",
             names(&deferrable),
             alter_each(&deferrable, "REPLICA IDENTITY FULL")
         );

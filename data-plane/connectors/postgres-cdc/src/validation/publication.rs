@@ -95,6 +95,30 @@ impl<'a> Publication<'a> {
             }
     }
 
+    pub(super) fn is_via_root(&self) -> bool {
+        let existing = self.existing.as_ref();
+        existing.map_or(self.settings.publication.is_via_root, |existing| {
+            existing.is_via_root
+        })
+    }
+
+    /// The table under whose name the changes of a published table will be sent.
+    pub(super) fn sender(&self, table: &'a Table) -> &'a Table {
+        let is_published = |table: &&Table| match (&self.existing, self.creation()) {
+            (_, Creation::Filtered) => table.is_captured,
+            (Some(existing), _) => existing.published.contains(&table.oid),
+            (None, _) => true,
+        };
+        let topmost = self.tables.with_ancestors(table).filter(is_published).last();
+        topmost.filter(|_| self.is_via_root()).unwrap_or(table)
+    }
+
+    /// The tables and partitions whose changes will be published.
+    pub(super) fn published(&self) -> Vec<&'a Table> {
+        self.tables
+            .matching(&|table| !table.is_partitioned && self.will_publish(table))
+    }
+
     /// Whether the table's changes are published now.
     pub(super) fn publishes(&self, table: &Table) -> bool {
         let mut lineage = self.tables.with_ancestors(table);
@@ -126,8 +150,7 @@ impl<'a> Publication<'a> {
             .existing
             .as_ref()
             .is_none_or(|existing| existing.has_updates_or_deletes);
-        self.tables
-            .matching(&|table| is_needed && !table.is_partitioned && self.will_publish(table))
+        if is_needed { self.published() } else { Vec::new() }
     }
 
     pub(super) fn check(&self, server: &Server, findings: &mut Findings) {
@@ -286,12 +309,18 @@ impl<'a> Publication<'a> {
         if !lacking.is_empty() {
             findings.warning(NAME, self.describe_lacking(&lacking));
         }
-        let is_via_root = self
-            .existing
-            .as_ref()
-            .map_or(self.settings.publication.is_via_root, |existing| {
-                existing.is_via_root
-            });
+        let mut renamed = self.published();
+        renamed.retain(|table| table.is_captured && !self.sender(table).is_captured);
+        if let Some(first) = renamed.first() {
+            let message = format!(
+                "the changes of the partitions {} are sent under the name of a parent table, such as {}, which the \
+                 filters do not match, so they fail the task; add the parent to the filters, or exclude the partitions",
+                names(&renamed),
+                self.sender(first).quoted
+            );
+            findings.warning("table.include.list", message);
+        }
+        let is_via_root = self.is_via_root();
         let missed = tables.matching(&|table| {
             let has_captured_ancestor = tables.with_ancestors(table).any(|table| table.is_captured);
             !is_via_root && has_captured_ancestor && !table.is_captured && !table.is_partitioned

@@ -133,6 +133,7 @@ impl Tables {
         findings: &mut Findings,
     ) -> Result<(), Error> {
         let snapshot = &settings.common.snapshot;
+        self.check_row_security(server, findings);
         // Validation cannot see offsets. Without a slot, there is no position from which the task could resume.
         let is_certain = match snapshot.mode.when {
             SnapshotWhen::Never => return Ok(()),
@@ -165,16 +166,21 @@ impl Tables {
             );
             findings.error_if(is_certain, USER, message);
         }
-        let restricted: Vec<_> = read.into_iter().filter(|table| table.has_row_security).collect();
+        Ok(())
+    }
+
+    /// Applies to every `snapshot.mode`, because a backfill can read any captured table.
+    fn check_row_security(&self, server: &Server, findings: &mut Findings) {
+        let restricted = self.matching(&|table| table.is_captured && table.has_row_security);
         if !restricted.is_empty() {
             let message = format!(
-                "row-level security can hide rows of {} from a snapshot, although all of their changes are streamed; \
-                 run `ALTER ROLE {role} BYPASSRLS;`",
-                names(&restricted)
+                "row-level security can hide rows of {} from a snapshot or a backfill, although all of their changes are \
+                 streamed; run `ALTER ROLE {} BYPASSRLS;`",
+                names(&restricted),
+                server.role
             );
             findings.warning(USER, message);
         }
-        Ok(())
     }
 }
 

@@ -45,7 +45,11 @@ pub(crate) async fn signal(database: &mut Database, kind: &str, data: Json) {
 /// Returns the records up to the end of all requests that have been made.
 pub(crate) async fn finish(database: &mut Database, task: &mut Task) -> Vec<SourceRecord> {
     let (mut records, deadline) = (database.catch_up(task).await, Instant::now() + DEADLINE);
-    let is_request = |key: &str| key.starts_with("towpath_") || key.starts_with("incremental_");
+    let is_request = |key: &str| {
+        ["incremental_", "blocking_", "signals"]
+            .iter()
+            .any(|part| key.contains(part))
+    };
     while task
         .offset
         .as_ref()

@@ -5,9 +5,12 @@
 mod ad_hoc_snapshot_limits;
 mod ad_hoc_snapshots;
 mod failover;
+mod keys;
 mod metrics;
+mod partitions;
 mod records;
 mod restarts;
+mod restores;
 mod slots;
 mod snapshots;
 mod support;

@@ -59,6 +59,39 @@ async fn unchanged_toast_value_is_a_placeholder_without_replica_identity_full() 
 }
 
 #[tokio::test]
+async fn required_toast_value_without_a_placeholder_is_recovered_as_the_error_advises() {
+    let mut database = Database::create(
+        "CREATE TABLE t (id int PRIMARY KEY, v int, large int2[] NOT NULL); \
+         ALTER TABLE t ALTER large SET STORAGE EXTERNAL; INSERT INTO t VALUES (1, 0, array_fill(7, '{2000}'))",
+    )
+    .await;
+    let mut task = database.start(None).await;
+    database.catch_up(&mut task).await;
+    database.sql("UPDATE t SET v = 1").await;
+    let (_, error) = task.until_error().await;
+    assert!(
+        Chain(&error).to_string().contains("`post.processors`"),
+        "{error:?}"
+    );
+    let offset = task.offset.clone();
+    task.stop().await;
+    database.set(&[
+        ("post.processors", "r"),
+        (
+            "post.processors.r.type",
+            "io.debezium.processors.reselect.ReselectColumnsPostProcessor",
+        ),
+    ]);
+    let mut task = database.start(offset).await;
+    let records = database.catch_up(&mut task).await;
+    assert_eq!(
+        to_json(&records[0].record.value)["after"]["large"],
+        json!(vec![7; 2000])
+    );
+    task.stop().await;
+}
+
+#[tokio::test]
 async fn partition_with_reordered_columns_maps_values_to_the_right_fields() {
     for (via_root, topic) in [("true", "parent"), ("false", "part")] {
         let mut database = Database::create(

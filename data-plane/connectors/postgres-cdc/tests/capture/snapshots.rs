@@ -52,6 +52,21 @@ async fn snapshot_omits_the_first_marker_if_the_first_table_is_empty() {
 }
 
 #[tokio::test]
+async fn last_marker_goes_to_the_last_row_that_is_not_skipped() {
+    let mut database = Database::create(
+        "CREATE TABLE a (id int PRIMARY KEY, v numeric(4) NOT NULL); INSERT INTO a VALUES (1, 0), (2, 0), (3, 'NaN'); \
+         CREATE TABLE b (LIKE a); INSERT INTO b VALUES (1, 0); CREATE TABLE c (LIKE a); INSERT INTO c VALUES (1, 'NaN')",
+    )
+    .await;
+    database.set(&[
+        ("snapshot.mode", "initial_only"),
+        ("event.processing.failure.handling.mode", "warn"),
+    ]);
+    let records = database.start(None).await.until_idle().await;
+    assert_eq!(markers(&records), ["first", "true", "last"]);
+}
+
+#[tokio::test]
 async fn a_parallel_snapshot_that_is_killed_repeatedly_reads_each_row_once() {
     let mut database = large_table().await;
     let mut records = Vec::new();
@@ -165,6 +180,32 @@ async fn table_rewritten_before_the_snapshot_reaches_it_is_not_read_as_empty() {
     assert_eq!(lines(&task.take(1).await), [r#"t r {"id":1,"v":7}"#]);
     task.stop().await;
     database.drop_slot().await;
+}
+
+#[tokio::test]
+async fn rewritten_table_with_a_statement_override_is_not_read_as_empty() {
+    for granted in ["t, shown", "shown"] {
+        let mut database = Database::create(
+            "CREATE TABLE t (id int PRIMARY KEY, v int, other int); INSERT INTO t VALUES (1, 7); \
+             CREATE VIEW shown AS SELECT id, v FROM t",
+        )
+        .await;
+        let role = database.name.clone();
+        database
+            .sql(&format!(
+                "CREATE ROLE {role}; GRANT SELECT ON {granted} TO {role}"
+            ))
+            .await;
+        database.set(&[
+            ("snapshot.mode", "initial_only"),
+            ("database.initial.statements", &format!("SET ROLE {role}")),
+            ("snapshot.select.statement.overrides", "public.t"),
+            ("snapshot.select.statement.overrides.public.t", "TABLE shown"),
+        ]);
+        let mut task = database.start(None).await;
+        database.sql("ALTER TABLE t ALTER other TYPE bigint").await;
+        database.assert_folds_to_table(&task.take(1).await).await;
+    }
 }
 
 #[tokio::test]

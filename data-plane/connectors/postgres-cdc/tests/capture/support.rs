@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use tokio::time::Instant;
-use towpath_connect::{ConfigMap, OffsetMap, PluginFactory, Result, SourceConnector, SourceRecord};
+use towpath_connect::error::Chain;
+use towpath_connect::{
+    ConfigMap, ConnectorError, ErrorKind, OffsetMap, PluginFactory, Result, SourceConnector, SourceRecord,
+};
 use towpath_postgres_wire::{Connection, Lsn, Settings};
 pub(crate) use towpath_testkit::cdc::{DEADLINE, Task, lines, offset_after, to_json};
 use towpath_testkit::cdc::{POLL, assert_folds_to, clean_up};
@@ -91,6 +94,10 @@ impl Database {
         self.connection = connect(&self.config).await;
     }
 
+    pub(crate) fn version(&self) -> u32 {
+        self.connection.server_version()
+    }
+
     pub(crate) fn set(&mut self, entries: &[(&str, &str)]) {
         for (key, value) in entries {
             self.config.insert(*key, *value);
@@ -172,6 +179,23 @@ pub(crate) fn connector() -> Box<dyn SourceConnector> {
         PluginFactory::Source(new) => new(),
         _ => panic!("the plugin is not a source"),
     }
+}
+
+/// The messages of validation's warnings.
+pub(crate) async fn warnings(config: &ConfigMap) -> String {
+    let mut results = (towpath_postgres_cdc::plugins()[0].config_def)().validate(config);
+    let warnings = connector().validate_with_warnings(config, &mut results).await;
+    warnings.into_iter().map(|warning| warning.message).collect()
+}
+
+/// Asserts that an error causes no automatic restart, and that it or one of its causes has these words.
+#[track_caller]
+pub(crate) fn assert_permanent(error: &ConnectorError, words: &str) {
+    let text = Chain(error).to_string();
+    assert!(
+        error.kind() == ErrorKind::Config && text.contains(words),
+        "{text}"
+    );
 }
 
 pub(crate) async fn connect(config: &ConfigMap) -> Connection {

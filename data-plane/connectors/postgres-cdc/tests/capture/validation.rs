@@ -285,7 +285,7 @@ async fn replica_identity_warning_lists_exactly_the_tables_whose_updates_fail() 
         .await;
     assert!(text.contains("public.keyless") && !autoset.warnings.concat().contains("public.keyless"));
 
-    db.run("CREATE PUBLICATION inserts FOR ALL TABLES WITH (publish = 'insert'); DROP TABLE scratch")
+    db.run("CREATE PUBLICATION inserts FOR ALL TABLES WITH (publish = 'insert'); DROP TABLE scratch, derived_key")
         .await;
     let only_parent = [
         (PUBLICATION, "inserts"),
@@ -417,7 +417,7 @@ async fn replica_identity_index_without_the_primary_key_gives_a_warning() {
         )
         .await;
     let warnings = fixture.validate(&[]).await.warnings;
-    assert_findings(&warnings, &[(PUBLICATION, "columns: public.partial; run")]);
+    assert_findings(&warnings, &[("message.key.columns", "key: public.partial; run")]);
     fixture.follow_advice(&[]).await;
     fixture.drop_slots().await;
 }
@@ -447,4 +447,71 @@ async fn validation_warns_about_changes_that_would_not_be_captured() {
         ],
     );
     db.drop_slots().await;
+}
+
+#[tokio::test]
+async fn validation_warns_about_rows_and_columns_that_differ_between_snapshot_and_stream() {
+    let mut db = Fixture::new("hidden").await;
+    db.run(
+        "CREATE TABLE a (id int PRIMARY KEY, password text); ALTER TABLE a ENABLE ROW LEVEL SECURITY; \
+         ALTER ROLE @ REPLICATION; GRANT SELECT ON a TO @; CREATE PUBLICATION dbz_publication FOR TABLE a",
+    )
+    .await;
+    let no_data = [("snapshot.mode", "no_data")];
+    assert_findings(
+        &db.validate(&no_data).await.warnings,
+        &[(USER, "hide rows of public.a")],
+    );
+    db.follow_advice(&no_data).await;
+    // Column lists need PostgreSQL 15.
+    if db.admin.server_version() >= 150_000 {
+        db.run("ALTER PUBLICATION dbz_publication SET TABLE a (id)").await;
+        let key = "column.exclude.list";
+        assert_findings(&db.validate(&[]).await.warnings, &[(key, "public.a.password;")]);
+        assert_eq!(
+            db.validate(&[(key, "public.a.password")]).await,
+            Outcome::default()
+        );
+    }
+}
+
+#[tokio::test]
+async fn validation_names_large_columns_without_a_placeholder() {
+    let mut db = Fixture::new("toast").await;
+    db.run(
+        "ALTER ROLE @ SUPERUSER; CREATE TABLE a (id int PRIMARY KEY, lost float8[], kept text[], small numeric, \
+         inline float8[]); ALTER TABLE a ALTER inline SET STORAGE PLAIN",
+    )
+    .await;
+    let expected = [("unavailable.value.placeholder", "required: public.a.lost;")];
+    assert_findings(&db.validate(&[]).await.warnings, &expected);
+    let reselect = [
+        ("post.processors", "r"),
+        (
+            "post.processors.r.type",
+            "io.debezium.processors.reselect.ReselectColumnsPostProcessor",
+        ),
+    ];
+    for harmless in [&reselect[..], &[("column.exclude.list", "public.a.lost")]] {
+        assert_eq!(db.validate(harmless).await, Outcome::default());
+    }
+    db.follow_advice(&[]).await;
+}
+
+#[tokio::test]
+async fn validation_sees_the_effects_of_initial_statements_without_committing_them() {
+    let mut db = Fixture::new("initial").await;
+    db.run("ALTER ROLE @ SUPERUSER; CREATE TABLE a (id int PRIMARY KEY)")
+        .await;
+    let statements = "INSERT INTO a VALUES (1); COMMIT; VACUUM a; \
+                      DO $$ BEGIN CREATE PUBLICATION dbz_publication FOR TABLE a;; END $$";
+    let config = [(MODE, "disabled"), ("database.initial.statements", statements)];
+    assert_eq!(db.validate(&config).await, Outcome::default());
+    let left = db.admin.query("SELECT FROM a; SELECT FROM pg_publication").await;
+    assert!(left.unwrap().is_empty());
+    let key = "database.initial.statements";
+    assert_findings(
+        &db.validate(&[(key, "TABLE typo")]).await.errors,
+        &[(key, "typo")],
+    );
 }

@@ -6,19 +6,13 @@ use serde_json::json;
 use tempfile::NamedTempFile;
 use tokio::time::{Instant, sleep};
 use towpath_cdc::validation::limit_start_checks;
-use towpath_connect::{ConfigMap, ErrorKind};
+use towpath_connect::ErrorKind;
 use towpath_testkit::{Service, Services};
 
 use crate::ad_hoc_snapshots::{SIGNAL_TABLE, TABLE, finish, read_ids, signal, start, with_backfill};
-use crate::support::{DEADLINE, Database, connect, connector, lines};
+use crate::support::{DEADLINE, Database, connect, lines, warnings};
 
 const TABLES: &str = "CREATE TABLE t (id int PRIMARY KEY, v text); CREATE TABLE other (id int PRIMARY KEY)";
-
-async fn warnings(config: &ConfigMap) -> String {
-    let mut results = (towpath_postgres_cdc::plugins()[0].config_def)().validate(config);
-    let warnings = connector().validate_with_warnings(config, &mut results).await;
-    warnings.into_iter().map(|warning| warning.message).collect()
-}
 
 /// Returns a function that reads what this thread has logged. Logging ends when the function is dropped.
 fn capture_log() -> impl Fn() -> String {

@@ -1,0 +1,151 @@
+//! Decides whether the server still has the changes after an offset, and reports a gap so that no restart forgets it.
+
+use std::mem;
+
+use towpath_connect::{ConnectorError, Result};
+use tracing::warn;
+
+use crate::database::Database;
+use crate::position::Position;
+use crate::server_history::Server;
+use crate::settings::{Settings, WhenAhead};
+use crate::slot::Slot;
+
+/// Why the changes after an offset are not available.
+pub(crate) enum Gap {
+    /// The slot or the server is not the one that was read. Every later check finds that again, until it is corrected.
+    Mismatch(String),
+    /// The server has lost the end of its log. Once it has written as much again, the offset looks valid.
+    Rewound(String),
+    /// A `Rewound` gap that the offset already has.
+    Stored(String),
+}
+
+impl Gap {
+    /// # Errors
+    /// `Retriable` if the server is a standby that has not replayed `position` yet.
+    pub(crate) async fn find(
+        database: &mut Database,
+        server: &Server,
+        slot: Option<&Slot>,
+        position: &Position,
+    ) -> Result<Option<Self>> {
+        let is_ahead = slot.is_some_and(|slot| slot.confirmed > position.resume);
+        // This is how a capture continues after `pg_upgrade`, which gives the server a new identifier.
+        let is_trusted = is_ahead && database.settings.slot.when_ahead == WhenAhead::TrustSlot;
+        if !is_trusted {
+            if let Some(reason) = &position.gap {
+                return Ok(Some(Self::Stored(reason.to_string())));
+            }
+            let restart = slot.and_then(|slot| slot.restart);
+            if let Some(gap) = server.find_gap(database, position, restart).await? {
+                return Ok(Some(gap));
+            }
+        }
+        let settings = &database.settings;
+        let name = &settings.slot.name;
+        Ok(check_slot(slot, position, settings)
+            .map(|reason| Self::Mismatch(format!("the slot `{name}` {reason}"))))
+    }
+
+    pub(crate) fn reason(&self) -> &str {
+        let (Self::Mismatch(reason) | Self::Rewound(reason) | Self::Stored(reason)) = self;
+        reason
+    }
+
+    pub(crate) fn error(&self, position: &Position) -> ConnectorError {
+        let message = |check| {
+            format!(
+                "the changes after the stored offset {} are not available: {}. {check}To start over with a new snapshot, \
+                 set `snapshot.mode=when_needed`, or stop the connector and reset its offsets",
+                position.resume,
+                self.reason()
+            )
+        };
+        match self {
+            Self::Mismatch(_) => ConnectorError::external(message(
+                "Check `database.hostname`, and that no other connector has the same `slot.name`. ",
+            )),
+            Self::Rewound(_) | Self::Stored(_) => ConnectorError::config(message("")),
+        }
+    }
+}
+
+fn check_slot(slot: Option<&Slot>, position: &Position, settings: &Settings) -> Option<String> {
+    let Some(slot) = slot else {
+        return Some("does not exist".to_owned());
+    };
+    let Some(restart) = slot.restart else {
+        return Some(
+            "was invalidated by the server, for example because of `max_slot_wal_keep_size`".to_owned(),
+        );
+    };
+    let (resume, confirmed) = (position.resume, slot.confirmed);
+    if confirmed <= resume {
+        return None;
+    }
+    let is_gap = match settings.slot.when_ahead {
+        WhenAhead::Fail => true,
+        WhenAhead::TrustSlot => false,
+        // Debezium's driver can advance a slot over changes that are not captured, so being ahead is not proof of a loss.
+        WhenAhead::Warn => restart > resume.max(position.lsn),
+    };
+    if is_gap {
+        return Some(format!(
+            "starts at {confirmed}, so it was recreated, or advanced by another client, such as a connector with \
+             the same `slot.name`"
+        ));
+    }
+    warn!(slot = settings.slot.name, offset = %resume, %confirmed, "the slot is ahead of the stored offset, so the changes in between may be lost; continuing from the slot. Check that no other connector has the same `slot.name`");
+    None
+}
+
+/// Delays the failure for a new gap until the runtime is certain to store the offset that has it.
+pub(crate) struct DelayedFailure {
+    error: ConnectorError,
+    /// The runtime takes an offset only after a successful poll.
+    is_offered: bool,
+    /// With exactly-once, a failure aborts the transaction with the offset. Otherwise a failing task commits once more.
+    awaits_commit: bool,
+}
+
+impl DelayedFailure {
+    pub(crate) fn new(error: ConnectorError, is_exactly_once: bool) -> Self {
+        Self {
+            error,
+            is_offered: false,
+            awaits_commit: is_exactly_once,
+        }
+    }
+
+    /// The outcome of the next poll.
+    pub(crate) fn poll(&mut self) -> Result<()> {
+        if !mem::replace(&mut self.is_offered, true) {
+            Ok(())
+        } else if self.awaits_commit {
+            Err(ConnectorError::retriable(self.error.message()))
+        } else {
+            Err(ConnectorError::new(self.error.kind(), self.error.message()))
+        }
+    }
+
+    pub(crate) fn mark_committed(&mut self) {
+        self.awaits_commit = false;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use towpath_connect::ErrorKind;
+
+    use super::*;
+
+    #[test]
+    fn gap_fails_an_exactly_once_task_only_after_its_offset_is_committed() {
+        let mut failure = DelayedFailure::new(ConnectorError::config("gap"), true);
+        failure.poll().unwrap();
+        assert_eq!(failure.poll().unwrap_err().kind(), ErrorKind::Retriable);
+        failure.mark_committed();
+        assert_eq!(failure.poll().unwrap_err().kind(), ErrorKind::Config);
+    }
+}
