@@ -3,6 +3,7 @@
 mod convert;
 mod group;
 mod paused;
+mod stall;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -486,15 +487,7 @@ impl GroupConsumer for TaskConsumer {
     }
 
     fn stall(&self) -> Option<String> {
-        let is_refused = self.has_new_protocol
-            && self.own.is_empty()
-            && !self.watched.topics().is_empty()
-            && !self.connection.has_error()
-            && self.stats.never_heartbeats();
-        is_refused.then(|| {
-            "the task cannot join its consumer group: `group.protocol=consumer` needs Kafka 4.0 or later. Set \
-             `consumer.override.group.protocol=classic`".to_owned()
-        })
+        self.find_stall()
     }
 
     fn connection_failure(&self) -> Option<ConnectionFailure> {

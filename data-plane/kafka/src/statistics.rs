@@ -32,10 +32,19 @@ pub(crate) struct Statistics {
 pub(crate) struct ClientStats {
     info: ClientInfo,
     latest: Mutex<Option<Arc<ClientStatistics>>>,
+    unavailable: Mutex<Unavailable>,
     /// The number of failed records, by topic.
     failures: Mutex<HashMap<Box<str>, u64>>,
     /// The reports of a producer's additional clients, until its next own report.
     additional: Mutex<Vec<String>>,
+}
+
+/// What a consumer was waiting for at its latest report. librdkafka reports neither as an error.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Unavailable {
+    /// An assigned partition that has no leader.
+    pub(crate) leaderless: Option<TopicPartition>,
+    pub(crate) coordinator: bool,
 }
 
 /// Facts about a client that librdkafka's statistics omit or report unreliably.
@@ -78,6 +87,7 @@ impl Statistics {
                 positions: Mutex::default(),
             },
             latest: Mutex::default(),
+            unavailable: Mutex::default(),
             failures: Mutex::default(),
             additional: Mutex::default(),
         });
@@ -141,6 +151,10 @@ impl ClientStats {
         )
     }
 
+    pub(crate) fn unavailable(&self) -> MutexGuard<'_, Unavailable> {
+        self.unavailable.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// The end offsets of the consumer's paused partitions.
     pub(crate) fn ends(&self) -> MutexGuard<'_, HashMap<TopicPartition, i64>> {
         self.info.ends()
@@ -167,7 +181,10 @@ impl Listener for ClientStats {
             (before.as_deref(), &self.failures()),
         );
         match read {
-            Ok(new) => *self.lock() = Some(Arc::new(new)),
+            Ok((new, unavailable)) => {
+                *self.lock() = Some(Arc::new(new));
+                *self.unavailable() = unavailable;
+            }
             Err(error) => {
                 tracing::debug!(client = %self.info.client_id, %error, "could not parse the statistics of a Kafka client");
             }

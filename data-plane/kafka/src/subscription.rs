@@ -119,6 +119,11 @@ impl SubscriptionWatcher {
         &self.topics
     }
 
+    /// The named topics that did not exist at the last description.
+    pub(crate) fn missing(&self) -> impl Iterator<Item = &String> {
+        self.missing.iter()
+    }
+
     /// Describes the topics at once, because librdkafka has reported that one does not exist.
     pub(crate) fn mark_topic_missing(&mut self) {
         if self.pattern.is_none() && self.missing.is_empty() && !self.is_any_reported {

@@ -10,7 +10,7 @@ use towpath_kafka_api::{
 };
 use towpath_librdkafka::{BufferUsage, TopicPartition};
 
-use super::ClientInfo;
+use super::{ClientInfo, Unavailable};
 
 static LIBRARY: LazyLock<Arc<str>> = LazyLock::new(|| rdkafka::util::get_rdkafka_version().1.into());
 
@@ -108,6 +108,8 @@ struct Partition {
 
 #[derive(Debug, Deserialize)]
 struct Group {
+    /// `up` while the consumer is connected to its coordinator.
+    state: String,
     /// Milliseconds since the last rebalance.
     rebalance_age: f64,
     rebalance_cnt: f64,
@@ -121,6 +123,21 @@ impl Client {
     fn parse(json: &str) -> Result<Self, ReadError> {
         let (_, numbers) = json.split_once(BEGIN).ok_or(ReadError::NoBegin)?;
         Ok(serde_json::from_str(&format!("{{{BEGIN}{numbers}"))?)
+    }
+
+    fn unavailable(&self) -> Unavailable {
+        let leaderless = self.topics.iter().find_map(|(name, topic)| {
+            let mut partitions = topic.partitions.values();
+            let found = partitions.find(|partition| partition.is_assigned() && partition.leader < 0)?;
+            Some(TopicPartition {
+                topic: name.as_str().into(),
+                partition: found.partition,
+            })
+        });
+        Unavailable {
+            leaderless,
+            coordinator: self.cgrp.as_ref().is_some_and(|group| group.state != "up"),
+        }
     }
 
     /// Adds the connections and partitions of a producer's additional client, under keys of their own.
@@ -157,7 +174,7 @@ pub(super) fn read(
     buffer: Option<BufferUsage>,
     info: &ClientInfo,
     (before, failures): Known<'_>,
-) -> Result<ClientStatistics, ReadError> {
+) -> Result<(ClientStatistics, Unavailable), ReadError> {
     let mut client = Client::parse(json)?;
     for (number, json) in additional.iter().enumerate() {
         client.absorb(number, Client::parse(json)?);
@@ -174,7 +191,7 @@ pub(super) fn read(
     let connections = count(brokers().filter(is_up).count());
     let closed: f64 = brokers().map(|broker| broker.disconnects).sum();
     let known = |of: fn(&ClientStatistics) -> Count| before.map(of);
-    Ok(ClientStatistics {
+    let statistics = ClientStatistics {
         client_id: Arc::clone(&info.client_id),
         task: info.task.clone(),
         library: Arc::clone(&LIBRARY),
@@ -197,7 +214,8 @@ pub(super) fn read(
         } else {
             RoleStatistics::Consumer(reader.consumer())
         },
-    })
+    };
+    Ok((statistics, client.unavailable()))
 }
 
 struct Reader<'a> {
@@ -305,9 +323,7 @@ impl Reader<'_> {
         if self.client.cgrp.is_none() {
             return Vec::new();
         }
-        // A partition in one of these fetch states is not assigned.
-        let is_assigned = |p: &&Partition| !matches!(p.fetch_state.as_str(), "none" | "stopping" | "stopped");
-        let assigned = topic.partitions.values().filter(is_assigned);
+        let assigned = topic.partitions.values().filter(|p| p.is_assigned());
         let (name, ends, positions) = (Arc::<str>::from(name), self.info.ends(), self.info.positions());
         let mut partitions: Vec<_> = assigned
             .map(|partition| {
@@ -401,6 +417,10 @@ impl Reader<'_> {
 }
 
 impl Partition {
+    fn is_assigned(&self) -> bool {
+        !matches!(self.fetch_state.as_str(), "none" | "stopping" | "stopped")
+    }
+
     /// Returns the next offset to consume. librdkafka's position is preferred to `own`, because it includes
     /// transaction markers. Its `next_offset` is where prefetching is, so it serves only for a start at the end.
     fn position(&self, own: Option<i64>) -> i64 {

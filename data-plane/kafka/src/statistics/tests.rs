@@ -162,7 +162,7 @@ fn consumer(seconds: u32, requests: u32) -> String {
             "metadata_age": 500, "batchsize": window(100, 2, 70), "batchcnt": window(10, 2, 7),
             "partitions": { "0": partition(0, "active", 2), "1": partition(1, "none", 1) },
         } },
-        "cgrp": { "rebalance_age": 2_500, "rebalance_cnt": 1, "assignment_size": 1 },
+        "cgrp": { "state": "up", "rebalance_age": 2_500, "rebalance_cnt": 1, "assignment_size": 1 },
     });
     // Move `ts` to the front, preceded only by a name, as in librdkafka's output.
     let rest = text.to_string();

@@ -4,11 +4,12 @@ use rdkafka::ClientConfig;
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
 use rdkafka::client::DefaultClientContext;
 use towpath_connect::Topic;
-use towpath_kafka_api::{ClientError, KafkaClients};
+use towpath_kafka_api::{ClientError, GroupConsumer, KafkaClients};
 use towpath_testkit::{Service, Services, wait_until};
 
 use crate::support::{
-    DEADLINE, clients, delete, deliver, deliveries, numbered, owner, read_all, send, unique,
+    DEADLINE, assigned, clients, consumer, delete, deliver, deliveries, numbered, owner, read_all, send,
+    stall_that_says, topics, unique,
 };
 
 /// Creates a topic of one partition with replicas on these brokers.
@@ -24,14 +25,24 @@ async fn create_on(kafka: &str, topic: &Topic, brokers: &[i32], min_in_sync: &st
     assert!(results.iter().all(Result::is_ok), "{results:?}");
 }
 
+/// Returns a consumer of a partition that only broker 1 has.
+async fn consumer_on_broker_1(kafka: &str) -> Box<dyn GroupConsumer> {
+    let topic = unique("single");
+    create_on(kafka, &topic, &[1], "1").await;
+    let mut reader = consumer(kafka, &topic, &topics(&[&topic])).await;
+    assigned(reader.as_mut(), &[&topic]).await;
+    reader
+}
+
 /// One test, because the cluster takes longer to start than its scenarios take.
 #[tokio::test(flavor = "multi_thread")]
-async fn producers_explain_a_shortfall_cancel_a_stopped_tasks_records_and_follow_a_recreated_topic() {
+async fn clients_explain_a_shortfall_cancel_a_stopped_tasks_records_and_follow_a_recreated_topic() {
     let services = Services::private(&Service::KAFKA_CLUSTER).await.unwrap();
     let kafka = services.kafka_cluster_bootstrap();
     let (short, moved) = (unique("short"), unique("moved"));
     create_on(&kafka, &short, &[2, 1], "2").await;
     create_on(&kafka, &moved, &[1, 2], "1").await;
+    let mut reader = consumer_on_broker_1(&kafka).await;
     let clients = clients(&kafka, &[]);
     let mut stopped = clients.producer(&owner("stopped", &[])).await.unwrap();
     let mut running = clients.producer(&owner("running", &[])).await.unwrap();
@@ -49,6 +60,8 @@ async fn producers_explain_a_shortfall_cancel_a_stopped_tasks_records_and_follow
 
     // This leaves `short` with too few replicas, and raises the leader epoch of `moved`.
     services.stop(Service::Kafka1).await.unwrap();
+    stall_that_says(reader.as_mut(), "has no leader").await;
+    reader.close().await;
     send(stopped.as_mut(), &numbered(&short, 1000..1003)).await;
     send(running.as_mut(), &numbered(&short, 2..50)).await;
     let stall = || std::future::ready(running.stall().ok_or("none yet"));

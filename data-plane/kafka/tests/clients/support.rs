@@ -261,3 +261,13 @@ pub(crate) async fn refused_of(producer: &mut dyn RecordProducer, records: &[Out
     let all = deliveries(producer, records.len()).await;
     all.into_iter().filter_map(refused).collect()
 }
+
+/// Polls until the consumer explains that it makes no progress, in these words.
+pub(crate) async fn stall_that_says(consumer: &mut dyn GroupConsumer, words: &str) {
+    let deadline = tokio::time::Instant::now() + DEADLINE;
+    while !consumer.stall().is_some_and(|stall| stall.contains(words)) {
+        assert!(tokio::time::Instant::now() < deadline, "{:?}", consumer.stall());
+        let wait = std::time::Duration::from_millis(200);
+        consumer.next(wait, &mut Vec::new()).await.unwrap();
+    }
+}

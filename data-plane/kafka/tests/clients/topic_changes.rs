@@ -6,8 +6,8 @@ use towpath_connect::{Topic, TopicPartition};
 use towpath_kafka_api::{BatchLimit, ClientError, ConsumerEvent, GroupConsumer, KafkaClients, Subscription};
 
 use crate::support::{
-    DEADLINE, assigned, clients, consumer, create, delete, kafka, numbered, numbers, owner, read, topic,
-    topics, unique, write,
+    DEADLINE, assigned, clients, consumer, create, delete, kafka, numbered, numbers, owner, read,
+    stall_that_says, topic, topics, unique, write,
 };
 
 /// Polls once, and confirms a rebalance.
@@ -77,6 +77,14 @@ async fn sink_restarts_at_the_beginning_of_a_recreated_topic() {
 #[tokio::test]
 async fn sink_that_stops_right_after_a_recreation_leaves_no_old_offset() {
     recreate_under_a_consumer(false).await;
+}
+
+#[tokio::test]
+async fn sink_explains_a_pattern_in_topics() {
+    let subscription = Subscription::Topics(vec!["orders.*".to_owned()]);
+    let mut reader = consumer(&kafka().await, &unique("pattern"), &subscription).await;
+    stall_that_says(reader.as_mut(), "`topics` contains \"orders.*\"").await;
+    reader.close().await;
 }
 
 #[tokio::test]
