@@ -12,6 +12,8 @@ use crate::unit::client_error;
 
 const PREFIX: &str = "topic.creation.";
 const GROUPS: &str = "topic.creation.groups";
+/// A worker setting that connector configurations often contain, where it has no effect.
+const ENABLE: &str = "topic.creation.enable";
 const DEFAULT_GROUP: &str = "default";
 /// The keys of a topic creation group that Towpath interprets. All others are passed to Kafka as topic settings.
 const OWN_KEYS: [&str; 4] = ["include", "exclude", "partitions", "replication.factor"];
@@ -36,6 +38,18 @@ struct Group {
 }
 
 impl Group {
+    /// Lists what a request contains, because librdkafka's error code does not say which setting a broker rejects.
+    fn settings(&self) -> String {
+        let setting = |key: &str, value: &str| format!("`{PREFIX}{}.{key}={value}`", self.name);
+        let mut all = vec![
+            setting("partitions", &self.partitions.to_string()),
+            setting("replication.factor", &self.replication_factor.to_string()),
+        ];
+        let configs = self.configs.iter();
+        all.extend(configs.map(|(key, value)| setting(key, value.unwrap_or_default())));
+        all.join(", ")
+    }
+
     fn matches(&self, topic: &str) -> bool {
         let any = |patterns: &[Pattern]| patterns.iter().any(|pattern| pattern.is_full_match(topic));
         self.name == DEFAULT_GROUP || (any(&self.include) && !any(&self.exclude))
@@ -48,7 +62,10 @@ impl TopicCreation {
     /// # Errors
     /// `Config`, listing every missing or invalid key.
     pub(crate) fn from_config(config: &ConfigMap) -> Result<Option<Self>> {
-        if !config.iter().any(|(key, _)| key.starts_with(PREFIX)) {
+        if !config
+            .iter()
+            .any(|(key, _)| key.starts_with(PREFIX) && key != ENABLE)
+        {
             return Ok(None);
         }
         let mut problems = Vec::new();
@@ -102,9 +119,8 @@ impl TopicCreation {
             let cause = client_error(error);
             let what = format!(
                 "Task failed to create new topic {topic}. Ensure that the task is authorized to create topics or that \
-                 the topic exists and restart the task. The request had `{PREFIX}{name}.partitions={}` and \
-                 `{PREFIX}{name}.replication.factor={}`",
-                new.partitions, new.replication_factor, name = group.name
+                 the topic exists and restart the task. The request had {}",
+                group.settings()
             );
             ConnectorError::new(cause.kind(), what).with_source(cause)
         })?;
@@ -216,6 +232,7 @@ mod tests {
     #[test]
     fn topic_creation_is_off_by_default_and_reports_all_invalid_keys() {
         assert!(of(&[("name", "c")]).unwrap().is_none());
+        assert!(of(&[("topic.creation.enable", "true")]).unwrap().is_none());
         let error = of(&[
             ("topic.creation.groups", "a"),
             ("topic.creation.default.partitions", "0"),
