@@ -450,7 +450,8 @@ impl Reason {
         match self {
             Self::Room(topic) => trace::from_error(&ConnectorError::retriable(format!(
                 "Kafka is not accepting records for topic \"{topic}\": check that the topic exists and that its \
-                 brokers are available. With a quota or a very slow link, lower the producer's `batch.size`"
+                 brokers are available. With a quota or a very slow link, lower the producer's `batch.size`. A long \
+                 `linger.ms` delays records too"
             ))),
             Self::Error(trace) => trace.clone(),
         }

@@ -80,7 +80,7 @@ pub(super) async fn run_with_restarts<'a>(
         if began.elapsed() > MAX_RESTART {
             backoff.reset();
         }
-        warn!(error = %towpath_connect::error::Chain(&cause), "the task was fenced or lost its Kafka client; restarting if it is still assigned to this worker");
+        warn!(error = %towpath_connect::error::Chain(&cause), "the task needs a new Kafka client; restarting if it is still assigned to this worker");
         tokio::select! {
             confirmed = confirm_assignment(context, kind, Vec::new()) => confirmed?,
             () = stop.cancelled() => return Ok(()),

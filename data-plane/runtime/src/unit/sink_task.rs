@@ -167,7 +167,8 @@ impl SinkLoop {
     async fn housekeep(&mut self) -> Result<()> {
         self.follow_target().await?;
         self.apply_requests().await?;
-        self.consumer.report_status(&self.context.history)?;
+        self.consumer
+            .report_status(&self.context.history, self.side_output.stall())?;
         if Instant::now() >= self.commit_due_at {
             self.commit().await?;
             // Apply any seek or pause that `pre_commit` requested before consuming more records.

@@ -342,6 +342,18 @@ async fn first_task_of_a_new_task_set_fences_all_previous_tasks() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn task_that_cannot_reach_its_offsets_topic_says_so() {
+    let mut harness = Harness::exactly_once("eos-waiting");
+    let timeout = towpath_kafka_api::ClientError::Retriable("timed out".to_owned());
+    harness.kafka.fail_ensure_topic(timeout);
+    harness.start_source(&[]);
+    harness.until("the wait is shown", Harness::has_trace).await;
+    assert!(harness.trace().contains("offsets topic"), "{}", harness.trace());
+    assert_eq!(harness.last_state(), Some(UnitState::Restarting));
+    harness.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn control_plane_outage_does_not_block_a_running_task() {
     let mut harness = Harness::exactly_once("eos-static");
     harness.script.with(|s| s.numbers = 10);

@@ -56,6 +56,20 @@ async fn failed_side_output_write_is_not_counted_as_a_lost_dead_letter() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn sink_status_shows_why_kafka_accepts_no_dead_letter_until_it_does() {
+    let mut harness = Harness::new("dead-stalled");
+    harness.script.with(|s| s.refused = vec!["b".to_owned()]);
+    harness.kafka.stall(Some("too few replicas"));
+    start(&mut harness, &DEAD_LETTERS);
+    let is_shown = |h: &Harness| h.trace().contains("too few replicas");
+    harness.until("the reason is shown", is_shown).await;
+    harness.kafka.stall(None);
+    harness.until("the task has recovered", |h| !h.has_trace()).await;
+    harness.stop().await;
+    assert_eq!(harness.kafka.values("dead").len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn dead_letter_rejected_by_kafka_is_counted_as_lost_once() {
     let mut harness = Harness::new("dead-counted-once");
     harness.script.with(|s| s.refused = vec!["b".to_owned()]);

@@ -151,7 +151,7 @@ async fn fenced_sink_rejoins_its_consumer_group() {
         "30000",
     ];
     let unit = format!("{name}-0");
-    let fenced = || async { times(&cluster, "was fenced or lost its Kafka client; restarting", &unit) > 0 };
+    let fenced = || async { times(&cluster, "needs a new Kafka client; restarting", &unit) > 0 };
     let (_driven_out, noticed) = tokio::join!(
         services.tool(Service::Kafka, &other),
         wait_until("the task to be fenced", TIMEOUT, fenced)

@@ -71,18 +71,19 @@ impl Consumer {
         self.client.keep_alive();
     }
 
-    /// Updates the task's gauges, and its status if Kafka is unreachable.
+    /// Updates the task's gauges, and its status if Kafka is unreachable or stalls the task's reads or writes.
     ///
     /// # Errors
     /// When retrying cannot restore the connection.
-    pub(super) fn report_status(&mut self, history: &UnitHistory) -> Result<()> {
+    pub(super) fn report_status(&mut self, history: &UnitHistory, write_stall: Option<String>) -> Result<()> {
         let meter = &history.meter;
         meter.set_partitions(self.assignment.count());
         meter.set_active(self.assignment.uncommitted());
         let failure = self.client.connection_failure();
         // While Kafka is unreachable the end offsets are stale, so a lag of zero is meaningless.
         meter.set_lag(self.client.lag().filter(|lag| *lag > 0 || failure.is_none()));
-        self.connection.check(failure, self.client.stall(), history)
+        let stall = write_stall.or_else(|| self.client.stall());
+        self.connection.check(failure, stall, history)
     }
 
     /// Applies the task's timeout, pause, resume and seek requests. Partitions stay paused while a batch awaits a

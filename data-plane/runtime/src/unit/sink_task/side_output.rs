@@ -150,6 +150,11 @@ impl SideOutput {
         Ok(written)
     }
 
+    /// Returns why Kafka does not accept the dead letters or the task's own records, which blocks its commits.
+    pub(super) fn stall(&self) -> Option<String> {
+        self.writer.stall()
+    }
+
     /// Whether the task has reported a record with an error that is not tolerated.
     pub(super) fn has_failed_record(&self) -> bool {
         self.has_failed_record

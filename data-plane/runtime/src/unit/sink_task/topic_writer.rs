@@ -199,6 +199,10 @@ impl TopicWriter {
         Ok(true)
     }
 
+    pub(super) fn stall(&self) -> Option<String> {
+        self.producer.as_ref()?.stall()
+    }
+
     fn settle(&mut self) -> Result<(), WriteError> {
         if let Some(producer) = &mut self.producer {
             producer.drain_deliveries(&mut self.deliveries);

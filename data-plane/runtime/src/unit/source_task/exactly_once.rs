@@ -90,7 +90,7 @@ async fn run_once(context: &UnitContext, version: &'static str, new: NewSource) 
     };
     let topics = TaskTopics::new(context, &start)?;
     let opened = tokio::select! {
-        opened = open::open(context, &start) => opened?,
+        opened = open::open(context, &start, version) => opened?,
         () = context.stop.cancelled() => return Ok(()),
     };
     let Opened { producer, stored } = opened;

@@ -1,17 +1,27 @@
 //! Prepares an exactly-once task to start, by fencing other writers and then reading its offsets.
 
+use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use towpath_connect::ConnectorError;
 use towpath_kafka_api::{ClientError, TransactionalProducer};
+use towpath_types::UnitState;
 
 use super::stored::StoredOffsets;
 use super::{Ended, SOURCE};
+use crate::errors::trace;
 use crate::offsets::topics::{OffsetsTopics, TopicsError};
 use crate::unit::rerun::confirm_assignment;
 use crate::unit::source_task::offsets::read_from_store;
 use crate::unit::supervise::UnitContext;
 use crate::unit::task_start::TaskStart;
+
+/// A task that has waited this long says so in its status. One request to an unavailable broker can take a minute.
+const REPORT_AFTER: Duration = Duration::from_secs(15);
+const WAITING: &str = "the task cannot begin exactly-once delivery yet: it waits for its transaction coordinator, its offsets \
+                       topic or the control plane. Check that enough brokers are available, and that no other \
+                       transaction is open on the offsets topic";
 
 pub(super) struct Opened {
     pub(super) producer: Box<dyn TransactionalProducer>,
@@ -20,7 +30,17 @@ pub(super) struct Opened {
 
 /// Fences other writers, then reads the offsets, which are final only after the fencing. Waits while the brokers or the
 /// control plane are unavailable.
-pub(super) async fn open(context: &UnitContext, start: &TaskStart) -> Result<Opened, Ended> {
+pub(super) async fn open(context: &UnitContext, start: &TaskStart, version: &str) -> Result<Opened, Ended> {
+    let mut opening = pin!(fence_and_read(context, start));
+    if let Ok(opened) = tokio::time::timeout(REPORT_AFTER, &mut opening).await {
+        return opened;
+    }
+    let trace = trace::from_error(&ConnectorError::retriable(WAITING));
+    context.report_reason(UnitState::Restarting, &trace, version);
+    opening.await
+}
+
+async fn fence_and_read(context: &UnitContext, start: &TaskStart) -> Result<Opened, Ended> {
     let topics = OffsetsTopics::for_task(&context.environment, start).ok_or_else(|| {
         ConnectorError::bug("an exactly-once task was started on a worker without exactly-once support")
     })?;
