@@ -1,12 +1,15 @@
 //! The JDBC sink, which writes each batch of records in one transaction. `task` receives the batches; `plan` and
 //! `layout` map a schema to columns; `tables` and `ddl` create missing tables and columns; `batch` groups rows; and
-//! `writer` writes them through each database's `Store`.
+//! `writer` writes them through each database's `Store`. For change events, `capacity` checks that values fit their
+//! columns, `evolution` alters columns and keys, and `sources` verifies the order of truncations and key changes.
 
 mod batch;
+mod capacity;
 pub(crate) mod cell;
 mod change;
 mod connector;
 mod ddl;
+mod evolution;
 mod json;
 mod layout;
 mod naming;
@@ -14,6 +17,7 @@ mod offsets;
 mod plan;
 mod reading;
 mod settings;
+mod sources;
 pub(crate) mod store;
 mod tables;
 mod task;

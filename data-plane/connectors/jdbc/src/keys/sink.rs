@@ -30,6 +30,9 @@ pub(crate) const TRIM_LOG: &str = "trim.sensitive.log";
 pub(crate) const OFFSETS_TABLE: &str = "offsets.table";
 /// A Towpath extension that applies Debezium change events to the table, which the Java connectors cannot do.
 pub(crate) const UNWRAP_EVENTS: &str = "change.events.unwrap";
+pub(crate) const EVOLVE_EVENTS: &str = "change.events.evolve";
+pub(crate) const TRUNCATE_EVENTS: &str = "change.events.truncate";
+pub(crate) const SINGLE_SOURCE: &str = "change.events.single.source";
 
 const INSERT_MODES: &[&str] = &["insert", "upsert", "update"];
 const AIVEN_INSERT_MODES: &[&str] = &["insert", "multi", "upsert", "update"];
@@ -93,15 +96,7 @@ fn writes(flavour: Flavour) -> Vec<ConfigKey> {
                 .doc("The table types that may be written to: `TABLE`, `PARTITIONED TABLE`, `VIEW`."),
         );
     }
-    keys.push(
-        flag(UNWRAP_EVENTS, true)
-            .low()
-            .titled(Width::Short, "Unwrap Change Events")
-            .doc(
-                "Whether Debezium's change events are applied to the table. `false` writes each event as a row, with \
-                 columns such as `op`, `before` and `after`.",
-            ),
-    );
+    keys.extend(change_events());
     keys.push(
         text(OFFSETS_TABLE, "")
             .low()
@@ -112,6 +107,35 @@ fn writes(flavour: Flavour) -> Vec<ConfigKey> {
             ),
     );
     keys
+}
+
+fn change_events() -> [ConfigKey; 4] {
+    [
+        flag(UNWRAP_EVENTS, true)
+            .low()
+            .titled(Width::Short, "Unwrap Change Events")
+            .doc(
+                "Whether Debezium's change events are applied to the table. `false` writes each event as a row, with \
+                 columns such as `op`, `before` and `after`.",
+            ),
+        flag(EVOLVE_EVENTS, false)
+            .titled(Width::Short, "Follow Schema Changes")
+            .doc(
+                "Whether tables follow the schema of change events: the sink adds columns, widens types, allows nulls \
+                 and replaces the primary key. It never narrows or drops a column. Not for SQLite.",
+            ),
+        flag(TRUNCATE_EVENTS, true)
+            .low()
+            .titled(Width::Short, "Apply Truncations")
+            .doc("Whether a truncate event empties its table. `false` skips the event with a warning."),
+        flag(SINGLE_SOURCE, false)
+            .low()
+            .titled(Width::Short, "One Source per Table")
+            .doc(
+                "Declares that each table copies one source table through a topic with one partition. Truncations and \
+                 key changes need this where the sink cannot verify it, such as with several tasks.",
+            ),
+    ]
 }
 
 fn mapping(flavour: Flavour) -> Vec<ConfigKey> {

@@ -15,7 +15,7 @@ use crate::database::Database;
 use crate::error::{DbError, RowError};
 use crate::session::Session;
 use crate::settings::Connection;
-use crate::sink::store::{Action, Coupling, Part, Step, Store, TableFacts, Target, WriteError};
+use crate::sink::store::{Action, Coupling, Part, Step, Store, TableFacts, Target, UniqueKey, WriteError};
 use crate::table::TableId;
 use literals::Literals;
 use repeated_hour::RepeatedHours;
@@ -132,6 +132,10 @@ impl MySqlStore {
 impl Store for MySqlStore {
     async fn describe(&mut self, table: &TableId) -> Result<Option<TableFacts>, DbError> {
         catalog::describe(&mut self.session, table).await
+    }
+
+    async fn unique_keys(&mut self, table: &TableId) -> Result<Option<Vec<UniqueKey>>, DbError> {
+        catalog::unique_keys(&mut self.session, table).await.map(Some)
     }
 
     async fn run(&mut self, sql: &str) -> Result<(), DbError> {

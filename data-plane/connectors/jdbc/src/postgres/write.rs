@@ -21,7 +21,7 @@ use crate::database::Database;
 use crate::error::DbError;
 use crate::session::Session;
 use crate::sink::cell::Cell;
-use crate::sink::store::{Action, Coupling, Part, Step, Store, TableFacts, Target, WriteError};
+use crate::sink::store::{Action, Coupling, Part, Step, Store, TableFacts, Target, UniqueKey, WriteError};
 use crate::table::TableId;
 use arrays::{Column, Wire};
 
@@ -32,6 +32,10 @@ const PIPELINE_DEPTH: usize = 256;
 impl Store for PostgresSession {
     async fn describe(&mut self, table: &TableId) -> Result<Option<TableFacts>, DbError> {
         catalog::describe(self, table).await
+    }
+
+    async fn unique_keys(&mut self, table: &TableId) -> Result<Option<Vec<UniqueKey>>, DbError> {
+        catalog::unique_keys(self, table).await.map(Some)
     }
 
     async fn run(&mut self, sql: &str) -> Result<(), DbError> {

@@ -8,10 +8,11 @@ use towpath_connect::SinkRecord;
 
 use super::cell::Cell;
 use super::change::{self, Operation};
+use super::ddl::Ddl;
 use super::layout::{Origin, Place};
 use super::plan::{Plan, RejectionReason};
 use super::settings::{InsertMode, SinkSettings};
-use super::store::{Action, Step, Target};
+use super::store::{Action, Step, Target, TargetColumn};
 
 /// A rejected record's index and the reason, phrased to follow "the record" in a message.
 #[derive(Clone, Debug)]
@@ -34,6 +35,8 @@ pub(crate) enum Order {
 pub(crate) struct Batch {
     pub(crate) steps: Vec<Step>,
     pub(crate) refused: Vec<Refused>,
+    /// The columns to widen, as indexes into their targets. Unless this is empty, the batch must not be written.
+    pub(crate) narrow: Vec<(Arc<Target>, usize)>,
 }
 
 impl Batch {
@@ -50,7 +53,8 @@ impl Batch {
             last: HashMap::new(),
             pairs: Vec::new(),
             row: Vec::new(),
-            narrowed: HashMap::new(),
+            reduced: HashMap::new(),
+            narrow: Vec::new(),
         };
         let mut refused = Vec::new();
         for (index, record, plan) in records {
@@ -72,7 +76,11 @@ impl Batch {
             }
         }
         steps.retain(|step| !step.records.is_empty());
-        Self { steps, refused }
+        Self {
+            steps,
+            refused,
+            narrow: filling.narrow,
+        }
     }
 }
 
@@ -88,7 +96,8 @@ struct Filling<'s> {
     /// The row that is being added.
     row: Vec<Cell>,
     /// Cached targets with some columns removed. Rows share a statement only if they share the same `Arc<Target>`.
-    narrowed: HashMap<(*const Target, Vec<usize>), Arc<Target>>,
+    reduced: HashMap<(*const Target, Vec<usize>), Arc<Target>>,
+    narrow: Vec<(Arc<Target>, usize)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -103,6 +112,7 @@ impl Filling<'_> {
         let change = change::from_record(&record.record, plan.is_event);
         let (target, action) = match change.operation {
             Operation::Nothing => return Ok(()),
+            Operation::Truncate if !settings.events.truncates => return Ok(()),
             Operation::Write => (&plan.rows, action_of(settings.mode)),
             Operation::Delete | Operation::Truncate if !settings.deletes => {
                 return Err(
@@ -127,8 +137,27 @@ impl Filling<'_> {
             fill(&mut self.row, target, place, settings)?;
             check_key(&self.row, target, action)?;
         }
-        let narrowed = self.drop_unchanged(target, action);
-        let target = narrowed.as_ref().unwrap_or(target);
+        let unchanged = match action {
+            Action::Upsert | Action::Update if plan.is_event => unchanged_in_event(target, place)?,
+            Action::Upsert | Action::Update if self.row.iter().any(change::is_unchanged) => {
+                let others = target.others();
+                others
+                    .filter(|index| change::is_unchanged(&self.row[*index]))
+                    .collect()
+            }
+            _ => Vec::new(),
+        };
+        let reduced = (!unchanged.is_empty()).then(|| self.drop_columns(target, unchanged));
+        // An upsert would fail if one of the omitted columns is NOT NULL, even though the row exists.
+        let action = if plan.is_event && reduced.is_some() {
+            Action::Update
+        } else {
+            action
+        };
+        let target = reduced.as_ref().unwrap_or(target);
+        if plan.is_event && change.operation == Operation::Write {
+            self.check_values(target)?;
+        }
         if action == Action::Update && target.others().next().is_none() {
             // There are no non-key columns to update.
             return Ok(());
@@ -139,23 +168,35 @@ impl Filling<'_> {
         Ok(())
     }
 
-    /// Removes Debezium's unavailable-value placeholders from the row, so that those columns keep their values. Returns
-    /// the target for the remaining columns, or `None` if there were no placeholders.
-    fn drop_unchanged(&mut self, target: &Arc<Target>, action: Action) -> Option<Arc<Target>> {
-        if !matches!(action, Action::Upsert | Action::Update) || !self.row.iter().any(change::is_unchanged) {
-            return None;
-        }
-        let unchanged: Vec<usize> = target
-            .others()
-            .filter(|index| change::is_unchanged(&self.row[*index]))
-            .collect();
-        for index in unchanged.iter().rev() {
+    /// Removes columns from the row, so that they keep their values. Returns the target for the remaining columns.
+    fn drop_columns(&mut self, target: &Arc<Target>, columns: Vec<usize>) -> Arc<Target> {
+        for index in columns.iter().rev() {
             self.row.remove(*index);
         }
-        let narrowed = self.narrowed.entry((Arc::as_ptr(target), unchanged));
-        Some(Arc::clone(narrowed.or_insert_with_key(|(_, unchanged)| {
-            Arc::new(target.without(unchanged))
-        })))
+        let reduced = self.reduced.entry((Arc::as_ptr(target), columns));
+        Arc::clone(reduced.or_insert_with_key(|(_, columns)| Arc::new(target.without(columns))))
+    }
+
+    /// Rejects the row if the database would change one of its values, unless that column can be widened.
+    fn check_values(&mut self, target: &Arc<Target>) -> Result<(), RejectionReason> {
+        for (index, (column, cell)) in target.columns.iter().zip(&self.row).enumerate() {
+            let Some(check) = &column.check else {
+                continue;
+            };
+            let can_widen = self.settings.events.evolves && check.wider.is_some();
+            if check.accepts(cell) && !(can_widen && check.is_other_type) {
+                continue;
+            }
+            if !can_widen {
+                return Err(does_not_fit(target, column, self.settings));
+            }
+            let is_listed =
+                |(other, listed): &(Arc<Target>, usize)| Arc::ptr_eq(other, target) && *listed == index;
+            if !self.narrow.iter().any(is_listed) {
+                self.narrow.push((Arc::clone(target), index));
+            }
+        }
+        Ok(())
     }
 
     fn step(&mut self, target: &Arc<Target>, action: Action) -> usize {
@@ -207,6 +248,44 @@ impl Filling<'_> {
         self.last.insert(target.number, Last::Single(index));
         index
     }
+}
+
+/// Returns the columns for which a change event has a placeholder.
+fn unchanged_in_event(target: &Target, place: Place<'_>) -> Result<Vec<usize>, RejectionReason> {
+    let has_placeholder = |index: &usize| {
+        let value = place.row_field(target.columns[*index].origin);
+        value.is_some_and(change::is_placeholder)
+    };
+    let unchanged: Vec<usize> = (0..target.columns.len()).filter(has_placeholder).collect();
+    let Some(first) = unchanged.first() else {
+        return Ok(unchanged);
+    };
+    match change::operation_code(&place.record.record) {
+        // A snapshot reads whole rows, so this is the column's actual value.
+        Some("r") => Ok(Vec::new()),
+        // An update of the key arrives as a delete and a create, so the old row is already gone.
+        Some("c") => Err(format!(
+            "changes the key of a row of table \"{}\", but lacks the unchanged large value of column \"{}\"; set \
+             `REPLICA IDENTITY FULL` on the source table, skip the record, and backfill the table",
+            target.table, target.columns[*first].name
+        )
+        .into()),
+        _ => Ok(unchanged),
+    }
+}
+
+fn does_not_fit(target: &Target, column: &TargetColumn, settings: &SinkSettings) -> RejectionReason {
+    let wider = column.check.as_ref().and_then(|check| check.wider.as_ref());
+    let wider = wider.and_then(|kind| Ddl::new(settings).sql_type(&column.name, kind, None).ok());
+    let advice = match wider {
+        Some(wider) => format!("change its type to {wider}, or set `change.events.evolve` to `true`"),
+        None => "give the column a wider type".to_owned(),
+    };
+    format!(
+        "has a value that column \"{}\" of table \"{}\" cannot store exactly as {}; {advice}",
+        column.name, target.table, column.declared
+    )
+    .into()
 }
 
 fn action_of(mode: InsertMode) -> Action {
@@ -308,6 +387,7 @@ mod tests {
                 reading: Reading::Plain,
             },
             origin: Origin::Key,
+            check: None,
         };
         let target = Target {
             table: TableId {

@@ -10,6 +10,10 @@ use super::settings::Fields;
 const ENVELOPE: &str = ".Envelope";
 /// Debezium's placeholder for a large (TOAST) PostgreSQL value that an update did not change.
 const UNCHANGED: &str = "__debezium_unavailable_value";
+/// The placeholder in an array of UUIDs: the name-based UUID of [`UNCHANGED`].
+const UNCHANGED_UUID: &str = "b68a35a7-17ad-35b3-af2a-ae46edb4545a";
+/// The placeholder for an `hstore` that is represented as JSON.
+const UNCHANGED_JSON: &str = r#"{"__debezium_unavailable_value":"__debezium_unavailable_value"}"#;
 
 /// The operation to apply to the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,6 +73,36 @@ pub(crate) fn is_truncation(record: &ConnectRecord) -> bool {
         && from_record(record, true).operation == Operation::Truncate
 }
 
+/// Returns the `op` of a change event.
+pub(crate) fn operation_code(record: &ConnectRecord) -> Option<&str> {
+    record.value.as_struct()?.get("op").ok()?.as_str()
+}
+
+/// Returns the unqualified name of a change event's source table.
+pub(crate) fn source_table(record: &ConnectRecord) -> Option<&str> {
+    let source = record.value.as_struct()?.get("source").ok()?;
+    source.as_struct()?.get("table").ok()?.as_str()
+}
+
+/// Whether a value of a change event is one of Debezium's placeholders for an unchanged large value.
+pub(crate) fn is_placeholder(value: &Value) -> bool {
+    match value {
+        Value::String(text) => text == UNCHANGED || text == UNCHANGED_JSON,
+        Value::Bytes(bytes) => bytes == UNCHANGED,
+        Value::Map(map) => map.len() == 1 && map.get(UNCHANGED).is_some_and(is_placeholder),
+        Value::Array(elements) => match &elements[..] {
+            [only] => is_placeholder(only) || only.as_str() == Some(UNCHANGED_UUID),
+            // An array of integers or dates has the placeholder's bytes.
+            numbers => {
+                let bytes = UNCHANGED.bytes().map(|byte| Some(i64::from(byte)));
+                numbers.iter().map(Value::as_integer).eq(bytes)
+            }
+        },
+        _ => false,
+    }
+}
+
+/// Whether a cell of a record that was already unwrapped, as by `ExtractNewRecordState`, is the placeholder.
 pub(crate) fn is_unchanged(cell: &Cell) -> bool {
     match cell {
         Cell::Text(text) => text == UNCHANGED,

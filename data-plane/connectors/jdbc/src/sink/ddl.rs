@@ -2,6 +2,7 @@
 
 use towpath_connect::Value;
 
+use super::capacity::MYSQL_SCALE;
 use super::cell::{Cell, Kind};
 use super::layout::{Field, Layout};
 use super::reading::Clocks;
@@ -65,7 +66,7 @@ impl<'s> Ddl<'s> {
     ///
     /// # Errors
     /// Fails if the database has no column type for a field.
-    pub(crate) fn add(&self, table: &TableId, fields: &[&Field]) -> Result<Vec<String>, DbError> {
+    pub(crate) fn add(&self, table: &TableId, fields: &[Field]) -> Result<Vec<String>, DbError> {
         let has_default = |field: &Field| {
             field
                 .default
@@ -100,28 +101,34 @@ impl<'s> Ddl<'s> {
 
     /// Builds a column definition. For a key column, `keys` is the number of columns in the key.
     fn column(&self, field: &Field, keys: Option<usize>) -> Result<String, DbError> {
-        let sql_type = self.sql_type(&field.field_type.kind, keys).ok_or_else(|| {
-            DbError::Missing(format!(
-                "{} has no column type for field \"{}\"; create the table with a column that fits",
-                self.database, field.name
-            ))
-        })?;
+        let sql_type = self.sql_type(&field.name, &field.field_type.kind, keys)?;
         let name = self.database.quoted(&field.name);
         let default = field.default.as_ref().filter(|_| keys.is_none());
         let default = default.and_then(|value| self.default(field, value));
-        Ok(match (default, field.is_optional && keys.is_none()) {
+        let is_nullable = field.is_optional || field.has_unknown_default;
+        Ok(match (default, is_nullable && keys.is_none()) {
             (Some(default), _) => format!("{name} {sql_type} DEFAULT {default}"),
             (None, true) => format!("{name} {sql_type} NULL"),
             (None, false) => format!("{name} {sql_type} NOT NULL"),
         })
     }
 
-    fn sql_type(&self, kind: &Kind, keys: Option<usize>) -> Option<String> {
-        match self.database {
+    /// Returns the column type for a field. For a key column, `keys` is the number of columns in the key.
+    ///
+    /// # Errors
+    /// Fails if the database has no such type.
+    pub(crate) fn sql_type(&self, field: &str, kind: &Kind, keys: Option<usize>) -> Result<String, DbError> {
+        let sql_type = match self.database {
             Database::Postgres => postgres_type(kind),
             Database::MySql => mysql_type(kind, keys),
             Database::Sqlite => Some(sqlite_type(kind).to_owned()),
-        }
+        };
+        sql_type.ok_or_else(|| {
+            DbError::Missing(format!(
+                "{} has no column type for field \"{field}\"; create the table with a column that fits",
+                self.database
+            ))
+        })
     }
 
     /// Formats a default as a SQL literal. Returns `None` if the database has no literal for the value.
@@ -193,10 +200,9 @@ fn mysql_type(kind: &Kind, keys: Option<usize>) -> Option<String> {
         (Kind::Float32, _) => "FLOAT",
         (Kind::Float64, _) => "DOUBLE",
         (Kind::Decimal(scale), _) => {
-            const MAX_DECIMALS: i32 = 30;
             return Some(format!(
                 "DECIMAL(65,{})",
-                scale.unwrap_or(MAX_DECIMALS).clamp(0, MAX_DECIMALS)
+                scale.unwrap_or(MYSQL_SCALE).clamp(0, MYSQL_SCALE)
             ));
         }
         (Kind::Text | Kind::Json | Kind::Uuid, Some(most)) => {

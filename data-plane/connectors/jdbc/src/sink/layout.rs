@@ -33,6 +33,8 @@ pub(crate) struct Field {
     pub(crate) semantic: Option<FieldType>,
     pub(crate) is_optional: bool,
     pub(crate) default: Option<Value>,
+    /// Whether the source column has a default that the change event does not state correctly.
+    pub(crate) has_unknown_default: bool,
 }
 
 /// The columns for one record schema, in the order that `CREATE TABLE` would list them.
@@ -41,6 +43,8 @@ pub(crate) struct Layout {
     pub(crate) fields: Vec<Field>,
     /// Indexes of the key's columns, in the order of the key.
     pub(crate) keys: Vec<usize>,
+    /// Whether these are the complete rows of change events.
+    pub(crate) is_event: bool,
 }
 
 /// The record schemas that columns are derived from.
@@ -53,7 +57,7 @@ pub(crate) struct Shapes<'s> {
 }
 
 impl Field {
-    fn new(name: &str, origin: Origin, schema: &Schema) -> Self {
+    pub(crate) fn new(name: &str, origin: Origin, schema: &Schema) -> Self {
         Self {
             name: name.to_owned(),
             origin,
@@ -61,6 +65,25 @@ impl Field {
             semantic: FieldType::from_debezium(schema),
             is_optional: schema.is_optional(),
             default: schema.default_value().cloned(),
+            has_unknown_default: false,
+        }
+    }
+
+    /// Whether the default of a change event's field is unusable. Debezium replaces functions such as `now()` with the
+    /// type's zero value, and leaves the escapes in MySQL's literals. Zero numbers, `false` and empty values are
+    /// accepted, because they are nearly always the actual default.
+    fn has_unusable_default(&self) -> bool {
+        const ZEROS: [&str; 3] = ["1970-01-01", "00:00:00", "00000000-0000-0000-0000-000000000000"];
+        let is_temporal = matches!(
+            self.field_type.kind,
+            Kind::Date | Kind::Time | Kind::Timestamp { .. } | Kind::Instant
+        );
+        match &self.default {
+            Some(Value::String(text)) => {
+                text.contains("''") || text.contains('\\') || ZEROS.iter().any(|zero| text.starts_with(zero))
+            }
+            Some(Value::Int32(0) | Value::Int64(0) | Value::Instant(0)) => is_temporal,
+            _ => false,
         }
     }
 }
@@ -99,9 +122,20 @@ impl Layout {
         }
         let place = |key: &Field| fields.iter().position(|field| field.name == key.name);
         let keys = keys.iter().filter_map(place).collect();
-        let mut layout = Self { fields, keys };
+        let mut layout = Self {
+            fields,
+            keys,
+            is_event: shapes.is_event && shapes.row.is_some(),
+        };
         if shapes.is_event {
             layout.choose_types();
+            for field in layout
+                .fields
+                .iter_mut()
+                .filter(|field| field.has_unusable_default())
+            {
+                (field.default, field.has_unknown_default) = (None, true);
+            }
         }
         Ok(layout)
     }
@@ -126,7 +160,12 @@ impl Layout {
         Self {
             fields: self.keys.iter().map(|key| self.fields[*key].clone()).collect(),
             keys: (0..self.keys.len()).collect(),
+            is_event: false,
         }
+    }
+
+    pub(crate) fn key_names(&self) -> impl Iterator<Item = &str> {
+        self.keys.iter().map(|key| self.fields[*key].name.as_str())
     }
 
     /// Lowercases the names, as PostgreSQL does for unquoted identifiers.
@@ -289,6 +328,14 @@ impl<'r> Place<'r> {
         inner.values().get(index)
     }
 
+    /// Returns the value of a field of the row.
+    pub(crate) fn row_field(&self, origin: Origin) -> Option<&'r Value> {
+        match origin {
+            Origin::ValueField(index) => self.field(self.row?, index),
+            _ => None,
+        }
+    }
+
     /// Returns the cell for a column.
     ///
     /// # Errors
@@ -307,7 +354,7 @@ impl<'r> Place<'r> {
             Origin::Key => Some(&record.record.key),
             Origin::Value => self.row,
             Origin::KeyField(index) => self.field(&record.record.key, index),
-            Origin::ValueField(index) => self.row.and_then(|row| self.field(row, index)),
+            Origin::ValueField(_) => self.row_field(origin),
         };
         let value = value.ok_or("nothing, since the record lacks that part")?;
         field_type.cell(value, clocks, self.nulls_are_defaults)

@@ -10,6 +10,11 @@ const TOPIC: &str = "${topic}";
 const SQLITE_DATABASES: [&str; 2] = ["main", "temp"];
 
 impl TableNames {
+    /// Whether topics with different names always have different tables.
+    pub(crate) fn has_table_per_topic(&self) -> bool {
+        self.by_topic.is_empty() && self.format.contains(TOPIC)
+    }
+
     /// Returns the table for a topic.
     ///
     /// # Errors

@@ -5,10 +5,12 @@ use std::sync::Arc;
 use towpath_connect::{ConnectRecord, Schema, SchemaRef, SinkRecord, Topic};
 
 use super::change;
+use super::evolution::KeyMatch;
 use super::layout::{Layout, Shapes};
-use super::settings::{KeyMode, SinkSettings};
+use super::settings::{InsertMode, KeyMode, SinkSettings};
+use super::sources::{MERGED_TABLE_COLUMN, Sources};
 use super::store::{Store, Target};
-use super::tables::{Tables, Wanted};
+use super::tables::{self, Tables, Wanted};
 use crate::database::Database;
 use crate::error::DbError;
 use crate::sqlite::dates::DateClass;
@@ -21,14 +23,26 @@ const MAX_PLANS: usize = 1000;
 pub(crate) struct Plan {
     /// Whether the records are change events.
     pub(crate) is_event: bool,
+    pub(crate) table: TableId,
+    pub(crate) precondition: Option<Precondition>,
     /// The target for writes; `None` if these records only delete.
     pub(crate) rows: Option<Arc<Target>>,
     /// The target for deletes, with only the key columns; `None` if there is no key or no table.
     pub(crate) keys: Option<Arc<Target>>,
 }
 
+/// What the task has to verify or do before it applies a change event.
+#[derive(Clone, Debug)]
+pub(crate) enum Precondition {
+    Truncation,
+    /// The table's primary key has to be replaced with this layout's. The plan has no targets.
+    NewKey(Layout),
+    /// The events have only a part of the table's key, so they must not delete. This holds the error message.
+    PartialKey(String),
+}
+
 impl Plan {
-    /// Whether the records delete from a table that does not exist.
+    /// Whether the records have no usable table yet.
     fn has_no_table(&self) -> bool {
         self.rows.is_none() && self.keys.is_none()
     }
@@ -62,6 +76,8 @@ impl Entry {
 
 #[derive(Default)]
 pub(crate) struct Plans {
+    /// Unlike the plans, this is never cleared.
+    pub(crate) sources: Sources,
     entries: Vec<Entry>,
     /// The most recently used entry, since consecutive records usually share a schema.
     last: usize,
@@ -107,6 +123,18 @@ impl Plans {
             self.entries.remove(index);
         }
         let plan = Arc::new(make(record, store, tables, settings).await?);
+        if plan.is_event {
+            let envelope = record
+                .record
+                .value_schema
+                .as_ref()
+                .and_then(|schema| schema.name());
+            self.sources
+                .add_envelope(&plan.table, envelope.unwrap_or_default());
+            if tables.has_column(&plan.table, MERGED_TABLE_COLUMN) {
+                self.sources.mark_merged(&plan.table);
+            }
+        }
         if self.entries.len() >= MAX_PLANS {
             self.entries.clear();
         }
@@ -172,6 +200,38 @@ async fn make(
     } else {
         Layout::new(&settings.fields, shapes).map_err(|problem| unusable(&problem))?
     };
+    adapt_to_database(&mut layout, settings);
+    let table = table_of(&record.topic, store, settings).await?;
+    let precondition = if truncates {
+        Some(Precondition::Truncation)
+    } else if shapes.is_event && has_value && settings.fields.key_mode == KeyMode::RecordKey {
+        key_precondition(store, settings, &table, &layout).await?
+    } else {
+        None
+    };
+    let (mut rows, mut keys) = (None, None);
+    if !matches!(precondition, Some(Precondition::NewKey(_))) {
+        let wanted = |layout| Wanted {
+            table: &table,
+            layout,
+            for_deletes: !has_value || truncates,
+        };
+        rows = tables.target(store, settings, wanted(&layout)).await?;
+        let only_keys = layout.only_keys();
+        if !only_keys.keys.is_empty() {
+            keys = tables.target(store, settings, wanted(&only_keys)).await?;
+        }
+    }
+    Ok(Plan {
+        is_event: shapes.is_event,
+        table,
+        precondition,
+        rows: rows.filter(|_| has_value),
+        keys,
+    })
+}
+
+fn adapt_to_database(layout: &mut Layout, settings: &SinkSettings) {
     if settings.names.are_folded {
         layout.fold_names();
     }
@@ -181,24 +241,29 @@ async fn make(
     if settings.database() == Database::Sqlite {
         layout.write_times_as_instants(DateClass::from_properties(&settings.connection.properties));
     }
-    let table = table_of(&record.topic, store, settings).await?;
-    let wanted = |layout| Wanted {
-        table: &table,
-        layout,
-        for_deletes: !has_value || truncates,
-    };
-    let rows = tables.target(store, settings, wanted(&layout)).await?;
-    let only_keys = layout.only_keys();
-    let keys = if only_keys.keys.is_empty() {
-        None
-    } else {
-        tables.target(store, settings, wanted(&only_keys)).await?
-    };
-    Ok(Plan {
-        is_event: shapes.is_event,
-        rows: rows.filter(|_| has_value),
-        keys,
-    })
+}
+
+/// Compares the key of change events with their table's. With another key, MySQL's upsert would silently merge or
+/// duplicate rows.
+async fn key_precondition(
+    store: &mut dyn Store,
+    settings: &SinkSettings,
+    table: &TableId,
+    layout: &Layout,
+) -> Result<Option<Precondition>, DbError> {
+    let key = layout.key_names().collect::<Vec<_>>().join(", ");
+    match (tables::match_key(store, table, layout).await?, settings.mode) {
+        (KeyMatch::Same, _) | (KeyMatch::Different, InsertMode::Insert | InsertMode::Update) => Ok(None),
+        (_, InsertMode::Upsert) if settings.events.evolves => Ok(Some(Precondition::NewKey(layout.clone()))),
+        (_, InsertMode::Upsert) => Err(DbError::Setting(format!(
+            "table \"{table}\" has no primary key or unique index on exactly ({key}), the key of its change events; \
+             correct the key of the source or of the table, or set `change.events.evolve` to `true`"
+        ))),
+        (KeyMatch::Partial, _) => Ok(Some(Precondition::PartialKey(format!(
+            "a delete event has the key ({key}), which is only a part of the primary key of table \"{table}\", so it \
+             could delete other rows; correct the key of the source or of the table"
+        )))),
+    }
 }
 
 async fn table_of(topic: &str, store: &mut dyn Store, settings: &SinkSettings) -> Result<TableId, DbError> {

@@ -11,6 +11,9 @@ use super::cell::{Cell, Kind};
 use super::{json, text};
 
 const NANOS_PER_DAY: i64 = MILLIS_PER_DAY * 1_000_000;
+/// Debezium's infinite timestamps in milliseconds, and before 3.7 in microseconds too.
+const INFINITY: i64 = 9_223_372_036_825_200_000;
+const NEGATIVE_INFINITY: i64 = -9_223_372_036_832_400_000;
 
 /// The time zone and calendar settings for writing dates and times.
 #[derive(Clone, Copy, Debug)]
@@ -55,6 +58,10 @@ pub(crate) enum Reading {
     Json,
     /// A map, for a PostgreSQL `hstore` column.
     Hstore,
+    /// Debezium's sparse vector, for pgvector's `sparsevec`.
+    SparseVector,
+    /// A boolean as 0 or 1.
+    BooleanNumber,
     Date,
     Time,
     Timestamp,
@@ -96,6 +103,14 @@ impl FieldType {
     /// The type that writes a map as `hstore` text.
     pub(crate) fn hstore() -> Self {
         Self::new(Kind::Text, Reading::Hstore)
+    }
+
+    pub(crate) fn sparse_vector() -> Self {
+        Self::new(Kind::Text, Reading::SparseVector)
+    }
+
+    pub(crate) fn boolean_number() -> Self {
+        Self::new(Kind::Int8, Reading::BooleanNumber)
     }
 
     /// The type that writes Debezium's bits as `width` binary digits.
@@ -200,11 +215,16 @@ impl FieldType {
 }
 
 impl Reading {
-    /// Returns PostgreSQL's literal if the value is Debezium's encoding of an infinite timestamp.
+    /// Returns PostgreSQL's literal if the value is Debezium's encoding of an infinite date, timestamp or interval.
     fn infinity(self, value: &Value) -> Option<&'static str> {
         match (self, value) {
-            (Self::WallEpoch(_), Value::Int64(9_223_372_036_825_200_000)) => Some("infinity"),
-            (Self::WallEpoch(_), Value::Int64(-9_223_372_036_832_400_000)) => Some("-infinity"),
+            // The second date is the encoding before Debezium 3.7.
+            (Self::Days, Value::Int32(2_146_033_979 | -2_147_472_692))
+            | (Self::WallEpoch(_) | Self::Duration, Value::Int64(INFINITY | i64::MAX))
+            | (Self::Timestamp, Value::Instant(INFINITY)) => Some("infinity"),
+            (Self::Days, Value::Int32(-2_147_472_691))
+            | (Self::WallEpoch(_) | Self::Duration, Value::Int64(NEGATIVE_INFINITY | i64::MIN))
+            | (Self::Timestamp, Value::Instant(NEGATIVE_INFINITY)) => Some("-infinity"),
             (Self::Zoned, Value::String(text)) => {
                 ["infinity", "-infinity"].into_iter().find(|word| text == word)
             }
@@ -220,6 +240,11 @@ impl Reading {
             Self::Plain => plain(value),
             Self::Json => json::text(value, nulls_are_defaults).map(Cell::Text),
             Self::Hstore => hstore(value),
+            Self::SparseVector => sparse_vector(value).ok_or("a struct that is not a sparse vector"),
+            Self::BooleanNumber => match value {
+                Value::Boolean(value) => Ok(Cell::Integer(i64::from(*value))),
+                other => plain(other),
+            },
             Self::Date => instant(value).map(|millis| Cell::Date(clocks.date(millis))),
             Self::Time => instant(value).map(|millis| clocks.time(millis)),
             Self::Timestamp => instant(value).map(|millis| clocks.timestamp(Moment::from_millis(millis))),
@@ -286,6 +311,20 @@ fn hstore(value: &Value) -> Result<Cell, &'static str> {
         pairs.push(format!("{}=>{}", item(key)?, item(value)?));
     }
     Ok(Cell::Text(pairs.join(",").into()))
+}
+
+/// Formats a sparse vector as `{1:0.5,3:2}/5`.
+fn sparse_vector(value: &Value) -> Option<Cell> {
+    let parts = value.as_struct()?;
+    let dimensions = parts.get("dimensions").ok()?.as_integer()?;
+    let elements = parts.get("vector").ok()?.as_map()?.iter().map(|(index, number)| {
+        let number = text::format_cell(&plain(number).ok()?)?;
+        Some(format!("{}:{number}", index.as_integer()?))
+    });
+    let elements: Vec<String> = elements.collect::<Option<_>>()?;
+    Some(Cell::Text(
+        format!("{{{}}}/{dimensions}", elements.join(",")).into(),
+    ))
 }
 
 fn instant(value: &Value) -> Result<i64, &'static str> {

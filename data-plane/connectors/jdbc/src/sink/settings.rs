@@ -81,6 +81,16 @@ pub(crate) struct Fields {
     pub(crate) unwraps_events: bool,
 }
 
+/// How change events are applied.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Events {
+    /// Whether columns and keys are altered to follow the source table.
+    pub(crate) evolves: bool,
+    pub(crate) truncates: bool,
+    /// Whether the user declares that each table copies one source table through one partition.
+    pub(crate) has_single_source: bool,
+}
+
 #[derive(Clone, Debug)]
 pub(crate) struct SinkSettings {
     pub(crate) connection: Connection,
@@ -94,6 +104,8 @@ pub(crate) struct SinkSettings {
     pub(crate) clocks: Clocks,
     pub(crate) creates: bool,
     pub(crate) evolves: bool,
+    pub(crate) events: Events,
+    pub(crate) has_several_tasks: bool,
     pub(crate) max_retries: u32,
     pub(crate) retry_backoff: Duration,
     /// The table that stores offsets in the same transaction as the rows.
@@ -121,6 +133,12 @@ impl SinkSettings {
             clocks: clocks(&parsed, config),
             creates: parsed.boolean(keys::AUTO_CREATE),
             evolves: parsed.boolean(keys::AUTO_EVOLVE),
+            events: Events {
+                evolves: parsed.boolean(keys::EVOLVE_EVENTS),
+                truncates: parsed.boolean(keys::TRUNCATE_EVENTS),
+                has_single_source: parsed.boolean(keys::SINGLE_SOURCE),
+            },
+            has_several_tasks: config.get("tasks.max").is_some_and(|count| count.trim() != "1"),
             max_retries: u32::try_from(parsed.long(keys::MAX_RETRIES)).unwrap_or_default(),
             retry_backoff: parsed.duration_ms(keys::RETRY_BACKOFF),
             offsets_table: offsets_table.map(str::to_owned),
@@ -214,6 +232,13 @@ pub(crate) fn problems(parsed: &ParsedConfig, config: &ConfigMap) -> Vec<KeyErro
         problems.push((
             keys::OFFSETS_TABLE,
             "`offsets.table` must be a name without a dot for SQLite".to_owned(),
+        ));
+    }
+    if is_sqlite && parsed.boolean(keys::EVOLVE_EVENTS) {
+        problems.push((
+            keys::EVOLVE_EVENTS,
+            "`change.events.evolve` is not supported for SQLite, which cannot alter columns; use `auto.evolve`"
+                .to_owned(),
         ));
     }
     problems

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use tokio::time::timeout;
 
+use super::capacity::Check;
 use super::cell::Cell;
 use super::layout::Origin;
 use super::reading::FieldType;
@@ -70,6 +71,45 @@ pub(crate) struct TableFacts {
     pub(crate) has_single_key: bool,
 }
 
+impl TableFacts {
+    /// Finds a column by its exact name, or else case-insensitively.
+    pub(crate) fn column(&self, name: &str) -> Option<&TableColumn> {
+        let exact = self.columns.iter().find(|column| column.name == name);
+        exact.or_else(|| {
+            let name = name.to_lowercase();
+            self.columns
+                .iter()
+                .find(|column| column.name.to_lowercase() == name)
+        })
+    }
+
+    pub(crate) fn is_view(&self) -> bool {
+        self.kind.ends_with("VIEW")
+    }
+}
+
+/// A primary key, or a unique index that covers all rows.
+#[derive(Clone, Debug)]
+pub(crate) struct UniqueKey {
+    pub(crate) name: String,
+    pub(crate) is_primary: bool,
+    pub(crate) columns: Vec<String>,
+}
+
+impl UniqueKey {
+    /// Merges consecutive entries that have the same name.
+    pub(crate) fn merge(entries: impl Iterator<Item = Self>) -> Vec<Self> {
+        let mut keys: Vec<Self> = Vec::new();
+        for entry in entries {
+            match keys.last_mut() {
+                Some(last) if last.name == entry.name => last.columns.extend(entry.columns),
+                _ => keys.push(entry),
+            }
+        }
+        keys
+    }
+}
+
 /// A column that is written.
 #[derive(Clone, Debug)]
 pub(crate) struct TargetColumn {
@@ -79,6 +119,8 @@ pub(crate) struct TargetColumn {
     pub(crate) declared: String,
     pub(crate) field_type: FieldType,
     pub(crate) origin: Origin,
+    /// Set for change events if the column cannot store every value of the field.
+    pub(crate) check: Option<Check>,
 }
 
 /// A table, and the columns that rows of one schema fill.
@@ -219,6 +261,11 @@ impl From<DbError> for WriteError {
 pub(crate) trait Store: Send {
     /// Describes a table. Returns `None` if it does not exist.
     async fn describe(&mut self, table: &TableId) -> Result<Option<TableFacts>, DbError>;
+
+    /// Lists a table's keys. Returns `None` if the store does not read them.
+    async fn unique_keys(&mut self, _table: &TableId) -> Result<Option<Vec<UniqueKey>>, DbError> {
+        Ok(None)
+    }
 
     /// Runs a statement that returns no rows.
     async fn run(&mut self, sql: &str) -> Result<(), DbError>;

@@ -5,12 +5,15 @@ use std::sync::Arc;
 
 use towpath_connect::error::Chain;
 
+use super::capacity::Check;
 use super::cell::Kind;
 use super::ddl::Ddl;
+use super::evolution::{self, Alteration, KeyMatch};
 use super::layout::{Field, Layout};
 use super::reading::{FieldType, Reading};
 use super::settings::SinkSettings;
 use super::store::{Coupling, Fallback, Store, TableColumn, TableFacts, Target, TargetColumn};
+use crate::database::Database;
 use crate::error::{DbError, Remedy};
 use crate::table::TableId;
 
@@ -62,6 +65,13 @@ impl Tables {
         Ok(true)
     }
 
+    /// Whether the cached description of the table has this column.
+    pub(crate) fn has_column(&self, table: &TableId, name: &str) -> bool {
+        self.known
+            .get(table)
+            .is_some_and(|facts| facts.column(name).is_some())
+    }
+
     /// Returns the target for a layout, creating or evolving the table if the configuration allows it. Returns `None`
     /// if the records only delete from a table that does not exist.
     pub(crate) async fn target(
@@ -88,13 +98,66 @@ impl Tables {
         if !missing(&facts, layout).is_empty() {
             facts = add_columns(store, settings, table, layout).await?;
         }
+        let may_alter = layout.is_event && settings.events.evolves && !facts.is_view();
+        if may_alter && !evolution::too_strict(&facts, layout, &[]).is_empty() {
+            facts = allow_nulls(store, settings, wanted, facts).await?;
+        }
         let next = self.numbers.len();
         let number = *self.numbers.entry(table.clone()).or_insert(next);
-        let target = bind(table, number, &facts, layout);
+        let target = bind(settings.database(), wanted, number, &facts);
         self.has_changed |= self.known.get(table).is_some_and(|known| *known != facts);
         self.known.insert(table.clone(), facts);
         Ok(Some(Arc::new(target)))
     }
+}
+
+/// Compares the records' key with the keys of their table. A table that is missing or has no known keys matches.
+pub(crate) async fn match_key(
+    store: &mut dyn Store,
+    table: &TableId,
+    layout: &Layout,
+) -> Result<KeyMatch, DbError> {
+    if store.describe(table).await?.is_none_or(|facts| facts.is_view()) {
+        return Ok(KeyMatch::Same);
+    }
+    let keys = store.unique_keys(table).await?;
+    Ok(keys.map_or(KeyMatch::Same, |keys| KeyMatch::new(layout, &keys)))
+}
+
+/// Makes the records' key the table's primary key, after adding its missing columns.
+pub(crate) async fn replace_key(
+    store: &mut dyn Store,
+    settings: &SinkSettings,
+    table: &TableId,
+    layout: &Layout,
+) -> Result<(), DbError> {
+    if let Some(facts) = store.describe(table).await? {
+        check_kind(settings, table, &facts)?;
+    }
+    add_columns(store, settings, table, layout).await?;
+    evolution::alter(store, settings, table, Alteration::ReplaceKey(layout)).await?;
+    if match_key(store, table, layout).await? == KeyMatch::Same {
+        return Ok(());
+    }
+    Err(DbError::Missing(format!(
+        "table \"{table}\" still has another key than its change events; check whether something else alters it"
+    )))
+}
+
+/// Returns the new description of the table.
+async fn allow_nulls(
+    store: &mut dyn Store,
+    settings: &SinkSettings,
+    Wanted { table, layout, .. }: Wanted<'_>,
+    facts: TableFacts,
+) -> Result<TableFacts, DbError> {
+    // Do not lock the table for a primary key column, which stays NOT NULL.
+    let keys = store.unique_keys(table).await?.unwrap_or_default();
+    if evolution::too_strict(&facts, layout, &keys).is_empty() {
+        return Ok(facts);
+    }
+    evolution::alter(store, settings, table, Alteration::AllowNulls(layout)).await?;
+    Ok(store.describe(table).await?.unwrap_or(facts))
 }
 
 fn check_kind(settings: &SinkSettings, table: &TableId, facts: &TableFacts) -> Result<(), DbError> {
@@ -164,12 +227,21 @@ async fn add_columns(
         if fields.is_empty() {
             return Ok(facts);
         }
-        check_addition(settings, table, &facts, &fields)?;
-        for sql in ddl.add(table, &fields)? {
+        let follows_source = layout.is_event && settings.events.evolves;
+        check_addition(settings, table, &facts, layout)?;
+        let added = fields.iter().map(|field| Field {
+            is_optional: field.is_optional || follows_source,
+            ..(*field).clone()
+        });
+        let statements = ddl.add(table, &added.collect::<Vec<_>>())?;
+        for sql in statements {
             match store.run(&sql).await {
                 Ok(()) => {
                     let columns = names(&fields);
                     tracing::info!(%table, columns, "columns added");
+                    if layout.is_event {
+                        advise_backfill(table, &facts, layout);
+                    }
                 }
                 Err(error) if error.remedy() == Remedy::Reconnect => return Err(error),
                 Err(error) => {
@@ -192,32 +264,44 @@ fn check_addition(
     settings: &SinkSettings,
     table: &TableId,
     facts: &TableFacts,
-    fields: &[&Field],
+    layout: &Layout,
 ) -> Result<(), DbError> {
-    let problem = |advice: &str| {
-        let names = names(fields);
-        Err(DbError::Missing(format!(
-            "table \"{table}\" has no columns for the fields {names}; {advice}"
-        )))
+    let fields = missing(facts, layout);
+    let follows_source = layout.is_event && settings.events.evolves;
+    let advice = if !settings.evolves && !follows_source {
+        "add them, set `auto.evolve` to `true`, or exclude the fields with `fields.whitelist`"
+    } else if facts.kind == "VIEW" {
+        "a view is never changed, so add them to it"
+    } else if follows_source || !fields.iter().any(|field| lacks_initial_value(field)) {
+        return Ok(());
+    } else if layout.is_event {
+        "the change events do not tell their values in existing rows; set `change.events.evolve` to `true` or add the \
+         columns by hand, and then backfill the table"
+    } else {
+        "one of them is neither optional nor has a default, so existing rows would have no value; add the column by \
+         hand, or make the field optional"
     };
-    if !settings.evolves {
-        return problem(
-            "add them, set `auto.evolve` to `true`, or exclude the fields with `fields.whitelist`",
-        );
+    Err(DbError::Missing(format!(
+        "table \"{table}\" has no columns for the fields {}; {advice}",
+        names(&fields)
+    )))
+}
+
+/// Whether the schema does not tell the value of a new column in existing rows.
+fn lacks_initial_value(field: &Field) -> bool {
+    field.has_unknown_default || (!field.is_optional && field.default.is_none())
+}
+
+/// Warns if existing rows may have other values in the new columns than they have in the source. `facts` describes the
+/// table without those columns.
+fn advise_backfill(table: &TableId, facts: &TableFacts, layout: &Layout) {
+    let added = missing(facts, layout);
+    let columns = names(&added);
+    if added.iter().any(|field| lacks_initial_value(field)) {
+        tracing::warn!(%table, columns, "existing rows have no values in the new columns; backfill the table");
+    } else if facts.columns.len() + added.len() > layout.fields.len() {
+        tracing::warn!(%table, columns, "if these columns were renamed in the source, backfill the table");
     }
-    if facts.kind == "VIEW" {
-        return problem("a view is never changed, so add them to it");
-    }
-    if fields
-        .iter()
-        .any(|field| !field.is_optional && field.default.is_none())
-    {
-        return problem(
-            "one of them is neither optional nor has a default, so existing rows would have no value; add the column \
-             by hand, or make the field optional",
-        );
-    }
-    Ok(())
 }
 
 fn names(fields: &[&Field]) -> String {
@@ -225,40 +309,38 @@ fn names(fields: &[&Field]) -> String {
     names.join(", ")
 }
 
-/// Finds a column by its exact name, or else case-insensitively.
-fn find<'t>(facts: &'t TableFacts, name: &str) -> Option<&'t TableColumn> {
-    let columns = &facts.columns;
-    let exact = columns.iter().find(|column| column.name == name);
-    exact.or_else(|| {
-        columns
-            .iter()
-            .find(|column| column.name.to_lowercase() == name.to_lowercase())
-    })
-}
-
 fn missing<'l>(facts: &TableFacts, layout: &'l Layout) -> Vec<&'l Field> {
     let fields = layout.fields.iter();
     fields
-        .filter(|field| find(facts, &field.name).is_none())
+        .filter(|field| facts.column(&field.name).is_none())
         .collect()
 }
 
-fn bind(table: &TableId, number: usize, facts: &TableFacts, layout: &Layout) -> Target {
+fn bind(database: Database, wanted: Wanted<'_>, number: usize, facts: &TableFacts) -> Target {
+    let Wanted { table, layout, .. } = wanted;
     let found = layout
         .fields
         .iter()
-        .filter_map(|field| Some((field, find(facts, &field.name)?)));
+        .filter_map(|field| Some((field, facts.column(&field.name)?)));
     let columns: Vec<(TargetColumn, bool)> = found
         .map(|(field, column)| {
-            let field_type = type_for(field, column);
-            let is_exact = is_exact(&field_type.kind, column);
-            let target = TargetColumn {
+            let mut target = TargetColumn {
                 name: column.name.clone(),
                 sql_type: column.sql_type.clone(),
                 declared: column.declared.clone(),
-                field_type,
+                field_type: type_for(field, column),
                 origin: field.origin,
+                check: None,
             };
+            if layout.is_event {
+                adapt_to_events(
+                    database,
+                    facts,
+                    &mut target,
+                    layout.key_names().any(|key| key == field.name),
+                );
+            }
+            let is_exact = is_exact(&target.field_type.kind, column);
             (target, is_exact)
         })
         .collect();
@@ -292,9 +374,45 @@ fn bind(table: &TableId, number: usize, facts: &TableFacts, layout: &Layout) -> 
         keys: layout.keys.clone(),
     };
     let is_generated = |index: &usize| {
-        find(facts, &target.columns[*index].name).is_some_and(|column| column.fallback == Fallback::Generated)
+        facts
+            .column(&target.columns[*index].name)
+            .is_some_and(|column| column.fallback == Fallback::Generated)
     };
     target.without(&target.others().filter(is_generated).collect::<Vec<_>>())
+}
+
+/// Sets the conversion and the check that keep the values of change events exact.
+fn adapt_to_events(database: Database, facts: &TableFacts, column: &mut TargetColumn, is_key: bool) {
+    const NUMBERS: [&str; 10] = [
+        "tinyint",
+        "smallint",
+        "mediumint",
+        "int",
+        "integer",
+        "bigint",
+        "numeric",
+        "decimal",
+        "real",
+        "double precision",
+    ];
+    // MySQL's `BOOLEAN` is a number in snapshots, and a boolean once it has been declared again.
+    if column.field_type.kind == Kind::Boolean && NUMBERS.contains(&column.sql_type.as_str()) {
+        column.field_type = FieldType::boolean_number();
+    }
+    column.check = Check::new(database, &column.declared, &column.field_type.kind);
+    // MySQL limits the length of a key, so the sink's type for it may be shorter than the column's.
+    let has_key_length = database == Database::MySql
+        && is_key
+        && ["char", "text", "binary", "blob"]
+            .iter()
+            .any(|end| column.sql_type.ends_with(end));
+    if let Some(check) = column
+        .check
+        .as_mut()
+        .filter(|_| has_key_length || facts.is_view())
+    {
+        check.wider = None;
+    }
 }
 
 /// Chooses a field's type for a column. For example, a Debezium time is written as a time only if the column has a time
@@ -306,18 +424,23 @@ fn type_for(field: &Field, column: &TableColumn) -> FieldType {
         .any(|name| sql_type.starts_with(name));
     // MariaDB's JSON is a LONGTEXT.
     let holds_json = sql_type.starts_with("json") || sql_type == "longtext";
-    if field.field_type.reading == Reading::Json && sql_type.rsplit('.').next() == Some("hstore") {
-        return FieldType::hstore();
-    }
-    let is_array = matches!(field.field_type.kind, Kind::Array(_));
-    if is_array && matches!(sql_type.as_str(), "json" | "jsonb") {
-        return FieldType::json();
+    // An extension's type may be qualified with its schema.
+    match (
+        &field.field_type.kind,
+        field.field_type.reading,
+        sql_type.rsplit('.').next(),
+    ) {
+        (_, Reading::Json, Some("hstore")) => return FieldType::hstore(),
+        (_, Reading::Json, Some("sparsevec")) => return FieldType::sparse_vector(),
+        // pgvector's notation is that of a JSON array.
+        (Kind::Array(_), _, Some("json" | "jsonb" | "vector" | "halfvec")) => return FieldType::json(),
+        _ => {}
     }
     if field
         .semantic
         .as_ref()
         .is_some_and(|semantic| semantic.reading == Reading::Bits)
-        && let Some(width) = bit_width(&column.declared)
+        && let Some(width) = bit_width(column)
     {
         return FieldType::bit_string(width);
     }
@@ -337,8 +460,13 @@ fn type_for(field: &Field, column: &TableColumn) -> FieldType {
 }
 
 /// The width of a PostgreSQL `bit(n)` column.
-fn bit_width(declared: &str) -> Option<usize> {
-    declared.strip_prefix("bit(")?.strip_suffix(')')?.parse().ok()
+fn bit_width(column: &TableColumn) -> Option<usize> {
+    // MySQL's type has the same declaration, but its name has no quotes.
+    let width = column
+        .declared
+        .strip_prefix("bit(")
+        .filter(|_| column.sql_type == "\"bit\"")?;
+    width.strip_suffix(')')?.parse().ok()
 }
 
 /// Whether PostgreSQL considers two values of this column equal exactly when their cells are equal. Nullable columns do
@@ -351,4 +479,54 @@ fn is_exact(kind: &Kind, column: &TableColumn) -> bool {
         _ => &[],
     };
     !column.is_nullable && types.contains(&column.sql_type.as_str())
+}
+
+#[cfg(test)]
+mod tests {
+    use towpath_connect::{Map, Schema, SchemaBuilder, Struct, Type, Value};
+    use towpath_java_time::moment::Calendar;
+    use towpath_java_time::zone::UTC;
+
+    use super::*;
+    use crate::sink::cell::Cell;
+    use crate::sink::layout::Origin;
+    use crate::sink::reading::Clocks;
+
+    #[test]
+    fn vectors_are_written_in_the_notation_of_their_pgvector_column() {
+        let dense = SchemaBuilder::array(Schema::required(Type::Float64))
+            .build()
+            .unwrap();
+        let elements = SchemaBuilder::map(Schema::required(Type::Int16), Schema::required(Type::Float64));
+        let sparse = SchemaBuilder::new_struct()
+            .field("dimensions", Schema::required(Type::Int16))
+            .field("vector", elements.build().unwrap());
+        let sparse = sparse.build().unwrap();
+        let elements = Map::from_entries(vec![(Value::Int16(3), Value::Float64(0.5))]);
+        let parts = Struct::of(Arc::clone(&sparse), vec![Value::Int16(5), Value::Map(elements)]).unwrap();
+        let numbers = Value::Array([1.0, -2.5].map(Value::Float64).to_vec());
+        let clocks = Clocks {
+            zone: UTC,
+            shifts_dates: false,
+            calendar: Calendar::Legacy,
+        };
+        for (sql_type, schema, value, expected) in [
+            ("extensions.vector", dense, numbers, "[1,-2.5]"),
+            ("sparsevec", sparse, Value::Struct(parts), "{3:0.5}/5"),
+        ] {
+            let column = TableColumn {
+                name: "v".to_owned(),
+                sql_type: sql_type.to_owned(),
+                declared: format!("{sql_type}(5)"),
+                compares_bytes: false,
+                is_nullable: true,
+                fallback: Fallback::Null,
+            };
+            let field_type = type_for(&Field::new("v", Origin::Value, &schema), &column);
+            assert_eq!(
+                field_type.cell(&value, &clocks, false),
+                Ok(Cell::Text(expected.into()))
+            );
+        }
+    }
 }

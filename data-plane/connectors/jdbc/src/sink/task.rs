@@ -1,4 +1,5 @@
-//! The sink task. Each `put` is one transaction, which is committed before `put` returns.
+//! The sink task. Each `put` is one transaction, which is committed before `put` returns. Only a change of a table's
+//! key splits a batch into several.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -12,11 +13,13 @@ use towpath_connect::{
 };
 
 use super::batch::{Batch, Order, Refused};
+use super::change::{self, Operation};
+use super::evolution::{self, Alteration};
 use super::offsets::{self, Offsets};
-use super::plan::{Plan, Plans, RejectionReason};
+use super::plan::{Plan, Plans, Precondition, RejectionReason};
 use super::settings::SinkSettings;
 use super::store::{self, Coupling, Store, Target, WriteError};
-use super::tables::Tables;
+use super::tables::{self, Tables};
 use super::writer::{self, BatchError, Pass};
 use crate::Flavour;
 use crate::error::{DbError, Remedy};
@@ -45,6 +48,8 @@ struct Started {
     reported: HashSet<(Topic, i32, i64)>,
     /// How many entries of `reported` date from earlier calls to `put`. Their dead letters are already in Kafka.
     reported_earlier: usize,
+    /// The next offsets after the parts of this batch that were committed before a key change. A retry skips them.
+    committed_parts: HashMap<TopicPartition, i64>,
     retries: Retries,
     /// Whether a connection has ever succeeded, which shows that the database exists.
     has_connected: bool,
@@ -78,11 +83,13 @@ struct Attempt {
     can_retry: bool,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Debug)]
 enum Outcome {
     Committed,
     /// A table has changed since the plan was made. The transaction is still open.
     Outdated,
+    /// These columns of the targets have to be widened first. The transaction is still open.
+    TooNarrow(Vec<(Arc<Target>, usize)>),
 }
 
 impl JdbcSinkTask {
@@ -116,6 +123,7 @@ impl SinkTask for JdbcSinkTask {
             plans: Plans::default(),
             reported: HashSet::new(),
             reported_earlier: 0,
+            committed_parts: HashMap::new(),
             retries: Retries::default(),
             has_connected: false,
         });
@@ -123,7 +131,9 @@ impl SinkTask for JdbcSinkTask {
     }
 
     async fn open(&mut self, partitions: &[TopicPartition]) -> Result<()> {
-        self.started()?.find_positions(partitions).await
+        let task = self.started()?;
+        task.plans.sources.add_partitions(partitions);
+        task.find_positions(partitions).await
     }
 
     async fn put(&mut self, records: &[SinkRecord]) -> Result<()> {
@@ -145,6 +155,7 @@ impl SinkTask for JdbcSinkTask {
             Ok(()) => {
                 task.retries = Retries::default();
                 task.reported.clear();
+                task.committed_parts.clear();
                 Ok(())
             }
             Err(failure) => Err(task.classify(failure, can_retry)),
@@ -239,14 +250,40 @@ impl Started {
         records: &[SinkRecord],
         can_retry: bool,
     ) -> Result<(), BatchError> {
+        let is_committed = |record: &&SinkRecord| offsets::is_written(&self.committed_parts, record);
+        let mut rest = &records[records.iter().take_while(is_committed).count()..];
+        while !rest.is_empty() {
+            let count = self.write_part(store, rest, can_retry).await?;
+            if count < rest.len() {
+                self.committed_parts = offsets::ends(&rest[..count], &self.committed_parts);
+            }
+            rest = &rest[count..];
+        }
+        Ok(())
+    }
+
+    /// Writes the records up to the next key change in one transaction, and returns their number.
+    async fn write_part(
+        &mut self,
+        store: &mut dyn Store,
+        records: &[SinkRecord],
+        can_retry: bool,
+    ) -> Result<usize, BatchError> {
         let (mut pass, mut rewrites) = (Pass::Optimistic, 0);
         loop {
             let plans = self.plan(store, records).await?;
             let attempt = Attempt { pass, can_retry };
-            match self.transact(store, records, &plans, attempt).await {
-                Ok(Outcome::Committed) => return Ok(()),
+            let mut narrow = Vec::new();
+            match self
+                .transact(store, &records[..plans.len()], &plans, attempt)
+                .await
+            {
+                Ok(Outcome::Committed) => return Ok(plans.len()),
+                Ok(Outcome::TooNarrow(columns)) if rewrites < MAX_REWRITES => {
+                    (narrow, rewrites) = (columns, rewrites + 1);
+                }
                 Ok(Outcome::Outdated) if rewrites < MAX_REWRITES => rewrites += 1,
-                Ok(Outcome::Outdated) => {
+                Ok(Outcome::Outdated | Outcome::TooNarrow(_)) => {
                     self.forget_tables();
                     return Err(DbError::Busy("a table of the batch keeps being altered".into()).into());
                 }
@@ -260,6 +297,15 @@ impl Started {
             store.run("ROLLBACK").await?;
             // Refresh after a rejected row too, so that no record is rejected because of an outdated column type.
             self.forget_tables();
+            for (target, index) in narrow {
+                let column = &target.columns[index];
+                let alteration = Alteration::Widen {
+                    column: &column.name,
+                    kind: &column.field_type.kind,
+                    keys: target.is_key(index).then_some(target.keys.len()),
+                };
+                evolution::alter(store, &self.settings, &target.table, alteration).await?;
+            }
         }
     }
 
@@ -268,6 +314,7 @@ impl Started {
         self.plans.forget();
     }
 
+    /// Plans the records up to the next key change, which has to wait until the earlier records are committed.
     async fn plan(
         &mut self,
         store: &mut dyn Store,
@@ -278,8 +325,21 @@ impl Started {
             let plan = self
                 .plans
                 .for_record(record, store, &mut self.tables, &self.settings)
-                .await;
-            plans.push(plan?);
+                .await?;
+            if let Ok(plan) = &plan
+                && let Some(precondition) = &plan.precondition
+            {
+                self.verify(record, plan, precondition)?;
+                if let Precondition::NewKey(layout) = precondition {
+                    if !plans.is_empty() {
+                        break;
+                    }
+                    self.forget_tables();
+                    tables::replace_key(store, &self.settings, &plan.table, layout).await?;
+                    continue;
+                }
+            }
+            plans.push(plan);
             if self.tables.take_changed() {
                 // Discard the plans, which were made before the table changed.
                 self.plans.forget();
@@ -287,6 +347,43 @@ impl Started {
             }
         }
         Ok(plans)
+    }
+
+    /// Fails the task if a change event could damage other rows. As a bad record, it could be skipped, and its
+    /// tombstone would still be applied.
+    fn verify(&self, record: &SinkRecord, plan: &Plan, precondition: &Precondition) -> Result<(), DbError> {
+        let (settings, table) = (&self.settings, &plan.table);
+        let (event, fix) = match precondition {
+            Precondition::Truncation if !settings.events.truncates => {
+                tracing::warn!(%table, "truncate event skipped, so the table keeps rows that its source has lost");
+                return Ok(());
+            }
+            Precondition::Truncation if settings.deletes => (
+                "truncate event",
+                "To continue without it, set `change.events.truncate` to `false`, and once the sink has caught up, \
+                 empty the table and backfill it",
+            ),
+            Precondition::NewKey(_) => (
+                "key change",
+                "Otherwise copy the table again from a new snapshot, through a new topic",
+            ),
+            Precondition::PartialKey(message)
+                if settings.deletes
+                    && change::from_record(&record.record, true).operation == Operation::Delete =>
+            {
+                return Err(DbError::Setting(message.clone()));
+            }
+            Precondition::Truncation | Precondition::PartialKey(_) => return Ok(()),
+        };
+        self.plans
+            .sources
+            .verify(record, table, settings)
+            .map_err(|reason| {
+                DbError::Setting(format!(
+                    "the {event} at offset {} cannot be applied to table \"{table}\": {reason}. {fix}",
+                    record.original_offset()
+                ))
+            })
     }
 
     async fn transact(
@@ -323,6 +420,13 @@ impl Started {
             &self.settings,
             order,
         );
+        if !batch.narrow.is_empty() {
+            return Ok(Outcome::TooNarrow(batch.narrow));
+        }
+        // A record must not be rejected because of a column that has been widened since.
+        if !batch.refused.is_empty() && !self.tables.are_current(store, &targets).await? {
+            return Ok(Outcome::Outdated);
+        }
         let Self {
             context, reported, ..
         } = self;

@@ -161,7 +161,8 @@ async fn debezium_events_apply_truncates_nulls_and_infinite_timestamps() {
         .build()
         .unwrap();
     let after = Value::Struct(Struct::of(row, vec![Value::Null, "infinity".into()]).unwrap());
-    let mut sink = Sink::start(&db.url(), &UPSERT).await;
+    let entries = [&UPSERT[..], &[("change.events.single.source", "true")]].concat();
+    let mut sink = Sink::start(&db.url(), &entries).await;
     let mut records = sink.rows(
         "t",
         &event,

@@ -8,13 +8,13 @@ use mysql_async::Row;
 use super::super::MySqlSession;
 use super::super::metadata::text;
 use crate::error::DbError;
-use crate::sink::store::{Coupling, Fallback, TableColumn, TableFacts};
+use crate::sink::store::{Coupling, Fallback, TableColumn, TableFacts, UniqueKey};
 use crate::table::TableId;
 
 /// Lists a table's columns. Parameters: database, table. A join would make MariaDB open every table on the server.
 const COLUMNS: &str = "SELECT column_name, data_type, is_nullable, CASE WHEN extra LIKE '% GENERATED%' THEN 'generated' \
-     WHEN extra LIKE '%auto_increment%' THEN 'sequence' WHEN column_default IS NULL THEN 'null' ELSE 'constant' END \
-     FROM information_schema.columns WHERE table_schema = COALESCE(?, DATABASE()) AND table_name = ? \
+     WHEN extra LIKE '%auto_increment%' THEN 'sequence' WHEN column_default IS NULL THEN 'null' ELSE 'constant' END, \
+     column_type FROM information_schema.columns WHERE table_schema = COALESCE(?, DATABASE()) AND table_name = ? \
      ORDER BY ordinal_position";
 
 /// Reads a table's type and engine, and whether it has triggers. Parameters: database, table, database, table.
@@ -22,7 +22,33 @@ const BEHAVIOR: &str = "SELECT table_type, engine, IF(EXISTS (SELECT 1 FROM info
      WHERE event_object_schema = COALESCE(?, DATABASE()) AND event_object_table = ?), 'YES', 'NO') \
      FROM information_schema.tables WHERE table_schema = COALESCE(?, DATABASE()) AND table_name = ?";
 
+/// Lists the columns of a table's unique indexes, except the one that MariaDB appends for system versioning.
+/// Parameters: database, table, database, table.
+const UNIQUE_KEYS: &str = "SELECT index_name, column_name FROM information_schema.statistics \
+     WHERE table_schema = COALESCE(?, DATABASE()) AND table_name = ? AND non_unique = 0 \
+     AND column_name NOT IN (SELECT column_name FROM information_schema.columns \
+     WHERE table_schema = COALESCE(?, DATABASE()) AND table_name = ? AND generation_expression = 'ROW END') \
+     ORDER BY index_name";
+
 const ENGINES_WITHOUT_ROLLBACK: [&str; 6] = ["MyISAM", "MRG_MyISAM", "Aria", "MEMORY", "CSV", "ARCHIVE"];
+
+pub(super) async fn unique_keys(
+    session: &mut MySqlSession,
+    table: &TableId,
+) -> Result<Vec<UniqueKey>, DbError> {
+    let binds: Vec<mysql_async::Value> = vec![table.container.as_deref().into(), table.name.as_str().into()];
+    let rows = session
+        .rows(UNIQUE_KEYS, [&binds[..], &binds[..]].concat())
+        .await?;
+    Ok(UniqueKey::merge(rows.iter().map(|row| {
+        let [name, column] = [0, 1].map(|index| text(row, index).unwrap_or_default());
+        UniqueKey {
+            is_primary: name == "PRIMARY",
+            name,
+            columns: vec![column],
+        }
+    })))
+}
 
 pub(super) async fn describe(
     session: &mut MySqlSession,
@@ -61,7 +87,7 @@ fn column(row: &Row) -> Option<TableColumn> {
     Some(TableColumn {
         name: text(row, 0)?,
         sql_type: text(row, 1)?.to_ascii_lowercase(),
-        declared: String::new(),
+        declared: text(row, 4).unwrap_or_default(),
         compares_bytes: false,
         is_nullable: text(row, 2)? == "YES",
         fallback: match text(row, 3)?.as_str() {

@@ -46,6 +46,8 @@ impl Wire {
             Kind::Int8 | Kind::Int16 | Kind::Int32 | Kind::Int64 if is_number => Self::Int8,
             Kind::Boolean if matches!(sql_type, "\"bit\"" | "bit varying") => Self::Bit,
             Kind::Decimal(_) if is_integer(sql_type) => Self::Numeric,
+            // The cast from a float to `numeric` keeps only 6 or 15 digits, which would defeat the check.
+            Kind::Float32 | Kind::Float64 if sql_type == "numeric" && column.check.is_some() => Self::Cast,
             Kind::Float32 if is_number => Self::Float4,
             Kind::Float64 if is_number => Self::Float8,
             Kind::Date if sql_type == "date" => Self::Date,
@@ -138,6 +140,14 @@ impl Column {
                 out.put_i32(4);
                 let beyond = if *days < 0 { i32::MIN } else { i32::MAX };
                 out.put_i32(i32::try_from(days - EPOCH_DAYS).unwrap_or(beyond));
+            }
+            (Wire::Date, Cell::Text(infinity)) => {
+                out.put_i32(4);
+                out.put_i32(if infinity.starts_with('-') {
+                    i32::MIN
+                } else {
+                    i32::MAX
+                });
             }
             (Wire::Timestamp, Cell::Moment(_, wall)) => moment(out, wall.0),
             (Wire::TimestampTz, Cell::Moment(at, _)) => moment(out, *at),

@@ -6,7 +6,7 @@ use tokio_postgres::types::{ToSql, Type};
 use super::super::PostgresSession;
 use crate::database::Database;
 use crate::error::DbError;
-use crate::sink::store::{Coupling, Fallback, TableColumn, TableFacts};
+use crate::sink::store::{Coupling, Fallback, TableColumn, TableFacts, UniqueKey};
 use crate::table::TableId;
 
 /// The query that lists a table's columns. `$1` is the quoted table name.
@@ -46,6 +46,27 @@ const BEHAVIOR: &str = "WITH RECURSIVE tree AS (SELECT to_regclass($1)::oid AS i
      AS observes_statements FROM pg_catalog.pg_trigger WHERE tgrelid = ANY(ids)) g, \
      LATERAL (SELECT count(*) = count(DISTINCT indrelid) AS has_single_key FROM pg_catalog.pg_index \
      WHERE indrelid = ANY(ids) AND (indisunique OR indisexclusion)) x";
+
+/// Lists the columns of a table's unique indexes. `indoption` has no entries for the columns of an `INCLUDE` clause.
+const UNIQUE_KEYS: &str = "SELECT c.relname::text, i.indisprimary, a.attname::text FROM pg_catalog.pg_index i \
+     JOIN pg_catalog.pg_class c ON c.oid = i.indexrelid \
+     JOIN LATERAL unnest(i.indkey::int2[], i.indoption::int2[]) k(place, flags) ON k.flags IS NOT NULL \
+     JOIN pg_catalog.pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = k.place \
+     WHERE i.indrelid = to_regclass($1) AND i.indisunique AND i.indpred IS NULL AND i.indexprs IS NULL ORDER BY 1";
+
+pub(super) async fn unique_keys(
+    session: &PostgresSession,
+    table: &TableId,
+) -> Result<Vec<UniqueKey>, DbError> {
+    let name = table.quoted(Database::Postgres);
+    let binds: [(&(dyn ToSql + Sync), Type); 1] = [(&name, Type::TEXT)];
+    let rows = session.rows(UNIQUE_KEYS, &binds).await?;
+    Ok(UniqueKey::merge(rows.iter().map(|row| UniqueKey {
+        name: row.get(0),
+        is_primary: row.get(1),
+        columns: vec![row.get(2)],
+    })))
+}
 
 pub(super) async fn describe(
     session: &PostgresSession,

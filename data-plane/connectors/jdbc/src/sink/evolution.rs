@@ -1,0 +1,306 @@
+//! Alters existing columns and keys to follow a source table, for `change.events.evolve`. No alteration narrows or
+//! drops a column.
+
+use std::collections::BTreeSet;
+
+use towpath_connect::error::Chain;
+
+use super::capacity::Check;
+use super::cell::Kind;
+use super::ddl::Ddl;
+use super::layout::Layout;
+use super::settings::SinkSettings;
+use super::store::{Fallback, Store, TableColumn, TableFacts, UniqueKey};
+use super::writer::{self, Pass};
+use crate::database::Database;
+use crate::error::{DbError, Remedy};
+use crate::table::TableId;
+
+/// The name of the MySQL user lock that tasks hold while they alter a table.
+const MYSQL_LOCK: &str = "'towpath.jdbc.sink.alter'";
+
+/// A change to a table. It is translated to SQL only once the table is locked, because another task may have made it or
+/// a wider one in the meantime.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Alteration<'a> {
+    /// Allows nulls in the columns whose fields are optional or missing.
+    AllowNulls(&'a Layout),
+    /// Widens a column for a field of this kind. For a key column, `keys` is the number of columns in the key.
+    Widen {
+        column: &'a str,
+        kind: &'a Kind,
+        keys: Option<usize>,
+    },
+    /// Makes the records' key the primary key.
+    ReplaceKey(&'a Layout),
+}
+
+/// How the records' key relates to the keys of their table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum KeyMatch {
+    /// The table has a primary key or unique index on exactly these columns.
+    Same,
+    /// The columns are only a part of the primary key, so they can match several rows.
+    Partial,
+    Different,
+}
+
+impl KeyMatch {
+    pub(crate) fn new(layout: &Layout, keys: &[UniqueKey]) -> Self {
+        let wanted: BTreeSet<String> = layout.key_names().map(str::to_lowercase).collect();
+        let columns = |key: &UniqueKey| -> BTreeSet<String> {
+            key.columns.iter().map(|name| name.to_lowercase()).collect()
+        };
+        if keys.iter().any(|key| columns(key) == wanted) {
+            return Self::Same;
+        }
+        let is_unique = keys.iter().any(|key| columns(key).is_subset(&wanted));
+        let is_part = |key: &UniqueKey| key.is_primary && wanted.is_subset(&columns(key));
+        if !is_unique && keys.iter().any(is_part) {
+            Self::Partial
+        } else {
+            Self::Different
+        }
+    }
+}
+
+/// Returns the NOT NULL columns for which the records can have no value, except those of the primary key.
+pub(crate) fn too_strict<'f>(
+    facts: &'f TableFacts,
+    layout: &Layout,
+    keys: &[UniqueKey],
+) -> Vec<&'f TableColumn> {
+    let needs_nulls = |column: &&TableColumn| {
+        let mut fields = layout.fields.iter();
+        let field = fields.find(|field| facts.column(&field.name).is_some_and(|found| found == *column));
+        match column.fallback {
+            Fallback::Null => field.is_none_or(|field| field.is_optional),
+            Fallback::Constant | Fallback::Sequence => field.is_some_and(|field| field.is_optional),
+            Fallback::Generated => false,
+        }
+    };
+    let is_key = |column: &TableColumn| {
+        keys.iter()
+            .any(|key| key.is_primary && key.columns.contains(&column.name))
+    };
+    let columns = facts.columns.iter();
+    let required = columns.filter(|column| !column.is_nullable && !is_key(column));
+    required.filter(needs_nulls).collect()
+}
+
+/// Applies an alteration, unless the table no longer needs it. No transaction may be open.
+pub(crate) async fn alter(
+    store: &mut dyn Store,
+    settings: &SinkSettings,
+    table: &TableId,
+    alteration: Alteration<'_>,
+) -> Result<(), DbError> {
+    let database = settings.database();
+    let unlock = lock(store, settings, table).await?;
+    let altered = async {
+        let clauses = clauses(store, settings, table, alteration).await?;
+        if clauses.is_empty() {
+            return Ok(());
+        }
+        let sql = format!("ALTER TABLE {} {}", table.quoted(database), clauses.join(", "));
+        let ran = store.run(&sql).await;
+        ran.map_err(|error| explain(error, table, alteration, &sql))?;
+        tracing::info!(%table, sql, "table altered");
+        Ok::<_, DbError>(())
+    };
+    let altered = altered.await;
+    if let Err(error) = &altered
+        && error.remedy() == Remedy::Reconnect
+    {
+        return altered;
+    }
+    store.run(&unlock).await?;
+    altered
+}
+
+/// Excludes the alterations of other tasks, and returns the statement that releases the lock.
+async fn lock(store: &mut dyn Store, settings: &SinkSettings, table: &TableId) -> Result<String, DbError> {
+    let database = settings.database();
+    if database == Database::Postgres {
+        // The conversion of existing values uses the transaction's time zone.
+        writer::begin(store, database, settings.clocks.zone, Pass::Optimistic).await?;
+        store
+            .run(&format!("LOCK TABLE {}", table.quoted(database)))
+            .await?;
+        // After a failed statement, `COMMIT` rolls back.
+        return Ok("COMMIT".to_owned());
+    }
+    let answer = store.read(&format!("SELECT GET_LOCK({MYSQL_LOCK}, 10)")).await?;
+    if answer.concat() != ["1"] {
+        return Err(DbError::Busy("another task is altering a table".into()));
+    }
+    Ok(format!("DO RELEASE_LOCK({MYSQL_LOCK})"))
+}
+
+fn explain(error: DbError, table: &TableId, alteration: Alteration<'_>, sql: &str) -> DbError {
+    if error.remedy() != Remedy::Fail {
+        return error;
+    }
+    let cause = match (&error, alteration) {
+        (DbError::Row(_), Alteration::ReplaceKey(_)) => {
+            "existing rows have nulls or duplicates in the new key; empty the table and backfill it"
+                .to_owned()
+        }
+        (DbError::Row(_), _) => "existing values cannot be converted; alter the table by hand".to_owned(),
+        _ => format!("alter it by hand: {}", Chain(&error)),
+    };
+    DbError::Missing(format!(
+        "table \"{table}\" could not follow its source with `{sql}`; {cause}"
+    ))
+}
+
+async fn clauses(
+    store: &mut dyn Store,
+    settings: &SinkSettings,
+    table: &TableId,
+    alteration: Alteration<'_>,
+) -> Result<Vec<String>, DbError> {
+    let Some(facts) = store.describe(table).await? else {
+        return Ok(Vec::new());
+    };
+    let keys = store.unique_keys(table).await?.unwrap_or_default();
+    let database = settings.database();
+    let mut create_table = String::new();
+    if database == Database::MySql {
+        let rows = store
+            .read(&format!("SHOW CREATE TABLE {}", table.quoted(database)))
+            .await?;
+        create_table = rows.concat().pop().unwrap_or_default();
+    }
+    let clauses = Clauses {
+        database,
+        ddl: Ddl::new(settings),
+        create_table,
+    };
+    match alteration {
+        Alteration::AllowNulls(layout) => {
+            let columns = too_strict(&facts, layout, &keys).into_iter();
+            columns.map(|column| clauses.allow_nulls(column)).collect()
+        }
+        Alteration::Widen { column, kind, keys } => {
+            let column = facts.column(column);
+            let wider = column.and_then(|column| Check::new(database, &column.declared, kind)?.wider);
+            let change = column.zip(wider).into_iter();
+            change
+                .map(|(column, wider)| clauses.change_type(column, &wider, keys))
+                .collect()
+        }
+        Alteration::ReplaceKey(layout) if KeyMatch::new(layout, &keys) == KeyMatch::Same => Ok(Vec::new()),
+        Alteration::ReplaceKey(layout) => clauses.replace_key(&facts, layout, &keys),
+    }
+}
+
+/// Builds the clauses of `ALTER TABLE`.
+struct Clauses<'s> {
+    database: Database,
+    ddl: Ddl<'s>,
+    /// The result of MySQL's `SHOW CREATE TABLE`. `MODIFY` resets every attribute that it does not repeat.
+    create_table: String,
+}
+
+impl Clauses<'_> {
+    /// Returns what follows the type in the definition of a MySQL column.
+    fn attributes(&self, column: &TableColumn) -> Result<&str, DbError> {
+        let quoted = |quote: &str| format!("{quote}{}{quote} ", column.name.replace(quote, &quote.repeat(2)));
+        // `ANSI_QUOTES` changes the quote character.
+        let names = [quoted("`"), quoted("\"")];
+        let mut lines = self
+            .create_table
+            .lines()
+            .map(|line| line.trim_start().trim_end_matches(','));
+        let found = lines.find_map(|line| {
+            let definition = names.iter().find_map(|name| line.strip_prefix(name.as_str()))?;
+            definition.strip_prefix(column.declared.as_str())
+        });
+        found.ok_or_else(|| {
+            DbError::Missing(format!(
+                "the definition of column \"{}\" cannot be read; alter the column by hand",
+                column.name
+            ))
+        })
+    }
+
+    fn allow_nulls(&self, column: &TableColumn) -> Result<String, DbError> {
+        let name = self.database.quoted(&column.name);
+        if self.database == Database::Postgres {
+            return Ok(format!("ALTER {name} DROP NOT NULL"));
+        }
+        let attributes = self.attributes(column)?.replacen(" NOT NULL", " NULL", 1);
+        Ok(format!("MODIFY {name} {}{attributes}", column.declared))
+    }
+
+    fn change_type(&self, column: &TableColumn, kind: &Kind, keys: Option<usize>) -> Result<String, DbError> {
+        let name = self.database.quoted(&column.name);
+        let sql_type = self.ddl.sql_type(&column.name, kind, keys)?;
+        if self.database == Database::Postgres {
+            let (before, via) = match (column.sql_type.trim_end_matches("[]"), kind) {
+                (_, Kind::Text) => (String::new(), ""),
+                // Booleans can be cast only to `int`, and PostgreSQL does not do that for the default.
+                ("boolean", _) => (format!("ALTER {name} DROP DEFAULT, "), "::int"),
+                // The direct cast from a float to `numeric` keeps only 6 or 15 digits.
+                ("real" | "double precision", Kind::Decimal(_)) => (String::new(), "::text"),
+                _ => (String::new(), ""),
+            };
+            return Ok(format!(
+                "{before}ALTER {name} TYPE {sql_type} USING {name}{via}::{sql_type}"
+            ));
+        }
+        // A `DATETIME` would change the meaning of the existing values.
+        let is_instant = *kind == Kind::Instant && column.sql_type == "timestamp";
+        let sql_type = if is_instant { "TIMESTAMP(6)" } else { &sql_type };
+        // The default is not repeated, because it may be invalid for the new type.
+        let words: Vec<&str> = self.attributes(column)?.split_whitespace().collect();
+        let collation: &[&str] = match words[..] {
+            _ if keys.is_some() => &[],
+            ["CHARACTER", "SET", _, "COLLATE", _, ..] => &words[..5],
+            ["CHARACTER", "SET", _, ..] => &words[..3],
+            ["COLLATE", _, ..] => &words[..2],
+            _ => &[],
+        };
+        let nullability = if column.is_nullable { "NULL" } else { "NOT NULL" };
+        let counts = column.fallback == Fallback::Sequence && sql_type.ends_with("INT");
+        let counter = if counts { " AUTO_INCREMENT" } else { "" };
+        Ok(format!(
+            "MODIFY {name} {sql_type} {} {nullability}{counter}",
+            collation.join(" ")
+        ))
+    }
+
+    fn replace_key(
+        &self,
+        facts: &TableFacts,
+        layout: &Layout,
+        keys: &[UniqueKey],
+    ) -> Result<Vec<String>, DbError> {
+        let mut clauses = Vec::new();
+        if let Some(primary) = keys.iter().find(|key| key.is_primary) {
+            clauses.push(match self.database {
+                Database::Postgres => format!("DROP CONSTRAINT {}", self.database.quoted(&primary.name)),
+                Database::MySql | Database::Sqlite => "DROP PRIMARY KEY".to_owned(),
+            });
+        }
+        let mut names = Vec::new();
+        for column in layout.key_names().filter_map(|name| facts.column(name)) {
+            let name = self.database.quoted(&column.name);
+            let unindexable = match &column.sql_type {
+                _ if self.database != Database::MySql => None,
+                sql_type if sql_type.ends_with("text") => Some(Kind::Text),
+                sql_type if sql_type.ends_with("blob") => Some(Kind::Bytes),
+                _ => None,
+            };
+            if let Some(kind) = unindexable {
+                // Strict mode rejects the statement if an existing value is too long for a key.
+                let sql_type = self.ddl.sql_type(&column.name, &kind, Some(layout.keys.len()))?;
+                clauses.push(format!("MODIFY {name} {sql_type} NOT NULL"));
+            }
+            names.push(name);
+        }
+        clauses.push(format!("ADD PRIMARY KEY ({})", names.join(",")));
+        Ok(clauses)
+    }
+}

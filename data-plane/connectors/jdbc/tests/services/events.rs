@@ -1,0 +1,135 @@
+//! Builds Debezium's change events for a source table, and runs sinks that apply them to the table `t`.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+
+use towpath_connect::error::Chain;
+use towpath_connect::{
+    ConnectRecord, ErrorKind, Schema, SchemaBuilder, SchemaRef, SinkRecord, Struct, TimestampType, Type,
+    Value,
+};
+
+use crate::databases::{AnyDatabase, MariaDb, Postgres};
+use crate::sinks::{CONFLUENT, Sink, UPSERT};
+
+pub(crate) const EVOLVE: (&str, &str) = ("change.events.evolve", "true");
+
+static NEXT_OFFSET: AtomicI64 = AtomicI64::new(0);
+
+/// One version of a source table.
+#[derive(Clone)]
+pub(crate) struct SourceTable {
+    pub(crate) name: &'static str,
+    pub(crate) topic: &'static str,
+    pub(crate) partition: i32,
+    /// The number of leading columns that form the key.
+    pub(crate) key_length: usize,
+    columns: Vec<(&'static str, SchemaRef)>,
+}
+
+impl SourceTable {
+    /// The table `t`, with the key `id` followed by these columns.
+    pub(crate) fn new(columns: impl IntoIterator<Item = (&'static str, SchemaRef)>) -> Self {
+        let id = ("id", Schema::required(Type::Int32));
+        Self {
+            name: "t",
+            topic: "shop.public.t",
+            partition: 0,
+            key_length: 1,
+            columns: std::iter::once(id).chain(columns).collect(),
+        }
+    }
+
+    /// Builds an event for the row with this `id` and these other values.
+    pub(crate) fn event(&self, op: &str, id: i32, others: &[Value]) -> SinkRecord {
+        let values = [&[Value::Int32(id)], others].concat();
+        let (key_schema, key) = structure(
+            "Key",
+            &self.columns[..self.key_length],
+            &values[..self.key_length],
+        );
+        let mut event = self.envelope(op, Some(&values));
+        (event.record.key_schema, event.record.key) = (Some(key_schema), key);
+        event
+    }
+
+    pub(crate) fn truncation(&self) -> SinkRecord {
+        self.envelope("t", None)
+    }
+
+    fn envelope(&self, op: &str, row: Option<&[Value]>) -> SinkRecord {
+        let nulls = vec![Value::Null; self.columns.len()];
+        let (row_schema, value) = structure("Value", &self.columns, row.unwrap_or(&nulls));
+        let (before, after) = match op {
+            "t" => (Value::Null, Value::Null),
+            "d" => (value, Value::Null),
+            _ => (Value::Null, value),
+        };
+        let text = Schema::required(Type::String);
+        let (source_schema, source) =
+            structure("Source", &[("table", Arc::clone(&text))], &[self.name.into()]);
+        let fields = [
+            ("before", Arc::clone(&row_schema)),
+            ("after", row_schema),
+            ("source", source_schema),
+            ("op", text),
+        ];
+        let name = format!("shop.public.{}.Envelope", self.name);
+        let (schema, value) = structure(&name, &fields, &[before, after, source, op.into()]);
+        let record = ConnectRecord::of_value(self.topic.into(), Some(schema), value);
+        let offset = NEXT_OFFSET.fetch_add(1, Ordering::Relaxed);
+        SinkRecord::new(record, self.partition, offset, TimestampType::CreateTime)
+    }
+}
+
+pub(crate) fn structure(name: &str, fields: &[(&str, SchemaRef)], values: &[Value]) -> (SchemaRef, Value) {
+    let mut builder = SchemaBuilder::new_struct().name(name.to_owned()).optional();
+    for (name, schema) in fields {
+        builder = builder.field(*name, Arc::clone(schema));
+    }
+    let schema = builder.build().unwrap();
+    let value = Struct::of(Arc::clone(&schema), values.to_vec()).unwrap();
+    (schema, Value::Struct(value))
+}
+
+/// Starts a required schema of one of Debezium's types, such as `time.Date`.
+pub(crate) fn semantic(kind: Type, name: &str) -> SchemaBuilder {
+    SchemaBuilder::new(kind).name(format!("io.debezium.{name}"))
+}
+
+pub(crate) fn decimal(text: &str) -> Value {
+    Value::Decimal(text.parse().unwrap())
+}
+
+pub(crate) async fn servers() -> [AnyDatabase; 2] {
+    [
+        AnyDatabase::Postgres(Postgres::create().await),
+        AnyDatabase::MariaDb(MariaDb::create().await),
+    ]
+}
+
+/// Starts a sink with the manual's settings for change events. It neither retries nor tolerates errors.
+pub(crate) async fn start(db: &AnyDatabase, entries: &[(&str, &str)]) -> Sink {
+    let common = [("table.name.format", "t"), ("max.retries", "0")];
+    Sink::start_class(
+        CONFLUENT,
+        &db.url(),
+        &[&UPSERT[..], &common, entries].concat(),
+        false,
+    )
+    .await
+}
+
+/// Asserts that the records fail the task with an error that contains all of `words`.
+pub(crate) async fn assert_fails(sink: &mut Sink, records: &[SinkRecord], words: &[&str]) {
+    let error = sink.put_once(records).await.unwrap_err();
+    let text = Chain(&error).to_string();
+    assert_ne!(error.kind(), ErrorKind::Retriable, "{text}");
+    assert!(words.iter().all(|word| text.contains(word)), "{text}");
+}
+
+/// Returns the rows of `t` as text, without their nulls.
+pub(crate) async fn rows(db: &AnyDatabase, columns: &str) -> Vec<String> {
+    db.texts(&format!("SELECT concat_ws(' ', {columns}) FROM t ORDER BY 1"))
+        .await
+}
