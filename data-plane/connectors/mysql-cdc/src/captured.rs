@@ -8,7 +8,7 @@ use towpath_cdc::modes::FailureMode;
 use towpath_cdc::{Layout, Row, Table, intern};
 use towpath_connect::{ConnectorError, Result, SchemaRef, Value};
 use towpath_mysql_ddl::TableDef;
-use towpath_mysql_types::{Converter, Described, describe};
+use towpath_mysql_types::{Converter, Described, ValueError, describe};
 use towpath_mysql_wire::column_type::{BLOB, BLOB_COMPRESSED, GEOMETRY, JSON, LONGLONG, TIMESTAMP2};
 use towpath_mysql_wire::{Cell, Image, LoggedColumn, TableMap};
 
@@ -27,6 +27,8 @@ pub(crate) struct Captured {
     /// Whether its inserted rows are signals.
     pub(crate) has_signals: bool,
     pub(crate) converters: Vec<Converter>,
+    /// The nullable columns of a key that an older schema history has taken from a unique index.
+    nullable_key: Vec<usize>,
     is_mariadb: bool,
     on_failure: FailureMode,
 }
@@ -35,8 +37,13 @@ impl Captured {
     pub(crate) fn new(definition: Arc<TableDef>, settings: &Settings, source: &SchemaRef) -> Result<Self> {
         let Described { table, converters } = describe(&definition, &settings.types)?;
         let common = &settings.common;
+        let has_own_key =
+            (table.columns.iter()).any(|column| common.filters.has_key_column(&table.id, &column.name));
+        let mut nullable_key = table.key.clone();
+        nullable_key.retain(|&index| !has_own_key && definition.columns[index].is_optional);
         Ok(Self {
             definition,
+            nullable_key,
             layout: Layout::new(&table, common, source)?,
             names: [intern(&table.id.namespace), intern(&table.id.name)],
             has_signals: common.signals.listens_to(&table.id),
@@ -72,11 +79,15 @@ impl Captured {
         }
         self.table.columns.iter().enumerate().find_map(|(index, column)| {
             let (name, kind) = (&column.name, &column.type_name);
+            let signs = self.converters[index]
+                .is_unsigned()
+                .zip(map.attributes[index].is_unsigned);
+            let has_same_sign = signs.is_none_or(|(defined, logged)| defined == logged);
             match names.get(index) {
                 Some(logged) if logged.to_lowercase() != name.to_lowercase() => Some(format!(
                     "the binlog has the column `{logged}` in place of `{name}`"
                 )),
-                _ if self.converters[index].fits(map.columns[index]) => None,
+                _ if has_same_sign && self.converters[index].fits(map.columns[index]) => None,
                 _ => Some(format!(
                     "the binlog has another type than {kind} for the column `{name}`"
                 )),
@@ -84,8 +95,28 @@ impl Captured {
         })
     }
 
+    /// Returns the definition with the table map's character sets, if any of them differs.
+    pub(crate) fn corrected_charsets(&self, map: &TableMap) -> Option<TableDef> {
+        let family = |name: &str| name.to_ascii_lowercase().replace("mb3", "").replace("mb4", "");
+        let mut corrected: Option<TableDef> = None;
+        for (index, (column, logged)) in self.definition.columns.iter().zip(&map.attributes).enumerate() {
+            let defined = column.charset.as_deref().or(self.definition.charset.as_deref());
+            if let Some(logged) = logged.charset.filter(|_| self.table.columns[index].is_character)
+                && family(logged) != family(defined.unwrap_or("utf8"))
+            {
+                let table = corrected.get_or_insert_with(|| TableDef::clone(&self.definition));
+                table.columns[index].charset = Some(logged.to_owned());
+            }
+        }
+        corrected
+    }
+
     /// Converts a row image. For the new row of an update, `old` supplies what the image leaves out.
     pub(crate) fn row(&self, logged: &[LoggedColumn], image: &Image, old: Option<&Image>) -> Result<Row> {
+        let is_null = |index: &&usize| matches!(image.cells().nth(**index), Some(Cell::Null));
+        if let Some(&index) = self.nullable_key.iter().find(is_null) {
+            return Err(self.null_in_key(index));
+        }
         let mut values = Vec::with_capacity(self.converters.len());
         let columns = self.converters.iter().zip(self.layout.used_columns()).zip(logged);
         for (((converter, &is_used), &logged), cell) in columns.zip(image.cells()) {
@@ -155,10 +186,25 @@ impl Captured {
         converted.or_else(|error| self.replace(index, &error))
     }
 
+    #[cold]
+    fn null_in_key(&self, index: usize) -> ConnectorError {
+        ConnectorError::data(format!(
+            "a row has NULL in the column {}.{}, which the schema history has as its key, so different rows would share a \
+             key; name other columns in `message.key.columns`, or set a new `schema.history.internal.kafka.topic` to read \
+             the definitions from the server",
+            self.table.id, self.table.columns[index].name
+        ))
+    }
+
     /// Applies `event.converting.failure.handling.mode` to a value that could not be converted.
     #[cold]
-    pub(crate) fn replace(&self, index: usize, error: &dyn std::error::Error) -> Result<Value> {
-        self.on_failure
-            .replace_value(&self.table, &self.layout, index, &error)
+    fn replace(&self, index: usize, error: &ValueError) -> Result<Value> {
+        // A null or a default in place of a true value would be worse than the `true` that Debezium sends.
+        let mode = if *error == ValueError::NotBoolean {
+            FailureMode::Fail
+        } else {
+            self.on_failure
+        };
+        mode.replace_value(&self.table, &self.layout, index, error)
     }
 }

@@ -48,9 +48,28 @@ impl Database {
         })
     }
 
-    /// The end of the binlog. As in Debezium, the MySQL class uses no GTIDs on a MariaDB server.
-    pub(crate) async fn log_position(&mut self) -> Result<LogPosition> {
-        let Some(mut position) = self.connection.log_position().await? else {
+    /// The end of the binlog, which on a busy MariaDB server can lack its GTIDs.
+    pub(crate) async fn log_end(&mut self) -> Result<LogPosition> {
+        let end = self.connection.log_end().await?;
+        self.for_class(end)
+    }
+
+    /// The end of the binlog with its GTIDs. A connector that does not stream needs no binlog, and the file is then empty.
+    pub(crate) async fn snapshot_position(&mut self) -> Result<LogPosition> {
+        if !self.settings.common.snapshot.mode.streams && self.variable("log_bin").await? == "0" {
+            return Ok(LogPosition {
+                file: String::new(),
+                position: 0,
+                gtids: None,
+            });
+        }
+        let position = self.connection.log_position().await?;
+        self.for_class(position)
+    }
+
+    /// As in Debezium, the MySQL class uses no GTIDs on a MariaDB server.
+    fn for_class(&self, position: Option<LogPosition>) -> Result<LogPosition> {
+        let Some(mut position) = position else {
             return Err(ConnectorError::config(format!(
                 "the server {} has no binlog; start it with `log_bin` and `binlog_format=ROW`",
                 self.settings.connection
@@ -60,18 +79,6 @@ impl Database {
             .gtids
             .take_if(|_| self.connection.flavor() != self.settings.class.flavor());
         Ok(position)
-    }
-
-    /// Like [`Self::log_position`], but a connector that does not stream needs no binlog. The file is then empty.
-    pub(crate) async fn snapshot_position(&mut self) -> Result<LogPosition> {
-        if !self.settings.common.snapshot.mode.streams && self.variable("log_bin").await? == "0" {
-            return Ok(LogPosition {
-                file: String::new(),
-                position: 0,
-                gtids: None,
-            });
-        }
-        self.log_position().await
     }
 
     /// Fails if the server does not log whole rows.

@@ -118,6 +118,10 @@ fn content() -> Vec<ConfigKey> {
             .doc("Whether `source.query` has the statement that caused a change. The server must log it."),
         choice("bigint.unsigned.handling.mode", &["long", "precise"])
             .doc("How `BIGINT UNSIGNED` values are represented. With `long`, those from 2^63 are negative."),
+        choice("boolean.handling.mode", &["boolean", "tinyint"]).doc(
+            "How a column is represented that streamed DDL declares as `BOOLEAN`. With `boolean`, a value other than 0 and 1 \
+             fails the task. With `tinyint`, it is an integer, as in snapshots.",
+        ),
         flag("enable.time.adjuster", true)
             .low()
             .doc("Whether the years 0 to 99 are mapped to 1970 to 2069."),

@@ -7,6 +7,7 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use towpath_connect::{ConnectorError, OffsetMap, OffsetValue, Result};
+use towpath_mysql_history::GTID_SETBACKS;
 use towpath_mysql_wire::{Flavor, GtidSet, LogPosition};
 
 const STEP_KEY: &str = "towpath_step";
@@ -20,6 +21,8 @@ pub(crate) struct Position {
     pub(crate) pos: u64,
     /// The completed transactions. `None` if the server has no GTIDs, or if the offset had none.
     pub(crate) gtids: Option<GtidSet>,
+    /// The value of [`GTID_SETBACKS`].
+    pub(crate) setbacks: i64,
     /// The part of the transaction at `pos` that has been processed.
     pub(crate) done: Option<Done>,
     /// The GTID of the transaction at `pos`. MySQL logs it just before that position.
@@ -65,6 +68,7 @@ impl Position {
             file: log.file.into(),
             pos: log.position,
             gtids: log.gtids,
+            setbacks: 0,
             done: None,
             gtid: None,
             server_id: 0,
@@ -99,6 +103,7 @@ impl Position {
             gtids: gtids.map_err(|error| {
                 ConnectorError::config(format!("`gtids` in the offset is invalid: {error}"))
             })?,
+            setbacks: count(GTID_SETBACKS)?.unwrap_or_default(),
             done: event.or(step).is_some().then_some(Done {
                 event,
                 step,
@@ -134,6 +139,7 @@ impl Position {
                 self.done.and_then(|done| done.step).map(OffsetValue::Long),
             ),
             (ROW_KEY, positive(row.filter(|_| event.is_none()))),
+            (GTID_SETBACKS, positive(Some(self.setbacks))),
             (GTID_KEY, self.gtid.clone().map(OffsetValue::String)),
         ])
     }

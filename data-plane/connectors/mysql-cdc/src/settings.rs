@@ -62,6 +62,7 @@ impl Settings {
             types: TypeOptions {
                 modes: common.modes.clone(),
                 bigint_unsigned_is_precise: values.is("bigint.unsigned.handling.mode", "precise"),
+                boolean_is_tiny_int: values.is("boolean.handling.mode", "tinyint"),
                 adjusts_years: values.flag("enable.time.adjuster"),
                 includes_unknown: values.flag("include.unknown.datatypes"),
                 tiny_int_one_is_boolean: boolean_columns(values)?,

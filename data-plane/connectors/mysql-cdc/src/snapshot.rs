@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use towpath_cdc::snapshot::{PartReader, Parts, Progress, Range, Readers, Received, RowSink};
 use towpath_cdc::{Batch, CommonState, Marker, TableId};
 use towpath_connect::{ConnectorError, OffsetMap, Result};
-use towpath_mysql_history::{SchemaChange, Schemas, read_tables};
+use towpath_mysql_history::{Renames, SchemaChange, Schemas, read_tables};
 use towpath_mysql_wire::{Connection, Error, Fetched, TextRow};
 
 use self::lock::Lock;
@@ -98,11 +98,12 @@ impl Snapshot {
         database: &mut Database,
         view: View,
         progress: &Progress,
+        renames: &Renames,
         declared: &Declared,
         records: &Records,
         schemas: &Schemas,
     ) -> Result<Self> {
-        let listed = plan::list(database, progress).await?;
+        let listed = plan::list(database, progress, renames).await?;
         let (source, options) = (records.source.schema(), schemas.options());
         let planned = plan::plan(database, &listed, progress, declared, source, options).await?;
         let (plans, mut tables): (Vec<_>, Vec<_>) = planned.into_iter().unzip();
@@ -235,7 +236,7 @@ impl PartReader<Connection, TextRow> for Sink<'_> {
     }
 }
 
-fn changed(table: &str) -> ConnectorError {
+pub(crate) fn changed(table: &str) -> ConnectorError {
     ConnectorError::retriable(format!(
         "the table {table} was altered, replaced or dropped during the snapshot; resuming with the current state"
     ))

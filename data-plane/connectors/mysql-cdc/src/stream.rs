@@ -1,6 +1,7 @@
 //! Reads the changes of the binlog.
 
 mod decoder;
+mod lookups;
 mod rows;
 pub(crate) mod start;
 mod tables;
@@ -180,7 +181,11 @@ impl Stream {
         let has_all_gtids = || {
             let (wanted, omitted) = (end.gtids.as_ref()?, self.omitted.as_ref()?);
             self.decoder.file_at_boundary()?;
-            Some(wanted.is_subset_of(&omitted.union(records.position.gtids.as_ref()?)))
+            Some(
+                omitted
+                    .union(records.position.gtids.as_ref()?)
+                    .has_reached(wanted),
+            )
         };
         self.is_past(self.read_to, end) || has_all_gtids() == Some(true)
     }

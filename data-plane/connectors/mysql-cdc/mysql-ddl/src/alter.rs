@@ -1,8 +1,8 @@
 //! Applies an alteration to a table.
 //!
 //! The order and the names of columns follow the server: every clause names a column of the old definition, while
-//! `AFTER` and new indexes name columns of the new one. Attributes and the choice of the key follow Debezium, which
-//! applies one clause after another.
+//! `AFTER` and new indexes name columns of the new one. Attributes and the first choice of a key follow Debezium,
+//! which applies one clause after another.
 
 use std::collections::{HashMap, HashSet};
 
@@ -11,7 +11,8 @@ use crate::column::Column;
 use crate::default_value::DefaultValue;
 use crate::dialect::Dialect;
 use crate::element::KeyParts;
-use crate::{ColumnDef, TableDef};
+use crate::keys::Keys;
+use crate::{ColumnDef, TableDef, data_type};
 
 /// The servers' limit. It bounds the cost of moving a column.
 const MAX_COLUMNS: usize = 4096;
@@ -20,6 +21,7 @@ const MAX_COLUMNS: usize = 4096;
 type Names = HashMap<String, usize>;
 
 /// A column of the old or the new table.
+#[derive(Default)]
 struct Slot {
     /// The name after the statement.
     name: String,
@@ -28,6 +30,10 @@ struct Slot {
     /// Whether a clause drops, replaces or renames the column. Only one may.
     is_claimed: bool,
     is_dropped: bool,
+    /// Whether a clause declares the column's type.
+    is_declared: bool,
+    /// Of the old columns, this is known only for a generated invisible primary key.
+    is_invisible: bool,
 }
 
 struct Editor {
@@ -38,18 +44,16 @@ struct Editor {
     declared_names: HashSet<String>,
     new_names: Names,
     order: Vec<usize>,
-    key: Vec<usize>,
-    /// Whether a clause has set the key.
-    has_new_key: bool,
+    keys: Keys,
 }
 
 impl Editor {
     fn new(table: &TableDef) -> Self {
-        let slot = |column: &ColumnDef| Slot {
+        let slot = |(index, column): (usize, &ColumnDef)| Slot {
             name: column.name.clone(),
             definition: Some(column.clone()),
-            is_claimed: false,
-            is_dropped: false,
+            is_invisible: index == 0 && table.has_invisible_key,
+            ..Slot::default()
         };
         let old_names: Names = table
             .columns
@@ -58,14 +62,9 @@ impl Editor {
             .zip(0..)
             .collect();
         Self {
-            slots: table.columns.iter().map(slot).collect(),
-            key: table
-                .primary_key
-                .iter()
-                .filter_map(|name| find(&old_names, name))
-                .collect(),
+            slots: table.columns.iter().enumerate().map(slot).collect(),
+            keys: Keys::new(table, |name| find(&old_names, name)),
             order: (0..table.columns.len()).collect(),
-            has_new_key: false,
             old_names,
             added_names: Names::new(),
             declared_names: HashSet::new(),
@@ -90,9 +89,7 @@ impl Editor {
             (index < 2 * MAX_COLUMNS).then_some(())?;
             self.slots.push(Slot {
                 name: name.to_owned(),
-                definition: None,
-                is_claimed: false,
-                is_dropped: false,
+                ..Slot::default()
             });
             self.added_names.insert(name.to_lowercase(), index);
             return Some(Some(index));
@@ -109,7 +106,7 @@ impl Editor {
         };
         let slot = self.slots.get_mut(index)?;
         match action {
-            Action::Add(..) | Action::SetDefault(_) => return Some(Some(index)),
+            Action::Add(..) | Action::SetDefault(_) | Action::SetInvisible(_) => return Some(Some(index)),
             _ if slot.is_claimed => return None,
             Action::Drop => slot.is_dropped = true,
             Action::Rename(name) => slot.name.clone_from(name),
@@ -170,9 +167,12 @@ impl Editor {
         Some(bound)
     }
 
-    fn set_key(&mut self, key: Vec<usize>) {
-        self.key = key;
-        self.has_new_key = true;
+    /// The server keeps a generated invisible primary key first, even before a column that is declared `FIRST`.
+    fn restore_first_column(&mut self) {
+        if let Some(position) = self.order.iter().position(|index| *index == 0) {
+            self.order.remove(position);
+            self.order.insert(0, 0);
+        }
     }
 
     fn define(&mut self, index: usize, column: Column, keeps_attributes: bool) -> Option<()> {
@@ -186,9 +186,12 @@ impl Editor {
                 new.enum_values = old.enum_values;
             }
         }
-        slot.definition = Some(new);
-        if column.is_primary_key || (column.is_unique && self.key.is_empty()) {
-            self.set_key(vec![index]);
+        (slot.definition, slot.is_declared, slot.is_invisible) = (Some(new), true, column.is_invisible);
+        if column.is_primary_key {
+            self.keys.set_primary(vec![index]);
+        } else if column.is_unique {
+            let name = self.keys.default_name(&slot.name);
+            self.keys.add_unique(name, vec![index], true);
         }
         Some(())
     }
@@ -201,7 +204,8 @@ impl Editor {
                 keeps_attributes,
                 ..
             } => self.define(index, *column, keeps_attributes)?,
-            Action::Drop => self.key.retain(|other| *other != index),
+            Action::Drop => self.keys.drop_column(index),
+            Action::SetInvisible(is_invisible) => self.slots.get_mut(index)?.is_invisible = is_invisible,
             Action::Rename(_) => {}
             Action::SetDefault(value) => {
                 let column = self.slots.get_mut(index)?.definition.as_mut()?;
@@ -222,8 +226,8 @@ impl Editor {
     }
 
     fn set_primary_key(&mut self, parts: &KeyParts) -> Option<()> {
-        self.set_key(self.key_slots(parts)?);
-        for index in &self.key {
+        let mut key = self.key_slots(parts)?;
+        for index in &key {
             if let Some(column) = self
                 .slots
                 .get_mut(*index)?
@@ -236,41 +240,57 @@ impl Editor {
             }
         }
         // Without its period, the key would not identify a row.
-        if self.key.len() < parts.len() {
-            self.key.clear();
+        if key.len() < parts.len() {
+            key.clear();
         }
+        self.keys.set_primary(key);
         Some(())
     }
 
-    fn offer_unique(&mut self, parts: &KeyParts) {
+    fn add_unique(&mut self, name: Option<String>, parts: &KeyParts) {
         let is_required = |index: &usize| {
             let definition = self.slots.get(*index).and_then(|slot| slot.definition.as_ref());
             definition.is_some_and(|column| !column.is_optional)
         };
         let key = self.key_slots(parts).unwrap_or_default();
-        if self.key.is_empty() && key.len() == parts.len() && key.iter().all(is_required) {
-            self.set_key(key);
+        if let Some(Some(first)) = parts.first().filter(|_| key.len() == parts.len()) {
+            let can_be_key = key.iter().all(is_required);
+            let name = name.unwrap_or_else(|| self.keys.default_name(first));
+            self.keys.add_unique(name, key, can_be_key);
         }
     }
 
     fn apply(&mut self, clauses: Vec<Clause>) -> Option<()> {
         let bound = self.lay_out(&clauses)?;
+        // These clauses name indexes of the old definition, wherever they stand.
+        for clause in &clauses {
+            if let Clause::DropIndex(name) = clause {
+                self.keys.rename(name, None)?;
+            }
+        }
+        for clause in &clauses {
+            if let Clause::RenameIndex { name, new } = clause {
+                self.keys.rename(name, Some(new))?;
+            }
+        }
         for (clause, index) in clauses.into_iter().zip(bound) {
             match (clause, index) {
                 (Clause::Column { action, .. }, Some(index)) => self.edit(index, action)?,
                 (Clause::PrimaryKey { parts, if_not_exists }, _) => {
                     if !if_not_exists {
                         self.set_primary_key(&parts)?;
-                    } else if self.key.is_empty() {
-                        self.set_key(self.key_slots(&parts)?);
+                    } else if !self.keys.has_key() {
+                        self.keys.set_primary(self.key_slots(&parts)?);
                     }
                 }
-                (Clause::Unique(parts), _) => self.offer_unique(&parts),
-                // The clause drops the old key, even if it follows the clause that adds a new one.
-                (Clause::DropPrimaryKey, _) if !self.has_new_key => self.key.clear(),
+                (Clause::Unique { name, parts }, _) => self.add_unique(name, &parts),
+                (Clause::DropPrimaryKey, _) => self.keys.drop_primary(),
                 _ => {}
             }
         }
+        let definition = |index: usize| self.slots.get(index)?.definition.as_ref();
+        self.keys
+            .settle(|index| definition(index).is_some_and(|column| !column.can_be_null()));
         Some(())
     }
 }
@@ -302,6 +322,9 @@ pub(crate) fn apply(
     } = alteration;
     let mut editor = Editor::new(table);
     editor.apply(clauses)?;
+    if table.has_invisible_key && !dialect.is_mariadb {
+        editor.restore_first_column();
+    }
     let conversion = conversion.map(|charset| charset.resolve(database_charset));
     let declared = options.charset.map(|charset| charset.resolve(database_charset));
     let charset = declared
@@ -318,14 +341,25 @@ pub(crate) fn apply(
         } else if column.is_text() && column.charset.is_none() {
             column.charset.clone_from(&charset);
         }
+        // A stored definition that has such a column as text keeps its schema until the column is declared again.
+        if slot.is_declared || conversion.is_some() {
+            data_type::resolve_binary_text(&mut column);
+        }
         columns.push(column);
     }
-    let key_slots = editor.key.iter().filter_map(|index| editor.slots.get(*index));
-    Some(TableDef {
+    let Editor {
+        slots, order, keys, ..
+    } = editor;
+    let (primary_key, unique_indexes) = keys.into_names(|index| Some(slots.get(index)?.name.clone()));
+    let mut altered = TableDef {
         id: table.id.clone(),
         charset,
         columns,
-        primary_key: key_slots.map(|slot| slot.name.clone()).collect(),
+        primary_key,
         comment: options.comment.or_else(|| table.comment.clone()),
-    })
+        unique_indexes,
+        has_invisible_key: false,
+    };
+    altered.has_invisible_key = altered.starts_with_row_id() && slots.get(*order.first()?)?.is_invisible;
+    Some(altered)
 }

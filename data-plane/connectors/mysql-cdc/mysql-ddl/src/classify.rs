@@ -7,9 +7,8 @@ use crate::clause::OtherTables;
 use crate::cursor::Cursor;
 use crate::dialect::Dialect;
 use crate::lexer::{Lexer, Token};
-use crate::statement::{self, FIRST_WORDS, Statement};
-
-const DML_WORDS: [&str; 6] = ["INSERT", "REPLACE", "UPDATE", "DELETE", "LOAD", "WITH"];
+use crate::statement::{self, FIRST_WORDS, IfExists, Statement};
+use crate::writes::{DML_WORDS, written_tables};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StatementKind {
@@ -64,56 +63,73 @@ pub fn classify(sql: &str) -> StatementKind {
         .map_or(StatementKind::Other, |(_, kind)| *kind)
 }
 
-/// The tables of a list with joins, up to one of the words `ends`. Subqueries are only read, so they are skipped.
-fn joined_tables(cursor: &mut Cursor<'_>, ends: &[&str]) -> Vec<TableId> {
-    let mut tables = Vec::new();
-    let mut expects_table = true;
-    while !cursor.is_at_end() && !cursor.is_at_any(ends) {
-        if cursor.is_at_any(&["( SELECT", "( WITH"]) || (!expects_table && cursor.is_at("(")) {
-            cursor.skip_parentheses();
-            expects_table = false;
-        } else if cursor.eat_any(&[",", "(", "JOIN", "STRAIGHT_JOIN", "FROM"]) {
-            expects_table = true;
-        } else if expects_table {
-            // `DELETE t.* FROM` has a dot without a name after it.
-            tables.extend(cursor.table());
-            expects_table = false;
-        } else if cursor.eat("USING") {
-            expects_table = !cursor.is_at("(");
-        } else {
-            cursor.advance();
-        }
+/// Whether a statement is of a kind that can contain a password or its hash, also inside a versioned comment.
+pub fn may_have_password(sql: &str, session: Session<'_>) -> bool {
+    let dialect = Dialect::any(session.sql_mode);
+    let mut lexer = Lexer::new(sql, dialect);
+    let first = statement::first_token(&mut lexer);
+    let tokens: Vec<_> = first.into_iter().chain(lexer.by_ref().take(3)).collect();
+    let mut cursor = Cursor::new(&tokens, "", dialect);
+    if cursor.eat_any(&["CREATE OR REPLACE", "CREATE", "ALTER"]) {
+        return cursor.is_at_any(&["USER", "SERVER"]);
     }
-    tables
+    let is_secret = |token: Token<'_>| token.is_any(&["IDENTIFIED", "PASSWORD"]);
+    cursor.is_at_any(&["GRANT", "SET"]) && tokens.iter().copied().chain(lexer).any(is_secret)
 }
 
-fn written_tables(cursor: &mut Cursor<'_>) -> Option<Vec<TableId>> {
-    if cursor.eat("WITH") {
-        while !cursor.is_at_any(&["UPDATE", "DELETE"]) {
-            if cursor.skip_parentheses().is_none() {
-                cursor.advance()?;
+/// Calls `inspect` with a DDL statement, and with the cursor that follows its table's name.
+fn with_statement<T>(
+    sql: &str,
+    session: Session<'_>,
+    inspect: impl FnOnce(Statement, Cursor<'_>) -> Option<T>,
+) -> Option<T> {
+    let dialect = Dialect::any(session.sql_mode);
+    let tokens = statement::next_tokens(&mut Lexer::new(sql, dialect), &FIRST_WORDS)?;
+    let mut cursor = Cursor::new(&tokens, session.database, dialect);
+    let statement = statement::parse(&mut cursor)?;
+    inspect(statement, cursor)
+}
+
+/// A `CREATE TABLE IF NOT EXISTS`, which MySQL logs even if the table exists.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ConditionalCreation {
+    pub table: TableId,
+    /// Whether MySQL 8 logs it as atomic DDL if it creates the table. That excludes other engines than InnoDB, and the
+    /// form in which `CREATE TABLE ... SELECT` is logged.
+    pub is_atomic: bool,
+}
+
+/// Recognizes a `CREATE TABLE IF NOT EXISTS`.
+pub fn conditional_creation(sql: &str, session: Session<'_>) -> Option<ConditionalCreation> {
+    with_statement(sql, session, |statement, mut cursor| {
+        let Statement::CreateTable(table, IfExists::Keep) = statement else {
+            return None;
+        };
+        let mut is_atomic = true;
+        while !cursor.is_at_end() {
+            if cursor.eat("ENGINE") {
+                cursor.eat("=");
+                let engine = cursor.name_or_string();
+                is_atomic &= engine.is_none_or(|engine| engine.eq_ignore_ascii_case("InnoDB"));
+            } else if cursor.eat("START TRANSACTION") {
+                is_atomic = false;
+            } else if cursor.skip_parentheses().is_none() {
+                cursor.advance();
             }
         }
-    }
-    let verb = cursor.advance()?;
-    while cursor.eat_any(&[
-        "LOW_PRIORITY",
-        "HIGH_PRIORITY",
-        "DELAYED",
-        "QUICK",
-        "IGNORE",
-        "INTO",
-        "HISTORY FROM",
-    ]) {}
-    if verb.is("UPDATE") {
-        return Some(joined_tables(cursor, &["SET"]));
-    } else if verb.is("DELETE") {
-        return Some(joined_tables(cursor, &["WHERE", "ORDER", "LIMIT", "RETURNING"]));
-    }
-    while verb.is("LOAD") && !cursor.eat("INTO TABLE") {
-        cursor.advance()?;
-    }
-    Some(vec![cursor.table()?])
+        Some(ConditionalCreation { table, is_atomic })
+    })
+}
+
+/// The names that a statement gives to existing tables.
+pub fn rename_targets(sql: &str, session: Session<'_>) -> Vec<TableId> {
+    let targets = with_statement(sql, session, |statement, cursor| match statement {
+        Statement::RenameTables(renames) => Some(renames.into_iter().map(|rename| rename.to).collect()),
+        Statement::AlterTable(_) => Some(Vec::from_iter(OtherTables::find(cursor).new_name)),
+        Statement::Garbled(tables) => Some(tables),
+        _ => None,
+    });
+    targets.unwrap_or_default()
 }
 
 fn defined_tables(statement: Statement, cursor: Cursor<'_>) -> Vec<TableId> {
@@ -149,17 +165,11 @@ fn defined_tables(statement: Statement, cursor: Cursor<'_>) -> Vec<TableId> {
 /// have the letter case of the statement. `TRUNCATE` and `DROP DATABASE` mention none, and what triggers and functions
 /// write is not known.
 pub fn mentioned_tables(sql: &str, session: Session<'_>) -> Vec<TableId> {
-    let dialect = Dialect::any(session.sql_mode);
-    let lexer = Lexer::new(sql, dialect);
-    let tokens =
-        |words: &[&str]| -> Option<Vec<Token<'_>>> { statement::next_tokens(&mut lexer.clone(), words) };
-    let found = if let Some(tokens) = tokens(&DML_WORDS) {
-        written_tables(&mut Cursor::new(&tokens, session.database, dialect))
-    } else {
-        let tokens = tokens(&FIRST_WORDS).unwrap_or_default();
-        let mut cursor = Cursor::new(&tokens, session.database, dialect);
-        statement::parse(&mut cursor).map(|statement| defined_tables(statement, cursor))
-    };
+    let found = written_tables(sql, session).or_else(|| {
+        with_statement(sql, session, |statement, cursor| {
+            Some(defined_tables(statement, cursor))
+        })
+    });
     let mut tables = found.unwrap_or_default();
     tables.sort();
     tables.dedup();

@@ -26,6 +26,7 @@ pub(crate) enum Action {
     Rename(String),
     /// `None` drops the default.
     SetDefault(Option<DefaultValue>),
+    SetInvisible(bool),
 }
 
 #[derive(Clone, Debug)]
@@ -40,8 +41,16 @@ pub(crate) enum Clause {
         parts: KeyParts,
         if_not_exists: bool,
     },
-    Unique(KeyParts),
+    Unique {
+        name: Option<String>,
+        parts: KeyParts,
+    },
     DropPrimaryKey,
+    DropIndex(String),
+    RenameIndex {
+        name: String,
+        new: String,
+    },
     Other,
 }
 
@@ -57,7 +66,7 @@ impl Clause {
                 }
             }
             Element::PrimaryKey { parts, if_not_exists } => Self::PrimaryKey { parts, if_not_exists },
-            Element::Unique(parts) => Self::Unique(parts),
+            Element::Unique { name, parts } => Self::Unique { name, parts },
             Element::Other => Self::Other,
         }
     }
@@ -201,11 +210,11 @@ fn drop(cursor: &mut Cursor<'_>) -> Option<Clause> {
         return cursor.column_name().map(|_| Clause::Other);
     } else if cursor.eat_any(&["KEY", "INDEX", "CONSTRAINT"]) {
         cursor.eat("IF EXISTS");
-        let is_primary = cursor.name()?.eq_ignore_ascii_case("PRIMARY");
-        return Some(if is_primary {
+        let name = cursor.name()?;
+        return Some(if name.eq_ignore_ascii_case("PRIMARY") {
             Clause::DropPrimaryKey
         } else {
-            Clause::Other
+            Clause::DropIndex(name)
         });
     }
     cursor.eat("COLUMN");
@@ -231,18 +240,19 @@ fn alter(cursor: &mut Cursor<'_>) -> Option<Clause> {
     cursor.eat("COLUMN");
     let is_conditional = cursor.eat("IF EXISTS");
     let name = cursor.column_name()?;
-    let value = if cursor.eat("SET DEFAULT") {
-        Some(default_value::parse(cursor)?)
+    let action = if cursor.eat("SET DEFAULT") {
+        Action::SetDefault(Some(default_value::parse(cursor)?))
     } else if cursor.eat("DROP DEFAULT") {
-        None
+        Action::SetDefault(None)
+    } else if cursor.eat("SET INVISIBLE") {
+        Action::SetInvisible(true)
     } else {
-        return cursor
-            .eat_any(&["SET VISIBLE", "SET INVISIBLE"])
-            .then_some(Clause::Other);
+        cursor.expect("SET VISIBLE")?;
+        Action::SetInvisible(false)
     };
     Some(Clause::Column {
         name,
-        action: Action::SetDefault(value),
+        action,
         is_conditional,
     })
 }
@@ -256,15 +266,15 @@ fn rename(cursor: &mut Cursor<'_>) -> Option<Clause> {
     let is_conditional = cursor.eat("IF EXISTS");
     let name = cursor.name()?;
     cursor.expect("TO")?;
-    let action = Action::Rename(cursor.name()?);
+    let new = cursor.name()?;
     Some(if is_column {
         Clause::Column {
             name,
-            action,
+            action: Action::Rename(new),
             is_conditional,
         }
     } else {
-        Clause::Other
+        Clause::RenameIndex { name, new }
     })
 }
 

@@ -14,6 +14,7 @@ pub(crate) struct Column {
     pub(crate) definition: ColumnDef,
     pub(crate) is_primary_key: bool,
     pub(crate) is_unique: bool,
+    pub(crate) is_invisible: bool,
     /// The last `NULL` or `NOT NULL`.
     pub(crate) declared_optional: Option<bool>,
     /// Whether the type is `SERIAL`.
@@ -93,6 +94,8 @@ impl Column {
             self.definition.is_optional = false;
         } else if cursor.eat_any(&["UNIQUE KEY", "UNIQUE"]) {
             self.is_unique = true;
+        } else if cursor.eat("INVISIBLE") {
+            self.is_invisible = true;
         } else {
             return Some(false);
         }
@@ -117,9 +120,8 @@ pub(crate) fn skip_reference(cursor: &mut Cursor<'_>) -> Option<()> {
 
 /// Skips an attribute that the model does not have. Returns whether there was one.
 fn skip_attribute(cursor: &mut Cursor<'_>) -> Option<bool> {
-    const FLAGS: [&str; 11] = [
+    const FLAGS: [&str; 10] = [
         "VISIBLE",
-        "INVISIBLE",
         "VIRTUAL",
         "STORED",
         "PERSISTENT",
@@ -174,6 +176,7 @@ pub(crate) fn parse(cursor: &mut Cursor<'_>) -> Option<Column> {
         definition,
         is_primary_key: false,
         is_unique: false,
+        is_invisible: false,
         declared_optional: None,
         is_serial,
     };

@@ -245,3 +245,21 @@ pub(crate) fn parse(cursor: &mut Cursor<'_>) -> Option<ColumnDef> {
     }
     Some(column)
 }
+
+/// Gives text with the character set `binary` the binary type that the server creates for it.
+pub(crate) fn resolve_binary_text(column: &mut ColumnDef) {
+    if !column.is_text() || !column.has_binary_charset() {
+        return;
+    }
+    let (jdbc_type, name) = match column.type_name.split(' ').next().unwrap_or_default() {
+        "ENUM" | "SET" => return,
+        "TINYTEXT" => (jdbc::BLOB, "TINYBLOB"),
+        "TEXT" => (jdbc::BLOB, "BLOB"),
+        "MEDIUMTEXT" | "LONG" => (jdbc::BLOB, "MEDIUMBLOB"),
+        "LONGTEXT" => (jdbc::BLOB, "LONGBLOB"),
+        _ if matches!(column.jdbc_type, jdbc::CHAR | jdbc::NCHAR) => (jdbc::BINARY, "BINARY"),
+        _ => (jdbc::VARBINARY, "VARBINARY"),
+    };
+    (column.jdbc_type, column.charset) = (jdbc_type, None);
+    (column.type_name, column.type_expression) = (name.to_owned(), name.to_owned());
+}

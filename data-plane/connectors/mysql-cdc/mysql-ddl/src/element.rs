@@ -21,7 +21,10 @@ pub(crate) enum Element {
         parts: KeyParts,
         if_not_exists: bool,
     },
-    Unique(KeyParts),
+    Unique {
+        name: Option<String>,
+        parts: KeyParts,
+    },
     /// Another index, a constraint or a period.
     Other,
 }
@@ -45,11 +48,13 @@ pub(crate) fn key_parts(cursor: &mut Cursor<'_>) -> Option<KeyParts> {
 }
 
 /// Reads an index from its optional name to its last option.
-fn index(cursor: &mut Cursor<'_>) -> Option<KeyParts> {
+fn index(cursor: &mut Cursor<'_>) -> Option<(Option<String>, KeyParts)> {
     cursor.eat("IF NOT EXISTS");
-    if !cursor.is_at("USING") {
-        cursor.name();
-    }
+    let name = if cursor.is_at("USING") {
+        None
+    } else {
+        cursor.name()
+    };
     if cursor.eat_any(&["USING", "TYPE"]) {
         cursor.name()?;
     }
@@ -69,7 +74,7 @@ fn index(cursor: &mut Cursor<'_>) -> Option<KeyParts> {
         } else if !cursor.eat_any(&["VISIBLE", "INVISIBLE", "IGNORED", "NOT IGNORED"])
             && !cursor.eat_assignment()
         {
-            return Some(parts);
+            return Some((name, parts));
         }
     }
 }
@@ -98,20 +103,23 @@ pub(crate) fn parse(cursor: &mut Cursor<'_>) -> Option<Element> {
     if !is_at_constraint(cursor) {
         return Some(Element::Column(Box::new(column::parse(cursor)?)));
     }
+    let mut constraint = None;
     if cursor.eat("CONSTRAINT") {
         cursor.eat("IF NOT EXISTS");
         if !cursor.is_at_any(&["PRIMARY", "UNIQUE", "FOREIGN", "CHECK"]) {
-            cursor.name()?;
+            constraint = Some(cursor.name()?);
         }
     }
     if cursor.eat("PRIMARY KEY") {
         let if_not_exists = cursor.is_at("IF NOT EXISTS");
         return Some(Element::PrimaryKey {
-            parts: index(cursor)?,
+            parts: index(cursor)?.1,
             if_not_exists,
         });
     } else if cursor.eat_any(&["UNIQUE KEY", "UNIQUE INDEX", "UNIQUE"]) {
-        return Some(Element::Unique(index(cursor)?));
+        let (name, parts) = index(cursor)?;
+        let name = name.or(constraint);
+        return Some(Element::Unique { name, parts });
     } else if cursor.eat("FOREIGN KEY") {
         index(cursor)?;
         cursor.expect("REFERENCES")?;

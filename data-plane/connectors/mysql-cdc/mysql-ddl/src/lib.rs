@@ -1,7 +1,7 @@
 //! A model of MySQL and MariaDB tables, and the parser of the statements that change them.
 //!
 //! The model equals Debezium's, because it is written to the schema history and to schema change events. It differs
-//! only where Debezium's would decode rows wrongly. Only table and database statements are parsed. If one of them is
+//! only where Debezium's would give wrong values or keys. Only table and database statements are parsed. If one of them is
 //! not fully understood, its table becomes [`Known::Unknown`]; all other statements have no effect.
 
 mod alter;
@@ -16,14 +16,20 @@ mod default_value;
 mod dialect;
 mod effect;
 mod element;
+mod keys;
 mod lexer;
 mod model;
 mod statement;
 #[cfg(test)]
 mod tests;
 mod text;
+mod writes;
 
 pub use catalog::Catalog;
-pub use classify::{StatementKind, classify, mentioned_tables};
+pub use classify::{
+    ConditionalCreation, StatementKind, classify, conditional_creation, may_have_password, mentioned_tables,
+    rename_targets,
+};
 pub use effect::{Effect, Event};
-pub use model::{ColumnDef, Known, Options, Session, TableDef, jdbc};
+pub use model::{ColumnDef, Known, Options, Session, TableDef, UniqueIndex, jdbc};
+pub use writes::emptied_table;

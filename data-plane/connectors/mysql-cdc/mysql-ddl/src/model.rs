@@ -40,10 +40,32 @@ pub struct TableDef {
     /// The default for columns that are added later, in the letter case of the statement.
     pub charset: Option<String>,
     pub columns: Vec<ColumnDef>,
-    /// The primary key, or else the first suitable unique index. As in Debezium, such an index stays the key after it
-    /// is dropped, and `UNIQUE` in a column's definition counts even if the column is nullable.
+    /// The primary key, or else a unique index without nullable columns.
     pub primary_key: Vec<String>,
     pub comment: Option<String>,
+    /// The indexes that are or can become the key. Empty if the table has a real primary key. Debezium lacks this.
+    pub unique_indexes: Vec<UniqueIndex>,
+    /// Whether the first column is MySQL's generated invisible primary key. Debezium lacks this.
+    pub has_invisible_key: bool,
+}
+
+impl TableDef {
+    /// Whether the first column has all attributes of a generated invisible primary key, except perhaps invisibility.
+    pub fn starts_with_row_id(&self) -> bool {
+        self.columns.first().is_some_and(|column| {
+            column.name.eq_ignore_ascii_case("my_row_id")
+                && column.type_name == "BIGINT UNSIGNED"
+                && column.is_auto_incremented
+                && self.primary_key == [column.name.as_str()]
+                && self.unique_indexes.is_empty()
+        })
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UniqueIndex {
+    pub name: String,
+    pub columns: Vec<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -89,6 +111,12 @@ impl ColumnDef {
             self.jdbc_type,
             jdbc::CHAR | jdbc::VARCHAR | jdbc::NCHAR | jdbc::NVARCHAR
         )
+    }
+
+    /// `AUTO_INCREMENT` implies `NOT NULL`, although Debezium's model does not show that.
+    pub(crate) fn can_be_null(&self) -> bool {
+        let is_temporal = matches!(self.jdbc_type, jdbc::TIMESTAMP | jdbc::TIMESTAMP_WITH_TIMEZONE);
+        self.is_optional && (is_temporal || !self.is_auto_incremented)
     }
 
     pub(crate) fn has_binary_charset(&self) -> bool {

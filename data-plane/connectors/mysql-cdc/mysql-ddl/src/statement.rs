@@ -23,7 +23,15 @@ pub(crate) struct Database {
     pub(crate) has_versioned_charset: bool,
 }
 
-/// What to do if the table or database to create exists.
+#[derive(Debug)]
+pub(crate) struct NewIndex {
+    pub(crate) name: Option<String>,
+    /// `None` if the columns are not understood.
+    pub(crate) parts: Option<KeyParts>,
+    pub(crate) if_exists: IfExists,
+}
+
+/// What to do if the table, index or database to create exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum IfExists {
     Fail,
@@ -47,8 +55,10 @@ pub(crate) enum Statement {
     /// A list of tables to drop or rename that is not understood to its end.
     Garbled(Vec<TableId>),
     Truncate(TableId),
-    CreateUniqueIndex(TableId, Option<KeyParts>),
+    CreateUniqueIndex(TableId, NewIndex),
     DropPrimaryKey(TableId),
+    /// `DROP INDEX`, or MariaDB's `CREATE OR REPLACE INDEX` of an index that is not unique.
+    DropIndex(TableId, String),
     View {
         name: TableId,
         is_created: bool,
@@ -169,10 +179,20 @@ fn create(cursor: &mut Cursor<'_>) -> Option<Statement> {
     }
     cursor.eat_any(&["ONLINE", "OFFLINE"]);
     if cursor.eat("UNIQUE INDEX") {
+        cursor.eat("IF NOT EXISTS");
+        let name = if cursor.is_at("ON") { None } else { cursor.name() };
+        let (table, parts) = (indexed_table(cursor)?, element::key_parts(cursor));
         Some(Statement::CreateUniqueIndex(
-            indexed_table(cursor)?,
-            element::key_parts(cursor),
+            table,
+            NewIndex {
+                name,
+                parts,
+                if_exists,
+            },
         ))
+    } else if if_exists == IfExists::Replace && cursor.eat("INDEX") {
+        let name = cursor.name()?;
+        Some(Statement::DropIndex(indexed_table(cursor)?, name))
     } else if cursor.eat_any(&["TEMPORARY", "INDEX", "FULLTEXT", "SPATIAL", "VECTOR", "SEQUENCE"]) {
         Some(Statement::Irrelevant)
     } else {
@@ -252,8 +272,13 @@ fn drop(cursor: &mut Cursor<'_>) -> Option<Statement> {
     } else if object.is("SEQUENCE") {
         table_list(cursor, &mut tables);
         Some(Statement::DropSequences(tables))
-    } else if object.is("INDEX") && cursor.name()?.eq_ignore_ascii_case("PRIMARY") {
-        Some(Statement::DropPrimaryKey(indexed_table(cursor)?))
+    } else if object.is("INDEX") {
+        let (name, table) = (cursor.name()?, indexed_table(cursor)?);
+        Some(if name.eq_ignore_ascii_case("PRIMARY") {
+            Statement::DropPrimaryKey(table)
+        } else {
+            Statement::DropIndex(table, name)
+        })
     } else {
         Some(Statement::Irrelevant)
     }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use towpath_cdc::TableId;
 use towpath_connect::{ConnectorError, OffsetMap, Result};
-use towpath_mysql_ddl::{Catalog, ColumnDef, Known, TableDef};
+use towpath_mysql_ddl::{Catalog, ColumnDef, Known, TableDef, UniqueIndex};
 
 /// The first statement of every snapshot starts with this text.
 pub(crate) const SNAPSHOT_START: &str = "SET character_set_server=";
@@ -37,6 +37,11 @@ impl Record {
         let json = serde_json::to_vec(self);
         json.map(Bytes::from)
             .map_err(|error| ConnectorError::bug("cannot encode a schema history record").with_source(error))
+    }
+
+    /// All changes of tables, in the order in which they apply.
+    pub(crate) fn changes(&self) -> impl Iterator<Item = &TableChange> {
+        self.table_changes.iter().flatten().chain(&self.towpath_tables)
     }
 
     pub(crate) fn ddl(&self) -> &str {
@@ -82,6 +87,12 @@ struct Table {
     columns: Vec<Column>,
     #[serde(skip_deserializing)]
     attributes: [u8; 0],
+    /// The name and the columns of each of [`TableDef::unique_indexes`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    towpath_unique_indexes: Vec<(String, Vec<String>)>,
+    /// Set for a visible first column that would otherwise be taken for a generated invisible primary key.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    towpath_visible_key: bool,
 }
 
 /// The columns of a view, which Debezium also stores, can lack a type.
@@ -136,27 +147,42 @@ impl TableChange {
         }
     }
 
+    pub(crate) fn id(&self) -> TableId {
+        parse_id(&self.id)
+    }
+
     pub(crate) fn apply(&self, catalog: &mut Catalog) {
         if let Some(previous) = &self.previous_id {
             catalog.remove(&parse_id(previous));
         }
-        let id = parse_id(&self.id);
+        let id = self.id();
         match (self.kind, &self.table) {
             (Kind::Drop, _) => catalog.remove(&id),
             (Kind::Unknown, _) => catalog.lose(id, self.comment.as_deref().unwrap_or_default()),
             (_, None) => catalog.lose(id, "its record in the schema history has no definition"),
-            (_, Some(table)) => catalog.insert(TableDef {
-                id,
-                charset: table.default_charset_name.clone(),
-                columns: table.columns.iter().map(Column::to_definition).collect(),
-                primary_key: table.primary_key_column_names.clone(),
-                comment: table.comment.clone().or_else(|| self.comment.clone()),
-            }),
+            (_, Some(table)) => catalog.insert(table.to_definition(id, self.comment.as_ref())),
         }
     }
 }
 
 impl Table {
+    fn to_definition(&self, id: TableId, outer_comment: Option<&String>) -> TableDef {
+        let indexes = self.towpath_unique_indexes.iter().cloned();
+        let mut table = TableDef {
+            id,
+            charset: self.default_charset_name.clone(),
+            columns: self.columns.iter().map(Column::to_definition).collect(),
+            primary_key: self.primary_key_column_names.clone(),
+            comment: self.comment.as_ref().or(outer_comment).cloned(),
+            unique_indexes: indexes
+                .map(|(name, columns)| UniqueIndex { name, columns })
+                .collect(),
+            has_invisible_key: false,
+        };
+        table.has_invisible_key = table.starts_with_row_id() && !self.towpath_visible_key;
+        table
+    }
+
     fn from_definition(table: &TableDef) -> Self {
         let column = |(column, position): (&ColumnDef, i32)| Column {
             name: column.name.clone(),
@@ -175,12 +201,15 @@ impl Table {
             default_value_expression: column.default_expression.clone(),
             enum_values: Some(column.enum_values.clone()),
         };
+        let index = |index: &UniqueIndex| (index.name.clone(), index.columns.clone());
         Self {
             default_charset_name: table.charset.clone(),
             comment: table.comment.clone(),
             primary_key_column_names: table.primary_key.clone(),
             columns: table.columns.iter().zip(1..).map(column).collect(),
             attributes: [],
+            towpath_unique_indexes: table.unique_indexes.iter().map(index).collect(),
+            towpath_visible_key: table.starts_with_row_id() && !table.has_invisible_key,
         }
     }
 }

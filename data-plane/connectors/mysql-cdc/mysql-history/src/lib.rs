@@ -9,6 +9,7 @@ mod filter;
 mod format;
 mod order;
 mod recovery;
+mod renames;
 mod scan;
 mod schemas;
 mod server;
@@ -16,6 +17,8 @@ mod settings;
 mod store;
 
 pub use changes::SchemaChange;
+pub use order::GTID_SETBACKS;
+pub use renames::Renames;
 pub use schemas::{Applied, Definitions, Schemas, Scope};
 pub use server::read_tables;
 pub use settings::{HistorySettings, define_keys};

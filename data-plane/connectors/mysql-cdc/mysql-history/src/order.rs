@@ -9,6 +9,8 @@ use crate::Scope;
 
 /// Marks a position that already includes its statement. Debezium's `gtids` are those before the statement.
 const COMPLETED: &str = "towpath_completed";
+/// Counts how often MariaDB's sequence numbers have gone back since the snapshot, as on a replica with its own writes.
+pub const GTID_SETBACKS: &str = "towpath_gtid_setbacks";
 const SNAPSHOT: &str = "snapshot";
 
 /// Where a record is, relative to an offset.
@@ -52,6 +54,12 @@ impl<'a> Position<'a> {
             Place::AtOffset
         };
         let before_if = |is_before| if is_before { Place::Before } else { Place::After };
+        // Sequence numbers cannot order two positions with a setback between them. The files must agree, because a new
+        // snapshot or an offset of Debezium starts counting again.
+        let [own, reached] = [record, offset.fields].map(|fields| number(fields, GTID_SETBACKS));
+        if own != reached && by_file == Some(own.cmp(&reached)) {
+            return before_if(own < reached);
+        }
         match (&self.gtids, &offset.gtids) {
             (Some(recorded), Some(reached)) if !recorded.is_subset_of(reached) => Place::After,
             (Some(recorded), Some(reached)) if !reached.is_subset_of(recorded) => Place::Before,
@@ -108,14 +116,27 @@ pub(crate) fn compare_file_names(first: &str, second: &str) -> Option<Ordering> 
 pub(crate) fn of_statement(offset: &OffsetMap) -> OffsetMap {
     select(
         offset,
-        &["ts_sec", "file", "pos", "gtids", "server_id", "event", COMPLETED],
+        &[
+            "ts_sec",
+            "file",
+            "pos",
+            "gtids",
+            "server_id",
+            "event",
+            COMPLETED,
+            GTID_SETBACKS,
+        ],
     )
 }
 
 /// The position to store for definitions that were read from the server, and are valid from the start of the offset's
 /// transaction.
 pub(crate) fn of_definitions(offset: &OffsetMap) -> OffsetMap {
-    select(offset, &["ts_sec", "file", "pos", "gtids", "server_id"]).with(SNAPSHOT, "INITIAL")
+    select(
+        offset,
+        &["ts_sec", "file", "pos", "gtids", "server_id", GTID_SETBACKS],
+    )
+    .with(SNAPSHOT, "INITIAL")
 }
 
 fn select(offset: &OffsetMap, keys: &[&'static str]) -> OffsetMap {

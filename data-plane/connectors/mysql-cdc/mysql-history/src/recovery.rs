@@ -1,13 +1,15 @@
 //! Builds the catalog at an offset from the records of a history.
 
 use std::cmp::Ordering;
+use std::collections::BTreeSet;
 
+use towpath_cdc::TableId;
 use towpath_connect::OffsetMap;
-use towpath_mysql_ddl::{Catalog, Session};
+use towpath_mysql_ddl::{Catalog, Known, Options, Session, TableDef, conditional_creation};
 use tracing::warn;
 
 use crate::Scope;
-use crate::format::{Record, SNAPSHOT_START};
+use crate::format::{Record, SNAPSHOT_START, TableChange};
 use crate::order::{self, Place, Position};
 
 pub(crate) struct Recovery<'a> {
@@ -23,6 +25,8 @@ pub(crate) struct Recovery<'a> {
     /// Why a record after the last snapshot could not be read.
     damage: Option<String>,
     has_records: bool,
+    /// The tables of the records after the offset.
+    pub(crate) later_tables: BTreeSet<TableId>,
 }
 
 impl<'a> Recovery<'a> {
@@ -36,6 +40,7 @@ impl<'a> Recovery<'a> {
             missing: None,
             damage: None,
             has_records: false,
+            later_tables: BTreeSet::new(),
         }
     }
 
@@ -56,7 +61,7 @@ impl<'a> Recovery<'a> {
         }
         self.has_records = true;
         match self.place(&record.position) {
-            Place::After => {}
+            Place::After => self.later_tables.extend(record.changes().map(TableChange::id)),
             Place::AtOffset => self.at_offset.push(record),
             Place::Before => {
                 if record.database().is_empty() && record.ddl().starts_with(SNAPSHOT_START) {
@@ -67,7 +72,7 @@ impl<'a> Recovery<'a> {
                 } else if order::is_snapshot(&record.position) {
                     self.missing = self.missing.map(|count| count.saturating_sub(1));
                 }
-                apply(&record, &mut self.catalog);
+                apply(&record, &mut self.catalog, &self.scope.options);
             }
         }
     }
@@ -101,7 +106,7 @@ impl<'a> Recovery<'a> {
             (None, Some(0)) => {
                 let before = self.catalog.clone();
                 for record in &self.at_offset {
-                    apply(record, &mut self.catalog);
+                    apply(record, &mut self.catalog, &self.scope.options);
                 }
                 let records = self.at_offset;
                 return Some((self.catalog, Some(Replay { before, records })));
@@ -120,7 +125,7 @@ pub(crate) struct Replay {
 
 impl Replay {
     /// Returns the catalog without this statement, or `None` if none of the records is for it.
-    pub(crate) fn undo(&self, sql: &str, position: &OffsetMap) -> Option<Catalog> {
+    pub(crate) fn undo(&self, sql: &str, position: &OffsetMap, options: &Options) -> Option<Catalog> {
         let is_repeated = |record: &&Record| {
             // With GTIDs, the position differs between servers. A record has only one clause of `RENAME TABLE`.
             let clause = record
@@ -134,23 +139,62 @@ impl Replay {
         self.records.iter().find(is_repeated)?;
         let mut catalog = self.before.clone();
         for record in self.records.iter().filter(|record| !is_repeated(record)) {
-            apply(record, &mut catalog);
+            apply(record, &mut catalog, options);
         }
         Some(catalog)
     }
 }
 
-fn apply(record: &Record, catalog: &mut Catalog) {
-    let changes = record.table_changes.as_deref().unwrap_or_default();
-    if changes.is_empty() && record.towpath_tables.is_empty() {
-        let session = Session {
-            database: record.database(),
-            ..Session::default()
-        };
-        catalog.apply(record.ddl(), session);
+fn session(record: &Record) -> Session<'_> {
+    Session {
+        database: record.database(),
+        ..Session::default()
     }
-    for change in changes.iter().chain(&record.towpath_tables) {
+}
+
+/// The records of Debezium and of earlier releases lack a table's unique indexes, so this parses their statement. Returns
+/// `None` for the usual table with a primary key, which needs no parsing.
+fn parse_indexes(record: &Record, catalog: &Catalog, options: &Options) -> Option<TableDef> {
+    let ([change], []) = (record.table_changes.as_deref()?, &record.towpath_tables[..]) else {
+        return None;
+    };
+    let (id, mut parsed) = (change.id(), Catalog::new(options.clone()));
+    match catalog.get(&id) {
+        Some(Known::Table(old)) if old.primary_key.is_empty() || !old.unique_indexes.is_empty() => {
+            parsed.insert(TableDef::clone(old));
+        }
+        None if !record.ddl().to_ascii_uppercase().contains("PRIMARY KEY") => {}
+        _ => return None,
+    }
+    parsed.apply(record.ddl(), session(record));
+    match parsed.get(&id)? {
+        Known::Table(table) if !table.unique_indexes.is_empty() => Some(TableDef::clone(table)),
+        _ => None,
+    }
+}
+
+fn apply(record: &Record, catalog: &mut Catalog, options: &Options) {
+    // If `CREATE TABLE IF NOT EXISTS` had created its table, the record would list it.
+    let is_void =
+        || record.table_changes.is_some() && conditional_creation(record.ddl(), session(record)).is_some();
+    if record.changes().next().is_none() && !is_void() {
+        catalog.apply(record.ddl(), session(record));
+    }
+    let parsed = parse_indexes(record, catalog, options);
+    for change in record.changes() {
         change.apply(catalog);
+    }
+    // The stored key stays, even if the statement now gives another one.
+    if let Some(parsed) = parsed
+        && let Some(Known::Table(stored)) = catalog.get(&parsed.id)
+        && stored.unique_indexes.is_empty()
+        && stored.primary_key == parsed.primary_key
+    {
+        let table = TableDef {
+            unique_indexes: parsed.unique_indexes,
+            ..TableDef::clone(stored)
+        };
+        catalog.insert(table);
     }
     if let Some((database, charset)) = &record.towpath_charset {
         catalog.set_database_charset(database, charset);

@@ -1,4 +1,4 @@
-//! Finds the tables whose definitions change in the part of the binlog that the connector has not read yet.
+//! Looks ahead at the DDL in the part of the binlog that the connector has not read yet.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use towpath_cdc::TableId;
 use towpath_connect::{ConnectorError, Result};
-use towpath_mysql_ddl::{Session, StatementKind, classify, mentioned_tables};
+use towpath_mysql_ddl::{Session, StatementKind, classify, conditional_creation, mentioned_tables};
 use towpath_mysql_wire::{BinlogReader, Body, Connection, DumpRequest, LogPosition, Start};
 
 use crate::order::compare_file_names;
@@ -17,14 +17,60 @@ const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The most characters of a statement that a reason quotes.
 const QUOTED_CHARACTERS: usize = 300;
 
+/// A statement of the binlog that can be DDL.
+pub(crate) struct Logged<'a> {
+    pub(crate) sql: &'a str,
+    pub(crate) session: Session<'a>,
+    is_atomic_ddl: Option<bool>,
+    file: &'a str,
+    position: u64,
+}
+
+type Visitor<'a> = &'a mut (dyn FnMut(&Logged<'_>) + Send);
+
+/// The table of a `CREATE TABLE IF NOT EXISTS` that is known to have found it, and so to have changed nothing. MySQL logs
+/// such a statement too, but from 8.0 not as atomic DDL.
+pub(crate) fn existing_table(
+    sql: &str,
+    session: Session<'_>,
+    is_atomic_ddl: Option<bool>,
+) -> Option<TableId> {
+    let creation = conditional_creation(sql, session)?;
+    (creation.is_atomic && is_atomic_ddl == Some(false)).then_some(creation.table)
+}
+
 /// Returns each table that a statement between `start` and the current end mentions, with a reason that quotes the first
 /// such statement. Call it after reading the definitions: a server logs a statement before it unlocks the table.
 pub(crate) async fn changed_tables(
-    mut connection: Connection,
+    connection: Connection,
     server_id: u32,
     start: Start,
 ) -> Result<BTreeMap<TableId, String>> {
-    let Some(end) = connection.log_position().await? else {
+    let mut changed = BTreeMap::new();
+    let mut note = |logged: &Logged<'_>| {
+        if existing_table(logged.sql, logged.session, logged.is_atomic_ddl).is_some() {
+            return;
+        }
+        for table in mentioned_tables(logged.sql, logged.session) {
+            changed.entry(table).or_insert_with(|| {
+                let quoted: String = logged.sql.chars().take(QUOTED_CHARACTERS).collect();
+                let Logged { file, position, .. } = logged;
+                format!("the server's definition is the one after `{quoted}` at {file}:{position}")
+            });
+        }
+    };
+    statements(connection, server_id, start, &mut note).await?;
+    Ok(changed)
+}
+
+/// Visits the statements between `start` and the current end, and returns where the next scan would start.
+pub(crate) async fn statements(
+    mut connection: Connection,
+    server_id: u32,
+    start: Start,
+    visit: Visitor<'_>,
+) -> Result<Start> {
+    let Some(end) = connection.log_end().await? else {
         return Err(ConnectorError::config(
             "the server has no binlog; start it with `log_bin`",
         ));
@@ -33,11 +79,10 @@ pub(crate) async fn changed_tables(
         end,
         reached: start.clone(),
         file: String::new(),
-        changed: BTreeMap::new(),
     };
     if scan.has_reached_end() {
         connection.close().await;
-        return Ok(scan.changed);
+        return Ok(start);
     }
     let request = DumpRequest {
         server_id,
@@ -46,9 +91,15 @@ pub(crate) async fn changed_tables(
         wants_queries: false,
     };
     let mut reader = connection.start_replication(&request).await?;
-    let outcome = scan.read(&mut reader).await;
+    let outcome = scan.read(&mut reader, visit).await;
     reader.close().await;
-    outcome.map(|()| scan.changed)
+    outcome.map(|()| match scan.reached {
+        Start::File { .. } => Start::File {
+            name: scan.end.file,
+            position: scan.end.position,
+        },
+        gtids @ Start::Gtids(_) => gtids,
+    })
 }
 
 struct Scan {
@@ -56,7 +107,6 @@ struct Scan {
     /// The start, or for GTIDs, the start and every transaction that has begun since.
     reached: Start,
     file: String,
-    changed: BTreeMap<TableId, String>,
 }
 
 impl Scan {
@@ -67,7 +117,7 @@ impl Scan {
                 .end
                 .gtids
                 .as_ref()
-                .is_some_and(|end| end.is_subset_of(reached)),
+                .is_some_and(|end| reached.has_reached(end)),
         }
     }
 
@@ -76,7 +126,7 @@ impl Scan {
         order.is_some_and(|order| order.then(position.cmp(&self.end.position)) != Ordering::Less)
     }
 
-    async fn read(&mut self, reader: &mut BinlogReader) -> Result<()> {
+    async fn read(&mut self, reader: &mut BinlogReader, visit: Visitor<'_>) -> Result<()> {
         loop {
             let Some(event) = reader.try_next()? else {
                 let filled = tokio::time::timeout(SILENCE_TIMEOUT, reader.fill()).await;
@@ -106,6 +156,7 @@ impl Scan {
                     database,
                     sql,
                     sql_mode,
+                    is_atomic_ddl,
                     ..
                 } if matches!(classify(sql), StatementKind::Other) => {
                     let session = Session {
@@ -113,25 +164,19 @@ impl Scan {
                         sql_mode: *sql_mode,
                         server_charset: None,
                     };
-                    self.note(sql, session, event.position);
+                    visit(&Logged {
+                        sql,
+                        session,
+                        is_atomic_ddl: *is_atomic_ddl,
+                        file: &self.file,
+                        position: event.position,
+                    });
                 }
                 _ => {}
             }
             if !event.is_nested && self.is_end(&self.file, event.next_position) {
                 return Ok(());
             }
-        }
-    }
-
-    fn note(&mut self, sql: &str, session: Session<'_>, position: u64) {
-        for table in mentioned_tables(sql, session) {
-            self.changed.entry(table).or_insert_with(|| {
-                let quoted: String = sql.chars().take(QUOTED_CHARACTERS).collect();
-                format!(
-                    "the server's definition is the one after `{quoted}` at {}:{position}",
-                    self.file
-                )
-            });
         }
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use towpath_cdc::{CommonSettings, TableId};
 use towpath_connect::topic_log::TopicLogs;
 use towpath_connect::{ConnectRecord, ConnectorError, OffsetMap, Result, SchemaRef, Value};
-use towpath_mysql_ddl::{Catalog, Effect, Known, Options, Session, TableDef};
+use towpath_mysql_ddl::{Catalog, Effect, Known, Options, Session, TableDef, may_have_password};
 use towpath_mysql_wire::{Connection, Flavor, Settings, Start};
 use tracing::{info, warn};
 
@@ -103,20 +103,28 @@ impl Schemas {
     /// missing or incomplete.
     ///
     /// # Errors
-    /// If the store cannot be read to its end.
+    /// If the store cannot be read to its end, or cannot be written.
     pub async fn recover(&mut self, offset: &OffsetMap) -> Result<bool> {
         let mut recovery = Recovery::new(&self.scope, offset);
         self.store.read(&mut |json| recovery.take(json)).await?;
+        let mut stale = std::mem::take(&mut recovery.later_tables);
         let Some((mut catalog, replay)) = recovery.finish() else {
             return Ok(false);
         };
-        // The history has not followed these tables since they were last captured.
-        let stale = catalog
-            .tables()
-            .map(|(id, _)| id)
-            .filter(|id| !self.policy().keeps_table(id));
-        for id in stale.cloned().collect::<Vec<_>>() {
-            catalog.remove(&id);
+        // The history stops following these tables here. It has to record that, in case they are captured again.
+        stale.extend(catalog.tables().map(|(id, _)| id.clone()));
+        stale.retain(|id| !self.policy().keeps_table(id));
+        let mut entries = Vec::new();
+        for id in &stale {
+            if !matches!(catalog.get(id), Some(Known::Unknown(_))) {
+                catalog.lose(id.clone(), "it was not captured for a while");
+                entries.push(Entry::unknown(id));
+            }
+        }
+        self.append(&entries, &catalog, &order::of_definitions(offset), None)
+            .await?;
+        for id in &stale {
+            catalog.remove(id);
         }
         info!(tables = catalog.tables().count(), "recovered the schema history");
         (self.catalog, self.replay) = (catalog, replay);
@@ -236,22 +244,34 @@ impl Schemas {
         Ok(table)
     }
 
-    /// Applies a statement of the binlog, and returns when the history is stored.
+    /// Applies a statement of the binlog, and returns when the history is stored. `is_atomic_ddl` is that of its event.
     ///
     /// # Errors
     /// If the history cannot be stored. The catalog is then unchanged.
-    pub async fn apply(&mut self, sql: &str, session: Session<'_>, position: &OffsetMap) -> Result<Applied> {
+    pub async fn apply(
+        &mut self,
+        sql: &str,
+        session: Session<'_>,
+        is_atomic_ddl: Option<bool>,
+        position: &OffsetMap,
+    ) -> Result<Applied> {
         let sql = sql.trim();
-        if self.settings.filter.ignores(sql) {
+        // Passwords are hidden regardless of the filter and of `debezium.version`.
+        if self.settings.filter.ignores(sql) || may_have_password(sql, session) {
             return Ok(Applied::default());
         }
-        let undone = self.replay.as_ref().and_then(|replay| replay.undo(sql, position));
+        let replay = self.replay.as_ref();
+        let undone = replay.and_then(|replay| replay.undo(sql, position, &self.scope.options));
         let mut applied = Applied {
             has_changed_tables: undone.is_some(),
             ..Applied::default()
         };
         let mut catalog = undone.unwrap_or_else(|| self.catalog.clone());
-        let events = catalog.apply_with_text(sql, session);
+        let events = match scan::existing_table(sql, session, is_atomic_ddl) {
+            // The statement's definition can be outdated. If the catalog lacks the table, it is read from the server.
+            Some(id) if self.policy().keeps_table(&id) => Vec::new(),
+            _ => catalog.apply_with_text(sql, session),
+        };
         for event in &events {
             // Debezium ignores a unique index of an uncaptured table, and the history does not store it.
             if let Effect::Indexed(table) = &event.effect

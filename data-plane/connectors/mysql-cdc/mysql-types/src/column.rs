@@ -86,7 +86,7 @@ fn builder(kind: &Kind, column: &ColumnDef, options: &TypeOptions) -> Result<Opt
     };
     Ok(Some(match kind {
         Kind::Integer { target, .. } => match target {
-            Target::Boolean => plain(Type::Boolean),
+            Target::Boolean | Target::ExactBoolean => plain(Type::Boolean),
             Target::Int8 => plain(Type::Int8),
             Target::Int16 => plain(Type::Int16),
             Target::Int32 => plain(Type::Int32),

@@ -1,5 +1,7 @@
 //! Converts the cells of one column to Connect values.
 
+use std::collections::HashSet;
+
 use bytes::Bytes;
 use towpath_cdc::modes::hex;
 use towpath_cdc::text::Digits;
@@ -74,6 +76,14 @@ impl Converter {
     /// Whether a table map's column can be this one.
     pub fn fits(&self, logged: LoggedColumn) -> bool {
         self.storage.fits(logged)
+    }
+
+    /// Whether the column is an unsigned integer. `None` for other types, whose values do not depend on it.
+    pub fn is_unsigned(&self) -> Option<bool> {
+        match self.kind {
+            Kind::Integer { is_unsigned, .. } => Some(is_unsigned),
+            _ => None,
+        }
     }
 
     /// Converts a cell of a row image. An omitted `TEXT`, `BLOB` or `JSON` becomes `unavailable.value.placeholder`, and
@@ -225,6 +235,13 @@ impl Converter {
             Kind::Date(_) | Kind::Time(_) | Kind::DateTime(_) | Kind::Timestamp { .. } => true,
             // The server sorts a `YEAR(2)` with its century, but compares it without.
             Kind::Year { is_short } => !is_short,
+            // A label must identify its number. An invalid value is empty, and a definition shows some characters as `?`.
+            Kind::Enum(labels) => {
+                let mut seen = HashSet::new();
+                labels
+                    .iter()
+                    .all(|label| !label.is_empty() && !label.contains('?') && seen.insert(&**label))
+            }
             // The server sorts large values by their first bytes only.
             Kind::Text(encoding) => !self.is_large && encoding.is_reversible(),
             Kind::Binary { .. } => !self.is_large && self.storage == Storage::String,
@@ -236,8 +253,10 @@ impl Converter {
     /// key, or the cell is malformed.
     pub fn key_literal(&self, cell: &[u8]) -> Option<String> {
         let text = str::from_utf8(cell).ok();
-        match self.kind {
+        match &self.kind {
             _ if !self.can_be_range_key() => None,
+            // The server sorts by the labels' numbers, and compares by them only with a number.
+            Kind::Enum(labels) => string::enum_number(labels, cell).map(|number| number.to_string()),
             Kind::Binary { .. } => Some(format!("X'{}'", hex(cell))),
             Kind::Integer { .. } | Kind::Decimal(_) | Kind::Year { .. } => {
                 let digits = number::normalized(Digits::parse(cell)?);
@@ -248,5 +267,21 @@ impl Converter {
             }
             _ => text.map(quote_literal),
         }
+    }
+
+    /// The condition that compares the column with a cell, or `None` as for [`key_literal`](Self::key_literal).
+    pub fn key_condition(&self, quoted_name: &str, operator: &str, cell: &[u8]) -> Option<String> {
+        let literal = self.key_literal(cell)?;
+        let (Kind::Enum(labels), ">") = (&self.kind, operator) else {
+            return Some(format!("{quoted_name} {operator} {literal}"));
+        };
+        // The server searches the index of an `ENUM` only for equal values, so `>` would scan it from the start.
+        let later = string::enum_number(labels, cell)? + 1..=labels.len();
+        let later: Vec<_> = later.map(|number| number.to_string()).collect();
+        Some(if later.is_empty() {
+            "FALSE".to_owned()
+        } else {
+            format!("{quoted_name} IN ({})", later.join(", "))
+        })
     }
 }

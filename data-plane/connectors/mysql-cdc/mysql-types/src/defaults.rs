@@ -38,6 +38,10 @@ pub(crate) fn parse(kind: &Kind, column: &ColumnDef, options: &TypeOptions) -> O
             target: Target::Decimal,
             ..
         } => Some(Value::Decimal(Decimal::new(rounded(number, 0)?, 0))),
+        Kind::Integer {
+            target: Target::ExactBoolean,
+            ..
+        } => Some(Value::Boolean(round_half_up(parse_float64(number)?) != 0)),
         // Debezium reads the number as a double, so that one beyond 2^53 is rounded.
         Kind::Integer { target, .. } => number::integer(*target, round_half_up(parse_float64(number)?)).ok(),
         Kind::Year { .. } => temporal::year(temporal::four_digit_year(number.parse().ok()?)).ok(),

@@ -7,6 +7,11 @@ pub enum ValueError {
     Malformed,
     #[error("the value is out of range for the field's schema")]
     OutOfRange,
+    #[error(
+        "the value is neither 0 nor 1; set `boolean.handling.mode=tinyint` to keep such values, or select the column in a \
+         `TinyIntOneToBooleanConverter` to send them as true"
+    )]
+    NotBoolean,
     #[error("nanoseconds cover only the years 1678 to 2261; set `time.precision.mode` to `microseconds`")]
     TimestampOverflow,
     #[error(

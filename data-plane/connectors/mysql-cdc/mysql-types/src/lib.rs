@@ -29,6 +29,8 @@ pub struct TypeOptions {
     pub modes: ValueModes,
     /// Whether `bigint.unsigned.handling.mode` is `precise`.
     pub bigint_unsigned_is_precise: bool,
+    /// Whether `boolean.handling.mode` is `tinyint`.
+    pub boolean_is_tiny_int: bool,
     /// The value of `enable.time.adjuster`.
     pub adjusts_years: bool,
     /// The value of `include.unknown.datatypes`.

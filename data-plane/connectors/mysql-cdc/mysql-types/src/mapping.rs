@@ -57,7 +57,10 @@ pub(crate) enum Kind {
 /// What an integer becomes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Target {
+    /// Every number except 0 is true.
     Boolean,
+    /// Only 0 and 1 can be converted.
+    ExactBoolean,
     Int8,
     Int16,
     Int32,
@@ -140,8 +143,8 @@ pub(crate) fn map(table: &TableDef, column: &ColumnDef, options: &TypeOptions) -
 
 fn is_selected_as_boolean(table: &TableDef, column: &ColumnDef, name: &str, options: &TypeOptions) -> bool {
     let selector = options.tiny_int_one_is_boolean.as_ref();
-    matches!(name, "TINYINT" | "TINYINT UNSIGNED")
-        && column.length == Some(1)
+    (matches!(name, "BOOL" | "BOOLEAN")
+        || (matches!(name, "TINYINT" | "TINYINT UNSIGNED") && column.length == Some(1)))
         && selector
             .is_some_and(|names| names.is_empty() || names.matches(&format!("{}.{}", table.id, column.name)))
 }
@@ -150,13 +153,15 @@ fn integer_target(width: u8, column: &ColumnDef, name: &str, options: &TypeOptio
     let (base, attributes) = split_name(name);
     // `ZEROFILL` without `UNSIGNED` is unsigned too, but Debezium gives it the schema of the signed type.
     let is_widened = match base {
-        "BOOL" | "BOOLEAN" => return Target::Boolean,
+        "BOOL" | "BOOLEAN" if !options.boolean_is_tiny_int => return Target::ExactBoolean,
         "SERIAL" => true,
         "INTEGER" if !options.is_since_3(6) => false,
         _ => matches!(attributes, "UNSIGNED" | "UNSIGNED ZEROFILL"),
     };
     match (width, is_widened) {
-        (1, false) if column.jdbc_type == jdbc::TINYINT && options.is_since_3(7) => Target::Int8,
+        (1, false) if matches!(column.jdbc_type, jdbc::TINYINT | jdbc::BOOLEAN) && options.is_since_3(7) => {
+            Target::Int8
+        }
         (1, _) | (2, false) => Target::Int16,
         (2 | 3, _) | (4, false) => Target::Int32,
         (8, true) if options.bigint_unsigned_is_precise => Target::Decimal,

@@ -86,7 +86,8 @@ pub(crate) fn parse_integer(text: &[u8]) -> Parsed<i64> {
 #[inline]
 pub(crate) fn integer(target: Target, number: i64) -> Parsed {
     let value = match target {
-        Target::Boolean => Ok(Value::Boolean(number != 0)),
+        Target::ExactBoolean if !matches!(number, 0 | 1) => return Err(ValueError::NotBoolean),
+        Target::Boolean | Target::ExactBoolean => Ok(Value::Boolean(number != 0)),
         Target::Int8 => i8::try_from(number).map(Value::Int8),
         Target::Int16 => i16::try_from(number).map(Value::Int16),
         Target::Int32 => i32::try_from(number).map(Value::Int32),

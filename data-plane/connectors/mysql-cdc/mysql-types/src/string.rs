@@ -84,6 +84,12 @@ pub(crate) fn enum_label(labels: &[ByteString], bytes: &[u8]) -> Parsed {
     label.cloned().map(Value::String).ok_or(ValueError::UnknownLabel)
 }
 
+/// The inverse of [`enum_label`].
+pub(crate) fn enum_number(labels: &[ByteString], text: &[u8]) -> Option<usize> {
+    let position = labels.iter().position(|label| label.as_bytes() == text);
+    position.map(|index| index + 1).or(text.is_empty().then_some(0))
+}
+
 pub(crate) fn set_labels(labels: &[ByteString], bytes: &[u8]) -> Parsed {
     let (mut bits, mut text) = (little_endian(bytes)?, String::new());
     while bits != 0 {

@@ -3,6 +3,7 @@
 mod compression;
 mod decoder;
 mod events;
+mod optional_metadata;
 mod rows;
 mod table_map;
 
@@ -10,6 +11,7 @@ use std::sync::Arc;
 
 pub use compression::decompress_column;
 pub use decoder::Decoder;
+pub use optional_metadata::ColumnAttributes;
 pub use rows::{Cell, Image, Rows, RowsKind};
 pub use table_map::{LoggedColumn, TableMap, column_type};
 
@@ -60,6 +62,8 @@ pub enum Body {
         sql: String,
         sql_mode: u64,
         server_collation: Option<u16>,
+        /// Whether the statement is atomic DDL that committed a change. Only MySQL 8.0 and later log that.
+        is_atomic_ddl: Option<bool>,
     },
     /// The statement that caused the following rows.
     RowsQuery(String),

@@ -26,9 +26,10 @@ const COM_QUERY: u8 = 3;
 const MORE_RESULTS: u16 = 8;
 
 /// The settings that the parsers of values and definitions rely on, and the longest timeouts that every platform accepts.
+/// No statement may stay uncommitted, whatever the server's default is.
 const SESSION_SETTINGS: &str = "SET @towpath_time_zone = @@time_zone, NAMES utf8mb4, time_zone = '+00:00', \
      sql_mode = REPLACE(@@sql_mode, 'PAD_CHAR_TO_FULL_LENGTH', ''), sql_quote_show_create = ON, sql_big_selects = ON, \
-     sql_select_limit = 18446744073709551615, \
+     sql_select_limit = 18446744073709551615, autocommit = ON, \
      net_read_timeout = 2147483, net_write_timeout = 2147483, wait_timeout = 2147483";
 /// The user variable with the time zone that a session had before it was set to UTC.
 pub const ORIGINAL_TIME_ZONE: &str = "@towpath_time_zone";

@@ -240,6 +240,23 @@ impl GtidSet {
         self.subtract(other).is_empty()
     }
 
+    /// Whether a stream that has read this set is known to have read `end` too. Unlike [`Self::is_subset_of`], it compares
+    /// MariaDB's sequence numbers only within one server, because a replica's own can be ahead of its primary's.
+    pub fn has_reached(&self, end: &Self) -> bool {
+        let has_same_server = |(domain, last): (&u32, &Last)| {
+            self.domains
+                .get(domain)
+                .is_some_and(|own| own.server == last.server)
+        };
+        end.is_subset_of(self) && end.domains.iter().all(has_same_server)
+    }
+
+    /// Whether MariaDB's next transaction fails to raise its domain's sequence number, which `gtid_strict_mode` prevents.
+    pub fn is_out_of_order(&self, next: &Gtid) -> bool {
+        matches!(&next.0, Identifier::MariaDb { domain, last }
+            if self.covers(*domain, *last) && self.domains.get(domain) != Some(last))
+    }
+
     pub fn union(&self, other: &Self) -> Self {
         let mut union = self.clone();
         for (origin, ranges) in &other.origins {

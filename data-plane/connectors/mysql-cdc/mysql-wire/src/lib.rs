@@ -18,7 +18,8 @@ mod row;
 mod settings;
 
 pub use binlog::{
-    Body, Cell, Decoder, Event, Image, LoggedColumn, Rows, RowsKind, TableMap, column_type, decompress_column,
+    Body, Cell, ColumnAttributes, Decoder, Event, Image, LoggedColumn, Rows, RowsKind, TableMap, column_type,
+    decompress_column,
 };
 pub use charset::{Charset, charset_of_collation};
 pub use connection::{Connection, Fetched, ORIGINAL_TIME_ZONE};

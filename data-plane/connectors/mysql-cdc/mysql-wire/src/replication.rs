@@ -55,8 +55,20 @@ pub enum Start {
 }
 
 impl Connection {
-    /// Returns the end of the binlog, or `None` if the binlog is off.
+    /// Like [`Self::log_end`], but always with MariaDB's GTIDs, for which a busy server scans its current file.
     pub async fn log_position(&mut self) -> Result<Option<LogPosition>, Error> {
+        let mut end = self.log_end().await?;
+        if let Some(end) = end.as_mut().filter(|end| end.gtids.is_none())
+            && self.flavor() == Flavor::MariaDb
+        {
+            end.gtids = self.mariadb_gtids_at(&end.file, end.position).await?;
+        }
+        Ok(end)
+    }
+
+    /// Returns the end of the binlog, or `None` if the binlog is off. MariaDB's GTIDs are omitted if a transaction commits
+    /// meanwhile. A stream that started earlier then receives that transaction, and with it a position to compare.
+    pub async fn log_end(&mut self) -> Result<Option<LogPosition>, Error> {
         const MARIADB_GTIDS: &str = "SELECT @@global.gtid_binlog_pos";
         let flavor = self.flavor();
         let earlier = match flavor {
@@ -82,7 +94,7 @@ impl Connection {
         } else if self.query_value(MARIADB_GTIDS).await? == earlier {
             Some(GtidSet::parse(flavor, &earlier.unwrap_or_default())?)
         } else {
-            self.mariadb_gtids_at(file, position).await?
+            None
         };
         Ok(Some(LogPosition {
             file: file.to_owned(),

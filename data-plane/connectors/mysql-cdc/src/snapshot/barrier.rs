@@ -31,7 +31,7 @@ pub(crate) struct Barrier {
 
 impl Barrier {
     pub(crate) async fn at_log_end(database: &mut Database) -> Result<Self> {
-        let end = database.log_position().await?;
+        let end = database.log_end().await?;
         Ok(Self {
             counted_to: end.position,
             later: 0,

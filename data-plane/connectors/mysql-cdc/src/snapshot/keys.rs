@@ -20,7 +20,7 @@ pub(crate) struct RangeKey {
 }
 
 impl RangeKey {
-    /// Keeps the columns before the first one whose comparison disagrees with its order, such as an `ENUM`.
+    /// Keeps the columns before the first one whose comparison disagrees with its order, such as a `SET`.
     pub(crate) fn new(mut indexes: Vec<usize>, captured: &Captured, live: &LiveTable) -> Option<Self> {
         let usable = indexes
             .iter()
@@ -84,27 +84,29 @@ impl RangeKey {
     ) -> Result<String> {
         let mut conditions = vec!["TRUE".to_owned()];
         for (bound, before_last, at_last) in [(after, ">", ">"), (through, "<", "<=")] {
-            let mut condition = None;
+            let mut condition: Option<String> = None;
             let columns = self
                 .names
                 .iter()
                 .zip(&self.indexes)
                 .zip(bound.unwrap_or_default());
             for ((name, &index), text) in columns.rev() {
-                let literal = from_text(text).and_then(|cell| captured.converters[index].key_literal(&cell));
-                let Some(literal) = literal else {
+                let compare =
+                    |operator| captured.converters[index].key_condition(name, operator, &from_text(text)?);
+                let compared = match condition {
+                    None => compare(at_last),
+                    Some(rest) => compare(before_last)
+                        .zip(compare("="))
+                        .map(|(beyond, equal)| format!("({beyond} OR {equal} AND {rest})")),
+                };
+                let Some(compared) = compared else {
                     return Err(ConnectorError::config(format!(
                         "the stored position in the table {} is not a value of the column {name}; correct or remove it with \
                          `kcctl patch offsets`",
                         captured.table.id
                     )));
                 };
-                condition = Some(match condition {
-                    None => format!("{name} {at_last} {literal}"),
-                    Some(rest) => {
-                        format!("({name} {before_last} {literal} OR {name} = {literal} AND {rest})")
-                    }
-                });
+                condition = Some(compared);
             }
             conditions.extend(condition);
         }

@@ -1,17 +1,18 @@
 //! Decides which tables a snapshot reads, in which order and with which statements.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use towpath_cdc::snapshot::{Progress, Range, TablePlan, select_tables};
 use towpath_cdc::{Row, TableId};
 use towpath_connect::{Result, SchemaRef};
 use towpath_mysql_ddl::{Options, TableDef};
+use towpath_mysql_history::Renames;
 use towpath_mysql_wire::{Flavor, TextRow};
 
+use super::changed;
 use super::keys::{RangeKey, select_all};
 use super::lock::limit_statements;
-use super::tables::{Declared, describe, list_tables, quoted};
+use super::tables::{Declared, captured_tables, describe, list_tables, quoted};
 use crate::captured::Captured;
 use crate::database::Database;
 
@@ -22,6 +23,7 @@ const MAX_SPARSENESS: i128 = 4;
 
 pub(super) struct ListedTable {
     id: TableId,
+    progress_id: u64,
     pub(super) estimated_rows: i64,
 }
 
@@ -86,16 +88,31 @@ impl TableRead {
 }
 
 /// Identifies a table in the progress. The names of thousands of tables would make every offset large.
-fn progress_id(id: &TableId) -> u64 {
+///
+/// A table that has taken the name of another one has another id, so that it is read from its start.
+fn progress_id(id: &TableId, renames: &Renames) -> u64 {
+    let suffix = match renames.count(id) {
+        0 => String::new(),
+        count => format!("\0{count}"),
+    };
     // FNV-1a, which does not change between releases.
-    let bytes = id.namespace.bytes().chain([0]).chain(id.name.bytes());
+    let bytes = id
+        .namespace
+        .bytes()
+        .chain([0])
+        .chain(id.name.bytes())
+        .chain(suffix.bytes());
     bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3)
     })
 }
 
 /// The tables that the snapshot still has to read, in order.
-pub(super) async fn list(database: &mut Database, progress: &Progress) -> Result<Vec<ListedTable>> {
+pub(super) async fn list(
+    database: &mut Database,
+    progress: &Progress,
+    renames: &Renames,
+) -> Result<Vec<ListedTable>> {
     let connection = &mut database.connection;
     if connection.flavor() == Flavor::MySql && connection.server_version() >= 80_003 {
         // The cached estimates can be a day old.
@@ -104,9 +121,13 @@ pub(super) async fn list(database: &mut Database, progress: &Progress) -> Result
             .await?;
     }
     let listed = list_tables(database, "table_rows").await?.into_iter();
-    let left = listed.filter(|(id, _)| !progress.is_done(progress_id(id)));
-    let mut tables = left
-        .map(|(id, estimated_rows)| ListedTable { id, estimated_rows })
+    let listed = listed.map(|(id, estimated_rows)| ListedTable {
+        progress_id: progress_id(&id, renames),
+        id,
+        estimated_rows,
+    });
+    let mut tables = listed
+        .filter(|table| !progress.is_done(table.progress_id))
         .collect();
     select_tables(&mut tables, &database.settings.common, |table| {
         (&table.id, table.estimated_rows)
@@ -125,19 +146,24 @@ pub(super) async fn plan(
     let settings = Arc::clone(&database.settings);
     let snapshot = &settings.common.snapshot;
     let ids: Vec<_> = tables.iter().map(|table| table.id.clone()).collect();
-    let estimates: HashMap<_, _> = tables
-        .iter()
-        .map(|table| (&table.id, table.estimated_rows))
-        .collect();
     limit_statements(&mut database.connection, &settings).await?;
     let mut reads = Vec::new();
-    for live in describe(&mut database.connection, options, &ids).await? {
+    let mut described = describe(&mut database.connection, options, &ids)
+        .await?
+        .into_iter()
+        .peekable();
+    for table in tables {
+        let folded = |id: &TableId| id.to_string().to_lowercase();
+        let Some(live) = described.next_if(|live| folded(&live.definition.id) == folded(&table.id)) else {
+            // The table may have a new name, under which it would be missed. An orphaned definition stays listed.
+            if captured_tables(database).await?.contains(&table.id) {
+                continue;
+            }
+            return Err(changed(&table.id.to_string()));
+        };
         let captured = Captured::new(declared.definition(&live.definition), &settings, source)?;
         let name = &live.definition.id;
-        let (id, rows) = (
-            progress_id(name),
-            estimates.get(name).copied().unwrap_or_default(),
-        );
+        let (id, rows) = (table.progress_id, table.estimated_rows);
         let custom_statement = snapshot.overrides.get(&name.to_string()).cloned();
         let key = RangeKey::primary(&captured, &live)
             .filter(|_| snapshot.uses_key_ranges && custom_statement.is_none());

@@ -4,17 +4,18 @@ use std::sync::Arc;
 
 use towpath_cdc::{Batch, Change, Marker, Operation, TableId};
 use towpath_connect::{ConnectorError, Result, Value};
-use towpath_mysql_ddl::{Session, StatementKind, classify, mentioned_tables};
+use towpath_mysql_ddl::{Session, StatementKind, classify, emptied_table, mentioned_tables};
 use towpath_mysql_wire::{Body, Event, Gtid, Rows, RowsKind, Start, charset_of_collation};
 use tracing::warn;
 
-use super::State;
 use super::rows::PendingRows;
 use super::tables::Found;
 use super::transaction::{Opening, Transaction};
+use super::{State, lookups};
 use crate::keys::Class;
 use crate::records::Records;
 use crate::settings::Settings;
+use crate::snapshot::tables::quoted;
 
 pub(super) struct Decoder {
     settings: Arc<Settings>,
@@ -37,6 +38,7 @@ pub(super) struct Decoder {
 struct Statement<'a> {
     sql: &'a str,
     session: Session<'a>,
+    is_atomic_ddl: Option<bool>,
     thread: u32,
     end: u64,
 }
@@ -118,6 +120,7 @@ impl Decoder {
                 sql,
                 sql_mode,
                 server_collation,
+                is_atomic_ddl,
             } => {
                 let session = Session {
                     database: &database,
@@ -127,12 +130,11 @@ impl Decoder {
                 let statement = Statement {
                     sql: sql.trim(),
                     session,
+                    is_atomic_ddl,
                     thread,
                     end: event.next_position,
                 };
-                if !self.control(&statement, records, batch)? {
-                    return Box::pin(self.define(&statement, state, batch)).await;
-                }
+                return self.execute(&statement, state, batch).await;
             }
             Body::RowsQuery(sql) if self.settings.includes_query => records.origin.query = Value::string(sql),
             Body::Rows(rows) => return self.start_rows(rows, state),
@@ -214,17 +216,18 @@ impl Decoder {
         Ok(None)
     }
 
-    /// Handles a statement that cannot change a definition, and returns whether it was one.
-    fn control(
+    async fn execute(
         &mut self,
         statement: &Statement<'_>,
-        records: &mut Records,
+        state: &mut State<'_>,
         batch: &mut Batch,
-    ) -> Result<bool> {
+    ) -> Result<Option<TableId>> {
+        let records = &mut *state.records;
         let (kind, is_open) = (classify(statement.sql), self.transaction.opening().is_some());
         match kind {
             StatementKind::Other if self.is_void => self.finish_statement(statement, records, batch)?,
-            StatementKind::Other => return Ok(false),
+            StatementKind::Other => return Box::pin(self.define(statement, state, batch)).await,
+            StatementKind::Dml => return Box::pin(self.write(statement, state, batch)).await,
             StatementKind::Begin if !is_open => {
                 records.origin.thread = Value::Int64(statement.thread.into());
                 self.transaction
@@ -245,16 +248,33 @@ impl Decoder {
                     self.transaction.commit(statement.end, records, batch)?;
                 }
             }
-            StatementKind::Dml => {
-                self.check_unlogged_rows(statement, records)?;
-                self.finish_statement(statement, records, batch)?;
-            }
             StatementKind::Begin
             | StatementKind::XaStart
             | StatementKind::XaEnd
             | StatementKind::Savepoint => {}
         }
-        Ok(true)
+        Ok(None)
+    }
+
+    /// Handles a write that was logged as a statement.
+    async fn write(
+        &mut self,
+        statement: &Statement<'_>,
+        state: &mut State<'_>,
+        batch: &mut Batch,
+    ) -> Result<Option<TableId>> {
+        // A restart empties a `MEMORY` table. Older servers log that as a `DELETE`, and newer ones as a truncation.
+        if let Some(id) = emptied_table(statement.sql, statement.session)
+            && !self.skips_rows
+            && self.settings.captures(&id)
+            && lookups::is_memory_table(&self.settings, &id).await?
+        {
+            let sql = &format!("TRUNCATE TABLE {}", quoted(&id));
+            return self.define(&Statement { sql, ..*statement }, state, batch).await;
+        }
+        self.check_unlogged_rows(statement, state.records)?;
+        self.finish_statement(statement, state.records, batch)?;
+        Ok(None)
     }
 
     /// Fails if a statement may have changed a captured table without logging its rows.
@@ -295,9 +315,12 @@ impl Decoder {
             (after.server_id, after.time) = (records.origin.server_id, records.origin.time_us / 1_000_000);
             after.to_history()
         };
-        let applied = state
-            .schemas
-            .apply(statement.sql, statement.session, &position)
+        let (sql, mut session, schemas) = (statement.sql, statement.session, &mut *state.schemas);
+        // A table inherits the session's character set only if that of its database is unknown.
+        let charset = lookups::missing_charset(&self.settings, schemas.catalog(), sql, session).await?;
+        session.server_charset = charset.as_deref().or(session.server_charset);
+        let applied = schemas
+            .apply(sql, session, statement.is_atomic_ddl, &position)
             .await?;
         if applied.has_changed_tables {
             state.tables.refresh(state.schemas);

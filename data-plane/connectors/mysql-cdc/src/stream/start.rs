@@ -1,7 +1,7 @@
 //! Decides where a stream starts, and checks that the server still has everything after that.
 
 use towpath_connect::{ConnectorError, Result};
-use towpath_mysql_wire::{Flavor, GtidSet, Start};
+use towpath_mysql_wire::{Flavor, Gtid, GtidSet, Start};
 
 use crate::database::Database;
 use crate::position::Position;
@@ -29,8 +29,15 @@ pub(crate) async fn find(database: &mut Database, position: &Position) -> Result
         .filter(|set| !set.is_empty() && !settings.gtids.is_ignored);
     // This is read first, because a transaction moves from here to the executed ones.
     let committing = committing(database).await?;
-    let end = database.log_position().await?;
-    let (Some(stored), Some(executed)) = (stored, end.gtids) else {
+    let end = database.log_end().await?;
+    let executed = match settings.class.flavor() {
+        Flavor::MySql => end.gtids,
+        Flavor::MariaDb => Some(GtidSet::parse(
+            Flavor::MariaDb,
+            &database.variable("gtid_binlog_pos").await?,
+        )?),
+    };
+    let (Some(stored), Some(executed)) = (stored, executed) else {
         // The protocol cannot send a position beyond 4 GiB, so the stream would skip changes until it reached one.
         if *end.file == *position.file && end.position < position.pos {
             return Ok(Err(Gap(format!("that file ends at {}", end.position))));
@@ -44,7 +51,10 @@ pub(crate) async fn find(database: &mut Database, position: &Position) -> Result
         set.retain_sources(&|source| settings.gtids.admits(source));
         set
     };
-    let missing = admitted(stored.clone()).subtract(&executed).subtract(&committing);
+    let mut missing = admitted(stored.clone()).subtract(&executed).subtract(&committing);
+    if !missing.is_empty() && settings.class.flavor() == Flavor::MariaDb {
+        remove_logged(database, &mut missing).await?;
+    }
     // A writable server is not catching up: it was promoted without these transactions, or its binlog was reset.
     if !missing.is_empty() && matches!(&*database.variable("read_only").await?, "0" | "OFF") {
         return Ok(Err(Gap(format!(
@@ -68,6 +78,21 @@ pub(crate) async fn find(database: &mut Database, position: &Position) -> Result
         return Ok(Err(Gap(format!("it has purged the transactions {lost}"))));
     }
     Ok(Ok(Start::Gtids(stored.union(&purged))))
+}
+
+/// Removes the transactions that MariaDB has although its domain ends with a lower sequence number, as on a replica with
+/// its own writes. `gtid_binlog_state` lists the last transaction of each server.
+async fn remove_logged(database: &mut Database, missing: &mut GtidSet) -> Result<()> {
+    let state = database.variable("gtid_binlog_state").await?;
+    for entry in state.split(',').filter(|entry| !entry.is_empty()) {
+        let source = Gtid::parse(Flavor::MariaDb, entry)?.source();
+        let mut own = missing.clone();
+        own.retain_sources(&|other| other == source);
+        if own.is_subset_of(&GtidSet::parse(Flavor::MariaDb, entry)?) {
+            missing.retain_sources(&|other| other != source);
+        }
+    }
+    Ok(())
 }
 
 /// The transactions that the server may have logged and sent, but that are not yet in `gtid_executed`.

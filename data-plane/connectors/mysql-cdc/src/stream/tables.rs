@@ -8,9 +8,10 @@ use towpath_cdc::modes::FailureMode;
 use towpath_connect::{ConnectorError, Result, SchemaRef};
 use towpath_mysql_ddl::{Known, Session, mentioned_tables};
 use towpath_mysql_history::Schemas;
-use towpath_mysql_wire::TableMap;
 use towpath_mysql_wire::column_type::{LONGLONG, TINY};
+use towpath_mysql_wire::{Connection, Flavor, TableMap};
 
+use super::lookups;
 use crate::captured::Captured;
 use crate::settings::Settings;
 
@@ -31,8 +32,10 @@ pub(crate) struct Tables {
     source: SchemaRef,
     described: HashMap<TableId, Arc<Captured>>,
     by_map: HashMap<u64, (Arc<TableMap>, Found)>,
-    /// The tables that `inconsistent.schema.handling.mode` skips until a statement mentions them.
+    /// Sequences, and the tables that `inconsistent.schema.handling.mode` skips, until a statement mentions them.
     abandoned: HashSet<TableId>,
+    /// The unknown table that was found last, if its rows look like those of a sequence.
+    possible_sequence: Option<TableId>,
 }
 
 impl Tables {
@@ -43,6 +46,7 @@ impl Tables {
             described: HashMap::new(),
             by_map: HashMap::new(),
             abandoned: HashSet::new(),
+            possible_sequence: None,
         }
     }
 
@@ -59,6 +63,25 @@ impl Tables {
         self.tolerate(error)?;
         self.abandoned.insert(id);
         Ok(())
+    }
+
+    /// Skips an unknown table if it is one of MariaDB's sequences, which are not captured. Returns whether it is.
+    pub(crate) async fn skip_if_sequence(
+        &mut self,
+        id: &TableId,
+        connection: &mut Connection,
+    ) -> Result<bool> {
+        if self.possible_sequence.as_ref() != Some(id) || connection.flavor() != Flavor::MariaDb {
+            return Ok(false);
+        }
+        let objects = lookups::list_objects(connection, &id.namespace).await?;
+        if !objects.iter().any(|(listed, _)| listed == id) {
+            tracing::warn!(table = %id, "skipping rows that look like a sequence's, because the server no longer shows their table");
+            self.abandoned.insert(id.clone());
+        }
+        let sequences = objects.into_iter().filter(|(_, is_sequence)| *is_sequence);
+        self.abandoned.extend(sequences.map(|(id, _)| id));
+        Ok(self.abandoned.contains(id))
     }
 
     /// Stops skipping the tables that a statement mentions. After their last one, the server's definition applies.
@@ -96,10 +119,13 @@ impl Tables {
             name: map.table.clone(),
         };
         let found = match self.of_id(id, schemas)? {
-            Found::Unknown(id) if schemas.get(&id).is_none() && is_sequence(map) => Found::Skipped,
-            unknown @ Found::Unknown(_) => return Ok(unknown),
+            Found::Unknown(id) => {
+                self.possible_sequence =
+                    (schemas.get(&id).is_none() && is_like_sequence(map)).then(|| id.clone());
+                return Ok(Found::Unknown(id));
+            }
             Found::Captured(table) => match table.difference(map) {
-                None => Found::Captured(table),
+                None => Found::Captured(self.with_logged_charsets(table, map)?),
                 Some(difference) => {
                     self.tolerate(mismatch(&table.table.id, &difference))?;
                     Found::Skipped
@@ -112,6 +138,18 @@ impl Tables {
         }
         self.by_map.insert(map.id, (Arc::clone(map), found.clone()));
         Ok(found)
+    }
+
+    /// The binlog's character sets take precedence over the definition's, because they are those of the logged bytes.
+    fn with_logged_charsets(&mut self, table: Arc<Captured>, map: &TableMap) -> Result<Arc<Captured>> {
+        let Some(definition) = table.corrected_charsets(map) else {
+            return Ok(table);
+        };
+        let id = definition.id.clone();
+        tracing::warn!(table = %id, "the schema history has other character sets than the binlog; using the binlog's");
+        let corrected = Arc::new(Captured::new(Arc::new(definition), &self.settings, &self.source)?);
+        self.described.insert(id, Arc::clone(&corrected));
+        Ok(corrected)
     }
 
     pub(super) fn of_id(&mut self, id: TableId, schemas: &Schemas) -> Result<Found> {
@@ -135,8 +173,8 @@ impl Tables {
     }
 }
 
-/// MariaDB logs the state of a sequence as a row with these types. A sequence has no definition, and is not captured.
-fn is_sequence(map: &TableMap) -> bool {
+/// MariaDB logs the state of a sequence as a row with these types.
+fn is_like_sequence(map: &TableMap) -> bool {
     let kinds = map.columns.iter().map(|column| (column.kind, column.is_nullable));
     kinds.eq([LONGLONG; 6]
         .into_iter()

@@ -142,7 +142,10 @@ impl Transaction {
     /// Moves a position behind the current group, which ends at `end`.
     pub(super) fn pass(&self, end: u64, position: &mut Position) {
         match (&mut position.gtids, &self.gtid, &position.gtid) {
-            (Some(gtids), Some((gtid, _)), _) => gtids.add(gtid),
+            (Some(gtids), Some((gtid, _)), _) => {
+                position.setbacks += i64::from(gtids.is_out_of_order(gtid));
+                gtids.add(gtid);
+            }
             // A stream that starts at MySQL's `BEGIN` has not seen the GTID.
             (Some(gtids), None, Some(stored)) if self.open.is_some() => {
                 if let Ok(stored) = GtidSet::parse(Flavor::MySql, stored) {

@@ -68,7 +68,7 @@ async fn measure(settings: &Settings, offset: &OffsetMap) -> Result<Option<u64>,
 /// The total size of a file and all later ones. `None` if the server does not have the file.
 async fn size_from(connection: &mut Connection, file: &str) -> Result<Option<u64>, Error> {
     // Listing the files makes the server open each one, so that is avoided while the connector keeps up.
-    if let Some(end) = connection.log_position().await?.filter(|end| end.file == file) {
+    if let Some(end) = connection.log_end().await?.filter(|end| end.file == file) {
         return Ok(Some(end.position));
     }
     let files = connection.query("SHOW BINARY LOGS").await?;

@@ -14,7 +14,7 @@ use towpath_cdc::snapshot::Progress;
 use towpath_cdc::{Batch, Metrics, SnapshotWhen, TableId};
 use towpath_connect::source::SourceActivity;
 use towpath_connect::{ConnectorError, ErrorKind, OffsetMap, Result, SourceTaskContext};
-use towpath_mysql_history::{SchemaChange, Schemas, Scope};
+use towpath_mysql_history::{Renames, SchemaChange, Schemas, Scope};
 use towpath_mysql_wire::{Connection, ORIGINAL_TIME_ZONE, Start};
 use tracing::warn;
 
@@ -38,6 +38,8 @@ pub(super) struct Capture {
     is_in_snapshot: bool,
     /// The progress of its rows, unless they are complete or not wanted.
     snapshot: Option<Progress>,
+    /// The renames since the position of an initial snapshot that has resumed.
+    renames: Renames,
     /// Nothing is read before this time (`snapshot.delay.ms` and `streaming.delay.ms`).
     delayed_until: Instant,
     /// A snapshot's schema change events that have not been emitted.
@@ -116,6 +118,7 @@ impl Capture {
             pending,
             is_in_snapshot,
             snapshot,
+            renames: Renames::default(),
             delayed_until: Instant::now() + delay,
             definitions: VecDeque::new(),
             phase: Phase::Disconnected,
@@ -196,6 +199,11 @@ impl Capture {
     }
 
     async fn start_stream(&mut self, database: &mut Database) -> Result<Result<(), Gap>> {
+        if let Some(Pending::Adopt(id)) = &self.pending
+            && self.tables.skip_if_sequence(id, &mut database.connection).await?
+        {
+            self.pending = None;
+        }
         let start = match start::find(database, &self.records.position).await? {
             Ok(start) => start,
             Err(gap) => return Ok(Err(gap)),
@@ -209,7 +217,7 @@ impl Capture {
             stream.close().await;
             self.restore_definitions(start).await?;
         } else {
-            stream.backlog_end = Some(database.log_position().await?);
+            stream.backlog_end = Some(database.log_end().await?);
             self.phase = Phase::Streaming(Box::new(stream), Box::new(OnDemand::new(&self.settings)));
         }
         Ok(Ok(()))

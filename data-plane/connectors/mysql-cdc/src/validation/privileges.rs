@@ -57,7 +57,7 @@ impl Checker<'_> {
             );
             self.findings.error(USER, message);
         };
-        let end = match self.connection.log_position().await {
+        let end = match self.connection.log_end().await {
             Err(error) if is_denied(&error) => {
                 missing("REPLICATION CLIENT", "read the binlog's position");
                 None

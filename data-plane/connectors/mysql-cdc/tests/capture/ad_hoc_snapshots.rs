@@ -189,6 +189,24 @@ async fn a_backfill_sorts_keys_that_differ_only_after_a_long_prefix() {
 }
 
 #[tokio::test]
+async fn backfill_reads_a_key_that_starts_with_an_enum() {
+    for flavor in flavors().await {
+        // The labels are not in alphabetical order, and the number 0 gives the invalid value.
+        let create = format!(
+            "{}; SET sql_mode = ''; ALTER TABLE t ADD e enum('z', '1', 'a') NOT NULL; UPDATE t SET e = (id - 1) DIV 6; \
+             ALTER TABLE t DROP PRIMARY KEY, ADD PRIMARY KEY (e, id); UPDATE t SET id = id + 100 WHERE id < 13",
+            table(24)
+        );
+        let mut database = Database::create(flavor, &create).await;
+        let task = start(&mut database).await;
+        let mut task = backfill(&mut database, task).await;
+        let records = finish(&mut database, &mut task).await;
+        assert_eq!(ids(&records), Vec::from_iter((101..=112).chain(13..=24)));
+        database.assert_folds_to_table(&records).await;
+    }
+}
+
+#[tokio::test]
 async fn backfill_splits_a_chunk_of_large_rows_without_losing_any() {
     let create = format!(
         "{}; ALTER TABLE t ADD large longblob; UPDATE t SET large = REPEAT('x', 9e6) WHERE id < 4",
@@ -450,10 +468,16 @@ async fn semi_sync_options(folder: &Path) -> String {
 /// Writes throughout a backfill, with so slow commits that one is always in progress.
 async fn assert_backfill_keeps_up(database: &mut Database) {
     let task = start(database).await;
+    database
+        .sql("SET GLOBAL log_output = 'TABLE', GLOBAL general_log = ON")
+        .await;
     let writers = Writers::start(database, 4, 20).await;
     let mut task = backfill(database, task).await;
     let mut records = await_requests(&mut task).await;
     writers.stop().await;
+    // MariaDB answers this function by scanning its binlog.
+    let scans = "SET GLOBAL general_log = OFF; SELECT count(*) FROM mysql.general_log WHERE argument LIKE '%BINLOG_GTID_POS(%'";
+    assert_eq!(database.sql(scans).await, ["0"]);
     records.extend(finish(database, &mut task).await);
     database.assert_folds_to_table(&records).await;
 }

@@ -97,8 +97,43 @@ async fn statement_format_change_fails_the_task_only_for_a_captured_table() {
         let mut task = database.start_streaming().await;
         let sql = as_statement("INSERT INTO @_other.marks SELECT id FROM t UNION SELECT 1");
         assert_eq!(database.changes(&mut task, &sql).await, [""; 0]);
+        let sql = as_statement("UPDATE @_other.marks m LEFT JOIN t ON t.id = m.n SET m.n = 5");
+        assert_eq!(database.changes(&mut task, &sql).await, [""; 0]);
         task.stop().await;
         let sql = as_statement("INSERT INTO t VALUES (1, 0)");
         assert_fails_until_skipped(&mut database, &sql, "`binlog_format=ROW`").await;
+    }
+}
+
+#[tokio::test]
+async fn logged_delete_of_all_rows_is_a_truncation_only_for_a_memory_table() {
+    for flavor in flavors().await {
+        let create = format!("{TABLE}; CREATE TABLE m (id int) ENGINE = MEMORY; INSERT INTO m VALUES (1)");
+        let mut database = Database::create(flavor, &create).await;
+        database.set(&[("skipped.operations", "none")]);
+        let mut task = database.start_streaming().await;
+        // MySQL 5.7 logs this statement after a restart.
+        let sql = "SET binlog_format = STATEMENT; DELETE FROM `@`.`m`; SET binlog_format = ROW";
+        assert_eq!(database.changes(&mut task, sql).await, ["m t null"]);
+        task.stop().await;
+        database.sql("INSERT INTO t VALUES (1, 0)").await;
+        assert_fails_until_skipped(&mut database, &sql.replace("`m`", "`t`"), "`binlog_format=ROW`").await;
+    }
+}
+
+#[tokio::test]
+async fn heartbeat_query_is_committed_although_autocommit_is_off() {
+    for flavor in flavors().await {
+        let mut database = Database::create(flavor, TABLE).await;
+        database.set(&[
+            ("database.user", "app"),
+            ("database.initial.statements", "SET autocommit = 0"),
+            ("heartbeat.interval.ms", "10"),
+            ("heartbeat.action.query", "INSERT IGNORE INTO @.t VALUES (1, 0)"),
+        ]);
+        let mut task = database.start_streaming().await;
+        // The query follows each heartbeat.
+        task.take(3).await;
+        assert_eq!(database.sql("SELECT id FROM t").await, ["1"]);
     }
 }

@@ -4,7 +4,9 @@
 
 mod ad_hoc_snapshots;
 mod envelopes;
+mod filters;
 mod formats;
+mod keys;
 mod mariadb;
 mod private_servers;
 mod restarts;

@@ -25,10 +25,15 @@ async fn hash_columns_and_sequences_work_with_default_row_metadata() {
     let sql = "CREATE TABLE t (id int PRIMARY KEY, v text, UNIQUE (v)); CREATE SEQUENCE s NOCACHE";
     let mut database = Database::private(Flavor::MariaDb, "--binlog-row-metadata=NO_LOG", sql).await;
     let mut task = database.start_streaming().await;
-    let sql = "INSERT INTO t VALUES (NEXTVAL(s), 'a'); DROP SEQUENCE s";
+    let sql = "INSERT INTO t VALUES (NEXTVAL(s), 'a')";
     assert_eq!(
         database.changes(&mut task, sql).await,
         [r#"t c {"id":1,"v":"a"}"#]
+    );
+    let sql = "CREATE SEQUENCE gone START 5; INSERT INTO t VALUES (NEXTVAL(gone), 'b'); DROP SEQUENCE gone";
+    assert_eq!(
+        database.changes(&mut task, sql).await,
+        [r#"t c {"id":5,"v":"b"}"#]
     );
 }
 

@@ -23,6 +23,7 @@ async fn with_one_server(flavor: Flavor) {
         Flavor::MySql => logs::gaps_and_new_sources_in_the_gtid_set_skip_nothing(&services).await,
         Flavor::MariaDb => {
             logs::a_new_gtid_domain_skips_nothing(&services).await;
+            logs::sequence_numbers_that_go_back_skip_nothing(&services).await;
             logs::compressed_events_are_read(&services).await;
         }
     }

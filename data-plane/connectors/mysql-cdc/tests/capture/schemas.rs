@@ -180,3 +180,58 @@ async fn a_table_inherits_the_character_set_of_a_database_that_was_empty_in_the_
         assert_eq!(database.changes(&mut task, sql).await, [r#"t c {"v":"größe"}"#]);
     }
 }
+
+#[tokio::test]
+async fn logged_character_sets_are_used_and_another_signedness_fails_the_task() {
+    let create = "CREATE TABLE t (d decimal(3,1), a text, b blob, e enum('x'), v varchar(9), n int, y year, u int unsigned)";
+    let unlogged = |clause| format!("SET sql_log_bin = 0; ALTER TABLE t {clause}; SET sql_log_bin = 1");
+    for flavor in flavors().await {
+        let mut database = Database::create(flavor, create).await;
+        let mut task = database.start_streaming().await;
+        database
+            .sql(&unlogged("MODIFY v varchar(9) CHARACTER SET latin1"))
+            .await;
+        database
+            .assert_inserts(&mut task, "INSERT INTO t (a, v, u) VALUES ('é', 'café', 1)")
+            .await;
+        let offset = task.offset.clone();
+        task.stop().await;
+        database.sql(&unlogged("MODIFY n int unsigned")).await;
+        database.sql("INSERT INTO t (n) VALUES (3000000000)").await;
+        let message = database.failure(offset).await;
+        assert!(
+            message.contains("another type than INT for the column `n`"),
+            "{message}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn text_in_a_binary_table_is_streamed_as_bytes() {
+    for flavor in flavors().await {
+        let mut database = Database::create(flavor, "").await;
+        let mut task = database.start_streaming().await;
+        let sql = "CREATE TABLE t (v varchar(9) PRIMARY KEY, c char(4), l tinytext) DEFAULT CHARSET = binary; \
+                   INSERT INTO t VALUES ('Zürich', 'é', 'ß')";
+        database.assert_inserts(&mut task, sql).await;
+    }
+}
+
+#[tokio::test]
+async fn boolean_with_another_number_fails_the_task_unless_it_is_an_integer() {
+    for flavor in flavors().await {
+        let mut database = Database::create(flavor, "").await;
+        let offset = database.start_streaming().await.offset;
+        database
+            .sql("CREATE TABLE t (b bool DEFAULT 0); INSERT INTO t VALUES (2)")
+            .await;
+        let message = database.failure(offset.clone()).await;
+        assert!(
+            message.contains(".t.b") && message.contains("`boolean.handling.mode=tinyint`"),
+            "{message}"
+        );
+        database.set(&[("boolean.handling.mode", "tinyint")]);
+        let mut task = database.start(offset).await;
+        database.assert_inserts(&mut task, "").await;
+    }
+}

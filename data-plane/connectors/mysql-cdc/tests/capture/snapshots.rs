@@ -240,6 +240,34 @@ async fn table_swapped_by_rename_during_a_snapshot_is_read_completely() {
 }
 
 #[tokio::test]
+async fn table_that_takes_the_name_of_a_finished_or_started_one_is_read_completely() {
+    for flavor in flavors().await {
+        // The snapshot stops inside `t`, or after it.
+        for acknowledged in [3, 6] {
+            let create = format!(
+                "{}; CREATE TABLE u LIKE t; CREATE TABLE z LIKE t; INSERT INTO u SELECT * FROM t; \
+                 INSERT INTO z SELECT id, 9 FROM t",
+                table(5)
+            );
+            let mut database = Database::create(flavor, &create).await;
+            database.set(&[("max.batch.size", "1")]);
+            let mut records = database.start(None).await.take(acknowledged).await;
+            database.sql("RENAME TABLE t TO @_other.old, z TO t").await;
+            // Another interruption must not restart the new table.
+            let mut task = database.start(offset_after(&records)).await;
+            let mut resumed = task.take(2).await;
+            drop(task);
+            let mut task = database.start(offset_after(&resumed)).await;
+            resumed.extend(database.catch_up(&mut task).await);
+            resumed.retain(|record| record.record.topic.ends_with(".t"));
+            assert_eq!(resumed.len(), 5, "{:?}", lines(&resumed));
+            records.extend(resumed);
+            database.assert_folds_to_table(&records).await;
+        }
+    }
+}
+
+#[tokio::test]
 async fn invisible_columns_and_generated_keys_are_read() {
     for flavor in flavors().await {
         let create = match flavor {

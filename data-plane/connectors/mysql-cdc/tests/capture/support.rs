@@ -2,9 +2,10 @@
 
 mod history;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use serde_json::json;
+use serde_json::{Value as Json, json};
 use towpath_connect::{
     ConfigMap, ErrorKind, OffsetMap, Plugin, PluginFactory, Result, SourceConnector, SourceRecord,
 };
@@ -202,6 +203,46 @@ impl Database {
         let mut task = self.start(None).await;
         self.catch_up(&mut task).await;
         task
+    }
+
+    /// Stops the task, changes the configuration, and starts another task at its offset.
+    pub(crate) async fn restart(&mut self, task: Task, entries: &[(&str, &str)]) -> Task {
+        let offset = task.offset.clone();
+        task.stop().await;
+        self.set(entries);
+        self.start(offset).await
+    }
+
+    /// Asserts that the records after the statements are the rows of `t`, each with a key of its own or with none.
+    pub(crate) async fn assert_inserts(&mut self, task: &mut Task, sql: &str) {
+        self.sql(sql).await;
+        let records = self.catch_up(task).await;
+        let mut copy = BTreeMap::new();
+        for (number, SourceRecord { record, .. }) in records.iter().enumerate() {
+            let key = to_json(&record.key);
+            let key = if key.is_null() { json!(number) } else { key };
+            copy.insert(key.to_string(), to_json(&record.value)["after"].clone());
+        }
+        let columns = self.sql("SHOW COLUMNS FROM t").await;
+        let text = |row: &Json, name: &String| {
+            row[name]
+                .as_str()
+                .map_or_else(|| row[name].to_string(), str::to_owned)
+        };
+        let line = |row: &Json| Vec::from_iter(columns.iter().map(|name| text(row, name))).join("|");
+        let mut copied: Vec<_> = copy.values().map(line).collect();
+        let cells = Vec::from_iter(
+            columns
+                .iter()
+                .map(|name| format!("ifnull(CONVERT({name} USING utf8mb4), 'null')")),
+        );
+        let mut rows = self
+            .sql(&format!("SELECT concat_ws('|', {}) FROM t", cells.join(", ")))
+            .await;
+        copied.sort();
+        rows.sort();
+        assert!(!rows.is_empty());
+        assert_eq!(copied, rows, "{sql}");
     }
 
     /// Returns the message of the error that fails a task, when it starts or later. No record may precede it.

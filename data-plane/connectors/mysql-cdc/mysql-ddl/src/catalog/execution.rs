@@ -8,8 +8,7 @@ use super::Catalog;
 use crate::clause::{Alteration, Clause, OtherTables};
 use crate::create::{self, Body};
 use crate::cursor::Cursor;
-use crate::element::KeyParts;
-use crate::statement::{Database, IfExists, Rename, Statement};
+use crate::statement::{Database, IfExists, NewIndex, Rename, Statement};
 use crate::text::{Source, quoted_table};
 use crate::{Effect, Event, Known, Session, TableDef, alter};
 
@@ -112,6 +111,8 @@ impl Execution<'_> {
                     columns: Vec::new(),
                     primary_key: Vec::new(),
                     comment: None,
+                    unique_indexes: Vec::new(),
+                    has_invisible_key: false,
                 };
                 self.altered(&empty, alteration)
             }
@@ -232,25 +233,54 @@ impl Execution<'_> {
     }
 
     /// Applies `CREATE INDEX` or `DROP INDEX` to a known table.
-    fn with_clause(&mut self, table: &TableDef, clause: Clause) -> Option<Arc<TableDef>> {
+    fn with_clauses(&mut self, table: &TableDef, clauses: Vec<Clause>) -> Option<Arc<TableDef>> {
         let altered = self.altered(
             table,
             Alteration {
-                clauses: vec![clause],
+                clauses,
                 ..Alteration::default()
             },
         )?;
         Some(self.catalog.store(altered))
     }
 
-    fn create_unique_index(&mut self, id: TableId, parts: Option<KeyParts>) {
-        let Some(old) = self.definition(&id).filter(|table| table.primary_key.is_empty()) else {
+    /// Follows the unique indexes of a table without a primary key, where Debezium has no event.
+    fn change_indexes(&mut self, id: TableId, clauses: Vec<Clause>) {
+        let Some(old) = self
+            .definition(&id)
+            .filter(|table| !table.unique_indexes.is_empty())
+        else {
             return;
         };
-        if parts.iter().flatten().any(Option::is_none) {
-            return;
+        match self.with_clauses(&old, clauses) {
+            Some(table) if table == old => {}
+            Some(table) => self.report(
+                Effect::Altered {
+                    table,
+                    previous: None,
+                },
+                None,
+            ),
+            None => self.lose(id, self.reason()),
         }
-        match parts.and_then(|parts| self.with_clause(&old, Clause::Unique(parts))) {
+    }
+
+    fn create_unique_index(&mut self, id: TableId, index: NewIndex) {
+        let NewIndex {
+            name,
+            parts,
+            if_exists,
+        } = index;
+        let has_expression = parts.iter().flatten().any(Option::is_none);
+        let is_understood = parts.is_some();
+        let replaced = name.clone().filter(|_| if_exists == IfExists::Replace);
+        let added = parts.map(|parts| Clause::Unique { name, parts });
+        let clauses = replaced.map(Clause::DropIndex).into_iter().chain(added).collect();
+        let keyless = self.definition(&id).filter(|table| table.primary_key.is_empty());
+        let Some(old) = keyless.filter(|_| !has_expression) else {
+            return self.change_indexes(id, clauses);
+        };
+        match self.with_clauses(&old, clauses).filter(|_| is_understood) {
             Some(table) => {
                 let text = self.object_text().unwrap_or_else(|| self.source.complete());
                 self.report(Effect::Indexed(table), Some(text));
@@ -262,7 +292,7 @@ impl Execution<'_> {
     fn drop_primary_key(&mut self, id: &TableId) {
         if let Some(table) = self
             .definition(id)
-            .and_then(|old| self.with_clause(&old, Clause::DropPrimaryKey))
+            .and_then(|old| self.with_clauses(&old, vec![Clause::DropPrimaryKey]))
         {
             self.signal(Effect::Altered {
                 table,
@@ -334,7 +364,8 @@ impl Execution<'_> {
                     .for_each(|table| self.lose(table, Arc::clone(&reason)));
             }
             Statement::Truncate(id) => self.signal(Effect::Truncated(id)),
-            Statement::CreateUniqueIndex(id, parts) => self.create_unique_index(id, parts),
+            Statement::CreateUniqueIndex(id, index) => self.create_unique_index(id, index),
+            Statement::DropIndex(id, name) => self.change_indexes(id, vec![Clause::DropIndex(name)]),
             Statement::DropPrimaryKey(id) => self.drop_primary_key(&id),
             Statement::View { name, is_created } => {
                 let effect = Effect::Undefined {

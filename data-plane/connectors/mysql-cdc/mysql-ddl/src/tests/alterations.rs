@@ -133,7 +133,7 @@ fn unparsable_or_inapplicable_alter_marks_the_table_unknown() {
 }
 
 #[test]
-fn the_key_is_chosen_as_in_debezium() {
+fn first_key_is_chosen_as_in_debezium() {
     for (statements, mysql, mariadb) in [
         ("ALTER TABLE t ADD PRIMARY KEY (B, c(4))", "b c", "b c"),
         (
@@ -142,10 +142,9 @@ fn the_key_is_chosen_as_in_debezium() {
             "a",
         ),
         ("ALTER TABLE t ADD UNIQUE (b), MODIFY b INT NOT NULL", "", ""),
-        ("ALTER TABLE t ADD d INT UNIQUE", "", "d"),
+        ("ALTER TABLE t ADD d INT NOT NULL UNIQUE", "", "d"),
         ("ALTER TABLE t ADD (d INT PRIMARY KEY)", "", "d"),
         ("ALTER TABLE t ADD (d INT NOT NULL, UNIQUE (d))", "", "d"),
-        ("CREATE UNIQUE INDEX u ON t (a); DROP INDEX u ON t", "a", "a"),
         ("CREATE UNIQUE INDEX u ON t (b)", "", ""),
         (
             "ALTER TABLE t ADD PRIMARY KEY (a, b); ALTER TABLE t DROP a, CHANGE b x INT",
@@ -177,11 +176,6 @@ fn the_key_is_chosen_as_in_debezium() {
             "a",
             "a",
         ),
-        (
-            "CREATE OR REPLACE TABLE t (a INT UNIQUE, b INT NOT NULL, UNIQUE (b))",
-            "a",
-            "a",
-        ),
     ] {
         for (is_mariadb, expected) in [(false, mysql), (true, mariadb)] {
             let catalog = after(is_mariadb, &format!("{CREATE}; {statements}"));
@@ -192,6 +186,51 @@ fn the_key_is_chosen_as_in_debezium() {
             );
         }
     }
+}
+
+#[test]
+fn unique_index_is_the_key_only_while_it_identifies_a_row() {
+    let create = "CREATE TABLE t (a INT NOT NULL, b INT NOT NULL, UNIQUE KEY u (a))";
+    for (statements, expected) in [
+        ("DROP INDEX u ON t", ""),
+        ("ALTER TABLE t DROP INDEX U, ADD UNIQUE KEY u (a, b)", "a b"),
+        ("ALTER TABLE t ADD UNIQUE KEY u (a, b), DROP KEY u", "a b"),
+        ("CREATE UNIQUE INDEX v ON t (b, a); DROP INDEX u ON t", "b a"),
+        ("CREATE OR REPLACE UNIQUE INDEX u ON t (b)", "b"),
+        ("CREATE OR REPLACE INDEX u ON t (a)", ""),
+        ("ALTER TABLE t ADD UNIQUE (b); DROP INDEX b ON t", "a"),
+        (
+            "ALTER TABLE t RENAME INDEX u TO v, ADD KEY u (b); DROP INDEX u ON t",
+            "a",
+        ),
+        (
+            "ALTER TABLE t RENAME INDEX u TO v, RENAME COLUMN a TO x; DROP INDEX v ON t",
+            "",
+        ),
+        ("ALTER TABLE t ADD CONSTRAINT c UNIQUE (b), MODIFY a INT", "b"),
+        (
+            "ALTER TABLE t ADD CONSTRAINT c UNIQUE (b), DROP KEY u; ALTER TABLE t DROP CONSTRAINT c",
+            "",
+        ),
+        ("ALTER TABLE t ADD PRIMARY KEY (a); DROP INDEX u ON t", "a"),
+        ("CREATE OR REPLACE TABLE t (a INT UNIQUE)", ""),
+        (
+            "CREATE OR REPLACE TABLE t (a INT UNIQUE, b INT NOT NULL, UNIQUE (b))",
+            "b",
+        ),
+        ("CREATE OR REPLACE TABLE t (a INT AUTO_INCREMENT UNIQUE)", "a"),
+    ] {
+        for is_mariadb in [false, true] {
+            let catalog = after(is_mariadb, &format!("{create}; {statements}"));
+            assert_eq!(
+                table(&catalog, "t").primary_key.join(" "),
+                expected,
+                "{statements}"
+            );
+        }
+    }
+    let ambiguous = "CREATE TABLE t (a INT NOT NULL, KEY (a), UNIQUE (a)); DROP INDEX a_2 ON t";
+    assert!(is_unknown(&after(false, ambiguous), "t"));
 }
 
 #[test]
@@ -229,18 +268,15 @@ fn character_sets_are_inherited_and_converted() {
     let create = "CREATE DATABASE shop COLLATE cp1250_bin; \
         CREATE TABLE t (a TEXT, b TEXT CHARSET binary, c BLOB, d JSON) CHARSET ascii";
     for (clauses, expected) in [
-        ("ADD e TEXT, CHARSET latin1", "latin1: ascii binary - - latin1"),
-        (
-            "MODIFY a TEXT, DEFAULT COLLATE = koi8r_bin",
-            "koi8r: koi8r binary - -",
-        ),
+        ("ADD e TEXT, CHARSET latin1", "latin1: ascii - - - latin1"),
+        ("MODIFY a TEXT, DEFAULT COLLATE = koi8r_bin", "koi8r: koi8r - - -"),
         (
             "CONVERT TO CHARACTER SET utf8mb4 COLLATE utf8mb4_bin",
-            "utf8mb4: utf8mb4 binary - -",
+            "utf8mb4: utf8mb4 - - -",
         ),
         (
             "CONVERT TO CHARSET DEFAULT, ADD e TEXT CHARSET ascii",
-            "cp1250: cp1250 binary - cp1250 cp1250",
+            "cp1250: cp1250 - - cp1250 cp1250",
         ),
     ] {
         let table = table(&after(true, &format!("{create}; ALTER TABLE t {clauses}")), "t");

@@ -54,7 +54,9 @@ const TYPES: &[(&str, i32, &str)] = &[
         "VARCHAR BINARY(5) LATIN1",
     ),
     ("CHAR(2) ASCII", jdbc::CHAR, "CHAR(2) latin1"),
-    ("CHAR(2) COLLATE binary", jdbc::CHAR, "CHAR(2) binary"),
+    ("CHAR(2) COLLATE binary", jdbc::BINARY, "BINARY(2)"),
+    ("VARCHAR(2) CHARSET binary", jdbc::VARBINARY, "VARBINARY(2)"),
+    ("TINYTEXT BYTE", jdbc::BLOB, "TINYBLOB"),
     (
         "TEXT NOT NULL COLLATE `cp1251_bin`",
         jdbc::VARCHAR,

@@ -265,8 +265,16 @@ fn mentioned_tables_lists_the_tables_a_statement_may_modify() {
             "shop.a shop.b shop.c",
         ),
         ("DELETE FROM a WHERE x IN (SELECT y FROM b)", "shop.a"),
-        ("DELETE a.* FROM a LEFT JOIN b ON f(x, y)", "shop.a shop.b"),
-        ("WITH w AS (SELECT 1) DELETE FROM a USING a, b", "shop.a shop.b"),
+        (
+            "UPDATE a JOIN b ON f(x, y) SET a.n = f(b.x, 1), shop.a.m = 2",
+            "shop.a",
+        ),
+        ("UPDATE a AS b JOIN c x SET x.n = 1 WHERE b.i IN (1, 2)", "shop.c"),
+        ("UPDATE a, b SET a.n = 1, b.n = 1", "shop.a shop.b"),
+        ("UPDATE a, b SET a.n = 1, other.n = 1", "shop.a shop.b"),
+        ("DELETE a.* FROM a LEFT JOIN b ON f(x, y)", "shop.a"),
+        ("DELETE x, o.c FROM a, b PARTITION (p) x, o.c", "o.c shop.b"),
+        ("WITH w AS (SELECT 1) DELETE FROM a USING a, b", "shop.a"),
     ] {
         let tables: Vec<_> = mentioned_tables(sql, SESSION)
             .iter()

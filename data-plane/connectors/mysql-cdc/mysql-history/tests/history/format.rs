@@ -160,7 +160,7 @@ async fn database_charset_inherited_from_the_session_survives_recovery() {
         ..Session::default()
     };
     schemas
-        .apply("CREATE DATABASE shop", session, &offset(&at(50)))
+        .apply("CREATE DATABASE shop", session, None, &offset(&at(50)))
         .await
         .unwrap();
     let mut schemas = history.recover(&at(60)).await.unwrap();
@@ -203,4 +203,40 @@ async fn unique_index_becomes_the_primary_key_only_for_captured_tables() {
         };
         assert_eq!(table.primary_key, key);
     }
+}
+
+#[tokio::test]
+async fn passwords_are_neither_published_nor_stored() {
+    let custom_filter = ("internal.schema.history.internal.ddl.filter", "nothing");
+    for settings in [&[][..], &[("debezium.version", "3.2")], &[custom_filter]] {
+        let (history, mut schemas) = started(settings).await;
+        for sql in [
+            "SET PASSWORD FOR 'u'@'%'='*secret'",
+            "/*M!100005 ALTER USER u IDENTIFIED BY 'secret' */",
+            "/* app */ -- b\n create or replace user u identified by 'secret'",
+            "SET STATEMENT max_statement_time=1 FOR /*!50700 GRANT ALL ON *.* TO u IDENTIFIED BY 'secret' */",
+            "CREATE SERVER s FOREIGN DATA WRAPPER mysql OPTIONS (PASSWORD 'secret')",
+        ] {
+            let changes = apply(&mut schemas, sql, &at(100)).await.changes;
+            assert_eq!((changes.len(), history.lines().len()), (0, 1), "{sql}");
+        }
+        let table = apply(&mut schemas, "CREATE TABLE user (password TEXT)", &at(200)).await;
+        assert_eq!(table.changes.len(), 1);
+    }
+}
+
+#[tokio::test]
+async fn unique_indexes_are_recovered_from_a_history_that_does_not_list_them() {
+    let (history, mut schemas) = started(&[]).await;
+    let create = "CREATE TABLE t (a INT NOT NULL, b INT NOT NULL, UNIQUE KEY u (a))";
+    apply(&mut schemas, create, &at(100)).await;
+    apply(&mut schemas, "ALTER TABLE t ADD UNIQUE v (a, b)", &at(200)).await;
+    let lines = history.lines();
+    history.write(&Vec::from_iter(
+        lines.iter().map(|line| line.replace("towpathUnique", "ignored")),
+    ));
+    let mut schemas = history.recover(&at(250)).await.unwrap();
+    apply(&mut schemas, "ALTER TABLE t DROP INDEX u", &at(300)).await;
+    let table = &last_record(&history)["tableChanges"][0]["table"];
+    assert_eq!(table["primaryKeyColumnNames"], json!(["a", "b"]));
 }

@@ -160,5 +160,8 @@ pub(crate) async fn apply(schemas: &mut Schemas, sql: &str, position: &Json) -> 
         database: "shop",
         ..Session::default()
     };
-    schemas.apply(sql, session, &offset(position)).await.unwrap()
+    schemas
+        .apply(sql, session, None, &offset(position))
+        .await
+        .unwrap()
 }

@@ -16,6 +16,10 @@ use crate::table::converter;
 /// one of the text protocol follows `'`.
 const CELLS: &str = r#"
 MEDIUMINT | | 9 feffff | -2
+BOOL | | 1 01 | true
+BOOL | | 1 02 | NotBoolean
+BOOL | boolean | 1 02 | true
+BOOL | tinyint | 1 fe | -2
 BIGINT UNSIGNED | | 8 ffffffffffffffff | -1
 BIGINT UNSIGNED | precise | '018446744073709551615 | 18446744073709551615
 INTEGER UNSIGNED | mariadb 3.5 | 3 ffffffff | OutOfRange

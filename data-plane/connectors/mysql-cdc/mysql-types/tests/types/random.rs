@@ -81,7 +81,8 @@ impl Random {
         match definition.split([' ', '(']).next().unwrap() {
             _ if self.below(15) == 0 => "NULL".to_owned(),
             "BIT" | "BIGINT" if sign.is_empty() => (self.0.random::<u64>() >> self.below(64)).to_string(),
-            "TINYINT" | "BOOLEAN" | "SMALLINT" | "MEDIUMINT" | "INT" | "BIGINT" | "BIT" => {
+            "BOOLEAN" => self.below(2).to_string(),
+            "TINYINT" | "SMALLINT" | "MEDIUMINT" | "INT" | "BIGINT" | "BIT" => {
                 format!("{sign}{}", self.0.random::<u64>() >> self.below(64))
             }
             "FLOAT" | "REAL" | "DOUBLE" => {

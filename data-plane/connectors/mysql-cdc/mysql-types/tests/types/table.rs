@@ -37,6 +37,7 @@ fn options(settings: &str) -> TypeOptions {
             on_conversion_failure: FailureMode::Fail,
         },
         bigint_unsigned_is_precise: has("precise"),
+        boolean_is_tiny_int: has("tinyint"),
         adjusts_years: !has("unadjusted"),
         includes_unknown: false,
         tiny_int_one_is_boolean: has("boolean").then(Patterns::default),

@@ -57,40 +57,83 @@ pub(super) fn incident(body: &[u8]) -> Result<Body, DecodeError> {
     }))
 }
 
+/// The status variables of a statement.
+#[derive(Default)]
+struct Status {
+    sql_mode: u64,
+    client_collation: Option<u16>,
+    server_collation: Option<u16>,
+    is_atomic_ddl: Option<bool>,
+}
+
+impl Status {
+    /// The variables have no lengths, so reading ends at the first unknown one.
+    fn parse(mut cursor: Cursor<'_>) -> Result<Self, DecodeError> {
+        const DDL_XID: u8 = 17;
+        /// MySQL 8 logs this with every statement, after `DDL_XID`.
+        const DEFAULT_COLLATION: u8 = 18;
+        /// The count that stands for too many databases to list.
+        const UNLISTED: u8 = 254;
+        let mut status = Self::default();
+        while let Ok(variable) = cursor.u8() {
+            let skipped = match variable {
+                1 => {
+                    status.sql_mode = cursor.u64()?;
+                    0
+                }
+                4 => {
+                    let (client, _connection, server) = (cursor.u16()?, cursor.u16()?, cursor.u16()?);
+                    (status.client_collation, status.server_collation) = (Some(client), Some(server));
+                    0
+                }
+                // Flags, and the settings of `AUTO_INCREMENT`.
+                0 | 3 => 4,
+                // The time zone and the catalog.
+                5 | 6 => cursor.uint(1)?,
+                // The locale and the database's collation.
+                7 | 8 => 2,
+                // The names of the changed databases, each with a terminator.
+                12 => {
+                    let count = Some(cursor.u8()?).filter(|count| *count != UNLISTED);
+                    let names = cursor
+                        .0
+                        .split(|byte| *byte == 0)
+                        .take(count.map_or(0, usize::from));
+                    names.map(|name| name.len() as u64 + 1).sum()
+                }
+                // Microseconds.
+                13 => 3,
+                // `explicit_defaults_for_timestamp`.
+                16 => 1,
+                DDL_XID | DEFAULT_COLLATION => {
+                    status.is_atomic_ddl = Some(variable == DDL_XID);
+                    break;
+                }
+                _ => break,
+            };
+            cursor.bytes(skipped)?;
+        }
+        Ok(status)
+    }
+}
+
 /// Parses a statement. Its fixed fields are followed by `extra_bytes` more.
 pub(super) fn query(body: &[u8], extra_bytes: u64, is_compressed: bool) -> Result<Body, DecodeError> {
     let mut cursor = Cursor(body);
     let (thread, _duration) = (cursor.u32()?, cursor.u32()?);
     let (database_bytes, _error_code, status_bytes) = (cursor.u8()?, cursor.u16()?, cursor.u16()?);
     cursor.bytes(extra_bytes)?;
-    let mut status = Cursor(cursor.bytes(status_bytes.into())?);
+    let status = Status::parse(Cursor(cursor.bytes(status_bytes.into())?))?;
     let database = text(cursor.bytes(database_bytes.into())?);
     let _terminator = cursor.u8()?;
-    let (mut sql_mode, mut client_collation, mut server_collation) = (0, None, None);
-    // The variables have no lengths, but both servers write these before any other.
-    while let Ok(variable) = status.u8() {
-        match variable {
-            0 | 3 => {
-                let _flags_or_auto_increment = status.u32()?;
-            }
-            1 => sql_mode = status.u64()?,
-            4 => {
-                let (client, _connection, server) = (status.u16()?, status.u16()?, status.u16()?);
-                (client_collation, server_collation) = (Some(client), Some(server));
-            }
-            5 | 6 => {
-                let _time_zone_or_catalog = status.prefixed(1)?;
-            }
-            _ => break,
-        }
-    }
     let bytes = if is_compressed {
         Cow::Owned(inflate(cursor.0, true)?)
     } else {
         Cow::Borrowed(cursor.0)
     };
     // Every transaction of MySQL has this statement.
-    let charset = client_collation
+    let charset = status
+        .client_collation
         .filter(|_| *bytes != *b"BEGIN")
         .and_then(Charset::from_collation);
     let decoded = charset.and_then(|charset| charset.decode(&bytes).ok());
@@ -98,8 +141,9 @@ pub(super) fn query(body: &[u8], extra_bytes: u64, is_compressed: bool) -> Resul
         thread,
         database,
         sql: decoded.map_or_else(|| text(&bytes), Cow::into_owned),
-        sql_mode,
-        server_collation,
+        sql_mode: status.sql_mode,
+        server_collation: status.server_collation,
+        is_atomic_ddl: status.is_atomic_ddl,
     })
 }
 

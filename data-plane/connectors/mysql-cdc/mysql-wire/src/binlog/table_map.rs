@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use self::column_type as kind;
+use super::optional_metadata::{ColumnAttributes, attributes, column_names};
 use crate::Flavor;
 use crate::cursor::{Cursor, DecodeError, text};
 
@@ -52,6 +53,8 @@ pub struct TableMap {
     pub columns: Vec<LoggedColumn>,
     /// The column names, which are logged only with `binlog_row_metadata=FULL`.
     pub names: Option<Vec<String>>,
+    /// One entry for each column.
+    pub attributes: Vec<ColumnAttributes>,
 }
 
 /// A column as the binlog describes it.
@@ -129,6 +132,7 @@ impl Layout {
                 database,
                 table,
                 names: column_names(cursor).filter(|names| names.len() == columns.len()),
+                attributes: attributes(cursor, &columns),
                 columns,
             }),
         })
@@ -140,17 +144,6 @@ pub(super) fn is_set(bitmap: &[u8], index: usize) -> bool {
     bitmap
         .get(index / 8)
         .is_some_and(|byte| byte >> (index % 8) & 1 != 0)
-}
-
-/// Finds the names among the optional fields.
-fn column_names(mut fields: Cursor<'_>) -> Option<Vec<String>> {
-    const COLUMN_NAMES: u8 = 4;
-    loop {
-        let (field, mut value) = (fields.u8().ok()?, Cursor(fields.packed_bytes().ok()?));
-        if field == COLUMN_NAMES {
-            return Some(std::iter::from_fn(|| value.packed_bytes().ok().map(text)).collect());
-        }
-    }
 }
 
 impl LoggedColumn {

@@ -124,6 +124,7 @@ async fn statements(server: &Server, connection: &mut Connection) {
         sql_mode,
         server_collation,
         thread,
+        ..
     } = &events.iter().rfind(|event| event.position != 0).unwrap().body
     else {
         panic!("{events:?}");

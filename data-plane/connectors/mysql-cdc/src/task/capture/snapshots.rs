@@ -5,8 +5,10 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 use towpath_cdc::snapshot::Progress;
-use towpath_cdc::{Batch, Marker};
+use towpath_cdc::{Batch, Marker, TableId};
 use towpath_connect::{OffsetMap, Result};
+use towpath_mysql_history::Renames;
+use towpath_mysql_wire::Start;
 use tracing::{info, warn};
 
 use super::{Capture, Pending, Phase};
@@ -15,7 +17,7 @@ use crate::position::Position;
 use crate::records::Origin;
 use crate::settings::Settings;
 use crate::snapshot::tables::Declared;
-use crate::snapshot::{Output, Snapshot, View};
+use crate::snapshot::{Output, Snapshot, View, changed};
 use crate::stream::Stream;
 use crate::stream::start::{self, Gap};
 
@@ -31,53 +33,81 @@ pub(super) fn keeps_position(stored: &OffsetMap, reads_rows: bool) -> bool {
 impl Capture {
     /// Starts or resumes the initial snapshot.
     pub(super) async fn start_snapshot(&mut self, database: &mut Database) -> Result<()> {
-        if !matches!(self.pending, Some(Pending::Snapshot))
-            && let Some(Gap(reason)) = self.find_gap(database).await?
-        {
-            warn!(
-                reason,
-                "the position of the unfinished snapshot is unavailable; starting over, and the deletes since then are lost"
-            );
-            self.snapshot = self.snapshot.as_ref().map(|_| Progress::default());
-            self.pending = Some(Pending::Snapshot);
+        let mut resumed = None;
+        if !matches!(self.pending, Some(Pending::Snapshot)) && self.settings.common.snapshot.mode.streams {
+            match self.find_start(database).await? {
+                Ok(start) => resumed = self.snapshot.is_some().then_some(start),
+                Err(Gap(reason)) => {
+                    warn!(
+                        reason,
+                        "the position of the unfinished snapshot is unavailable; starting over, and the deletes since then are lost"
+                    );
+                    self.snapshot = self.snapshot.as_ref().map(|_| Progress::default());
+                    self.pending = Some(Pending::Snapshot);
+                }
+            }
         }
+        // This can take long, so it precedes the snapshot's transactions.
+        self.find_renamed(resumed.as_ref()).await?;
         let view = match (&self.pending, &self.snapshot) {
             (Some(Pending::Snapshot), _) => Some(self.take_position(database).await?),
             (_, Some(_)) => Some(View::current(database).await?),
             (_, None) => None,
         };
         self.records.origin = Origin::of_snapshot(&self.records.position);
-        self.phase = match view.zip(self.snapshot.as_ref()) {
-            Some((view, progress)) => {
-                let (declared, records) = (Declared::default(), &self.records);
-                let snapshot = Snapshot::start(database, view, progress, &declared, records, &self.schemas);
-                Phase::Snapshot(Box::new(snapshot.await?))
-            }
-            None => Phase::Definitions,
+        let Some((view, progress)) = view.zip(self.snapshot.as_ref()) else {
+            self.phase = Phase::Definitions;
+            return Ok(());
         };
+        let (renames, declared, records) = (&self.renames, Declared::default(), &self.records);
+        let snapshot = Snapshot::start(
+            database,
+            view,
+            progress,
+            renames,
+            &declared,
+            records,
+            &self.schemas,
+        )
+        .await?;
+        // The plan is valid only if no table has been renamed while it was made.
+        if let Some(id) = self.find_renamed(resumed.as_ref()).await? {
+            snapshot.close().await;
+            return Err(changed(&id.to_string()));
+        }
+        self.phase = Phase::Snapshot(Box::new(snapshot));
         Ok(())
     }
 
     /// Checks that the stream will be able to start, before a snapshot resumes that can take hours.
-    async fn find_gap(&mut self, database: &mut Database) -> Result<Option<Gap>> {
-        if !self.settings.common.snapshot.mode.streams {
-            return Ok(None);
-        }
-        let stream = match start::find(database, &self.records.position).await? {
-            Ok(start) => Stream::start(&self.settings, start, &self.records).await?,
-            Err(gap) => Err(gap),
+    async fn find_start(&mut self, database: &mut Database) -> Result<Result<Start, Gap>> {
+        let start = match start::find(database, &self.records.position).await? {
+            Ok(start) => start,
+            gap => return Ok(gap),
         };
-        match stream {
+        match Stream::start(&self.settings, start.clone(), &self.records).await? {
             Ok(stream) => stream.close().await,
-            Err(gap) => return Ok(Some(gap)),
+            Err(gap) => return Ok(Err(gap)),
         }
-        Ok(None)
+        Ok(Ok(start))
+    }
+
+    /// Counts the renames since the start of a resumed snapshot. Returns a captured name that a table has taken since the
+    /// previous call.
+    async fn find_renamed(&mut self, resumed: Option<&Start>) -> Result<Option<TableId>> {
+        let Some(start) = resumed else { return Ok(None) };
+        let settings = &self.settings;
+        let names = self
+            .renames
+            .update(&settings.connection, settings.server_id, start)
+            .await?;
+        Ok(names.into_iter().find(|id| settings.captures(id)))
     }
 
     async fn take_position(&mut self, database: &mut Database) -> Result<View> {
         let (view, position, shown) =
             View::at_new_position(database, &self.schemas, self.snapshot.is_some()).await?;
-        self.records.position = Position::at(position);
+        (self.records.position, self.renames) = (Position::at(position), Renames::default());
         let mut offset = self.records.position.to_offset();
         Progress::mark(self.settings.common.modes.release, &mut offset);
         self.definitions = self.schemas.store_server(&shown, &offset).await?.into();
@@ -94,8 +124,17 @@ impl Capture {
         records.origin = Origin::of_snapshot(&records.position);
         let mut database = Database::open(&Arc::new(settings)).await?;
         let view = View::current(&mut database).await?;
-        let snapshot =
-            Snapshot::start(&mut database, view, &progress, declared, records, &self.schemas).await?;
+        let renames = Renames::default();
+        let snapshot = Snapshot::start(
+            &mut database,
+            view,
+            &progress,
+            &renames,
+            declared,
+            records,
+            &self.schemas,
+        )
+        .await?;
         if progress == Progress::default() {
             self.definitions = self
                 .schemas

@@ -201,3 +201,35 @@ pub(super) async fn compressed_events_are_read(services: &Arc<Services>) {
         assert!(database.has_event(&file, position, &kind).await, "{kind}");
     }
 }
+
+/// A replica with its own writes logs such GTIDs when its primary's next transaction arrives.
+pub(super) async fn sequence_numbers_that_go_back_skip_nothing(services: &Arc<Services>) {
+    let mut database = create(services, Flavor::MariaDb).await;
+    let mut task = database.start_streaming().await;
+    let local = "SET GLOBAL gtid_strict_mode = OFF; SET gtid_domain_id = 8, server_id = 2, gtid_seq_no = 500; \
+                 ALTER TABLE t CHANGE v w int; INSERT INTO t VALUES (1, 0)";
+    database.changes(&mut task, local).await;
+    let before = task.offset.clone();
+    task.stop().await;
+    let replicated = "SET server_id = 1, gtid_seq_no = 100; INSERT INTO t VALUES (2, 0); \
+                      SET gtid_seq_no = 101; ALTER TABLE t CHANGE w x int; \
+                      SET gtid_seq_no = 102; INSERT INTO t VALUES (3, 0); SET server_id = 2";
+    database.sql(replicated).await;
+    let expected = [r#"t c {"id":2,"w":0}"#, r#"t c {"id":3,"x":0}"#];
+    // The second time, the history has a later statement with a lower number.
+    for _ in 0..2 {
+        let mut task = database.start(before.clone()).await;
+        assert_eq!(lines(&database.catch_up(&mut task).await), expected);
+        task.stop().await;
+    }
+    // Now the history gets a statement whose number is higher than that of the later offset.
+    let mut task = database.start(before).await;
+    let sql = "ALTER TABLE t CHANGE x y int; SET server_id = 1, gtid_seq_no = 103; DELETE FROM t; SET gtid_seq_no = 104";
+    database.changes(&mut task, sql).await;
+    let mut task = database.restart(task, &[]).await;
+    let changes = database
+        .changes(&mut task, "SET server_id = 2; INSERT INTO t VALUES (4, 0)")
+        .await;
+    assert_eq!(changes, [r#"t c {"id":4,"y":0}"#]);
+    database.sql("SET gtid_domain_id = 0, server_id = 1").await;
+}

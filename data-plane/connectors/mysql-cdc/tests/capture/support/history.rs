@@ -12,6 +12,13 @@ use towpath_connect::topic_log::{TopicLog, TopicLogSettings, TopicLogs};
 pub(crate) struct History(Arc<Mutex<Option<Vec<Bytes>>>>);
 
 impl History {
+    /// Replaces text in every record.
+    pub(crate) fn replace(&self, from: &str, to: &str) {
+        for value in self.0.lock().unwrap().iter_mut().flatten() {
+            *value = String::from_utf8_lossy(value).replace(from, to).into();
+        }
+    }
+
     pub(crate) fn delete(&self) {
         *self.0.lock().unwrap() = None;
     }

@@ -1,0 +1,45 @@
+//! Counts how often a name has passed to another table, which tells apart the tables that have had it.
+
+use std::collections::HashMap;
+
+use towpath_cdc::TableId;
+use towpath_connect::Result;
+use towpath_mysql_ddl::rename_targets;
+use towpath_mysql_wire::{Connection, Settings, Start};
+
+use crate::scan::{self, Logged};
+
+/// The renames between one position and the end that the binlog had at the last update.
+#[derive(Debug, Default)]
+pub struct Renames {
+    /// By the new name, in lower case because the server may ignore case.
+    counts: HashMap<String, u32>,
+    /// Where the next update continues.
+    next: Option<Start>,
+}
+
+fn key(id: &TableId) -> String {
+    id.to_string().to_lowercase()
+}
+
+impl Renames {
+    /// How often a table was renamed to this name.
+    pub fn count(&self, id: &TableId) -> u32 {
+        self.counts.get(&key(id)).copied().unwrap_or_default()
+    }
+
+    /// Reads the binlog with `server_id` to its end, the first time from `start`. Returns the new names that it found.
+    ///
+    /// # Errors
+    /// If the binlog cannot be read. Nothing is counted then.
+    pub async fn update(&mut self, server: &Settings, server_id: u32, start: &Start) -> Result<Vec<TableId>> {
+        let (start, mut targets) = (self.next.as_ref().unwrap_or(start).clone(), Vec::new());
+        let connection = Connection::open(server).await?;
+        let mut note = |logged: &Logged<'_>| targets.extend(rename_targets(logged.sql, logged.session));
+        self.next = Some(scan::statements(connection, server_id, start, &mut note).await?);
+        for id in &targets {
+            *self.counts.entry(key(id)).or_default() += 1;
+        }
+        Ok(targets)
+    }
+}
