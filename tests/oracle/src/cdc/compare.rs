@@ -196,6 +196,12 @@ fn normalize_history(record: &mut Json) {
     let compared = ["file", "pos", "server_id", "snapshot", last];
     *position = Json::from_iter(compared.map(|name| (name, position[name].clone())));
     fields.retain(|name, _| !name.starts_with("towpath"));
+    let changes = fields.get_mut("tableChanges").and_then(Json::as_array_mut);
+    for change in changes.into_iter().flatten() {
+        if let Some(Json::Object(table)) = change.get_mut("table") {
+            table.retain(|name, _| !name.starts_with("towpath"));
+        }
+    }
     let is_alter = fields
         .get("ddl")
         .and_then(Json::as_str)

@@ -68,16 +68,20 @@ impl Generator<'_> {
             }
             5..9 => {
                 let other = self.qualify(&format!("{}_other", self.name));
-                let script = pick(self.rng, &SCRIPTS).replace("$table", &table);
+                let mut script = pick(self.rng, &SCRIPTS).replace("$table", &table);
+                // Debezium keeps a unique index as the key after it is dropped, so that rows can share a key.
+                if !self.has_primary_key && script.starts_with("CREATE UNIQUE INDEX") {
+                    script = format!(
+                        "CREATE UNIQUE INDEX kept{} ON {table} (id)",
+                        self.statements.len()
+                    );
+                }
                 self.push(Sql::new(script.replace("$other", &other)));
             }
             9 => self.change_primary_key(),
             10..13 => {
                 let clause = pick(self.rng, &TABLE_CLAUSES);
-                // Unlike the servers, Debezium converts the character set `binary` too, and then garbles its bytes.
-                if !(self.has_binary_text && clause.starts_with("CONVERT")) {
-                    self.push(Sql::new(format!("ALTER TABLE {table} {clause}")));
-                }
+                self.push(Sql::new(format!("ALTER TABLE {table} {clause}")));
             }
             _ => self.alter_columns(),
         }

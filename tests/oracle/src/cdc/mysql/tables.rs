@@ -50,6 +50,8 @@ pub(super) struct Column<'t> {
     pub(super) has_default: bool,
     /// Whether the column is in the primary key or in `message.key.columns`.
     pub(super) is_key: bool,
+    /// Whether the column is in a unique index that serves as the key.
+    is_in_unique_key: bool,
 }
 
 pub(super) struct Generator<'r> {
@@ -58,7 +60,7 @@ pub(super) struct Generator<'r> {
     pub(super) is_mariadb: bool,
     /// Whether the schema history also has the tables that are not captured.
     pub(super) stores_all_tables: bool,
-    statements: Vec<Statement>,
+    pub(super) statements: Vec<Statement>,
     pub(super) round: usize,
     pub(super) database: &'static str,
     /// Not quoted.
@@ -69,8 +71,6 @@ pub(super) struct Generator<'r> {
     pub(super) ids: Vec<u32>,
     pub(super) last_id: u32,
     pub(super) has_primary_key: bool,
-    /// Whether a column has ever had the character set `binary`.
-    pub(super) has_binary_text: bool,
     is_creating: bool,
 }
 
@@ -95,7 +95,6 @@ pub(super) fn case(
         ids: Vec::new(),
         last_id: 0,
         has_primary_key: false,
-        has_binary_text: false,
         is_creating: false,
     };
     generator.generate();
@@ -185,6 +184,7 @@ impl<'r> Generator<'r> {
             is_required: false,
             has_default: false,
             is_key: name == CUSTOM_KEY,
+            is_in_unique_key: false,
         };
         let definition = self.define(&mut column);
         (column, definition)
@@ -199,8 +199,9 @@ impl<'r> Generator<'r> {
         // In existing rows, MariaDB fills a required spatial column with an invalid value, and Debezium drops those rows.
         let fits_rows = self.is_creating || !column.kind.is_spatial();
         column.is_required = fits_rows && column.kind.can_be_required() && self.rng.random_bool(0.3);
+        // Debezium keeps a unique index as the key after it has become nullable, so that rows can share a key.
+        column.is_required |= column.is_in_unique_key;
         column.has_default = default.is_some();
-        self.has_binary_text |= column.kind.name.ends_with("SET binary");
         let mut attributes = vec![match column.is_required {
             true => " NOT NULL".to_owned(),
             false => self.maybe(0.3, " NULL").to_owned(),
@@ -260,7 +261,7 @@ impl<'r> Generator<'r> {
                     && column.is_required
             });
             if let Some(column) = second {
-                column.is_key = true;
+                (column.is_key, column.is_in_unique_key) = (true, !self.has_primary_key);
                 sql = sql.and_for(column.index, format!("{}, ", column.name));
             }
             sql = sql.and("id)").and(self.maybe(0.1, ", CHECK (id > 0)"));
