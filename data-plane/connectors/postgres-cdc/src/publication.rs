@@ -176,13 +176,38 @@ async fn prepare_partitions(database: &mut Database, captured: &[ListedTable]) -
         return Ok(());
     }
     let partitions = Partitions::read(database).await?;
+    let restricted = partly_published_tables(database).await?;
     for table in list_tables(&mut database.connection).await? {
         let is_inside = partitions.ancestors(table.oid).any(|oid| parents.contains(&oid));
-        if is_inside && settings.replica_identity(&table.id).is_none() {
+        if !is_inside || settings.replica_identity(&table.id).is_some() {
+            continue;
+        }
+        let mut family = partitions.ancestors(table.oid).chain([table.oid]);
+        if family.any(|oid| restricted.contains(&oid)) {
+            warn!(
+                partition = %table.id,
+                "`replica.identity.autoset.values` is not applied to this partition, because a column list or a \
+                 generated column could make the server reject its updates and deletes"
+            );
+        } else {
             set_replica_identity(database, &table, &ReplicaIdentity::Full).await?;
         }
     }
     Ok(())
+}
+
+/// The tables of which some publication may omit a column. The server requires a published replica identity.
+async fn partly_published_tables(database: &mut Database) -> Result<BTreeSet<u32>> {
+    const LISTED: &str = "SELECT prrelid FROM pg_catalog.pg_publication_rel WHERE prattrs IS NOT NULL";
+    let sql = match database.connection.server_version() {
+        ..150_000 => return Ok(BTreeSet::new()),
+        150_000..180_000 => LISTED.to_owned(),
+        180_000.. => format!(
+            "{LISTED} UNION SELECT attrelid FROM pg_catalog.pg_attribute WHERE attgenerated <> '' AND NOT attisdropped"
+        ),
+    };
+    let rows = database.connection.query(&sql).await?;
+    Ok(rows.iter().filter_map(|row| parsed(row, 0)).collect())
 }
 
 async fn set_replica_identity(

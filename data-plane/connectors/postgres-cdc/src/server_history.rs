@@ -79,10 +79,13 @@ impl Server {
             )));
         }
         match (stored, slot_restart) {
-            (Some(run), _) if run.timeline != self.run.timeline && !is_behind => {
+            (Some(run), _)
+                if run.timeline > self.run.timeline || (run.timeline < self.run.timeline && !is_behind) =>
+            {
                 self.check_timeline(database, run.timeline, position).await
             }
-            _ if is_behind => Ok(Some(Gap::Rewound(format!(
+            // Without the slot, this may be the wrong server, which must not invalidate the offset.
+            (_, Some(_)) if is_behind => Ok(Some(Gap::Rewound(format!(
                 "the server's log ended at {wal_end}, before the offset, so the server was restored or has lost changes"
             )))),
             (Some(run), Some(restart)) if run != self.run && !self.is_standby => {

@@ -79,7 +79,7 @@ impl Patterns {
 #[derive(Clone, Debug, Default)]
 pub struct Selection {
     pub included: Patterns,
-    excluded: Patterns,
+    pub excluded: Patterns,
 }
 
 impl Selection {

@@ -209,7 +209,7 @@ impl Decoder {
         };
         let Some(table) = self.relations.get(relation)? else {
             if kind != Kind::Truncate {
-                self.check_uncaptured()?;
+                self.check_uncaptured(relation)?;
             }
             records.common.emitter.counts.filtered += 1;
             records.position.change(kind, lsn, count);
@@ -243,8 +243,10 @@ impl Decoder {
 
     /// Fails if a change to an uncaptured table belongs to a captured partition. The server announces a partition
     /// directly before its first change, even if it sends that change under the name of a parent.
-    fn check_uncaptured(&self) -> Result<()> {
-        let Some(oid) = self.announced else { return Ok(()) };
+    fn check_uncaptured(&self, parent: u32) -> Result<()> {
+        let Some(oid) = self.announced.filter(|_| !self.relations.is_excluded(parent)) else {
+            return Ok(());
+        };
         let Some(partition) = self.relations.get(oid)? else {
             return Ok(());
         };

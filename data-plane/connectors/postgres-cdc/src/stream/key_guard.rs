@@ -192,7 +192,8 @@ impl Doubt {
             ),
             Reason::Shared => format!(
                 "a transaction added and then removed a value of the deferrable key of the table {table}, so its delete \
-                 could remove another row that has this key; for later changes, recreate the key as NOT DEFERRABLE"
+                 could remove another row that has this key; for later changes, recreate the key as NOT DEFERRABLE. If \
+                 two rows never share a key, even within a transaction, set `unreliable.key.handling.mode=allow`"
             ),
         };
         if self.mode == UnreliableKeyMode::SkipDelete {
@@ -200,7 +201,8 @@ impl Doubt {
             return Ok(());
         }
         Err(ConnectorError::config(format!(
-            "{problem}. To continue without such deletes, set `unreliable.key.handling.mode=skip_delete`"
+            "{problem}. To continue without such deletes, set `unreliable.key.handling.mode=skip_delete`; if no \
+             consumer needs deletes, as with an outbox, add `d` to `skipped.operations`"
         )))
     }
 }

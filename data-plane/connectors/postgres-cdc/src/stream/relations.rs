@@ -1,6 +1,6 @@
 //! The tables that the server has announced on a stream.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use towpath_cdc::TableId;
 use towpath_connect::{ConnectorError, Result, SchemaRef};
@@ -11,9 +11,13 @@ use super::reselect::Reselection;
 use crate::captured::Captured;
 use crate::database::Database;
 
-/// The tables by OID. The value is `None` if the filters exclude the table.
 #[derive(Default)]
-pub(super) struct Relations(HashMap<u32, Option<Announced>>);
+pub(super) struct Relations {
+    /// The tables by OID. The value is `None` if the filters exclude the table.
+    tables: HashMap<u32, Option<Announced>>,
+    /// The tables that `table.exclude.list` names.
+    excluded: HashSet<u32>,
+}
 
 struct Announced {
     relation: Relation,
@@ -35,7 +39,11 @@ impl Relations {
             name: relation.name.clone(),
         };
         if !database.settings.captures(&id) {
-            self.0.insert(relation.oid, None);
+            self.tables.insert(relation.oid, None);
+            let excluded = &database.settings.common.filters.tables.excluded;
+            if excluded.matches(&id.to_string()) {
+                self.excluded.insert(relation.oid);
+            }
             return Ok(());
         }
         let described = database
@@ -55,13 +63,18 @@ impl Relations {
             reselection,
             key_guard,
         };
-        self.0.insert(announced.relation.oid, Some(announced));
+        self.tables.insert(announced.relation.oid, Some(announced));
         Ok(())
+    }
+
+    /// Whether the user has excluded the table by name, which covers the partitions that are published through it.
+    pub(super) fn is_excluded(&self, oid: u32) -> bool {
+        self.excluded.contains(&oid)
     }
 
     /// Returns the table, or `None` if it is not captured.
     pub(super) fn get(&self, oid: u32) -> Result<Option<&Captured>> {
-        match self.0.get(&oid) {
+        match self.tables.get(&oid) {
             Some(entry) => Ok(entry.as_ref().map(|announced| &announced.captured)),
             None => Err(ConnectorError::external(format!(
                 "the server sent a change of the table with the OID {oid} without describing the table"
@@ -83,7 +96,7 @@ impl Relations {
             } => (*relation, old.as_ref(), new),
             _ => return Ok(()),
         };
-        match self.0.get(&oid) {
+        match self.tables.get(&oid) {
             Some(Some(Announced {
                 captured,
                 reselection: Some(reselection),
@@ -99,7 +112,7 @@ impl Relations {
 
     /// Returns the announcement of a table that must be described again before `row` is converted.
     pub(super) fn outdated(&self, oid: u32, row: &Tuple) -> Option<&Relation> {
-        let announced = self.0.get(&oid)?.as_ref()?;
+        let announced = self.tables.get(&oid)?.as_ref()?;
         announced
             .captured
             .has_new_label(row)
@@ -114,7 +127,7 @@ impl Relations {
         else {
             return None;
         };
-        let guard = self.0.get(relation)?.as_ref()?.key_guard.as_ref()?;
+        let guard = self.tables.get(relation)?.as_ref()?.key_guard.as_ref()?;
         guard.inspect(message, new_keys)
     }
 }

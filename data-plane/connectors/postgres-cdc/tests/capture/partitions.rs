@@ -64,6 +64,38 @@ async fn change_of_a_captured_partition_is_not_dropped_with_its_uncaptured_root(
 }
 
 #[tokio::test]
+async fn change_of_an_excluded_root_is_dropped() {
+    let mut database = Database::create(TABLES).await;
+    database.set(&[VIA_ROOT, ("table.exclude.list", "public.t")]);
+    let mut task = database.start(None).await;
+    database.catch_up(&mut task).await;
+    database.sql("INSERT INTO t VALUES (3, 0)").await;
+    assert!(database.catch_up(&mut task).await.is_empty());
+    task.stop().await;
+}
+
+#[tokio::test]
+async fn autoset_full_identity_keeps_partitions_with_a_column_list_writable() {
+    let mut database = Database::create(&format!("{TABLES}; ALTER TABLE t ADD secret text")).await;
+    if database.version() < 150_000 {
+        return println!("not run: column lists need PostgreSQL 15");
+    }
+    database
+        .sql("CREATE PUBLICATION dbz_publication FOR TABLE t (id, v) WITH (publish_via_partition_root)")
+        .await;
+    database.set(&[
+        ("table.include.list", "public.t"),
+        ("replica.identity.autoset.values", "public.t:FULL"),
+    ]);
+    let mut task = database.start(None).await;
+    database.catch_up(&mut task).await;
+    database.sql("UPDATE t SET v = 7 WHERE id = 1").await;
+    let records = database.catch_up(&mut task).await;
+    assert_eq!(to_json(&records[0].record.value)["after"]["v"], 7);
+    task.stop().await;
+}
+
+#[tokio::test]
 async fn autoset_full_identity_reaches_the_partitions() {
     let mut database = Database::create(&format!("{TABLES}; UPDATE t SET v = 7")).await;
     database.set(&[
