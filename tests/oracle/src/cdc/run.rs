@@ -131,6 +131,10 @@ impl<'s> Runner<'s> {
         }
         if side == Side::Towpath {
             config["java.host"] = "none".into();
+            if group.dialect == Dialect::Postgres {
+                // By default Towpath fails where Debezium invents a key.
+                config["unreliable.key.handling.mode"] = "allow".into();
+            }
         }
         let registry = group.is_avro.then_some(&self.registry);
         for role in ["key", "value"] {
