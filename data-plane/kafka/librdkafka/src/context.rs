@@ -25,6 +25,9 @@ impl ClientContext for LoggingContext {
         native::log(level as i32, "", facility, line);
     }
 
+    /// Only a closing consumer gets here. The default would log the whole report.
+    fn stats_raw(&self, _statistics: &[u8]) {}
+
     fn error(&self, error: KafkaError, reason: &str) {
         // Reaching the end of a partition is expected.
         if error.rdkafka_error_code() != Some(RDKafkaErrorCode::PartitionEOF) {
