@@ -147,13 +147,14 @@ impl Filling<'_> {
             }
             _ => Vec::new(),
         };
-        let reduced = (!unchanged.is_empty()).then(|| self.drop_columns(target, unchanged));
         // An upsert would fail if one of the omitted columns is NOT NULL, even though the row exists.
-        let action = if plan.is_event && reduced.is_some() {
+        let is_required = |index: &usize| !target.columns[*index].is_nullable;
+        let action = if plan.is_event && unchanged.iter().any(is_required) {
             Action::Update
         } else {
             action
         };
+        let reduced = (!unchanged.is_empty()).then(|| self.drop_columns(target, unchanged));
         let target = reduced.as_ref().unwrap_or(target);
         if plan.is_event && change.operation == Operation::Write {
             self.check_values(target)?;
@@ -387,6 +388,7 @@ mod tests {
                 reading: Reading::Plain,
             },
             origin: Origin::Key,
+            is_nullable: false,
             check: None,
         };
         let target = Target {

@@ -14,6 +14,10 @@ const MICROS: usize = 6;
 /// MySQL's limits for the precision and the scale of a `DECIMAL`.
 const MYSQL_PRECISION: i32 = 65;
 pub(crate) const MYSQL_SCALE: i32 = 30;
+/// PostgreSQL's boolean literals. MySQL's `BOOLEAN` is an integer type.
+const BOOLEANS: [&str; 12] = [
+    "true", "false", "t", "f", "yes", "no", "y", "n", "on", "off", "1", "0",
+];
 
 /// The values that a column can store.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,6 +28,8 @@ enum Capacity {
     Decimal(Option<(i32, i32)>),
     Float32,
     Float64,
+    /// MySQL's `FLOAT(m,d)` or `DOUBLE(m,d)`: a float that is rounded to this precision and scale.
+    Rounded(Box<Capacity>, (i32, i32)),
     /// The maximum length, if there is one.
     Text(Option<usize>),
     Bytes(Option<usize>),
@@ -43,7 +49,8 @@ pub(crate) struct Check {
     database: Database,
     /// The type that stores both the column's values and the field's, if there is one.
     pub(crate) wider: Option<Kind>,
-    /// Whether the field has another kind of type than the column, rather than another size.
+    /// Whether the field's type differs from the column's in more than size. Such a column is altered even if the
+    /// values fit, because a later conversion would change them: a `real` 0.1 becomes 0.10000000149011612.
     pub(crate) is_other_type: bool,
 }
 
@@ -59,7 +66,7 @@ impl Check {
         let capacity = capacity.filter(|capacity| capacity.needs_check(kind))?;
         Some(Self {
             wider: capacity.wider(kind, database),
-            is_other_type: capacity.is_other_type(kind),
+            is_other_type: capacity.is_other_type(kind, database),
             capacity,
             database,
         })
@@ -135,15 +142,20 @@ impl Capacity {
                 Self::Integer(signed(bits))
             }
         };
+        let digits = sizes.first().copied().zip(sizes.get(1).copied());
+        let float = |float: Self| match digits {
+            Some(digits) => Self::Rounded(Box::new(float), digits),
+            None => float,
+        };
         Some(match words.split(' ').next()? {
             "tinyint" => integer(8),
             "smallint" => integer(16),
             "mediumint" => integer(24),
             "int" => integer(32),
             "bigint" => integer(64),
-            "decimal" => Self::Decimal(sizes.first().copied().zip(sizes.get(1).copied())),
-            "float" => Self::Float32,
-            "double" => Self::Float64,
+            "decimal" => Self::Decimal(digits),
+            "float" => float(Self::Float32),
+            "double" => float(Self::Float64),
             "char" | "varchar" | "longtext" => Self::Text(size),
             // These limits count bytes, so the server may still reject a text that passes the check.
             "tinytext" => Self::Text(Some(0xff)),
@@ -194,11 +206,16 @@ impl Capacity {
         }
     }
 
-    fn is_other_type(&self, kind: &Kind) -> bool {
+    fn is_other_type(&self, kind: &Kind, database: Database) -> bool {
         match (self, kind) {
+            (Self::Array(element), Kind::Array(kind)) => element.is_other_type(kind, database),
+            // MySQL's binary columns stay binary when they are widened.
+            (Self::Bytes(_), Kind::Text) => database == Database::Postgres,
             // An unsigned `BIGINT` can be a decimal in change events.
             (Self::Integer(_), Kind::Decimal(scale)) => *scale != Some(0),
             (Self::Integer(_), Kind::Float32 | Kind::Float64 | Kind::Text)
+            | (Self::Float32, Kind::Float64)
+            | (Self::Boolean | Self::Uuid, Kind::Text)
             | (Self::Date, Kind::Timestamp { .. } | Kind::Instant) => true,
             _ => false,
         }
@@ -212,6 +229,11 @@ impl Capacity {
             (Self::Array(element), Kind::Array(kind)) => {
                 Kind::Array(Box::new(element.wider(kind, database)?))
             }
+            (Self::Rounded(float, _), _) => match (&**float, kind) {
+                (Self::Float32, Kind::Float32) => Kind::Float32,
+                (_, Kind::Int8 | Kind::Int16 | Kind::Int32 | Kind::Float32 | Kind::Float64) => Kind::Float64,
+                _ => float.wider(kind, database)?,
+            },
             (Self::Boolean, _) if is_number => kind.clone(),
             (Self::Integer(range), _) if is_number => wider_than_integer(range, kind),
             (Self::Decimal(digits), _) if is_number => {
@@ -246,7 +268,11 @@ impl Capacity {
             (Self::Array(element), Cell::Array(cells)) => {
                 cells.iter().all(|cell| element.holds(cell, database))
             }
-            (Self::Boolean, Cell::Text(text)) => matches!(&**text, "true" | "false" | "0" | "1"),
+            (Self::Rounded(float, digits), _) => {
+                float.holds(cell, database)
+                    && (Self::Decimal(Some(*digits)).holds(cell, database) || float.is_rounded(cell, *digits))
+            }
+            (Self::Boolean, Cell::Text(text)) => BOOLEANS.iter().any(|word| word.eq_ignore_ascii_case(text)),
             (Self::Boolean, _) => matches!(digits_of(cell).as_deref(), Some("0" | "1")),
             (Self::Integer(range), Cell::Integer(number)) => range.contains(&i128::from(*number)),
             // The database stores NaN and infinity in these types, or rejects them.
@@ -271,6 +297,24 @@ impl Capacity {
             (Self::Uuid | Self::Array(_), _) => false,
             (Self::Date | Self::Time(_) | Self::Timestamp(_) | Self::Instant(_), _) => self.holds_time(cell),
         }
+    }
+
+    /// Whether MySQL's rounding leaves a float unchanged. A value from a source column of the same type can have more
+    /// digits than its scale, such as 19.989999771118164 for a `FLOAT(7,2)`.
+    #[expect(clippy::cast_possible_truncation, reason = "repeats the server's conversion")]
+    fn is_rounded(&self, cell: &Cell, (precision, scale): (i32, i32)) -> bool {
+        let number = match cell {
+            Cell::Float32(number) => f64::from(*number),
+            Cell::Float64(number) => *number,
+            _ => return false,
+        };
+        let (whole, factor) = (number.floor(), 10_f64.powi(scale));
+        let rounded = whole + ((number - whole) * factor).round_ties_even() / factor;
+        let stored = match self {
+            Self::Float32 => f64::from(rounded as f32),
+            _ => rounded,
+        };
+        stored.to_bits() == number.to_bits() && number.abs() < 10_f64.powi(precision - scale)
     }
 
     /// `digits` is a result of [`digits_of`].

@@ -50,6 +50,15 @@ pub(crate) fn row_to_unwrap<'s>(schema: &'s SchemaRef, fields: &Fields) -> Optio
     (has_all(row) || !has_all(schema)).then_some(row)
 }
 
+/// Whether `schema` is the envelope of a MySQL or MariaDB source.
+pub(crate) fn is_from_mysql(schema: &SchemaRef) -> bool {
+    let name = schema.field("source").and_then(|source| source.schema.name());
+    matches!(
+        name,
+        Some("io.debezium.connector.mysql.Source" | "io.debezium.connector.mariadb.Source")
+    )
+}
+
 /// Returns the record's change. `is_event` says whether the record has a change event schema.
 pub(crate) fn from_record(record: &ConnectRecord, is_event: bool) -> Change<'_> {
     let event = record.value.as_struct().filter(|_| is_event);

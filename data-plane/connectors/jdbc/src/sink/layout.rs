@@ -35,6 +35,8 @@ pub(crate) struct Field {
     pub(crate) default: Option<Value>,
     /// Whether the source column has a default that the change event does not state correctly.
     pub(crate) has_unknown_default: bool,
+    /// Whether the schema has a name, unlike that of plain text.
+    pub(crate) has_logical_type: bool,
 }
 
 /// The columns for one record schema, in the order that `CREATE TABLE` would list them.
@@ -54,6 +56,7 @@ pub(crate) struct Shapes<'s> {
     /// The schema of the row, or `None` for a record without a value.
     pub(crate) row: Option<&'s SchemaRef>,
     pub(crate) is_event: bool,
+    pub(crate) is_from_mysql: bool,
 }
 
 impl Field {
@@ -66,13 +69,14 @@ impl Field {
             is_optional: schema.is_optional(),
             default: schema.default_value().cloned(),
             has_unknown_default: false,
+            has_logical_type: schema.name().is_some(),
         }
     }
 
     /// Whether the default of a change event's field is unusable. Debezium replaces functions such as `now()` with the
     /// type's zero value, and leaves the escapes in MySQL's literals. Zero numbers, `false` and empty values are
     /// accepted, because they are nearly always the actual default.
-    fn has_unusable_default(&self) -> bool {
+    fn has_unusable_default(&self, is_from_mysql: bool) -> bool {
         const ZEROS: [&str; 3] = ["1970-01-01", "00:00:00", "00000000-0000-0000-0000-000000000000"];
         let is_temporal = matches!(
             self.field_type.kind,
@@ -80,7 +84,8 @@ impl Field {
         );
         match &self.default {
             Some(Value::String(text)) => {
-                text.contains("''") || text.contains('\\') || ZEROS.iter().any(|zero| text.starts_with(zero))
+                (is_from_mysql && (text.contains("''") || text.contains('\\')))
+                    || (self.has_logical_type && ZEROS.iter().any(|zero| text.starts_with(zero)))
             }
             Some(Value::Int32(0) | Value::Int64(0) | Value::Instant(0)) => is_temporal,
             _ => false,
@@ -132,7 +137,7 @@ impl Layout {
             for field in layout
                 .fields
                 .iter_mut()
-                .filter(|field| field.has_unusable_default())
+                .filter(|field| field.has_unusable_default(shapes.is_from_mysql))
             {
                 (field.default, field.has_unknown_default) = (None, true);
             }

@@ -193,6 +193,7 @@ async fn make(
         key: record.key_schema.as_ref(),
         row: in_event.or(schema).filter(|_| has_value),
         is_event: in_event.is_some(),
+        is_from_mysql: schema.is_some_and(change::is_from_mysql),
     };
     let truncates = shapes.is_event && change::is_truncation(record);
     let mut layout = if truncates {
@@ -257,7 +258,8 @@ async fn key_precondition(
         (_, InsertMode::Upsert) if settings.events.evolves => Ok(Some(Precondition::NewKey(layout.clone()))),
         (_, InsertMode::Upsert) => Err(DbError::Setting(format!(
             "table \"{table}\" has no primary key or unique index on exactly ({key}), the key of its change events; \
-             correct the key of the source or of the table, or set `change.events.evolve` to `true`"
+             correct the key of the source or of the table, list the columns of the table's key in `pk.fields`, or set \
+             `change.events.evolve` to `true`"
         ))),
         (KeyMatch::Partial, _) => Ok(Some(Precondition::PartialKey(format!(
             "a delete event has the key ({key}), which is only a part of the primary key of table \"{table}\", so it \

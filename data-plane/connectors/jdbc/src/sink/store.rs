@@ -117,6 +117,7 @@ pub(crate) struct TargetColumn {
     pub(crate) name: String,
     pub(crate) sql_type: String,
     pub(crate) declared: String,
+    pub(crate) is_nullable: bool,
     pub(crate) field_type: FieldType,
     pub(crate) origin: Origin,
     /// Set for change events if the column cannot store every value of the field.

@@ -140,7 +140,8 @@ pub(crate) async fn replace_key(
         return Ok(());
     }
     Err(DbError::Missing(format!(
-        "table \"{table}\" still has another key than its change events; check whether something else alters it"
+        "table \"{table}\" still has a key that differs from that of its change events; check whether something \
+         else alters it"
     )))
 }
 
@@ -274,6 +275,8 @@ fn check_addition(
         "a view is never changed, so add them to it"
     } else if follows_source || !fields.iter().any(|field| lacks_initial_value(field)) {
         return Ok(());
+    } else if layout.is_event && settings.database() == Database::Sqlite {
+        "the change events do not tell their values in existing rows; add the columns by hand, and then backfill the table"
     } else if layout.is_event {
         "the change events do not tell their values in existing rows; set `change.events.evolve` to `true` or add the \
          columns by hand, and then backfill the table"
@@ -328,6 +331,7 @@ fn bind(database: Database, wanted: Wanted<'_>, number: usize, facts: &TableFact
                 name: column.name.clone(),
                 sql_type: column.sql_type.clone(),
                 declared: column.declared.clone(),
+                is_nullable: column.is_nullable,
                 field_type: type_for(field, column),
                 origin: field.origin,
                 check: None,

@@ -20,6 +20,7 @@ static NEXT_OFFSET: AtomicI64 = AtomicI64::new(0);
 #[derive(Clone)]
 pub(crate) struct SourceTable {
     pub(crate) name: &'static str,
+    pub(crate) connector: &'static str,
     pub(crate) topic: &'static str,
     pub(crate) partition: i32,
     /// The number of leading columns that form the key.
@@ -33,6 +34,7 @@ impl SourceTable {
         let id = ("id", Schema::required(Type::Int32));
         Self {
             name: "t",
+            connector: "postgresql",
             topic: "shop.public.t",
             partition: 0,
             key_length: 1,
@@ -66,8 +68,11 @@ impl SourceTable {
             _ => (Value::Null, value),
         };
         let text = Schema::required(Type::String);
-        let (source_schema, source) =
-            structure("Source", &[("table", Arc::clone(&text))], &[self.name.into()]);
+        let (source_schema, source) = structure(
+            &format!("io.debezium.connector.{}.Source", self.connector),
+            &[("table", Arc::clone(&text))],
+            &[self.name.into()],
+        );
         let fields = [
             ("before", Arc::clone(&row_schema)),
             ("after", row_schema),

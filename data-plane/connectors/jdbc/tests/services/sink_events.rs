@@ -243,6 +243,37 @@ async fn unchanged_large_values_survive_in_every_type_that_has_a_placeholder() {
 }
 
 #[tokio::test]
+async fn update_with_an_unchanged_nullable_value_keeps_it_or_inserts_the_missing_row() {
+    let source = SourceTable::new([
+        ("views", Schema::required(Type::Int32)),
+        ("body", Schema::optional(Type::String)),
+    ]);
+    let event = |op, id, views, body: &str| source.event(op, id, &[Value::Int32(views), body.into()]);
+    for db in servers().await {
+        let events = [
+            event("c", 1, 0, "long"),
+            event("u", 1, 5, UNCHANGED),
+            event("u", 2, 6, UNCHANGED),
+        ];
+        start(&db, &[]).await.put(&events).await;
+        assert_eq!(rows(&db, "id, views, body").await, ["1 5 long", "2 6"]);
+    }
+}
+
+#[tokio::test]
+async fn smaller_key_of_the_table_can_be_selected_with_pk_fields() {
+    let mut source = SourceTable::new([("tenant", Schema::required(Type::Int32))]);
+    source.key_length = 2;
+    for db in servers().await {
+        db.run("CREATE TABLE t (id int PRIMARY KEY, tenant int)").await;
+        let events = [source.event("c", 1, &[Value::Int32(2)])];
+        assert_fails(&mut start(&db, &[]).await, &events, &["`pk.fields`"]).await;
+        start(&db, &[("pk.fields", "id")]).await.put(&events).await;
+        assert_eq!(rows(&db, "id, tenant").await, ["1 2"]);
+    }
+}
+
+#[tokio::test]
 async fn infinite_dates_and_timestamps_stay_infinite() {
     let db = AnyDatabase::Postgres(Postgres::create().await);
     let source = SourceTable::new([

@@ -3,7 +3,7 @@
 use towpath_connect::data::logical;
 use towpath_connect::{Schema, SchemaBuilder, SchemaRef, Type, Value};
 
-use crate::databases::{AnyDatabase, MariaDb};
+use crate::databases::{AnyDatabase, MariaDb, Postgres, Sqlite};
 use crate::events::{EVOLVE, SourceTable, assert_fails, decimal, rows, semantic, servers, start};
 
 fn with_default(schema: SchemaBuilder, default: impl Into<Value>) -> SchemaRef {
@@ -114,6 +114,58 @@ async fn column_of_an_existing_table_is_widened_only_for_a_value_that_needs_it()
 }
 
 #[tokio::test]
+async fn column_of_another_type_is_altered_before_it_stores_a_value_that_fits() {
+    let db = AnyDatabase::Postgres(Postgres::create().await);
+    let string = || Schema::required(Type::String);
+    let source = SourceTable::new([
+        ("ratio", Schema::required(Type::Float64)),
+        ("data", string()),
+        ("flag", string()),
+        ("code", string()),
+        ("token", semantic(Type::String, "data.Uuid").build().unwrap()),
+    ]);
+    let uuid = "0000000A-0000-0000-0000-000000000007";
+    let events = [source.event(
+        "c",
+        1,
+        &[
+            Value::Float64(0.1),
+            "hello".into(),
+            "Yes".into(),
+            uuid.into(),
+            uuid.into(),
+        ],
+    )];
+    let columns = "ratio, pg_typeof(ratio), data, flag, code, pg_typeof(token)";
+    for (entries, expected) in [
+        (
+            &[][..],
+            format!(r"0.1 real \x68656c6c6f t {} uuid", uuid.to_lowercase()),
+        ),
+        (&[EVOLVE], format!("0.1 double precision hello Yes {uuid} uuid")),
+    ] {
+        db.run("DROP TABLE IF EXISTS t").await;
+        db.run("CREATE TABLE t (id int PRIMARY KEY, ratio real, data bytea, flag boolean, code uuid, token uuid)").await;
+        start(&db, entries).await.put(&events).await;
+        assert_eq!(rows(&db, columns).await, [expected]);
+    }
+}
+
+#[tokio::test]
+async fn mysql_float_with_a_scale_is_widened_instead_of_rounding() {
+    let db = AnyDatabase::MariaDb(MariaDb::create().await);
+    db.run("CREATE TABLE t (id int PRIMARY KEY, f float(7,2), d double(10,2))")
+        .await;
+    let source = SourceTable::new(["f", "d"].map(|name| (name, Schema::required(Type::Float64))));
+    let event = |id, double| [source.event("c", id, &[f64::from(19.99_f32), double].map(Value::Float64))];
+    let mut sink = start(&db, &[]).await;
+    sink.put(&event(1, 2.5)).await;
+    assert_fails(&mut sink, &event(2, 0.125), &["\"d\"", "DOUBLE"]).await;
+    start(&db, &[EVOLVE]).await.put(&event(2, 0.125)).await;
+    assert_eq!(rows(&db, "id, f, d").await, ["1 19.99 2.5", "2 19.99 0.125"]);
+}
+
+#[tokio::test]
 async fn task_with_an_outdated_description_does_not_narrow_a_column() {
     let [int, long] =
         [Type::Int32, Type::Int64].map(|kind| SourceTable::new([("v", Schema::required(kind))]));
@@ -156,7 +208,9 @@ async fn added_column_gets_only_a_real_default_in_existing_rows() {
         assert_eq!(rows(&db, "id, state").await, ["1 it's", "2 paid"]);
 
         for (name, schema, value) in unknown.clone() {
-            let events = [SourceTable::new([(name, schema)]).event("u", 2, &[value])];
+            let mut source = SourceTable::new([(name, schema)]);
+            source.connector = "mysql";
+            let events = [source.event("u", 2, &[value])];
             assert_fails(&mut sink, &events, &[name, "backfill", "change.events.evolve"]).await;
             start(&db, &[EVOLVE, ("auto.evolve", "false")])
                 .await
@@ -165,6 +219,28 @@ async fn added_column_gets_only_a_real_default_in_existing_rows() {
             let filled = format!("SELECT concat(id) FROM t WHERE {name} IS NOT NULL");
             assert_eq!(db.texts(&filled).await, ["2"], "{name}");
         }
+
+        let mut literals = SourceTable::new([
+            ("path", with_default(text(), r"C:\tmp''")),
+            ("clock", with_default(text(), "00:00:00")),
+        ]);
+        let values = ["a".into(), "b".into()];
+        literals.connector = "mysql";
+        assert_fails(
+            &mut start(&db, &[]).await,
+            &[literals.event("u", 2, &values)],
+            &["path", "backfill"],
+        )
+        .await;
+        literals.connector = "postgresql";
+        start(&db, &[])
+            .await
+            .put(&[literals.event("u", 2, &values)])
+            .await;
+        assert_eq!(
+            rows(&db, "id, path, clock").await,
+            [r"1 C:\tmp'' 00:00:00", "2 a b"]
+        );
     }
 }
 
@@ -256,4 +332,14 @@ async fn retry_after_a_key_change_skips_the_events_with_the_old_key() {
         sink.put_once(&events).await.unwrap();
         assert_eq!(rows(&db, "id, tenant").await, ["1 1", "1 2", "1 3"]);
     }
+}
+
+#[tokio::test]
+async fn sqlite_error_for_a_new_required_column_does_not_recommend_an_unsupported_setting() {
+    let db = AnyDatabase::Sqlite(Sqlite::create());
+    let mut sink = start(&db, &[]).await;
+    sink.put(&[SourceTable::new([]).event("r", 1, &[])]).await;
+    let source = SourceTable::new([("must", Schema::required(Type::Int32))]);
+    let events = [source.event("c", 2, &[Value::Int32(1)])];
+    assert_fails(&mut sink, &events, &["existing rows; add the columns by hand"]).await;
 }

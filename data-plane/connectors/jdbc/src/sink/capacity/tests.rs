@@ -73,6 +73,28 @@ fn check_rejects_numbers_that_would_be_rounded_or_overflow() {
 }
 
 #[test]
+fn mysql_float_with_a_scale_accepts_only_what_it_does_not_round() {
+    for (declared, stored, changed) in [
+        ("double(10,2)", 19.99, 19.995),
+        ("double(10,2) unsigned", 1.0 + 0.14, 1e8),
+        ("float(7,2)", f64::from(19.99_f32), 0.125),
+        ("float(12,2)", 19.99, 1_234_567_890.12),
+    ] {
+        assert_limit(
+            MySql,
+            declared,
+            &Kind::Float64,
+            [stored, changed].map(Cell::Float64),
+        );
+    }
+}
+
+#[test]
+fn mysql_binary_column_is_not_altered_for_text_that_fits() {
+    assert!(!Check::new(MySql, "longblob", &Kind::Text).unwrap().is_other_type);
+}
+
+#[test]
 fn check_rejects_times_and_text_that_would_change() {
     assert_limit(Postgres, "date", &TIMESTAMP, [-86_400_000_000, 1].map(micros));
     assert_limit(MySql, "datetime", &TIMESTAMP, [1_000_000, 1_500_000].map(micros));
@@ -91,7 +113,7 @@ fn check_rejects_times_and_text_that_would_change() {
     for (declared, stored, changed) in [
         ("integer", "-7", "007"),
         ("numeric", "1.50", "1e3"),
-        ("boolean", "true", "yes"),
+        ("boolean", "Yes", "maybe"),
         ("date", "2020-01-01Z", "today"),
         ("date", "-infinity", "2020-01-01 12:00"),
         ("time(0) without time zone", "12:00:00.000Z", "12:00:00.5Z"),
@@ -132,6 +154,8 @@ fn wider_type_covers_the_column_and_the_field() {
             Kind::Decimal(Some(2)),
             Some(Kind::Decimal(Some(4))),
         ),
+        ("float(7,2)", Kind::Float32, Some(Kind::Float32)),
+        ("double(10,2)", Kind::Float64, Some(Kind::Float64)),
         ("decimal(65,30)", Kind::Decimal(None), None),
         ("timestamp", TIMESTAMP, Some(Kind::Instant)),
         ("date", Kind::Int32, Some(Kind::Text)),
