@@ -95,13 +95,15 @@ impl Captured {
         })
     }
 
-    /// Returns the definition with the table map's character sets, if any of them differs.
+    /// Returns the definition with the table map's character sets, if any of them differs. A logged `binary` is ignored,
+    /// because it does not say how text is encoded.
     pub(crate) fn corrected_charsets(&self, map: &TableMap) -> Option<TableDef> {
         let family = |name: &str| name.to_ascii_lowercase().replace("mb3", "").replace("mb4", "");
         let mut corrected: Option<TableDef> = None;
         for (index, (column, logged)) in self.definition.columns.iter().zip(&map.attributes).enumerate() {
             let defined = column.charset.as_deref().or(self.definition.charset.as_deref());
             if let Some(logged) = logged.charset.filter(|_| self.table.columns[index].is_character)
+                && logged != "binary"
                 && family(logged) != family(defined.unwrap_or("utf8"))
             {
                 let table = corrected.get_or_insert_with(|| TableDef::clone(&self.definition));

@@ -119,8 +119,8 @@ fn content() -> Vec<ConfigKey> {
         choice("bigint.unsigned.handling.mode", &["long", "precise"])
             .doc("How `BIGINT UNSIGNED` values are represented. With `long`, those from 2^63 are negative."),
         choice("boolean.handling.mode", &["boolean", "tinyint"]).doc(
-            "How a column is represented that streamed DDL declares as `BOOLEAN`. With `boolean`, a value other than 0 and 1 \
-             fails the task. With `tinyint`, it is an integer, as in snapshots.",
+            "How columns that streamed DDL declares as `BOOLEAN` are represented. With `boolean`, a value other than 0 and 1 \
+             fails the task. With `tinyint`, they are integers, as in snapshots.",
         ),
         flag("enable.time.adjuster", true)
             .low()

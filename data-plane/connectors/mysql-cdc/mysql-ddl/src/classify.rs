@@ -94,8 +94,8 @@ fn with_statement<T>(
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConditionalCreation {
     pub table: TableId,
-    /// Whether MySQL 8 logs it as atomic DDL if it creates the table. That excludes other engines than InnoDB, and the
-    /// form in which `CREATE TABLE ... SELECT` is logged.
+    /// Whether MySQL 8 logs it as atomic DDL if it creates the table. That excludes other engines than InnoDB, `LIKE`,
+    /// which can copy such an engine, and the form in which `CREATE TABLE ... SELECT` is logged.
     pub is_atomic: bool,
 }
 
@@ -105,7 +105,7 @@ pub fn conditional_creation(sql: &str, session: Session<'_>) -> Option<Condition
         let Statement::CreateTable(table, IfExists::Keep) = statement else {
             return None;
         };
-        let mut is_atomic = true;
+        let mut is_atomic = !cursor.is_at_any(&["LIKE", "( LIKE"]);
         while !cursor.is_at_end() {
             if cursor.eat("ENGINE") {
                 cursor.eat("=");
@@ -118,6 +118,14 @@ pub fn conditional_creation(sql: &str, session: Session<'_>) -> Option<Condition
             }
         }
         Some(ConditionalCreation { table, is_atomic })
+    })
+}
+
+/// The table of a `CREATE UNIQUE INDEX`, or of a statement that drops an index other than the primary key.
+pub fn indexed_table(sql: &str, session: Session<'_>) -> Option<TableId> {
+    with_statement(sql, session, |statement, _| match statement {
+        Statement::CreateUniqueIndex(id, _) | Statement::DropIndex(id, _) => Some(id),
+        _ => None,
     })
 }
 

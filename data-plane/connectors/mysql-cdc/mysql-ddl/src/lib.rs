@@ -27,8 +27,8 @@ mod writes;
 
 pub use catalog::Catalog;
 pub use classify::{
-    ConditionalCreation, StatementKind, classify, conditional_creation, may_have_password, mentioned_tables,
-    rename_targets,
+    ConditionalCreation, StatementKind, classify, conditional_creation, indexed_table, may_have_password,
+    mentioned_tables, rename_targets,
 };
 pub use effect::{Effect, Event};
 pub use model::{ColumnDef, Known, Options, Session, TableDef, UniqueIndex, jdbc};

@@ -151,6 +151,15 @@ impl TableChange {
         parse_id(&self.id)
     }
 
+    /// Whether the stored table starts with `my_row_id`, and does not mark it as visible.
+    pub(crate) fn may_have_invisible_key(&self) -> bool {
+        self.table.as_ref().is_some_and(|table| {
+            let first = table.columns.first();
+            !table.towpath_visible_key
+                && first.is_some_and(|column| column.name.eq_ignore_ascii_case("my_row_id"))
+        })
+    }
+
     pub(crate) fn apply(&self, catalog: &mut Catalog) {
         if let Some(previous) = &self.previous_id {
             catalog.remove(&parse_id(previous));

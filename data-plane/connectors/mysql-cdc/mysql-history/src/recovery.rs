@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use towpath_cdc::TableId;
 use towpath_connect::OffsetMap;
-use towpath_mysql_ddl::{Catalog, Known, Options, Session, TableDef, conditional_creation};
+use towpath_mysql_ddl::{Catalog, Known, Options, Session, TableDef, conditional_creation, indexed_table};
 use tracing::warn;
 
 use crate::Scope;
@@ -173,16 +173,64 @@ fn parse_indexes(record: &Record, catalog: &Catalog, options: &Options) -> Optio
     }
 }
 
+/// The records of Debezium and of earlier releases do not say whether `my_row_id` is visible, so this parses their
+/// statement. `catalog` is the state before the record.
+fn has_visible_key(record: &Record, id: &TableId, catalog: &Catalog, options: &Options) -> bool {
+    let parse = |mut parsed: Catalog| {
+        parsed.apply(record.ddl(), session(record));
+        match parsed.get(id)? {
+            Known::Table(table) => Some(table.starts_with_row_id() && !table.has_invisible_key),
+            Known::Unknown(_) => None,
+        }
+    };
+    // A snapshot's many statements need no other table, and therefore no copy of the catalog.
+    parse(Catalog::new(options.clone()))
+        .or_else(|| parse(catalog.clone()))
+        .unwrap_or(false)
+}
+
+/// Applies a record that lists no changes. Debezium and earlier releases kept a key whose unique index was dropped, and
+/// an upgrade must not change the keys of records.
+fn apply_statement(record: &Record, catalog: &mut Catalog) {
+    let keyed = indexed_table(record.ddl(), session(record)).and_then(|id| match catalog.get(&id)? {
+        Known::Table(table) if !table.primary_key.is_empty() => Some(TableDef::clone(table)),
+        _ => None,
+    });
+    catalog.apply(record.ddl(), session(record));
+    if let Some(old) = keyed
+        && !matches!(catalog.get(&old.id), Some(Known::Table(new)) if new.primary_key == old.primary_key)
+    {
+        catalog.insert(TableDef {
+            unique_indexes: Vec::new(),
+            ..old
+        });
+    }
+}
+
 fn apply(record: &Record, catalog: &mut Catalog, options: &Options) {
     // If `CREATE TABLE IF NOT EXISTS` had created its table, the record would list it.
     let is_void =
         || record.table_changes.is_some() && conditional_creation(record.ddl(), session(record)).is_some();
     if record.changes().next().is_none() && !is_void() {
-        catalog.apply(record.ddl(), session(record));
+        apply_statement(record, catalog);
     }
     let parsed = parse_indexes(record, catalog, options);
+    let visible: Vec<_> = record
+        .changes()
+        .filter(|change| change.may_have_invisible_key())
+        .map(TableChange::id)
+        .filter(|id| has_visible_key(record, id, catalog, options))
+        .collect();
     for change in record.changes() {
         change.apply(catalog);
+    }
+    for id in visible {
+        if let Some(Known::Table(stored)) = catalog.get(&id) {
+            catalog.insert(TableDef {
+                has_invisible_key: false,
+                ..TableDef::clone(stored)
+            });
+        }
     }
     // The stored key stays, even if the statement now gives another one.
     if let Some(parsed) = parsed

@@ -235,3 +235,28 @@ async fn boolean_with_another_number_fails_the_task_unless_it_is_an_integer() {
         database.assert_inserts(&mut task, "").await;
     }
 }
+
+#[tokio::test]
+async fn text_stays_intact_if_the_logged_character_set_is_binary() {
+    for flavor in flavors().await {
+        let mut database =
+            Database::create(flavor, "CREATE TABLE t (v varchar(9) CHARACTER SET utf8mb4)").await;
+        let mut task = database.start_streaming().await;
+        let sql = "SET sql_log_bin = 0; ALTER TABLE t MODIFY v varbinary(36); SET sql_log_bin = 1; \
+                   INSERT INTO t VALUES ('Zürich')";
+        assert_eq!(database.changes(&mut task, sql).await, [r#"t c {"v":"Zürich"}"#]);
+    }
+}
+
+#[tokio::test]
+async fn conditional_copy_of_a_myisam_table_defines_the_table() {
+    for flavor in flavors().await {
+        let mut database = Database::create(flavor, "CREATE TABLE m (id int) ENGINE = MyISAM").await;
+        let offset = database.start_streaming().await.offset;
+        database
+            .sql("CREATE TABLE IF NOT EXISTS t LIKE m; INSERT INTO t VALUES (1); DROP TABLE t")
+            .await;
+        let mut task = database.start(offset).await;
+        assert_eq!(lines(&database.catch_up(&mut task).await), [r#"t c {"id":1}"#]);
+    }
+}

@@ -7,7 +7,7 @@ use towpath_mysql_ddl::Session;
 use towpath_mysql_history::Schemas;
 use towpath_mysql_wire::Flavor;
 
-use crate::support::{Class, History, ONLY_TABLES, apply, at, offset, snapshot_start};
+use crate::support::{Class, History, ONLY_TABLES, apply, at, offset, record, snapshot_start};
 
 async fn started(settings: &[(&str, &str)]) -> (History, Schemas) {
     let history = History::new(Flavor::MySql, settings);
@@ -239,4 +239,71 @@ async fn unique_indexes_are_recovered_from_a_history_that_does_not_list_them() {
     apply(&mut schemas, "ALTER TABLE t DROP INDEX u", &at(300)).await;
     let table = &last_record(&history)["tableChanges"][0]["table"];
     assert_eq!(table["primaryKeyColumnNames"], json!(["a", "b"]));
+}
+
+#[tokio::test]
+async fn row_id_visibility_is_recovered_from_a_history_that_does_not_mark_it() {
+    let visible = "CREATE TABLE t (my_row_id BIGINT UNSIGNED AUTO_INCREMENT PRIMARY KEY)";
+    let generated = "CREATE TABLE t (my_row_id bigint unsigned NOT NULL AUTO_INCREMENT /*!80023 INVISIBLE */, \
+                     v int, PRIMARY KEY (my_row_id))";
+    let show = "ALTER TABLE t ALTER my_row_id SET VISIBLE";
+    let (rename, copy) = ("RENAME TABLE t TO _u", "CREATE TABLE t LIKE _u");
+    for settings in [&[][..], &[("debezium.version", "3.2")]] {
+        for (statements, expected) in [
+            (&[visible][..], "t(x,my_row_id)"),
+            (&[visible, rename, copy], "t(x,my_row_id)"),
+            (&[generated, show], "t(x,my_row_id,v)"),
+            (&[generated, rename, copy], "t(my_row_id,x,v)"),
+        ] {
+            let (history, mut schemas) = started(settings).await;
+            for (sql, step) in statements.iter().zip(1..) {
+                apply(&mut schemas, sql, &at(step * 100)).await;
+            }
+            let lines = history.lines();
+            history.write(&Vec::from_iter(
+                lines.iter().map(|line| line.replace("towpathVisible", "ignored")),
+            ));
+            let mut schemas = history.recover(&at(500)).await.unwrap();
+            apply(
+                &mut schemas,
+                "ALTER TABLE t ADD x BIGINT UNSIGNED FIRST",
+                &at(600),
+            )
+            .await;
+            let summary = history.summary(&schemas);
+            assert!(
+                summary.ends_with(expected),
+                "{statements:?} with {settings:?}: {summary}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn dropped_unique_index_stays_the_key_only_in_an_older_history() {
+    const DROP: &str = "DROP INDEX u ON t";
+    for (is_older, key) in [(true, &["a"][..]), (false, &[])] {
+        let (history, mut schemas) = started(&[]).await;
+        apply(
+            &mut schemas,
+            "CREATE TABLE t (a INT NOT NULL, UNIQUE u (a))",
+            &at(100),
+        )
+        .await;
+        if is_older {
+            let mut lines = history.lines();
+            let mut dropped = record(&at(200), DROP);
+            dropped["tableChanges"] = json!([]);
+            lines.push(dropped.to_string());
+            history.write(&Vec::from_iter(
+                lines.iter().map(|line| line.replace("towpathUnique", "ignored")),
+            ));
+        } else {
+            apply(&mut schemas, DROP, &at(200)).await;
+        }
+        let mut schemas = history.recover(&at(250)).await.unwrap();
+        apply(&mut schemas, "ALTER TABLE t ADD b INT", &at(300)).await;
+        let table = &last_record(&history)["tableChanges"][0]["table"];
+        assert_eq!(table["primaryKeyColumnNames"], json!(key));
+    }
 }
