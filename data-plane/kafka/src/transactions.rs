@@ -248,6 +248,21 @@ impl TransactionalProducer for TaskTransactions {
             .map_err(|error| self.judge(&error))
     }
 
+    /// If a request is in flight while its partition is deleted, librdkafka reports it only after the transaction has ended.
+    fn check_open(&mut self, waited: Duration) -> Result<(), ClientError> {
+        if let Some(lost) = self.lost() {
+            return Err(lost);
+        }
+        // Other records time out by themselves, with a more precise error.
+        if waited >= self.timeout.saturating_mul(2) {
+            return Err(ClientError::RestartTask(format!(
+                "the transaction of \"{}\" has expired with unacknowledged records; check that their topics exist",
+                self.id
+            )));
+        }
+        Ok(())
+    }
+
     async fn commit(&mut self) -> Result<(), ClientError> {
         let producer = self.producer.pooled().producer().clone();
         loop {

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use towpath_kafka_api::{ClientError, Delivery, OutgoingRecord, RecordProducer, TransactionalProducer};
@@ -111,6 +112,10 @@ impl TransactionalProducer for MemoryTransactions {
         self.check()?;
         self.producer.uncommitted = Some(Vec::new());
         Ok(())
+    }
+
+    fn check_open(&mut self, _waited: Duration) -> Result<(), ClientError> {
+        self.check()
     }
 
     async fn commit(&mut self) -> Result<(), ClientError> {

@@ -1,6 +1,7 @@
 //! The Kafka client types that exactly-once source tasks use.
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -26,6 +27,13 @@ pub trait TransactionalProducer: RecordProducer {
     /// # Errors
     /// `RestartTask` when another producer has taken over the transactional id.
     async fn begin(&mut self) -> Result<(), ClientError>;
+
+    /// Checks that the transaction can still be committed, after its delivery reports were awaited for `waited`. Some
+    /// may never arrive if it cannot.
+    ///
+    /// # Errors
+    /// The same as `commit`.
+    fn check_open(&mut self, waited: Duration) -> Result<(), ClientError>;
 
     /// Commits the transaction. The caller must first drain the delivery reports of all its records and check that none
     /// failed. Waits while the brokers are unavailable. If the future is dropped, the transaction's outcome is unknown.

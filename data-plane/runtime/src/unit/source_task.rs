@@ -266,7 +266,7 @@ impl SourceLoop {
         let (acknowledged, outcomes) = (&mut self.acknowledged, &self.processing.outcomes);
         let is_all = self
             .sending
-            .settle_all(Some(deadline), |delivery| acknowledged.take(delivery, outcomes))
+            .settle_all(deadline, |delivery| acknowledged.take(delivery, outcomes))
             .await;
         if !is_all {
             let records = self.sending.in_flight();

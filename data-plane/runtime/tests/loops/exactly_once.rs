@@ -97,6 +97,25 @@ async fn fenced_task_restarts_if_still_assigned() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn lost_transaction_restarts_the_task_without_its_delivery_reports() {
+    let mut harness = Harness::exactly_once("eos-unreported");
+    harness.kafka.stall(Some("no reports"));
+    harness.script.with(|s| s.numbers = 30);
+    harness.start_source(&[]);
+    harness.until("the task waits", Harness::has_trace).await;
+    let id = "g-eos-unreported-0";
+    harness.kafka.fence(id);
+    let fenced = harness.kafka.take_overs(id);
+    harness
+        .until("it has restarted", |h| h.kafka.take_overs(id) > fenced)
+        .await;
+    harness.kafka.stall(None);
+    harness.until("all is there", |h| h.produced().len() >= 30).await;
+    assert_eq!(harness.produced(), numbers(30));
+    harness.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn fenced_task_fails_without_writing_if_revoked() {
     let mut harness = Harness::exactly_once("eos-over");
     harness.script.with(|s| s.numbers = 10);

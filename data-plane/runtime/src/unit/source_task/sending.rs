@@ -201,19 +201,19 @@ impl<P: RecordProducer + ?Sized> Sending<P> {
     /// Waits for all delivery reports. Returns `false` if the deadline passes first.
     pub(super) async fn settle_all(
         &mut self,
-        deadline: Option<Instant>,
+        deadline: Instant,
         mut delivered: impl FnMut(Delivery),
     ) -> bool {
         self.producer.flush();
         self.settle(&mut delivered);
         while self.in_flight > 0 {
             let recheck = Instant::now() + STATUS_RECHECK;
-            let until = deadline.map_or(recheck, |deadline| deadline.min(recheck));
+            let until = deadline.min(recheck);
             if tokio::time::timeout_at(until, self.producer.delivered())
                 .await
                 .is_err()
             {
-                if deadline == Some(until) {
+                if deadline == until {
                     return false;
                 }
                 self.report_connection();

@@ -28,6 +28,9 @@ const DEAD_LETTER_TOKEN: u64 = 2;
 /// The token of record number 0 if the task has a `RecordFollower`. Later records count up from it.
 pub(super) const FIRST_FOLLOWED_TOKEN: u64 = 3;
 
+/// The interval between checks of a transaction whose delivery reports are overdue. It leaves time for status updates.
+const RECHECK: Duration = Duration::from_secs(3);
+
 const SEND_FAILED: &str = "Unrecoverable exception trying to send";
 
 /// Records to be sent, each with its source offset.
@@ -276,13 +279,20 @@ impl Transaction {
         self.enqueue(&records, meter, &to_the_end).await.map(drop)
     }
 
-    /// Waits for all delivery reports.
+    /// Waits for all delivery reports, unless the transaction turns out to be lost.
     async fn delivered(&mut self, meter: &TaskMeter) -> Result<(), Ended> {
-        self.sending
-            .settle_all(None, |delivery| self.reports.take(delivery))
-            .await;
-        self.count(meter);
-        self.check()
+        let began = Instant::now();
+        loop {
+            let (recheck, take) = (Instant::now() + RECHECK, |delivery| self.reports.take(delivery));
+            let is_settled = self.sending.settle_all(recheck, take).await;
+            self.count(meter);
+            self.check()?;
+            if is_settled {
+                return Ok(());
+            }
+            self.reports.failed = self.sending.producer.check_open(began.elapsed()).err();
+            self.check()?;
+        }
     }
 
     /// Aborts the transaction and begins a new one. The aborted records' source offsets are kept for the next commit.
