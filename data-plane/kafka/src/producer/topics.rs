@@ -75,7 +75,7 @@ impl TaskProducer {
             return Ok(());
         }
         let max_block = self.pooled.local().max_block;
-        let patience = max_block.map_or(METADATA_BACKOFF_MAX, |limit| limit.min(METADATA_BACKOFF_MAX));
+        let longest_wait = max_block.map_or(METADATA_BACKOFF_MAX, |limit| limit.min(METADATA_BACKOFF_MAX));
         let mut progressed = Instant::now();
         loop {
             let counts = self
@@ -95,7 +95,7 @@ impl TaskProducer {
                 self.adopt(found).await?;
                 progressed = Instant::now();
             }
-            if missing.is_empty() || progressed.elapsed() >= patience {
+            if missing.is_empty() || progressed.elapsed() >= longest_wait {
                 return Ok(());
             }
             tokio::time::sleep(METADATA_BACKOFF).await;

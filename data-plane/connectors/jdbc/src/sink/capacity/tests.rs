@@ -1,3 +1,5 @@
+//! Tests which values fit a column, and to which type a column is widened.
+
 use towpath_java_time::moment::{Moment, Wall};
 
 use super::*;
