@@ -4,8 +4,10 @@ use bytes::{Bytes, BytesMut};
 
 /// The size of a shared block. A block is freed only when all of its records are dropped.
 const BLOCK_BYTES: usize = 16 * 1024;
-/// Records of at least this size get their own allocation.
-const LARGE_BYTES: usize = 4 * 1024;
+/// Records of at least this size get their own allocation, which the producer sends without copying it.
+const LARGE_BYTES: usize = 2 * 1024;
+/// The most memory that is reserved for the record after a large one.
+const RESERVED_BYTES: usize = 64 * 1024;
 
 /// Turns the contents of a converter's reusable output buffer into [`Bytes`] for Kafka.
 #[derive(Debug, Default)]
@@ -14,13 +16,21 @@ pub struct Blocks {
 }
 
 impl Blocks {
-    /// Returns the contents of `record` as [`Bytes`]. A large record is moved rather than copied, which leaves `record`
-    /// empty.
+    /// Returns the contents of `record` as [`Bytes`]. A large record is usually moved rather than copied, which leaves
+    /// `record` empty.
     pub fn bytes(&mut self, record: &mut Vec<u8>) -> Bytes {
-        if record.len() >= LARGE_BYTES {
-            return Bytes::from(std::mem::take(record));
+        let length = record.len();
+        if length >= LARGE_BYTES {
+            // The next record is probably of a similar size.
+            let next = Vec::with_capacity((length + length / 8).min(RESERVED_BYTES));
+            let mut record = std::mem::replace(record, next);
+            // The producer's buffer limit counts only the length.
+            if record.capacity() > length + length / 2 {
+                record = record.as_slice().to_vec();
+            }
+            return record.into();
         }
-        if self.block.capacity() < record.len() {
+        if self.block.capacity() < length {
             self.block.reserve(BLOCK_BYTES);
         }
         self.block.extend_from_slice(record);

@@ -121,6 +121,12 @@ pub trait Converter: Send + std::fmt::Debug {
     fn create_delegates(&mut self, _new: NewDelegate<'_>) -> Result<()> {
         Ok(())
     }
+
+    /// Whether each result depends only on the configuration and the call's arguments. The runtime may then divide a
+    /// task's records among several instances, on different threads. Such a converter must have no lookups.
+    fn is_stateless(&self) -> bool {
+        false
+    }
 }
 
 /// Converts header values. Like [`Converter`], but called once per header.
@@ -148,6 +154,12 @@ pub trait HeaderConverter: Send + std::fmt::Debug {
         header: &str,
         bytes: Option<&Bytes>,
     ) -> Result<SchemaAndValue>;
+
+    /// Like [`Converter::is_stateless`], but the results must not depend on the topic either. The runtime then converts
+    /// repeated headers only once.
+    fn is_stateless(&self) -> bool {
+        false
+    }
 }
 
 /// Creates a converter from its configuration, with the key prefix stripped.

@@ -245,6 +245,13 @@ pub trait SourceTask: Send {
         false
     }
 
+    /// Whether `poll` may be called before the earlier records have been passed to the producer, or their transaction
+    /// has been committed. The task must be able to read these records again, and
+    /// its `commit` must rely only on the offsets that it is given. Called once, after `start` succeeds.
+    fn can_poll_ahead(&self) -> bool {
+        false
+    }
+
     /// Releases all resources. Called once, only if `start` succeeded, and never while another call is in progress.
     async fn stop(&mut self);
 }

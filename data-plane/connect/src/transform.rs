@@ -41,6 +41,12 @@ pub trait Transform: Send + std::fmt::Debug {
         }
         Ok(is_kept)
     }
+
+    /// Whether each result depends only on the configuration and the call's arguments. The runtime may then divide a
+    /// task's records among several instances, on different threads.
+    fn is_stateless(&self) -> bool {
+        false
+    }
 }
 
 /// Decides whether a transform is applied to a record.
@@ -50,6 +56,11 @@ pub trait Predicate: Send + std::fmt::Debug {
     /// # Errors
     /// `Data` if the predicate cannot be evaluated for this record.
     fn test(&mut self, record: &ConnectRecord) -> Result<bool>;
+
+    /// See [`Transform::is_stateless`].
+    fn is_stateless(&self) -> bool {
+        false
+    }
 }
 
 /// Creates a transform from its configuration, with the key prefix stripped.

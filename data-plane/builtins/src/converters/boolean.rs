@@ -63,4 +63,8 @@ impl Converter for BooleanConverter {
             value,
         })
     }
+
+    fn is_stateless(&self) -> bool {
+        true
+    }
 }

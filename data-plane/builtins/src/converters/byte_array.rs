@@ -56,4 +56,8 @@ impl Converter for ByteArrayConverter {
             value: bytes.map_or(Value::Null, |bytes| Value::Bytes(bytes.clone())),
         })
     }
+
+    fn is_stateless(&self) -> bool {
+        true
+    }
 }

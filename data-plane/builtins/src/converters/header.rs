@@ -35,4 +35,8 @@ impl<C: Converter> HeaderConverter for AsHeaderConverter<C> {
     ) -> Result<SchemaAndValue> {
         self.converter.to_connect(topic, bytes)
     }
+
+    fn is_stateless(&self) -> bool {
+        self.converter.is_stateless()
+    }
 }

@@ -1,9 +1,11 @@
 //! JsonConverter serializes values as JSON, with or without a schema envelope.
 
+mod buffers;
 mod directed;
 mod envelope;
 mod layout;
 mod names;
+mod prefixes;
 mod schema_cache;
 mod schema_reader;
 mod schema_text;
@@ -18,6 +20,7 @@ use towpath_connect::{
 };
 use towpath_json::Text;
 
+use buffers::{Buffers, LEAST_START_BYTES};
 use envelope::Reader;
 use schema_text::SchemaTexts;
 use settings::Settings;
@@ -32,6 +35,7 @@ pub struct JsonConverter {
     settings: Settings,
     text: Text,
     blocks: Blocks,
+    buffers: Buffers,
     schema_texts: SchemaTexts,
     reader: Reader,
 }
@@ -47,25 +51,25 @@ impl JsonConverter {
             reader: Reader::new(&settings)?,
             text: Text::default(),
             blocks: Blocks::default(),
+            buffers: Buffers::default(),
             schema_texts: SchemaTexts::new(settings.schemas_cache_size),
             settings,
         })
     }
 
-    fn write(&mut self, schema: Option<&SchemaRef>, value: &Value) -> Result<()> {
-        let Some(schema) = schema else {
-            return self.write_schemaless(value);
+    fn write_envelope(&mut self, schema: &SchemaRef, value: &Value) -> Result<Bytes> {
+        let start = self.schema_texts.start(schema, &self.settings)?;
+        let finish = |text: &mut Text| {
+            self.settings.format.write(text, Some(schema), value)?;
+            text.push(b"}");
+            Ok(())
         };
-        if self.settings.schemas_enable {
-            self.text.push(b"{\"schema\":");
-            self.schema_texts.append(&mut self.text, schema, &self.settings)?;
-            self.text.push(b",\"payload\":");
-            self.settings.format.write(&mut self.text, Some(schema), value)?;
-            self.text.push(b"}");
-        } else {
-            self.settings.format.write(&mut self.text, Some(schema), value)?;
+        if start.len() >= LEAST_START_BYTES {
+            return self.buffers.write(start, finish);
         }
-        Ok(())
+        self.text.push(start);
+        finish(&mut self.text)?;
+        Ok(self.blocks.bytes(self.text.as_mut()))
     }
 
     fn write_schemaless(&mut self, value: &Value) -> Result<()> {
@@ -90,18 +94,28 @@ impl Converter for JsonConverter {
             return Ok(None);
         }
         self.text.clear();
-        self.write(schema, value)?;
+        match schema {
+            Some(schema) if self.settings.schemas_enable => {
+                return self.write_envelope(schema, value).map(Some);
+            }
+            Some(schema) => self.settings.format.write(&mut self.text, Some(schema), value)?,
+            None => self.write_schemaless(value)?,
+        }
         Ok(Some(self.blocks.bytes(self.text.as_mut())))
     }
 
-    fn to_connect(&mut self, _topic: &str, bytes: Option<&Bytes>) -> Result<SchemaAndValue> {
+    fn to_connect(&mut self, topic: &str, bytes: Option<&Bytes>) -> Result<SchemaAndValue> {
         match bytes {
             None => Ok(SchemaAndValue::default()),
-            Some(bytes) => match self.reader.read_with_cached_prefix(bytes) {
+            Some(bytes) => match self.reader.read_with_cached_prefix(topic, bytes) {
                 Some(read) => Ok(read),
                 None => self.reader.read(&readable(bytes)?),
             },
         }
+    }
+
+    fn is_stateless(&self) -> bool {
+        true
     }
 }
 

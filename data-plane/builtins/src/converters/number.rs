@@ -108,4 +108,8 @@ impl Converter for NumberConverter {
             value,
         })
     }
+
+    fn is_stateless(&self) -> bool {
+        true
+    }
 }

@@ -68,6 +68,10 @@ impl HeaderConverter for SimpleHeaderConverter {
         }
         Ok(self.inference.infer(&text).unwrap_or_else(|| string(text)))
     }
+
+    fn is_stateless(&self) -> bool {
+        true
+    }
 }
 
 fn string(text: ByteString) -> SchemaAndValue {

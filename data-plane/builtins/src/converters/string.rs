@@ -110,4 +110,8 @@ impl Converter for StringConverter {
             value,
         })
     }
+
+    fn is_stateless(&self) -> bool {
+        true
+    }
 }

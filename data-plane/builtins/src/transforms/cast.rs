@@ -129,6 +129,10 @@ impl Transform for Cast {
         self.side.put(record, schema, value);
         Ok(true)
     }
+
+    fn is_stateless(&self) -> bool {
+        true
+    }
 }
 
 fn check(field: &Field, value: &Value) -> Result<()> {

@@ -36,4 +36,8 @@ impl Transform for DropHeaders {
         }
         Ok(Some(record))
     }
+
+    fn is_stateless(&self) -> bool {
+        true
+    }
 }

@@ -114,6 +114,10 @@ impl Transform for ExtractField {
         self.side.put(record, schema, value);
         Ok(true)
     }
+
+    fn is_stateless(&self) -> bool {
+        true
+    }
 }
 
 #[cfg(test)]

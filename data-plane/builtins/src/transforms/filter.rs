@@ -10,4 +10,8 @@ impl Transform for Filter {
     fn apply(&mut self, _record: ConnectRecord, _origin: RecordOrigin) -> Result<Option<ConnectRecord>> {
         Ok(None)
     }
+
+    fn is_stateless(&self) -> bool {
+        true
+    }
 }

@@ -81,6 +81,10 @@ impl Transform for Flatten {
         self.side.put(&mut record, schema, value);
         Ok(Some(record))
     }
+
+    fn is_stateless(&self) -> bool {
+        true
+    }
 }
 
 impl Names {

@@ -158,6 +158,10 @@ impl Transform for HeaderFrom {
         self.side.put(&mut record, schema, value);
         Ok(Some(record))
     }
+
+    fn is_stateless(&self) -> bool {
+        true
+    }
 }
 
 impl Operation {

@@ -62,4 +62,8 @@ impl Transform for HoistField {
         self.side.put_struct(record, after, values)?;
         Ok(true)
     }
+
+    fn is_stateless(&self) -> bool {
+        true
+    }
 }

@@ -163,6 +163,10 @@ impl Transform for InsertField {
         }
         Ok(true)
     }
+
+    fn is_stateless(&self) -> bool {
+        true
+    }
 }
 
 impl Insertion {

@@ -51,4 +51,8 @@ impl Transform for InsertHeader {
         record.headers.add(Arc::clone(&self.header), schema, value);
         Ok(Some(record))
     }
+
+    fn is_stateless(&self) -> bool {
+        true
+    }
 }

@@ -129,6 +129,10 @@ impl Transform for MaskField {
         self.side.put(&mut record, schema, value);
         Ok(Some(record))
     }
+
+    fn is_stateless(&self) -> bool {
+        true
+    }
 }
 
 impl Mask {

@@ -83,6 +83,10 @@ impl Predicate for HasHeaderKey {
             .iter()
             .any(|header| header.key.as_ref() == self.name))
     }
+
+    fn is_stateless(&self) -> bool {
+        true
+    }
 }
 
 /// True for records whose value is null, whatever its schema.
@@ -92,6 +96,10 @@ pub(super) struct RecordIsTombstone;
 impl Predicate for RecordIsTombstone {
     fn test(&mut self, record: &ConnectRecord) -> Result<bool> {
         Ok(record.value.is_null())
+    }
+
+    fn is_stateless(&self) -> bool {
+        true
     }
 }
 
@@ -125,6 +133,10 @@ impl Predicate for TopicNameMatches {
         })?;
         self.last = Some((Topic::clone(&record.topic), matches));
         Ok(matches)
+    }
+
+    fn is_stateless(&self) -> bool {
+        true
     }
 }
 

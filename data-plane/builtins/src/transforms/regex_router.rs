@@ -13,7 +13,7 @@ use towpath_connector_kit::key::DefineAll;
 const REGEX: &str = "regex";
 const REPLACEMENT: &str = "replacement";
 /// The maximum number of cached topic mappings.
-const LIMIT: usize = 1000;
+const LIMIT: usize = 4096;
 
 /// Renames topics.
 #[derive(Debug)]
@@ -92,6 +92,10 @@ impl Transform for RegexRouter {
     fn apply_in_place(&mut self, record: &mut ConnectRecord, _origin: RecordOrigin) -> Result<bool> {
         record.topic = self.route(&record.topic)?;
         Ok(true)
+    }
+
+    fn is_stateless(&self) -> bool {
+        true
     }
 }
 

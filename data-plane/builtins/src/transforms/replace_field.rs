@@ -130,6 +130,10 @@ impl Transform for ReplaceField {
         self.side.put(record, schema, value);
         Ok(true)
     }
+
+    fn is_stateless(&self) -> bool {
+        true
+    }
 }
 
 impl Fields {

@@ -2,27 +2,37 @@
 
 use std::sync::Arc;
 
+use indexmap::IndexMap;
 use towpath_connect::{Result, SchemaRef};
 
-/// The number of cached schemas, which is the same as in Kafka Connect's transforms.
-const LIMIT: usize = 16;
+/// The number of schemas in use from which the cache is cleared. The records of a whole database interleave the schemas of all its tables.
+const LIMIT: usize = 2048;
+/// How many of the newest entries are compared by value with a schema at an unknown address.
+const COMPARED: usize = 16;
 
-/// A least-recently-used cache of results by schema. It is small enough for a linear scan.
+/// A cache of results by schema.
 #[derive(Debug)]
 pub struct SchemaCache<T> {
-    entries: Vec<(SchemaRef, T)>,
+    /// The entries by schema address. Each keeps its schema alive, so the address cannot be reused.
+    entries: IndexMap<usize, (SchemaRef, T), foldhash::fast::RandomState>,
+    /// The index of the most recently used entry.
+    last: usize,
+    /// The number of entries at which unused ones are next removed.
+    next_sweep: usize,
 }
 
 impl<T: Clone> SchemaCache<T> {
     /// An empty cache.
     pub fn new() -> Self {
         Self {
-            entries: Vec::with_capacity(LIMIT),
+            entries: IndexMap::default(),
+            last: 0,
+            next_sweep: 2 * COMPARED,
         }
     }
 
-    /// Returns the result for `schema`, calling `make` if it is not cached. Equal schemas at different addresses share
-    /// one result, so later transforms and the converter also get one shared output schema.
+    /// Returns the result for `schema`, calling `make` if it is not cached. Equal schemas at different addresses usually
+    /// share one result, so later transforms and the converter also get one shared output schema.
     ///
     /// # Errors
     /// Any error from `make`.
@@ -32,39 +42,76 @@ impl<T: Clone> SchemaCache<T> {
         schema: &SchemaRef,
         make: impl FnOnce(&SchemaRef) -> Result<T>,
     ) -> Result<&T> {
-        // Consecutive records almost always share a schema.
-        if !self
+        let address = Arc::as_ptr(schema).addr();
+        // Consecutive records usually share a schema.
+        if self
             .entries
-            .first()
-            .is_some_and(|(key, _)| Arc::ptr_eq(key, schema))
+            .get_index(self.last)
+            .is_none_or(|(last, _)| *last != address)
         {
-            self.move_to_front(schema, make)?;
+            self.last = match self.entries.get_index_of(&address) {
+                Some(index) => index,
+                None => self.add(schema, make)?,
+            };
         }
-        Ok(&self.entries[0].1)
+        Ok(&self.entries[self.last].1)
     }
 
     #[cold]
-    fn move_to_front(
-        &mut self,
-        schema: &SchemaRef,
-        make: impl FnOnce(&SchemaRef) -> Result<T>,
-    ) -> Result<()> {
-        if let Some(index) = self.entries.iter().position(|(key, _)| Arc::ptr_eq(key, schema)) {
-            self.entries[..=index].rotate_right(1);
-            return Ok(());
-        }
-        let result = match self.entries.iter().find(|(key, _)| key == schema) {
-            Some((_, result)) => result.clone(),
+    fn add(&mut self, schema: &SchemaRef, make: impl FnOnce(&SchemaRef) -> Result<T>) -> Result<usize> {
+        let mut newest = (0..self.entries.len()).rev().take(COMPARED);
+        let equal = newest.find(|index| self.entries[*index].0 == *schema);
+        let result = match equal {
+            Some(index) => self.entries[index].1.clone(),
             None => make(schema)?,
         };
-        self.entries.truncate(LIMIT - 1);
-        self.entries.insert(0, (Arc::clone(schema), result));
-        Ok(())
+        // Some sources build a new schema for every record. Those that no record has any more must not fill the cache.
+        if self.entries.len() >= self.next_sweep {
+            let mut older = self.entries.len() - COMPARED;
+            self.entries.retain(|_, (schema, _)| {
+                older = older.saturating_sub(1);
+                older == 0 || Arc::strong_count(schema) > 1
+            });
+            if self.entries.len() >= LIMIT {
+                self.entries.clear();
+            }
+            self.next_sweep = 2 * self.entries.len().max(COMPARED);
+        }
+        let entry = (Arc::clone(schema), result);
+        Ok(self.entries.insert_full(Arc::as_ptr(schema).addr(), entry).0)
     }
 }
 
 impl<T: Clone> Default for SchemaCache<T> {
     fn default() -> Self {
         Self::new()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use towpath_connect::SchemaBuilder;
+
+    use super::*;
+
+    fn table(number: usize) -> SchemaRef {
+        let schema = SchemaBuilder::new_struct().name(format!("table{number}"));
+        schema.build().unwrap()
+    }
+
+    #[test]
+    fn interleaved_and_rebuilt_schemas_are_derived_once() {
+        let (mut cache, mut made) = (SchemaCache::new(), 0);
+        let tables = Vec::from_iter((0..200).map(table));
+        let interleaved = tables.iter().cloned().cycle().take(600);
+        for schema in interleaved.chain((0..5000).map(|number| table(200 + number % 3))) {
+            let make = |schema: &SchemaRef| {
+                made += 1;
+                Ok(schema.name().unwrap().to_owned())
+            };
+            assert_eq!(cache.get_or_make(&schema, make).unwrap(), schema.name().unwrap());
+        }
+        assert_eq!(made, 203);
+        assert!(cache.entries.len() < 500, "{}", cache.entries.len());
     }
 }

@@ -88,6 +88,10 @@ impl Transform for SetSchemaMetadata {
         self.side.put(&mut record, Some(SchemaRef::clone(after)), value);
         Ok(Some(record))
     }
+
+    fn is_stateless(&self) -> bool {
+        true
+    }
 }
 
 impl Metadata {

@@ -143,6 +143,10 @@ impl Transform for TimestampConverter {
         self.side.put(record, schema, value);
         Ok(true)
     }
+
+    fn is_stateless(&self) -> bool {
+        true
+    }
 }
 
 fn conversion(parsed: &ParsedConfig) -> Result<Conversion> {

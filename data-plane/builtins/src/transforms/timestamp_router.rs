@@ -89,6 +89,10 @@ impl Transform for TimestampRouter {
         };
         Ok(Some(record))
     }
+
+    fn is_stateless(&self) -> bool {
+        true
+    }
 }
 
 /// Splits a format at `${topic}` and `${timestamp}`. Any other placeholder is literal text.

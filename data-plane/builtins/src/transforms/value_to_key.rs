@@ -108,6 +108,10 @@ impl Transform for ValueToKey {
         }
         Ok(true)
     }
+
+    fn is_stateless(&self) -> bool {
+        true
+    }
 }
 
 #[cfg(test)]

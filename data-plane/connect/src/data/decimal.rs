@@ -28,10 +28,15 @@ impl Decimal {
 
     /// Creates a decimal from the big-endian two's complement bytes of its unscaled value. An empty slice means zero.
     pub fn from_bytes(bytes: &[u8], scale: i32) -> Self {
-        Self {
-            unscaled: BigInt::from_signed_bytes_be(bytes),
-            scale,
-        }
+        let unscaled = match bytes {
+            // Most numbers fit in 64 bits, which is much faster.
+            [first, rest @ ..] if bytes.len() <= size_of::<i64>() => {
+                let append = |number: i64, byte: &u8| (number << 8) | i64::from(*byte);
+                rest.iter().fold(first.cast_signed().into(), append).into()
+            }
+            _ => BigInt::from_signed_bytes_be(bytes),
+        };
+        Self { unscaled, scale }
     }
 
     /// Returns the shortest big-endian two's complement encoding of the unscaled value. Does not allocate if the value

@@ -48,6 +48,9 @@ pub fn timestamp() -> SchemaBuilder {
 /// # Errors
 /// `Data` if the `scale` parameter is missing or is not an integer.
 pub fn decimal_scale(schema: &Schema) -> Result<i32> {
+    if let Some(scale) = schema.scale() {
+        return Ok(scale);
+    }
     let text = schema
         .parameter(SCALE)
         .ok_or_else(|| ConnectorError::data("Invalid Decimal schema: scale parameter not found."))?;

@@ -81,6 +81,8 @@ pub struct Field {
 /// Describes a value: its type, whether it is optional, its default, and the name of its logical type, if any.
 ///
 /// A schema is built with [`SchemaBuilder`] and is then immutable and shared.
+// The alignment keeps the fields off the cache line of the reference count, which another thread may change per record.
+#[repr(align(64))]
 pub struct Schema {
     kind: Type,
     optional: bool,
@@ -93,11 +95,24 @@ pub struct Schema {
     index_by_name: HashMap<Arc<str>, usize>,
     key_schema: Option<SchemaRef>,
     value_schema: Option<SchemaRef>,
-    json_names: OnceLock<Box<[JsonName]>>,
+    /// The parsed parameter `scale`, which each decimal value needs.
+    scale: Option<i32>,
+    json_fields: OnceLock<Box<[JsonField]>>,
 }
 
-/// A field's name as the JSON writer has prepared it.
-type JsonName = [u8; 32];
+/// What the JSON writer needs for a field, so that it rarely has to load the field's schema. Only for that writer.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct JsonField {
+    /// The text `,"name":`, padded.
+    pub name: [u8; 32],
+    /// The length of that text, or 0 if the name is too long or needs escaping.
+    pub name_length: u8,
+    /// The field's type, unless it has one of the logical types.
+    pub plain: Option<Type>,
+    /// Whether the field is optional and has no default.
+    pub keeps_null: bool,
+}
 
 impl Schema {
     /// The type of the values.
@@ -140,6 +155,11 @@ impl Schema {
         self.parameters.get(key).map(AsRef::as_ref)
     }
 
+    /// The parameter `scale`, if it is a number.
+    pub(super) fn scale(&self) -> Option<i32> {
+        self.scale
+    }
+
     /// The fields of a struct schema in order; empty for other types.
     pub fn fields(&self) -> &[Field] {
         &self.fields
@@ -156,8 +176,8 @@ impl Schema {
     /// Returns what `prepare` gave for each field on the first call. Only for Towpath's JSON writer.
     #[doc(hidden)]
     #[inline]
-    pub fn json_names(&self, prepare: fn(&Field) -> JsonName) -> &[JsonName] {
-        self.json_names
+    pub fn json_fields(&self, prepare: fn(&Field) -> JsonField) -> &[JsonField] {
+        self.json_fields
             .get_or_init(|| self.fields.iter().map(prepare).collect())
     }
 
@@ -249,7 +269,7 @@ impl PartialEq for Schema {
     }
 }
 
-#[expect(clippy::missing_fields_in_debug, reason = "`json_names` is only a cache")]
+#[expect(clippy::missing_fields_in_debug, reason = "the other fields are caches")]
 impl fmt::Debug for Schema {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Schema")

@@ -130,6 +130,8 @@ fn check_altered(partition: Option<&OffsetMap>, offset: &OffsetMap) -> Result<()
 #[derive(Debug, Default)]
 pub struct FileStreamSourceTask {
     reader: Option<Reader>,
+    /// Whether the input is a regular file. Lines from the standard input or a pipe cannot be read again.
+    can_reread: bool,
 }
 
 #[async_trait]
@@ -146,6 +148,9 @@ impl SourceTask for FileStreamSourceTask {
             Some(_) => stored_place(&context, &partition).await?,
             None => Place::default(),
         };
+        if let Some(file) = &file {
+            self.can_reread = tokio::fs::metadata(file).await.is_ok_and(|found| found.is_file());
+        }
         self.reader = Some(Reader::new(Job {
             file,
             start,
@@ -167,6 +172,10 @@ impl SourceTask for FileStreamSourceTask {
 
     fn findings(&self) -> Vec<Finding> {
         Vec::from_iter(self.reader.as_ref().and_then(Reader::missing_file))
+    }
+
+    fn can_poll_ahead(&self) -> bool {
+        self.can_reread
     }
 
     fn stamps_with_now(&self) -> bool {

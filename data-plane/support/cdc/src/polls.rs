@@ -14,6 +14,8 @@ pub struct Polls {
     partition: Arc<OffsetMap>,
     max_batch_size: usize,
     context: SourceTaskContext,
+    /// Whether all input can be read again. `signal.file` is emptied when it is read.
+    pub(crate) can_reread: bool,
     /// The newest offset that the runtime has been given.
     offered: Option<OffsetMap>,
     /// An error that occurred after the last poll had read records. The next poll returns it.
@@ -35,6 +37,7 @@ impl Polls {
             partition: Arc::new(partition),
             max_batch_size: Batch::size_for(settings.max_batch_size, context),
             context: context.clone(),
+            can_reread: settings.signals.file.is_none(),
             offered: stored.clone(),
             failure: None,
         };

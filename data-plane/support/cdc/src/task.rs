@@ -112,6 +112,10 @@ impl<R: Running> SourceTask for CaptureTask<R> {
         true
     }
 
+    fn can_poll_ahead(&self) -> bool {
+        self.running.as_ref().is_some_and(|(_, polls)| polls.can_reread)
+    }
+
     async fn stop(&mut self) {
         if let Some((capture, _)) = self.running.take() {
             capture.stop().await;

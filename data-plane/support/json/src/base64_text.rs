@@ -1,5 +1,7 @@
 //! Decodes Base64 as Jackson does: padding is required, and whitespace is allowed between four-character groups.
 
+use std::borrow::Cow;
+
 use base64::alphabet::STANDARD;
 use base64::engine::general_purpose::{GeneralPurpose, GeneralPurposeConfig};
 use base64::{DecodeError, Engine};
@@ -12,6 +14,14 @@ const ENGINE: GeneralPurpose = GeneralPurpose::new(
 
 pub(crate) fn decode(text: &str) -> Result<Vec<u8>, DecodeError> {
     ENGINE.decode(text).or_else(|error| decode_units(text, error))
+}
+
+/// Like [`decode`], but allocates only if the result does not fit in `buffer`.
+pub(crate) fn decode_short<'b>(text: &str, buffer: &'b mut [u8]) -> Result<Cow<'b, [u8]>, DecodeError> {
+    match ENGINE.decode_slice(text, buffer) {
+        Ok(length) => Ok(Cow::Borrowed(&buffer[..length])),
+        Err(_) => decode(text).map(Cow::Owned),
+    }
 }
 
 /// The slow path for input that contains whitespace or several concatenated padded values.

@@ -8,7 +8,7 @@ use std::borrow::Cow;
 use crate::kind::{Kind, SyntaxError};
 use crate::number::Number;
 use crate::scan::{Ends, run_length};
-use crate::unescape::unescape;
+use crate::unescape::{escaped_length, unescape};
 use bytestring::ByteString;
 use towpath_connect::Value;
 
@@ -249,7 +249,7 @@ impl<'a> Cursor<'a> {
                 }
                 Some(b'\\') => {
                     escaped = true;
-                    self.at += 2;
+                    self.at += escaped_length(&self.bytes[self.at..]).max(2);
                 }
                 Some(_) => return Err(self.error("a string has a control character in it")),
                 None => return Err(self.error("unterminated string")),

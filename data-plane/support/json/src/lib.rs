@@ -18,7 +18,7 @@ mod write;
 pub use cursor::Cursor;
 pub use kind::{Kind, ReadError, SyntaxError};
 pub use number::Number;
-pub use scalar::read_scalar;
+pub use scalar::{plain_type, read_scalar};
 pub use text::Text;
 pub use value::{Format, MapFormat, Notation, Nulls, big_integer};
 pub use write::DecimalFormat;

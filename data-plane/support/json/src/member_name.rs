@@ -1,35 +1,34 @@
 //! Writes the names of a struct's fields. Each schema caches them, because they can be most of a record's JSON.
 
 use towpath_connect::data::Field;
+use towpath_connect::data::schema::JsonField;
 
+use crate::scalar::plain_type;
 use crate::scan::{Ends, is_one_run};
 use crate::text::Text;
 
-/// The text `,"name":`, padded, with its length in the last byte. The length is 0 if the name is too long or needs
-/// escaping.
-pub(crate) type Prepared = [u8; 32];
-
-pub(crate) fn prepare(field: &Field) -> Prepared {
-    let mut prepared = Prepared::default();
+pub(crate) fn prepare(field: &Field) -> JsonField {
+    let mut prepared = JsonField {
+        name: Default::default(),
+        name_length: 0,
+        plain: plain_type(&field.schema),
+        keeps_null: field.schema.is_optional() && field.schema.default_value().is_none(),
+    };
     let text = format!("{}\"{}\":", if field.index == 0 { "" } else { "," }, field.name);
-    if let [room @ .., length] = &mut prepared[..]
-        && let Some(start) = room.get_mut(..text.len())
+    if let Some(start) = prepared.name.get_mut(..text.len())
         && is_one_run(field.name.as_bytes(), Ends::ForJackson)
     {
         start.copy_from_slice(text.as_bytes());
-        *length = u8::try_from(text.len()).unwrap_or_default();
+        prepared.name_length = u8::try_from(text.len()).unwrap_or_default();
     }
     prepared
 }
 
 /// Appends a prepared name, with its comma unless it is the first. Returns false if it could not be prepared.
 #[inline(always)]
-pub(crate) fn append(out: &mut Text, prepared: &Prepared) -> bool {
-    let (bytes, [.., length]) = (out.as_mut(), *prepared);
-    let end = bytes.len() + usize::from(length);
-    bytes.extend_from_slice(prepared);
-    bytes.truncate(end);
-    length > 0
+pub(crate) fn append(out: &mut Text, prepared: &JsonField) -> bool {
+    out.push_start(&prepared.name, prepared.name_length.into());
+    prepared.name_length > 0
 }
 
 #[cfg(test)]

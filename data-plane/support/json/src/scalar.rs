@@ -97,6 +97,15 @@ fn bytes(cursor: &mut Cursor<'_>) -> Read<Value> {
     }
 }
 
+/// Returns the schema's type, unless it has a logical type, which JSON encodes differently.
+#[inline]
+pub fn plain_type(schema: &Schema) -> Option<Type> {
+    match schema.name() {
+        Some(logical::DECIMAL | logical::DATE | logical::TIME | logical::TIMESTAMP) => None,
+        _ => Some(schema.kind()),
+    }
+}
+
 /// Reads a value of a logical type. Returns `None` if the schema has no logical type.
 fn logical(cursor: &mut Cursor<'_>, schema: &Schema, kind: Kind) -> Read<Option<Value>> {
     let Some(name) = schema.name() else {
@@ -150,7 +159,8 @@ fn decimal(cursor: &mut Cursor<'_>, schema: &Schema, kind: Kind) -> Read<Value> 
 }
 
 fn decimal_of_text(schema: &Schema, text: &str) -> Result<Value, ConnectorError> {
-    let bytes = base64_text::decode(text)
+    let mut short = [0; 24];
+    let bytes = base64_text::decode_short(text, &mut short)
         .map_err(|cause| ConnectorError::data("the text is not valid Base64").with_source(cause))?;
     if bytes.is_empty() {
         return Err(ConnectorError::data("the Base64 text is empty"));

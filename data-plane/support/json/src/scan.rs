@@ -1,10 +1,14 @@
 //! Finds the next byte that needs escaping, scanning many bytes at a time.
 
+use wide::u8x16;
+
 const ONES: u64 = u64::from_ne_bytes([0x01; 8]);
 const HIGHS: u64 = u64::from_ne_bytes([0x80; 8]);
 const WORD: usize = size_of::<u64>();
 /// The width of a vector register.
 const BLOCK: usize = 16;
+/// The number of bytes that long strings are scanned and copied by.
+pub(crate) const STRIDE: usize = 2 * BLOCK;
 
 /// Which bytes need escaping, and so end a run of bytes that can be copied unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,11 +26,23 @@ impl Ends {
         (byte < b' ') | (byte == b'"') | (byte == b'\\') | ((self == Self::ForJackson) & (byte >= 0xf0))
     }
 
-    #[inline]
-    fn is_in(self, block: &[u8; BLOCK]) -> bool {
-        block
-            .iter()
-            .fold(false, |found, &byte| found | self.contains(byte))
+    /// Returns one bit for each byte, which is set if the byte ends a run.
+    #[inline(always)]
+    fn mask(self, block: &[u8; BLOCK]) -> u32 {
+        let (bytes, all) = (u8x16::from_array(*block), u8x16::splat);
+        let control = bytes.min(all(0x1f)).simd_eq(bytes);
+        let found = control | bytes.simd_eq(all(b'"')) | bytes.simd_eq(all(b'\\'));
+        match self {
+            Self::InJson => found.to_bitmask(),
+            Self::ForJackson => (found | bytes.max(all(0xf0)).simd_eq(bytes)).to_bitmask(),
+        }
+    }
+
+    /// Like [`Self::mask`], for two blocks.
+    #[inline(always)]
+    pub(crate) fn stride_mask(self, bytes: &[u8; STRIDE]) -> u32 {
+        let blocks = bytes.as_chunks::<BLOCK>().0;
+        self.mask(&blocks[0]) | (self.mask(&blocks[1]) << BLOCK)
     }
 
     /// Tests eight bytes at once. The lowest set bit of the result lies in the first byte that ends a run, and higher
@@ -49,7 +65,7 @@ impl Ends {
 pub(crate) fn is_one_run(bytes: &[u8], ends: Ends) -> bool {
     let is_clean = |word| ends.first_of(u64::from_le_bytes(word)) == 0;
     if let Some(last) = bytes.last_chunk() {
-        !ends.is_in(last) && !bytes.as_chunks().0.iter().any(|block| ends.is_in(block))
+        ends.mask(last) == 0 && bytes.as_chunks().0.iter().all(|block| ends.mask(block) == 0)
     } else if let (Some(&first), Some(&last)) = (bytes.first_chunk(), bytes.last_chunk()) {
         is_clean(first) && is_clean(last)
     } else if let (Some(&[a, b, c, d]), Some(&[e, f, g, h])) = (bytes.first_chunk(), bytes.last_chunk()) {
@@ -62,11 +78,11 @@ pub(crate) fn is_one_run(bytes: &[u8], ends: Ends) -> bool {
 /// Returns the number of bytes before the first byte that ends the run.
 #[inline(always)]
 pub(crate) fn run_length(bytes: &[u8], ends: Ends) -> usize {
-    // Scan whole blocks first, because the compiler vectorizes this loop.
     let (blocks, tail) = bytes.as_chunks::<BLOCK>();
     for (index, block) in blocks.iter().enumerate() {
-        if ends.is_in(block) {
-            return index * BLOCK + run_in_words(block, ends);
+        let found = ends.mask(block);
+        if found != 0 {
+            return index * BLOCK + found.trailing_zeros() as usize;
         }
     }
     blocks.len() * BLOCK + run_in_words(tail, ends)

@@ -2,8 +2,12 @@
 
 use std::fmt;
 
+use crate::scan::{Ends, STRIDE, run_length};
+
 /// The maximum capacity that the buffer keeps between records.
 const KEPT_BYTES: usize = 64 * 1024;
+/// What [`Text::reserve`] adds for the rest of a record.
+const FOLLOWING_BYTES: usize = 512;
 
 /// A buffer of JSON text.
 #[derive(Debug, Default)]
@@ -27,6 +31,63 @@ impl Text {
     #[inline]
     pub fn push(&mut self, bytes: &[u8]) {
         self.bytes.extend_from_slice(bytes);
+    }
+
+    /// Makes room for a long piece of text and for what usually follows it.
+    #[inline]
+    pub(crate) fn reserve(&mut self, bytes: usize) {
+        if self.bytes.capacity() - self.bytes.len() < bytes {
+            // At least an eighth, so that many pieces take linear time.
+            self.bytes
+                .reserve_exact((bytes + FOLLOWING_BYTES).max(self.bytes.len() / 8));
+        }
+    }
+
+    /// Appends `bytes`, but lets `replace` handle each byte that ends a run. It gets that byte's index, appends the
+    /// replacement, and returns how many bytes it has replaced, or `None` to fail.
+    #[inline(always)]
+    pub(crate) fn push_replacing(
+        &mut self,
+        bytes: &[u8],
+        ends: Ends,
+        mut replace: impl FnMut(&mut Self, usize) -> Option<usize>,
+    ) -> Option<()> {
+        // The strides are fixed, so that the processor can scan the next one while it copies this one. A window has
+        // twice their length, which lets every copy have one size.
+        let (mut stride, mut written) = (0, 0);
+        while let Some(window) = bytes[stride..].first_chunk::<{ 2 * STRIDE }>() {
+            let mut found = ends.stride_mask(window.first_chunk()?);
+            while found != 0 {
+                let index = stride + found.trailing_zeros() as usize;
+                found &= found - 1;
+                if index >= written {
+                    self.push_start::<STRIDE>(window[written - stride..].first_chunk()?, index - written);
+                    written = index + replace(self, index)?;
+                }
+            }
+            let end = stride + STRIDE;
+            if written < end {
+                self.push_start::<STRIDE>(window[written - stride..].first_chunk()?, end - written);
+                written = end;
+            }
+            stride = end;
+        }
+        loop {
+            let index = written + run_length(&bytes[written..], ends);
+            self.push_short(&bytes[written..index]);
+            if index == bytes.len() {
+                return Some(());
+            }
+            written = index + replace(self, index)?;
+        }
+    }
+
+    /// Appends the first `length` bytes of `block`. Copying all of it needs no call to `memcpy`.
+    #[inline(always)]
+    pub(crate) fn push_start<const N: usize>(&mut self, block: &[u8; N], length: usize) {
+        let end = self.bytes.len() + length;
+        self.bytes.extend_from_slice(block);
+        self.bytes.truncate(end);
     }
 
     /// Like [`Self::push`], but faster for a few bytes: copies of a fixed size need no call to `memcpy`.

@@ -319,42 +319,38 @@ impl Writer<'_> {
         let fields = schema
             .fields()
             .iter()
-            .zip(schema.json_names(member_name::prepare));
+            .zip(schema.json_fields(member_name::prepare));
         let kept = fields
             .zip(value.values())
-            .filter(|((field, _), _)| skip != Some(&*field.name));
-        for (index, ((field, name), value)) in kept.enumerate() {
+            .filter(|((field, _), _)| skip.is_none_or(|skip| *skip != *field.name));
+        let is_jackson = self.format.notation == Notation::Jackson;
+        for (index, ((field, prepared), value)) in kept.enumerate() {
             // A prepared name has the comma of its position among all fields.
-            if skip.is_some() || !member_name::append(self.out, name) {
+            if skip.is_some() || !member_name::append(self.out, prepared) {
                 self.comma(index);
                 self.string(&field.name);
                 self.out.push_byte(b':');
             }
-            let value = match (value, self.format.nulls) {
-                (Value::Null, Nulls::Allowed { use_default })
-                    if use_default || !field.schema.is_optional() =>
-                {
-                    field.schema.default_value().unwrap_or(value)
-                }
-                _ => value,
-            };
             // The most common fields bypass the checks in `value`, which has the same result for them.
-            match (
-                value,
-                field.schema.kind(),
-                field.schema.name(),
-                self.format.notation,
-            ) {
-                (Value::String(text), Type::String, None, Notation::Jackson) => self.out.string(text),
-                (Value::Int32(n), Type::Int32, None, _) => self.out.integer(i64::from(*n)),
-                (Value::Int64(n), Type::Int64, None, _) => self.out.integer(*n),
-                (Value::Null, ..) if field.schema.is_optional() && field.schema.default_value().is_none() => {
-                    self.out.push(b"null");
-                }
-                _ => self.value(Some(&field.schema), value)?,
+            match (value, prepared.plain) {
+                (Value::String(text), Some(Type::String)) if is_jackson => self.out.string(text),
+                (Value::Int32(n), Some(Type::Int32)) => self.out.integer(i64::from(*n)),
+                (Value::Int64(n), Some(Type::Int64)) => self.out.integer(*n),
+                (Value::Null, _) if prepared.keeps_null => self.out.push(b"null"),
+                _ => self.field(&field.schema, value)?,
             }
         }
         Ok(())
+    }
+
+    fn field(&mut self, schema: &Schema, value: &Value) -> Result<()> {
+        let value = match (value, self.format.nulls) {
+            (Value::Null, Nulls::Allowed { use_default }) if use_default || !schema.is_optional() => {
+                schema.default_value().unwrap_or(value)
+            }
+            _ => value,
+        };
+        self.value(Some(schema), value)
     }
 
     fn string(&mut self, text: &str) {

@@ -27,6 +27,8 @@ const SCHEMA_NAME_ADJUSTMENT: &str = "schema.name.adjustment.mode";
 const CACHE_SIZE: &str = "logical.table.cache.size";
 const NEW_CACHE_SIZE: &str = "logical.destination.cache.size";
 const PURPOSE: &str = "Updating schema";
+/// With fewer cached routes than interleaved tables, nearly every record would get a new schema.
+const LEAST_ROUTES: usize = 2048;
 
 #[derive(Debug)]
 pub(super) struct ByLogicalTableRouter {
@@ -80,7 +82,7 @@ fn cache_size(key: &str) -> ConfigKey {
     int(key, 16)
         .valid(Validator::AtLeast(1))
         .low()
-        .doc("How many topics have their route cached.")
+        .doc("How many topics have their route cached. Towpath caches at least 2,048.")
 }
 
 fn keys(default_field_name: &str) -> ConfigDef {
@@ -176,7 +178,7 @@ impl ByLogicalTableRouter {
             adjustment: choice::parse(&CHOICES, parsed.string(SCHEMA_NAME_ADJUSTMENT))
                 .unwrap_or(Adjustment::None),
             replaces_nulls: false,
-            limit: parsed.count(cache_key),
+            limit: parsed.count(cache_key).max(LEAST_ROUTES),
             routes: HashMap::new(),
         })
     }
@@ -235,6 +237,10 @@ impl Transform for ByLogicalTableRouter {
         }
         record.topic = topic;
         Ok(Some(record))
+    }
+
+    fn is_stateless(&self) -> bool {
+        true
     }
 }
 

@@ -158,6 +158,10 @@ impl Transform for ExtractNewRecordState {
             (record, _) => Ok(record),
         }
     }
+
+    fn is_stateless(&self) -> bool {
+        true
+    }
 }
 
 /// Sets the topic to the value of `field`, unless that is null or blank.

@@ -4,7 +4,7 @@
 
 use towpath_connect::data::validate;
 use towpath_connect::{ConnectorError, Map, Schema, SchemaRef, Struct, Type, Value};
-use towpath_json::{Cursor, Kind, ReadError, read_scalar, schemaless};
+use towpath_json::{Cursor, Kind, ReadError, plain_type, read_scalar, schemaless};
 
 type Read<T> = Result<T, ReadError>;
 
@@ -23,6 +23,10 @@ impl<'c, 'a> Directed<'c, 'a> {
             replace_null_with_default,
             unexpected_nulls: 0,
         }
+    }
+
+    pub(super) fn has_unexpected_nulls(&self) -> bool {
+        self.unexpected_nulls > 0
     }
 
     /// Reads the next value.
@@ -197,10 +201,7 @@ impl<'c, 'a> Directed<'c, 'a> {
     /// The fast path for a field that has no logical type and whose value needs no conversion.
     #[inline]
     fn plain_field(&mut self, schema: &Schema) -> Option<Value> {
-        match schema.name() {
-            Some(_) => None,
-            None => self.cursor.plain(schema.kind()),
-        }
+        self.cursor.plain(plain_type(schema)?)
     }
 
     /// Reads a field that is present in the JSON, applying its default if the value is null.

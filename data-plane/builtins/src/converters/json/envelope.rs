@@ -7,7 +7,8 @@ use towpath_connect::{ConnectorError, ConverterRole, Result, SchemaAndValue, Sch
 use towpath_json::{Cursor, Kind, ReadError, schemaless};
 
 use super::directed::Directed;
-use super::layout::{LearnThrottle, MapLayout, StructLayout};
+use super::layout::{MapLayout, StructLayout};
+use super::prefixes::Prefixes;
 use super::schema_cache::SchemaCache;
 use super::schema_reader;
 use super::settings::Settings;
@@ -24,18 +25,8 @@ pub(super) struct Reader {
     form: Form,
     replace_null_with_default: bool,
     schemas: SchemaCache,
-    /// The cached start of an envelope, up to its payload. Consecutive messages almost always start the same way.
-    prefix: Option<EnvelopePrefix>,
-    throttle: LearnThrottle,
+    prefixes: Prefixes,
     role: ConverterRole,
-}
-
-/// The bytes before an envelope's payload, and the schema parsed from them.
-#[derive(Debug)]
-struct EnvelopePrefix {
-    text: Box<[u8]>,
-    schema: Option<SchemaRef>,
-    layout: Option<StructLayout>,
 }
 
 /// The expected format of a message.
@@ -65,16 +56,19 @@ impl Reader {
             form,
             replace_null_with_default,
             schemas: SchemaCache::new(settings.schemas_cache_size),
-            prefix: None,
-            throttle: LearnThrottle::default(),
+            prefixes: Prefixes::new(settings.schemas_cache_size),
             role: settings.role,
         })
     }
 
-    /// The fast path for an envelope that starts with the cached prefix. Returns `None` if the message differs or is
-    /// invalid.
-    pub(super) fn read_with_cached_prefix(&self, bytes: &Bytes) -> Option<SchemaAndValue> {
-        let prefix = self.prefix.as_ref()?;
+    /// The fast path for an envelope that starts with its topic's cached prefix. Returns `None` if the message differs or
+    /// is invalid. Call it before [`Self::read`].
+    pub(super) fn read_with_cached_prefix(&mut self, topic: &str, bytes: &Bytes) -> Option<SchemaAndValue> {
+        if !matches!(self.form, Form::Envelope) {
+            return None;
+        }
+        self.prefixes.select(topic);
+        let prefix = self.prefixes.current()?;
         if !bytes.starts_with(&prefix.text) {
             return None;
         }
@@ -126,13 +120,7 @@ impl Reader {
         }
         let prefix = cursor.since(0);
         let value = self.payload(cursor, schema.as_ref())?;
-        if self.throttle.record_miss() {
-            self.prefix = Some(EnvelopePrefix {
-                text: prefix.as_bytes().into(),
-                schema: schema.clone(),
-                layout: schema.as_ref().and_then(StructLayout::for_schema),
-            });
-        }
+        self.prefixes.note_miss(prefix, schema.as_ref());
         Some(SchemaAndValue { schema, value })
     }
 
@@ -190,7 +178,11 @@ impl Reader {
         if let Some(schema) = self.schemas.get(text) {
             return Ok(Some(schema));
         }
-        let schema = schema_reader::read(&mut cursor.at(start), self.replace_null_with_default)?;
+        // Read a copy, because a default value would keep the message's whole fetch buffer in the cache. Only an error
+        // needs the original, for its position.
+        let replace = self.replace_null_with_default;
+        let schema = schema_reader::read(&mut Cursor::new(&text.into()), replace)
+            .or_else(|_| schema_reader::read(&mut cursor.at(start), replace))?;
         if let Some(schema) = &schema {
             self.schemas.put(text, schema);
         }

@@ -4,8 +4,8 @@
 
 use bytestring::ByteString;
 use towpath_connect::{Map, SchemaRef, Struct, Type, Value};
-use towpath_connector_kit::slots::nulls;
-use towpath_json::{Cursor, Text, schemaless};
+use towpath_connector_kit::slots::{fill, nulls};
+use towpath_json::{Cursor, Text, plain_type, schemaless};
 
 use super::directed::Directed;
 use super::names::Names;
@@ -13,6 +13,8 @@ use super::names::Names;
 /// The number of records that must miss the cached layout before a new one is learned. Learning a layout costs more
 /// than parsing a record.
 const MISSES_BETWEEN_LEARNING: u32 = 50;
+/// How many levels of structs have a layout. Each level can make the general parser repeat the work of the next.
+const MAX_DEPTH: usize = 3;
 
 /// Limits how often a new layout is learned.
 #[derive(Debug, Default)]
@@ -43,19 +45,36 @@ pub(super) struct StructLayout {
 #[derive(Debug)]
 struct Field {
     before: Box<[u8]>,
-    /// The field's type for the [`Cursor::plain`] fast path, or `None` if its schema is named, as logical types are.
-    plain: Option<Type>,
+    reading: Reading,
+    /// Whether the field is optional and has no default.
+    keeps_null: bool,
+}
+
+/// The fast path for a field's value.
+#[derive(Debug)]
+enum Reading {
+    Plain(Type),
+    Struct(StructLayout),
+    General,
 }
 
 impl StructLayout {
     /// Builds the layout, or returns `None` unless the schema is a struct with at least one field.
     pub(super) fn for_schema(schema: &SchemaRef) -> Option<Self> {
-        if schema.kind() != Type::Struct || schema.fields().is_empty() {
+        Self::with_depth(schema, MAX_DEPTH)
+    }
+
+    fn with_depth(schema: &SchemaRef, depth: usize) -> Option<Self> {
+        if plain_type(schema) != Some(Type::Struct) || schema.fields().is_empty() || depth == 0 {
             return None;
         }
         let fields = schema.fields().iter().map(|field| Field {
             before: before(field.index, &field.name),
-            plain: field.schema.name().is_none().then(|| field.schema.kind()),
+            reading: match Self::with_depth(&field.schema, depth - 1) {
+                Some(layout) => Reading::Struct(layout),
+                None => plain_type(&field.schema).map_or(Reading::General, Reading::Plain),
+            },
+            keeps_null: field.schema.is_optional() && field.schema.default_value().is_none(),
         });
         Some(Self {
             fields: fields.collect(),
@@ -70,11 +89,19 @@ impl StructLayout {
             if !cursor.eat_text(&field.before) {
                 return None;
             }
-            let plain = field.plain.and_then(|wanted| cursor.plain_into(wanted, slot));
-            if plain.is_none() {
-                *slot = Directed::new(cursor, replace_null_with_default)
-                    .field_or_null(&self.schema, index)
-                    .ok()?;
+            let is_read = match &field.reading {
+                _ if field.keeps_null && cursor.eat_null() => true,
+                Reading::Plain(wanted) => cursor.plain_into(*wanted, slot).is_some(),
+                Reading::Struct(layout) => layout.read_nested(cursor, replace_null_with_default, slot),
+                Reading::General => false,
+            };
+            if !is_read {
+                let mut directed = Directed::new(cursor, replace_null_with_default);
+                fill(slot, directed.field_or_null(&self.schema, index).ok()?);
+                // The general parser then validates the enclosing structs too.
+                if directed.has_unexpected_nulls() {
+                    return None;
+                }
             }
         }
         if !cursor.eat_text(b"}") {
@@ -83,6 +110,24 @@ impl StructLayout {
         Struct::of(SchemaRef::clone(&self.schema), values)
             .ok()
             .map(Value::Struct)
+    }
+
+    /// Like [`Self::read`], but consumes nothing if it returns false.
+    fn read_nested(
+        &self,
+        cursor: &mut Cursor<'_>,
+        replace_null_with_default: bool,
+        slot: &mut Value,
+    ) -> bool {
+        let mut inner = cursor.clone();
+        let has_room = inner.make_room(self.fields.len()).is_ok();
+        let value = has_room.then(|| self.read(&mut inner, replace_null_with_default));
+        let Some(value) = value.flatten() else {
+            return false;
+        };
+        fill(slot, value);
+        *cursor = inner;
+        true
     }
 }
 

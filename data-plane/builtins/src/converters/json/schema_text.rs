@@ -1,9 +1,8 @@
-//! Serializes schemas as JSON and caches the result.
+//! Serializes schemas as JSON, and caches the start of an envelope with each.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
-use bytes::Bytes;
+use indexmap::IndexMap;
 use towpath_connect::{Result, Schema, SchemaRef, Type};
 use towpath_json::Text;
 
@@ -12,57 +11,54 @@ use super::settings::Settings;
 #[derive(Debug)]
 pub(super) struct SchemaTexts {
     limit: usize,
-    /// The most recently used entry. Consecutive records almost always share a schema.
-    last: Option<(SchemaRef, Bytes)>,
     /// The cached texts by schema address. Each entry keeps its schema alive, so the address cannot be reused.
-    by_address: HashMap<usize, (SchemaRef, Bytes)>,
+    by_address: IndexMap<usize, (SchemaRef, Arc<[u8]>), foldhash::fast::RandomState>,
+    /// The index of the most recently used entry. Consecutive records usually share a schema.
+    last: usize,
 }
 
 impl SchemaTexts {
     pub(super) fn new(limit: usize) -> Self {
         Self {
             limit,
-            last: None,
-            by_address: HashMap::new(),
+            by_address: IndexMap::default(),
+            last: 0,
         }
     }
 
-    pub(super) fn append(&mut self, out: &mut Text, schema: &SchemaRef, settings: &Settings) -> Result<()> {
-        if let Some((last, text)) = &self.last
-            && Arc::ptr_eq(last, schema)
-        {
-            out.push(text);
-            return Ok(());
-        }
-        let text = self.find(schema, settings)?;
-        out.push(&text);
-        self.last = Some((Arc::clone(schema), text));
-        Ok(())
-    }
-
-    fn find(&mut self, schema: &SchemaRef, settings: &Settings) -> Result<Bytes> {
+    /// Returns the text of an envelope before its payload.
+    pub(super) fn start(&mut self, schema: &SchemaRef, settings: &Settings) -> Result<&Arc<[u8]>> {
         let address = Arc::as_ptr(schema).addr();
-        if let Some((_, text)) = self.by_address.get(&address) {
-            return Ok(text.clone());
+        let last = self.by_address.get_index(self.last);
+        if last.is_none_or(|(last, _)| *last != address) {
+            self.last = match self.by_address.get_index_of(&address) {
+                Some(index) => index,
+                None => self.add(schema, settings)?,
+            };
         }
-        let text = match &self.last {
+        Ok(&self.by_address[self.last].1)
+    }
+
+    fn add(&mut self, schema: &SchemaRef, settings: &Settings) -> Result<usize> {
+        let text = match self.by_address.get_index(self.last) {
             // Some sources build a new but equal schema for every record, so also compare by value.
-            Some((last, text)) if last == schema => text.clone(),
+            Some((_, (last, text))) if last == schema => Arc::clone(text),
             _ => render(schema, settings)?,
         };
         if self.by_address.len() >= self.limit {
             self.by_address.clear();
         }
-        self.by_address
-            .insert(address, (Arc::clone(schema), text.clone()));
-        Ok(text)
+        let entry = (Arc::clone(schema), text);
+        Ok(self.by_address.insert_full(Arc::as_ptr(schema).addr(), entry).0)
     }
 }
 
-fn render(schema: &SchemaRef, settings: &Settings) -> Result<Bytes> {
+fn render(schema: &SchemaRef, settings: &Settings) -> Result<Arc<[u8]>> {
     let mut out = Text::default();
+    out.push(b"{\"schema\":");
     append_schema(&mut out, schema, None, settings)?;
-    Ok(Bytes::copy_from_slice(out.as_bytes()))
+    out.push(b",\"payload\":");
+    Ok(out.as_bytes().into())
 }
 
 /// Writes a schema as a JSON object, with its members in the same order as Kafka Connect.

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use indexmap::IndexMap;
 
 use super::{Field, Schema, SchemaRef, Type};
-use crate::data::{Value, validate};
+use crate::data::{Value, logical, validate};
 use crate::error::{ConnectorError, Result};
 
 /// Builds a [`Schema`]. Setters consume and return the builder. Errors are deferred until [`SchemaBuilder::build`].
@@ -33,7 +33,8 @@ impl SchemaBuilder {
             index_by_name: HashMap::new(),
             key_schema: None,
             value_schema: None,
-            json_names: OnceLock::new(),
+            scale: None,
+            json_fields: OnceLock::new(),
         };
         Self {
             schema,
@@ -193,6 +194,8 @@ impl SchemaBuilder {
             validate::value(&self.schema, default)
                 .map_err(|cause| ConnectorError::data("Invalid default value").with_source(cause))?;
         }
+        let scale = self.schema.parameter(logical::SCALE);
+        self.schema.scale = scale.and_then(|text| text.parse().ok());
         Ok(Arc::new(self.schema))
     }
 

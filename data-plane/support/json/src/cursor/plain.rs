@@ -18,6 +18,13 @@ const POWERS: [f64; FLOAT_DIGITS + 1] = [
 ];
 
 impl Cursor<'_> {
+    /// Consumes `null` if it comes next, directly before a comma or a closing bracket.
+    #[inline]
+    pub fn eat_null(&mut self) -> bool {
+        let rest = self.bytes.get(self.at..).unwrap_or_default();
+        rest.first_chunk() == Some(b"null") && self.consume_scalar(rest, 4).is_some()
+    }
+
     /// Consumes `text` if it comes next.
     #[inline]
     pub fn eat_text(&mut self, text: &[u8]) -> bool {
