@@ -121,7 +121,7 @@ impl PostgresSession {
         let wires: Vec<Wire> = written.map(Wire::for_column).collect();
         let sql = statement(target, step.action, &wires);
         let columns = wires.iter().enumerate();
-        let columns: Vec<Column> = columns
+        let columns: Vec<Column<'_>> = columns
             .map(|(index, wire)| column(step, index, *wire, rows.clone()))
             .collect();
         let parameters: Vec<(&(dyn ToSql + Sync), Type)> = columns
@@ -165,12 +165,13 @@ fn split(part: &Part) -> Vec<Range<usize>> {
     statements
 }
 
-fn column(step: &Step, index: usize, wire: Wire, rows: Range<usize>) -> Column {
-    let mut column = Column::new(wire, rows.len());
-    for row in rows {
-        column.push(&step.row(row)[index]);
+fn column(step: &Step, index: usize, wire: Wire, rows: Range<usize>) -> Column<'_> {
+    Column {
+        step,
+        index,
+        wire,
+        rows,
     }
-    column
 }
 
 /// Whether the text exceeds the column's length. This is checked here because a cast would truncate instead of failing.

@@ -1,13 +1,13 @@
 //! Groups records into [`Step`]s: sets of rows with the same table, columns and action. Grouping preserves the order of
 //! writes to each table.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
+use foldhash::HashMap;
 use towpath_connect::SinkRecord;
 use towpath_connector_kit::change_events::{self, Operation};
 
-use super::cell::Cell;
+use super::cell::{Cell, EncodedKey};
 use super::change;
 use super::ddl::Ddl;
 use super::layout::{Origin, Place};
@@ -51,10 +51,10 @@ impl Batch {
             settings,
             order,
             steps: Vec::new(),
-            last: HashMap::new(),
+            last: HashMap::default(),
             pairs: Vec::new(),
             row: Vec::new(),
-            reduced: HashMap::new(),
+            reduced: HashMap::default(),
             narrow: Vec::new(),
         };
         let mut refused = Vec::new();
@@ -339,7 +339,8 @@ fn check_key(row: &[Cell], target: &Target, action: Action) -> Result<(), Reject
 /// Keeps only the last operation for each key. Rows are sorted by key, so that two tasks that write the same rows do
 /// not deadlock.
 fn reduce(deletes: &mut Step, upserts: &mut Step) {
-    let deleted: HashMap<Vec<u8>, usize> = ids(deletes)
+    // Unlike the other maps, this one has keys from records, and needs a hash that resists collisions.
+    let deleted: std::collections::HashMap<EncodedKey, usize> = ids(deletes)
         .into_iter()
         .map(|(id, row)| (id, deletes.records[row]))
         .collect();
@@ -358,11 +359,11 @@ fn reduce(deletes: &mut Step, upserts: &mut Step) {
 }
 
 /// Returns each row's encoded key together with its index.
-fn ids(step: &Step) -> Vec<(Vec<u8>, usize)> {
+fn ids(step: &Step) -> Vec<(EncodedKey, usize)> {
     (0..step.len()).map(|row| (step.key_of(row), row)).collect()
 }
 
-fn keep_last(step: &mut Step, mut rows: Vec<(Vec<u8>, usize)>) {
+fn keep_last(step: &mut Step, mut rows: Vec<(EncodedKey, usize)>) {
     if rows.len() == step.len() && rows.windows(2).all(|pair| pair[0].0 < pair[1].0) {
         return;
     }

@@ -279,6 +279,9 @@ impl Capacity {
             (Self::Boolean, Cell::Text(text)) => BOOLEANS.iter().any(|word| word.eq_ignore_ascii_case(text)),
             (Self::Boolean, _) => matches!(digits_of(cell).as_deref(), Some("0" | "1")),
             (Self::Integer(range), Cell::Integer(number)) => range.contains(&i128::from(*number)),
+            (Self::Decimal(Some(digits)), Cell::Decimal(number)) if is_small_and_within(number, *digits) => {
+                true
+            }
             // The database stores NaN and infinity in these types, or rejects them.
             (Self::Decimal(_) | Self::Float32 | Self::Float64, _) if is_nan_or_infinite(cell) => true,
             (Self::Decimal(_), Cell::Text(text)) if text == "NaN" => database == Database::Postgres,
@@ -391,6 +394,15 @@ fn wider_than_integer(range: &RangeInclusive<i128>, kind: &Kind) -> Kind {
         .into_iter()
         .find(covers_both);
     wider.unwrap_or(Kind::Decimal(Some(0)))
+}
+
+/// Accepts the usual decimals without formatting them: those with the column's scale and at most 19 digits.
+fn is_small_and_within(number: &Decimal, (precision, scale): (i32, i32)) -> bool {
+    let Ok(magnitude) = u64::try_from(number.unscaled().magnitude()) else {
+        return false;
+    };
+    let digits = magnitude.checked_ilog10().map_or(0, |log| log.cast_signed() + 1);
+    number.scale() == scale && (0..=precision).contains(&scale) && digits <= precision
 }
 
 fn is_nan_or_infinite(cell: &Cell) -> bool {

@@ -2,8 +2,12 @@
 
 use bytes::Bytes;
 use bytestring::ByteString;
+use smallvec::SmallVec;
 use towpath_connect::Decimal;
 use towpath_java_time::moment::{Moment, Wall};
+
+/// The values of a key as bytes. One number or UUID needs no allocation.
+pub(crate) type EncodedKey = SmallVec<[u8; 48]>;
 
 /// A value for a column. Times are already converted to the configured zone and calendar.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -32,7 +36,7 @@ impl Cell {
     }
 
     /// Appends an encoding that is identical for two values of a column if and only if they are equal.
-    pub(crate) fn identify(&self, out: &mut Vec<u8>) {
+    pub(crate) fn identify(&self, out: &mut EncodedKey) {
         let mut sized = |tag: u8, bytes: &[u8]| {
             out.push(tag);
             out.extend_from_slice(&(bytes.len() as u64).to_be_bytes());

@@ -230,8 +230,11 @@ pub(crate) fn is_written(written: &HashMap<TopicPartition, i64>, record: &SinkRe
     if written.is_empty() {
         return false;
     }
-    let next = written.iter().find(|(partition, _)| is_of(record, partition));
-    next.is_some_and(|(_, next)| record.original_offset() < *next)
+    let next = written.get(&TopicPartition {
+        topic: record.original_topic().clone(),
+        partition: record.original_partition(),
+    });
+    next.is_some_and(|next| record.original_offset() < *next)
 }
 
 /// Returns the offset after the last record of each partition.

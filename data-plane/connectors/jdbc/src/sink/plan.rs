@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use foldhash::HashMap;
 use towpath_connect::{ConnectRecord, Schema, SchemaRef, SinkRecord, Topic};
 use towpath_connector_kit::change_events::{self, MERGED_TABLE_FIELD, SourceTable, Sources};
 
@@ -18,7 +19,8 @@ use crate::error::DbError;
 use crate::sqlite::dates::DateClass;
 use crate::table::TableId;
 
-const MAX_PLANS: usize = 1000;
+/// A table has one plan for its rows and one for its tombstones.
+const MAX_PLANS: usize = 4096;
 
 /// The write targets for records with one topic and schema.
 #[derive(Clone, Debug, Default)]
@@ -56,7 +58,6 @@ impl Plan {
 pub(crate) type RejectionReason = Arc<str>;
 
 struct Entry {
-    topic: Topic,
     key: Option<SchemaRef>,
     value: Option<SchemaRef>,
     /// Whether the value is non-null. This is part of the cache key, because a tombstone may still have a value schema.
@@ -72,8 +73,7 @@ impl Entry {
         let is_same = |one: &Option<SchemaRef>, other: &Option<SchemaRef>| {
             Schema::same_option(one.as_ref(), other.as_ref())
         };
-        (Arc::ptr_eq(&self.topic, &record.topic) || self.topic == record.topic)
-            && self.has_value != record.value.is_null()
+        self.has_value != record.value.is_null()
             && is_same(&self.value, &record.value_schema)
             && is_same(&self.key, &record.key_schema)
             && self.truncates == change_events::is_truncation(record)
@@ -89,9 +89,10 @@ pub(crate) struct Plans {
     /// Unlike the plans, this is never cleared.
     pub(crate) sources: Sources<TableId>,
     pub(crate) types: SourceTypes,
-    entries: Vec<Entry>,
-    /// The most recently used entry, since consecutive records usually share a schema.
-    last: usize,
+    /// The most recently used entry of each topic is its last, since consecutive records usually share a schema.
+    entries: HashMap<Topic, Vec<Entry>>,
+    /// An upper bound on the number of entries.
+    made: usize,
     /// The plan that writes nothing.
     skip: Option<Arc<Plan>>,
 }
@@ -99,20 +100,24 @@ pub(crate) struct Plans {
 impl Plans {
     /// Clears the cache, because tables may have changed.
     pub(crate) fn forget(&mut self) {
-        self.entries.clear();
+        (self.entries, self.made) = Default::default();
         self.types.forget();
     }
 
-    fn find(&mut self, record: &ConnectRecord) -> Option<usize> {
-        if self
-            .entries
-            .get(self.last)
-            .is_some_and(|entry| entry.is_of(record))
-        {
-            return Some(self.last);
+    fn find(&mut self, record: &ConnectRecord) -> Option<Arc<Plan>> {
+        let entries = self.entries.get_mut(&record.topic)?;
+        let (index, last) = (
+            entries.iter().rposition(|entry| entry.is_of(record))?,
+            entries.len() - 1,
+        );
+        entries.swap(index, last);
+        if entries[last].plan.has_no_table() {
+            // Another record may have created the table in the meantime.
+            entries.pop();
+            self.made -= 1;
+            return None;
         }
-        self.last = self.entries.iter().position(|entry| entry.is_of(record))?;
-        Some(self.last)
+        Some(Arc::clone(&entries[last].plan))
     }
 
     /// Returns the plan for a record, preparing its table on the first use of a schema. The inner `Err` rejects only
@@ -135,13 +140,8 @@ impl Plans {
                 self.skip.get_or_insert_with(|| Arc::new(Plan::default())),
             )));
         }
-        if let Some(index) = self.find(&record.record) {
-            let plan = &self.entries[index].plan;
-            if !plan.has_no_table() {
-                return Ok(Ok(Arc::clone(plan)));
-            }
-            // Another record may have created the table in the meantime.
-            self.entries.remove(index);
+        if let Some(plan) = self.find(&record.record) {
+            return Ok(Ok(plan));
         }
         let source = SourceTable::from_record(&record.record).filter(|_| settings.names.uses_source());
         // Boxed, so that the state of this rare path does not enlarge the future of every record.
@@ -149,19 +149,21 @@ impl Plans {
         if plan.is_event && tables.has_column(&plan.table, MERGED_TABLE_FIELD) {
             self.sources.mark_merged(&plan.table);
         }
-        if self.entries.len() >= MAX_PLANS {
-            self.entries.clear();
+        if self.made >= MAX_PLANS {
+            (self.entries, self.made) = Default::default();
         }
-        self.last = self.entries.len();
-        self.entries.push(Entry {
-            topic: Arc::clone(&record.record.topic),
-            key: record.record.key_schema.clone(),
-            value: record.record.value_schema.clone(),
-            has_value: !record.record.value.is_null(),
-            truncates: change_events::is_truncation(&record.record),
-            source: source.map(|source| source.parts().map(|part| part.map(str::to_owned))),
-            plan: Arc::clone(&plan),
-        });
+        self.made += 1;
+        self.entries
+            .entry(Arc::clone(&record.record.topic))
+            .or_default()
+            .push(Entry {
+                key: record.record.key_schema.clone(),
+                value: record.record.value_schema.clone(),
+                has_value: !record.record.value.is_null(),
+                truncates: change_events::is_truncation(&record.record),
+                source: source.map(|source| source.parts().map(|part| part.map(str::to_owned))),
+                plan: Arc::clone(&plan),
+            });
         Ok(Ok(plan))
     }
 
@@ -288,7 +290,9 @@ impl Plans {
         }
         // A cached plan would hide a return to the earlier types from the history.
         if self.types.history.record(table, &retyping.version) && arrival.is_ordered {
-            self.entries.retain(|entry| entry.plan.table != *table);
+            for entries in self.entries.values_mut() {
+                entries.retain(|entry| entry.plan.table != *table);
+            }
         }
         Ok(precondition)
     }

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use tokio::time::timeout;
 
 use super::capacity::Check;
-use super::cell::Cell;
+use super::cell::{Cell, EncodedKey};
 use super::layout::Origin;
 use super::reading::FieldType;
 use super::settings::SinkSettings;
@@ -215,8 +215,8 @@ impl Step {
     }
 
     /// Encodes a row's key as bytes that compare and sort like the key.
-    pub(crate) fn key_of(&self, row: usize) -> Vec<u8> {
-        let (mut id, cells) = (Vec::with_capacity(20), self.row(row));
+    pub(crate) fn key_of(&self, row: usize) -> EncodedKey {
+        let (mut id, cells) = (EncodedKey::new(), self.row(row));
         self.target
             .keys
             .iter()

@@ -564,8 +564,9 @@ impl Started {
 /// Returns the targets of a batch's distinct plans. The result may contain duplicates.
 fn distinct_targets(plans: &Planned) -> Vec<&Target> {
     let mut distinct: Vec<&Arc<Plan>> = Vec::new();
+    let mut seen = foldhash::HashSet::default();
     for plan in plans.iter().flatten() {
-        if !distinct.iter().rev().any(|seen| Arc::ptr_eq(seen, plan)) {
+        if seen.insert(Arc::as_ptr(plan)) {
             distinct.push(plan);
         }
     }

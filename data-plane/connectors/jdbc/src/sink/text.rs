@@ -8,10 +8,15 @@ use towpath_java_time::moment::{Moment, SECONDS_PER_DAY, Wall};
 use super::cell::Cell;
 
 const NANOS_PER_SECOND: i64 = 1_000_000_000;
+/// Room for a sign, 20 digits and the decimal point.
+pub(crate) const SHORT_DECIMAL_BYTES: usize = 22;
 
 /// Formats a decimal without an exponent, because MySQL would parse one with an exponent as a float.
 pub(crate) fn decimal(number: &Decimal) -> String {
     const MAX_ZEROS: i32 = 1000;
+    if let Some(text) = short_decimal(number, &mut [0; SHORT_DECIMAL_BYTES]) {
+        return text.iter().copied().map(char::from).collect();
+    }
     let text = number.to_string();
     if !text.contains('E') || !(-MAX_ZEROS..MAX_ZEROS).contains(&number.scale()) {
         return text;
@@ -23,6 +28,36 @@ pub(crate) fn decimal(number: &Decimal) -> String {
     let sign = if text.starts_with('-') { "-" } else { "" };
     let scale = usize::try_from(number.scale()).unwrap_or_default();
     format!("{sign}0.{digits:0>scale$}")
+}
+
+/// Like [`decimal`] without allocating, for a number of at most 64 bits and 19 decimal places.
+pub(crate) fn short_decimal<'b>(
+    number: &Decimal,
+    buffer: &'b mut [u8; SHORT_DECIMAL_BYTES],
+) -> Option<&'b [u8]> {
+    let unscaled = i64::try_from(number.unscaled()).ok()?;
+    let scale = usize::try_from(number.scale())
+        .ok()
+        .filter(|scale| *scale <= 19)?;
+    let (mut rest, mut start) = (unscaled.unsigned_abs(), buffer.len());
+    let mut prepend = |byte| {
+        start -= 1;
+        buffer[start] = byte;
+    };
+    for place in 0.. {
+        if place == scale && scale > 0 {
+            prepend(b'.');
+        }
+        prepend(b'0' + (rest % 10) as u8);
+        rest /= 10;
+        if rest == 0 && place >= scale {
+            break;
+        }
+    }
+    if unscaled < 0 {
+        prepend(b'-');
+    }
+    Some(&buffer[start..])
 }
 
 /// Formats a cell as `2024-02-29`, `23:59:58.123` or both. Returns `None` if it is not a date or time.
@@ -129,6 +164,11 @@ mod tests {
             ("1E-8", "0.00000001"),
             ("-12E-9", "-0.000000012"),
             ("0E-8", "0.00000000"),
+            ("0", "0"),
+            ("-9223372036854775808", "-9223372036854775808"),
+            ("-9223372036854775808E-19", "-0.9223372036854775808"),
+            ("9223372036854775808E-2", "92233720368547758.08"),
+            ("1E-20", "0.00000000000000000001"),
         ] {
             assert_eq!(decimal(&text.parse().unwrap()), expected, "{text}");
         }

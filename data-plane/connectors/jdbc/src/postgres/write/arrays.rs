@@ -1,13 +1,14 @@
 //! Encodes columns of cells in the binary array format.
 
 use std::error::Error;
+use std::ops::Range;
 
 use bytes::{BufMut, BytesMut};
 use tokio_postgres::types::{IsNull, ToSql, Type, to_sql_checked};
 use towpath_java_time::moment::Moment;
 
 use crate::sink::cell::{Cell, Kind};
-use crate::sink::store::TargetColumn;
+use crate::sink::store::{Step, TargetColumn};
 use crate::sink::text;
 
 use super::super::decode::{EPOCH_DAYS, EPOCH_SECONDS};
@@ -93,32 +94,41 @@ impl Wire {
     }
 }
 
-/// The values of one column for several rows, encoded as an array.
+/// The values of one column for several rows. They are encoded as an array directly into the request.
 #[derive(Debug)]
-pub(super) struct Column {
-    wire: Wire,
-    bytes: BytesMut,
+pub(super) struct Column<'s> {
+    pub(super) step: &'s Step,
+    pub(super) index: usize,
+    pub(super) wire: Wire,
+    pub(super) rows: Range<usize>,
 }
 
-impl Column {
-    pub(super) fn new(wire: Wire, rows: usize) -> Self {
-        const HEADER: usize = 20;
-        let mut bytes = BytesMut::with_capacity(HEADER + rows * 12);
-        // Array header: one dimension, may contain nulls.
-        bytes.put_i32(1);
-        bytes.put_i32(1);
-        bytes.put_u32(wire.element().oid());
-        bytes.put_i32(i32::try_from(rows).unwrap_or(i32::MAX));
-        bytes.put_i32(1);
-        Self { wire, bytes }
-    }
-
+impl Column<'_> {
     pub(super) fn array_type(&self) -> Type {
         self.wire.array()
     }
 
-    pub(super) fn push(&mut self, cell: &Cell) {
-        let out = &mut self.bytes;
+    fn encode(&self, out: &mut BytesMut) {
+        let cells = self.rows.clone().map(|row| &self.step.row(row)[self.index]);
+        // A long column would otherwise be copied again each time that the buffer grows.
+        let length = |cell: &Cell| match cell {
+            Cell::Text(text) => 4 + text.len(),
+            Cell::Bytes(bytes) => 4 + bytes.len(),
+            _ => 12,
+        };
+        let bytes: usize = cells.clone().map(length).sum();
+        // The eighth is for the header and for the short columns that follow.
+        out.reserve(bytes + bytes / 8);
+        // Array header: one dimension, may contain nulls.
+        out.put_i32(1);
+        out.put_i32(1);
+        out.put_u32(self.wire.element().oid());
+        out.put_i32(i32::try_from(self.rows.len()).unwrap_or(i32::MAX));
+        out.put_i32(1);
+        cells.for_each(|cell| self.push(cell, out));
+    }
+
+    fn push(&self, cell: &Cell, out: &mut BytesMut) {
         match (self.wire, cell) {
             (_, Cell::Null) => out.put_i32(-1),
             (Wire::Bool | Wire::Bit, Cell::Boolean(value)) => {
@@ -162,6 +172,10 @@ impl Column {
             }
             (Wire::Bytea, Cell::Bytes(bytes)) => sized(out, bytes),
             (_, Cell::Text(text)) => sized(out, text.as_bytes()),
+            (_, Cell::Decimal(number)) => match text::short_decimal(number, &mut Default::default()) {
+                Some(text) => sized(out, text),
+                None => sized(out, text::decimal(number).as_bytes()),
+            },
             (_, other) => match text::format_cell(other) {
                 Some(text) => sized(out, text.as_bytes()),
                 None => out.put_i32(-1),
@@ -181,9 +195,9 @@ fn sized(out: &mut BytesMut, bytes: &[u8]) {
     out.put_slice(bytes);
 }
 
-impl ToSql for Column {
+impl ToSql for Column<'_> {
     fn to_sql(&self, _: &Type, out: &mut BytesMut) -> Result<IsNull, Box<dyn Error + Sync + Send>> {
-        out.put_slice(&self.bytes);
+        self.encode(out);
         Ok(IsNull::No)
     }
 
