@@ -4,6 +4,7 @@ mod convert;
 mod group;
 mod losses;
 mod paused;
+mod peeked;
 mod stall;
 
 use std::sync::Arc;
@@ -29,6 +30,7 @@ use self::convert::{
 use self::group::TaskGroup;
 use self::losses::Losses;
 use self::paused::Paused;
+use self::peeked::Peeked;
 use crate::config::{LocalSettings, Translated};
 use crate::coverage::GroupCheck;
 use crate::errors::{client_error, is_unrecoverable, kafka_error};
@@ -65,6 +67,7 @@ pub(crate) struct TaskConsumer {
     /// The assigned partitions.
     own: Vec<KafkaPartition>,
     paused: Paused,
+    peeked: Peeked,
     losses: Losses,
     limit: BatchLimit,
     longest_wait: Duration,
@@ -124,6 +127,7 @@ impl TaskConsumer {
             check,
             own: Vec::new(),
             paused: Paused::new(Arc::clone(&stats)),
+            peeked: Peeked::default(),
             losses: Losses::new(),
             limit: BatchLimit::UNLIMITED,
             consumer: Some(consumer),
@@ -153,21 +157,36 @@ impl TaskConsumer {
                 self.consumer()?.keep_alive();
                 return Ok(None);
             }
-            let limits = ReadLimits {
-                records: self.local.max_poll_records.min(self.limit.records),
-                bytes: self.local.max_poll_bytes.min(self.limit.bytes),
-            };
-            let read = self
-                .consumer()?
-                .read(limits, |message| batch.push(record(message)));
-            if read > 0 {
+            let (limits, before) = (self.read_limits(), batch.len());
+            match self
+                .peeked
+                .take(limits, |record| self.paused.holds_back(record), batch)
+            {
+                Some(left) => {
+                    self.consumer()?.read(left, |message| batch.push(record(message)));
+                }
+                None => self.consumer()?.keep_alive(),
+            }
+            if batch.len() > before {
                 self.last_error = None;
                 self.connection.mark_connected();
                 return Ok(Some(ConsumerEvent::Records));
             }
+            // A peeked error is due once the records before it are, as if librdkafka still had it.
+            let is_reading = !self.paused.includes_all(&self.own);
+            if let Some(error) = self.peeked.error.take_if(|_| is_reading) {
+                self.judge(error)?;
+            }
             if !self.consumer()?.has_errors() {
                 return Ok(None);
             }
+        }
+    }
+
+    fn read_limits(&self) -> ReadLimits {
+        ReadLimits {
+            records: self.local.max_poll_records.min(self.limit.records),
+            bytes: self.local.max_poll_bytes.min(self.limit.bytes),
         }
     }
 
@@ -185,6 +204,7 @@ impl TaskConsumer {
                 GroupEvent::Revoked { partitions, lost } => {
                     self.own.retain(|own| !partitions.contains(own));
                     self.paused.remove(&partitions);
+                    self.peeked.discard(|partition| partitions.contains(partition));
                     self.is_lost = lost;
                     let event = if lost {
                         ConsumerEvent::Lost
@@ -413,6 +433,20 @@ impl GroupConsumer for TaskConsumer {
         }
     }
 
+    fn peek(&mut self) -> &[ConsumedRecord] {
+        let limits = self.read_limits();
+        if let Some(consumer) = self.consumer.as_mut().filter(|_| limits.records > 0) {
+            self.peeked.fill(consumer, limits);
+        }
+        // Records of a paused partition would be converted in vain, once for each batch.
+        let records = self.peeked.records();
+        if records.iter().any(|record| self.paused.holds_back(record)) {
+            &[]
+        } else {
+            records
+        }
+    }
+
     async fn complete_assignment(&mut self, start: &TopicPartitionOffsets) -> Result<(), ClientError> {
         let mut start = to_rdkafka_offsets(start);
         if let Some(duration) = self.local.reset_by {
@@ -440,7 +474,10 @@ impl GroupConsumer for TaskConsumer {
     }
 
     async fn seek(&mut self, offsets: &TopicPartitionOffsets) -> Result<(), ClientError> {
-        let sought = self.consumer()?.seek(&to_rdkafka_offsets(offsets)).await;
+        let offsets = to_rdkafka_offsets(offsets);
+        self.peeked
+            .discard(|partition| offsets.iter().any(|(sought, _)| sought == partition));
+        let sought = self.consumer()?.seek(&offsets).await;
         sought.map_err(|error| self.cause_of(error))
     }
 
@@ -484,7 +521,7 @@ impl GroupConsumer for TaskConsumer {
     }
 
     fn buffered_bytes(&self) -> usize {
-        self.consumer.as_ref().map_or(0, BatchConsumer::buffered_bytes)
+        self.consumer.as_ref().map_or(0, BatchConsumer::buffered_bytes) + self.peeked.bytes()
     }
 
     fn keep_alive(&mut self) {
@@ -519,7 +556,7 @@ impl GroupConsumer for TaskConsumer {
     }
 
     fn lag(&self) -> Option<u64> {
-        self.stats.lag()
+        Some(self.stats.lag()? + self.peeked.records().len() as u64)
     }
 
     async fn close(&mut self) {

@@ -11,7 +11,9 @@ use towpath_connect::source::Position;
 use towpath_kafka_api::{
     ClientError, ClientIdentity, ConnectionFailure, Delivery, OutgoingRecord, RecordProducer,
 };
-use towpath_librdkafka::{Delivery as Report, ErrorCode, RecordRef, SendError, Stop};
+use towpath_librdkafka::{
+    Delivery as Report, ErrorCode, LARGE_VALUE_BYTES, Payload, RecordRef, SendError, Stop,
+};
 
 use self::topics::KnownTopics;
 use crate::batches::BatchSizes;
@@ -285,9 +287,15 @@ fn view(record: &OutgoingRecord) -> RecordRef<'_> {
         topic: &record.topic,
         partition: record.partition,
         key: record.key.as_deref(),
-        value: record.value.as_deref(),
+        value: record.value.as_ref().map(|value| {
+            if record.owns_value && value.len() >= LARGE_VALUE_BYTES {
+                Payload::Shared(value)
+            } else {
+                Payload::Borrowed(value)
+            }
+        }),
         timestamp: record.timestamp,
-        headers: &record.headers,
+        headers: record.headers.as_shared(),
         token: record.token,
     }
 }

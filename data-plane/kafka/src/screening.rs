@@ -5,8 +5,9 @@
 //! is therefore sent in its own batch. The broker still decides, so a false positive costs time but never loses a
 //! record.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
+use foldhash::HashMap;
 use towpath_clock::now_ms;
 use towpath_connect::Topic;
 use towpath_kafka_api::OutgoingRecord;
@@ -152,9 +153,10 @@ mod tests {
             topic: "t".into(),
             partition: None,
             key: key.map(Into::into),
+            owns_value: false,
             value: None,
             timestamp: Some(now_ms() + ahead_ms),
-            headers: Vec::new(),
+            headers: Default::default(),
             token: 0,
         }
     }

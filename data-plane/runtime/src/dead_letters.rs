@@ -111,9 +111,10 @@ impl DeadLetterTopic {
             topic: Arc::clone(&self.topic),
             partition: None,
             key: original.key.clone(),
+            owns_value: false,
             value: original.value.clone(),
             timestamp: original.timestamp,
-            headers,
+            headers: headers.into(),
             token: 0,
         }
     }
@@ -140,9 +141,10 @@ impl DeadLetterTopic {
             topic: Arc::clone(&self.topic),
             partition: None,
             key: bytes.key,
+            owns_value: false,
             value: bytes.value,
             timestamp: bytes.timestamp,
-            headers,
+            headers: headers.into(),
             token: 0,
         }
     }

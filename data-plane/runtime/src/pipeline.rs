@@ -3,6 +3,7 @@
 
 mod build;
 mod chain;
+mod headers;
 mod lookup;
 mod placement;
 mod policy;
@@ -16,8 +17,8 @@ pub use chain::TransformChain;
 pub use policy::ErrorPolicy;
 pub use sink::SinkPipeline;
 pub(crate) use sink::place_of;
-pub(crate) use source::PRODUCER;
 pub use source::SourcePipeline;
+pub(crate) use source::{PRODUCER, Spent};
 
 use towpath_connect::{ConnectRecord, ConnectorError, Topic};
 use towpath_plugin_catalog::stages::Stage;

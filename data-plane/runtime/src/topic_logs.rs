@@ -244,9 +244,10 @@ impl TopicLog for KafkaLog {
             topic: Arc::clone(&self.topic),
             partition: Some(0),
             key: None,
+            owns_value: false,
             value: Some(value),
             timestamp: None,
-            headers: Vec::new(),
+            headers: Default::default(),
             token,
         };
         let records: Vec<_> = values.into_iter().zip(0..).map(record).collect();

@@ -25,6 +25,7 @@ pub(super) struct MemoryConsumer {
     /// The value of `fenced_members` when this consumer was created.
     came_after: u64,
     limit: BatchLimit,
+    peeked: Vec<ConsumedRecord>,
 }
 
 impl MemoryConsumer {
@@ -50,6 +51,7 @@ impl MemoryConsumer {
             revoking: None,
             came_after,
             limit: BatchLimit::UNLIMITED,
+            peeked: Vec::new(),
         }
     }
 
@@ -82,6 +84,12 @@ impl MemoryConsumer {
             self.revoking = Some(partition.clone());
             return Some(ConsumerEvent::Revoked(vec![partition]));
         }
+        drop(state);
+        self.read(batch)
+    }
+
+    fn read(&mut self, batch: &mut Vec<ConsumedRecord>) -> Option<ConsumerEvent> {
+        let state = self.shared.lock();
         let limit = state.batch_limit.unwrap_or(usize::MAX).min(self.limit.records);
         for (partition, position) in &mut self.positions {
             if self.paused.contains(partition) {
@@ -147,6 +155,13 @@ impl GroupConsumer for MemoryConsumer {
                 return Ok(ConsumerEvent::Idle);
             }
         }
+    }
+
+    fn peek(&mut self) -> &[ConsumedRecord] {
+        let (positions, mut peeked) = (self.positions.clone(), Vec::new());
+        self.read(&mut peeked);
+        (self.positions, self.peeked) = (positions, peeked);
+        &self.peeked
     }
 
     async fn complete_assignment(&mut self, start: &TopicPartitionOffsets) -> Result<(), ClientError> {

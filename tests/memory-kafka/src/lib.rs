@@ -42,6 +42,8 @@ struct State {
     committed: HashMap<String, TopicPartitionOffsets>,
     /// Records are accepted but not acknowledged.
     acks_are_held: bool,
+    /// The number of records sent, if they are not kept.
+    discarded: Option<usize>,
     /// What producers with records in flight report as their stall.
     stall: Option<String>,
     /// Producers block as if their buffer were full.
@@ -78,6 +80,18 @@ impl MemoryKafka {
         Self::default()
     }
 
+    /// Creates a cluster whose producers only count their records, for benchmarks.
+    pub fn discarding() -> Self {
+        let kafka = Self::new();
+        kafka.shared.lock().discarded = Some(0);
+        kafka
+    }
+
+    /// Returns how many records a [discarding](Self::discarding) cluster has been sent.
+    pub fn discarded(&self) -> usize {
+        self.shared.lock().discarded.unwrap_or(0)
+    }
+
     /// The values in a topic, in order.
     pub fn values(&self, topic: &str) -> Vec<Option<Bytes>> {
         self.lock()
@@ -100,9 +114,10 @@ impl MemoryKafka {
             topic: topic.into(),
             partition: None,
             key: None,
+            owns_value: false,
             value: Some(value.into()),
             timestamp: None,
-            headers: Vec::new(),
+            headers: Default::default(),
             token: 0,
         };
         self.lock().append(&record);
@@ -221,9 +236,10 @@ impl MemoryKafka {
             topic: topic.into(),
             partition: None,
             key: Some(key.into()),
+            owns_value: false,
             value,
             timestamp: None,
-            headers: Vec::new(),
+            headers: Default::default(),
             token: 0,
         };
         self.change(|state| state.append(&record));
@@ -331,10 +347,10 @@ impl KafkaClients for MemoryKafka {
                 continue;
             };
             let headers = record.headers.clone();
-            let newest = record
-                .value
-                .clone()
-                .map(|value| CompactedRecord { value, headers });
+            let newest = record.value.clone().map(|value| CompactedRecord {
+                value,
+                headers: headers.to_vec(),
+            });
             found.insert(key.clone(), newest);
         }
         Ok(found)

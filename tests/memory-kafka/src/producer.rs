@@ -17,6 +17,8 @@ pub(super) struct MemoryProducer {
     shared: Arc<Shared>,
     /// Records that have been accepted but whose delivery has not been reported.
     in_flight: VecDeque<OutgoingRecord>,
+    /// The tokens of discarded records whose delivery has not been reported.
+    discarded: Vec<u64>,
     /// The value of `lost_producers` when this producer was created.
     made_after: u64,
     /// The acknowledged records of the open transaction. `None` outside a transaction, where acknowledged records are
@@ -31,6 +33,7 @@ impl MemoryProducer {
             shared,
             made_after,
             in_flight: VecDeque::new(),
+            discarded: Vec::new(),
             uncommitted: None,
         }
     }
@@ -59,6 +62,11 @@ impl MemoryProducer {
 #[async_trait]
 impl RecordProducer for MemoryProducer {
     async fn send(&mut self, records: &[OutgoingRecord]) -> Result<usize, ClientError> {
+        if let Some(count) = &mut self.shared.lock().discarded {
+            *count += records.len();
+            self.discarded.extend(records.iter().map(|record| record.token));
+            return Ok(records.len());
+        }
         self.until(|this| this.in_flight.len() < MAX_IN_FLIGHT && !this.shared.lock().sends_are_held)
             .await;
         if self.shared.lock().lost_producers > self.made_after {
@@ -70,6 +78,13 @@ impl RecordProducer for MemoryProducer {
     }
 
     fn drain_deliveries(&mut self, out: &mut Vec<Delivery>) {
+        out.extend(self.discarded.drain(..).map(|token| Delivery {
+            token,
+            result: Ok(Position {
+                partition: 0,
+                offset: 0,
+            }),
+        }));
         let mut state = self.shared.lock();
         let is_lost = state.lost_producers > self.made_after;
         if state.acks_are_held && !is_lost {

@@ -80,9 +80,10 @@ impl Kafka {
             // Kafka Connect requires a config topic with one partition.
             partition: Some(0),
             key: Some(key.into()),
+            owns_value: false,
             value: Some(value.into()),
             timestamp: None,
-            headers: Vec::new(),
+            headers: Default::default(),
             token: 0,
         });
         let written = tokio::time::timeout(WRITE_TIMEOUT, self.write(&records)).await;

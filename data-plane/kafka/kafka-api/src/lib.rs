@@ -2,6 +2,7 @@
 //! in-memory implementation. The async methods work on batches, so there is no await per record.
 
 mod client_keys;
+mod headers;
 mod inputs;
 mod reader;
 mod statistics;
@@ -21,6 +22,7 @@ use towpath_connect::{
 };
 
 pub use client_keys::Client;
+pub use headers::RawHeaders;
 pub use inputs::LostRecords;
 pub use reader::{Mark, OffsetRanges, ReadAs, TopicReader};
 pub use statistics::{
@@ -78,9 +80,12 @@ pub struct OutgoingRecord {
     pub partition: Option<i32>,
     pub key: Option<Bytes>,
     pub value: Option<Bytes>,
+    /// Whether the converter has allocated `value`. The producer may then keep it instead of a copy, without holding on
+    /// to a larger buffer of the source.
+    pub owns_value: bool,
     /// Milliseconds since the Unix epoch. `None` means the current time.
     pub timestamp: Option<i64>,
-    pub headers: Vec<RawHeader>,
+    pub headers: RawHeaders,
     /// Identifies the record in its [`Delivery`]. Must be below 2^48.
     pub token: u64,
 }
@@ -151,7 +156,7 @@ pub struct ConsumedRecord {
     /// `None` if the record has no timestamp (-1).
     pub timestamp: Option<i64>,
     pub timestamp_type: TimestampType,
-    pub headers: Vec<RawHeader>,
+    pub headers: RawHeaders,
 }
 
 /// The result of polling a consumer.
@@ -199,6 +204,12 @@ pub trait GroupConsumer: Send {
         max_wait: Duration,
         batch: &mut Vec<ConsumedRecord>,
     ) -> Result<ConsumerEvent, ClientError>;
+
+    /// Returns records with which the next batch will probably begin, without waiting. This does not change what
+    /// [`Self::next`] returns.
+    fn peek(&mut self) -> &[ConsumedRecord] {
+        &[]
+    }
 
     fn identity(&self) -> ClientIdentity {
         ClientIdentity::default()

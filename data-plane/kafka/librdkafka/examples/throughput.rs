@@ -23,7 +23,7 @@ use std::time::{Duration, Instant};
 use rdkafka::ClientConfig;
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
 use rdkafka::client::DefaultClientContext;
-use towpath_librdkafka::{BatchConsumer, BatchProducer, GroupEvent, ReadLimits, RecordRef, Stop};
+use towpath_librdkafka::{BatchConsumer, BatchProducer, GroupEvent, Payload, ReadLimits, RecordRef, Stop};
 
 type Outcome<T> = Result<T, Box<dyn Error>>;
 
@@ -162,9 +162,9 @@ async fn produce(work: &Work, topic: &Arc<str>, timestamp: Option<i64>) -> Outco
         topic,
         partition: None,
         key: None,
-        value: Some(&work.value),
+        value: Some(Payload::Borrowed(&work.value)),
         timestamp,
-        headers: &[],
+        headers: None,
         token: *token,
     };
     let (mut sent, mut done, mut deliveries) = (0, 0, Vec::new());

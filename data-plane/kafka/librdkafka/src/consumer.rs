@@ -43,7 +43,7 @@ use rdkafka_sys as sys;
 use rdkafka_sys::types::RDKafkaErrorCode;
 use tokio::sync::Notify;
 
-use crate::Header;
+use crate::Headers;
 use crate::error::{ClientError, ConsumerError};
 use crate::listener::Listener;
 use crate::native::Queue;
@@ -78,7 +78,7 @@ pub struct Message {
     pub timestamp: Option<Timestamp>,
     pub key: Option<Bytes>,
     pub value: Option<Bytes>,
-    pub headers: Vec<Header>,
+    pub headers: Headers,
 }
 
 /// A record timestamp in milliseconds since the Unix epoch, and its type.
@@ -315,7 +315,7 @@ impl BatchConsumer {
         limits.bytes = limits.bytes.min(self.prefetch.memory().read_bytes());
         let mut header_bytes = 0;
         let measure = |message: Message| {
-            for (name, value) in &message.headers {
+            for (name, value) in message.headers.as_deref().unwrap_or_default() {
                 header_bytes += name.len() + value.as_ref().map_or(0, Bytes::len);
             }
             self.positions.note(&message);
@@ -330,6 +330,16 @@ impl BatchConsumer {
         self.prefetch
             .note_read(&self.data, &mut self.positions, read, limits.records);
         read.records
+    }
+
+    /// Like [`Self::read`], for a caller that has not polled the events since its last read. Reads nothing while an
+    /// error or a rebalance is pending. Returns a fatal error that follows the records; nothing more may be read then.
+    pub fn read_ahead(&mut self, limits: ReadLimits, out: impl FnMut(Message)) -> Option<GroupError> {
+        if !self.errors.is_empty() || self.pending.is_some() || self.next.is_some() {
+            return None;
+        }
+        self.read(limits, out);
+        self.errors.pop_front_if(|error| error.fatal)
     }
 
     pub fn pause(&self, partitions: &[TopicPartition]) -> Result<(), ConsumerError> {

@@ -37,8 +37,8 @@ pub use listener::{BufferUsage, Listener};
 pub use mock::{MockBroker, MockBrokerError};
 pub use native::TopicId;
 pub use producer::{
-    BatchProducer, ConnectionError, Delivery, Lane, MAX_TOKEN, MESSAGE_OVERHEAD_BYTES, PartitionCount,
-    Position, ROUND_ROBIN, RecordRef, Sent, Stop, TOKEN_BITS, TopicConfig,
+    BatchProducer, ConnectionError, Delivery, LARGE_VALUE_BYTES, Lane, MAX_TOKEN, MESSAGE_OVERHEAD_BYTES,
+    PartitionCount, Payload, Position, ROUND_ROBIN, RecordRef, Sent, Stop, TOKEN_BITS, TopicConfig,
 };
 pub use rdkafka_sys::types::RDKafkaErrorCode as ErrorCode;
 pub use rebootstrap::ResilientConsumer;
@@ -46,3 +46,5 @@ pub use tokens::{Authenticated, TOKEN_LOGIN};
 
 /// Name and value of a header.
 pub type Header = (Arc<str>, Option<Bytes>);
+/// The headers of a record, which consecutive records often share. `None` is an empty list.
+pub type Headers = Option<Arc<[Header]>>;

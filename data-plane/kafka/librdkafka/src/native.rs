@@ -5,6 +5,7 @@
 pub(crate) mod admin;
 mod broker_status;
 mod client;
+mod loans;
 pub(crate) mod message;
 mod pipelining;
 mod requests;
@@ -23,6 +24,7 @@ use tokio::sync::Notify;
 
 use crate::producer::layout::note_layout;
 pub(crate) use client::{Client, log};
+pub(crate) use loans::Loans;
 pub(crate) use requests::{Request, RequestObserver};
 pub use topic_ids::TopicId;
 pub(crate) use topic_ids::topic_ids;

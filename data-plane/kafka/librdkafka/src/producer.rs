@@ -6,8 +6,8 @@
 //! callback wakes one waiter, which distributes them to all lanes and releases held records. Log lines bypass the queue,
 //! so an idle producer needs no polling.
 //!
-//! Payloads are copied: librdkafka allocates one block per message anyway, so copying a small record costs almost
-//! nothing, whereas a borrowed payload would have to be kept and looked up again for each report.
+//! Keys and small values are copied: librdkafka allocates one block per message anyway, so that costs almost nothing. A
+//! [shared](Payload::Shared) value is read in place, and has to be kept and looked up again for its report.
 
 mod batches;
 mod clients;
@@ -25,6 +25,7 @@ mod partitioner;
 mod replacement;
 mod reports;
 mod returned;
+mod sole;
 mod stalls;
 mod topic;
 mod topics;
@@ -38,6 +39,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Instant;
 
+use bytes::Bytes;
 use rdkafka::ClientConfig;
 use rdkafka_sys as sys;
 use rdkafka_sys::types::RDKafkaErrorCode;
@@ -75,6 +77,9 @@ pub const MAX_TOKEN: u64 = (1 << TOKEN_BITS) - 1;
 /// librdkafka's memory overhead per message, in addition to key and value: the descriptor and allocator overhead.
 pub const MESSAGE_OVERHEAD_BYTES: usize = 256;
 
+/// From this size on, referring to a value costs less than copying it.
+pub const LARGE_VALUE_BYTES: usize = 2048;
+
 /// Java's default `batch.size`: how many bytes of keyless records go to one partition before the next is chosen.
 const STICKY_BYTES: usize = 16_384;
 
@@ -86,12 +91,32 @@ pub struct RecordRef<'a> {
     /// partition.
     pub partition: Option<i32>,
     pub key: Option<&'a [u8]>,
-    pub value: Option<&'a [u8]>,
+    pub value: Option<Payload<'a>>,
     /// Milliseconds since the Unix epoch. `None` means now, and librdkafka treats 0 as now too.
     pub timestamp: Option<i64>,
-    pub headers: &'a [Header],
+    pub headers: Option<&'a Arc<[Header]>>,
     /// Returned with the delivery report. At most [`MAX_TOKEN`]. It should differ from those of the lane's other records in flight.
     pub token: u64,
+}
+
+/// The value of a record to send.
+#[derive(Debug, Clone, Copy)]
+pub enum Payload<'a> {
+    /// A value that the producer copies.
+    Borrowed(&'a [u8]),
+    /// A value that the producer keeps until its delivery report. Only its length counts towards the buffer limit, so it
+    /// should not be a slice of a larger buffer.
+    Shared(&'a Bytes),
+}
+
+impl<'a> Payload<'a> {
+    #[inline]
+    fn bytes(self) -> &'a [u8] {
+        match self {
+            Self::Borrowed(bytes) => bytes,
+            Self::Shared(bytes) => bytes,
+        }
+    }
 }
 
 /// The delivery report of one record.
@@ -193,6 +218,9 @@ impl BatchProducer {
         // The lanes enforce the limit, so that librdkafka never rejects a record that was accepted and held.
         config.set("queue.buffering.max.messages", "0");
         config.set("queue.buffering.max.kbytes", i32::MAX.to_string());
+        if limits::sends_values_unchanged(&config) {
+            config.set("message.copy.max.bytes", (LARGE_VALUE_BYTES - 1).to_string());
+        }
         let partitioning = Partitioning::from_setting(config.get("partitioner"));
         if partitioning == Partitioning::RoundRobin {
             config.remove("partitioner");
@@ -337,6 +365,7 @@ impl Shared {
             native,
             self.limits,
             partitioner,
+            Arc::clone(&self.load.sole),
         )))
     }
 
@@ -371,7 +400,7 @@ impl Shared {
                 // Poll under the lock, so that concurrent lanes preserve the order of the reports.
                 let Some(event) = native.queue.poll() else { break };
                 if event.kind() == sys::RD_KAFKA_EVENT_DR {
-                    self.distribute(&event, lanes);
+                    self.distribute(&event, &native.client, lanes);
                     has_reports = true;
                     continue;
                 }
@@ -401,10 +430,10 @@ impl Shared {
         }
     }
 
-    fn distribute(&self, event: &Event, mut lanes: MutexGuard<'_, Lanes>) {
+    fn distribute(&self, event: &Event, client: &Client, mut lanes: MutexGuard<'_, Lanes>) {
         let (mut name, mut partitions, mut written) = (None, Vec::<Reported>::new(), false);
         let is_purging = self.replacement.is_purging();
-        reports::read(event, self.limits.is_idempotent, |report| {
+        reports::read(event, client.loans(), self.limits.is_idempotent, |report| {
             written |= report.result.is_ok();
             if partitions
                 .last()

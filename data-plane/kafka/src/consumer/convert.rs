@@ -20,7 +20,7 @@ pub(super) fn record(message: Message) -> ConsumedRecord {
         value: message.value,
         timestamp: message.timestamp.map(|timestamp| timestamp.millis),
         timestamp_type,
-        headers: message.headers,
+        headers: message.headers.into(),
     }
 }
 

@@ -7,8 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
+use towpath_kafka_api::ConsumedRecord;
 use towpath_librdkafka::{BatchConsumer, TopicPartition};
 
+use super::peeked::partition_of;
 use crate::scheduled::Scheduled;
 use crate::statistics::ClientStats;
 
@@ -39,6 +41,16 @@ impl Paused {
             self.query = Scheduled::At(Instant::now() + QUERY_INTERVAL);
         }
         self.partitions.extend(partitions.iter().cloned());
+    }
+
+    pub(super) fn holds_back(&self, record: &ConsumedRecord) -> bool {
+        !self.partitions.is_empty() && self.partitions.contains(&partition_of(record))
+    }
+
+    pub(super) fn includes_all(&self, partitions: &[TopicPartition]) -> bool {
+        partitions
+            .iter()
+            .all(|partition| self.partitions.contains(partition))
     }
 
     /// Stops tracking partitions that were resumed or revoked.

@@ -1,9 +1,9 @@
 //! Prepares a task's producer for new topics: waits until they exist, and adapts to their limits.
 
-use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use foldhash::HashSet;
 use tokio::time::Instant;
 use towpath_backoff::{Backoff, Jitter};
 use towpath_connect::Topic;
@@ -60,7 +60,7 @@ impl KnownTopics {
             .iter()
             .skip(self.sendable(records))
             .map(|record| &record.topic);
-        let mut seen = HashSet::new();
+        let mut seen = HashSet::default();
         let unknown = topics.filter(|topic| !self.all.contains(*topic) && seen.insert(*topic));
         unknown.cloned().collect()
     }

@@ -74,9 +74,9 @@ async fn client_statistics_report_produced_records_and_consumer_lag() {
             topic: &topic,
             partition: Some(0),
             key: None,
-            value: Some(b"0123456789"),
+            value: Some(towpath_librdkafka::Payload::Borrowed(b"0123456789")),
             timestamp: None,
-            headers: &[],
+            headers: None,
             token: *token,
         };
         assert_eq!(lane.try_send(&tokens, view).unwrap().count, tokens.len());

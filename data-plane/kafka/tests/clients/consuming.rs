@@ -8,7 +8,9 @@ use rdkafka_sys::RDKafkaApiKey;
 use rdkafka_sys::types::RDKafkaRespErr;
 use towpath_connect::{ConfigMap, TimestampType, TopicPartition, TopicPartitionOffsets};
 use towpath_kafka::MockBroker;
-use towpath_kafka_api::{ClientError, ClientOwner, ConsumerEvent, KafkaClients, Subscription};
+use towpath_kafka_api::{
+    BatchLimit, ClientError, ClientOwner, ConsumerEvent, GroupConsumer, KafkaClients, Subscription,
+};
 
 use crate::support::{
     DEADLINE, assigned, clients, consumer, create, delete, event, kafka, numbered, numbers, owner, read,
@@ -120,6 +122,83 @@ async fn partitions_can_be_paused_sought_and_resumed() {
             .eq(500..3000)
     );
     reader.close().await;
+}
+
+/// Waits until a peek returns records, and returns the first one's number.
+async fn peek(reader: &mut dyn GroupConsumer) -> u64 {
+    let peeked = async {
+        while reader.peek().is_empty() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(DEADLINE, peeked).await.unwrap();
+    numbers(reader.peek())[0]
+}
+
+#[tokio::test]
+async fn peeked_records_obey_pauses_limits_and_seeks() {
+    let kafka = kafka().await;
+    let topic = topic(&kafka, "peeked", 1).await;
+    write(&kafka, &numbered(&topic, 0..3000)).await;
+    let mut reader = consumer(&kafka, &unique("peeked"), &topics(&[&topic])).await;
+    assigned(reader.as_mut(), &[&topic]).await;
+    assert_eq!(peek(reader.as_mut()).await, 0);
+
+    reader.pause(&[zero(&topic)]).unwrap();
+    let mut batch = Vec::new();
+    let idle = reader.next(Duration::from_millis(300), &mut batch).await.unwrap();
+    assert!(matches!(idle, ConsumerEvent::Idle) && batch.is_empty());
+    reader.resume(&[zero(&topic)]).unwrap();
+    reader.limit_batches(BatchLimit {
+        records: 3,
+        ..BatchLimit::UNLIMITED
+    });
+    assert_eq!(numbers(&event(reader.as_mut()).await.1), [0, 1, 2]);
+    reader.limit_batches(BatchLimit::UNLIMITED);
+    assert!(
+        numbers(&read(reader.as_mut(), 2997).await)
+            .into_iter()
+            .eq(3..3000)
+    );
+
+    reader.seek(&offset(&topic, 100)).await.unwrap();
+    assert_eq!(peek(reader.as_mut()).await, 100);
+    reader.seek(&offset(&topic, 2000)).await.unwrap();
+    assert!(
+        numbers(&read(reader.as_mut(), 1000).await)
+            .into_iter()
+            .eq(2000..3000)
+    );
+    reader.close().await;
+}
+
+#[tokio::test]
+async fn peeked_records_are_dropped_when_their_partition_is_revoked() {
+    let kafka = kafka().await;
+    let (topic, connector) = (topic(&kafka, "peeked-revoked", 1).await, unique("peeked-revoked"));
+    write(&kafka, &numbered(&topic, 0..100)).await;
+    let mut reader = consumer(&kafka, &connector, &topics(&[&topic])).await;
+    assigned(reader.as_mut(), &[&topic]).await;
+    peek(reader.as_mut()).await;
+    reader.limit_batches(BatchLimit::NO_RECORDS);
+
+    let second_task = ClientOwner {
+        task: 1,
+        ..owner(&connector, &[])
+    };
+    let subscription = topics(&[&topic]);
+    let mut other = clients(&kafka, &[])
+        .consumer(&second_task, &subscription)
+        .await
+        .unwrap();
+    assert!(matches!(
+        event(reader.as_mut()).await.0,
+        ConsumerEvent::Revoked(_)
+    ));
+    assert!(reader.peek().is_empty());
+    reader.complete_revocation().await.unwrap();
+    reader.close().await;
+    other.close().await;
 }
 
 #[tokio::test]

@@ -33,7 +33,7 @@ async fn round_robin_gives_each_record_the_next_partition_with_or_without_a_key(
         .unwrap();
     let mut records = keyed(&topic, 0..28);
     records[3..12].iter_mut().for_each(|record| record.key = None);
-    records[20].headers = vec![("h".into(), None)];
+    records[20].headers = vec![("h".into(), None)].into();
     let expected: Vec<i32> = (0..28).map(|n| n % 7).collect();
     assert_eq!(partitions(producer.as_mut(), &records).await, expected);
 }

@@ -20,7 +20,7 @@ async fn records_arrive_in_order_with_key_timestamp_and_headers() {
     let mut records = numbered(&topic, 0..20_000);
     records[7].key = Some(Bytes::from_static(b"k"));
     records[7].timestamp = Some(12345);
-    records[7].headers = vec![("h".into(), Some(Bytes::from_static(b"1"))), ("n".into(), None)];
+    records[7].headers = vec![("h".into(), Some(Bytes::from_static(b"1"))), ("n".into(), None)].into();
     records[8].partition = Some(0);
     let mut producer = clients(&kafka, &[])
         .producer(&owner("carried", &[]))

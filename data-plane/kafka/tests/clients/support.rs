@@ -99,9 +99,10 @@ pub(crate) fn numbered(topic: &Topic, tokens: std::ops::Range<u64>) -> Vec<Outgo
         topic: Topic::clone(topic),
         partition: None,
         key: None,
+        owns_value: false,
         value: Some(Bytes::from(token.to_string())),
         timestamp: None,
-        headers: Vec::new(),
+        headers: Default::default(),
         token,
     };
     tokens.map(record).collect()

@@ -67,6 +67,13 @@ impl TaskMemory {
         self.share.load(Ordering::Relaxed)
     }
 
+    /// Whether the share is large enough for the task to prepare further batches while one is in progress. They are not
+    /// counted, but fit in it beside a Kafka client's default buffers.
+    pub(crate) fn allows_work_ahead(&self) -> bool {
+        const LEAST_BYTES: usize = 128 << 20;
+        self.share() >= LEAST_BYTES
+    }
+
     pub(crate) fn set_buffered(&self, bytes: usize) {
         self.meter.buffered_bytes.store(bytes, Ordering::Relaxed);
     }

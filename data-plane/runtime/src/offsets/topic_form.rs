@@ -113,9 +113,10 @@ impl TopicOffsets {
             topic: Arc::clone(topic),
             partition: None,
             key: Some(self.key(connector, partition)),
+            owns_value: false,
             value: offset.map(value),
             timestamp: None,
-            headers: vec![epoch.clone()],
+            headers: vec![epoch.clone()].into(),
             token: 0,
         })
     }

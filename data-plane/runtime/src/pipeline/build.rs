@@ -10,6 +10,7 @@ use towpath_plugin_catalog::versions::{self, PLUGIN_VERSION};
 use towpath_plugin_catalog::{Constructor, InstalledPlugin, PluginCatalog, debezium};
 
 use super::chain::{Condition, Step};
+use super::headers::HeaderStage;
 use super::placement::{InJvm, place};
 use super::staged::Staged;
 use super::{ErrorPolicy, SinkPipeline, SourcePipeline, TransformChain};
@@ -54,7 +55,7 @@ impl Plugins {
             transforms: parts.transforms,
             key: parts.key,
             value: parts.value,
-            header: parts.header,
+            header: HeaderStage::new(parts.header),
             classes: parts.classes,
             client_stamps: false,
             writable: None,
@@ -76,7 +77,7 @@ impl Plugins {
             transforms: parts.transforms,
             key: parts.key,
             value: parts.value,
-            header: Box::new(HeaderReader(parts.header)),
+            header: HeaderStage::new(Box::new(HeaderReader(parts.header))),
             classes: parts.classes,
             staged: parts.staged,
         })

@@ -44,6 +44,13 @@ impl TransformChain {
         self.steps.is_empty()
     }
 
+    pub(super) fn is_stateless(&self) -> bool {
+        self.steps.iter().all(|step| {
+            let mut conditions = step.condition.iter();
+            step.transform.is_stateless() && conditions.all(|condition| condition.predicate.is_stateless())
+        })
+    }
+
     pub(super) fn len(&self) -> usize {
         self.steps.len()
     }

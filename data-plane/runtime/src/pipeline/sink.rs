@@ -5,10 +5,11 @@ use std::sync::Arc;
 use towpath_clock::now;
 use towpath_connect::record::SinkPlace;
 use towpath_connect::transform::RecordOrigin;
-use towpath_connect::{ConnectRecord, Converter, HeaderConverter, Headers, Lookup, SinkRecord, SinkTask};
-use towpath_kafka_api::{ConsumedRecord, RawHeader};
+use towpath_connect::{ConnectRecord, Converter, Headers, Lookup, SinkRecord, SinkTask};
+use towpath_kafka_api::{ConsumedRecord, RawHeaders};
 use towpath_plugin_catalog::stages::Stage;
 
+use super::headers::HeaderStage;
 use super::lookup::lookup_for;
 use super::staged::{Outcome, Staged, WorkerStages};
 use super::{Failure, Reached, TransformChain, serialized};
@@ -20,7 +21,7 @@ pub struct SinkPipeline {
     pub(super) transforms: TransformChain,
     pub(super) key: Box<dyn Converter>,
     pub(super) value: Box<dyn Converter>,
-    pub(super) header: Box<dyn HeaderConverter>,
+    pub(super) header: HeaderStage,
     pub(super) classes: super::build::ConverterClasses,
     /// The batch runner for the JVM stages. `None` if all stages run in the worker.
     pub(super) staged: Option<Box<Staged>>,
@@ -33,6 +34,13 @@ impl SinkPipeline {
     /// Makes each [`Failure`] include the record and the stage at which a retry resumes.
     pub(crate) fn keep_records(&mut self) {
         self.transforms.keep_records();
+    }
+
+    /// Whether a record may be converted early, or twice.
+    pub(crate) fn is_stateless(&self) -> bool {
+        let are_converters =
+            self.key.is_stateless() && self.value.is_stateless() && self.header.is_stateless();
+        self.staged.is_none() && are_converters && self.transforms.is_stateless()
     }
 
     /// Returns a Java sink task that takes records directly from the stages in its JVM. Use it instead of the
@@ -224,7 +232,7 @@ impl SinkPipeline {
                 &mut record.value,
             ),
             _ => {
-                record.headers = self.headers(&record.topic, &headers)?;
+                record.headers = self.headers(&record.topic, &headers.into())?;
                 return Ok(());
             }
         };
@@ -235,16 +243,10 @@ impl SinkPipeline {
         Ok(())
     }
 
-    fn headers(&mut self, topic: &str, raw: &[RawHeader]) -> Result<Headers, Failure> {
-        let mut headers = Headers::new();
-        for (key, bytes) in raw {
-            let converted = self
-                .header
-                .to_connect_header(topic, key, bytes.as_ref())
-                .map_err(|error| Failure::new(Stage::HeaderConverter, self.classes.header, error))?;
-            headers.add(Arc::clone(key), converted.schema, converted.value);
-        }
-        Ok(headers)
+    fn headers(&mut self, topic: &str, raw: &RawHeaders) -> Result<Headers, Failure> {
+        self.header
+            .deserialize(topic, raw)
+            .map_err(|error| Failure::new(Stage::HeaderConverter, self.classes.header, error))
     }
 }
 

@@ -7,12 +7,13 @@ use towpath_clock::now;
 use towpath_config::tenant::{Tenant, TopicAccess};
 use towpath_connect::transform::RecordOrigin;
 use towpath_connect::{
-    ConnectRecord, ConnectorError, Converter, HeaderConverter, Headers, Lookup, SinkRecord, SourceRecord,
+    ConnectRecord, ConnectorError, Converter, Headers, Lookup, SchemaRef, SinkRecord, SourceRecord,
     SourceTask, TimestampType, Topic, Value,
 };
-use towpath_kafka_api::{OutgoingRecord, RawHeader};
+use towpath_kafka_api::{OutgoingRecord, RawHeaders};
 use towpath_plugin_catalog::stages::{Stage, held_number};
 
+use super::headers::HeaderStage;
 use super::lookup::lookup_for;
 use super::staged::{Staged, WorkerStages};
 use super::{Failure, Reached, TransformChain, serialized};
@@ -21,10 +22,13 @@ use crate::traces::{Period, StageTimes};
 /// The class name reported for producer errors.
 pub(crate) const PRODUCER: &str = "org.apache.kafka.clients.producer.KafkaProducer";
 
+/// The schemas, key, value and headers of a record that has been serialized.
+pub(crate) type Spent = ([Option<SchemaRef>; 2], [Value; 2], Headers);
+
 /// The serialized parts of a record.
 #[derive(Default)]
 struct Converted {
-    headers: Vec<RawHeader>,
+    headers: RawHeaders,
     key: Option<Bytes>,
     value: Option<Bytes>,
     timestamp: Option<i64>,
@@ -36,7 +40,7 @@ pub struct SourcePipeline {
     pub(super) transforms: TransformChain,
     pub(super) key: Box<dyn Converter>,
     pub(super) value: Box<dyn Converter>,
-    pub(super) header: Box<dyn HeaderConverter>,
+    pub(super) header: HeaderStage,
     pub(super) classes: super::build::ConverterClasses,
     pub(super) client_stamps: bool,
     /// The batch runner for the JVM stages. `None` if neither the task nor any stage runs in a JVM.
@@ -85,6 +89,13 @@ impl SourcePipeline {
         self.writable
             .as_mut()
             .is_some_and(|topics| !topics.contains(topic))
+    }
+
+    /// Whether records may be processed in any order, and by several pipelines with this configuration.
+    pub(crate) fn is_stateless(&self) -> bool {
+        let are_converters =
+            self.key.is_stateless() && self.value.is_stateless() && self.header.is_stateless();
+        self.staged.is_none() && are_converters && self.transforms.is_stateless()
     }
 
     /// Returns whether the pipeline has any transforms.
@@ -154,7 +165,8 @@ impl SourcePipeline {
             timestamp: self.timestamp(record.timestamp)?,
             key: serialized::bytes_of(&record.key),
             value: serialized::bytes_of(&record.value),
-            headers: serialized::raw_headers(&record.headers),
+            owns_value: false,
+            headers: serialized::raw_headers(&record.headers).into(),
             topic: record.topic,
             partition: record.partition,
             token: 0,
@@ -166,14 +178,24 @@ impl SourcePipeline {
     /// # Errors
     /// When a stage fails.
     #[inline]
-    pub fn process(&mut self, mut record: ConnectRecord) -> Result<Option<OutgoingRecord>, Failure> {
+    pub fn process(&mut self, record: ConnectRecord) -> Result<Option<OutgoingRecord>, Failure> {
+        self.process_with(record, drop)
+    }
+
+    /// Like [`SourcePipeline::process`], but passes what is left of a serialized record to `dispose`.
+    #[inline]
+    pub(crate) fn process_with(
+        &mut self,
+        mut record: ConnectRecord,
+        dispose: impl FnOnce(Spent),
+    ) -> Result<Option<OutgoingRecord>, Failure> {
         if self.needs_jvm() {
             return self.process_staged(record, None);
         }
         if !self.transforms.is_empty() && !self.transforms.apply(&mut record, RecordOrigin::Source)? {
             return Ok(None);
         }
-        self.convert(record).map(Some)
+        self.convert(record, dispose).map(Some)
     }
 
     /// Like [`SourcePipeline::process`], but also records the duration of the stages.
@@ -194,7 +216,7 @@ impl SourcePipeline {
             return Ok(None);
         }
         let began = now();
-        let converted = self.convert(record);
+        let converted = self.convert(record, drop);
         times.converters = Some(Period::since(began));
         converted.map(Some)
     }
@@ -214,7 +236,7 @@ impl SourcePipeline {
         let is_kept = self
             .transforms
             .apply_from(stages_done, &mut record, RecordOrigin::Source)?;
-        is_kept.then(|| self.convert(record)).transpose()
+        is_kept.then(|| self.convert(record, drop)).transpose()
     }
 
     /// Returns the converter lookup that must complete before the failed record can be retried, if any.
@@ -223,19 +245,34 @@ impl SourcePipeline {
     }
 
     #[inline]
-    fn convert(&mut self, record: ConnectRecord) -> Result<OutgoingRecord, Failure> {
-        match self.bytes_of(&record) {
-            Ok(bytes) => Ok(OutgoingRecord {
-                topic: record.topic,
-                partition: record.partition,
-                key: bytes.key,
-                value: bytes.value,
-                timestamp: bytes.timestamp,
-                headers: bytes.headers,
-                token: 0,
-            }),
-            Err(failure) => Err(failure.resuming_at(self.transforms.len(), record)),
-        }
+    fn convert(
+        &mut self,
+        record: ConnectRecord,
+        dispose: impl FnOnce(Spent),
+    ) -> Result<OutgoingRecord, Failure> {
+        let bytes = match self.bytes_of(&record) {
+            Ok(bytes) => bytes,
+            Err(failure) => return Err(failure.resuming_at(self.transforms.len(), record)),
+        };
+        // Text and bytes may pass through as slices of the source's buffers. Such a slice is not unique, because the
+        // input is still alive.
+        let owns_value =
+            matches!(record.value, Value::Struct(_)) || bytes.value.as_ref().is_some_and(Bytes::is_unique);
+        dispose((
+            [record.key_schema, record.value_schema],
+            [record.key, record.value],
+            record.headers,
+        ));
+        Ok(OutgoingRecord {
+            topic: record.topic,
+            partition: record.partition,
+            key: bytes.key,
+            value: bytes.value,
+            owns_value,
+            timestamp: bytes.timestamp,
+            headers: bytes.headers,
+            token: 0,
+        })
     }
 
     #[inline]
@@ -244,18 +281,21 @@ impl SourcePipeline {
             return Ok(Converted::default());
         }
         // In Kafka Connect's order: headers, key, value.
-        let mut headers = self.headers(&record.topic, &record.headers)?;
         let (classes, topic) = (&self.classes, &record.topic);
+        self.header
+            .begin(topic, &record.headers)
+            .map_err(|error| Failure::new(Stage::HeaderConverter, classes.header, error))?;
+        let headers = &mut self.header.current;
         let key = self
             .key
-            .from_connect_with_headers(topic, &mut headers, record.key_schema.as_ref(), &record.key)
+            .from_connect_with_headers(topic, headers, record.key_schema.as_ref(), &record.key)
             .map_err(|error| Failure::new(Stage::KeyConverter, classes.key, error))?;
         let value = self
             .value
-            .from_connect_with_headers(topic, &mut headers, record.value_schema.as_ref(), &record.value)
+            .from_connect_with_headers(topic, headers, record.value_schema.as_ref(), &record.value)
             .map_err(|error| Failure::new(Stage::ValueConverter, classes.value, error))?;
         Ok(Converted {
-            headers,
+            headers: self.header.finish(),
             key,
             value,
             timestamp: self.timestamp(record.timestamp)?,
@@ -283,7 +323,9 @@ impl SourcePipeline {
         }
         let (converter, stage, class, schema, value) = match converter {
             0 => {
-                record.headers = serialized::headers_of(self.headers(&record.topic, &record.headers)?);
+                let headers = self.header.serialize(&record.topic, &record.headers);
+                let fail = |error| Failure::new(Stage::HeaderConverter, self.classes.header, error);
+                record.headers = serialized::headers_of(headers.map_err(fail)?);
                 return Ok(());
             }
             1 => (
@@ -308,19 +350,6 @@ impl SourcePipeline {
         (*schema, *value) = (None, serialized::value_of(bytes));
         record.headers = serialized::headers_of(headers);
         Ok(())
-    }
-
-    fn headers(&mut self, topic: &str, headers: &Headers) -> Result<Vec<RawHeader>, Failure> {
-        let class = self.classes.header;
-        let mut converted = Vec::with_capacity(headers.iter().len());
-        for header in headers.iter() {
-            let bytes = self
-                .header
-                .from_connect_header(topic, &header.key, header.schema.as_ref(), &header.value)
-                .map_err(|error| Failure::new(Stage::HeaderConverter, class, error))?;
-            converted.push((Arc::clone(&header.key), bytes));
-        }
-        Ok(converted)
     }
 }
 

@@ -42,6 +42,10 @@ impl HeaderConverter for HeaderReader {
         let read = self.0.to_connect_header(topic, header, bytes);
         read.or_else(|error| context_as_text(header, bytes).ok_or(error))
     }
+
+    fn is_stateless(&self) -> bool {
+        self.0.is_stateless()
+    }
 }
 
 fn context_as_text(header: &str, bytes: Option<&Bytes>) -> Option<SchemaAndValue> {
@@ -87,14 +91,15 @@ pub(crate) fn write(context: &TraceContext, record: &mut OutgoingRecord) {
     static NAME: LazyLock<Arc<str>> = LazyLock::new(|| TRACEPARENT.into());
     let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
     let is_large = length(&record.key) + length(&record.value) > LARGE_RECORD_BYTES;
-    let headers = &mut record.headers;
-    if is_large || headers.iter().any(|(name, _)| &**name == TRACEPARENT) {
+    if is_large || record.headers.iter().any(|(name, _)| &**name == TRACEPARENT) {
         return;
     }
+    let mut headers = record.headers.to_vec();
     headers.push((Arc::clone(&NAME), Some(Bytes::from_owner(context.traceparent()))));
     if let Some(state) = context.tracestate() {
         headers.push((TRACESTATE.into(), Some(state.to_owned().into())));
     }
+    record.headers = headers.into();
 }
 
 #[cfg(test)]
@@ -109,8 +114,9 @@ mod tests {
                 partition: None,
                 timestamp: None,
                 key: None,
+                owns_value: false,
                 value: Some(vec![0; length].into()),
-                headers: Vec::new(),
+                headers: Default::default(),
                 token: 0,
             };
             write(&TraceContext::root(), &mut record);

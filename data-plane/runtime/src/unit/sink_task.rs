@@ -3,6 +3,7 @@
 //!
 //! This file handles polls, commits and rebalances. The `deliver` module takes a batch to `put`.
 
+mod ahead;
 mod assignment;
 mod batch;
 mod consumer;
@@ -264,7 +265,7 @@ impl SinkLoop {
                 // An empty `put` lets the task flush its buffered records.
                 self.batch.release_buffers();
                 self.batch.begin_empty();
-                self.put().await
+                self.put(None).await
             }
             // `next_event` has already rewound any records that arrived while a retry is pending.
             ConsumerEvent::Idle | ConsumerEvent::Records => Ok(()),

@@ -2,10 +2,14 @@
 //! Tokio task until its stop token is cancelled, then waits for in-flight records and commits once more.
 
 mod acknowledged;
+mod backlog;
 mod commit;
+mod cores;
+mod demand;
 mod dispatch;
 pub(super) mod exactly_once;
 mod following;
+mod helpers;
 pub(super) mod offsets;
 mod pacing;
 mod polling;
@@ -30,6 +34,7 @@ use tracing::{debug, info, warn};
 use self::acknowledged::Acknowledged;
 use self::commit::Committer;
 use self::following::Following;
+use self::helpers::Helpers;
 use self::offsets::SourceOffsets;
 use self::polling::{MAX_POLL_WAIT, Polling};
 use self::processing::Processing;
@@ -62,6 +67,7 @@ struct SourceLoop {
     throttle: Throttle,
     activity: Activity,
     processing: Processing,
+    helpers: Option<Box<Helpers>>,
     sending: Sending<dyn RecordProducer>,
     acknowledged: Acknowledged,
     committer: Committer,
@@ -116,7 +122,9 @@ async fn run_once(
     let traces = traced::for_task(context, &start);
     let mut acknowledged = Acknowledged::default();
     acknowledged.following = Following::for_task(&*task);
+    let is_observed = traces.is_some() || acknowledged.following.is_some();
     let mut source = SourceLoop {
+        helpers: Helpers::for_task(&*task, &processing, context, &start, is_observed),
         committer: Committer::new(context, offsets),
         context: context.clone(),
         processing,
@@ -174,7 +182,7 @@ impl SourceLoop {
             let state = self.housekeep().await?;
             if state == UnitState::Running {
                 if let Some(records) = self.poll().await? {
-                    self.dispatch_within_limit(records).await?;
+                    self.dispatch_backlog(records).await?;
                 }
                 // A stopping task may have sent only part of the batch.
                 if let Some(offset) = self.polling.offset.take().filter(|_| !stop.is_cancelled()) {
@@ -192,8 +200,8 @@ impl SourceLoop {
         let state = Activity::wanted(&mut self.context);
         self.activity.report(state, &self.context);
         self.sending.check_connection()?;
-        self.settle()?;
-        self.dead_letter_rejected().await?;
+        self.dispatcher().settle()?;
+        self.dispatcher().dead_letter_rejected().await?;
         self.commit_if_due().await;
         Ok(state)
     }
@@ -223,23 +231,6 @@ impl SourceLoop {
                 }
             }
         }
-    }
-
-    /// Handles the available delivery reports.
-    ///
-    /// # Errors
-    /// When a record was not written and the failure is not tolerated.
-    fn settle(&mut self) -> Result<()> {
-        let (acknowledged, outcomes) = (&mut self.acknowledged, &self.processing.outcomes);
-        self.sending
-            .settle(|delivery| acknowledged.take(delivery, outcomes));
-        acknowledged.tracker.release_barriers();
-        acknowledged.count(&outcomes.meter);
-        acknowledged.end_spans(self.traces.as_mut());
-        if acknowledged.tracker.in_flight() == 0 || self.topics.has_unreported() {
-            self.topics.report(&self.context, outcomes.meter.delivered.get());
-        }
-        self.acknowledged.check()
     }
 
     async fn wait_while_paused(&mut self, stop: &CancellationToken) {
@@ -292,7 +283,7 @@ impl SourceLoop {
                 "records were not acknowledged in time; they will be read again"
             );
         }
-        if let Err(error) = self.settle() {
+        if let Err(error) = self.dispatcher().settle() {
             // Only log this error, because the task is already failing or stopping.
             debug!(error = %towpath_connect::error::Chain(&error), "a record was not written; it will be read again");
         }

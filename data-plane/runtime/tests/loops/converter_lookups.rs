@@ -149,12 +149,14 @@ async fn append(harness: &Harness, texts: &str) {
         topic: "in".into(),
         partition: None,
         key: None,
+        owns_value: false,
         value: Some(text.to_owned().into()),
         timestamp: None,
         headers: vec![(
             "first".into(),
             Some(Bytes::copy_from_slice(&text.as_bytes()[..1])),
-        )],
+        )]
+        .into(),
         token: 0,
     };
     let records: Vec<OutgoingRecord> = texts.split(' ').map(record).collect();

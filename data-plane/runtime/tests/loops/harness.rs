@@ -102,7 +102,7 @@ impl Harness {
         let store = Arc::new(FlakyStore::default());
         let seen = Arc::new(Seen::default());
         let mut all = plugins();
-        all.push(crate::converter_lookups::plugin());
+        all.extend([crate::backlog::plugin(), crate::converter_lookups::plugin()]);
         all.extend(towpath_builtins::plugins());
         let string = "org.apache.kafka.connect.storage.StringConverter";
         let worker: ConfigMap = [

@@ -4,6 +4,7 @@
 #![cfg(test)]
 
 mod alter_offsets;
+mod backlog;
 mod converter_lookups;
 mod exactly_once;
 mod exactly_once_switching;

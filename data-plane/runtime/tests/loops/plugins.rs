@@ -1,6 +1,6 @@
 //! A scripted source and sink that record the calls they receive.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -28,6 +28,11 @@ pub(crate) struct ScriptState {
     pub(crate) starts: u64,
     pub(crate) poll_errors: Vec<ConnectorError>,
     pub(crate) poll_panics: bool,
+    /// If set, the source may be polled ahead, and returns batches of this size instead of ten.
+    pub(crate) backlog_batch: Option<i64>,
+    /// Whether the poll after the last number fails.
+    pub(crate) fails_when_drained: bool,
+    pub(crate) transform_threads: HashSet<std::thread::ThreadId>,
     /// The findings of the connector and of its tasks.
     pub(crate) findings: Vec<Finding>,
     /// How long each `put` with records takes.
@@ -260,7 +265,15 @@ impl SourceTask for NumberTask {
         if let Some(error) = error {
             return Err(error);
         }
-        let batch: Vec<SourceRecord> = (self.next..numbers.min(self.next + 10))
+        let (size, fails) = self.script.with(|s| (s.backlog_batch, s.fails_when_drained));
+        if fails && self.next >= numbers {
+            return Err(ConnectorError::external("the source is gone"));
+        }
+        if size.is_some() {
+            // A backlog would otherwise occupy the runtime's only thread.
+            tokio::task::coop::consume_budget().await;
+        }
+        let batch: Vec<SourceRecord> = (self.next..numbers.min(self.next + size.unwrap_or(10)))
             .map(|n| self.record(n))
             .collect();
         self.mark_ends(batch.len());
@@ -289,6 +302,10 @@ impl SourceTask for NumberTask {
 
     fn metrics(&self) -> Option<Arc<dyn SourceMetrics>> {
         self.metrics.clone()
+    }
+
+    fn can_poll_ahead(&self) -> bool {
+        self.script.with(|s| s.backlog_batch.is_some())
     }
 
     fn follower(&self) -> Option<Arc<dyn RecordFollower>> {

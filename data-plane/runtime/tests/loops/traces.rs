@@ -85,7 +85,7 @@ fn traced(harness: &mut Harness, ratio: f64) -> Spans {
 
 fn contexts(harness: &Harness) -> Vec<String> {
     let records = harness.kafka.records("numbers");
-    let headers = records.iter().flat_map(|record| &record.headers);
+    let headers = records.iter().flat_map(|record| record.headers.iter());
     headers
         .map(|(name, value)| {
             assert_eq!(&**name, "traceparent");

@@ -14,6 +14,7 @@ use tokio::sync::Notify;
 use super::events::GroupError;
 use super::fetch_size::Burst;
 use super::{Message, headers};
+use crate::Headers;
 use crate::native::{self, Queue, message};
 
 const NO_ERROR: sys::rd_kafka_resp_err_t = sys::rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_NO_ERROR;
@@ -26,6 +27,14 @@ const CHUNK: usize = 256;
 const FIRST_BYTES: usize = 64 << 20;
 /// The expected record size shrinks by at most this factor per chunk.
 const SIZE_DECAY_FACTOR: usize = 64;
+
+/// What consecutive records share.
+#[derive(Default)]
+struct Repeated {
+    /// Topic names by librdkafka handle. Valid for one assignment, which keeps the handles alive.
+    topics: Topics,
+    headers: Headers,
+}
 
 type Topics = Vec<(*mut sys::rd_kafka_topic_t, Arc<str>)>;
 
@@ -51,8 +60,7 @@ pub(super) struct DataQueue {
     expected_bytes: usize,
     /// The messages of the current batch. The buffer is reused between reads.
     batch: Vec<*mut sys::rd_kafka_message_t>,
-    /// Topic names by librdkafka handle. Valid for one assignment, which keeps the handles alive.
-    topics: Topics,
+    repeated: Repeated,
     queue: Queue,
 }
 
@@ -72,7 +80,7 @@ impl DataQueue {
         Self {
             expected_bytes: FIRST_BYTES,
             batch: Vec::new(),
-            topics: Vec::new(),
+            repeated: Repeated::default(),
             queue,
         }
     }
@@ -93,7 +101,7 @@ impl DataQueue {
 
     /// Must be called when partitions are revoked, because their topic handles may be freed and the addresses reused.
     pub(super) fn forget_topics(&mut self) {
-        self.topics.clear();
+        self.repeated.topics.clear();
     }
 
     /// Reads the available records, within `limits`, without waiting.
@@ -103,7 +111,7 @@ impl DataQueue {
         mut out: impl FnMut(Message),
         errors: &mut VecDeque<GroupError>,
     ) -> Burst {
-        let mut topics = std::mem::take(&mut self.topics);
+        let mut repeated = std::mem::take(&mut self.repeated);
         let (mut count, mut bytes) = (0, 0);
         while count < limits.records && (bytes < limits.bytes || count == 0) {
             let fitting = (limits.bytes - bytes.min(limits.bytes)) / self.expected_bytes;
@@ -112,7 +120,7 @@ impl DataQueue {
             let taken = batch.0.len();
             let largest = batch.sizes().max().unwrap_or(0);
             bytes += batch.sizes().sum::<usize>();
-            count += batch.read(&mut topics, &mut out, errors);
+            count += batch.read(&mut repeated, &mut out, errors);
             drop(batch);
             let is_over = errors.front().is_some_and(|error| error.fatal);
             if taken > 0 {
@@ -122,7 +130,7 @@ impl DataQueue {
                 break;
             }
         }
-        self.topics = topics;
+        self.repeated = repeated;
         Burst {
             records: count,
             bytes,
@@ -166,7 +174,7 @@ impl Batch<'_> {
     /// Calls `out` with each record, in order, and returns how many there were.
     fn read(
         &self,
-        topics: &mut Topics,
+        repeated: &mut Repeated,
         out: &mut impl FnMut(Message),
         errors: &mut VecDeque<GroupError>,
     ) -> usize {
@@ -175,7 +183,7 @@ impl Batch<'_> {
         for message in self.messages() {
             let read = match message.err {
                 NO_ERROR => {
-                    read_message(message, topics, &mut arena).map_err(|code| unreadable(message, code))
+                    read_message(message, repeated, &mut arena).map_err(|code| unreadable(message, code))
                 }
                 _ => Err(error_of(message)),
             };
@@ -237,17 +245,17 @@ impl Drop for Batch<'_> {
 
 fn read_message(
     message: &sys::rd_kafka_message_t,
-    topics: &mut Topics,
+    repeated: &mut Repeated,
     arena: &mut Arena,
 ) -> Result<Message, RDKafkaErrorCode> {
     Ok(Message {
-        topic: topic_of(message, topics),
+        topic: topic_of(message, &mut repeated.topics),
         partition: message.partition,
         offset: message.offset,
         timestamp: message::timestamp(message),
         key: message::key(message).map(|key| arena.next(key)),
         value: message::value(message).map(|value| arena.next(value)),
-        headers: headers::read(message)?,
+        headers: headers::read(message, &mut repeated.headers)?,
     })
 }
 

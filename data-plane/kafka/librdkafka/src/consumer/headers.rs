@@ -3,20 +3,24 @@
 use rdkafka_sys as sys;
 use rdkafka_sys::types::RDKafkaErrorCode;
 
-use crate::Header;
+use crate::Headers;
 use crate::native::message;
 
-/// Returns the headers of a message, or an error if they cannot be parsed.
-pub(super) fn read(message: &sys::rd_kafka_message_t) -> Result<Vec<Header>, RDKafkaErrorCode> {
+/// Returns the headers of a message, or an error if they cannot be parsed. `last` holds the most recent ones.
+pub(super) fn read(
+    message: &sys::rd_kafka_message_t,
+    last: &mut Headers,
+) -> Result<Headers, RDKafkaErrorCode> {
     if has_none(message) {
         debug_assert_eq!(
-            message::headers(message),
-            Ok(Vec::new()),
+            message::headers(message, None),
+            Ok(None),
             "a message without headers by its bytes has none"
         );
-        return Ok(Vec::new());
+        return Ok(None);
     }
-    message::headers(message)
+    *last = message::headers(message, last.as_ref())?;
+    Ok(last.clone())
 }
 
 /// Whether the record's raw bytes show that it has no headers.

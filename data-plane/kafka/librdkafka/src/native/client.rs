@@ -13,7 +13,7 @@ use rdkafka_sys::types::RDKafkaErrorCode;
 
 use super::broker_status::BrokerStatus;
 use super::requests::{RequestObserver, Subscription};
-use super::{client_name, pipelining, text};
+use super::{Loans, client_name, pipelining, text};
 use crate::drop_on_thread::DropOnThread;
 use crate::error::ClientError;
 use crate::rebootstrap::RebootstrapGuard;
@@ -40,7 +40,8 @@ struct NativeOwner {
     feed: Option<TokenFeed>,
     /// The client's callbacks write to it.
     status: Arc<BrokerStatus>,
-    _requests: Option<Arc<Subscription>>,
+    _requests: Arc<Subscription>,
+    loans: Loans,
 }
 
 // SAFETY: as for the client.
@@ -60,7 +61,7 @@ impl Client {
     /// librdkafka repeats one at most twice a minute per broker.
     pub(crate) fn producer(
         config: &ClientConfig,
-        observer: Option<Box<dyn RequestObserver>>,
+        observer: Box<dyn RequestObserver>,
     ) -> Result<Self, ClientError> {
         let native = config.create_native_config().map_err(ClientError::from)?;
         let events = sys::RD_KAFKA_EVENT_DR | sys::RD_KAFKA_EVENT_ERROR | sys::RD_KAFKA_EVENT_STATS;
@@ -71,7 +72,7 @@ impl Client {
         // SAFETY: as above; `NativeOwner` keeps the value until the client is destroyed.
         let status = unsafe { BrokerStatus::subscribe(&native, config.get("acks") != Some("0")) };
         // SAFETY: as above.
-        let requests = observer.map(|observer| unsafe { Subscription::new(&native, observer) });
+        let requests = unsafe { Subscription::new(&native, observer) };
         pipelining::configure(config, &native);
         let rk = Self::create(sys::rd_kafka_type_t::RD_KAFKA_PRODUCER, native)?;
         // SAFETY: `NativeOwner` drops this value before it destroys the client.
@@ -84,6 +85,7 @@ impl Client {
             feed,
             status,
             _requests: requests,
+            loans: Loans::default(),
         };
         Ok(Self {
             rk,
@@ -123,6 +125,10 @@ impl Client {
 
     pub(crate) fn broker_status(&self) -> &BrokerStatus {
         &self.owner.status
+    }
+
+    pub(crate) fn loans(&self) -> &Loans {
+        &self.owner.loans
     }
 
     /// Returns the client's fatal error, if any.

@@ -1,6 +1,6 @@
 //! Reads the fields of a consumed or produced message.
 
-use std::ffi::c_void;
+use std::ffi::{CStr, c_void};
 use std::ptr;
 use std::sync::Arc;
 
@@ -8,8 +8,7 @@ use bytes::Bytes;
 use rdkafka_sys as sys;
 use rdkafka_sys::types::RDKafkaErrorCode;
 
-use super::text;
-use crate::{Header, Timestamp, TimestampKind};
+use crate::{Header, Headers, Timestamp, TimestampKind};
 
 pub(crate) fn key(message: &sys::rd_kafka_message_t) -> Option<&[u8]> {
     // SAFETY: the key has `key_len` bytes and lives as long as the message.
@@ -44,29 +43,44 @@ pub(crate) fn timestamp(message: &sys::rd_kafka_message_t) -> Option<Timestamp> 
     (millis >= 0).then_some(Timestamp { kind, millis })
 }
 
-pub(crate) fn headers(message: &sys::rd_kafka_message_t) -> Result<Vec<Header>, RDKafkaErrorCode> {
+/// Returns the message's headers. If they equal `previous`, the result shares them.
+pub(crate) fn headers(
+    message: &sys::rd_kafka_message_t,
+    previous: Option<&Arc<[Header]>>,
+) -> Result<Headers, RDKafkaErrorCode> {
     let mut list = ptr::null_mut();
     // SAFETY: the message is alive and keeps the list.
     let error = unsafe { sys::rd_kafka_message_headers(message, &raw mut list) };
     match RDKafkaErrorCode::from(error) {
         RDKafkaErrorCode::NoError => {}
-        RDKafkaErrorCode::NoEnt => return Ok(Vec::new()),
+        RDKafkaErrorCode::NoEnt => return Ok(None),
         code => return Err(code),
     }
-    let mut headers = Vec::new();
-    loop {
+    let all = (0..).map_while(|index| {
         let (mut name, mut value, mut len) = (ptr::null(), ptr::null(), 0);
         // SAFETY: the list is alive, and an index past its end returns an error.
-        let error = unsafe {
-            sys::rd_kafka_header_get_all(list, headers.len(), &raw mut name, &raw mut value, &raw mut len)
-        };
-        if RDKafkaErrorCode::from(error) != RDKafkaErrorCode::NoError {
-            return Ok(headers);
-        }
-        // SAFETY: a header's name is a C string and lives as long as the list.
-        let name = Arc::from(unsafe { text(name) });
-        // SAFETY: the value has `len` bytes and lives as long as the list.
-        let value = unsafe { slice(value, len) };
-        headers.push((name, value.map(Bytes::copy_from_slice)));
+        let error =
+            unsafe { sys::rd_kafka_header_get_all(list, index, &raw mut name, &raw mut value, &raw mut len) };
+        (error == sys::rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_NO_ERROR).then(|| {
+            // SAFETY: a header's name is a C string and lives as long as the list.
+            let name = unsafe { CStr::from_ptr(name) }.to_bytes();
+            // SAFETY: the value has `len` bytes and lives as long as the list.
+            (name, unsafe { slice(value, len) })
+        })
+    });
+    let known = previous.map_or(&[][..], |previous| previous).iter();
+    if all
+        .clone()
+        .eq(known.map(|(name, value)| (name.as_bytes(), value.as_deref())))
+    {
+        return Ok(previous.cloned());
     }
+    let copy = |(name, value): (&[u8], Option<&[u8]>)| {
+        (
+            String::from_utf8_lossy(name).into(),
+            value.map(Bytes::copy_from_slice),
+        )
+    };
+    let headers: Vec<Header> = all.map(copy).collect();
+    Ok((!headers.is_empty()).then(|| headers.into()))
 }

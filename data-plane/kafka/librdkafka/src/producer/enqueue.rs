@@ -2,11 +2,13 @@
 
 use std::ffi::{c_int, c_void};
 use std::ptr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use rdkafka_sys as sys;
 use rdkafka_sys::types::RDKafkaErrorCode;
 
+use super::Payload;
 use crate::Header;
 use crate::native::{Client, Topic};
 
@@ -29,9 +31,9 @@ pub(super) struct Outgoing<'a> {
     pub(super) opaque: u64,
     pub(super) partition: i32,
     pub(super) key: Option<&'a [u8]>,
-    pub(super) value: Option<&'a [u8]>,
+    pub(super) value: Option<Payload<'a>>,
     pub(super) timestamp: Option<i64>,
-    pub(super) headers: &'a [Header],
+    pub(super) headers: Option<&'a Arc<[Header]>>,
 }
 
 /// A record that librdkafka did not accept, so that it gets no delivery report from there.
@@ -46,7 +48,15 @@ pub(super) struct Rejected {
 impl Outgoing<'_> {
     /// The size of the key and value.
     pub(super) fn bytes(&self) -> usize {
-        self.key.map_or(0, <[u8]>::len) + self.value.map_or(0, <[u8]>::len)
+        self.key.map_or(0, <[u8]>::len) + self.value_bytes().map_or(0, <[u8]>::len)
+    }
+
+    fn value_bytes(&self) -> Option<&[u8]> {
+        self.value.map(Payload::bytes)
+    }
+
+    fn header_list(&self) -> &[Header] {
+        self.headers.map_or(&[], |headers| headers)
     }
 
     /// An upper bound on the record's size in an uncompressed batch.
@@ -62,7 +72,7 @@ impl Outgoing<'_> {
     fn framed_bytes(&self, per_record: usize, per_header: usize) -> usize {
         let header =
             |(name, value): &Header| per_header + name.len() + value.as_deref().map_or(0, <[u8]>::len);
-        per_record + self.bytes() + self.headers.iter().map(header).sum::<usize>()
+        per_record + self.bytes() + self.header_list().iter().map(header).sum::<usize>()
     }
 
     pub(super) fn rejected(&self, code: RDKafkaErrorCode) -> Rejected {
@@ -73,9 +83,9 @@ impl Outgoing<'_> {
         }
     }
 
-    /// Whether the batch call can take the record. It supports neither timestamps nor headers.
+    /// Whether the batch call can take the record. It supports neither timestamps nor headers, and copies values.
     fn is_plain(&self) -> bool {
-        self.timestamp.is_none() && self.headers.is_empty()
+        self.timestamp.is_none() && self.headers.is_none() && !matches!(self.value, Some(Payload::Shared(_)))
     }
 }
 
@@ -129,7 +139,7 @@ fn plain(topic: &Topic, records: &[Outgoing<'_>], reject: &mut impl FnMut(&Outgo
 }
 
 fn message_of(record: &Outgoing<'_>) -> sys::rd_kafka_message_t {
-    let ((payload, len), (key, key_len)) = (raw(record.value), raw(record.key));
+    let ((payload, len), (key, key_len)) = (raw(record.value_bytes()), raw(record.key));
     sys::rd_kafka_message_t {
         err: NO_ERROR,
         rkt: ptr::null_mut(),
@@ -168,7 +178,13 @@ pub(super) fn single(topic: &Topic, record: &Outgoing<'_>) -> Result<(), RDKafka
     };
     let arg = |vtype, u| sys::rd_kafka_vu_t { vtype, u };
     type Arg = sys::rd_kafka_vu_s__bindgen_ty_1;
-    let headers = Headers::new(record.headers);
+    let headers = Headers::new(record.header_list());
+    let loans = topic.client().loans();
+    let lent = match record.value {
+        Some(Payload::Shared(value)) if loans.begin(value) => Some(value),
+        _ => None,
+    };
+    let flags = lent.map_or(sys::RD_KAFKA_MSG_F_COPY, |_| 0);
     let args = [
         arg(vtype::RD_KAFKA_VTYPE_RKT, Arg { rkt: topic.ptr() }),
         arg(
@@ -177,13 +193,8 @@ pub(super) fn single(topic: &Topic, record: &Outgoing<'_>) -> Result<(), RDKafka
                 i32_: record.partition,
             },
         ),
-        arg(
-            vtype::RD_KAFKA_VTYPE_MSGFLAGS,
-            Arg {
-                i: sys::RD_KAFKA_MSG_F_COPY,
-            },
-        ),
-        arg(vtype::RD_KAFKA_VTYPE_VALUE, mem(record.value)),
+        arg(vtype::RD_KAFKA_VTYPE_MSGFLAGS, Arg { i: flags }),
+        arg(vtype::RD_KAFKA_VTYPE_VALUE, mem(record.value_bytes())),
         arg(vtype::RD_KAFKA_VTYPE_KEY, mem(record.key)),
         arg(
             vtype::RD_KAFKA_VTYPE_TIMESTAMP,
@@ -203,11 +214,14 @@ pub(super) fn single(topic: &Topic, record: &Outgoing<'_>) -> Result<(), RDKafka
     let count = args.len() - usize::from(headers.0.is_null());
     let client = topic.client().ptr();
     // SAFETY: client and topic are alive, `count` arguments are set with the union field their type names, and what they
-    // point to is borrowed for the call, which copies it (`F_COPY`).
+    // point to is borrowed for the call, which copies it. Without `F_COPY` the value is only read, and `loans` keeps it.
     let error = unsafe { sys::rd_kafka_produceva(client, args.as_ptr(), count) };
     if error.is_null() {
         headers.taken();
         return Ok(());
+    }
+    if let Some(value) = lent {
+        loans.cancel(value);
     }
     // SAFETY: the error is ours until it is destroyed.
     let code = unsafe { sys::rd_kafka_error_code(error) };

@@ -12,6 +12,7 @@
 use std::time::{Duration, Instant};
 
 use super::limits::BatchLimits;
+use super::sole::Outstanding;
 
 /// librdkafka sends another batch for a partition that has fewer records than this in flight.
 const PIPELINED_RECORDS: usize = 5;
@@ -99,6 +100,14 @@ impl Gate {
         // Reports do not include the size of headers, so the records count as equally large.
         self.bytes = (self.bytes * left).checked_div(self.records).unwrap_or(0);
         self.records = left;
+    }
+
+    pub(super) fn outstanding(&self, limits: &BatchLimits) -> Outstanding {
+        match self.records {
+            0 => Outstanding::Nothing,
+            PIPELINED_RECORDS.. if limits.is_gated && self.is_broker_near => Outstanding::Near,
+            _ => Outstanding::Other,
+        }
     }
 
     /// Returns since when the partition has been waiting for a report, if it has outstanding records.

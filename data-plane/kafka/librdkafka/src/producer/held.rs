@@ -3,8 +3,11 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
+
+use super::Payload;
 use super::enqueue::Outgoing;
-use crate::Header;
+use crate::Headers;
 
 /// librdkafka stamps a record when it is enqueued. A record that was held longer than this gets the time at which it
 /// was accepted instead, at the cost of a native call of its own.
@@ -23,23 +26,27 @@ pub(super) struct Held {
 #[derive(Debug)]
 struct Segment {
     accepted: Instant,
-    /// The key and value of each entry, in order.
+    /// The key and the copied value of each entry, in order.
     data: Vec<u8>,
     /// How much of `data` belongs to entries that have been removed.
     start: usize,
     entries: VecDeque<Entry>,
-    /// Consecutive entries with equal headers share one copy.
-    headers: Vec<Box<[Header]>>,
 }
 
 #[derive(Debug)]
 struct Entry {
     opaque: u64,
     key_len: Option<usize>,
-    value_len: Option<usize>,
+    value: Option<Value>,
     timestamp: Option<i64>,
-    /// An index into the headers of the segment.
-    headers: usize,
+    headers: Headers,
+}
+
+#[derive(Debug)]
+enum Value {
+    /// The length of a value in the segment's data.
+    Copied(usize),
+    Shared(Bytes),
 }
 
 impl Held {
@@ -55,34 +62,33 @@ impl Held {
         if records.is_empty() {
             return;
         }
-        let mut data = Vec::with_capacity(records.iter().map(Outgoing::bytes).sum());
+        let copied = |record: &Outgoing<'_>| match record.value {
+            Some(Payload::Shared(value)) => record.bytes() - value.len(),
+            _ => record.bytes(),
+        };
+        let mut data = Vec::with_capacity(records.iter().map(copied).sum());
         let mut copy = |part: &[u8]| {
             data.extend_from_slice(part);
             part.len()
         };
-        let mut headers: Vec<Box<[Header]>> = Vec::new();
-        let mut share = |own: &[Header]| {
-            if headers.last().is_none_or(|last| **last != *own) {
-                headers.push(own.into());
-            }
-            headers.len() - 1
-        };
         let entries = records.iter().map(|record| Entry {
             opaque: record.opaque,
             key_len: record.key.map(&mut copy),
-            value_len: record.value.map(&mut copy),
+            value: record.value.map(|value| match value {
+                Payload::Borrowed(value) => Value::Copied(copy(value)),
+                Payload::Shared(value) => Value::Shared(value.clone()),
+            }),
             timestamp: record.timestamp,
-            headers: share(record.headers),
+            headers: record.headers.cloned(),
         });
         let entries = entries.collect();
         self.records += records.len();
-        self.bytes += data.len();
+        self.bytes += records.iter().map(Outgoing::bytes).sum::<usize>();
         self.segments.push_back(Segment {
             accepted: now,
             data,
             start: 0,
             entries,
-            headers,
         });
     }
 
@@ -106,9 +112,12 @@ impl Held {
                 opaque: entry.opaque,
                 partition,
                 key: entry.key_len.map(&mut next),
-                value: entry.value_len.map(&mut next),
+                value: entry.value.as_ref().map(|value| match value {
+                    Value::Copied(len) => Payload::Borrowed(next(*len)),
+                    Value::Shared(value) => Payload::Shared(value),
+                }),
                 timestamp: entry.timestamp.or(stamp),
-                headers: &segment.headers[entry.headers],
+                headers: entry.headers.as_ref(),
             }));
         }
         front
@@ -132,11 +141,16 @@ impl Held {
         {
             let removed = segment.entries.drain(..count.min(segment.entries.len()));
             count -= removed.len();
-            let bytes: usize = removed
-                .map(|entry| entry.key_len.unwrap_or(0) + entry.value_len.unwrap_or(0))
-                .sum();
-            segment.start += bytes;
-            self.bytes -= bytes;
+            for entry in removed {
+                let (copied, shared) = match &entry.value {
+                    Some(Value::Copied(len)) => (*len, 0),
+                    Some(Value::Shared(value)) => (0, value.len()),
+                    None => (0, 0),
+                };
+                let copied = copied + entry.key_len.unwrap_or(0);
+                segment.start += copied;
+                self.bytes -= copied + shared;
+            }
             if segment.entries.is_empty() {
                 self.segments.pop_front();
             }

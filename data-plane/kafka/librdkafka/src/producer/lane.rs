@@ -1,10 +1,10 @@
 //! A lane: one user's handle to a shared producer.
 
-use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use foldhash::HashMap;
 use rdkafka_sys::types::RDKafkaErrorCode;
 use tokio::sync::Notify;
 
@@ -52,7 +52,7 @@ impl Lane {
             delivered,
             drained_seen: 0,
             allowance: Allowance::of_lane(Instant::now()),
-            topics: HashMap::new(),
+            topics: HashMap::default(),
             last_topic: None,
         })
     }

@@ -43,7 +43,7 @@ pub(super) fn probe(topic: &Topic) -> Result<Option<Layout>, RDKafkaErrorCode> {
         key: Some(b"probe"),
         value: None,
         timestamp: None,
-        headers: &[],
+        headers: None,
     };
     let enqueued = enqueue::single(topic, &probe);
     match SEEN.take() {

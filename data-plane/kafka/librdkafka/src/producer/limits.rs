@@ -58,6 +58,15 @@ pub(super) fn waits_for_replicas(config: &ClientConfig) -> bool {
     matches!(config.get("acks"), None | Some("-1" | "all"))
 }
 
+/// Whether the kernel can gather a request from its values. With TLS, librdkafka would write each one separately.
+pub(super) fn sends_values_unchanged(config: &ClientConfig) -> bool {
+    let is = |key, words: &[&str]| {
+        let value = config.get(key);
+        value.is_none_or(|value| words.iter().any(|word| value.eq_ignore_ascii_case(word)))
+    };
+    is("security.protocol", &["plaintext", "sasl_plaintext"]) && is("compression.type", &["none"])
+}
+
 /// Reads the whole part of a numeric setting. `linger.ms` may have a fraction.
 pub(super) fn number(config: &ClientConfig, key: &str, default: usize) -> usize {
     let whole = config.get(key).and_then(|text| text.split('.').next());

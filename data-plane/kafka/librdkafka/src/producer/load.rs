@@ -23,6 +23,7 @@ use tokio::task::JoinSet;
 
 use super::Shared;
 use super::limits::{self, BatchLimits};
+use super::sole::SolePartition;
 use crate::native::RequestObserver;
 use meter::{ClientMeter, Totals};
 pub(super) use rounds::Allowance;
@@ -46,6 +47,7 @@ pub(super) struct Load {
     is_holding: AtomicBool,
     holding_began: Notify,
     state: Mutex<State>,
+    pub(super) sole: Arc<SolePartition>,
 }
 
 #[derive(Debug)]
@@ -59,9 +61,12 @@ struct State {
 impl Load {
     pub(super) fn new(config: &ClientConfig, limits: &BatchLimits) -> Self {
         let now = Instant::now();
+        let is_measured = limits::waits_for_replicas(config) && config.get("transactional.id").is_none();
         Self {
-            is_measured: limits::waits_for_replicas(config) && config.get("transactional.id").is_none(),
-            may_hold: config.get("linger.ms").is_none()
+            is_measured,
+            sole: Arc::default(),
+            may_hold: is_measured
+                && config.get("linger.ms").is_none()
                 && limits.timeout.is_none_or(|timeout| timeout >= LEAST_TIMEOUT),
             brokers: AtomicUsize::new(0),
             is_holding: AtomicBool::new(false),
@@ -75,9 +80,8 @@ impl Load {
     }
 
     /// Returns the observer for one of the producer's clients.
-    pub(super) fn observer(self: &Arc<Self>) -> Option<Box<dyn RequestObserver>> {
-        self.is_measured
-            .then(|| Box::new(ClientMeter::new(Arc::clone(self))) as _)
+    pub(super) fn observer(self: &Arc<Self>) -> Box<dyn RequestObserver> {
+        Box::new(ClientMeter::new(Arc::clone(self)))
     }
 
     /// Starts the tasks that end rounds and add clients. They end with the producer.
@@ -191,16 +195,16 @@ mod tests {
         if is_replicated {
             load.note_replication(3);
         }
-        if let Some(observer) = load.observer() {
-            let sample = Sample {
-                queued: Duration::ZERO,
-                service: Duration::from_millis(50),
-            };
-            (0..100).for_each(|_| load.state().totals.note_response(sample));
-            for _ in 0..100 {
-                observer.produce_sent(bytes);
-            }
+        let observer = load.observer();
+        let sample = Sample {
+            queued: Duration::ZERO,
+            service: Duration::from_millis(50),
+        };
+        (0..100).for_each(|_| load.state().totals.note_response(sample));
+        for _ in 0..100 {
+            observer.produce_sent(bytes);
         }
+
         let now = Instant::now();
         [100, 1].map(|records| load.urgency(&mut Allowance::of_lane(now), records, now))
     }

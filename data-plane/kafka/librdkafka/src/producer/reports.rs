@@ -11,7 +11,7 @@ use super::Position;
 use super::enqueue::{NO_ERROR, of_known_partition};
 use super::layout::PROBE;
 use super::returned::Returned;
-use crate::native::{Event, message, text};
+use crate::native::{Event, Loans, message, text};
 
 /// How many reports are read from an event at a time.
 const REPORTS: usize = 256;
@@ -58,7 +58,7 @@ impl Report<'_> {
             key: message::key(self.message).map(<[u8]>::to_vec),
             value: message::value(self.message).map(<[u8]>::to_vec),
             timestamp: message::timestamp(self.message).map(|timestamp| timestamp.millis),
-            headers: message::headers(self.message)
+            headers: message::headers(self.message, None)
                 .expect("a produced message has its headers in parsed form"),
         }
     }
@@ -71,8 +71,9 @@ impl Report<'_> {
     }
 }
 
-/// Calls `each` with the report of every record of a delivery event. All records belong to one topic.
-pub(super) fn read(event: &Event, is_idempotent: bool, mut each: impl FnMut(Report<'_>)) {
+/// Calls `each` with the report of every record of a delivery event. All records belong to one topic. `loans` are
+/// those of the event's client.
+pub(super) fn read(event: &Event, loans: &Loans, is_idempotent: bool, mut each: impl FnMut(Report<'_>)) {
     // SAFETY: the event is alive. It holds the messages of one batch.
     let is_alone = unsafe { sys::rd_kafka_event_message_count(event.ptr()) } == 1;
     let mut messages = [ptr::null::<sys::rd_kafka_message_t>(); REPORTS];
@@ -119,5 +120,7 @@ pub(super) fn read(event: &Event, is_idempotent: bool, mut each: impl FnMut(Repo
                 message,
             });
         }
+        // SAFETY: the event owns the messages and outlives this loop.
+        loans.end(messages.iter().take(count).map(|&message| unsafe { &*message }));
     }
 }

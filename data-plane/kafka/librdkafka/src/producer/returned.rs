@@ -4,9 +4,9 @@ use std::collections::{HashMap, VecDeque};
 
 use rdkafka_sys::types::RDKafkaErrorCode;
 
-use super::Position;
 use super::enqueue::{self, Outgoing, Rejected};
-use crate::Header;
+use super::{Payload, Position};
+use crate::Headers;
 use crate::native::Topic;
 
 #[derive(Debug)]
@@ -16,7 +16,7 @@ pub(super) struct Returned {
     pub(super) key: Option<Vec<u8>>,
     pub(super) value: Option<Vec<u8>>,
     pub(super) timestamp: Option<i64>,
-    pub(super) headers: Vec<Header>,
+    pub(super) headers: Headers,
     /// Where the record was written, or `None` if it was purged.
     pub(super) position: Option<Position>,
 }
@@ -27,9 +27,9 @@ impl Returned {
             opaque: self.opaque,
             partition: self.partition,
             key: self.key.as_deref(),
-            value: self.value.as_deref(),
+            value: self.value.as_deref().map(Payload::Borrowed),
             timestamp: self.timestamp,
-            headers: &self.headers,
+            headers: self.headers.as_ref(),
         }
     }
 }
@@ -146,7 +146,7 @@ mod tests {
             key: None,
             value: None,
             timestamp: None,
-            headers: Vec::new(),
+            headers: None,
             position: is_written.then_some(Position {
                 partition: 0,
                 offset: 0,

@@ -24,10 +24,10 @@ async fn consumed_records_keep_their_key_value_headers_and_timestamp() {
     };
     let empty = Record {
         key: Some(vec![]),
-        value: Some(vec![]),
+        value: Some(vec![].into()),
         ..plain.clone()
     };
-    let headers: Vec<_> = [("a", Some("1")), ("a", Some("")), ("ü", None)]
+    let headers: Arc<[_]> = [("a", Some("1")), ("a", Some("")), ("ü", None)]
         .map(|(name, value)| {
             (
                 Arc::from(name),
@@ -35,12 +35,12 @@ async fn consumed_records_keep_their_key_value_headers_and_timestamp() {
             )
         })
         .into();
-    let large = Some(vec![b'x'; 500_000]);
+    let large = Some(vec![b'x'; 500_000].into());
     let full = Record {
         key: Some(b"k".to_vec()),
         value: large,
         timestamp: Some(1_234_567),
-        headers,
+        headers: Some(headers),
         ..plain.clone()
     };
     deliver(
@@ -99,15 +99,18 @@ async fn headers_round_trip_for_every_record_shape_and_codec() {
             Some(b"text".to_vec()),
         ];
         let headers = [
-            vec![],
-            vec![("h".into(), None)],
-            vec![("a".into(), Some(Bytes::from_static(b"1"))); 70],
+            None,
+            Some([("h".into(), None)].into()),
+            Some([("h".into(), None)].into()),
+            Some([("h".into(), Some(Bytes::new()))].into()),
+            Some(vec![("a".into(), Some(Bytes::from_static(b"1"))); 70].into()),
         ];
         let mut records = Vec::new();
         for key in &payloads {
             for value in &payloads {
                 for headers in &headers {
-                    let (key, value, headers) = (key.clone(), value.clone(), headers.clone());
+                    let (key, value, headers) =
+                        (key.clone(), value.clone().map(Bytes::from), headers.clone());
                     let token = u64::try_from(records.len()).unwrap();
                     records.push(Record {
                         key,

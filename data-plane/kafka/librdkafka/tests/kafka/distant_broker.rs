@@ -112,9 +112,12 @@ async fn held_records_are_delivered_in_order_while_their_lane_is_not_polled() {
             0 => record.key = Some(Vec::new()),
             1 => record.key = Some(record.token.to_string().into_bytes()),
             2 => record.value = None,
-            3 => record.value = Some(Vec::new()),
+            3 => record.value = Some(Vec::new().into()),
             4 => record.timestamp = Some(1_700_000_000_000),
-            _ => record.headers = vec![("a".into(), Some(Bytes::from_static(b"1"))), ("b".into(), None)],
+            _ => {
+                record.headers =
+                    Some([("a".into(), Some(Bytes::from_static(b"1"))), ("b".into(), None)].into());
+            }
         }
     }
     records.chunks(300).for_each(|chunk| setup.send(chunk));

@@ -28,7 +28,10 @@ fn mixed(topic: &Arc<str>, other: &Arc<str>, count: u64) -> Vec<Record> {
         match token % 7 {
             0 => record.key = Some(format!("key-{}", token % 100).into_bytes()),
             1 => record.timestamp = Some(1_700_000_000_000 + i64::try_from(token).unwrap()),
-            2 => record.headers = vec![("a".into(), Some(Bytes::from_static(b"1"))), ("b".into(), None)],
+            2 => {
+                record.headers =
+                    Some([("a".into(), Some(Bytes::from_static(b"1"))), ("b".into(), None)].into());
+            }
             3 => record.partition = Some(1),
             4 => record.topic = Arc::clone(other),
             _ => {}
@@ -173,9 +176,9 @@ async fn oversized_record_is_rejected_without_affecting_other_records() {
     let mut lane = producer.lane().unwrap();
     describe(&lane, &topic).await;
     let large_header = ("a".into(), Some(vec![0; 1_200_000].into()));
-    for (value_bytes, headers) in [(999_965, vec![]), (1, vec![large_header])] {
+    for (value_bytes, headers) in [(999_965, None), (1, Some([large_header].into()))] {
         let mut records = numbered(&topic, 0..10);
-        records[4].value = Some(vec![0; value_bytes]);
+        records[4].value = Some(vec![0; value_bytes].into());
         records[4].headers = headers;
         let sent = lane.try_send(&records, Record::view).unwrap();
         assert_eq!((sent.count, sent.stop), (5, Stop::TooLarge));
@@ -194,7 +197,7 @@ async fn oversized_record_is_rejected_without_affecting_other_records() {
     }
     assert_eq!(lane.in_flight(), 0);
     let mut largest = numbered(&topic, 0..1);
-    largest[0].value = Some(vec![0; 999_964]);
+    largest[0].value = Some(vec![0; 999_964].into());
     deliver(&mut lane, &largest).await;
 }
 

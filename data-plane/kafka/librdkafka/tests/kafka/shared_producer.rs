@@ -27,7 +27,7 @@ async fn concurrent_lanes_receive_only_their_own_delivery_reports() {
             let mut records = numbered(&topic, 0..4000);
             records
                 .iter_mut()
-                .for_each(|record| record.value = Some(vec![7; 10 * index]));
+                .for_each(|record| record.value = Some(vec![7; 10 * index].into()));
             for batch in records.chunks(500) {
                 deliver(&mut lane, batch).await;
             }
@@ -84,7 +84,7 @@ async fn dropped_lane_sends_nothing_more_and_other_lanes_keep_their_records() {
     for record in records.iter_mut().step_by(3) {
         record.key = Some(Vec::new());
         record.timestamp = Some(1_000);
-        record.headers = vec![("a".into(), None), ("a".into(), Some("b".into()))];
+        record.headers = Some([("a".into(), None), ("a".into(), Some("b".into()))].into());
     }
     // The tokens of a source with several partitions are in no order.
     records

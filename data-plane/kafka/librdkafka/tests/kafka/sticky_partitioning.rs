@@ -29,7 +29,7 @@ async fn keyless_records_stick_to_a_partition_per_batch_and_spread_over_all() {
     config.set("batch.size", "10000");
     let producer = BatchProducer::new(&config, BUFFER).unwrap();
     let mut lane = producer.lane().unwrap();
-    let value = Some(vec![b'x'; 100]);
+    let value = Some(vec![b'x'; 100].into());
     let mut records = numbered(&topic, 0..40_000);
     records
         .iter_mut()
@@ -109,7 +109,7 @@ async fn topic_recreated_with_fewer_partitions_receives_records() {
     let mut lane = producer.lane().unwrap();
     // Send until the sticky partition is not 0, the only one that the recreated topic will have.
     let mut records = numbered(&topic, 0..1);
-    records[0].value = Some(vec![b'x'; 600_000]);
+    records[0].value = Some(vec![b'x'; 600_000].into());
     while partitions(deliver(&mut lane, &records).await) == [0] {}
 
     let admin: AdminClient<DefaultClientContext> = ClientConfig::new()

@@ -5,13 +5,14 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use bytes::Bytes;
 use rdkafka::ClientConfig;
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
 use rdkafka::client::DefaultClientContext;
 use serde_json::Value;
 use towpath_librdkafka::{
-    BatchConsumer, BatchProducer, BufferUsage, Delivery, GroupEvent, Header, Lane, Listener, Message,
-    ReadLimits, RecordRef, Stop, TopicPartition,
+    BatchConsumer, BatchProducer, BufferUsage, Delivery, GroupEvent, Headers, Lane, Listener, Message,
+    Payload, ReadLimits, RecordRef, Stop, TopicPartition,
 };
 use towpath_testkit::{Service, Services, wait_until};
 
@@ -69,16 +70,16 @@ pub(crate) struct Record {
     pub(crate) topic: Arc<str>,
     pub(crate) partition: Option<i32>,
     pub(crate) key: Option<Vec<u8>>,
-    pub(crate) value: Option<Vec<u8>>,
+    pub(crate) value: Option<Bytes>,
     pub(crate) timestamp: Option<i64>,
-    pub(crate) headers: Vec<Header>,
+    pub(crate) headers: Headers,
     pub(crate) token: u64,
 }
 
 impl Record {
     /// A record whose value is its token.
     pub(crate) fn numbered(topic: &Arc<str>, token: u64) -> Self {
-        let value = Some(token.to_string().into_bytes());
+        let value = Some(token.to_string().into());
         Self {
             topic: Arc::clone(topic),
             value,
@@ -92,9 +93,13 @@ impl Record {
             topic: &self.topic,
             partition: self.partition,
             key: self.key.as_deref(),
-            value: self.value.as_deref(),
+            // Runs of both kinds, so that every test covers values that are copied and values that are read in place.
+            value: self.value.as_ref().map(|value| match self.token / 3 % 2 {
+                0 => Payload::Borrowed(value),
+                _ => Payload::Shared(value),
+            }),
             timestamp: self.timestamp,
-            headers: &self.headers,
+            headers: self.headers.as_ref(),
             token: self.token,
         }
     }

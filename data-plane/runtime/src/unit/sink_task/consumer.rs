@@ -63,6 +63,18 @@ impl Consumer {
         event.map_err(|error| self.fail(error))
     }
 
+    /// See [`GroupConsumer::peek`]. Returns nothing if memory is short.
+    pub(super) fn peek(&mut self) -> &[ConsumedRecord] {
+        if self
+            .memory
+            .as_ref()
+            .is_some_and(|memory| !memory.allows_work_ahead())
+        {
+            return &[];
+        }
+        self.client.peek()
+    }
+
     pub(super) fn limit_batches(&mut self, limit: BatchLimit) {
         self.client.limit_batches(limit);
     }

@@ -86,7 +86,7 @@ impl SinkLoop {
             }
             next = self.batch.convert_rest(processing, self.traces.as_deref_mut());
         }
-        self.put().await
+        self.put(Some(processing)).await
     }
 
     /// Runs the converter lookups for all unconverted records, then schedules the retry of the failed one. The task
@@ -143,7 +143,7 @@ impl SinkLoop {
         self.batch.truncate_at_failed();
         if self.may_put().await? {
             let began = Instant::now();
-            match self.call_put().await {
+            match self.call_put(None).await {
                 Ok(()) => self.mark_delivered(began)?,
                 Err(error) => {
                     warn!(error = %Chain(&error), "the sink did not accept the records before the failed one; they will be redelivered");
@@ -153,11 +153,16 @@ impl SinkLoop {
         Err(error)
     }
 
-    async fn call_put(&mut self) -> Result<()> {
+    async fn call_put(&mut self, processing: Option<&mut Processing>) -> Result<()> {
         if let Some(traces) = &mut self.traces {
             traces.begin_writes();
         }
-        self.task.put(self.batch.records(), &mut self.consumer).await
+        // Traces show when each stage ran, and a rate limit decides the size of the next batch only later.
+        let is_plain = self.traces.is_none() && !self.throttle.is_limited() && !self.batch.is_waiting();
+        let ahead = processing.filter(|_| is_plain);
+        self.task
+            .put(self.batch.records(), &mut self.consumer, ahead)
+            .await
     }
 
     /// Returns whether `put` may be called. A task that stores its own offsets commits them in `put`, so its earlier
@@ -166,13 +171,14 @@ impl SinkLoop {
         Ok(!self.task.requests.has_own_offsets() || self.side_output.flush().await?)
     }
 
-    /// Hands the batch to the task. On a retriable error, keeps the batch and schedules a retry.
-    pub(super) async fn put(&mut self) -> Result<()> {
+    /// Hands the batch to the task. On a retriable error, keeps the batch and schedules a retry. `processing` may
+    /// convert the next batch meanwhile.
+    pub(super) async fn put(&mut self, processing: Option<&mut Processing>) -> Result<()> {
         if !self.may_put().await? {
             return self.retry_after(FIRST_PUT_RETRY);
         }
         let began = Instant::now();
-        let put = self.call_put().await;
+        let put = self.call_put(processing).await;
         self.take_reported().await?;
         let Err(error) = put else {
             return self.mark_delivered(began);

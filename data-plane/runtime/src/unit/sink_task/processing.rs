@@ -5,6 +5,8 @@ use std::sync::Arc;
 use towpath_connect::SinkRecord;
 use towpath_kafka_api::ConsumedRecord;
 
+use super::ahead::ConvertedAhead;
+use super::consumer::Consumer;
 use super::side_output::original_of;
 use super::traced::SinkTraces;
 use crate::meter::TaskMeter;
@@ -17,6 +19,8 @@ pub(super) struct Processing {
     meter: Arc<TaskMeter>,
     /// Whether each record keeps its consumed bytes, which its dead letter needs if the task reports it as errant.
     keeps_originals: bool,
+    /// `None` unless the pipeline is stateless.
+    ahead: Option<ConvertedAhead>,
 }
 
 /// A record that could not be processed, and its retry state.
@@ -40,9 +44,17 @@ impl FailedRecord {
 impl Processing {
     pub(super) fn new(pipeline: SinkPipeline, context: &UnitContext, keeps_originals: bool) -> Self {
         Self {
+            ahead: pipeline.is_stateless().then(ConvertedAhead::default),
             pipeline,
             meter: Arc::clone(&context.history.meter),
             keeps_originals,
+        }
+    }
+
+    /// See [`ConvertedAhead::fill`].
+    pub(super) async fn convert_ahead(&mut self, consumer: &mut Consumer) {
+        if let Some(ahead) = &mut self.ahead {
+            ahead.fill(&mut self.pipeline, consumer).await;
         }
     }
 
@@ -56,8 +68,13 @@ impl Processing {
         traces: Option<&mut SinkTraces>,
     ) -> Option<(ConsumedRecord, Failure)> {
         let before = records.len();
+        let is_converted = self
+            .ahead
+            .as_mut()
+            .is_some_and(|ahead| ahead.take(&consumed, records));
         // Only records with headers can be traced.
         let processed = match traces.filter(|_| !consumed.headers.is_empty()) {
+            _ if is_converted => Ok(()),
             None => self.pipeline.process(&consumed, records),
             Some(traces) => traces.process(&mut self.pipeline, &consumed, records),
         };

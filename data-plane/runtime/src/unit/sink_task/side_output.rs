@@ -199,6 +199,6 @@ pub(super) fn original_of(consumed: &ConsumedRecord) -> OriginalRecord {
         key: consumed.key.clone(),
         value: consumed.value.clone(),
         timestamp: consumed.timestamp,
-        headers: consumed.headers.clone(),
+        headers: consumed.headers.to_vec(),
     }
 }

@@ -12,6 +12,7 @@ use towpath_connect::{
 use tracing::warn;
 
 use super::consumer::Consumer;
+use super::processing::Processing;
 use crate::diagnostics::{NO_PROGRESS_AFTER, NoProgress};
 use crate::offsets::topics::retry_backoff;
 use crate::unit::supervise::UnitContext;
@@ -82,8 +83,21 @@ impl Task {
         Ok(true)
     }
 
-    pub(super) async fn put(&mut self, records: &[SinkRecord], consumer: &mut Consumer) -> Result<()> {
-        let call = self.plugin.put(records);
+    /// Calls `put`. While that waits, `ahead` converts the next batch.
+    pub(super) async fn put(
+        &mut self,
+        records: &[SinkRecord],
+        consumer: &mut Consumer,
+        ahead: Option<&mut Processing>,
+    ) -> Result<()> {
+        let mut call = self.plugin.put(records);
+        if let Some(processing) = ahead {
+            tokio::select! {
+                biased;
+                outcome = &mut call => return outcome,
+                () = processing.convert_ahead(consumer) => {}
+            }
+        }
         with_keepalive(call, WRITING, consumer, &mut self.activity, &self.context).await
     }
 

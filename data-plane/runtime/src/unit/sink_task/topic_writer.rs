@@ -110,9 +110,10 @@ impl TopicWriter {
             topic: record.topic,
             partition: None,
             key: record.key,
+            owns_value: false,
             value: record.value,
             timestamp: None,
-            headers: record.headers,
+            headers: record.headers.into(),
             token: 0,
         };
         self.write(about, record).await

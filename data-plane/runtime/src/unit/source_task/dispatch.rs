@@ -1,34 +1,77 @@
 //! Takes a polled batch to the producer: processes each record, registers it with the tracker, and sends in order.
 
+use std::time::{Duration, Instant};
+
 use towpath_connect::{ConnectorError, Result, SourceRecord};
-use towpath_kafka_api::{ClientError, OutgoingRecord};
+use towpath_kafka_api::{ClientError, OutgoingRecord, RecordProducer};
 
 use super::SourceLoop;
+use super::acknowledged::Acknowledged;
 use super::pacing::size_of_record;
-use super::processing::{Processed, Recovered};
-use super::traced::{TraceHooks, Untraced};
+use super::polling::Polling;
+use super::processing::{Attempt, Processed, Processing, Recovered, Unprocessed};
+use super::sending::Sending;
+use super::topics::TaskTopics;
+use super::traced::{SourceTraces, TraceHooks, Untraced};
+use crate::limits::Throttle;
 use crate::tracker::MAX_QUEUES;
+use crate::unit::supervise::UnitContext;
+
+/// The parts of the loop that send records. They can work while the task is being polled.
+pub(super) struct Dispatcher<'l> {
+    pub(super) context: &'l UnitContext,
+    pub(super) processing: &'l mut Processing,
+    pub(super) acknowledged: &'l mut Acknowledged,
+    throttle: &'l mut Throttle,
+    sending: &'l mut Sending<dyn RecordProducer>,
+    topics: &'l mut TaskTopics,
+    traces: Option<&'l mut SourceTraces>,
+}
 
 impl SourceLoop {
-    /// Sends a batch, or only part of it if the task is stopping.
-    pub(super) async fn dispatch(&mut self, records: Vec<SourceRecord>) -> Result<()> {
-        let Some(mut traces) = self.traces.take() else {
-            return self.dispatch_with_hooks(records, &mut Untraced).await;
+    pub(super) fn split(&mut self) -> (&mut Polling, Dispatcher<'_>) {
+        let dispatcher = Dispatcher {
+            context: &self.context,
+            processing: &mut self.processing,
+            acknowledged: &mut self.acknowledged,
+            throttle: &mut self.throttle,
+            sending: &mut self.sending,
+            topics: &mut self.topics,
+            traces: self.traces.as_mut(),
         };
-        traces.polled();
-        let count = records.len();
-        let dispatched = self.dispatch_with_hooks(records, &mut traces).await;
-        traces.sent(count, &*self.sending.producer);
-        self.traces = Some(traces);
-        dispatched
+        (&mut self.polling, dispatcher)
     }
 
+    pub(super) fn dispatcher(&mut self) -> Dispatcher<'_> {
+        self.split().1
+    }
+
+    /// Sends a batch, or only part of it if the task is stopping.
+    pub(super) async fn dispatch(&mut self, records: Vec<SourceRecord>) -> Result<()> {
+        let (count, mut dispatcher) = (records.len(), self.dispatcher());
+        let Some(traces) = dispatcher.traces.take() else {
+            let converting = dispatcher.dispatch_with_hooks(records, &mut Untraced).await?;
+            if let Some(helpers) = &mut self.helpers {
+                helpers.demand.add(count, converting);
+            }
+            return Ok(());
+        };
+        traces.polled();
+        let dispatched = dispatcher.dispatch_with_hooks(records, traces).await;
+        traces.sent(count, &*dispatcher.sending.producer);
+        dispatched.map(drop)
+    }
+}
+
+impl Dispatcher<'_> {
+    /// Returns how long the conversions took.
     async fn dispatch_with_hooks(
         &mut self,
         mut records: Vec<SourceRecord>,
         hooks: &mut impl TraceHooks,
-    ) -> Result<()> {
-        self.topics.follow_resets(&self.context);
+    ) -> Result<Duration> {
+        let began = Instant::now();
+        self.topics.follow_resets(self.context);
         self.processing.begin_batch(&mut records);
         let mut outgoing = Vec::with_capacity(records.len());
         let mut records = records.into_iter();
@@ -43,23 +86,57 @@ impl SourceLoop {
                 self.processing.process(record)
             } else {
                 let Some(record) = records.next() else { break };
-                hooks.process(&mut self.processing, record)
+                hooks.process(self.processing, record)
             };
             match processed {
                 Ok(Some(processed)) => self.submit(processed, &mut outgoing, hooks)?,
                 Ok(None) => self.skip_record(),
                 Err(unprocessed) => {
-                    // Send the preceding records first, because recovering this one may take a while.
-                    self.send(&std::mem::take(&mut outgoing)).await?;
-                    match self.processing.recover(unprocessed, &self.context).await? {
-                        Recovered::Record(processed) => self.submit(*processed, &mut outgoing, hooks)?,
-                        Recovered::Skipped => self.skip_record(),
-                        Recovered::Stopped => return Ok(()),
+                    if !self.recover(unprocessed, &mut outgoing, hooks).await? {
+                        return Ok(Duration::ZERO);
+                    }
+                }
+            }
+        }
+        let converting = began.elapsed();
+        self.send(&outgoing).await.map(|_is_sent| converting)
+    }
+
+    /// Like [`SourceLoop::dispatch`], for a batch that has been converted. Returns whether all of it was sent.
+    pub(super) async fn dispatch_attempts(&mut self, attempts: Vec<Attempt>) -> Result<bool> {
+        self.topics.follow_resets(self.context);
+        let mut outgoing = Vec::with_capacity(attempts.len());
+        for attempt in attempts {
+            match self.processing.accept(attempt) {
+                Ok(Some(processed)) => self.submit(processed, &mut outgoing, &mut Untraced)?,
+                Ok(None) => self.skip_record(),
+                Err(unprocessed) => {
+                    if !self.recover(unprocessed, &mut outgoing, &mut Untraced).await? {
+                        return Ok(false);
                     }
                 }
             }
         }
         self.send(&outgoing).await
+    }
+
+    /// Handles a failed record. Returns false if the task is stopping.
+    async fn recover(
+        &mut self,
+        unprocessed: Box<Unprocessed>,
+        outgoing: &mut Vec<OutgoingRecord>,
+        hooks: &mut impl TraceHooks,
+    ) -> Result<bool> {
+        // Send the preceding records first, because recovering this one may take a while.
+        if !self.send(&std::mem::take(outgoing)).await? {
+            return Ok(false);
+        }
+        match self.processing.recover(unprocessed, self.context).await? {
+            Recovered::Record(processed) => self.submit(*processed, outgoing, hooks)?,
+            Recovered::Skipped => self.skip_record(),
+            Recovered::Stopped => return Ok(false),
+        }
+        Ok(true)
     }
 
     fn skip_record(&mut self) {
@@ -134,14 +211,15 @@ impl SourceLoop {
             dead_letters.extend(self.processing.dead_letter_for(refused));
             self.acknowledged.dead_letters.insert(refused.token);
         }
-        self.send(&dead_letters).await
+        self.send(&dead_letters).await.map(drop)
     }
 
-    async fn send(&mut self, outgoing: &[OutgoingRecord]) -> Result<()> {
-        if outgoing.is_empty() || !self.topics.create(&self.context).await? {
-            return Ok(());
+    /// Returns whether all records were sent. Only a stopping task sends fewer without an error.
+    async fn send(&mut self, outgoing: &[OutgoingRecord]) -> Result<bool> {
+        if outgoing.is_empty() || !self.topics.create(self.context).await? {
+            return Ok(outgoing.is_empty());
         }
-        let (acknowledged, outcomes) = (&mut self.acknowledged, &self.processing.outcomes);
+        let (acknowledged, outcomes) = (&mut *self.acknowledged, &self.processing.outcomes);
         self.throttle.charge_bytes(outgoing.iter().map(size_of_record));
         let sent = self
             .sending
@@ -150,11 +228,28 @@ impl SourceLoop {
                 acknowledged.has_failed()
             })
             .await;
-        if let Err(error) = sent {
+        let sent = sent.map_err(|error| {
             self.acknowledged.needs_restart |= matches!(error, ClientError::RestartTask(_));
-            return Err(ConnectorError::external("Unrecoverable exception trying to send")
-                .with_source(super::super::client_error(error)));
+            ConnectorError::external("Unrecoverable exception trying to send")
+                .with_source(crate::unit::client_error(error))
+        })?;
+        self.settle().map(|()| sent == outgoing.len())
+    }
+
+    /// Handles the available delivery reports.
+    ///
+    /// # Errors
+    /// When a record was not written and the failure is not tolerated.
+    pub(super) fn settle(&mut self) -> Result<()> {
+        let (acknowledged, outcomes) = (&mut *self.acknowledged, &self.processing.outcomes);
+        self.sending
+            .settle(|delivery| acknowledged.take(delivery, outcomes));
+        acknowledged.tracker.release_barriers();
+        acknowledged.count(&outcomes.meter);
+        acknowledged.end_spans(self.traces.as_deref_mut());
+        if acknowledged.tracker.in_flight() == 0 || self.topics.has_unreported() {
+            self.topics.report(self.context, outcomes.meter.delivered.get());
         }
-        self.settle()
+        self.acknowledged.check()
     }
 }

@@ -3,6 +3,7 @@
 //!
 //! Kafka fences duplicate runs of a task, so this loop keeps running while the control plane is unavailable.
 
+mod backlog;
 mod boundary;
 mod copies;
 mod offsets;
@@ -12,6 +13,7 @@ mod stored;
 mod transaction;
 
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use tokio_util::sync::CancellationToken;
 use towpath_clock::now;
@@ -26,8 +28,9 @@ use self::copies::Copies;
 use self::open::Opened;
 use self::transaction::{Batch, FIRST_FOLLOWED_TOKEN, Transaction};
 use super::following::Following;
+use super::helpers::Helpers;
 use super::polling::{MAX_POLL_WAIT, Polling};
-use super::processing::{Processed, Processing, Recovered};
+use super::processing::{Processed, Processing, Recovered, Unprocessed};
 use super::topics::TaskTopics;
 use super::traced::{self, SourceTraces, TraceHooks, Untraced};
 use crate::limits::Throttle;
@@ -69,6 +72,7 @@ struct ExactlyOnceLoop {
     throttle: Throttle,
     activity: Activity,
     processing: Processing,
+    helpers: Option<Box<Helpers>>,
     transaction: Transaction,
     boundary: Boundary,
     copies: Copies,
@@ -85,7 +89,7 @@ pub(in crate::unit) async fn run(context: UnitContext, version: &'static str, ne
 }
 
 async fn run_once(context: &UnitContext, version: &'static str, new: NewSource) -> Result<(), Ended> {
-    let start = TaskStart::new(context)?;
+    let start = Arc::new(TaskStart::new(context)?);
     let prepared = start_step(Processing::prepare(context, &start), &context.stop).await?;
     let Some(mut processing) = prepared else {
         return Ok(());
@@ -116,8 +120,11 @@ async fn run_once(context: &UnitContext, version: &'static str, new: NewSource) 
         return Ok(());
     }
     processing.begin(&*task);
+    let (following, traces) = (Following::for_task(&*task), traced::for_task(context, &start));
+    let is_observed = following.is_some() || traces.is_some();
     let mut source = ExactlyOnceLoop {
-        following: Following::for_task(&*task),
+        helpers: Helpers::for_task(&*task, &processing, context, &start, is_observed),
+        following,
         processing,
         polling: Polling::new(task, context),
         throttle: context.throttle(),
@@ -126,7 +133,7 @@ async fn run_once(context: &UnitContext, version: &'static str, new: NewSource) 
         transaction: Transaction::new(context, producer, stored),
         boundary,
         topics,
-        traces: traced::for_task(context, &start),
+        traces,
         traced_count: 0,
         context: context.clone(),
     };
@@ -187,23 +194,15 @@ impl ExactlyOnceLoop {
                 .dispatch_with_boundaries(records, offset, &requests, stop)
                 .await;
         }
+        if let Some(helpers) = self.take_helpers(records.len()) {
+            return Box::pin(self.copy_backlog(helpers, (records, offset), stop)).await;
+        }
         self.dispatch_within_limit(records, stop).await?;
-        self.add_offset(offset, stop).await;
+        self.transaction.end_batch(offset, stop).await;
         if self.boundary.is_reached() || self.polling.has_deferred_commit() {
             self.commit(stop).await?;
         }
         Ok(())
-    }
-
-    /// Adds the offset that the task returned after a batch. Must be called after the batch has been dispatched.
-    async fn add_offset(&mut self, offset: Option<Committable>, stop: &CancellationToken) {
-        let Some(offset) = offset else { return };
-        if stop.is_cancelled() {
-            // Only part of the batch may have been sent, and no other offset may cover that part.
-            self.transaction.abandon().await;
-        } else {
-            self.transaction.add_offset(offset);
-        }
     }
 
     async fn dispatch(&mut self, records: Vec<SourceRecord>, stop: &CancellationToken) -> Result<(), Ended> {
@@ -241,16 +240,8 @@ impl ExactlyOnceLoop {
                 Ok(Some(processed)) => self.push(processed, &mut batch, hooks),
                 Ok(None) => self.skip_record(&mut batch),
                 Err(unprocessed) => {
-                    // Commit first, because an open transaction could expire while this record waits.
-                    if unprocessed.may_wait() && !self.boundary.is_connector_defined() {
-                        self.commit(stop).await?;
-                    }
-                    match self.processing.recover(unprocessed, &self.context).await? {
-                        Recovered::Record(processed) => self.push(*processed, &mut batch, hooks),
-                        Recovered::Skipped => self.skip_record(&mut batch),
-                        // Send none of the batch, so that a partial batch is not committed. The next run reads it
-                        // again.
-                        Recovered::Stopped => return Ok(()),
+                    if !self.recover(unprocessed, &mut batch, stop, hooks).await? {
+                        return Ok(());
                     }
                 }
             }
@@ -267,6 +258,27 @@ impl ExactlyOnceLoop {
             following.mark_batch_sent();
         }
         Ok(())
+    }
+
+    /// Handles a failed record. Returns false if the task is stopping. None of the batch may be sent then, so that a
+    /// partial batch is not committed. The next run reads it again.
+    async fn recover(
+        &mut self,
+        unprocessed: Box<Unprocessed>,
+        batch: &mut Batch,
+        stop: &CancellationToken,
+        hooks: &mut impl TraceHooks,
+    ) -> Result<bool, Ended> {
+        // Commit first, because an open transaction could expire while this record waits.
+        if unprocessed.may_wait() && !self.boundary.is_connector_defined() {
+            self.commit(stop).await?;
+        }
+        match self.processing.recover(unprocessed, &self.context).await? {
+            Recovered::Record(processed) => self.push(*processed, batch, hooks),
+            Recovered::Skipped => self.skip_record(batch),
+            Recovered::Stopped => return Ok(false),
+        }
+        Ok(true)
     }
 
     #[inline]
@@ -313,13 +325,14 @@ impl ExactlyOnceLoop {
             if let Some(end) = end {
                 self.dispatch_within_limit(std::mem::take(&mut part), stop)
                     .await?;
-                self.add_offset(offset.take_if(|_| index + 1 == count), stop)
+                self.transaction
+                    .end_batch(offset.take_if(|_| index + 1 == count), stop)
                     .await;
                 self.end(end, stop).await?;
             }
         }
         self.dispatch_within_limit(part, stop).await?;
-        self.add_offset(offset, stop).await;
+        self.transaction.end_batch(offset, stop).await;
         match requests.after_batch()? {
             Some(end) => self.end(end, stop).await,
             None if self.transaction.are_offsets_alone_due(stop) => self.commit(stop).await,
@@ -356,6 +369,12 @@ impl ExactlyOnceLoop {
             .transaction
             .commit(&self.processing.outcomes.meter, stop)
             .await?;
+        self.committed(durable, began).await;
+        Ok(())
+    }
+
+    /// Announces a commit. `began` is its start if the task is traced.
+    async fn committed(&mut self, durable: Vec<Committable>, began: Option<SystemTime>) {
         let positions = self.transaction.take_positions();
         if let Some(following) = &mut self.following {
             following.committed(&positions);
@@ -370,7 +389,6 @@ impl ExactlyOnceLoop {
         self.copies.add(durable);
         self.topics
             .report(&self.context, self.processing.outcomes.meter.delivered.get());
-        Ok(())
     }
 
     async fn wait_while_paused(&mut self, stop: &CancellationToken) {

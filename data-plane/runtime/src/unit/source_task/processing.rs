@@ -13,8 +13,9 @@ use crate::dead_letters::{DeadLetterTopic, JsonForm};
 use crate::diagnostics::{RecordOutcome, RecordSource, UnitHistory};
 use crate::errors::{Disposition, RecordFailure, RecordReporter, Retries, decide};
 use crate::meter::TaskMeter;
-use crate::pipeline::{ErrorPolicy, Failure, PRODUCER, SourcePipeline};
+use crate::pipeline::{ErrorPolicy, Failure, PRODUCER, SourcePipeline, Spent};
 use crate::tracker::SourcePlace;
+use crate::unit::Environment;
 use crate::unit::supervise::UnitContext;
 use crate::unit::task_start::TaskStart;
 use crate::unit::tries::Tries;
@@ -30,6 +31,62 @@ pub(super) struct Processed {
     pub(super) is_dead_letter: bool,
     /// The record as polled, in case Kafka rejects it. Kept only if there is a dead letter topic.
     pub(super) original: Option<Box<ConnectRecord>>,
+}
+
+/// The result of a record's first pass through a pipeline, which has had no effect on the task yet.
+pub(super) enum Attempt {
+    Ready(Processed),
+    Filtered(SourcePlace),
+    Failed(Box<Unprocessed>),
+}
+
+impl Attempt {
+    #[inline(always)]
+    fn new(
+        pipeline: &mut SourcePipeline,
+        keeps_original: bool,
+        source: SourceRecord,
+        run: impl FnOnce(&mut SourcePipeline, ConnectRecord) -> Result<Option<OutgoingRecord>, Failure>,
+    ) -> Self {
+        let SourceRecord {
+            record,
+            source_partition,
+            source_offset,
+        } = source;
+        let original = keeps_original.then(|| Box::new(record.clone()));
+        let topic = pipeline.has_transforms().then(|| Arc::clone(&record.topic));
+        match run(pipeline, record) {
+            Ok(Some(record)) => Self::Ready(Processed {
+                record,
+                source_partition,
+                source_offset,
+                is_dead_letter: false,
+                original,
+            }),
+            Ok(None) => Self::Filtered((source_partition, source_offset)),
+            Err(failure) => Self::Failed(Box::new(Unprocessed {
+                failure,
+                topic,
+                original,
+                source_partition,
+                source_offset,
+            })),
+        }
+    }
+
+    /// `pipeline` must be stateless, because it sees the records after a failed one before that is retried.
+    pub(super) fn all(
+        pipeline: &mut SourcePipeline,
+        keeps_originals: bool,
+        records: Vec<SourceRecord>,
+        mut dispose: impl FnMut(Spent),
+    ) -> Vec<Self> {
+        let attempt = |source| {
+            let run = |pipeline: &mut SourcePipeline, record| pipeline.process_with(record, &mut dispose);
+            Self::new(pipeline, keeps_originals, source, run)
+        };
+        records.into_iter().map(attempt).collect()
+    }
 }
 
 /// The outcome for a record whose first processing attempt failed.
@@ -74,6 +131,18 @@ pub(super) struct Unprocessed {
     source_offset: Option<OffsetMap>,
 }
 
+pub(super) fn new_pipeline(environment: &Environment, start: &TaskStart) -> Result<SourcePipeline> {
+    let pipeline = environment.plugins.source_pipeline_for(start.pipeline_owner());
+    let mut pipeline = pipeline.map_err(ConnectorError::from)?;
+    if ErrorPolicy::from_config(&start.config).retries() {
+        pipeline.keep_records();
+    }
+    if let Some(tenant) = &environment.tenant {
+        pipeline.restrict_to(Arc::clone(tenant));
+    }
+    Ok(pipeline)
+}
+
 impl Processing {
     /// Builds the pipeline of a starting task, and creates its dead letter topic if one is configured.
     ///
@@ -81,17 +150,8 @@ impl Processing {
     /// `Config` when a plugin cannot be used. Also fails when the dead letter topic cannot be created.
     pub(super) async fn prepare(context: &UnitContext, start: &TaskStart) -> Result<Self> {
         let environment = &context.environment;
-        let mut pipeline = environment
-            .plugins
-            .source_pipeline_for(start.pipeline_owner())
-            .map_err(ConnectorError::from)?;
+        let pipeline = new_pipeline(environment, start)?;
         let policy = ErrorPolicy::from_config(&start.config);
-        if policy.retries() {
-            pipeline.keep_records();
-        }
-        if let Some(tenant) = &environment.tenant {
-            pipeline.restrict_to(Arc::clone(tenant));
-        }
         let topic = DeadLetterTopic::open(start, &*environment.clients).await?;
         let dead_letters = match topic {
             Some(topic) => Some(DeadLetters {
@@ -116,6 +176,15 @@ impl Processing {
     /// See [`SourcePipeline::linked_task`].
     pub(super) fn linked_task(&self) -> Option<Box<dyn SourceTask>> {
         self.pipeline.linked_task()
+    }
+
+    pub(super) fn is_stateless(&self) -> bool {
+        self.pipeline.is_stateless()
+    }
+
+    /// Whether each record keeps its original for a dead letter.
+    pub(super) fn keeps_originals(&self) -> bool {
+        self.dead_letters.is_some()
     }
 
     /// Announces a batch to the pipeline. Must be called before its records are processed.
@@ -150,32 +219,25 @@ impl Processing {
         source: SourceRecord,
         run: impl FnOnce(&mut SourcePipeline, ConnectRecord) -> Result<Option<OutgoingRecord>, Failure>,
     ) -> Result<Option<Processed>, Box<Unprocessed>> {
-        let SourceRecord {
-            record,
-            source_partition,
-            source_offset,
-        } = source;
-        let original = self.dead_letters.is_some().then(|| Box::new(record.clone()));
-        let topic = self.pipeline.has_transforms().then(|| Arc::clone(&record.topic));
-        match run(&mut self.pipeline, record) {
-            Ok(Some(record)) => Ok(Some(Processed {
-                record,
-                source_partition,
-                source_offset,
-                is_dead_letter: false,
-                original,
-            })),
-            Ok(None) => {
-                self.filter((source_partition, source_offset));
+        let attempt = Attempt::new(&mut self.pipeline, self.dead_letters.is_some(), source, run);
+        self.accept(attempt)
+    }
+
+    /// Runs a batch through the pipeline. Pass each result to [`Self::accept`], in order.
+    pub(super) fn attempt_all(&mut self, records: Vec<SourceRecord>) -> Vec<Attempt> {
+        Attempt::all(&mut self.pipeline, self.dead_letters.is_some(), records, drop)
+    }
+
+    /// Counts a filtered record. The result is that of [`Self::process`].
+    #[inline(always)]
+    pub(super) fn accept(&mut self, attempt: Attempt) -> Result<Option<Processed>, Box<Unprocessed>> {
+        match attempt {
+            Attempt::Ready(processed) => Ok(Some(processed)),
+            Attempt::Filtered(place) => {
+                self.filter(place);
                 Ok(None)
             }
-            Err(failure) => Err(Box::new(Unprocessed {
-                failure,
-                topic,
-                original,
-                source_partition,
-                source_offset,
-            })),
+            Attempt::Failed(unprocessed) => Err(unprocessed),
         }
     }
 

@@ -69,6 +69,13 @@ impl<P: RecordProducer + ?Sized> Sending<P> {
         self.in_flight
     }
 
+    /// Whether the memory budget lets the task convert further batches before it sends them.
+    pub(super) fn allows_work_ahead(&self) -> bool {
+        self.memory
+            .as_ref()
+            .is_none_or(|memory| memory.allows_work_ahead())
+    }
+
     /// Updates the task's status from the producer's connection. Fails if a certificate, credential or ACL must be
     /// fixed.
     pub(super) fn check_connection(&mut self) -> Result<(), ConnectorError> {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use foldhash::HashSet;
 use towpath_backoff::Backoff;
 use towpath_config::tenant::{Tenant, TopicAccess};
 use towpath_connect::{ErrorKind, Result, Topic};
@@ -22,7 +23,9 @@ const RETRY: (std::time::Duration, std::time::Duration) = (
 const CONCURRENT_TOPICS: usize = 32;
 
 pub(super) struct TaskTopics {
-    known: Vec<Topic>,
+    known: HashSet<Topic>,
+    /// The known topic that was noted last.
+    last: Option<Topic>,
     /// Topics that have not been reported yet.
     unreported: Vec<Topic>,
     /// Topics that have not been created yet.
@@ -45,7 +48,8 @@ impl TaskTopics {
             None
         };
         Ok(Self {
-            known: Vec::new(),
+            known: HashSet::default(),
+            last: None,
             unreported: Vec::new(),
             wanted: Vec::new(),
             creation,
@@ -62,6 +66,7 @@ impl TaskTopics {
         let resets = context.environment.reports.topic_resets();
         if std::mem::replace(&mut self.resets, resets) != resets {
             self.known.clear();
+            self.last = None;
         }
     }
 
@@ -83,9 +88,12 @@ impl TaskTopics {
     /// Notes that a record is being sent to this topic.
     #[inline]
     pub(super) fn note(&mut self, topic: &Topic) {
-        // Search from the end, since nearly every record has the same topic as the previous one.
-        let is_same = |known: &Topic| Arc::ptr_eq(known, topic) || known == topic;
-        if !self.known.iter().rev().any(is_same) {
+        if self.last.as_ref().is_some_and(|last| Arc::ptr_eq(last, topic)) {
+            return;
+        }
+        if self.known.contains(topic) {
+            self.last = Some(Topic::clone(topic));
+        } else {
             self.add(topic);
         }
     }
@@ -97,7 +105,7 @@ impl TaskTopics {
             self.denied.get_or_insert_with(|| Topic::clone(topic));
             return;
         }
-        self.known.push(Topic::clone(topic));
+        self.known.insert(Topic::clone(topic));
         self.unreported.push(Topic::clone(topic));
         if self.creation.is_some() {
             self.wanted.push(Topic::clone(topic));

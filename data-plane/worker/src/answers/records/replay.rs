@@ -62,9 +62,11 @@ impl Subject<'_> {
                 .headers
                 .iter()
                 .rposition(|(name, _)| name.strip_prefix(CONTEXT_PREFIX) == Some("topic"));
-            letter
+            let original = letter
                 .headers
-                .truncate(ours.expect("the origin was read from this header"));
+                .iter()
+                .take(ours.expect("the origin was read from this header"));
+            letter.headers = original.cloned().collect();
             for role in [ConverterRole::Key, ConverterRole::Value] {
                 if let Err(error) = decoder.read(&letter, role) {
                     return refuse(format!(
@@ -86,6 +88,7 @@ impl Subject<'_> {
                 topic,
                 partition,
                 key,
+                owns_value: false,
                 value,
                 timestamp,
                 headers,

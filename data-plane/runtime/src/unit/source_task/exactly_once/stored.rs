@@ -57,9 +57,10 @@ impl StoredOffsets {
             topic: Arc::clone(topic),
             partition: None,
             key: Some(offsets.key(&self.connector, partition.as_deref())),
+            owns_value: false,
             value: offset.as_ref().map(topic_form::value),
             timestamp: None,
-            headers: vec![self.epoch.clone()],
+            headers: vec![self.epoch.clone()].into(),
             token: OFFSET_TOKEN,
         })
     }

@@ -114,6 +114,11 @@ impl Transaction {
         std::mem::take(&mut self.reports.positions)
     }
 
+    /// See [`Sending::allows_work_ahead`].
+    pub(super) fn allows_work_ahead(&self) -> bool {
+        self.sending.allows_work_ahead()
+    }
+
     pub(super) fn is_open(&self) -> bool {
         self.is_open
     }
@@ -122,9 +127,16 @@ impl Transaction {
         self.is_abandoned
     }
 
-    /// Adds an offset without a record to the next commit. This does not begin a transaction.
-    pub(super) fn add_offset(&mut self, (partition, offset): Committable) {
-        self.offsets.put((Some(partition), Some(offset)));
+    /// Adds the offset that the task returned after a batch to the next commit. Must be called after the batch has been
+    /// sent. This does not begin a transaction.
+    pub(super) async fn end_batch(&mut self, offset: Option<Committable>, stop: &CancellationToken) {
+        let Some((partition, offset)) = offset else { return };
+        if stop.is_cancelled() {
+            // Only part of the batch may have been sent, and no other offset may cover that part.
+            self.abandon().await;
+        } else {
+            self.offsets.put((Some(partition), Some(offset)));
+        }
     }
 
     /// Returns whether offsets have waited long enough for a transaction of their own, or the task is stopping.
@@ -234,7 +246,7 @@ impl Transaction {
         meter: &TaskMeter,
         stop: &CancellationToken,
     ) -> Result<Vec<Committable>, Ended> {
-        if !self.is_open && !self.are_offsets_alone_due(stop) {
+        if self.is_abandoned || (!self.is_open && !self.are_offsets_alone_due(stop)) {
             return Ok(Vec::new());
         }
         let (stop_grace, began) = (self.stop_grace, Instant::now());

@@ -1,0 +1,88 @@
+//! Copies a backlog with [`Helpers`]: the task polls ahead, and sends the converted batches in poll order. No batch is
+//! in progress when the loop commits or pauses, so those work as they do without helpers.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use futures::future::try_join;
+use towpath_connect::{ConnectorError, Result, SourceRecord};
+
+use super::SourceLoop;
+use super::cores::Core;
+use super::dispatch::Dispatcher;
+use super::helpers::Helpers;
+use super::polling::{MAX_POLL_WAIT, Polling};
+
+/// How long a task polls ahead before it finishes its batches and returns to its loop.
+pub(super) const STRETCH: Duration = Duration::from_millis(250);
+
+impl SourceLoop {
+    /// Sends a batch. If its conversions keep the task busy, continues with the next ones for a while.
+    pub(super) async fn dispatch_backlog(&mut self, records: Vec<SourceRecord>) -> Result<()> {
+        let may_work_ahead = !self.throttle.is_limited() && self.sending.allows_work_ahead();
+        let Some(mut helpers) = self.helpers.take_if(|helpers| {
+            may_work_ahead && Core::are_several() && helpers.demand.wants_help(Instant::now())
+        }) else {
+            self.helpers.iter_mut().for_each(|helpers| helpers.release());
+            return self.dispatch_within_limit(records).await;
+        };
+        let _core = Core::occupy();
+        helpers.push(records, self.polling.offset.take());
+        let (polling, mut dispatcher) = self.split();
+        let copied = Box::pin(copy(polling, &mut dispatcher, &mut helpers)).await;
+        self.helpers = Some(helpers);
+        copied
+    }
+}
+
+async fn copy(polling: &mut Polling, dispatcher: &mut Dispatcher<'_>, helpers: &mut Helpers) -> Result<()> {
+    let (context, until) = (dispatcher.context, Instant::now() + STRETCH);
+    let meter = Arc::clone(&context.history.meter);
+    let mut outcome = Ok(());
+    while Instant::now() < until && !context.stop.is_cancelled() {
+        if !helpers.has_room() {
+            send_next(dispatcher, helpers).await?;
+            continue;
+        }
+        let is_polled = AtomicBool::new(false);
+        let poll = async {
+            let polled = polling.poll(MAX_POLL_WAIT, &meter, context).await;
+            is_polled.store(true, Ordering::Relaxed);
+            Ok::<_, ConnectorError>(polled)
+        };
+        // The earlier batches must not wait for a slow poll.
+        let meanwhile = async {
+            let mut has_more = true;
+            while has_more && !is_polled.load(Ordering::Relaxed) {
+                has_more = send_next(dispatcher, helpers).await?;
+            }
+            Ok(())
+        };
+        match try_join(poll, meanwhile).await?.0 {
+            Ok(Some(records)) => helpers.push(records, polling.offset.take()),
+            ended => {
+                outcome = ended.map(drop);
+                break;
+            }
+        }
+    }
+    while send_next(dispatcher, helpers).await? {}
+    outcome
+}
+
+/// Sends the oldest batch, also while the task is stopping. Returns false if there is none, or no more can be sent.
+async fn send_next(dispatcher: &mut Dispatcher<'_>, helpers: &mut Helpers) -> Result<bool> {
+    let Some((attempts, offset)) = helpers.next(dispatcher.processing).await? else {
+        return Ok(false);
+    };
+    if !dispatcher.dispatch_attempts(attempts).await? {
+        // Invariant 1: no later record or offset may follow a batch that was sent in part.
+        helpers.discard();
+        return Ok(false);
+    }
+    if let Some(offset) = offset {
+        dispatcher.acknowledged.tracker.submit_offset(offset);
+    }
+    Ok(true)
+}

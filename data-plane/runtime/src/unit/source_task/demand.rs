@@ -1,0 +1,100 @@
+//! Decides whether a task without exactly-once uses helpers. It does no I/O.
+//!
+//! Helpers cost CPU time, because records move between the caches of the cores. They gain nothing if something else
+//! limits the task, and can even slow it down. So they are tried while conversions take much of the task's time, and
+//! kept only if it gets faster.
+
+use std::time::{Duration, Instant};
+
+/// The period over which a task is measured.
+const PERIOD: Duration = Duration::from_millis(200);
+/// Helpers are tried if the conversions take at least one part in this many of the time.
+const LEAST_PART: u32 = 4;
+const LEAST_SPEEDUP: f64 = 1.1;
+/// The wait after helpers have gained nothing. It doubles each time, until they do.
+const FIRST_PAUSE: Duration = Duration::from_millis(500);
+const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+
+pub(super) struct Demand {
+    since: Instant,
+    records: u32,
+    /// The time that the conversions of this period took, on all threads.
+    converting: Duration,
+    /// While there are helpers: the records per second before them, and the moving average with them.
+    rates: Option<(f64, Option<f64>)>,
+    next_trial: Instant,
+    pause: Duration,
+}
+
+impl Demand {
+    pub(super) fn new(now: Instant) -> Self {
+        Self {
+            since: now,
+            records: 0,
+            converting: Duration::ZERO,
+            rates: None,
+            next_trial: now,
+            pause: FIRST_PAUSE,
+        }
+    }
+
+    pub(super) fn add(&mut self, records: usize, converting: Duration) {
+        self.records = self
+            .records
+            .saturating_add(u32::try_from(records).unwrap_or(u32::MAX));
+        self.converting += converting;
+    }
+
+    pub(super) fn wants_help(&mut self, now: Instant) -> bool {
+        let elapsed = now - self.since;
+        if elapsed >= PERIOD {
+            let is_busy = std::mem::take(&mut self.converting) * LEAST_PART >= elapsed;
+            let rate = f64::from(std::mem::take(&mut self.records)) / elapsed.as_secs_f64();
+            self.since = now;
+            self.rates = match self.rates {
+                _ if !is_busy => None,
+                None => (now >= self.next_trial).then_some((rate, None)),
+                Some((alone, helped)) => {
+                    self.judge(alone, helped.map_or(rate, |helped| helped.midpoint(rate)), now)
+                }
+            };
+        }
+        self.rates.is_some()
+    }
+
+    fn judge(&mut self, alone: f64, helped: f64, now: Instant) -> Option<(f64, Option<f64>)> {
+        if helped >= alone * LEAST_SPEEDUP {
+            self.pause = FIRST_PAUSE;
+            return Some((alone, Some(helped)));
+        }
+        self.next_trial = now + self.pause;
+        self.pause = LONGEST_PAUSE.min(self.pause * 2);
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns in how many of 300 periods the task has helpers.
+    fn helped_periods(converting: Duration, alone: usize, helped: usize) -> usize {
+        let mut now = Instant::now();
+        let (mut demand, mut is_helped) = (Demand::new(now), false);
+        let periods = (0..300).filter(|_| {
+            demand.add(if is_helped { helped } else { alone }, converting);
+            now += PERIOD;
+            is_helped = demand.wants_help(now);
+            is_helped
+        });
+        periods.count()
+    }
+
+    #[test]
+    fn helpers_are_kept_only_while_conversions_dominate_and_the_task_gets_faster() {
+        assert_eq!(helped_periods(PERIOD / 2, 1000, 1500), 300);
+        assert_eq!(helped_periods(PERIOD / 5, 1000, 1500), 0);
+        let trials = helped_periods(PERIOD / 2, 1000, 1000);
+        assert!((2..10).contains(&trials), "{trials}");
+    }
+}
