@@ -1,6 +1,7 @@
 # shellcheck shell=bash
 # The Java Kafka Connect runtime, one distributed worker: what Towpath is compared with. Its jars come with Kafka's.
-# Further connectors can be put into the folder that CONNECT_PLUGINS names, before a restart.
+# Further connectors can be put into the folder that CONNECT_PLUGINS names, before a restart, and further settings into
+# extra.properties beside that folder.
 
 about="Kafka Connect (Java), distributed"
 needs=(kafka)
@@ -29,6 +30,7 @@ plugin.path=$data/plugins
 plugin.discovery=hybrid_warn
 connector.client.config.override.policy=All
 END
+    if [[ -f $data/extra.properties ]]; then cat "$data/extra.properties" >>"$dir/connect.properties"; fi
     kafka_java -Xms256m -Xmx2g -XX:+UseG1GC
     command+=(org.apache.kafka.connect.cli.ConnectDistributed "$dir/connect.properties")
 }

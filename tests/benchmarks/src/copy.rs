@@ -3,6 +3,7 @@
 
 mod alone;
 mod cases;
+mod committed;
 mod config;
 mod progress;
 mod results;

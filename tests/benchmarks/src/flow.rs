@@ -245,9 +245,10 @@ fn record(stream: &Stream) -> OutgoingRecord {
         topic: stream.topic.as_str().into(),
         partition: None,
         key: None,
+        owns_value: false,
         value: Some(stream.next().to_string().into()),
         timestamp: None,
-        headers: Vec::new(),
+        headers: Default::default(),
         token: 0,
     }
 }

@@ -5,6 +5,7 @@
 //! - Network: throughput and latency of the same three systems when the brokers are far away.
 //! - CDC: snapshots, backlogs and latency of change data capture, compared with Debezium.
 //! - Copy: each stage of copying whole databases of several shapes, compared with Debezium and an older build.
+//! - Cores: how much faster one task is on two cores.
 //! - Replicas: CDC into many partitions with three replicas, including the cost in the brokers.
 //! - Failover: how long records and API requests are delayed when a process fails.
 //! - Limits: how closely rate limits and the memory budget hold.
@@ -16,6 +17,7 @@ mod case;
 mod cdc;
 mod control_plane;
 mod copy;
+mod cores;
 mod failover;
 mod flow;
 mod group;
@@ -43,6 +45,10 @@ use crate::case::{Case, Variant};
 use crate::report::{Report, note};
 use crate::systems::System;
 use crate::work::Bench;
+
+/// The worker's allocator, because `cores` runs a task in this program.
+#[global_allocator]
+static ALLOCATOR: towpath_allocator::Allocator = towpath_allocator::Allocator;
 
 /// A result with a boxed error.
 type Outcome<T> = Result<T, Box<dyn std::error::Error>>;
@@ -75,6 +81,8 @@ enum Command {
     Cdc(cdc::Args),
     /// Copy whole databases from PostgreSQL and MySQL into PostgreSQL and a search index, compared with Debezium
     Copy(copy::Args),
+    /// Run one source task on one core and on two, without a database or a broker
+    Cores(cores::Args),
     /// Capture changes from PostgreSQL into many partitions with three replicas, compared with Debezium
     Replicas(replicas::Args),
     /// Send 10,000 REST requests from 200 clients, some malformed, slow or too large, while a source runs
@@ -131,6 +139,7 @@ async fn main() -> ExitCode {
         Command::JdbcSink(args) => measure(Case::JdbcSink, &args).await,
         Command::Cdc(args) => cdc::run(&args).await,
         Command::Copy(args) => copy::run(&args).await,
+        Command::Cores(args) => cores::run(&args).await,
         Command::Replicas(args) => replicas::run(&args).await,
         Command::ApiLoad => api_load::run().await,
         Command::Tracing => tracing_cost::run().await,

@@ -234,9 +234,10 @@ async fn produce(kafka: &str, topic: &str, records: u64, message: impl Fn(u64) -
         topic: Arc::clone(&topic),
         partition: None,
         key: None,
+        owns_value: false,
         value: Some(message(number).into()),
         timestamp: None,
-        headers: Vec::new(),
+        headers: Default::default(),
         token: number,
     };
     let (mut next, mut acknowledged, mut deliveries) = (0, 0, Vec::new());

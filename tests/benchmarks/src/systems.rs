@@ -52,10 +52,15 @@ impl Towpath {
     }
 
     /// Starts the programs of another build.
-    pub(crate) async fn start_from(programs: &Path, bootstrap: &str, folder: &Path) -> Outcome<Self> {
+    pub(crate) async fn start_from(
+        programs: &Path,
+        bootstrap: &str,
+        folder: &Path,
+        worker_lines: &str,
+    ) -> Outcome<Self> {
         let worker = Command::new(programs.join("towpath-worker"));
         let control_plane = programs.join("towpath-control-plane");
-        Self::launch(worker, &control_plane, bootstrap, folder, "").await
+        Self::launch(worker, &control_plane, bootstrap, folder, worker_lines).await
     }
 
     /// `worker` is the command that runs the worker, without the configuration file argument.

@@ -4,8 +4,10 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use bytes::BytesMut;
 use tokio::process::Command;
 use tokio::time::timeout;
+use tokio_postgres::types::{FromSql, IsNull, ToSql, Type, to_sql_checked};
 use towpath_testkit::Service;
 
 use super::cases::{Source, Stage};
@@ -18,6 +20,27 @@ use crate::cdc::mysql::{DATABASE, MySql};
 
 /// Aggregates the rows `t` into the body of a bulk request.
 const BULK_BODY: &str = r#"string_agg(format(E'{"index":{"_id":"%s"}}\n%s\n', id, row_to_json(t)), '')"#;
+
+/// A parameter of any type that is already in the server's binary format.
+#[derive(Debug)]
+struct Binary<'b>(&'b [u8]);
+
+impl ToSql for Binary<'_> {
+    fn to_sql(
+        &self,
+        _: &Type,
+        out: &mut BytesMut,
+    ) -> Result<IsNull, Box<dyn std::error::Error + Sync + Send>> {
+        out.extend_from_slice(self.0);
+        Ok(IsNull::No)
+    }
+
+    fn accepts(_: &Type) -> bool {
+        true
+    }
+
+    to_sql_checked!();
+}
 
 impl Bench<'_> {
     pub(super) async fn server_alone(&self, run: &Run<'_>) -> Outcome<Figures> {
@@ -64,35 +87,43 @@ impl Bench<'_> {
         self.time(self.postgres.run("psql", &arguments)).await
     }
 
-    /// Each batch is one transaction, and is sent as text, so the server has to parse the values.
+    /// Each batch is one transaction, and is sent in the binary format, which the server reads fastest.
     async fn upsert(&self, tables: &Tables) -> Outcome<Duration> {
-        let batches = self.render_batches(tables, "array_agg(t)::text").await?;
+        let batches = self
+            .render_batches::<Vec<u8>>(tables, "array_send(array_agg(t))")
+            .await?;
         let assignments = tables.assignments();
         self.time(async {
             for (name, rows) in &batches {
                 let sql = format!(
-                    "INSERT INTO {COPIES}.{name} SELECT * FROM unnest($1::text::{COPIES}.{name}[]) \
+                    "INSERT INTO {COPIES}.{name} SELECT * FROM unnest($1::{name}[]) \
                      ON CONFLICT (id) DO UPDATE SET {assignments}"
                 );
-                self.postgres.client.execute(sql.as_str(), &[rows]).await?;
+                self.postgres
+                    .client
+                    .execute(sql.as_str(), &[&Binary(rows)])
+                    .await?;
             }
             Outcome::Ok(())
         })
         .await
     }
 
-    /// Returns the table and the text of each batch. `aggregate` computes the text from the rows `t`.
-    async fn render_batches<'t>(
+    /// Returns the table and the content of each batch. `aggregate` computes it from the rows `t`.
+    async fn render_batches<'t, T: for<'r> FromSql<'r>>(
         &self,
         tables: &'t Tables,
         aggregate: &str,
-    ) -> Outcome<Vec<(&'t str, String)>> {
+    ) -> Outcome<Vec<(&'t str, T)>> {
         let mut batches = Vec::new();
         for name in &tables.names {
             for ids in tables.batches() {
                 let (first, last) = ids.into_inner();
                 let sql = format!("SELECT {aggregate} FROM {name} t WHERE id BETWEEN {first} AND {last}");
-                batches.push((name.as_str(), self.postgres.text(&sql).await?));
+                batches.push((
+                    name.as_str(),
+                    self.postgres.client.query_one(&sql, &[]).await?.try_get(0)?,
+                ));
             }
         }
         Ok(batches)

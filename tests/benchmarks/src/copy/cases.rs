@@ -33,6 +33,8 @@ pub(super) enum Case {
     MysqlWideSink,
     /// A MySQL table with 7 columns into OpenSearch
     MysqlSearch,
+    /// The updates of `narrow-backlog`, with exactly-once delivery
+    ExactlyOnce,
     /// Interleaved updates of 2,000 PostgreSQL tables, to measure memory
     MemoryBacklog,
     /// Upserts of 2,000 tables into PostgreSQL, to measure memory
@@ -79,6 +81,7 @@ pub(super) struct Plan {
     pub(super) format: Format,
     /// The rows of all tables at scale 1. They should keep Towpath busy for at least two seconds.
     pub(super) rows: u32,
+    pub(super) is_exactly_once: bool,
 }
 
 impl Case {
@@ -90,7 +93,7 @@ impl Case {
 
         let (source, shape, stage, format, rows) = match self {
             Self::NarrowSnapshot => (Postgres, Narrow, Snapshot, Json, 150_000),
-            Self::NarrowBacklog => (Postgres, Narrow, Backlog, Json, 120_000),
+            Self::NarrowBacklog | Self::ExactlyOnce => (Postgres, Narrow, Backlog, Json, 120_000),
             Self::NarrowSink => (Postgres, Narrow, Sink, Json, 120_000),
             Self::AvroSink => (Postgres, Narrow, Sink, Avro, 200_000),
             Self::TablesBacklog => (Postgres, Many(200), Backlog, Json, 80_000),
@@ -111,6 +114,7 @@ impl Case {
             stage,
             format,
             rows,
+            is_exactly_once: self == Self::ExactlyOnce,
         }
     }
 

@@ -9,6 +9,7 @@ use tempfile::TempDir;
 use towpath_testkit::{Process, Service, Services, wait_until};
 
 use super::cases::{Case, Format, Plan, Source, Stage};
+use super::committed;
 use super::progress::{Destination, Runtime, STALL_TIMEOUT};
 use super::results::Figures;
 use super::search::Search;
@@ -33,6 +34,8 @@ pub(super) struct Bench<'a> {
     pub(super) postgres: Postgres,
     observer: Observer,
     runs: Cell<u32>,
+    /// Whether Kafka Connect runs with exactly-once support, or `None` if it is not measured.
+    java_is_exactly_once: Cell<Option<bool>>,
     folder: TempDir,
     pub(super) services: Services,
 }
@@ -94,6 +97,7 @@ impl<'a> Bench<'a> {
             postgres,
             observer: Observer::new(services.kafka_bootstrap())?,
             runs: Cell::new(0),
+            java_is_exactly_once: Cell::new(with_java.then_some(false)),
             folder: tempfile::tempdir()?,
             services,
         })
@@ -101,6 +105,7 @@ impl<'a> Bench<'a> {
 
     pub(super) async fn prepare(&self, case: Case) -> Outcome<Input> {
         let (plan, tables) = (case.plan(), Tables::new(case, self.args.scale)?);
+        self.configure_java(plan).await?;
         tables.create_in_postgres(&self.postgres).await?;
         let mut backlog_end = None;
         if plan.source == Source::MySql {
@@ -118,6 +123,17 @@ impl<'a> Bench<'a> {
                 .await?;
         }
         Ok(input)
+    }
+
+    /// Restarts Kafka Connect if the case needs another `exactly.once.source.support`.
+    async fn configure_java(&self, plan: Plan) -> Outcome<()> {
+        if self.java_is_exactly_once.get() != Some(!plan.is_exactly_once) {
+            return Ok(());
+        }
+        let plugins = CommandLine::find(self.services.connect_url())?.plugin_path()?;
+        std::fs::write(plugins.with_file_name("extra.properties"), worker_lines(plan))?;
+        self.java_is_exactly_once.set(Some(plan.is_exactly_once));
+        Ok(self.services.restart(Service::Connect).await?)
     }
 
     pub(super) async fn discard(&self, input: &Input) -> Outcome<()> {
@@ -189,8 +205,10 @@ impl<'a> Bench<'a> {
         match run.stage {
             Stage::Sink => tables.verify_and_empty_copies(&self.postgres).await?,
             Stage::Search => self.search(tables).verify_and_delete().await?,
-            Stage::Snapshot | Stage::Backlog if run.writes_topics() => self.verify_topics(run)?,
-            // The server's own client has read to the end, or it would have failed.
+            Stage::Snapshot | Stage::Backlog if run.writes_topics() && !run.input.plan.is_exactly_once => {
+                self.verify_topics(run)?;
+            }
+            // The server's own client has read to the end, or it would have failed. Transactions have been counted.
             Stage::Snapshot | Stage::Backlog => {}
         }
         Ok(figures)
@@ -209,6 +227,15 @@ impl<'a> Bench<'a> {
         Ok(())
     }
 
+    /// Transaction markers have offsets too, so the records have to be counted.
+    fn verify_committed(&self, run: &Run<'_>) -> Outcome<()> {
+        let records = run.input.tables.records;
+        match committed::count(self.services.kafka_bootstrap(), &run.topics)? {
+            count if count == records => Ok(()),
+            count => Err(format!("{count} records were committed instead of {records}").into()),
+        }
+    }
+
     async fn kafka_connect(&self, run: &Run<'_>) -> Outcome<Figures> {
         let url = self.services.connect_url();
         let (rest, pid) = (Rest::new(url.to_owned()), CommandLine::find(url)?.pid);
@@ -225,11 +252,12 @@ impl<'a> Bench<'a> {
 
     async fn towpath(&self, run: &Run<'_>) -> Outcome<Figures> {
         let (kafka, folder) = (self.services.kafka_bootstrap(), self.folder.path());
+        let lines = worker_lines(run.input.plan);
         let towpath = match &self.args.baseline {
             Some(programs) if run.side == Side::Baseline => {
-                Towpath::start_from(programs, kafka, folder).await?
+                Towpath::start_from(programs, kafka, folder, lines).await?
             }
-            _ => Towpath::start(kafka, folder, "").await?,
+            _ => Towpath::start(kafka, folder, lines).await?,
         };
         let pid = towpath.worker.id();
         note(&format!("  the worker's process ID is {pid}"));
@@ -292,6 +320,11 @@ impl<'a> Bench<'a> {
             .await?;
         let (elapsed, (cpu, peak_bytes)) = (began.elapsed(), runtime.usage()?);
         runtime.check(&run.name).await?;
+        if run.input.plan.is_exactly_once {
+            // The markers can make a topic seem complete just before its last small transaction.
+            let is_complete = || async { self.verify_committed(run) };
+            wait_until("the last transaction", STALL_TIMEOUT, is_complete).await?;
+        }
         runtime.rest.delete(&run.name).await?;
         Ok(Figures {
             records_per_cpu_s: Some(f64::from(tables.records) / cpu.saturating_sub(cpu_before).as_secs_f64()),
@@ -327,5 +360,13 @@ impl<'a> Bench<'a> {
         } else {
             quiet::wait().await
         }
+    }
+}
+
+fn worker_lines(plan: Plan) -> &'static str {
+    if plan.is_exactly_once {
+        "exactly.once.source.support=enabled\noffset.storage.replication.factor=1\n"
+    } else {
+        "exactly.once.source.support=disabled\n"
     }
 }

@@ -89,9 +89,10 @@ pub(super) fn outgoing(
         topic: topic.into(),
         partition: None,
         key,
+        owns_value: false,
         value,
         timestamp,
-        headers,
+        headers: headers.into(),
         token: 0,
     }
 }
