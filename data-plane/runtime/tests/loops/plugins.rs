@@ -269,9 +269,9 @@ impl SourceTask for NumberTask {
         if fails && self.next >= numbers {
             return Err(ConnectorError::external("the source is gone"));
         }
-        if size.is_some() {
+        if size.is_some_and(|size| self.next / size % 8 == 0) {
             // A backlog would otherwise occupy the runtime's only thread.
-            tokio::task::coop::consume_budget().await;
+            tokio::task::yield_now().await;
         }
         let batch: Vec<SourceRecord> = (self.next..numbers.min(self.next + size.unwrap_or(10)))
             .map(|n| self.record(n))

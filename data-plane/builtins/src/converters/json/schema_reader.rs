@@ -88,9 +88,12 @@ impl<'a> Object<'a> {
         if depth >= MAX_DEPTH {
             return Err(data("the schema is nested too deep"));
         }
-        let mut builder = self
-            .builder(replace, depth)?
-            .with_optional(self.is_true(OPTIONAL)?);
+        self.finish(self.builder(replace, depth)?, replace)
+    }
+
+    /// Adds the attributes that all types have. A separate function keeps the frames of the recursion small.
+    fn finish(&self, builder: SchemaBuilder, replace: bool) -> Read<SchemaRef> {
+        let mut builder = builder.with_optional(self.is_true(OPTIONAL)?);
         if let Some(name) = self.text(NAME)? {
             builder = builder.name(name);
         }

@@ -11,7 +11,7 @@ use towpath_connect::{ConnectorError, Result, SourceRecord};
 use super::SourceLoop;
 use super::cores::Core;
 use super::dispatch::Dispatcher;
-use super::helpers::Helpers;
+use super::parallel::Helpers;
 use super::polling::{MAX_POLL_WAIT, Polling};
 
 /// How long a task polls ahead before it finishes its batches and returns to its loop.

@@ -28,7 +28,7 @@ use self::copies::Copies;
 use self::open::Opened;
 use self::transaction::{Batch, FIRST_FOLLOWED_TOKEN, Transaction};
 use super::following::Following;
-use super::helpers::Helpers;
+use super::parallel::Helpers;
 use super::polling::{MAX_POLL_WAIT, Polling};
 use super::processing::{Processed, Processing, Recovered, Unprocessed};
 use super::topics::TaskTopics;

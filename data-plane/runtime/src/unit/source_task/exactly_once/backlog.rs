@@ -14,7 +14,7 @@ use super::{Ended, ExactlyOnceLoop};
 use crate::tracker::Committable;
 use crate::unit::source_task::backlog::STRETCH;
 use crate::unit::source_task::cores::Core;
-use crate::unit::source_task::helpers::Helpers;
+use crate::unit::source_task::parallel::Helpers;
 use crate::unit::source_task::processing::Attempt;
 use crate::unit::source_task::traced::Untraced;
 

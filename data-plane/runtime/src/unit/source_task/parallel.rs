@@ -94,7 +94,7 @@ impl Work {
             let took = job.run(|records, spent| {
                 spent.reserve(records.len());
                 Attempt::all(&mut pipeline, self.keeps_originals, records, |parts| {
-                    spent.push(parts)
+                    spent.push(parts);
                 })
             });
             self.meter
