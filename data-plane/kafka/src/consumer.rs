@@ -173,11 +173,11 @@ impl TaskConsumer {
                 return Ok(Some(ConsumerEvent::Records));
             }
             // A peeked error is due once the records before it are, as if librdkafka still had it.
-            let is_reading = !self.paused.includes_all(&self.own);
-            if let Some(error) = self.peeked.error.take_if(|_| is_reading) {
-                self.judge(error)?;
-            }
-            if !self.consumer()?.has_errors() {
+            if !self.peeked.errors.is_empty() && !self.paused.includes_all(&self.own) {
+                for error in std::mem::take(&mut self.peeked.errors) {
+                    self.judge(error)?;
+                }
+            } else if !self.consumer()?.has_errors() {
                 return Ok(None);
             }
         }

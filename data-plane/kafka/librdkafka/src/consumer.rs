@@ -333,13 +333,14 @@ impl BatchConsumer {
     }
 
     /// Like [`Self::read`], for a caller that has not polled the events since its last read. Reads nothing while an
-    /// error or a rebalance is pending. Returns a fatal error that follows the records; nothing more may be read then.
-    pub fn read_ahead(&mut self, limits: ReadLimits, out: impl FnMut(Message)) -> Option<GroupError> {
+    /// error or a rebalance is pending. Returns the errors that arrived with the records. Handle them after the records,
+    /// and before reading more.
+    pub fn read_ahead(&mut self, limits: ReadLimits, out: impl FnMut(Message)) -> Vec<GroupError> {
         if !self.errors.is_empty() || self.pending.is_some() || self.next.is_some() {
-            return None;
+            return Vec::new();
         }
         self.read(limits, out);
-        self.errors.pop_front_if(|error| error.fatal)
+        self.errors.drain(..).collect()
     }
 
     pub fn pause(&self, partitions: &[TopicPartition]) -> Result<(), ConsumerError> {

@@ -10,8 +10,8 @@ use super::convert;
 #[derive(Default)]
 pub(super) struct Peeked {
     records: Vec<ConsumedRecord>,
-    /// A fatal error that follows the records. No later record may be read.
-    pub(super) error: Option<GroupError>,
+    /// The errors that follow the records. No later record may be read until they are handled.
+    pub(super) errors: Vec<GroupError>,
     /// The size of the records that were last taken, which the task still holds.
     taken_bytes: usize,
 }
@@ -19,8 +19,8 @@ pub(super) struct Peeked {
 impl Peeked {
     /// Takes records from librdkafka, unless some are here already.
     pub(super) fn fill(&mut self, consumer: &mut BatchConsumer, limits: ReadLimits) {
-        if self.records.is_empty() && self.error.is_none() {
-            self.error = consumer.read_ahead(limits, |message| self.records.push(convert::record(message)));
+        if self.records.is_empty() && self.errors.is_empty() {
+            self.errors = consumer.read_ahead(limits, |message| self.records.push(convert::record(message)));
         }
     }
 
@@ -59,7 +59,7 @@ impl Peeked {
             is_taken
         };
         batch.extend(self.records.extract_if(.., try_take));
-        (has_room && self.error.is_none()).then_some(limits)
+        (has_room && self.errors.is_empty()).then_some(limits)
     }
 }
 

@@ -202,6 +202,36 @@ async fn peeked_records_are_dropped_when_their_partition_is_revoked() {
 }
 
 #[tokio::test]
+async fn peeked_records_are_returned_before_an_error_that_follows_them() {
+    let topic = unique("peeked-error");
+    let broker = MockBroker::start().unwrap();
+    broker.create_topic(&topic, 1).unwrap();
+    let kafka = broker.bootstrap_servers();
+    write(&kafka, &numbered(&topic, 0..1)).await;
+    let fetches = [
+        RDKafkaRespErr::RD_KAFKA_RESP_ERR_NO_ERROR,
+        RDKafkaRespErr::RD_KAFKA_RESP_ERR_OFFSET_OUT_OF_RANGE,
+    ];
+    broker.cluster().request_errors(RDKafkaApiKey::Fetch, &fetches);
+    let owner = owner(&unique("peeked-error"), &[("auto.offset.reset", "none")]);
+    let clients = clients(&kafka, &[]);
+    let mut reader = clients.consumer(&owner, &topics(&[&topic])).await.unwrap();
+    assert!(matches!(
+        event(reader.as_mut()).await.0,
+        ConsumerEvent::Assigned(_)
+    ));
+    reader.complete_assignment(&offset(&topic, 0)).await.unwrap();
+    // Nothing shows that the second fetch has failed. If it is late, the test only covers less.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+
+    assert_eq!(peek(reader.as_mut()).await, 0);
+    assert_eq!(numbers(&read(reader.as_mut(), 1).await), [0]);
+    let failure = reader.next(DEADLINE, &mut Vec::new()).await;
+    assert!(matches!(failure, Err(ClientError::Fatal(_))), "{failure:?}");
+    reader.close().await;
+}
+
+#[tokio::test]
 async fn lag_of_a_paused_partition_grows_as_records_are_produced() {
     let kafka = kafka().await;
     let topic = topic(&kafka, "paused-lag", 1).await;
