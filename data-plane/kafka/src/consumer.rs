@@ -331,7 +331,7 @@ impl TaskConsumer {
     fn rejoin_if(&mut self, must: bool) {
         let topics = self.watched.topics().iter().map(String::as_str);
         let joined = match &mut self.consumer {
-            Some(consumer) if must => consumer.subscribe(topics),
+            Some(consumer) if must => consumer.rejoin(topics),
             _ => Ok(()),
         };
         if let Err(error) = joined {

@@ -216,6 +216,15 @@ impl BatchConsumer {
             })
     }
 
+    /// Subscribes to the current topics again, so that the group rebalances.
+    pub fn rejoin<'a>(&mut self, topics: impl IntoIterator<Item = &'a str>) -> Result<(), ConsumerError> {
+        // With a cooperative assignor, librdkafka ignores a subscription that is unchanged.
+        if !self.is_eager() {
+            self.inner.unsubscribe();
+        }
+        self.subscribe(topics)
+    }
+
     /// Waits until there may be something to poll. Cancel safe.
     ///
     /// Group events are handled only in [`Self::poll_event`], and records only in [`Self::read`]. Drain both before

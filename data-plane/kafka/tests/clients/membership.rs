@@ -66,6 +66,15 @@ async fn restarted_task_takes_over_static_membership_and_fences_the_hung_consume
 /// A rejoining static member gets its old partitions without a rebalance, so it must detect new topics itself.
 #[tokio::test]
 async fn static_member_takeover_picks_up_newly_created_topics() {
+    take_over_after_a_topic_is_created("org.apache.kafka.clients.consumer.RangeAssignor").await;
+}
+
+#[tokio::test]
+async fn cooperative_static_member_takeover_picks_up_unassigned_partitions() {
+    take_over_after_a_topic_is_created("org.apache.kafka.clients.consumer.CooperativeStickyAssignor").await;
+}
+
+async fn take_over_after_a_topic_is_created(assignor: &str) {
     let kafka = kafka().await;
     let (here, later) = (topic(&kafka, "here-before", 1).await, unique("created-later"));
     let connector = unique("meanwhile");
@@ -73,6 +82,7 @@ async fn static_member_takeover_picks_up_newly_created_topics() {
         ("max.poll.interval.ms", NEVER_MS),
         ("session.timeout.ms", NEVER_MS),
         ("allow.auto.create.topics", "false"),
+        ("partition.assignment.strategy", assignor),
     ];
     let owner = owner(&connector, &overrides);
     let (clients, both) = (clients(&kafka, &[]), topics(&[&here, &later]));
