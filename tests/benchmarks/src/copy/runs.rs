@@ -252,12 +252,15 @@ impl<'a> Bench<'a> {
 
     async fn towpath(&self, run: &Run<'_>) -> Outcome<Figures> {
         let (kafka, folder) = (self.services.kafka_bootstrap(), self.folder.path());
-        let lines = worker_lines(run.input.plan);
+        let mut lines = worker_lines(run.input.plan).to_owned();
+        if run.input.plan.is_exactly_once {
+            lines.push_str("offset.storage.topic=bench-offsets\n");
+        }
         let towpath = match &self.args.baseline {
             Some(programs) if run.side == Side::Baseline => {
-                Towpath::start_from(programs, kafka, folder, lines).await?
+                Towpath::start_from(programs, kafka, folder, &lines).await?
             }
-            _ => Towpath::start(kafka, folder, lines).await?,
+            _ => Towpath::start(kafka, folder, &lines).await?,
         };
         let pid = towpath.worker.id();
         note(&format!("  the worker's process ID is {pid}"));
