@@ -207,12 +207,8 @@ async fn peeked_records_are_returned_before_an_error_that_follows_them() {
     let broker = MockBroker::start().unwrap();
     broker.create_topic(&topic, 1).unwrap();
     let kafka = broker.bootstrap_servers();
-    write(&kafka, &numbered(&topic, 0..1)).await;
-    let fetches = [
-        RDKafkaRespErr::RD_KAFKA_RESP_ERR_NO_ERROR,
-        RDKafkaRespErr::RD_KAFKA_RESP_ERR_OFFSET_OUT_OF_RANGE,
-    ];
-    broker.cluster().request_errors(RDKafkaApiKey::Fetch, &fetches);
+    // A producer sends its first record alone, and the other two in one batch.
+    write(&kafka, &numbered(&topic, 0..3)).await;
     let owner = owner(&unique("peeked-error"), &[("auto.offset.reset", "none")]);
     let clients = clients(&kafka, &[]);
     let mut reader = clients.consumer(&owner, &topics(&[&topic])).await.unwrap();
@@ -221,11 +217,19 @@ async fn peeked_records_are_returned_before_an_error_that_follows_them() {
         ConsumerEvent::Assigned(_)
     ));
     reader.complete_assignment(&offset(&topic, 0)).await.unwrap();
-    // Nothing shows that the second fetch has failed. If it is late, the test only covers less.
-    tokio::time::sleep(Duration::from_secs(1)).await;
+    reader.limit_batches(BatchLimit {
+        records: 1,
+        ..BatchLimit::UNLIMITED
+    });
+    assert_eq!(numbers(&read(reader.as_mut(), 2).await), [0, 1]);
+    reader.limit_batches(BatchLimit::UNLIMITED);
+    let expired = [RDKafkaRespErr::RD_KAFKA_RESP_ERR_OFFSET_OUT_OF_RANGE; 10];
+    broker.cluster().request_errors(RDKafkaApiKey::Fetch, &expired);
+    // Nothing shows that the next fetch has failed. If it is late, the test only covers less.
+    tokio::time::sleep(Duration::from_secs(2)).await;
 
-    assert_eq!(peek(reader.as_mut()).await, 0);
-    assert_eq!(numbers(&read(reader.as_mut(), 1).await), [0]);
+    assert_eq!(peek(reader.as_mut()).await, 2);
+    assert_eq!(numbers(&read(reader.as_mut(), 1).await), [2]);
     let failure = reader.next(DEADLINE, &mut Vec::new()).await;
     assert!(matches!(failure, Err(ClientError::Fatal(_))), "{failure:?}");
     reader.close().await;
