@@ -28,7 +28,6 @@ mod same_port;
 mod stored;
 mod tenants;
 mod traced;
-mod verifications;
 mod warnings;
 mod workers;
 

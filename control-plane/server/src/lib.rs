@@ -32,7 +32,6 @@ mod startup;
 mod storage;
 mod tenants;
 mod traces;
-mod verifications;
 
 pub use args::{NodeArgs, ResolvedSettings, SettingsError};
 pub use config::{Config, ConfigError, Group, MemberError, Storage};

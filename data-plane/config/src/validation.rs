@@ -19,7 +19,6 @@ mod run_keys;
 mod secrets;
 mod sink;
 mod tenant;
-mod verify_keys;
 mod warnings;
 
 use std::panic::AssertUnwindSafe;
@@ -52,8 +51,7 @@ pub fn kafka_connect_keys(kind: PluginKind) -> Vec<ConfigKey> {
 
 /// Returns the connector keys that Towpath adds.
 pub fn towpath_keys() -> Vec<ConfigKey> {
-    let keys = own_keys::keys().into_iter().chain(verify_keys::keys());
-    keys.chain(autoscale::keys()).collect()
+    own_keys::keys().into_iter().chain(autoscale::keys()).collect()
 }
 
 /// A configuration to validate.
@@ -276,7 +274,6 @@ impl Context<'_> {
         let mut report = Report::default();
         let converters = self.framework(&mut report, framework::keys(kind), Some(self.worker));
         own_keys::check(&mut report, self.raw);
-        verify_keys::check(&mut report, self.raw, kind);
         autoscale::check(&mut report, self.raw, kind);
         choice::check(&mut report, self);
         for chain in embedded::CHAINS {

@@ -11,7 +11,6 @@ pub mod config;
 mod consumer;
 mod coverage;
 mod errors;
-mod group_reader;
 mod groups;
 mod isolation;
 mod kerberos;

@@ -10,7 +10,6 @@ mod results;
 mod runs;
 mod search;
 mod tables;
-pub(crate) mod verify;
 
 use std::path::PathBuf;
 
@@ -24,7 +23,7 @@ use crate::Outcome;
 use crate::cdc::{name, selected};
 use crate::report::note;
 
-#[derive(Debug, Default, clap::Args)]
+#[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     /// Print one JSON object per line instead of a table
     #[arg(long)]

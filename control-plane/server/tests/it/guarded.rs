@@ -8,7 +8,6 @@ mod provider;
 mod sessions;
 mod tenants;
 mod verdicts;
-mod verifications;
 
 use std::net::SocketAddr;
 use std::num::NonZeroU32;

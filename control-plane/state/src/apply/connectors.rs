@@ -100,7 +100,6 @@ impl ClusterState {
                 connector: name.clone(),
             });
         };
-        self.forget_verifications(name);
         self.revoke(
             UnitId::Connector(name.clone()),
             connector.unit.holder,

@@ -21,5 +21,4 @@ mod restarts;
 mod scale;
 mod selectors;
 mod split_commands;
-mod verifications;
 mod workers;

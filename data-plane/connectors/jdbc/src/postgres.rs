@@ -11,7 +11,7 @@ mod metadata;
 mod numeric;
 pub(crate) mod options;
 mod shape;
-pub(crate) mod write;
+mod write;
 
 use std::time::Duration;
 

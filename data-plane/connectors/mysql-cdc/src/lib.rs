@@ -13,7 +13,6 @@ mod keys;
 mod on_demand;
 mod position;
 mod records;
-mod row_reader;
 mod settings;
 mod snapshot;
 mod stream;

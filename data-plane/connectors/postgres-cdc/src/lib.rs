@@ -15,7 +15,6 @@ mod position;
 mod publication;
 mod record_key;
 mod records;
-mod row_reader;
 mod server_history;
 mod settings;
 mod slot;

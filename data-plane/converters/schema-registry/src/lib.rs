@@ -14,7 +14,6 @@ mod registry;
 mod registry_serde;
 mod rules;
 mod schema;
-mod scratch;
 mod settings;
 mod subject;
 #[doc(hidden)]
@@ -29,4 +28,3 @@ pub use converter::{
 pub use keys::{config_keys, transport_keys};
 pub use registry_serde::{Format, Payload, RegistrySerde, Resolved};
 pub use schema::{KnownSchema, Reference, SchemaText, SchemaType};
-pub use scratch::ScratchRegistry;

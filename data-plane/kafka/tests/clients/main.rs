@@ -13,7 +13,6 @@ mod outages;
 mod partitioners;
 mod polls;
 mod producing;
-mod readers;
 mod replicated;
 mod security;
 mod settings;

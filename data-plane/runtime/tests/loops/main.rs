@@ -20,7 +20,6 @@ mod sink;
 mod source;
 mod start_failures;
 mod task_metrics;
-mod task_requests;
 mod tenants;
 mod traces;
 mod versions;

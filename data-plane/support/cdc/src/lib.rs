@@ -38,7 +38,6 @@ pub mod text;
 mod timeout;
 mod transactions;
 pub mod validation;
-pub mod verify;
 
 pub use batch::Batch;
 pub use emitter::{Change, Emitter, Operation};

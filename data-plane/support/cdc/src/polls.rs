@@ -31,7 +31,7 @@ impl Polls {
         settings: &CommonSettings,
         context: &SourceTaskContext,
     ) -> Result<(Self, Option<OffsetMap>)> {
-        let partition = Self::partition(settings);
+        let partition = OffsetMap::new().with(PARTITION_KEY, settings.naming.prefix.as_str());
         let stored = context.offset(&partition).await?;
         let polls = Self {
             partition: Arc::new(partition),
@@ -42,10 +42,6 @@ impl Polls {
             failure: None,
         };
         Ok((polls, stored))
-    }
-
-    pub(crate) fn partition(settings: &CommonSettings) -> OffsetMap {
-        OffsetMap::new().with(PARTITION_KEY, settings.naming.prefix.as_str())
     }
 
     /// # Errors

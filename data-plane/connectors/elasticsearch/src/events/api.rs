@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use reqwest::Method;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
 use serde_json::{Map as Object, Value as Json, json};
 use tokio::time::Instant;
 use towpath_connect::{ConnectorError, Result};
@@ -14,11 +16,10 @@ use towpath_json::Text;
 use tracing::info;
 
 use super::index::Index;
-use crate::admin::Admin;
+use crate::admin::{Admin, encoded};
 use crate::bulk::Action;
-use crate::client::{Body, HttpResponse};
+use crate::client::{Body, HttpResponse, rejection_error};
 use crate::reason::EngineError;
-use crate::requests::{self, Document, check, from_all_shards, parsed, path};
 
 /// The number of documents that one request deletes. Half of the default `index.max_result_window`.
 const DELETIONS_PER_REQUEST: usize = 5000;
@@ -35,6 +36,21 @@ const PERMANENT_READ_ERRORS: [&str; 5] = [
 
 /// An index and an ID.
 pub(super) type DocumentKey = (Arc<str>, String);
+
+#[derive(Deserialize)]
+struct Documents<'a> {
+    #[serde(borrow)]
+    docs: Vec<Document<'a>>,
+}
+
+#[derive(Deserialize)]
+struct Document<'a> {
+    #[serde(default)]
+    found: bool,
+    #[serde(borrow, rename = "_source")]
+    source: Option<&'a RawValue>,
+    error: Option<EngineError>,
+}
 
 #[derive(Deserialize)]
 struct Search {
@@ -78,10 +94,11 @@ impl Api {
     }
 
     pub(super) async fn read(&self, name: &Arc<str>) -> Result<Option<Index>> {
-        let response = requests::definition(&self.admin, name).await?;
-        response
-            .map(|response| Index::from_response(name, &response))
-            .transpose()
+        let answer = self.admin.ask(&Method::GET, &path(name, ""), None).await?;
+        if answer.status == 404 {
+            return Ok(None);
+        }
+        Index::from_response(name, &parsed(&answer, "reading", name)?).map(Some)
     }
 
     /// Reads an index that existed a moment ago.
@@ -125,7 +142,7 @@ impl Api {
 
     /// Counts the documents, including those that were written since the last refresh.
     pub(super) async fn count(&self, name: &str) -> Result<u64> {
-        requests::refresh(&self.admin, name).await?;
+        self.refresh(name).await?;
         self.count_visible(name).await
     }
 
@@ -135,6 +152,14 @@ impl Api {
         let missing =
             || ConnectorError::external(format!("the search engine did not count index \"{name}\""));
         body["count"].as_u64().ok_or_else(missing)
+    }
+
+    async fn refresh(&self, name: &str) -> Result<()> {
+        let answer = self
+            .admin
+            .ask(&Method::POST, &path(name, "/_refresh"), None)
+            .await?;
+        from_all_shards(&answer, "refreshing", name).map(drop)
     }
 
     /// Deletes all documents, with at least this `version`.
@@ -147,7 +172,7 @@ impl Api {
         let query =
             json!({ "size": DELETIONS_PER_REQUEST, "_source": false, "version": true, "sort": ["_doc"] });
         loop {
-            requests::refresh(&self.admin, name).await?;
+            self.refresh(name).await?;
             let answer = self.admin.ask(&Method::POST, &search, Some(&query)).await?;
             let Search { hits: Hits { hits } } = parsed(&answer, "listing the documents of", name)?;
             if hits.is_empty() {
@@ -198,12 +223,19 @@ impl Api {
     ) -> Result<HashMap<DocumentKey, Option<Vec<u8>>>> {
         keys.sort_unstable();
         keys.dedup();
-        let wanted: Vec<Json> = keys
+        let wanted = keys
             .iter()
-            .map(|(index, id)| json!({ "_index": **index, "_id": id }))
-            .collect();
-        let found = requests::documents(&self.admin, wanted).await?;
-        let pairs = keys.into_iter().zip(found);
+            .map(|(index, id)| json!({ "_index": **index, "_id": id }));
+        let body = json!({ "docs": wanted.collect::<Vec<_>>() });
+        // With `filter_path` or a source filter, the search engine would round numbers to doubles.
+        let answer = self.admin.ask(&Method::POST, "/_mget", Some(&body)).await?;
+        if answer.status != 200 {
+            return Err(rejection_error("reading stored documents", &answer));
+        }
+        let found = serde_json::from_slice::<Documents<'_>>(&answer.body).ok();
+        let found = found.filter(|found| found.docs.len() == keys.len());
+        let found = found.ok_or_else(|| ConnectorError::external("cannot parse the response to `_mget`"))?;
+        let pairs = keys.into_iter().zip(found.docs);
         pairs
             .map(|(key, document)| source(&key.0, document).map(|source| (key, source)))
             .collect()
@@ -223,7 +255,7 @@ pub(super) fn action_line(out: &mut Text, action: Action, index: &str, id: &str,
     out.push(b"}}\n");
 }
 
-fn source(index: &str, document: Document) -> Result<Option<Vec<u8>>> {
+fn source(index: &str, document: Document<'_>) -> Result<Option<Vec<u8>>> {
     let message = |reason: &str| format!("cannot read an unchanged value from index \"{index}\": {reason}");
     match (document.error, document.source) {
         (Some(error), _) if PERMANENT_READ_ERRORS.contains(&error.kind.as_str()) => {
@@ -237,6 +269,25 @@ fn source(index: &str, document: Document) -> Result<Option<Vec<u8>>> {
     }
 }
 
+fn path(name: &str, endpoint: &str) -> String {
+    format!("/{}{endpoint}", encoded(name))
+}
+
+fn check(answer: &HttpResponse, action: &str, name: &str) -> Result<()> {
+    if (200..=299).contains(&answer.status) {
+        return Ok(());
+    }
+    Err(rejection_error(&format!("{action} index \"{name}\""), answer))
+}
+
+fn parsed<T: DeserializeOwned>(answer: &HttpResponse, action: &str, name: &str) -> Result<T> {
+    check(answer, action, name)?;
+    serde_json::from_slice(&answer.body).map_err(|cause| {
+        ConnectorError::external(format!("cannot parse the response to {action} index \"{name}\""))
+            .with_source(cause)
+    })
+}
+
 /// A change that not all nodes have acknowledged may be missing on the node that gets the next document.
 fn acknowledged(answer: &HttpResponse, action: &str, name: &str) -> Result<()> {
     if parsed::<Json>(answer, action, name)?["acknowledged"] == true {
@@ -244,5 +295,15 @@ fn acknowledged(answer: &HttpResponse, action: &str, name: &str) -> Result<()> {
     }
     Err(ConnectorError::retriable(format!(
         "{action} index \"{name}\" was not acknowledged in time"
+    )))
+}
+
+fn from_all_shards(answer: &HttpResponse, action: &str, name: &str) -> Result<Json> {
+    let body: Json = parsed(answer, action, name)?;
+    if body["_shards"]["failed"].as_u64().unwrap_or_default() == 0 {
+        return Ok(body);
+    }
+    Err(ConnectorError::retriable(format!(
+        "{action} index \"{name}\" failed on some of its shards"
     )))
 }

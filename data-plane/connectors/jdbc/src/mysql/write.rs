@@ -6,7 +6,6 @@ pub(crate) mod codes;
 mod literals;
 mod refused;
 mod repeated_hour;
-pub(crate) mod verify;
 
 use async_trait::async_trait;
 use mysql_async::Value;

@@ -17,4 +17,3 @@ mod schemas;
 mod snapshots;
 mod support;
 mod validation;
-mod verify;

@@ -18,5 +18,4 @@ mod slots;
 mod snapshots;
 mod support;
 mod validation;
-mod verify;
 mod warnings;
