@@ -243,6 +243,15 @@ groups:
             The previous run was still in progress, or the control plane was unavailable or is being upgraded. `kcctl events`
             and `kcctl get runs` say which.
 
+      - alert: CopyDiffers
+        expr: max by (cluster, connector) (towpath_verification_differing_keys) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $value }} keys in the copy of {{ $labels.connector }} differ from the source'
+          description: >-
+            `kcctl describe connector {{ $labels.connector }}` shows the `kcctl verify` command that lists them. Run it with
+            `--repair` to send their rows again. The alert ends when a verification of the same tables and sink finds them equal.
+
       - alert: TasksWithoutWorker
         expr: max by (cluster) (towpath_tasks{state="unassigned"}) > 0
         for: 5m

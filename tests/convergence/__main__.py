@@ -73,7 +73,7 @@ def run_cases(environment: Environment, seeds: list[int], jobs: int, logs: Path)
             if not result.verdict.outcome.passes:
                 failures += 1
                 print(report.describe(result, logs, with_script=failures <= PRINTED_SCRIPTS), flush=True)
-            elif result.verdict.details or result.rejections:
+            elif result.verdict.details or result.rejections or result.is_inconclusive:
                 report.describe(result, logs, with_script=False)
             if len(results) % 50 == 0:
                 print(f"{len(results)} of {len(seeds)} cases, {failures} failures", flush=True)

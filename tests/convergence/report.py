@@ -16,9 +16,11 @@ def describe(result: Result, logs: Path, with_script: bool) -> str:
     case = result.case
     path = logs / f"seed-{case.seed}.txt"
     elapsed = f"{result.seconds:.0f} s and {result.kills} worker kills"
+    inconclusive = result.verification.details if result.is_inconclusive else []
     head = [
         f"seed {case.seed}, {case.source} to {case.target}: {result.verdict.outcome.value} after {elapsed}",
         *(f"    {line}" for detail in result.verdict.details for line in detail.splitlines()),
+        *(f"    kcctl verify was inconclusive: {detail}" for detail in inconclusive),
         *(f"    rejected: {rejection}" for rejection in result.rejections),
     ]
     script = case.script().splitlines()
@@ -51,6 +53,8 @@ def summary(results: list[Result], seconds: float) -> str:
     equal = [each for each in results if each.verdict.outcome is Outcome.EQUAL]
     if recovered := sorted(each.case.seed for each in equal if each.verdict.details):
         lines.append(f"equal after a failure and a restart: seeds {' '.join(map(str, recovered))}")
+    if inconclusive := sorted(each.case.seed for each in equal if each.is_inconclusive):
+        lines.append(f"equal, but kcctl verify was inconclusive: seeds {' '.join(map(str, inconclusive))}")
     failures = sum(not each.verdict.outcome.passes for each in results)
     rejected, statements = (
         sum(len(each.rejections) for each in results),

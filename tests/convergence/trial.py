@@ -10,12 +10,13 @@ from . import marker, self_check
 from .cases import Action, Case, Change
 from .cluster import Cluster
 from .comparison import compare_tables, connect, connect_sql, read_all
-from .engines import POSTGRES
+from .engines import POSTGRES, SEARCH, family
 from .pipeline import SINK, SOURCE, Pipeline, UnitStatus
 from .servers import Servers
 from .tables import StatementError
 from .topics import Offsets, Topics, topic_name
 from .verdicts import Outcome, Verdict, judge, judge_refusal
+from .verification import DIFFERENT, EQUAL, INCONCLUSIVE, Verification, verify_healthy, verify_once
 from .waiting import wait_until
 
 BACKFILL_INTERVAL_MS = 300
@@ -60,6 +61,12 @@ class Result:
     # All kills during the case, including those of other cases.
     kills: int = 0
     seconds: float = 0
+    # What `kcctl verify` said about a copy that the test's own comparison found equal.
+    verification: Verification | None = None
+
+    @property
+    def is_inconclusive(self) -> bool:
+        return self.verification is not None and self.verification.state == INCONCLUSIVE
 
 
 def run_case(environment: Environment, case: Case) -> Result:
@@ -72,6 +79,10 @@ def run_case(environment: Environment, case: Case) -> Result:
         result.verdict = Verdict(Outcome.ERROR, [*result.verdict.details, traceback.format_exc()])
     result.seconds, result.kills = time.monotonic() - started, environment.cluster.kills - kills
     return result
+
+
+def disputed(truth: str, found: Verification) -> Verdict:
+    return Verdict(Outcome.DISPUTED, [f"kcctl verify is {found.state}, but the copy {truth}", *found.details])
 
 
 class Trial:
@@ -104,11 +115,37 @@ class Trial:
         for step in self.case.steps:
             self.take(step)
         verdict = self.await_verdict()
-        if verdict.outcome is Outcome.EQUAL and self.case.target not in self.environment.self_checked:
-            self.environment.self_checked.add(self.case.target)
-            self.pipeline.delete()
-            self_check.check_damage(self.source, self.target, self.schema)
+        if verdict.outcome is Outcome.EQUAL:
+            return self.dispute_equal() or self.dispute_damage() or verdict
+        if verdict.outcome is Outcome.REPORTED:
+            return self.dispute_reported() or verdict
         return verdict
+
+    def dispute_equal(self) -> Verdict | None:
+        """An inconclusive verification passes, because not every random column can be compared."""
+        found = self.result.verification = verify_healthy(self.pipeline)
+        is_agreed = found.state in (EQUAL, INCONCLUSIVE) and not found.differences
+        return None if is_agreed else disputed("is equal", found)
+
+    def dispute_damage(self) -> Verdict | None:
+        """Damages one equal copy for each target. Both comparisons must notice."""
+        if self.case.target in self.environment.self_checked:
+            return None
+        self.environment.self_checked.add(self.case.target)
+        self_check.check_damage(self.source, self.target, self.schema)
+        found = verify_healthy(self.pipeline, f"{self.schema}.{marker.NAME}")
+        # The changed document also has another ID.
+        changed = ["EXTRA", "MISSING"] if family(self.case.target) == SEARCH else ["CHANGED"]
+        expected = sorted((kind, "SINK") for kind in ("EXTRA", "MISSING", *changed))
+        reported = sorted((each["kind"], each["stage"]) for each in found.differences)
+        is_agreed = found.state == DIFFERENT and reported == expected
+        return None if is_agreed else disputed(f"has the differences {expected}", found)
+
+    def dispute_reported(self) -> Verdict | None:
+        """A connector may have failed, so the verification is not given long to wait for it."""
+        found = verify_once(self.pipeline, "--lag-timeout=3s")
+        differences = compare_tables(read_all(self.source), self.target) if found.state == EQUAL else []
+        return disputed(f"differs: {differences[0]}", found) if differences else None
 
     def create_topics(self, tables: list[str]) -> None:
         for table in tables:

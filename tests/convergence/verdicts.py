@@ -18,6 +18,8 @@ class Outcome(Enum):
     SILENT = "SILENT"
     # The copy is equal, but the source keeps reading tables or the sink does not catch up.
     UNSTABLE = "UNSTABLE"
+    # `kcctl verify` fails, or contradicts the test's own comparison.
+    DISPUTED = "DISPUTED"
     # The test itself could not continue.
     ERROR = "ERROR"
 

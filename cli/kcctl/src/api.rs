@@ -28,6 +28,7 @@ mod same_port;
 mod stored;
 mod tenants;
 mod traced;
+mod verifications;
 mod warnings;
 mod workers;
 

@@ -35,6 +35,7 @@ mod tap;
 mod tenants;
 mod test;
 mod top;
+mod verify;
 mod warnings;
 mod worker;
 
@@ -64,6 +65,7 @@ use self::runs::{RunArgs, RunsArgs};
 use self::tap::TapArgs;
 use self::test::TestArgs;
 use self::top::TopArgs;
+use self::verify::VerifyArgs;
 use self::worker::{DescribeWorkerArgs, WorkerCommand};
 use crate::args::{GlobalArgs, OutputArgs};
 use crate::completion;
@@ -124,6 +126,12 @@ pub(crate) enum Command {
     /// It checks both ends, and creates the connectors NAME-source and NAME-sink. A password in a URL can be a config
     /// provider reference, such as '${env:PASSWORD}'.
     Replicate(Box<ReplicateArgs>),
+    /// Compares the tables of a native CDC source with their topics and a sink's target, and repairs them (Towpath only)
+    ///
+    /// Writes can continue meanwhile. Nothing is paused, and nothing is written without --repair. Exits with 0 if the
+    /// copy is equal, 1 if it differs, and 2 if the verification is inconclusive, is cancelled or fails. Ctrl-C cancels it.
+    #[command(after_help = verify::EXAMPLES)]
+    Verify(VerifyArgs),
     /// Compares a connector's configuration with a file, or two of its revisions
     Diff(DiffArgs),
     /// Lists the configuration history of a connector (Towpath only)
@@ -350,6 +358,7 @@ async fn with_cluster(
         Command::Top(args) => top::run(session, &args).await,
         Command::Apply(args) => apply::run(session, &args).await,
         Command::Replicate(args) => Box::pin(replicate::run(session, &args)).await,
+        Command::Verify(args) => Box::pin(verify::run(session, &args)).await,
         Command::Diff(args) => diff::run(session, &args).await,
         Command::History(args) => history::list(session, &args).await,
         Command::Rollback(args) => history::roll_back(session, &args).await,

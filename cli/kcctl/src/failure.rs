@@ -4,11 +4,13 @@ mod apply;
 mod migrate;
 mod replicate;
 mod revisions;
+mod verify;
 
 pub(crate) use apply::ApplyError;
 pub(crate) use migrate::{MigrateError, Side};
 pub(crate) use replicate::{ReplicateError, UrlError};
 pub(crate) use revisions::HistoryError;
+pub(crate) use verify::VerifyError;
 
 use crate::api::{ApiError, WorkerUnit};
 use crate::contexts::ContextsError;
@@ -44,7 +46,9 @@ pub(crate) enum CommandError {
     History(#[from] HistoryError),
     #[error(transparent)]
     Replicate(#[from] ReplicateError),
-    /// An error of `diff --exit-code`. It exits with 2, because 1 means that there is a difference.
+    #[error(transparent)]
+    Verify(#[from] VerifyError),
+    /// An error of `diff --exit-code` or `verify`. It exits with 2, because 1 means that there is a difference.
     #[error(transparent)]
     NotCompared(Box<CommandError>),
     #[error("the tests in `{}` cannot be run", .file.display())]
@@ -248,6 +252,7 @@ impl CommandError {
             Self::Contexts(error) => error.hint().map(str::to_owned),
             Self::Apply(error) => error.hint(),
             Self::Replicate(error) => error.hint(),
+            Self::Verify(error) => Some(error.hint()),
             Self::NotCompared(failure) => failure.hint(),
             Self::History(HistoryError::NotRestored { revision, .. }) => Some(format!("to try again, pass `--to {revision}`: if this attempt did take effect, a plain `rollback` would undo it")),
             Self::UnknownClass { .. } => Some(

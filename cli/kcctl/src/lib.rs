@@ -23,7 +23,7 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory as _, FromArgMatches as _};
 
-use commands::Cli;
+use commands::{Cli, Command};
 use failure::{CommandError, Exit};
 use printer::Printer;
 use traces::CommandTrace;
@@ -38,12 +38,16 @@ pub fn run() -> ExitCode {
     };
     let printer = Printer::new(cli.global.quiet, config::no_color());
     let trace = CommandTrace::begin(&arguments, &printer);
+    let is_comparison = matches!(cli.command, Command::Verify(_));
     let result = run_command(&printer, cli, trace.as_ref());
     let written = printer.finish().map_err(CommandError::Output);
     let exit = match result.and(written) {
         Ok(()) => Exit::Success,
         Err(CommandError::Reported) => Exit::Failure,
-        Err(failure) => {
+        Err(mut failure) => {
+            if is_comparison {
+                failure = CommandError::NotCompared(Box::new(failure));
+            }
             failure.print(&printer);
             failure.exit()
         }

@@ -13,6 +13,8 @@ use crate::untrusted_text::without_secret;
 const SPINNER_DELAY: Duration = Duration::from_secs(1);
 const FRAME: Duration = Duration::from_millis(100);
 const FRAMES: [char; 4] = ['|', '/', '-', '\\'];
+/// The frame, a space and the cursor.
+const SPINNER_COLUMNS: usize = 3;
 const CLEAR_LINE: &str = "\r\u{1b}[K";
 
 /// The output handle that all parts of a command share.
@@ -29,7 +31,8 @@ pub(crate) struct Printer {
 
 #[derive(Debug)]
 struct Live {
-    waiting_for: String,
+    /// The spinner's text, or the last phase that was printed instead of a spinner.
+    activity: String,
     since: Instant,
     frame: usize,
     shown: bool,
@@ -51,7 +54,7 @@ impl Printer {
             err: Style::new(err_is_terminal && !no_color),
             shows_waiting: err_is_terminal && !quiet,
             live: Mutex::new(Live {
-                waiting_for: String::new(),
+                activity: String::new(),
                 since: Instant::now(),
                 frame: 0,
                 shown: false,
@@ -126,7 +129,24 @@ impl Printer {
 
     /// Sets the spinner text. An empty text hides the spinner.
     pub(crate) fn waiting_for(&self, what: impl Into<String>) {
-        self.live().waiting_for = what.into();
+        let what: String = what.into();
+        self.live().activity = if what.is_empty() {
+            what
+        } else {
+            format!("waiting for {what}")
+        };
+    }
+
+    /// Shows progress on standard error: the phase and its figures in the spinner, or else a line for each new phase.
+    pub(crate) fn progress(&self, phase: &str, figures: &str) {
+        if self.shows_waiting {
+            self.live().activity = format!("{phase}{figures}");
+            return;
+        }
+        let previous = std::mem::replace(&mut self.live().activity, phase.to_owned());
+        if previous != phase {
+            self.status(phase);
+        }
     }
 
     /// Animates the spinner. Never returns; run it concurrently with the command.
@@ -168,12 +188,16 @@ impl Printer {
 
 impl Live {
     fn next_frame(&mut self) {
-        if self.waiting_for.is_empty() || self.since.elapsed() < SPINNER_DELAY {
+        if self.activity.is_empty() || self.since.elapsed() < SPINNER_DELAY {
             return;
         }
         self.frame = (self.frame + 1) % FRAMES.len();
         let frame = FRAMES[self.frame];
-        let line = format!("{CLEAR_LINE}{frame} waiting for {}", self.waiting_for);
+        // A line that wraps could not be erased. Some terminals report a width of 0.
+        let width = crossterm::terminal::window_size().map_or(0, |size| usize::from(size.columns));
+        let room = width.checked_sub(SPINNER_COLUMNS).unwrap_or(usize::MAX);
+        let text: String = self.activity.chars().take(room).collect();
+        let line = format!("{CLEAR_LINE}{frame} {text}");
         self.shown = write_to(&mut io::stderr(), &line).is_ok();
     }
 

@@ -62,6 +62,9 @@ pub(crate) struct PreVoteAnswer {
     /// The node records the user's state apart from the target state. Older versions omit this field.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) keeps_user_state: bool,
+    /// The node records the verification steps of command origins. Older versions omit this field.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) keeps_verifications: bool,
 }
 
 /// Tracks when this node last heard from a leader, and which candidate it granted a pre-vote.
@@ -161,6 +164,7 @@ pub(crate) fn answer(raft: &Raft, timer: &ElectionTimer, asked: &PreVote) -> Pre
         keeps_history: true,
         keeps_runs: true,
         keeps_user_state: true,
+        keeps_verifications: true,
     }
 }
 

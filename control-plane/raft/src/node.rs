@@ -417,6 +417,10 @@ impl ClusterStore for RaftStore {
         self.unsupported.keeps_runs()
     }
 
+    fn keeps_verifications(&self) -> bool {
+        self.unsupported.keeps_verifications()
+    }
+
     fn members(&self) -> Vec<GroupMember> {
         let mut members = members::list(&self.raft);
         for member in &mut members {

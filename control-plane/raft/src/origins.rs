@@ -5,8 +5,8 @@
 //! is assumed to support events, because during an upgrade it restarts with the new version. If it restarts with the
 //! old version, it only misses some events.
 //!
-//! The origin's `keeps_history` flag, its notices and its user state are handled in the same way. Run steps are not
-//! stripped: the leader starts no run while a member lacks them.
+//! The origin's `keeps_history` flag, its notices and its user state are handled in the same way. The steps of runs
+//! and verifications are not stripped: the leader starts none while a member lacks them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -31,6 +31,7 @@ pub(crate) struct Unsupported {
     history: AtomicBool,
     runs: AtomicBool,
     user_state: AtomicBool,
+    verifications: AtomicBool,
 }
 
 impl Unsupported {
@@ -50,19 +51,25 @@ impl Unsupported {
         !self.runs.load(Ordering::Relaxed)
     }
 
+    pub(crate) fn keeps_verifications(&self) -> bool {
+        !self.verifications.load(Ordering::Relaxed)
+    }
+
     /// Updates the flags from the members' responses. Returns whether any flag changed.
     fn note(&self, answers: &[(u64, Option<PreVoteAnswer>)]) -> bool {
         let events = !members::all_can(answers, |answer| answer.keeps_events);
         let history = !members::all_can(answers, |answer| answer.keeps_history);
         let runs = !members::all_can(answers, |answer| answer.keeps_runs);
         let user_state = !members::all_can(answers, |answer| answer.keeps_user_state);
+        let verifications = !members::all_can(answers, |answer| answer.keeps_verifications);
         let before = (
             self.events.swap(events, Ordering::Relaxed),
             self.history.swap(history, Ordering::Relaxed),
             self.runs.swap(runs, Ordering::Relaxed),
             self.user_state.swap(user_state, Ordering::Relaxed),
+            self.verifications.swap(verifications, Ordering::Relaxed),
         );
-        before != (events, history, runs, user_state)
+        before != (events, history, runs, user_state, verifications)
     }
 }
 

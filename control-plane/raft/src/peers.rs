@@ -126,6 +126,7 @@ impl Peer {
                 keeps_history: false,
                 keeps_runs: false,
                 keeps_user_state: false,
+                keeps_verifications: false,
             }),
             answer => self.answer(answer).await,
         }

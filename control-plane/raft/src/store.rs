@@ -54,6 +54,11 @@ pub trait ClusterStore: std::fmt::Debug + Send + Sync + 'static {
         true
     }
 
+    /// Like [`Self::keeps_runs`], for verifications.
+    fn keeps_verifications(&self) -> bool {
+        true
+    }
+
     /// The ID that all nodes of the group share, once this node knows it. A group restored from a backup has a new ID.
     fn group_id(&self) -> Option<String> {
         None

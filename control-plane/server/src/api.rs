@@ -35,6 +35,7 @@ mod tests;
 mod typed_keys;
 mod typed_offsets;
 mod verdicts;
+mod verifications;
 mod warnings;
 mod workers;
 
@@ -55,6 +56,7 @@ use towpath_wire::v1::records_server::RecordsServer;
 use towpath_wire::v1::runs_server::RunsServer;
 use towpath_wire::v1::tenants_server::TenantsServer;
 use towpath_wire::v1::verdicts_server::VerdictsServer;
+use towpath_wire::v1::verifications_server::VerificationsServer;
 use towpath_wire::v1::workers_server::WorkersServer;
 
 use crate::grpc::{GrpcApi, MAX_MESSAGE_BYTES};
@@ -78,6 +80,7 @@ static OPERATIONS: LazyLock<Vec<Operation>> = LazyLock::new(|| {
         warnings::operations(),
         history::operations(),
         runs::operations(),
+        verifications::operations(),
         events::operations(),
         logs::operations(),
         load::operations(),
@@ -117,6 +120,7 @@ pub(crate) fn grpc_services(api: GrpcApi) -> RoutesBuilder {
         .add_service(RunsServer::new(api.clone()))
         .add_service(TenantsServer::new(api.clone()))
         .add_service(VerdictsServer::new(api.clone()))
+        .add_service(VerificationsServer::new(api.clone()))
         .add_service(WorkersServer::new(api));
     services
 }
@@ -192,6 +196,8 @@ pub(crate) struct Matched {
     pub(crate) name: String,
     /// The value of `{task}`. `None` if the segment is not a 32-bit integer, which results in 404.
     pub(crate) task: Option<i32>,
+    /// The value of `{number}`. `None` if the segment is not an unsigned integer, which results in 404.
+    pub(crate) number: Option<u64>,
 }
 
 /// Matches the raw path of a REST request against all routes.
@@ -219,16 +225,22 @@ impl Matched {
         if parts.clone().count() != segments.len() {
             return None;
         }
-        let (mut name, mut task) = (String::new(), None);
+        let (mut name, mut task, mut number) = (String::new(), None, None);
         for (part, segment) in parts.zip(segments) {
             match part {
                 "{name}" if !segment.is_empty() => name.clone_from(segment),
                 "{task}" if !segment.is_empty() => task = segment.parse().ok(),
+                "{number}" if !segment.is_empty() => number = segment.parse().ok(),
                 literal if literal == segment => {}
                 _ => return None,
             }
         }
-        Some(Self { pattern, name, task })
+        Some(Self {
+            pattern,
+            name,
+            task,
+            number,
+        })
     }
 
     /// Returns the operation for a method, or `None` for 405.

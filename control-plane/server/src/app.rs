@@ -29,6 +29,7 @@ mod status;
 mod tenants;
 mod validation;
 mod verdicts;
+mod verifications;
 mod views;
 mod visibility;
 mod warnings;
@@ -53,6 +54,7 @@ use crate::error::ApiError;
 use crate::guard::Permit;
 use crate::runs::RunController;
 use crate::sessions::{AskError, Directory};
+use crate::verifications::VerificationController;
 use crate::{leader, traces};
 
 pub(crate) use cluster::{CONTRACT_VERSION, Health};
@@ -79,6 +81,7 @@ pub(crate) struct Node {
     store: Arc<dyn ClusterStore>,
     directory: Arc<Directory>,
     pub(crate) runs: Arc<RunController>,
+    verifications: VerificationController,
     /// Whether this node has ever been healthy. A failing `/health` reports "starting" before that and "unhealthy"
     /// afterwards.
     was_ready: AtomicBool,
@@ -113,6 +116,7 @@ impl Node {
     ) -> Arc<Self> {
         Arc::new(Self {
             runs: RunController::new(Arc::clone(&store), Arc::clone(&directory)),
+            verifications: VerificationController::new(Arc::clone(&store), Arc::clone(&directory)),
             store,
             directory,
             was_ready: AtomicBool::new(false),
@@ -125,10 +129,11 @@ impl Node {
         })
     }
 
-    /// Controls the connectors' runs, records the load history and loads claims, until the node stops.
+    /// Controls the connectors' runs and verifications, records the load history and loads claims, until the node stops.
     pub(crate) async fn run(self: Arc<Self>) {
         tokio::select! {
             () = Arc::clone(&self.runs).run(self.stop.clone()) => {}
+            () = self.verifications.run() => {}
             () = self.record_load_history() => {}
             () = keep_claims_loaded(&*self.store, &self.directory) => {}
         }

@@ -1,6 +1,7 @@
 //! The health verdict of connectors. This module collects the evidence from the leader's memory, and `verdict` judges
 //! it. Neither contacts a worker or an external system.
 
+mod differences;
 mod observations;
 #[cfg(test)]
 mod tests;
@@ -17,8 +18,10 @@ use towpath_telemetry::metrics::{Kind, Samples};
 use towpath_types::{ConnectorName, UnitId, WorkerId};
 use towpath_wire::v1;
 
+use self::differences::Unresolved;
 pub(crate) use self::observations::Observations;
 use self::observations::Observed;
+pub(crate) use self::text::truncated;
 use self::verdict::{Evidence, UnitEvidence, verdict};
 pub(crate) use self::verdict::{UNAVAILABLE, UNRESOLVED_REFERENCE};
 use crate::conflicts::Conflict;
@@ -30,6 +33,7 @@ pub(crate) struct Verdicts<'a> {
     sessions: HashMap<WorkerId, Arc<LiveSession>>,
     without_kafka: WithoutKafka,
     conflicts: BTreeMap<ConnectorName, Vec<Conflict>>,
+    unresolved: BTreeMap<&'a str, Vec<Unresolved<'a>>>,
     now: Instant,
 }
 
@@ -41,11 +45,12 @@ impl<'a> Verdicts<'a> {
             sessions: directory.sessions().into_iter().map(by_worker).collect(),
             without_kafka: directory.without_kafka(),
             conflicts: directory.claims.conflicts(state),
+            unresolved: differences::by_connector(state),
             now: Instant::now(),
         }
     }
 
-    /// Returns `None` for an unknown connector. A conflict names the other connector only if `may_view` allows it.
+    /// Returns `None` for an unknown connector. A reason names another connector only if `may_view` allows it.
     pub(crate) fn get(
         &self,
         name: &ConnectorName,
@@ -67,6 +72,7 @@ impl<'a> Verdicts<'a> {
             .any(|one| one.unit.holder.is_none());
         let obstacle = || self.state.obstacle_given(connector, None, &self.without_kafka);
         let conflicts = self.conflicts.get(name).into_iter().flatten();
+        let unresolved = self.unresolved.get(name.as_str()).into_iter().flatten();
         Some(verdict(Evidence {
             name,
             connector,
@@ -77,6 +83,7 @@ impl<'a> Verdicts<'a> {
             conflicts: conflicts
                 .filter_map(|conflict| conflict.reason(&may_view))
                 .collect(),
+            differences: unresolved.filter_map(|one| one.reason(&may_view)).collect(),
             now: self.now,
         }))
     }

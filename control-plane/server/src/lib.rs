@@ -32,6 +32,7 @@ mod startup;
 mod storage;
 mod tenants;
 mod traces;
+mod verifications;
 
 pub use args::{NodeArgs, ResolvedSettings, SettingsError};
 pub use config::{Config, ConfigError, Group, MemberError, Storage};

@@ -83,6 +83,8 @@ impl Metrics {
         units.write(out);
         self.store
             .read_local(|state| crate::runs::write_metrics(out, state, crate::clock::now_ms()));
+        self.store
+            .read_local(|state| crate::verifications::write_metrics(out, state));
         if now.is_leader() {
             self.write_workers(out);
             self.store

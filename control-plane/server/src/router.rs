@@ -108,6 +108,7 @@ impl RestApi {
                 app: app.clone(),
                 name: matched.name.clone(),
                 task: matched.task,
+                number: matched.number,
                 path: head.uri.path().to_owned(),
                 query: Query::parse(head.uri.query()),
                 base_url: base_url(&head.headers, &head.uri),

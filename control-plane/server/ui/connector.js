@@ -17,6 +17,7 @@ import { stateOfLoad } from "./overview.js";
 import { recordsTab } from "./record-list.js";
 import { runsTab } from "./runs.js";
 import { errorsTab, tasksTab } from "./tasks.js";
+import { verifyTab } from "./verify.js";
 import { badge, button, heading, linkTo, words } from "./widgets.js";
 
 // `show(root, context)` may return a function, which is then called with each new load of the connector.
@@ -31,6 +32,7 @@ const TABS = [
   { id: "configuration", show: configurationTab, needs: "connector.read" },
   { id: "history", show: historyTab, needs: "connector.history" },
   { id: "offsets", show: offsetsTab, needs: "offsets.read" },
+  { id: "verify", show: verifyTab, needs: "verification.read", isForCdc: true },
 ];
 
 function buttons({ name, state, tasks }, may, backfills) {
@@ -75,11 +77,16 @@ export async function connectorView(root, { signal, name }, tabId = "tasks") {
   const [status, controls, body] = [h("div.bar", { role: "status" }), h("div.bar"), h("div.stack")];
   const [reasons, backfills] = [h("div.notices"), new Backfills(name, may)];
   const link = ({ id }) => h("a", { href: linkTo(name, id), "aria-current": id === tabId && "page" }, words(id));
+  const nav = h("nav.tabs", { "aria-label": "Connector" });
+  const showTabs = (isCdc) => render(nav, TABS.filter(({ needs, isForCdc }) => may(needs) && (isCdc || !isForCdc)).map(link));
+  showTabs(tab.isForCdc);
+  // The poll below reports a connector that is gone or a control plane that is down.
+  backfills.isNativeCdc().then((isCdc) => isCdc && showTabs(true), () => {});
   root.append(
     h("p", h("a", { href: "#/" }, "‹ Cluster")),
     h("div.bar.title", h("div.bar.grow", heading(name), status), controls),
     reasons,
-    h("nav.tabs", { "aria-label": "Connector" }, TABS.filter(({ needs }) => may(needs)).map(link)),
+    nav,
     body,
   );
   const onLoad = await tab.show(body, { signal, name, may });

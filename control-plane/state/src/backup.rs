@@ -1,6 +1,8 @@
 //! The backup file format: a one-line JSON header followed by the state in snapshot format. This module does no file
 //! I/O. Raft snapshots do not use it; they carry openraft's metadata instead.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use towpath_types::{Epoch, Revision};
@@ -113,6 +115,9 @@ impl ClusterState {
         tables.workers.clear();
         tables.leaving.clear();
         tables.drained.clear();
+        for verifications in tables.verifications.values_mut() {
+            Arc::make_mut(verifications).end_for_restore();
+        }
         for connector in tables.connectors.values_mut() {
             // Start a new task set, so that the old cluster's exactly-once tasks are fenced.
             connector.task_set = epoch;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use towpath_types::{ConnectorName, Revision, TargetState, TaskNumber};
 
-use crate::{ClusterState, RunChange};
+use crate::{ClusterState, RunChange, VerificationChange};
 
 /// The maximum number of events kept per connector. The same limit applies to all worker events together.
 pub const MAX_EVENTS_PER_CONNECTOR: usize = 100;
@@ -27,7 +27,7 @@ const MAX_TASKS: usize = 100;
 const EVENT_OVERHEAD_BYTES: usize = 200;
 
 /// Metadata stored next to a command in the Raft log: when it was proposed and by whom. It is used only for events, the
-/// configuration history and runs.
+/// configuration history, runs and verifications.
 ///
 /// Log entries without an origin produce no events. Older versions ignore it and keep no events.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,6 +57,9 @@ pub struct Origin {
     /// a `PutConnector` that creates it. Dropped while a node of an older version is a member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user_state: Option<TargetState>,
+    /// Changes to the verifications of sources, applied if the command is accepted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub verifications: Vec<VerificationChange>,
 }
 
 /// An event that the proposer describes, because it cannot be derived from the command. Its kind is a string, so adding

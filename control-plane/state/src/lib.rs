@@ -54,6 +54,7 @@ mod query;
 mod runs;
 mod saved_offsets;
 mod state;
+mod verifications;
 
 pub use apply::{cause_in, is_wrapper};
 pub use autoscale::{Autoscaler, Autoscaling, LagSample, Scaling};
@@ -84,6 +85,10 @@ pub use query::{ConnectorInfo, ConnectorStatus, DesiredUnit, FenceOrder, Release
 pub use runs::{Run, RunChange, RunOutcome, RunResult, RunStep, Runs, ScheduleCursor};
 pub use saved_offsets::{SaveOffsets, SavedOffsets, SavedTopic};
 pub use state::ClusterState;
+pub use verifications::{
+    Verification, VerificationChange, VerificationCounts, VerificationOutcome, VerificationRequest,
+    VerificationResult, VerificationStep, Verifications,
+};
 
 /// The maximum length of a unit's stored error trace. Longer traces are truncated.
 pub const MAX_TRACE_BYTES: usize = 32 * 1024;

@@ -1,6 +1,7 @@
 //! The state itself: tables that are persisted, and an index that is computed from them.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use towpath_types::{ConnectorName, Epoch, ProcessId, Revision, UnitId, WorkerId};
@@ -11,7 +12,7 @@ use crate::parts::Unfinished;
 use crate::persisted::{self, DecodeError};
 use crate::{
     ClusterIdentity, Connector, KafkaOffsets, Leaving, LoggerSetting, SourceOffset, SourceOffsets,
-    SourcePartition, Unit, Worker,
+    SourcePartition, Unit, Verifications, Worker,
 };
 
 /// The complete state of the control plane. After creation, only [`ClusterState::apply`] changes it.
@@ -49,6 +50,9 @@ pub(crate) struct Tables {
     pub(crate) unfinished: Option<Unfinished>,
     #[serde(default, skip_serializing_if = "ClusterIdentity::is_unknown")]
     pub(crate) identity: ClusterIdentity,
+    /// By source connector.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) verifications: BTreeMap<ConnectorName, Arc<Verifications>>,
 }
 
 impl Tables {

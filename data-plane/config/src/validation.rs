@@ -19,6 +19,7 @@ mod run_keys;
 mod secrets;
 mod sink;
 mod tenant;
+mod verify_keys;
 mod warnings;
 
 use std::panic::AssertUnwindSafe;
@@ -51,7 +52,8 @@ pub fn kafka_connect_keys(kind: PluginKind) -> Vec<ConfigKey> {
 
 /// Returns the connector keys that Towpath adds.
 pub fn towpath_keys() -> Vec<ConfigKey> {
-    own_keys::keys().into_iter().chain(autoscale::keys()).collect()
+    let keys = own_keys::keys().into_iter().chain(verify_keys::keys());
+    keys.chain(autoscale::keys()).collect()
 }
 
 /// A configuration to validate.
@@ -274,6 +276,7 @@ impl Context<'_> {
         let mut report = Report::default();
         let converters = self.framework(&mut report, framework::keys(kind), Some(self.worker));
         own_keys::check(&mut report, self.raw);
+        verify_keys::check(&mut report, self.raw, kind);
         autoscale::check(&mut report, self.raw, kind);
         choice::check(&mut report, self);
         for chain in embedded::CHAINS {

@@ -25,6 +25,7 @@ pub mod topic_log;
 pub mod trace;
 pub mod transaction;
 pub mod transform;
+pub mod verify;
 
 pub use blocks::Blocks;
 pub use config::{ConfigMap, Password};

@@ -15,6 +15,7 @@ use crate::finding::Finding;
 use crate::record::{SinkPlace, SinkRecord, Topic};
 use crate::report::{Outbox, Outgoing, RecordReference, TopicRecord};
 use crate::trace::{BatchTrace, SinkTracer};
+use crate::verify::TargetReader;
 
 /// A partition of a topic.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -68,6 +69,15 @@ pub trait SinkConnector: Send + Sync {
         _offsets: &[(TopicPartition, Option<i64>)],
     ) -> Result<bool> {
         Ok(false)
+    }
+
+    /// Returns a reader for `kcctl verify`, or `None` if the connector has none. Called on an instance that has not been
+    /// started.
+    ///
+    /// # Errors
+    /// If the configuration cannot be verified, or the target is unavailable.
+    async fn target_reader(&self, _config: &ConfigMap) -> Result<Option<Box<dyn TargetReader>>> {
+        Ok(None)
     }
 
     /// Releases all resources. Called once, even if `start` failed.

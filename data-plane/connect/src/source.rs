@@ -8,13 +8,14 @@ use async_trait::async_trait;
 use crate::config::ConfigMap;
 use crate::config_def::{ConfigWarning, KeyResult};
 use crate::connector::ConnectorContext;
-use crate::error::Result;
+use crate::error::{ConnectorError, Result};
 use crate::finding::Finding;
 use crate::metrics::SourceMetrics;
 use crate::offset::OffsetMap;
 use crate::record::{SourceRecord, Topic};
 use crate::topic_log::TopicLogs;
 use crate::transaction::TransactionContext;
+use crate::verify::{Repair, RowReader};
 
 /// Whether a source connector supports exactly-once semantics (EOS).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,6 +103,15 @@ pub trait SourceConnector: Send + Sync {
         _offsets: &[(Option<OffsetMap>, Option<OffsetMap>)],
     ) -> Result<bool> {
         Ok(false)
+    }
+
+    /// Returns a reader for `kcctl verify`, or `None` if the connector has none. Called on an instance that has not been
+    /// started.
+    ///
+    /// # Errors
+    /// If the configuration cannot be verified, or the source is unavailable.
+    async fn row_reader(&self, _config: &ConfigMap) -> Result<Option<Box<dyn RowReader>>> {
+        Ok(None)
     }
 
     /// Releases all resources. Called once, even if `start` failed.
@@ -250,6 +260,15 @@ pub trait SourceTask: Send {
     /// its `commit` must rely only on the offsets that it is given. Called once, after `start` succeeds.
     fn can_poll_ahead(&self) -> bool {
         false
+    }
+
+    /// Queues a repair, whose records later polls return. Called between polls, and must not block. Keep the keys only in
+    /// memory, because offsets are stored in the control plane.
+    ///
+    /// # Errors
+    /// If the task cannot accept the repair. The task keeps running.
+    fn repair(&mut self, _repair: Repair) -> Result<()> {
+        Err(ConnectorError::config("the connector cannot send rows again"))
     }
 
     /// Releases all resources. Called once, only if `start` succeeded, and never while another call is in progress.

@@ -10,16 +10,15 @@ use std::time::Duration;
 
 use futures::TryFutureExt as _;
 use rdkafka::admin::{AdminOptions, NewTopic as KafkaTopic, ResourceSpecifier, TopicReplication};
-use rdkafka::consumer::Consumer;
 use rdkafka::error::KafkaResult;
 use rdkafka::metadata::MetadataTopic;
 use rdkafka::{Offset, TopicPartitionList};
 use tokio::time::Instant;
 use towpath_connect::{TopicPartition, TopicPartitionOffsets};
-use towpath_kafka_api::{ClientError, NewTopic, Subscription};
+use towpath_kafka_api::{ClientError, NewTopic};
 use towpath_librdkafka::{
-    Authenticated, ErrorCode, GroupOffsets, GroupOffsetsError, TopicPartition as GroupPartition,
-    change_group_offsets, controller_id,
+    ErrorCode, GroupOffsets, GroupOffsetsError, TopicPartition as GroupPartition, change_group_offsets,
+    controller_id,
 };
 
 pub(crate) use self::probe::Probe;
@@ -27,7 +26,6 @@ use self::shared::KafkaAdmin;
 pub(crate) use self::shared::SharedAdmins;
 use crate::config::{Settings, Translated};
 use crate::errors::{client_error, is_unrecoverable, kafka_error};
-use crate::subscription::TopicPattern;
 
 /// Backoff before retrying a request whose group coordinator is not available yet.
 const COORDINATOR_PAUSE: Duration = Duration::from_millis(100);
@@ -321,45 +319,6 @@ fn group_error(error: &GroupOffsetsError) -> ClientError {
         ),
         error.code,
     )
-}
-
-/// Returns the offsets that a sink's consumer group has committed for the topics that the sink subscribes to.
-pub(crate) async fn group_offsets(
-    translated: Translated,
-    subscription: &Subscription,
-) -> Result<TopicPartitionOffsets, ClientError> {
-    let Translated {
-        librdkafka, local, ..
-    } = translated;
-    let group = librdkafka.get("group.id").unwrap_or_default();
-    let what = format!("the offsets of group \"{group}\" could not be read");
-    let is_meant: Box<dyn Fn(&str) -> bool + Send> = match subscription {
-        Subscription::Topics(topics) => {
-            let topics = topics.clone();
-            Box::new(move |name| topics.iter().any(|topic| topic == name))
-        }
-        Subscription::Pattern(pattern) => {
-            let pattern = TopicPattern::new(pattern, &local)?;
-            Box::new(move |name| pattern.matches(name))
-        }
-    };
-    let (config, timeout) = (librdkafka.to_client_config(), local.api_timeout);
-    // This consumer does not subscribe, so it does not join the group or cause a rebalance.
-    blocking(&what, move || {
-        let consumer = Authenticated::consumer(&config)?;
-        let metadata = consumer.fetch_metadata(None, timeout)?;
-        let mut wanted = TopicPartitionList::new();
-        for topic in metadata.topics().iter().filter(|topic| is_meant(topic.name())) {
-            for partition in topic.partitions() {
-                wanted.add_partition(topic.name(), partition.id());
-            }
-        }
-        if wanted.count() == 0 {
-            return Ok(TopicPartitionOffsets::new());
-        }
-        Ok(offsets_in(&consumer.committed_offsets(wanted, timeout)?))
-    })
-    .await
 }
 
 pub(crate) fn offsets_in(list: &TopicPartitionList) -> TopicPartitionOffsets {

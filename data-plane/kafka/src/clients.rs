@@ -9,7 +9,7 @@ use towpath_connect::config_def::ConfigWarning;
 use towpath_connect::{ConfigMap, TopicPartition, TopicPartitionOffsets};
 use towpath_kafka_api::{
     Client, ClientError, ClientOwner, ClientSettings, ClientStatistics, CompactedTopic, GroupConsumer,
-    KafkaClients, NewTopic, ReadAs, RecordProducer, SinkGroup, Subscription, TopicReader,
+    GroupReader, KafkaClients, NewTopic, ReadAs, RecordProducer, SinkGroup, Subscription, TopicReader,
     TransactionalProducer,
 };
 
@@ -18,6 +18,7 @@ use crate::batches::BatchSizes;
 use crate::compacted;
 use crate::config::{self, Layer, Translated, Warning};
 use crate::consumer::TaskConsumer;
+use crate::group_reader::CommittedOffsets;
 use crate::groups::Group;
 use crate::isolation::Isolation;
 use crate::membership::InstanceIds;
@@ -25,7 +26,7 @@ use crate::outage::Outages;
 use crate::pool::ProducerPool;
 use crate::producer::{OnFatalError, TaskProducer};
 use crate::quota::{BusyTasks, QuotaWatch, SHARED_CLIENT_ID, task_client_id};
-use crate::reader::Reader;
+use crate::reader::{self, Reader};
 use crate::statistics::Statistics;
 use crate::transactions::TaskTransactions;
 
@@ -419,9 +420,9 @@ impl KafkaClients for RdKafkaClients {
     fn reader(&self, owner: &ClientOwner, client: ReadAs) -> Result<Box<dyn TopicReader>, ClientError> {
         let translated = match client {
             ReadAs::Consumer => self.consumer_settings(owner)?,
-            ReadAs::Producer => self.consumer_with_producers_login(owner)?,
+            ReadAs::Producer | ReadAs::Verifier => self.consumer_with_producers_login(owner)?,
         };
-        Ok(Box::new(Reader::new(translated, &owner.connector)?))
+        Ok(Box::new(Reader::new(translated, &owner.connector, client)?))
     }
 
     async fn cluster_id(&self) -> Result<String, ClientError> {
@@ -433,7 +434,18 @@ impl KafkaClients for RdKafkaClients {
         owner: &ClientOwner,
         subscription: &Subscription,
     ) -> Result<TopicPartitionOffsets, ClientError> {
-        crate::admin::group_offsets(self.consumer_settings(owner)?, subscription).await
+        let offsets = CommittedOffsets::new(&self.consumer_settings(owner)?, subscription)?;
+        offsets.read_once().await
+    }
+
+    fn group_reader(
+        &self,
+        owner: &ClientOwner,
+        subscription: &Subscription,
+    ) -> Result<Box<dyn GroupReader>, ClientError> {
+        let mut translated = self.consumer_settings(owner)?;
+        translated.local.api_timeout = reader::TIMEOUT;
+        Ok(Box::new(CommittedOffsets::new(&translated, subscription)?))
     }
 
     async fn topic_ids(

@@ -1,4 +1,4 @@
-//! A short-lived consumer that reads given offsets, outside of any group.
+//! A consumer that reads given offsets, outside of any group.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -11,7 +11,7 @@ use rdkafka::message::{Headers, Message};
 use rdkafka::topic_partition_list::TopicPartitionListElem;
 use rdkafka::{Offset, Timestamp, TopicPartitionList};
 use towpath_connect::{TimestampType, Topic, TopicPartition, TopicPartitionOffsets};
-use towpath_kafka_api::{ClientError, ConsumedRecord, Mark, OffsetRanges, Subscription, TopicReader};
+use towpath_kafka_api::{ClientError, ConsumedRecord, Mark, OffsetRanges, ReadAs, Subscription, TopicReader};
 use towpath_librdkafka::{ErrorCode, ResilientConsumer};
 
 use crate::admin::offsets_in;
@@ -20,16 +20,18 @@ use crate::errors::{client_error, is_harmless_to_reader, kafka_error};
 use crate::subscription::TopicPattern;
 
 /// The request timeout. It is short because a user is waiting for the result.
-const TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(100);
 
 pub(crate) struct Reader {
     consumer: ResilientConsumer,
+    /// A `read_uncommitted` consumer for [`ReadAs::Verifier`]. The end offsets of `consumer` stop at open transactions.
+    uncommitted: Option<ResilientConsumer>,
     local: LocalSettings,
 }
 
 impl Reader {
-    pub(crate) fn new(translated: Translated, connector: &str) -> Result<Self, ClientError> {
+    pub(crate) fn new(translated: Translated, connector: &str, client: ReadAs) -> Result<Self, ClientError> {
         let mut config = translated.librdkafka.to_client_config();
         // Keep `group.id`, which librdkafka requires for `assign`. The reader does not subscribe, so it joins no group.
         config
@@ -40,12 +42,36 @@ impl Reader {
             .set("enable.auto.commit", "false")
             .set("enable.partition.eof", "true")
             .set("auto.offset.reset", "earliest")
-            .set("fetch.wait.max.ms", "50")
-            .set("queued.min.messages", "1000");
+            .set("fetch.wait.max.ms", "50");
+        let uncommitted = match client {
+            ReadAs::Consumer | ReadAs::Producer => {
+                config.set("queued.min.messages", "1000");
+                None
+            }
+            // Prefetches as much as a sink task: 20,000 records or 8 MB.
+            ReadAs::Verifier => {
+                let mut config = config.clone();
+                config.set("isolation.level", "read_uncommitted");
+                Some(ResilientConsumer::new(&config).map_err(failed)?)
+            }
+        };
         Ok(Self {
             consumer: ResilientConsumer::new(&config).map_err(failed)?,
+            uncommitted,
             local: translated.local,
         })
+    }
+
+    /// Starts to fetch the ranges, and stops fetching all others.
+    fn assign(&self, ranges: &OffsetRanges) -> Result<(), ClientError> {
+        let starts = || {
+            let ranges = ranges.iter();
+            list_of(ranges.map(|(partition, range)| (partition, Offset::Offset(range.start))))
+        };
+        // An earlier call's positions are reset only by an unassignment, and its pauses outlast even that.
+        self.consumer.unassign().map_err(failed)?;
+        self.consumer.resume(&starts()?).map_err(failed)?;
+        self.consumer.assign(&starts()?).map_err(failed)
     }
 
     /// Fails if the topic is missing from the metadata only because the principal is not authorized to describe it.
@@ -85,10 +111,12 @@ impl Reader {
         mut unknown: OffsetRanges,
         deadline: Instant,
     ) -> Result<BTreeMap<TopicPartition, bool>, ClientError> {
-        let starts = unknown
-            .iter()
-            .map(|(partition, range)| (partition, Offset::Offset(range.start)));
-        self.consumer.assign(&list_of(starts)?).map_err(failed)?;
+        // The consumer reports EOF at the first open transaction, which only a verifier's ranges can include.
+        let stable = match self.uncommitted {
+            Some(_) => list_offsets(&self.consumer, unknown.keys(), Offset::End)?,
+            None => TopicPartitionOffsets::new(),
+        };
+        self.assign(&unknown)?;
         let mut known = BTreeMap::new();
         while !unknown.is_empty() && Instant::now() < deadline {
             let (partition, record) = match self.consumer.poll(POLL) {
@@ -114,7 +142,9 @@ impl Reader {
                 .pause(&list_of([(&partition, Offset::Invalid)])?)
                 .map_err(failed)?;
             unknown.remove(&partition);
-            known.insert(partition, record.is_some_and(|offset| offset < end));
+            if record.is_some() || stable.get(&partition).is_none_or(|stable| *stable >= end) {
+                known.insert(partition, record.is_some_and(|offset| offset < end));
+            }
         }
         Ok(known)
     }
@@ -165,19 +195,8 @@ impl TopicReader for Reader {
             Mark::End => Offset::End,
             Mark::Time(millis) => Offset::Offset(millis),
         };
-        let wanted = list_of(partitions.iter().map(|partition| (partition, mark)))?;
-        let deadline = Instant::now() + TIMEOUT;
-        loop {
-            let found = self.consumer.offsets_for_times(wanted.clone(), TIMEOUT);
-            match found.and_then(without_errors) {
-                // The leader of a new or moving partition is unavailable for a moment.
-                Err(error) if lacks_leader(&error) && Instant::now() < deadline => {
-                    self.consumer.poll(POLL);
-                    self.consumer.fetch_metadata(None, TIMEOUT).map_err(failed)?;
-                }
-                found => return Ok(offsets_in(&found.map_err(failed)?)),
-            }
-        }
+        let consumer = self.uncommitted.as_ref().unwrap_or(&self.consumer);
+        list_offsets(consumer, partitions, mark)
     }
 
     fn have_records(&self, ranges: &OffsetRanges) -> Result<BTreeMap<TopicPartition, bool>, ClientError> {
@@ -198,11 +217,13 @@ impl TopicReader for Reader {
         take: &mut dyn FnMut(ConsumedRecord) -> ControlFlow<()>,
     ) -> Result<OffsetRanges, ClientError> {
         unread.retain(|_, range| !range.is_empty());
-        let starts = unread
-            .iter()
-            .map(|(partition, range)| (partition, Offset::Offset(range.start)));
-        self.consumer.assign(&list_of(starts)?).map_err(failed)?;
+        self.assign(&unread)?;
         let deadline = Instant::now() + TIMEOUT;
+        // Consecutive records share their topic's name.
+        let mut partition = TopicPartition {
+            topic: "".into(),
+            partition: 0,
+        };
         while !unread.is_empty() && Instant::now() < deadline {
             let message = match self.consumer.poll(POLL) {
                 Some(Ok(message)) => message,
@@ -212,10 +233,10 @@ impl TopicReader for Reader {
                     continue;
                 }
             };
-            let partition = TopicPartition {
-                topic: message.topic().into(),
-                partition: message.partition(),
-            };
+            if *partition.topic != *message.topic() {
+                partition.topic = message.topic().into();
+            }
+            partition.partition = message.partition();
             let Some(range) = unread.get_mut(&partition) else {
                 continue;
             };
@@ -228,7 +249,7 @@ impl TopicReader for Reader {
                     .pause(&list_of([(&partition, Offset::Invalid)])?)
                     .map_err(failed)?;
             }
-            if is_wanted && take(record_of(&message)).is_break() {
+            if is_wanted && take(record_of(&partition.topic, &message)).is_break() {
                 break;
             }
         }
@@ -238,6 +259,26 @@ impl TopicReader for Reader {
 
 fn failed(error: KafkaError) -> ClientError {
     kafka_error("the connector's topics could not be read", &error)
+}
+
+fn list_offsets<'a>(
+    consumer: &ResilientConsumer,
+    partitions: impl IntoIterator<Item = &'a TopicPartition>,
+    mark: Offset,
+) -> Result<TopicPartitionOffsets, ClientError> {
+    let wanted = list_of(partitions.into_iter().map(|partition| (partition, mark)))?;
+    let deadline = Instant::now() + TIMEOUT;
+    loop {
+        let found = consumer.offsets_for_times(wanted.clone(), TIMEOUT);
+        match found.and_then(without_errors) {
+            // The leader of a new or moving partition is unavailable for a moment.
+            Err(error) if lacks_leader(&error) && Instant::now() < deadline => {
+                consumer.poll(POLL);
+                consumer.fetch_metadata(None, TIMEOUT).map_err(failed)?;
+            }
+            found => return Ok(offsets_in(&found.map_err(failed)?)),
+        }
+    }
 }
 
 fn list_of<'a>(
@@ -271,10 +312,10 @@ fn lacks_leader(error: &KafkaError) -> bool {
     )
 }
 
-fn record_of(message: &impl Message) -> ConsumedRecord {
+fn record_of(topic: &Topic, message: &impl Message) -> ConsumedRecord {
     let headers = message.headers().into_iter().flat_map(Headers::iter);
     ConsumedRecord {
-        topic: message.topic().into(),
+        topic: Topic::clone(topic),
         partition: message.partition(),
         offset: message.offset(),
         key: message.key().map(Bytes::copy_from_slice),

@@ -5,6 +5,7 @@
 mod catch_up;
 mod findings;
 mod progress;
+mod requests;
 mod runs;
 mod skips;
 mod waits;
@@ -30,6 +31,7 @@ use self::findings::Observed;
 pub use self::findings::{UnitFinding, UnitFindings};
 use self::progress::Progress;
 pub(crate) use self::progress::{NO_PROGRESS_AFTER, NoProgress};
+use self::requests::TaskRequests;
 pub use self::runs::RunProgress;
 pub(crate) use self::skips::SkipStreak;
 use self::skips::Skips;
@@ -154,6 +156,7 @@ pub struct UnitHistory {
     waits: Notify,
     pub(crate) meter: Arc<TaskMeter>,
     pub(crate) catch_up: CatchUp,
+    pub(crate) requests: TaskRequests,
     plugin: OnceLock<InstalledPlugin>,
     spec: OnceLock<Arc<UnitSpec>>,
     /// The number of tasks that the control plane last requested from a connector instance. It outlasts a restart.
@@ -192,13 +195,7 @@ struct State {
 impl Diagnostics {
     /// Returns the diagnostics of a connector's units on this worker, with the connector instance first.
     pub fn for_connector(&self, connector: &ConnectorName) -> Vec<UnitDiagnostics> {
-        let units = self.lock();
-        let histories: Vec<_> = units
-            .iter()
-            .filter(|(unit, _)| unit.connector_name() == connector)
-            .filter_map(|(_, history)| history.upgrade())
-            .collect();
-        drop(units);
+        let histories = self.histories(connector);
         let mut found: Vec<_> = histories.iter().map(|history| history.now()).collect();
         found.sort_by_key(|unit| unit.unit.task_number());
         found
@@ -239,6 +236,7 @@ impl Diagnostics {
             waits: Notify::new(),
             meter: Arc::default(),
             catch_up: CatchUp::default(),
+            requests: TaskRequests::default(),
             plugin: OnceLock::new(),
             spec: OnceLock::new(),
             requested_tasks: watch::Sender::new(None),
@@ -260,6 +258,14 @@ impl Diagnostics {
         units.retain(|_, known| known.strong_count() > 0);
         units.insert(unit.clone(), Arc::downgrade(&history));
         history
+    }
+
+    fn histories(&self, connector: &ConnectorName) -> Vec<Arc<UnitHistory>> {
+        let units = self.lock();
+        let own = units
+            .iter()
+            .filter(|(unit, _)| unit.connector_name() == connector);
+        own.filter_map(|(_, history)| history.upgrade()).collect()
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<UnitId, Weak<UnitHistory>>> {

@@ -26,6 +26,7 @@ use towpath_telemetry::RecordTraces;
 use towpath_telemetry::SpanContext;
 use towpath_types::{Epoch, Revision, TargetState, UnitId, UnitState};
 
+pub use source_task::offsets::read_from_store;
 pub use supervise::{UnitHandle, Units};
 pub(crate) use task_start::TaskStart;
 

@@ -14,6 +14,7 @@ mod runs;
 mod slots;
 mod usage;
 mod validation;
+mod verify;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,6 +39,7 @@ use self::slots::Slots;
 use self::usage::UsageMeter;
 use crate::outbox::Outbox;
 use crate::session::{self, config_map};
+use crate::verifications::Verifications;
 
 /// The part of a request's deadline that is reserved for sending the response.
 const MARGIN: Duration = Duration::from_millis(200);
@@ -54,6 +56,7 @@ pub(crate) struct Answering {
     pub(crate) readers: Arc<Semaphore>,
     pub(crate) group_lags: Arc<GroupLags>,
     pub(crate) usage: Arc<UsageMeter>,
+    pub(crate) verifications: Arc<Verifications>,
 }
 
 /// The requests in progress. Owned by the session's task.
@@ -75,6 +78,10 @@ impl Answers {
             slots: Slots::default(),
             runtime: Handle::current(),
         }
+    }
+
+    pub(crate) fn verifications(&self) -> Arc<Verifications> {
+        Arc::clone(&self.answering.verifications)
     }
 
     /// Starts handling a request in the background.
@@ -161,6 +168,11 @@ impl Answering {
             Some(Question::CheckBacklog(question)) => self.check_backlog(question, deadline).await,
             Some(Question::ReadSinkOffsets(question)) => self.read_sink_offsets(question, deadline).await,
             Some(Question::PreviewTransforms(question)) => self.preview(question).await,
+            Some(Question::Verify(question)) => {
+                self.verify(question, request.sink_tenant.map(session::tenant))
+            }
+            Some(Question::RequestCommit(question)) => self.request_commit(question),
+            Some(Question::RepairRows(question)) => self.repair_rows(question, deadline).await,
             None => error(
                 500,
                 "the worker does not know this kind of request; is it older than the control plane?"
@@ -225,6 +237,7 @@ fn secret_scope(question: Option<&Question>) -> SecretScope {
         Some(Question::Records(question)) => SecretScope::connector(&question.connector),
         Some(Question::CheckBacklog(question)) => SecretScope::connector(&question.connector),
         Some(Question::ReadSinkOffsets(question)) => SecretScope::connector(&question.connector),
+        Some(Question::RepairRows(question)) => SecretScope::connector(&question.connector),
         _ => SecretScope::request(),
     }
 }

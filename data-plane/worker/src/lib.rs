@@ -29,6 +29,7 @@ pub mod settings;
 #[cfg(test)]
 mod tests;
 mod thread;
+mod verifications;
 
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
@@ -66,6 +67,7 @@ use crate::ports::{HeldPorts, Ports};
 use crate::reconcile::{Departure, Reconciler, Wanted};
 use crate::session::{Assigned, HealthReporter, LimitReports, Session, SessionOutputs};
 use crate::thread::SessionThread;
+use crate::verifications::Verifications;
 
 /// The version of this build.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -177,6 +179,7 @@ impl Worker {
         ports.serve(metrics, control_plane, &mut rest, runtime, &stop_session);
         let kafka = self.kafka_watch(cluster_id, kafka_error_sender);
         rest.spawn(registry::follow(settings.clone(), stop_units.clone()));
+        rest.spawn(session.answers.verifications().supervise(stop_units.clone()));
         rest.spawn(kafka.run(stop_session.clone()));
         units.spawn_on(reconciler.run(stop_units.clone()), runtime);
         rest.spawn_on(session.run(stop_session.clone()), runtime);
@@ -199,6 +202,7 @@ impl Worker {
             readers: Arc::new(tokio::sync::Semaphore::new(answers::MAX_READERS)),
             group_lags: Arc::default(),
             usage: Arc::default(),
+            verifications: Arc::new(Verifications::new(environment.clone(), towpath_verify::run)),
             environment,
             defaults: Arc::clone(&self.settings.defaults),
             outbox: Arc::clone(outbox),

@@ -6,10 +6,11 @@ use prost::Message as _;
 
 /// The sentence that marks a `.proto` file whose messages get serde and JSON Schema implementations.
 const JSON_MARKER: &str = "These messages are also the JSON of the REST API.";
-/// The name suffix of messages that only workers receive, in a file marked with `JSON_MARKER`.
+/// In a file marked with `JSON_MARKER`, the messages that only workers use start at the first with this name suffix.
 const WORKER_SUFFIX: &str = "Question";
 /// Request bodies, in which unknown fields are errors.
 const JSON_BODIES: [&str; 2] = ["ReplayRequest", "Replacement"];
+const JSON_DERIVES: &str = "#[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema)]";
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let root = Path::new("../..");
@@ -24,7 +25,11 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     std::fs::write(out.join("towpath.bin"), descriptors.encode_to_vec())?;
     // In the REST API the connector name is in the path, not the body.
     let mut builder = tonic_prost_build::configure()
-        .field_attribute(".towpath.v1.ReplayRequest.connector", "#[serde(skip)]");
+        .field_attribute(".towpath.v1.ReplayRequest.connector", "#[serde(skip)]")
+        .type_attribute(
+            ".towpath.v1.Caller",
+            format!("{JSON_DERIVES} #[schemars(inline)]"),
+        );
     for file in &descriptors.file {
         if !std::fs::read_to_string(root.join(file.name())).is_ok_and(|text| text.contains(JSON_MARKER)) {
             continue;
@@ -33,11 +38,15 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             .message_type
             .iter()
             .map(|message| message.name.clone().unwrap_or_default());
-        for name in names.filter(|name| !name.ends_with(WORKER_SUFFIX)) {
-            let mut attributes =
-                "#[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema)]".to_owned();
+        for name in names.take_while(|name| !name.ends_with(WORKER_SUFFIX)) {
+            let mut attributes = JSON_DERIVES.to_owned();
             if JSON_BODIES.contains(&name.as_str()) {
                 attributes.push_str(" #[serde(deny_unknown_fields)]");
+            }
+            // Responses contain this body too. Its schema is inline because only they have all of its fields, and it
+            // accepts unknown fields so that a client can read a newer server's response.
+            if name == "StartVerificationRequest" {
+                attributes.push_str(" #[serde(default)] #[schemars(inline)]");
             }
             builder = builder.type_attribute(format!(".towpath.v1.{name}"), attributes);
         }

@@ -10,6 +10,7 @@ mod results;
 mod runs;
 mod search;
 mod tables;
+pub(crate) mod verify;
 
 use std::path::PathBuf;
 
@@ -23,7 +24,7 @@ use crate::Outcome;
 use crate::cdc::{name, selected};
 use crate::report::note;
 
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 pub(crate) struct Args {
     /// Print one JSON object per line instead of a table
     #[arg(long)]

@@ -13,9 +13,10 @@ use tokio::time::{Instant, sleep, timeout};
 use towpath_connect::metrics::SourceMetrics;
 use towpath_connect::source::SourceActivity;
 use towpath_connect::topic_log::TopicLogs;
+use towpath_connect::verify::{Repair, RowReader, SourceRow};
 use towpath_connect::{
-    ConfigMap, ConnectorError, ErrorKind, Finding, FindingKind, OffsetMap, OffsetReader, Result, Severity,
-    SourceRecord, SourceTask, SourceTaskContext, Value,
+    ConfigMap, ConnectRecord, ConnectorError, ErrorKind, Finding, FindingKind, OffsetMap, OffsetReader,
+    Result, Severity, SourceRecord, SourceTask, SourceTaskContext, Value,
 };
 
 /// How long a test waits for a state.
@@ -146,6 +147,17 @@ impl Task {
         records
     }
 
+    pub fn repair(&mut self, repair: Repair) -> Result<()> {
+        self.task.repair(repair)
+    }
+
+    /// Polls until the offset has passed the reader's current position, as a verification does.
+    pub async fn pass_position(&mut self, reader: &mut dyn RowReader) -> Vec<SourceRecord> {
+        let position = reader.position().await.expect("the server has a position");
+        let lag = |offset: &OffsetMap| reader.lag(offset, &position).expect("the offset is valid");
+        self.stream_until(|offset| lag(offset).is_none()).await
+    }
+
     pub fn findings(&self) -> Vec<Finding> {
         self.task.findings()
     }
@@ -197,6 +209,53 @@ impl Task {
 
     pub async fn stop(mut self) {
         self.task.stop().await;
+    }
+}
+
+/// Opens a table, and returns all of its rows.
+pub async fn scan_all(reader: &mut dyn RowReader, table: &str) -> Vec<SourceRow> {
+    reader.open(table).await.expect("the table can be compared");
+    let mut rows = Vec::new();
+    loop {
+        let next = reader.scan(table).await.expect("the table can be read");
+        if next.is_empty() {
+            return rows;
+        }
+        rows.extend(next);
+    }
+}
+
+/// Asserts that the reader returns the rows of these snapshot records, and finds each by the values of its record key.
+pub async fn assert_reads_as_snapshot(reader: &mut dyn RowReader, table: &str, snapshot: &[SourceRecord]) {
+    let content = |event: &ConnectRecord| {
+        let after = event
+            .value
+            .as_struct()
+            .and_then(|envelope| envelope.get("after").ok());
+        (event.topic.to_string(), event.key.clone(), after.cloned())
+    };
+    let rows = scan_all(reader, table).await;
+    assert_eq!(
+        Vec::from_iter(rows.iter().map(|row| content(&row.event))),
+        Vec::from_iter(snapshot.iter().map(|one| content(&one.record)))
+    );
+    for row in rows {
+        let values = row.event.key.as_struct().expect("the table has a key").values();
+        let deletion = reader.deletion(table, values).await.expect("the table is open");
+        let deletion = deletion.expect("the values are a key");
+        assert_eq!(deletion.events[0].key, row.event.key);
+        let before = deletion.events[0]
+            .value
+            .as_struct()
+            .expect("a delete has an envelope");
+        before.validate().expect("the delete fits its schema");
+        for key in [row.key, deletion.key] {
+            let found = reader.fetch(table, &[key]).await.expect("the table can be read");
+            assert_eq!(
+                Vec::from_iter(found.iter().map(|one| content(&one.event))),
+                [content(&row.event)]
+            );
+        }
     }
 }
 

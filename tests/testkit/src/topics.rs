@@ -120,6 +120,17 @@ impl Topics {
         Ok(())
     }
 
+    /// Writes the keys and values of these records again, in order, at the end of their partitions.
+    pub async fn append_copies(&self, originals: &[&OwnedMessage]) -> KafkaResult<()> {
+        let producer: FutureProducer = self.config.create()?;
+        for original in originals {
+            let mut record = FutureRecord::<[u8], [u8]>::to(original.topic()).partition(original.partition());
+            (record.key, record.payload) = (original.key(), original.payload());
+            producer.send(record, TIMEOUT).await.map_err(|(error, _)| error)?;
+        }
+        Ok(())
+    }
+
     /// Returns the sum of a topic's end offsets, which count uncommitted records and transaction markers too.
     pub async fn end_offset(&self, topic: &str) -> Result<i64, ReadError> {
         let extents = self.await_extents(vec![topic.to_owned()]).await?;

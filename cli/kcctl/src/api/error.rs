@@ -7,6 +7,7 @@ use crate::args::durations;
 const REBALANCE: &str = "Request cannot be completed because a rebalance is expected";
 const ALREADY_EXISTS: &str = "already exists";
 const RUN_REJECTED: &str = " cannot start a run: ";
+const VERIFICATION_REJECTED: &str = " cannot be verified: ";
 const NO_WORKER: [&str; 2] = ["No worker is connected", "is gone or busy"];
 const UNKNOWN_CLASS: &str = "Failed to find any class that implements Connector";
 /// Text that appears in rustls' error message when the server's reply is not TLS.
@@ -73,8 +74,10 @@ impl ApiError {
     pub(super) fn is_rebalancing(&self) -> bool {
         match self {
             Self::Refused { status, message } => {
-                // A retry of a rejected run would start a second run when the current one ends.
-                let is_final = self.already_exists() || message.contains(RUN_REJECTED);
+                // A retry of a rejected run or verification would start a second one when the current one ends.
+                let is_final = self.already_exists()
+                    || message.contains(RUN_REJECTED)
+                    || message.contains(VERIFICATION_REJECTED);
                 (*status == 409 && !is_final) || message.contains(REBALANCE)
             }
             _ => false,

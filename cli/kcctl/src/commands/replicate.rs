@@ -14,12 +14,14 @@ mod wait;
 
 use clap::Args;
 use serde_json::json;
+use towpath_wire::v1;
 
 use self::create::Existing;
 use self::pipeline::Pipeline;
+use super::verify;
 use crate::args::OutputArgs;
 use crate::failure::CommandError;
-use crate::output::Outcomes;
+use crate::output::{Format, Outcomes};
 use crate::session::Session;
 
 /// The values are parsed by [`Pipeline::from_args`], because clap would repeat an invalid one in its message.
@@ -99,5 +101,15 @@ pub(super) async fn run(session: &Session<'_>, args: &ReplicateArgs) -> Result<(
         result = Box::pin(waiting.until_copied(&mut outcomes)).await;
     }
     outcomes.finish();
+    if result.is_ok() && args.output.format() == Format::Table {
+        let command = verify::command_line(&v1::StartVerificationRequest {
+            connector: pipeline.source.name.clone(),
+            sink: pipeline.sink.name.clone(),
+            ..Default::default()
+        });
+        session
+            .printer
+            .note(&format!("To check the copy, run `{command}`"));
+    }
     result
 }

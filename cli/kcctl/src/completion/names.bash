@@ -13,6 +13,7 @@ _kcctl_names() {
     local line=" ${COMP_WORDS[*]:1:COMP_CWORD-1} " source= index
     case "$previous" in
         --context) source=context-name-completions ;;
+        --sink) source=connector-name-completions ;;
         -[ofstrn] | --*) ;;
         *)
             for index in "${!_kcctl_patterns[@]}"; do

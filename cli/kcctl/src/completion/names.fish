@@ -11,3 +11,4 @@ function _kcctl_offer
     complete -c kcctl -f -n "__kcctl_after '$argv[2]'" -a "(__kcctl_names $argv[1])"
 end
 complete -c kcctl -x -l context -a "(__kcctl_names context-name-completions)"
+complete -c kcctl -x -l sink -n "__kcctl_after verify" -a "(__kcctl_names connector-name-completions)"

@@ -13,6 +13,7 @@ _kcctl_names() {
     local line=" ${words[2,CURRENT-1]} " source= index
     case "$previous" in
         --context) source=context-name-completions ;;
+        --sink) source=connector-name-completions ;;
         -[ofstrn]|--*) ;;
         *)
             for index in {1..${#_kcctl_patterns}}; do

@@ -62,6 +62,8 @@ fn bash_completes_commands_options_and_resource_names() {
         "diff",
         "top",
         "tap",
+        "verify",
+        "verify src --sink",
         "get dead-letter",
         "describe connector",
     ] {

@@ -101,6 +101,18 @@ impl Kcctl {
     }
 }
 
+/// Does what Ctrl-C does.
+pub(crate) fn interrupt(child: &Child) {
+    let command = format!("kill -INT {}", child.id());
+    assert!(
+        Command::new("sh")
+            .args(["-c", &command])
+            .status()
+            .unwrap()
+            .success()
+    );
+}
+
 impl Output {
     /// Asserts exit code 0, empty standard error, and exactly `stdout` on standard output.
     #[track_caller]

@@ -32,6 +32,7 @@ mod offsets;
 mod recording;
 mod replicate;
 mod rest_server;
+mod verify;
 mod warnings;
 mod worker;
 mod worker_service;

@@ -123,7 +123,10 @@ fn debezium_version_is_added_on_migration_and_omitted_on_rollback() {
     connect.answer(PLUGINS, 200, &plugins());
     let towpath = server(Some("0.1.0"), &config, &arriving);
     let output = migrate(&connect, &towpath, &["run", "--watch=1ms"]);
-    assert_eq!(output.code, 0, "{output:?}");
+    assert!(
+        output.code == 0 && output.stdout.contains("run `kcctl verify a`"),
+        "{output:?}"
+    );
     let put = towpath
         .asked()
         .into_iter()
@@ -136,7 +139,10 @@ fn debezium_version_is_added_on_migration_and_omitted_on_rollback() {
     let connect = server(None, &config, &arriving);
     let towpath = server(Some("0.1.0"), &with_key, &leaving[1..]);
     let output = migrate(&connect, &towpath, &["rollback", "--watch=1ms"]);
-    assert_eq!(output.code, 0, "{output:?}");
+    assert!(
+        output.code == 0 && !output.stdout.contains("kcctl verify"),
+        "{output:?}"
+    );
     assert_eq!(
         connect.changes(),
         ["PUT /connectors/a/stop", "PUT /connectors/a/resume"]

@@ -15,7 +15,9 @@ const STORED: &str = "GET /connectors?expand=info&expand=target_state";
 const TAP: &str = "GET /connectors/shop-sink/records?topic=&limit=1&after=";
 const FROM: &str = "postgresql://cdc:hunter%402@db/shop";
 const TO: &str = "postgres://app:${file:/etc/a@b:key}@copy:5433/copy";
-const CREATED: &str = "Created connector shop-source\nCreated connector shop-sink\n";
+const NEXT_STEP: &str = "To check the copy, run `kcctl verify shop-source --sink shop-sink`\n";
+const CREATED: &str = "Created connector shop-source\nCreated connector shop-sink\n\
+                       To check the copy, run `kcctl verify shop-source --sink shop-sink`\n";
 
 /// A mock cluster. The responses that a test queues come before the defaults of [`Cluster::add_defaults`].
 struct Cluster(RestServer, Vec<String>);
@@ -544,7 +546,9 @@ fn existing_slot_is_refused_only_for_a_new_pipeline() {
 fn existing_pipeline_is_accepted_only_if_it_is_the_same() {
     let mut cluster = Cluster::with_pipeline();
     let unchanged = "Connector shop-source is unchanged\nConnector shop-sink is unchanged\n";
-    cluster.run(FROM, TO, &[]).succeeds(unchanged);
+    cluster
+        .run(FROM, TO, &[])
+        .succeeds(&format!("{unchanged}{NEXT_STEP}"));
     let output = cluster.run(&FROM.replace("%40", "3"), TO, &["--tasks", "2"]);
     let parts = [
         "\"shop-source\" differs in `database.password`",
@@ -572,7 +576,7 @@ fn dry_run_prints_files_without_passwords_that_apply_accepts() {
         assert!(cluster.0.changes().is_empty());
         cluster.answer("GET /connectors?expand=info", 200, &json!({}));
         let applied = Kcctl::for_server(&cluster.0).run_with(&["apply", "-f", "-"], &output.stdout, &[]);
-        applied.succeeds(CREATED);
+        applied.succeeds(CREATED.strip_suffix(NEXT_STEP).unwrap());
         assert_eq!(cluster.created(), expected);
     }
 }

@@ -98,12 +98,19 @@ fn path_parameters(pattern: &str) -> Vec<Value> {
         "The task ID.",
         json!({"type": "integer", "format": "int32"}),
     );
+    let number = (
+        "number",
+        "The number of the verification.",
+        json!({"type": "integer", "format": "int64"}),
+    );
     let describe = |(name, about, schema)| {
         let mut parameter = json!({"name": name, "in": "path", "required": true, "schema": schema});
         parameter["description"] = json!(about);
         parameter
     };
-    let parameters = name.chain(pattern.contains("{task}").then_some(task));
+    let parameters = name
+        .chain(pattern.contains("{task}").then_some(task))
+        .chain(pattern.contains("{number}").then_some(number));
     parameters.map(describe).collect()
 }
 

@@ -34,6 +34,8 @@ pub(crate) struct Call {
     pub(crate) name: String,
     /// The `{task}` in the path, if it is a 32-bit integer.
     pub(crate) task: Option<i32>,
+    /// The `{number}` of a verification in the path, if it is an unsigned integer.
+    pub(crate) number: Option<u64>,
     /// The raw request path, not decoded.
     pub(crate) path: String,
     pub(crate) query: Query,
@@ -68,7 +70,7 @@ pub(crate) struct Operation {
 /// The REST side of an operation.
 pub(crate) struct Route {
     pub(crate) method: Method,
-    /// The path pattern. `{name}` matches any segment, and `{task}` a 32-bit integer.
+    /// The path pattern. `{name}` matches any segment, `{task}` a 32-bit integer, and `{number}` an unsigned one.
     pub(crate) pattern: &'static str,
     /// The OpenAPI operation ID.
     pub(crate) id: &'static str,

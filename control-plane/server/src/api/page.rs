@@ -44,7 +44,7 @@ const FILES: &[(&str, &str, &str)] = files! {
     "text/css; charset=utf-8": "records.css", "tables.css";
     "text/javascript; charset=utf-8":
         "backfill.js", "json-view.js", "record-list.js", "record-view.js", "table-list.js", "table-patterns.js",
-        "table-picker.js";
+        "table-picker.js", "verify.js";
 };
 
 pub(super) fn operations() -> Vec<Operation> {

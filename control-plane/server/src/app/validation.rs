@@ -60,6 +60,7 @@ impl App {
             });
         }
         super::runs::check_settings(&config)?;
+        self.check_verify_settings(&config)?;
         let name = ConnectorName::new(name).map_err(|error| ApiError::InvalidConfig {
             count: 1,
             lines: vec![format!("Invalid value {name} for configuration name: {error}")],

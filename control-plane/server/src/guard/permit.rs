@@ -13,6 +13,7 @@ use super::login::Logins;
 use super::origin::Origin;
 use super::roles::{Role, User};
 use super::rule::{Need, Probe, RequestedAction};
+use crate::error::ApiError;
 use crate::hop::{ByLeader, NOT_LEADER_HEADER};
 
 #[derive(Debug)]
@@ -33,6 +34,8 @@ pub(crate) struct Permit {
 struct Notes {
     target: Option<String>,
     refusal: Option<String>,
+    /// Whether the operation found that the caller lacks a role.
+    is_denied: bool,
     /// The user that a single sign-on request has authenticated.
     sso_user: Option<String>,
     difference: Difference,
@@ -90,6 +93,27 @@ impl Permit {
 
     pub(crate) fn may_edit(&self, connector: &str) -> bool {
         self.has(Role::Editor, Some(connector))
+    }
+
+    /// Checks a role that depends on more than the request's target, such as the role for a second connector.
+    pub(crate) fn require_role(&self, role: Role, connector: &str) -> Result<(), ApiError> {
+        if self.user.is_none() {
+            return Ok(());
+        }
+        self.require_for(role, Some(connector)).map_err(|denial| {
+            self.note_refusal(denial.to_string());
+            self.notes().is_denied = true;
+            ApiError::Refused {
+                status: denial.codes().0,
+                message: denial.to_string(),
+            }
+        })
+    }
+
+    /// Writes the audit entry of an operation that is audited only when its response contains keys.
+    pub(crate) fn record_read(&self) {
+        let status = self.status(http::StatusCode::OK, Code::Ok);
+        self.audit.record(self.entry(Outcome::Done, Some(status)));
     }
 
     /// Returns the connector patterns for which the caller has the role.
@@ -273,8 +297,9 @@ impl AuditTrail {
         let grpc = Status::from_header_map(response.headers()).map_or(Code::Ok, |status| status.code());
         let outcome = if http.is_success() && grpc == Code::Ok {
             Outcome::Done
-        } else if permit.asked.rule.need == Need::NoLogin {
-            // Anyone can send these requests, so their failures count against the rate limit for logged denials.
+        } else if permit.notes().is_denied || permit.asked.rule.need == Need::NoLogin {
+            // Anyone can send a request that needs no login, so its failure counts against the rate limit for logged
+            // denials.
             Outcome::Refused
         } else if http.is_server_error()
             || matches!(grpc, Code::Unavailable | Code::DeadlineExceeded | Code::Internal)

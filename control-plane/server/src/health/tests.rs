@@ -205,6 +205,7 @@ impl Case {
             placement_error: self.placement_error.clone(),
             without_kafka: &self.without_kafka,
             conflicts: self.conflicts.clone(),
+            differences: Vec::new(),
             now: self.now,
         })
     }

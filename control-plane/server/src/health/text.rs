@@ -60,7 +60,7 @@ fn is_exception(word: &str) -> bool {
     (word.ends_with("Exception") || word.ends_with("Error")) && !word.contains(' ')
 }
 
-pub(super) fn truncated(text: &str, max_bytes: usize) -> String {
+pub(crate) fn truncated(text: &str, max_bytes: usize) -> String {
     match text.split_at(text.floor_char_boundary(max_bytes)) {
         (all, "") => all.to_owned(),
         (kept, _) => format!("{kept}…"),

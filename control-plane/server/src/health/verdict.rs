@@ -45,6 +45,8 @@ pub(super) struct Evidence<'a> {
     pub(super) placement_error: Option<PlacementError>,
     pub(super) without_kafka: &'a WithoutKafka,
     pub(super) conflicts: Vec<HealthReason>,
+    /// What unresolved verifications have found.
+    pub(super) differences: Vec<HealthReason>,
     pub(super) now: Instant,
 }
 
@@ -76,6 +78,7 @@ pub(super) fn verdict(evidence: Evidence<'_>) -> ConnectorHealth {
     }
     reasons.extend(evidence.last_run());
     reasons.extend(evidence.conflicts);
+    reasons.extend(evidence.differences);
     promote_unresolved_references(&mut reasons);
     let reasons = sorted(merged(reasons));
     let verdict = match reasons.first().map(HealthReason::severity) {

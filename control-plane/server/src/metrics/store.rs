@@ -170,6 +170,10 @@ impl ClusterStore for MeteredStore {
         self.store.keeps_runs()
     }
 
+    fn keeps_verifications(&self) -> bool {
+        self.store.keeps_verifications()
+    }
+
     fn members(&self) -> Vec<GroupMember> {
         self.store.members()
     }

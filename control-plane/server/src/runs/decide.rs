@@ -59,15 +59,21 @@ pub(crate) fn settings_of(config: &ConnectorConfig) -> Result<RunSettings, Setti
 
 /// Returns the next scheduled time that has not been handled. It is in the past if the run is overdue.
 pub(crate) fn next_run_ms(connector: &Connector, schedule: &Schedule, now_ms: u64) -> Option<u64> {
-    schedule.next_after(handled_until(connector, schedule).unwrap_or(now_ms))
+    next_time_ms(cursor_of(connector), schedule, now_ms)
+}
+
+/// Like [`next_run_ms`], for any schedule with a cursor.
+pub(crate) fn next_time_ms(cursor: Option<&ScheduleCursor>, schedule: &Schedule, now_ms: u64) -> Option<u64> {
+    schedule.next_after(handled_until(cursor, schedule).unwrap_or(now_ms))
 }
 
 fn cursor_of(connector: &Connector) -> Option<&ScheduleCursor> {
     connector.runs()?.cursor.as_ref()
 }
 
-fn handled_until(connector: &Connector, schedule: &Schedule) -> Option<u64> {
-    let cursor = cursor_of(connector).filter(|cursor| cursor.schedule == schedule.to_string());
+/// Returns `None` if the schedule is new or has changed.
+pub(crate) fn handled_until(cursor: Option<&ScheduleCursor>, schedule: &Schedule) -> Option<u64> {
+    let cursor = cursor.filter(|cursor| cursor.schedule == schedule.to_string());
     cursor.map(|cursor| cursor.until_ms)
 }
 
@@ -159,7 +165,7 @@ fn follow_schedule(connector: &Connector, schedule: Option<&Schedule>, now_ms: u
         let change = is_first.then(|| TargetChange::for_new_schedule(connector));
         Some((change, vec![RunStep::SetCursor(Some(cursor))]))
     };
-    let Some(until_ms) = handled_until(connector, schedule) else {
+    let Some(until_ms) = handled_until(cursor_of(connector), schedule) else {
         return cursor_at_now();
     };
     let times = std::iter::successors(schedule.next_after(until_ms), |time| schedule.next_after(*time));

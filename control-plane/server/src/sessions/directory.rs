@@ -339,6 +339,11 @@ impl Directory {
             .collect()
     }
 
+    /// Returns the open session of a worker.
+    pub(crate) fn session(&self, worker: &WorkerId) -> Option<Arc<LiveSession>> {
+        self.lock().workers.get(worker)?.live.clone()
+    }
+
     /// Returns the open sessions. Workers that can use Kafka come first, because most requests go to the first suitable
     /// worker.
     pub(crate) fn sessions(&self) -> Vec<Arc<LiveSession>> {

@@ -20,7 +20,8 @@ use crate::health::Observations;
 
 pub(crate) type Outbound = mpsc::Sender<Result<v1::ControlMessage, Status>>;
 
-/// The most checks of runs that are pending at once, which leaves most of a worker's pending requests to users.
+/// The most requests about runs and verifications that are pending at once, which leaves most of a worker's pending
+/// requests to users.
 const MAX_RUN_CHECKS: usize = 64;
 /// The same for background requests for which the worker opens Kafka clients.
 const MAX_KAFKA_CHECKS: usize = 16;
@@ -99,8 +100,19 @@ impl LiveSession {
         request: Request,
         deadline: Duration,
     ) -> Result<Answer, AskError> {
+        self.ask_for_both(tenant, None, request, deadline).await
+    }
+
+    /// Like [`Self::ask_for`], for a request that also carries the configuration of a sink.
+    pub(crate) async fn ask_for_both(
+        &self,
+        tenant: Option<v1::TenantRules>,
+        sink_tenant: Option<v1::TenantRules>,
+        request: Request,
+        deadline: Duration,
+    ) -> Result<Answer, AskError> {
         let queue = match request {
-            Request::CheckRun(_) => Some(&self.run_checks),
+            Request::CheckRun(_) | Request::Verify(_) | Request::RequestCommit(_) => Some(&self.run_checks),
             Request::CheckBacklog(_) | Request::ReadSinkOffsets(_) => Some(&self.kafka_checks),
             _ => None,
         };
@@ -117,6 +129,7 @@ impl LiveSession {
             deadline_ms: u32::try_from(deadline.as_millis()).unwrap_or(u32::MAX),
             request: Some(request),
             tenant,
+            sink_tenant,
         };
         let asked = async {
             self.send(Message::Request(request)).await?;

@@ -8,6 +8,7 @@ mod provider;
 mod sessions;
 mod tenants;
 mod verdicts;
+mod verifications;
 
 use std::net::SocketAddr;
 use std::num::NonZeroU32;

@@ -28,6 +28,7 @@ mod secrets;
 mod sessions;
 mod transport;
 mod verdicts;
+mod verifications;
 mod worker;
 mod worker_log;
 mod workers;

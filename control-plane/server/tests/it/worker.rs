@@ -340,6 +340,9 @@ async fn follow(
             ToWorker::Assignment(assignment) if !shared.is_leaving.load(Ordering::Relaxed) => {
                 follow_assignment(assignment, &says, &shared).await;
             }
+            ToWorker::Request(request) if crate::verifications::is_for_test(&request) => {
+                hears.send(ToWorker::Request(request)).await.unwrap();
+            }
             ToWorker::Request(request) if shared.answers => answer(request, &says, &shared).await,
             ToWorker::Request(_) | ToWorker::HeartbeatAck(_) | ToWorker::Assignment(_) => {}
             other => hears.send(other).await.unwrap(),
@@ -384,6 +387,9 @@ async fn answer(request: v1::WorkerRequest, says: &mpsc::Sender<v1::WorkerMessag
         | v1::worker_request::Request::CheckRun(_)
         | v1::worker_request::Request::PreviewTransforms(_)
         | v1::worker_request::Request::ReadSinkOffsets(_)
+        | v1::worker_request::Request::Verify(_)
+        | v1::worker_request::Request::RequestCommit(_)
+        | v1::worker_request::Request::RepairRows(_)
         | v1::worker_request::Request::CheckBacklog(_) => script::unknown(),
         _ if !shared.knows_monitoring => script::unknown(),
         v1::worker_request::Request::ReadLog(question) => {

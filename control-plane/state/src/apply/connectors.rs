@@ -100,6 +100,7 @@ impl ClusterState {
                 connector: name.clone(),
             });
         };
+        self.forget_verifications(name);
         self.revoke(
             UnitId::Connector(name.clone()),
             connector.unit.holder,

@@ -7,6 +7,7 @@ mod offsets;
 mod runs;
 mod tasks;
 mod units;
+mod verifications;
 mod workers;
 
 pub use events::{cause_in, is_wrapper};
@@ -83,6 +84,7 @@ impl ClusterState {
             self.record_events(command, &effect, origin);
             self.record_runs(command, origin);
             self.record_saved_offsets(command, origin);
+            self.record_verifications(command, origin);
         }
         let (next, _) = self.next();
         match effect.changed {

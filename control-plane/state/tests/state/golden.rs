@@ -218,6 +218,25 @@ fn runs_and_notices_match_golden_files_and_older_nodes_can_skip_them() {
 }
 
 #[test]
+fn verifications_match_golden_files_and_older_nodes_can_skip_them() {
+    let (mut state, mut older) = (ClusterState::new(), ClusterState::new());
+    for line in include_str!("../golden/verifications-commands-v1.jsonl").lines() {
+        let mut written: Written = serde_json::from_str(line).expect(line);
+        assert_eq!(serde_json::to_string(&written).unwrap(), line);
+        let outcome = state.apply_from(&written.body, Some(&written.origin));
+        written.origin.verifications.clear();
+        assert_eq!(older.apply_from(&written.body, Some(&written.origin)), outcome);
+    }
+    let snapshot = String::from_utf8(state.encode()).unwrap();
+    let golden = include_str!("../golden/verifications-v1.json").trim_end();
+    assert!(snapshot.contains(golden), "{snapshot}");
+    assert!(ClusterState::decode(snapshot.as_bytes()).unwrap() == state);
+    let skipped = snapshot.replace("\"verifications\"", "\"unknown\"");
+    let skipped = ClusterState::decode(skipped.as_bytes()).unwrap();
+    assert_eq!(skipped.connector("orders"), older.connector("orders"));
+}
+
+#[test]
 fn user_state_matches_the_golden_file_and_older_nodes_can_skip_it() {
     let (mut state, mut older) = (ClusterState::new(), ClusterState::new());
     let mut recorded = Vec::new();

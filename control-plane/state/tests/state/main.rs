@@ -21,4 +21,5 @@ mod restarts;
 mod scale;
 mod selectors;
 mod split_commands;
+mod verifications;
 mod workers;

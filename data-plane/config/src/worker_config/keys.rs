@@ -22,6 +22,8 @@ pub(super) const ADMIN_LISTENERS: &str = "admin.listeners";
 pub(super) const REST_EXTENSIONS: &str = "rest.extension.classes";
 pub(super) const LABELS: &str = "worker.labels";
 pub(super) const MEMORY_BUDGET: &str = "worker.memory.budget.bytes";
+/// The key for the directory of a verification's temporary files.
+pub const SPILL_DIRECTORY: &str = "verify.spill.dir";
 pub(super) const OFFSETS_PREFIX: &str = "offset.storage.";
 pub(super) const OFFSETS_TOPIC: &str = "offset.storage.topic";
 pub(super) const OFFSETS_PARTITIONS: &str = "offset.storage.partitions";
@@ -99,7 +101,7 @@ fn data() -> Vec<ConfigKey> {
     ]
 }
 
-fn resources() -> [ConfigKey; 3] {
+fn resources() -> [ConfigKey; 4] {
     [
         ConfigKey::string(towpath_connect::hosts::ALLOWED_HOSTS)
             .default_null()
@@ -120,6 +122,10 @@ fn resources() -> [ConfigKey; 3] {
                 "The worker's memory budget: at least 64000000, or 0 for none. Defaults to the cgroup's memory \
                  limit. Towpath only.",
             ),
+        ConfigKey::string(SPILL_DIRECTORY).default_null().low().doc(
+            "The directory for the temporary files of `kcctl verify`. Defaults to the system's temporary directory. \
+             Towpath only.",
+        ),
     ]
 }
 

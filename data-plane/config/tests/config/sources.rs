@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use towpath_config::validation::{Mode, ValidationError, Warning, WarningKind, WorkerDefaults};
 
-use crate::fixture::{Answer, check, odd, source, worker};
+use crate::fixture::{Answer, check, odd, sink, source, worker};
 
 const WORKER: &str = "This worker does not have exactly-once source support enabled.";
 const UNSUPPORTED: &str =
@@ -181,4 +181,13 @@ fn a_connector_that_panics_fails_only_its_validation() {
         }
     ));
     assert_eq!(odd("good", json!({})).unwrap().infos.error_count, 0);
+}
+
+#[test]
+fn verify_keys_are_validated_and_only_for_sources() {
+    let keys = json!({"verify.schedule": "30 2 * * *", "verify.sink": "copy", "verify.tables": "a.b, a.c"});
+    assert_eq!(source(keys.clone()).count(), 0);
+    assert!(sink(keys).errors("verify.sink")[0].contains("source connector"));
+    let answer = source(json!({"verify.schedule": "61 * * * *"}));
+    assert_eq!(answer.errors("verify.schedule").len(), 1);
 }

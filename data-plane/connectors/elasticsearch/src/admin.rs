@@ -1,5 +1,5 @@
-//! Sends the requests that prepare for writes, such as creating an index. If the search engine is unavailable, they
-//! return a `Retriable` error instead of waiting, so that the task can still be stopped.
+//! Sends the requests other than a task's bulk writes, such as creating or reading an index. If the search engine is
+//! unavailable, they return a `Retriable` error instead of waiting, so that the task can still be stopped.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -61,7 +61,7 @@ impl Admin {
             let error = EngineError::from_body(&answer.body);
             if matches!(answer.status, 429 | 502..=504) || error.is_full_disk() {
                 return Err(ConnectorError::retriable(format!(
-                    "the search engine cannot prepare an index at the moment; it responded with status {}: {error}",
+                    "the search engine cannot prepare or read an index at the moment; it responded with status {}: {error}",
                     answer.status
                 )));
             }
@@ -69,7 +69,7 @@ impl Admin {
                 return Ok(answer);
             }
             let Some(wait) = retries.next_wait(RetryCause::ServerError) else {
-                return Err(rejection_error("preparing an index", &answer));
+                return Err(rejection_error("preparing or reading an index", &answer));
             };
             tokio::time::sleep(wait).await;
         }

@@ -3,6 +3,7 @@
 
 use async_trait::async_trait;
 use towpath_connect::config_def::{ConfigWarning, KeyResult};
+use towpath_connect::verify::TargetReader;
 use towpath_connect::{ConfigMap, ConnectorContext, Result, SinkConnector, SinkTask};
 use towpath_connector_kit::SettingError;
 
@@ -11,6 +12,7 @@ use crate::events::targets;
 use crate::flavour::Flavour;
 use crate::live::{self, ValidationError};
 use crate::task::ElasticsearchSinkTask;
+use crate::verify::Reader;
 
 /// A sink connector that accepts either Confluent's or Aiven's configuration keys.
 #[derive(Debug)]
@@ -77,6 +79,11 @@ impl SinkConnector for ElasticsearchSinkConnector {
             }
             Ok(_) | Err(_) => Vec::new(),
         }
+    }
+
+    async fn target_reader(&self, config: &ConfigMap) -> Result<Option<Box<dyn TargetReader>>> {
+        let settings = Settings::read(self.flavour, config)?;
+        Ok(Some(Box::new(Reader::new(settings, config.get("name"))?)))
     }
 
     async fn stop(&mut self) {}

@@ -1,5 +1,7 @@
 //! Converts a record into a bulk entry: the action, document ID, version and body.
 
+mod preview;
+
 use std::hash::{BuildHasher, RandomState};
 
 use towpath_connect::data::{Schema, Value};

@@ -13,6 +13,7 @@ mod json;
 mod kind;
 mod layout;
 mod names;
+pub(crate) mod preview;
 mod row;
 pub(crate) mod targets;
 mod temporal;
@@ -29,7 +30,6 @@ use towpath_json::Text;
 use tracing::warn;
 
 use self::api::{Api, DocumentKey};
-use self::index::Index;
 use self::indexes::{Admission, Indexes};
 use self::layout::{Layout, Layouts};
 use crate::admin::Admin;
@@ -75,9 +75,15 @@ struct Change<'r> {
 }
 
 impl<'r> Change<'r> {
-    fn new(record: &SinkRecord, layout: Arc<Layout>, row: Option<&'r Struct>, index: &Index) -> Result<Self> {
+    /// `key_order` has the index's [`Layout::key_types`].
+    fn new(
+        record: &SinkRecord,
+        layout: Arc<Layout>,
+        row: Option<&'r Struct>,
+        key_order: &[String],
+    ) -> Result<Self> {
         Ok(Self {
-            id: row::id(&layout, &record.record.key, &index.meta.key)?,
+            id: row::id(&layout, &record.record.key, key_order)?,
             layout,
             row,
             // A row that was read from the table is complete, even if a value looks like a placeholder.
@@ -98,6 +104,35 @@ enum Event<'r> {
     Truncation(Arc<Layout>),
     Invalid(ConnectorError),
     Nothing,
+}
+
+impl<'r> Event<'r> {
+    /// # Errors
+    /// If no record of this table can be written.
+    fn from_record(record: &'r SinkRecord, layouts: &mut Layouts) -> Result<Self> {
+        let (value, schema) = (&record.record.value, &record.record.value_schema);
+        if !value.is_null() && schema.as_ref().and_then(change_events::row_schema).is_none() {
+            return Ok(Self::Invalid(ConnectorError::data(
+                "the record is not a change event with a schema, which `change.events.unwrap` needs; use converters \
+                 with schemas, remove transforms that unwrap events, and subscribe only to the topics of tables",
+            )));
+        }
+        let change = change_events::from_record(&record.record, true);
+        let row = match (change.operation, change.row) {
+            (RowOperation::Write, Some(Value::Struct(row))) => Some(row),
+            (RowOperation::Delete, _) => None,
+            (RowOperation::Write | RowOperation::Nothing, _) => return Ok(Self::Nothing),
+            (RowOperation::Truncate, _) => return layouts.for_truncation(record).map(Self::Truncation),
+        };
+        if record.record.key.is_null() || record.record.key_schema.is_none() {
+            return Ok(Self::Invalid(ConnectorError::data(
+                "the change event has no key with a schema to be the document's ID; give the table a primary key or \
+                 set `message.key.columns` in the source, and use a key converter with schemas",
+            )));
+        }
+        let layout = layouts.for_change(record)?;
+        Ok(layout.map_or(Self::Nothing, |layout| Self::Change(layout, row)))
+    }
 }
 
 /// Consecutive records whose indexes are ready, so that they can be buffered together.
@@ -160,8 +195,13 @@ impl Events {
                 continue;
             }
             let failure = |error| task_failure(&record.reference(), &error);
-            let (layout, row) = match self.read(record).map_err(failure)? {
+            let (layout, row) = match Event::from_record(record, &mut self.layouts).map_err(failure)? {
                 Event::Change(layout, row) => (layout, row),
+                Event::Truncation(layout) if !self.truncates => {
+                    let index = &layout.index;
+                    warn!(%index, "truncate event skipped, so the index keeps rows that its source has lost");
+                    continue;
+                }
                 Event::Truncation(layout) => {
                     self.write(&mut run, output).await?;
                     *done = position;
@@ -192,7 +232,7 @@ impl Events {
             };
             if admission == Admission::Write {
                 let index = self.indexes.admitted(&layout.index)?;
-                let change = Change::new(record, layout, row, index);
+                let change = Change::new(record, layout, row, &index.meta.key);
                 run.lookups += usize::from(change.as_ref().is_ok_and(|change| change.has_placeholders));
                 run.records.push((record, change));
             }
@@ -203,41 +243,6 @@ impl Events {
     fn is_accepted(&self, record: &SinkRecord) -> bool {
         let is_up_to = |last: &i64| record.original_offset() <= *last;
         !self.accepted.is_empty() && self.accepted.get(&partition_of(record)).is_some_and(is_up_to)
-    }
-
-    /// # Errors
-    /// If no record of this table can be written.
-    fn read<'r>(&mut self, record: &'r SinkRecord) -> Result<Event<'r>> {
-        let (value, schema) = (&record.record.value, &record.record.value_schema);
-        if !value.is_null() && schema.as_ref().and_then(change_events::row_schema).is_none() {
-            return Ok(Event::Invalid(ConnectorError::data(
-                "the record is not a change event with a schema, which `change.events.unwrap` needs; use converters \
-                 with schemas, remove transforms that unwrap events, and subscribe only to the topics of tables",
-            )));
-        }
-        let change = change_events::from_record(&record.record, true);
-        let row = match (change.operation, change.row) {
-            (RowOperation::Write, Some(Value::Struct(row))) => Some(row),
-            (RowOperation::Delete, _) => None,
-            (RowOperation::Write | RowOperation::Nothing, _) => return Ok(Event::Nothing),
-            (RowOperation::Truncate, _) => {
-                let layout = self.layouts.for_truncation(record)?;
-                if self.truncates {
-                    return Ok(Event::Truncation(layout));
-                }
-                let index = &layout.index;
-                warn!(%index, "truncate event skipped, so the index keeps rows that its source has lost");
-                return Ok(Event::Nothing);
-            }
-        };
-        if record.record.key.is_null() || record.record.key_schema.is_none() {
-            return Ok(Event::Invalid(ConnectorError::data(
-                "the change event has no key with a schema to be the document's ID; give the table a primary key or \
-                 set `message.key.columns` in the source, and use a key converter with schemas",
-            )));
-        }
-        let layout = self.layouts.for_change(record)?;
-        Ok(layout.map_or(Event::Nothing, |layout| Event::Change(layout, row)))
     }
 
     /// Buffers the run and empties it. After a `Retriable` error, none of it is buffered.

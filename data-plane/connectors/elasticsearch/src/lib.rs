@@ -18,11 +18,13 @@ mod prepare;
 mod reason;
 mod rejections;
 mod repeats;
+mod requests;
 mod retry;
 mod stalls;
 mod targets;
 mod task;
 mod tracker;
+mod verify;
 mod versions;
 mod writer;
 

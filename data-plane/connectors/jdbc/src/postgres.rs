@@ -11,7 +11,7 @@ mod metadata;
 mod numeric;
 pub(crate) mod options;
 mod shape;
-mod write;
+pub(crate) mod write;
 
 use std::time::Duration;
 

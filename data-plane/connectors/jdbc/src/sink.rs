@@ -2,11 +2,11 @@
 //! `layout` map a schema to columns; `tables` and `ddl` create missing tables and columns; `batch` groups rows; and
 //! `writer` writes them through each database's `Store`. For change events, `capacity` checks that values fit their
 //! columns, `evolution` alters columns and keys, and `source_types` keeps the column types of the source.
-//! `debezium` adapts the sink to Debezium's class.
+//! `debezium` adapts the sink to Debezium's class, and `verify` reads the tables back for `kcctl verify`.
 
 mod batch;
 mod binding;
-mod capacity;
+pub(crate) mod capacity;
 pub(crate) mod cell;
 mod change;
 mod connector;
@@ -21,14 +21,15 @@ mod offsets;
 mod plan;
 mod reading;
 mod retries;
-mod settings;
-mod source_types;
+pub(crate) mod settings;
+pub(crate) mod source_types;
 pub(crate) mod store;
 mod tables;
 mod task;
 pub(crate) mod text;
 mod validation;
-mod writer;
+pub(crate) mod verify;
+pub(crate) mod writer;
 
 use towpath_connect::{Plugin, PluginFactory};
 

@@ -4,6 +4,7 @@ use async_trait::async_trait;
 use towpath_cdc::validation::Recommended;
 use towpath_cdc::{CaptureTask, Polls};
 use towpath_connect::config_def::{ConfigWarning, KeyResult};
+use towpath_connect::verify::RowReader;
 use towpath_connect::{
     ConfigMap, ConnectorContext, ExactlyOnceSupport, OffsetMap, Result, SourceConnector, SourceTask,
 };
@@ -14,7 +15,7 @@ use crate::keys::Class;
 use crate::on_demand::check_backfills;
 use crate::settings::Settings;
 use crate::task::BinlogTask;
-use crate::validation;
+use crate::{row_reader, validation};
 
 pub(crate) struct BinlogConnector {
     class: Class,
@@ -78,6 +79,10 @@ impl SourceConnector for BinlogConnector {
             Box::pin(check_backfills(self.class, config, offset)).await?;
         }
         Ok(true)
+    }
+
+    async fn row_reader(&self, config: &ConfigMap) -> Result<Option<Box<dyn RowReader>>> {
+        Box::pin(row_reader::open(self.class, config)).await.map(Some)
     }
 
     async fn stop(&mut self) {}

@@ -13,6 +13,7 @@ mod keys;
 mod on_demand;
 mod position;
 mod records;
+mod row_reader;
 mod settings;
 mod snapshot;
 mod stream;

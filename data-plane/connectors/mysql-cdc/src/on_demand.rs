@@ -7,6 +7,7 @@
 
 mod backfills;
 mod chunks;
+mod repairs;
 
 use std::error::Error;
 use std::mem;
@@ -22,8 +23,9 @@ use towpath_mysql_history::Schemas;
 use tracing::warn;
 
 pub(crate) use self::backfills::{check_backfills, probe};
-pub(crate) use self::chunks::connect;
-use self::chunks::{Reader, Rows};
+use self::chunks::Rows;
+pub(crate) use self::chunks::{Reader, connect, describe_unlocked};
+use self::repairs::RepairWork;
 use crate::database::Database;
 use crate::records::{Origin, Records};
 use crate::settings::Settings;
@@ -42,6 +44,8 @@ pub(crate) struct OnDemand {
     /// Open while there are requests.
     database: Option<Database>,
     reader: Option<Reader>,
+    /// The table of the last repair, and its reader.
+    repairer: Option<(String, Reader)>,
     step: Option<Step>,
     retry_at: Instant,
 }
@@ -69,6 +73,7 @@ enum Work {
     Read,
     Emit(Rows),
     Blocking(Vec<LiveTable>),
+    Repair(RepairWork),
 }
 
 impl OnDemand {
@@ -77,6 +82,7 @@ impl OnDemand {
             settings: Arc::clone(settings),
             database: None,
             reader: None,
+            repairer: None,
             step: None,
             retry_at: Instant::now(),
         }
@@ -93,7 +99,7 @@ impl OnDemand {
         let common = &mut state.records.common;
         common.poll_signals(&self.settings.common.signals).await;
         if !common.requests.has_work() {
-            self.reader = None;
+            (self.reader, self.repairer) = (None, None);
             if let Some(database) = self.database.take() {
                 database.connection.close().await;
             }
@@ -118,7 +124,12 @@ impl OnDemand {
     ) -> Result<Option<Interruption>> {
         let mut database = match self.database.take() {
             Some(database) => database,
-            None => connect(&self.settings).await?,
+            None => match connect(&self.settings).await {
+                Err(error) if !state.records.common.requests.repairs.is_empty() => {
+                    return self.skip_repair(error, &mut state.records.common).map(|()| None);
+                }
+                connected => connected?,
+            },
         };
         loop {
             self.discard_if_restarted(state.records);
@@ -204,41 +215,52 @@ impl OnDemand {
             }
             step.barrier = None;
         }
-        if let (Work::Read, Some(reader)) = (&step.work, &mut self.reader) {
-            let (common, options) = (&mut state.records.common, state.schemas.options());
-            let is_reload = common.requests.current_extent() == Some(Extent::Reload);
-            if is_reload {
-                // The stream has dropped the table's inserts since an earlier attempt.
-                common.requests.cursor.maximum = None;
-            }
-            match reader
-                .read(database, options, &mut common.requests.cursor)
-                .await?
-            {
-                Chunk::Rows(rows) => {
-                    step.work = Work::Emit(rows);
-                    return Ok(true);
-                }
-                // The truncate event has to wait for the gate.
-                Chunk::Empty if is_reload => {
-                    let rows = Vec::new().into_iter();
-                    step.work = Work::Emit(Rows { rows, is_last: true });
-                    return Ok(true);
-                }
-                Chunk::Empty => {
-                    common.requests.finish_table("EMPTY", &mut common.notifier);
-                    self.reader = None;
-                }
-                Chunk::Altered => self.reader = None,
-                Chunk::TooLarge => {}
-                Chunk::Locked => {
-                    common.requests.report_lock();
-                    self.retry_at = Instant::now() + RETRY_DELAY;
-                }
-            }
-            self.step = None;
-        }
+        let next = match step.work {
+            Work::Read => self.read_chunk(database, state).await?,
+            Work::Repair(RepairWork::Read) => self.read_repair(database, state).await?.map(Work::Repair),
+            Work::Open(_) | Work::Emit(_) | Work::Blocking(_) | Work::Repair(_) => return Ok(true),
+        };
+        self.step = self
+            .step
+            .take()
+            .zip(next)
+            .map(|(step, work)| Step { work, ..step });
         Ok(self.step.is_some())
+    }
+
+    /// Returns the work that remains for the gate.
+    async fn read_chunk(&mut self, database: &mut Database, state: &mut State<'_>) -> Result<Option<Work>> {
+        let Some(reader) = &mut self.reader else {
+            return Ok(None);
+        };
+        let (common, options) = (&mut state.records.common, state.schemas.options());
+        let is_reload = common.requests.current_extent() == Some(Extent::Reload);
+        if is_reload {
+            // The stream has dropped the table's inserts since an earlier attempt.
+            common.requests.cursor.maximum = None;
+        }
+        match reader
+            .read(database, options, &mut common.requests.cursor)
+            .await?
+        {
+            Chunk::Rows(rows) => return Ok(Some(Work::Emit(rows))),
+            // The truncate event has to wait for the gate.
+            Chunk::Empty if is_reload => {
+                let rows = Vec::new().into_iter();
+                return Ok(Some(Work::Emit(Rows { rows, is_last: true })));
+            }
+            Chunk::Empty => {
+                common.requests.finish_table("EMPTY", &mut common.notifier);
+                self.reader = None;
+            }
+            Chunk::Altered => self.reader = None,
+            Chunk::TooLarge => {}
+            Chunk::Locked => {
+                common.requests.report_lock();
+                self.retry_at = Instant::now() + RETRY_DELAY;
+            }
+        }
+        Ok(None)
     }
 
     /// Carries out the signals, or else returns the work for the first request.
@@ -260,6 +282,13 @@ impl OnDemand {
             }
             return Ok(None);
         }
+        if !requests.repairs.is_empty() {
+            let table = requests.repairs.begin()?;
+            return Ok(self
+                .next_repair(database, options, table)
+                .await?
+                .map(Work::Repair));
+        }
         if let Some(request) = requests.blocking.first() {
             let mut tables = captured_tables(database).await?;
             tables.retain(|id| request.tables.contains(&id.to_string()));
@@ -278,8 +307,13 @@ impl OnDemand {
 
     /// Ends the first request, or counts an attempt if the error is transient. A faulty request must not stop the stream.
     fn skip(&mut self, unreadable: Unreadable, common: &mut CommonState) -> Result<()> {
-        if self.step.take().is_none() && !common.requests.signals.is_empty() {
-            return Err(unreadable.error);
+        let is_repair = match self.step.take() {
+            Some(step) => matches!(step.work, Work::Repair(_)),
+            None if !common.requests.signals.is_empty() => return Err(unreadable.error),
+            None => !common.requests.repairs.is_empty(),
+        };
+        if is_repair {
+            return self.skip_repair(unreadable.error, common);
         }
         if !common.requests.blocking.is_empty() {
             return common.end_blocking(Err(unreadable.error));
@@ -310,6 +344,14 @@ impl OnDemand {
                 let is_done = self.emit(rows, state.records, batch);
                 state.records.origin = streamed;
                 self.step = (!is_done?).then_some(step);
+            }
+            Work::Repair(work) => {
+                let rest = self.finish_repair(work, state, batch)?;
+                self.step = rest.map(|rest| Step {
+                    barrier: None,
+                    began: step.began,
+                    work: Work::Repair(rest),
+                });
             }
             Work::Read => {}
         }

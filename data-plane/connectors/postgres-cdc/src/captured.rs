@@ -18,7 +18,7 @@ pub(crate) struct Captured {
     pub(crate) names: [ByteString; 2],
     /// Whether its inserted rows are signals.
     pub(crate) has_signals: bool,
-    converters: Vec<Converter>,
+    pub(crate) converters: Vec<Converter>,
     /// For each column, whether its cells are converted. The others become null.
     is_converted: Vec<bool>,
     has_enums: bool,

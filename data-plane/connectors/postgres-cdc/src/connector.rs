@@ -4,6 +4,7 @@ use async_trait::async_trait;
 use towpath_cdc::validation::Recommended;
 use towpath_cdc::{CaptureTask, Polls};
 use towpath_connect::config_def::{ConfigWarning, KeyResult};
+use towpath_connect::verify::RowReader;
 use towpath_connect::{
     ConfigMap, ConnectorContext, ExactlyOnceSupport, OffsetMap, Result, SourceConnector, SourceTask,
 };
@@ -12,7 +13,7 @@ use crate::on_demand::check_backfills;
 use crate::position::Position;
 use crate::settings::Settings;
 use crate::task::PostgresTask;
-use crate::validation;
+use crate::{row_reader, validation};
 
 #[derive(Default)]
 pub(crate) struct PostgresConnector {
@@ -65,6 +66,10 @@ impl SourceConnector for PostgresConnector {
         }
         // The slot keeps its own position, which no offset can move back.
         Ok(false)
+    }
+
+    async fn row_reader(&self, config: &ConfigMap) -> Result<Option<Box<dyn RowReader>>> {
+        Box::pin(row_reader::open(config)).await.map(Some)
     }
 
     async fn stop(&mut self) {}

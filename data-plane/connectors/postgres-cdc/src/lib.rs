@@ -15,6 +15,7 @@ mod position;
 mod publication;
 mod record_key;
 mod records;
+mod row_reader;
 mod server_history;
 mod settings;
 mod slot;

@@ -7,6 +7,7 @@
 
 mod backfills;
 mod chunks;
+mod repairs;
 pub(crate) mod visibility;
 
 use std::time::Duration;
@@ -14,14 +15,15 @@ use std::time::Duration;
 use tokio::time::Instant;
 use towpath_cdc::auto_backfill::Extent;
 use towpath_cdc::requests::{Chunk, ChunkRows, Requests, Unreadable};
+use towpath_cdc::verify::Repaired;
 use towpath_cdc::{Batch, Change, Marker};
 use towpath_connect::{ErrorKind, Result};
 use towpath_postgres_wire::{Lsn, Tuple};
 use tracing::warn;
 
 pub(crate) use self::backfills::check_backfills;
-pub(crate) use self::chunks::Reader;
-use self::visibility::Until;
+pub(crate) use self::chunks::{Reader, is_locked};
+use self::visibility::{Horizon, Until};
 use crate::auto_backfill::{Baseline, Check, has_unchecked_key};
 use crate::records::Records;
 use crate::stream::Stream;
@@ -40,6 +42,8 @@ const CHECK_PAUSE: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub(crate) struct OnDemand {
     reader: Option<Reader>,
+    /// Reads the table of the last repair.
+    repairer: Option<Reader>,
     window: Option<Window>,
     /// Whether the stream's gate has the transactions that the next blocking snapshot waits for.
     is_blocking_prepared: bool,
@@ -52,11 +56,16 @@ pub(crate) struct OnDemand {
 
 /// A chunk that waits for its place in the stream, or is being emitted.
 struct Window {
-    chunk: ChunkRows<Tuple>,
+    content: Content,
     is_due: bool,
     may_stall: bool,
     /// The stream's position, and when it got there.
     seen: (Lsn, Instant),
+}
+
+enum Content {
+    Chunk(ChunkRows<Tuple>),
+    Repair(Repaired),
 }
 
 impl OnDemand {
@@ -103,7 +112,7 @@ impl OnDemand {
                 return Ok(false);
             }
         }
-        (stream.gate, self.reader) = (None, None);
+        (stream.gate, self.reader, self.repairer) = (None, None, None);
         stream.read(records, batch, deadline).await.map(|()| false)
     }
 
@@ -137,7 +146,8 @@ impl OnDemand {
         if let Some(position) = check.position {
             stream.gate.get_or_insert_default().until = Until::Position(position);
             // This gate does not note transactions, so reads have to look for unfinished ones again.
-            (self.check, self.reader, self.is_blocking_prepared) = (Some(Box::new(check)), None, false);
+            (self.reader, self.repairer, self.is_blocking_prepared) = (None, None, false);
+            self.check = Some(Box::new(check));
         } else {
             check.finish(&stream.database.settings, records);
             self.checked_at = Some(Instant::now());
@@ -155,6 +165,13 @@ impl OnDemand {
         }
         if records.common.requests.take_restart() {
             self.reader = None;
+        }
+        if !records.common.requests.repairs.is_empty() {
+            if let Err(error) = Box::pin(self.read_repair(stream, records)).await {
+                self.repairer = None;
+                records.common.requests.repairs.fail(error)?;
+            }
+            return Ok(false);
         }
         let (database, gate) = (&mut stream.database, stream.gate.get_or_insert_default());
         if !records.common.requests.signals.is_empty() {
@@ -220,7 +237,7 @@ impl OnDemand {
         batch: &mut Batch,
     ) -> Result<(), Unreadable> {
         if let (None, Some(collection)) = (&self.reader, records.common.requests.queue.first()) {
-            if chunks::is_locked(&mut stream.database, &collection.name).await? {
+            if is_locked(&mut stream.database, &collection.name).await? {
                 self.await_lock(&mut records.common.requests);
                 return Ok(());
             }
@@ -259,18 +276,12 @@ impl OnDemand {
             records.emit(&reader.captured, Change::Truncate, batch)?;
             records.common.requests.mark_truncated();
         }
-        let common = &mut records.common;
         match chunk {
             Chunk::Rows((chunk, horizon)) => {
-                self.window = Some(Window {
-                    chunk,
-                    is_due: false,
-                    may_stall: horizon.may_split_record(),
-                    seen: (records.position.resume, Instant::now()),
-                });
-                stream.gate.get_or_insert_default().until = Until::Horizon(horizon);
+                self.open_window(Content::Chunk(chunk), horizon, stream, records);
             }
             Chunk::Empty => {
+                let common = &mut records.common;
                 common.requests.finish_table("EMPTY", &mut common.notifier);
                 self.reader = None;
             }
@@ -279,9 +290,20 @@ impl OnDemand {
                 records.want_check();
             }
             Chunk::TooLarge => {}
-            Chunk::Locked => self.await_lock(&mut common.requests),
+            Chunk::Locked => self.await_lock(&mut records.common.requests),
         }
         Ok(())
+    }
+
+    /// Makes the stream stop where the query that had this horizon belongs.
+    fn open_window(&mut self, content: Content, horizon: Horizon, stream: &mut Stream, records: &Records) {
+        self.window = Some(Window {
+            content,
+            is_due: false,
+            may_stall: horizon.may_split_record(),
+            seen: (records.position.resume, Instant::now()),
+        });
+        stream.gate.get_or_insert_default().until = Until::Horizon(horizon);
     }
 
     /// Streams up to the chunk's place, and returns whether that is reached.
@@ -307,24 +329,37 @@ impl OnDemand {
 
     /// Emits rows of the chunk until the batch is full, and returns whether none is left.
     fn emit(&mut self, records: &mut Records, batch: &mut Batch) -> Result<bool> {
-        let (Some(window), Some(reader)) = (&mut self.window, &self.reader) else {
-            self.window = None;
-            return Ok(true);
-        };
         (records.position.time, records.origin) = (towpath_clock::now_ms().saturating_mul(1000), None);
+        let content = self.window.as_mut().map(|window| &mut window.content);
+        let (chunk, reader) = match (content, &self.reader, &self.repairer) {
+            (Some(Content::Chunk(chunk)), Some(reader), _) => (chunk, reader),
+            (Some(Content::Repair(repaired)), _, Some(Reader { captured, .. })) => {
+                let source = records.source_block(&captured.names, Marker::Incremental)?;
+                let is_done = records
+                    .common
+                    .emit_repair(&captured.layout, repaired, &source, batch)?;
+                self.window.take_if(|_| is_done);
+                return Ok(is_done);
+            }
+            _ => {
+                self.window = None;
+                return Ok(true);
+            }
+        };
         let source = records.source_block(&reader.captured.names, Marker::Incremental)?;
         let (position, common) = (records.own_offset(), &mut records.common);
-        let is_done = match common.emit_chunk(reader, &mut window.chunk, &source, position, batch) {
+        let is_done = match common.emit_chunk(reader, chunk, &source, position, batch) {
             Err(error) if error.kind() == ErrorKind::Data && common.requests.current_extent().is_some() => {
                 common.requests.fail_table(error.into(), &mut common.notifier)?;
-                window.chunk.is_last = true;
+                chunk.is_last = true;
                 true
             }
             outcome => outcome?,
         };
-        if is_done && self.window.take().is_some_and(|window| window.chunk.is_last) {
+        if is_done && chunk.is_last {
             self.reader = None;
         }
+        self.window.take_if(|_| is_done);
         Ok(is_done)
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 use towpath_connect::{ConnectorError, Result};
 use towpath_postgres_wire::{Connection, Fetched, Lsn, Tuple, quote_identifier, quote_literal};
 use tracing::{info, warn};
@@ -34,6 +34,33 @@ pub(crate) struct Created {
     pub(crate) start: Lsn,
     pub(crate) snapshot: String,
     pub(crate) connection: Connection,
+}
+
+/// The ends of the log after [`await_flush`].
+pub(crate) struct Flush {
+    /// The end of what had been written when the wait began. Zero on a standby.
+    pub(crate) inserted: Lsn,
+    /// See [`FLUSHED_WAL_END`].
+    pub(crate) flushed: Lsn,
+}
+
+/// Waits until the server has flushed the asynchronous commits that earlier queries saw. The wait ends after `limit`,
+/// because other records can stay unflushed for much longer.
+pub(crate) async fn await_flush(database: &mut Database, limit: Duration) -> Result<Flush> {
+    const PAUSE: Duration = Duration::from_millis(20);
+    let sql =
+        "SELECT CASE WHEN NOT pg_catalog.pg_is_in_recovery() THEN pg_catalog.pg_current_wal_insert_lsn() END";
+    let inserted: Lsn = database.value(sql).await?.unwrap_or_default();
+    let deadline = Instant::now() + limit;
+    loop {
+        let is_last = Instant::now() >= deadline;
+        let flushed = database.value(&format!("SELECT {FLUSHED_WAL_END}")).await?;
+        let flushed: Lsn = flushed.unwrap_or_default();
+        if flushed >= inserted || is_last {
+            return Ok(Flush { inserted, flushed });
+        }
+        sleep(PAUSE).await;
+    }
 }
 
 pub(crate) async fn find(database: &mut Database) -> Result<Option<Slot>> {

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use towpath_cdc::validation::{ServerFindings, limit_start_checks};
 use towpath_cdc::{Batch, FilterHistory, Metrics, Polls, Running, TableId};
 use towpath_connect::source::SourceActivity;
+use towpath_connect::verify::Repair;
 use towpath_connect::{ConfigMap, Finding, OffsetMap, Result, SourceTaskContext};
 
 use self::backlog::Backlog;
@@ -83,6 +84,10 @@ impl Running for PostgresTask {
     fn commit(&mut self, offset: &OffsetMap) -> Result<()> {
         self.capture.common().commit_signals(offset);
         self.capture.commit(offset)
+    }
+
+    fn repair(&mut self, repair: Repair) -> Result<()> {
+        self.capture.common_mut().requests.repairs.push(repair)
     }
 
     fn activity(&self) -> SourceActivity {

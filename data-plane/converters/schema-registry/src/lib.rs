@@ -14,6 +14,7 @@ mod registry;
 mod registry_serde;
 mod rules;
 mod schema;
+mod scratch;
 mod settings;
 mod subject;
 #[doc(hidden)]
@@ -28,3 +29,4 @@ pub use converter::{
 pub use keys::{config_keys, transport_keys};
 pub use registry_serde::{Format, Payload, RegistrySerde, Resolved};
 pub use schema::{KnownSchema, Reference, SchemaText, SchemaType};
+pub use scratch::ScratchRegistry;

@@ -14,6 +14,7 @@ use crate::client::RegistryError;
 use crate::registry_serde::Format;
 use crate::rules::Mode;
 use crate::schema::{KnownSchema, SchemaText, SchemaType};
+use crate::scratch::ScratchRegistry;
 use crate::settings::{Settings, WriteWith};
 use crate::subject::{Strategy, side};
 use crate::wire::SchemaId;
@@ -56,6 +57,8 @@ pub(crate) struct Registry {
     format: Format,
     /// Set if schemas are registered with Apicurio's own API instead of Confluent's.
     apicurio: Option<ApicurioFormat>,
+    /// Set if the real registry must not be changed.
+    scratch: Option<ScratchRegistry>,
     /// The subject associated with each topic, or `None` for a topic without one. This field and `known` use std
     /// mutexes, because they are never held across an await.
     associated: Mutex<Cache<Arc<str>, Option<String>>>,
@@ -70,6 +73,7 @@ impl Registry {
             api,
             format,
             apicurio: None,
+            scratch: ScratchRegistry::current(),
             associated: Mutex::new(Cache::new(settings.cache_size)),
             has_no_associations: AtomicBool::new(false),
             known: Mutex::new(Cache::new(settings.cache_size)),
@@ -95,6 +99,12 @@ impl Registry {
     }
 
     pub(crate) async fn answer(&self, request: &LookupRequest) -> Result<LookupResult, LookupError> {
+        if let Some(scratch) = &self.scratch {
+            let answer = self.answer_in_memory(scratch, request).await;
+            if let Some(answer) = answer.transpose() {
+                return answer.map_err(|error| LookupError { attempt: None, error });
+            }
+        }
         let artifacts = Artifacts {
             client: self.api.client(),
             settings: &self.settings,
@@ -112,6 +122,51 @@ impl Registry {
             LookupRequest::Read { topic, id } => self.read_with(topic, *id).await,
             LookupRequest::ReadArtifact { topic, id } => artifacts.for_reading(topic, *id).await,
         }
+    }
+
+    /// Returns `None` if the real registry has the schema, and only needs to be read.
+    async fn answer_in_memory(
+        &self,
+        scratch: &ScratchRegistry,
+        request: &LookupRequest,
+    ) -> Result<Option<LookupResult>, RegistryError> {
+        let result = |schema: KnownSchema, reader| LookupResult {
+            schema: Arc::new(schema),
+            reader,
+            ttl: None,
+        };
+        let (topic, id) = match request {
+            LookupRequest::Write { schema, .. } => {
+                return match self.settings.write_with {
+                    WriteWith::Registered | WriteWith::Known => {
+                        Ok(Some(result(scratch.register(schema)?, None)))
+                    }
+                    WriteWith::Fixed { .. } | WriteWith::Latest { .. } | WriteWith::LatestWith(_) => Ok(None),
+                };
+            }
+            LookupRequest::Read { topic, id } => (topic, *id),
+            LookupRequest::ReadArtifact { id, .. } => {
+                let found = scratch.find(SchemaId::Id(id.number));
+                return Ok(found.map(|schema| result(schema, None)));
+            }
+        };
+        let Some(schema) = scratch.find(id) else {
+            return Ok(None);
+        };
+        self.check_type(&schema.schema)?;
+        let name = (self.format.record_name)(&schema);
+        let mut reader = None;
+        if self.settings.read_as.is_some()
+            && let Some(subject) = self.subject_if_any(topic, name.as_deref()).await?
+        {
+            reader = match self.reader(&subject).await {
+                // The source has not written to the topic yet.
+                Err(error) if error.is_missing() => None,
+                found => found.map_err(RegistryError::into_blocking)?,
+            };
+        }
+        let reader = reader.filter(|reader| reader.schema != schema.schema);
+        Ok(Some(result(schema, reader)))
     }
 
     async fn written_with(
@@ -331,11 +386,7 @@ impl Registry {
         self.known(&described, text).await.map(Some)
     }
 
-    async fn known(
-        &self,
-        described: &SchemaResponse,
-        text: Arc<SchemaText>,
-    ) -> Result<Arc<KnownSchema>, RegistryError> {
+    fn check_type(&self, text: &SchemaText) -> Result<(), RegistryError> {
         let (found, wanted) = (text.schema_type, self.format.schema_type);
         if found != wanted {
             return Err(RegistryError::Unfit(format!(
@@ -344,6 +395,15 @@ impl Registry {
                 wanted.name()
             )));
         }
+        Ok(())
+    }
+
+    async fn known(
+        &self,
+        described: &SchemaResponse,
+        text: Arc<SchemaText>,
+    ) -> Result<Arc<KnownSchema>, RegistryError> {
+        self.check_type(&text)?;
         let known = KnownSchema {
             id: described.id.unwrap_or(-1),
             guid: described.guid(),

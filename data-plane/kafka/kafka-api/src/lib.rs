@@ -24,7 +24,7 @@ use towpath_connect::{
 pub use client_keys::Client;
 pub use headers::RawHeaders;
 pub use inputs::LostRecords;
-pub use reader::{Mark, OffsetRanges, ReadAs, TopicReader};
+pub use reader::{GroupReader, Mark, OffsetRanges, ReadAs, TopicReader};
 pub use statistics::{
     Batches, ClientStatistics, ConsumerStatistics, Count, NodeStatistics, PartitionStatistics,
     ProducerStatistics, RoleStatistics, Summary, TopicStatistics, Traffic,
@@ -467,6 +467,20 @@ pub trait KafkaClients: Send + Sync {
         owner: &ClientOwner,
         subscription: &Subscription,
     ) -> Result<TopicPartitionOffsets, ClientError>;
+
+    /// Creates a reader for repeated calls that are like [`KafkaClients::group_offsets`].
+    ///
+    /// # Errors
+    /// `Config` when the settings are invalid.
+    fn group_reader(
+        &self,
+        _owner: &ClientOwner,
+        _subscription: &Subscription,
+    ) -> Result<Box<dyn GroupReader>, ClientError> {
+        Err(ClientError::Fatal(
+            "these Kafka clients do not support following a consumer group".to_owned(),
+        ))
+    }
 
     /// Returns the IDs of those topics that exist. Brokers before Kafka 2.8 report none. The names must be distinct, and
     /// `owner` holds the connector's consumer overrides.

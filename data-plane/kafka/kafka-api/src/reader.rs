@@ -13,6 +13,9 @@ pub enum ReadAs {
     Consumer,
     /// The producer's settings, for topics that the connector writes. Only committed records are read.
     Producer,
+    /// Like `Producer`, for reading whole topics. [`Mark::End`] is the high watermark, so it follows every acknowledged
+    /// record. A range that holds an open transaction stays unread from there until the transaction ends.
+    Verifier,
 }
 
 /// A position in a partition.
@@ -46,7 +49,8 @@ pub trait TopicReader {
     ) -> Result<TopicPartitionOffsets, ClientError>;
 
     /// Returns whether each range has a record, as opposed to only transaction markers, aborted records and offsets that
-    /// compaction has removed. A range is omitted if the call times out before that is known.
+    /// compaction has removed. A range is omitted if the call times out before that is known, or for
+    /// [`ReadAs::Verifier`], if it depends on an open transaction.
     ///
     /// # Errors
     /// When the principal is not authorized to read a topic.
@@ -62,4 +66,17 @@ pub trait TopicReader {
         ranges: OffsetRanges,
         take: &mut dyn FnMut(ConsumedRecord) -> ControlFlow<()>,
     ) -> Result<OffsetRanges, ClientError>;
+}
+
+/// Follows a sink's consumer group without joining it, and keeps its connections between calls.
+pub trait GroupReader: Send + Sync {
+    /// Whether the sink's subscription includes the topic. Makes no request.
+    fn subscribes_to(&self, topic: &str) -> bool;
+
+    /// Returns the current committed offsets of the subscribed topics, blocking for up to twenty seconds. A new
+    /// partition may be omitted for a few seconds.
+    ///
+    /// # Errors
+    /// When the coordinator does not respond in time.
+    fn committed(&self) -> Result<TopicPartitionOffsets, ClientError>;
 }

@@ -13,6 +13,7 @@ mod outages;
 mod partitioners;
 mod polls;
 mod producing;
+mod readers;
 mod replicated;
 mod security;
 mod settings;

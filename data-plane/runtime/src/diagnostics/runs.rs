@@ -29,13 +29,7 @@ pub struct RunProgress {
 impl Diagnostics {
     /// Returns the progress of a connector's units on this worker, and makes its tasks work toward the goal.
     pub fn check_run(&self, connector: &ConnectorName, goal: RunGoal) -> Vec<RunProgress> {
-        let units = self.lock();
-        let own = units
-            .iter()
-            .filter(|(unit, _)| unit.connector_name() == connector);
-        let histories: Vec<_> = own.filter_map(|(_, history)| history.upgrade()).collect();
-        drop(units);
-        histories
+        self.histories(connector)
             .iter()
             .filter_map(|history| history.check_run(goal))
             .collect()

@@ -77,7 +77,7 @@ impl SourcePipeline {
 
     /// Leaves records for other topics than the tenant's empty, because a converter could register a schema for such a
     /// topic. The caller must reject those records.
-    pub(crate) fn restrict_to(&mut self, tenant: Arc<Tenant>) {
+    pub fn restrict_to(&mut self, tenant: Arc<Tenant>) {
         self.writable = Some(WritableTopics {
             tenant,
             last_allowed: None,
@@ -225,7 +225,7 @@ impl SourcePipeline {
     ///
     /// # Errors
     /// The same as [`SourcePipeline::process`].
-    pub(crate) fn process_again(&mut self, reached: Reached) -> Result<Option<OutgoingRecord>, Failure> {
+    pub fn process_again(&mut self, reached: Reached) -> Result<Option<OutgoingRecord>, Failure> {
         let Reached {
             mut record,
             stages_done,

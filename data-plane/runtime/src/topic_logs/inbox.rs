@@ -68,7 +68,7 @@ pub(super) struct KafkaInbox {
     clients: Arc<dyn KafkaClients>,
     owner: ClientOwner,
     partition: TopicPartition,
-    /// The reader of the last read, if that succeeded and found no record. A reader fetches a partition only once.
+    /// The reader of the last read, if that succeeded and found no record.
     reader: Option<ReaderThread>,
     /// Whether the last successful read found the topic. `None` before the first one.
     topic_existed: Option<bool>,

@@ -209,7 +209,8 @@ impl SinkLoop {
     async fn apply_requests(&mut self) -> Result<()> {
         let requests = self.task.requests.take_requests();
         self.take_reported().await?;
-        if requests.commit || self.context.history.catch_up.take_sink_commit_request() {
+        let history = &self.context.history;
+        if requests.commit || history.catch_up.take_sink_commit_request() || history.requests.take_commit() {
             self.commit_due_at = Instant::now();
         }
         self.consumer.apply(requests, self.batch.is_waiting()).await
@@ -233,7 +234,8 @@ impl SinkLoop {
             State::Waiting { retry_at } => retry_at.min(self.commit_due_at),
             State::Idle | State::HasBatch => self.commit_due_at,
         };
-        let wait = MAX_POLL_WAIT.min(due_at.saturating_duration_since(Instant::now()));
+        let max_wait = self.context.history.requests.poll_wait(MAX_POLL_WAIT);
+        let wait = max_wait.min(due_at.saturating_duration_since(Instant::now()));
         // A throttled task keeps polling without taking records, so that it stays in its group.
         let allowance = self.throttle.allowance();
         if allowance.is_none() {

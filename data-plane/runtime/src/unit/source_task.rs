@@ -195,10 +195,12 @@ impl SourceLoop {
         Ok(())
     }
 
-    /// Handles pauses, delivery reports and due commits. Returns the state that the task is in.
+    /// Handles pauses, repairs, delivery reports and due commits. Returns the state that the task is in.
     async fn housekeep(&mut self) -> Result<UnitState> {
         let state = Activity::wanted(&mut self.context);
         self.activity.report(state, &self.context);
+        let requests = &self.context.history.requests;
+        requests.deliver_repairs(&mut *self.polling.task, state);
         self.sending.check_connection()?;
         self.dispatcher().settle()?;
         self.dispatcher().dead_letter_rejected().await?;
@@ -240,6 +242,7 @@ impl SourceLoop {
             _changed = self.context.target.changed() => {}
             () = self.sending.producer.delivered(), if self.sending.in_flight() > 0 => {}
             () = tokio::time::sleep_until(next_commit) => {}
+            () = self.context.history.requests.arrival() => {}
             never = refresh_findings(&mut *self.polling.task, &self.context.history) => match never {},
         }
     }
@@ -247,7 +250,8 @@ impl SourceLoop {
     async fn commit_if_due(&mut self) {
         let has_caught_up = self.acknowledged.tracker.in_flight() == 0
             && self.context.history.catch_up.is_source_commit_due();
-        if has_caught_up || Instant::now() >= self.committer.due_at() {
+        let is_requested = self.context.history.requests.take_commit();
+        if has_caught_up || is_requested || Instant::now() >= self.committer.due_at() {
             let is_durable = self.commit().await;
             if has_caught_up && is_durable {
                 self.context.history.catch_up.mark_committed();

@@ -20,6 +20,7 @@ mod sink;
 mod source;
 mod start_failures;
 mod task_metrics;
+mod task_requests;
 mod tenants;
 mod traces;
 mod versions;

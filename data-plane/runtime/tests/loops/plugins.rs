@@ -49,7 +49,7 @@ pub(crate) struct ScriptState {
     pub(crate) written_up_to: Option<i64>,
     /// The offsets passed to `SourceTask::commit`.
     pub(crate) durable: Vec<i64>,
-    /// The calls that the sink received, in order.
+    /// The calls that the sink received, or the repairs that the source accepted, in order.
     pub(crate) events: Vec<String>,
     /// The values that `put` accepted.
     pub(crate) taken: Vec<String>,
@@ -302,6 +302,15 @@ impl SourceTask for NumberTask {
 
     fn metrics(&self) -> Option<Arc<dyn SourceMetrics>> {
         self.metrics.clone()
+    }
+
+    fn repair(&mut self, repair: verify::Repair) -> Result<()> {
+        if repair.table.is_empty() {
+            return Err(ConnectorError::config("no such table"));
+        }
+        self.script
+            .with(|s| s.events.push(format!("repair {}", repair.table)));
+        Ok(())
     }
 
     fn can_poll_ahead(&self) -> bool {

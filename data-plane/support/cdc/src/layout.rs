@@ -124,6 +124,11 @@ impl Layout {
         &self.is_used
     }
 
+    /// The indexes of the record key's columns, in key order.
+    pub fn key_columns(&self) -> &[usize] {
+        &self.key_columns
+    }
+
     pub fn is_key_column(&self, index: usize) -> bool {
         self.key_columns.contains(&index)
     }

@@ -38,6 +38,7 @@ pub mod text;
 mod timeout;
 mod transactions;
 pub mod validation;
+pub mod verify;
 
 pub use batch::Batch;
 pub use emitter::{Change, Emitter, Operation};

@@ -84,3 +84,9 @@ pub fn hex(bytes: &[u8]) -> String {
         .map(|digit| char::from(DIGITS[usize::from(digit)]))
         .collect()
 }
+
+/// The inverse of [`hex`].
+pub fn from_hex(digits: &str) -> Option<Vec<u8>> {
+    let byte = |index: usize| u8::from_str_radix(digits.get(index..index + 2)?, 16).ok();
+    (0..digits.len()).step_by(2).map(byte).collect()
+}

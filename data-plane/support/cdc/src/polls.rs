@@ -31,7 +31,7 @@ impl Polls {
         settings: &CommonSettings,
         context: &SourceTaskContext,
     ) -> Result<(Self, Option<OffsetMap>)> {
-        let partition = OffsetMap::new().with(PARTITION_KEY, settings.naming.prefix.as_str());
+        let partition = Self::partition(settings);
         let stored = context.offset(&partition).await?;
         let polls = Self {
             partition: Arc::new(partition),
@@ -42,6 +42,10 @@ impl Polls {
             failure: None,
         };
         Ok((polls, stored))
+    }
+
+    pub(crate) fn partition(settings: &CommonSettings) -> OffsetMap {
+        OffsetMap::new().with(PARTITION_KEY, settings.naming.prefix.as_str())
     }
 
     /// # Errors

@@ -21,6 +21,7 @@ use crate::auto_backfill::{BackfillCounts, Extent, Withheld};
 use crate::java_key::{self, JavaType};
 use crate::signals::topic::{Delivery, TopicPosition};
 use crate::signals::{Signal, SignalSettings};
+use crate::verify::Repairs;
 use crate::{Emitter, TableId};
 
 const COLLECTIONS: &str = "incremental_snapshot_collections";
@@ -56,6 +57,8 @@ pub struct Requests {
     /// The id of the last signal that added to `queue`.
     pub correlation_id: Option<String>,
     pub blocking: Vec<Blocking>,
+    /// These precede the other reads, and are not part of the offset.
+    pub repairs: Repairs,
     pub(crate) withheld: Withheld,
     pub(crate) backfills: BackfillCounts,
     /// See [`Self::add_unread`].
@@ -212,6 +215,7 @@ impl Requests {
             correlation_id: text(offset, CORRELATION_ID).map(str::to_owned),
             blocking: parsed(offset, BLOCKING)?.unwrap_or_default(),
             withheld: Withheld::new(parsed(offset, WITHHELD)?.unwrap_or_default()),
+            repairs: Repairs::default(),
             backfills: BackfillCounts::default(),
             unread: BTreeSet::new(),
             read_at: BTreeMap::new(),
@@ -229,7 +233,8 @@ impl Requests {
 
     pub fn has_work(&self) -> bool {
         let is_waiting = self.is_paused || self.cursor.retry_at.is_some_and(|at| Instant::now() < at);
-        !(self.signals.is_empty() && self.blocking.is_empty() && (self.queue.is_empty() || is_waiting))
+        let is_idle = self.signals.is_empty() && self.blocking.is_empty() && self.repairs.is_empty();
+        !(is_idle && (self.queue.is_empty() || is_waiting))
     }
 
     /// Like [`Self::has_work`], but also true during the delay before a failed read is retried, and until the signal

@@ -9,6 +9,7 @@ use async_trait::async_trait;
 use tokio::time::Instant;
 use towpath_connect::metrics::SourceMetrics;
 use towpath_connect::source::SourceActivity;
+use towpath_connect::verify::Repair;
 use towpath_connect::{
     ConfigMap, ConnectorError, Finding, OffsetMap, Result, SourceRecord, SourceTask, SourceTaskContext,
 };
@@ -36,6 +37,9 @@ pub trait Running: Send + Sized + 'static {
 
     /// Receives the newest offset that is durably stored.
     fn commit(&mut self, offset: &OffsetMap) -> Result<()>;
+
+    /// See [`SourceTask::repair`].
+    fn repair(&mut self, repair: Repair) -> Result<()>;
 
     fn activity(&self) -> SourceActivity;
 
@@ -114,6 +118,15 @@ impl<R: Running> SourceTask for CaptureTask<R> {
 
     fn can_poll_ahead(&self) -> bool {
         self.running.as_ref().is_some_and(|(_, polls)| polls.can_reread)
+    }
+
+    fn repair(&mut self, repair: Repair) -> Result<()> {
+        match &mut self.running {
+            Some((capture, _)) => capture.repair(repair),
+            None => Err(ConnectorError::bug(
+                "the task was asked for a repair before it was started",
+            )),
+        }
     }
 
     async fn stop(&mut self) {

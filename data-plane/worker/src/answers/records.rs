@@ -117,7 +117,7 @@ impl Subject<'_> {
     fn reader(&self, client: ReadAs) -> Result<Box<dyn TopicReader>, ClientError> {
         let owner = self.owner(match client {
             ReadAs::Consumer => "consumer.override.",
-            ReadAs::Producer => "producer.override.",
+            ReadAs::Producer | ReadAs::Verifier => "producer.override.",
         });
         self.environment.clients.reader(&owner, client)
     }

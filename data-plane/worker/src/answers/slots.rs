@@ -34,7 +34,13 @@ impl Slots {
         request: Option<&Request>,
     ) -> Result<Option<OwnedSemaphorePermit>, TryAcquireError> {
         let slots = match request {
-            Some(Request::CheckRun(_) | Request::MeasureUsage(_) | Request::ScaleTasks(_)) => {
+            Some(
+                Request::CheckRun(_)
+                | Request::MeasureUsage(_)
+                | Request::ScaleTasks(_)
+                | Request::Verify(_)
+                | Request::RequestCommit(_),
+            ) => {
                 return Ok(None);
             }
             Some(Request::CheckBacklog(_) | Request::ReadSinkOffsets(_) | Request::ReadClaims(_)) => {

@@ -29,6 +29,7 @@ const FEATURES: &[&str] = &[
     towpath_wire::features::PREVIEW,
     towpath_wire::features::RATE_LIMITS,
     towpath_wire::features::TENANTS,
+    towpath_wire::features::VERIFY,
 ];
 
 pub(super) fn register(identity: &Identity, held: &HashMap<UnitId, Epoch>) -> v1::Register {

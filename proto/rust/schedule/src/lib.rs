@@ -1,4 +1,4 @@
-//! The `run.*` keys of a connector. Workers validate them, and the control plane acts on them.
+//! The `run.*` and `verify.*` keys of a connector. Workers validate them, and the control plane acts on them.
 
 mod cron;
 
@@ -10,7 +10,7 @@ pub use cron::Schedule;
 
 /// The key for the cron expression.
 pub const SCHEDULE: &str = "run.schedule";
-/// The key for the IANA time zone of the cron expression.
+/// The key for the IANA time zone of both cron expressions.
 pub const TIME_ZONE: &str = "run.time.zone";
 /// The key for the maximum duration of a run.
 pub const TIMEOUT: &str = "run.timeout.ms";
@@ -20,6 +20,12 @@ pub const IDLE: &str = "run.idle.ms";
 pub const IDLE_WHILE_BLOCKED: &str = "run.idle.while.blocked";
 /// The key for whether a REST stop or resume that repeats the user's state leaves the schedule in control.
 pub const IGNORE_REPEATED_REQUESTS: &str = "run.ignore.repeated.requests";
+/// The key for the cron expression of a source's verifications.
+pub const VERIFY_SCHEDULE: &str = "verify.schedule";
+/// The key for the sink connector whose target a scheduled verification compares.
+pub const VERIFY_SINK: &str = "verify.sink";
+/// The key for the comma-separated tables that a scheduled verification compares.
+pub const VERIFY_TABLES: &str = "verify.tables";
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// Longer than the ten seconds for which Debezium returns empty polls before it reconnects.
@@ -32,6 +38,14 @@ pub struct RunSettings {
     pub idle: Duration,
     pub is_blocked_idle: bool,
     pub ignores_repeated_requests: bool,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct VerifySettings {
+    pub schedule: Option<Schedule>,
+    pub sink: Option<String>,
+    /// Empty means all captured tables.
+    pub tables: Vec<String>,
 }
 
 /// An invalid value, displayed in the form of Kafka Connect's validation errors.
@@ -61,15 +75,40 @@ impl RunSettings {
     /// # Errors
     /// For the first invalid value.
     pub fn parse<'a>(get: impl Fn(&str) -> Option<&'a str>) -> Result<Self, SettingError> {
-        let zone = setting(&get, TIME_ZONE, time_zone)?.unwrap_or(Tz::UTC);
         Ok(Self {
-            schedule: setting(&get, SCHEDULE, |text| Schedule::parse(text, zone))?,
+            schedule: schedule(&get, SCHEDULE)?,
             timeout: setting(&get, TIMEOUT, millis)?.unwrap_or(DEFAULT_TIMEOUT),
             idle: setting(&get, IDLE, millis)?.unwrap_or(DEFAULT_IDLE),
             is_blocked_idle: setting(&get, IDLE_WHILE_BLOCKED, boolean)?.unwrap_or_default(),
             ignores_repeated_requests: setting(&get, IGNORE_REPEATED_REQUESTS, boolean)?.unwrap_or_default(),
         })
     }
+}
+
+impl VerifySettings {
+    /// Reads the settings through `get`. A blank value counts as absent.
+    ///
+    /// # Errors
+    /// For the first invalid value.
+    pub fn parse<'a>(get: impl Fn(&str) -> Option<&'a str>) -> Result<Self, SettingError> {
+        let tables = get(VERIFY_TABLES).unwrap_or_default().split(',').map(str::trim);
+        Ok(Self {
+            schedule: schedule(&get, VERIFY_SCHEDULE)?,
+            sink: setting(&get, VERIFY_SINK, |text| Ok(text.to_owned()))?,
+            tables: tables
+                .filter(|table| !table.is_empty())
+                .map(str::to_owned)
+                .collect(),
+        })
+    }
+}
+
+fn schedule<'a>(
+    get: &impl Fn(&str) -> Option<&'a str>,
+    key: &'static str,
+) -> Result<Option<Schedule>, SettingError> {
+    let zone = setting(get, TIME_ZONE, time_zone)?.unwrap_or(Tz::UTC);
+    setting(get, key, |text| Schedule::parse(text, zone))
 }
 
 fn setting<'a, T>(

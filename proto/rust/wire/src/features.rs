@@ -9,3 +9,5 @@ pub const RATE_LIMITS: &str = "rate-limits";
 pub const PREVIEW: &str = "preview";
 /// The worker reports the findings of its units.
 pub const HEALTH: &str = "health";
+/// The worker runs verifications, and its tasks commit and repair on request.
+pub const VERIFY: &str = "verify";

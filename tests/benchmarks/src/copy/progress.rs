@@ -45,6 +45,13 @@ impl Runtime<'_> {
         Ok((cpu, peak_bytes))
     }
 
+    /// Lowers each process's peak memory to its current value.
+    pub(super) fn reset_peaks(&self) -> std::io::Result<()> {
+        self.pids
+            .iter()
+            .try_for_each(|pid| std::fs::write(format!("/proc/{pid}/clear_refs"), "5"))
+    }
+
     /// Fails if a process has exited or a task has failed.
     pub(super) async fn check(&self, connector: &str) -> Outcome<()> {
         self.usage()?;

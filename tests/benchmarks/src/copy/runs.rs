@@ -11,7 +11,7 @@ use towpath_testkit::{Process, Service, Services, wait_until};
 use super::cases::{Case, Format, Plan, Source, Stage};
 use super::committed;
 use super::progress::{Destination, Runtime, STALL_TIMEOUT};
-use super::results::Figures;
+use super::results::{Figures, megabytes};
 use super::search::Search;
 use super::tables::Tables;
 use super::{Args, Side};
@@ -32,11 +32,11 @@ const LOG_LINES: usize = 20;
 pub(super) struct Bench<'a> {
     pub(super) args: &'a Args,
     pub(super) postgres: Postgres,
-    observer: Observer,
+    pub(super) observer: Observer,
     runs: Cell<u32>,
     /// Whether Kafka Connect runs with exactly-once support, or `None` if it is not measured.
     java_is_exactly_once: Cell<Option<bool>>,
-    folder: TempDir,
+    pub(super) folder: TempDir,
     pub(super) services: Services,
 }
 
@@ -157,7 +157,7 @@ impl<'a> Bench<'a> {
         Ok(figures)
     }
 
-    fn new_run<'i>(&self, input: &'i Input, side: Side, stage: Stage) -> Run<'i> {
+    pub(super) fn new_run<'i>(&self, input: &'i Input, side: Side, stage: Stage) -> Run<'i> {
         self.runs.set(self.runs.get() + 1);
         let name = format!("bench_{}", self.runs.get());
         let prefix = match input.plan.source {
@@ -239,14 +239,14 @@ impl<'a> Bench<'a> {
     async fn kafka_connect(&self, run: &Run<'_>) -> Outcome<Figures> {
         let url = self.services.connect_url();
         let (rest, pid) = (Rest::new(url.to_owned()), CommandLine::find(url)?.pid);
-        // All cases share the JVM, so its peak memory is reset to the current value.
-        if let Err(error) = std::fs::write(format!("/proc/{pid}/clear_refs"), "5") {
-            note(&format!("  the JVM's peak memory includes earlier runs: {error}"));
-        }
         let runtime = Runtime {
             rest: &rest,
             pids: vec![pid],
         };
+        // All cases share the JVM.
+        if let Err(error) = runtime.reset_peaks() {
+            note(&format!("  the JVM's peak memory includes earlier runs: {error}"));
+        }
         self.connector(run, &runtime).await
     }
 
@@ -331,7 +331,7 @@ impl<'a> Bench<'a> {
         runtime.rest.delete(&run.name).await?;
         Ok(Figures {
             records_per_cpu_s: Some(f64::from(tables.records) / cpu.saturating_sub(cpu_before).as_secs_f64()),
-            peak_rss_mb: Some(f64::from(u32::try_from(peak_bytes / 1000)?) / 1000.0),
+            peak_rss_mb: Some(megabytes(peak_bytes)?),
             ..Figures::new(tables.records, elapsed)
         })
     }

@@ -51,5 +51,6 @@ mod strimzi;
 mod tap_and_replay;
 mod task_distribution;
 mod traces;
+mod verify;
 mod warnings;
 mod web_ui;

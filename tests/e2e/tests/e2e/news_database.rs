@@ -156,6 +156,22 @@ impl Index {
         }
     }
 
+    /// Sends the lines of a bulk request, all of which must succeed.
+    pub(crate) async fn bulk(&self, lines: &[Value]) {
+        let lines: Vec<String> = lines.iter().map(Value::to_string).collect();
+        let request = reqwest::Client::new()
+            .post(format!("{}/_bulk", self.url))
+            .header("Content-Type", "application/x-ndjson")
+            .body(lines.join("\n") + "\n");
+        let answer: Value = request.send().await.unwrap().json().await.unwrap();
+        assert_eq!(answer["errors"], false, "{answer}");
+    }
+
+    pub(crate) async fn delete(&self) {
+        let answer = reqwest::Client::new().delete(&self.url).send().await;
+        answer.unwrap().error_for_status().unwrap();
+    }
+
     pub(crate) async fn search(&self, query: &Value) -> Value {
         let request = reqwest::Client::new()
             .post(format!("{}/_search", self.url))

@@ -59,7 +59,7 @@ impl<'a> Postgres<'a> {
 }
 
 /// Returns the standard output and standard error of a successful run.
-async fn succeeds(cluster: &Cluster, arguments: &[&str]) -> (String, String) {
+pub(crate) async fn succeeds(cluster: &Cluster, arguments: &[&str]) -> (String, String) {
     let result = tokio::time::timeout(TIMEOUT, cluster.kcctl(arguments)).await;
     let (code, stdout, stderr) = result.expect("kcctl ends in time");
     assert_eq!(code, Some(0), "{stdout}{stderr}");

@@ -3,7 +3,9 @@
 
 use std::time::Duration;
 
+use towpath_rest::shell_word;
 use towpath_types::TargetState;
+use towpath_types::debezium::native_connector;
 
 use super::args::{AcceptedRisks, OffsetsFrom};
 use super::journal::{Entry, Journal, checksum};
@@ -51,6 +53,12 @@ impl Handover<'_> {
         }
         self.start(entry).await?;
         self.warn_of_record_errors(to).await;
+        if to == Side::Towpath && self.is_native_cdc_source().await {
+            self.say(&format!(
+                "to check that no change was lost, run `kcctl verify {}`",
+                sanitize_line(&shell_word(self.name))
+            ));
+        }
         Ok(())
     }
 
@@ -175,6 +183,21 @@ impl Handover<'_> {
             }
             Err(error) => self.warn(&format!("could not check for skipped records: {error}")),
         }
+    }
+
+    /// Returns `false` if that is unknown, because the move has already succeeded.
+    async fn is_native_cdc_source(&self) -> bool {
+        let cluster = &self.sides.towpath.cluster;
+        let Ok(connector) = cluster.connector(self.name).await else {
+            return false;
+        };
+        let class = connector.config.get("connector.class").unwrap_or_default();
+        let is_native = |chosen: String| chosen.eq_ignore_ascii_case("native");
+        native_connector(class).is_some()
+            && cluster
+                .status(self.name)
+                .await
+                .is_ok_and(|status| status.implementation.is_none_or(is_native))
     }
 
     fn say(&self, text: &str) {

@@ -1,13 +1,12 @@
 //! `replicate --wait`.
 
-use std::process::Command;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use towpath_testkit::wait_until_eq;
 
-use super::{Cluster, FROM, TAP, TO, assert_reports, load, tapped};
-use crate::kcctl::Kcctl;
+use super::{Cluster, FROM, NEXT_STEP, TAP, TO, assert_reports, load, tapped};
+use crate::kcctl::{Kcctl, interrupt};
 
 /// A cluster whose new pipeline has sent 5 records to the sink, and committed none.
 fn uncommitted_copy() -> Cluster {
@@ -42,7 +41,10 @@ fn wait_uses_counters_and_an_early_commit_instead_of_the_flush_interval() {
     let output = cluster.run(FROM, TO, &["--wait"]);
     assert_reports(&output, 0, &[]);
     let copied = "Table public.empty is empty; its first row will create its copy\nCopied table public.orders (5 records)\n";
-    assert!(output.stdout.ends_with(copied), "{output:?}");
+    assert!(
+        output.stdout.ends_with(&format!("{copied}{NEXT_STEP}")),
+        "{output:?}"
+    );
     let flush = [
         "PUT /connectors/shop-sink/pause",
         "PUT /connectors/shop-sink/resume",
@@ -65,14 +67,7 @@ async fn wait_resumes_the_sink_before_it_ends_on_ctrl_c() {
     wait_until_eq("the last change", Duration::from_secs(60), pause, last_change)
         .await
         .unwrap();
-    let interrupt = format!("kill -INT {}", child.id());
-    assert!(
-        Command::new("sh")
-            .args(["-c", &interrupt])
-            .status()
-            .unwrap()
-            .success()
-    );
+    interrupt(&child);
     cluster.has_status("shop-sink", "PAUSED", None);
     assert_reports(&kcctl.output_of(child), 1, &["interrupted"]);
     assert_eq!(
@@ -113,7 +108,7 @@ fn wait_includes_the_rows_of_a_backfill_or_a_withheld_table() {
         cluster.has_committed(0).has_committed(9);
         let output = cluster.run(FROM, TO, &["--wait"]);
         assert!(
-            output.code == 0 && output.stdout.ends_with("(9 records)\n"),
+            output.code == 0 && output.stdout.ends_with(&format!("(9 records)\n{NEXT_STEP}")),
             "{output:?}"
         );
     }

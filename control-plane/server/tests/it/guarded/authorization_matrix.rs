@@ -20,6 +20,7 @@ const ALLOWED: [(&str, &str); 12] = [
     (
         "viewer operator editor admin orders",
         "GET:C/offsets/at Records/FindOffsets GET:C/runs Runs/List GET:C/placement GET:C/load/history GET:C/health Verdicts/Get \
+         GET:C/verifications GET:C/verifications/{number} Verifications/List Verifications/Get \
          GET:C GET:C/config GET:C/status GET:C/diagnostics GET:C/events GET:C/tasks GET:C/tasks/{task}/status GET:C/topics \
          GET:C/offsets Connectors/Get Connectors/GetStatus Connectors/GetDiagnostics Connectors/ListTasks \
          Connectors/GetTopics Connectors/GetOffsets Events/List GET:C/load GET:C/warnings Connectors/GetWarnings",
@@ -34,6 +35,7 @@ const ALLOWED: [(&str, &str); 12] = [
         "GET:C/logs POST:C/restart POST:C/tasks/{task}/restart PUT:C/pause PUT:C/resume PUT:C/stop PUT:C/topics/reset \
          Connectors/Pause Connectors/Resume Connectors/Stop Connectors/Restart Connectors/RestartTask Monitoring/ReadLogs \
          POST:C/runs Runs/Start \
+         POST:C/verifications POST:C/verifications/{number}/cancel Verifications/Start Verifications/Cancel \
          PUT:C/worker DELETE:C/worker PUT:C/tasks/{task}/worker DELETE:C/tasks/{task}/worker Placement/Move Placement/Unpin \
          GET:C/records GET:C/dead-letters GET:C/dead-letters/letter Records/Tap Records/ListDeadLetters Records/GetDeadLetter",
     ),
@@ -220,7 +222,10 @@ async fn every_operation_enforces_its_documented_roles() {
         for (method, pattern) in &routes {
             let operation = format!("{method}:{}", pattern.replace("/connectors/{name}", "C"));
             let expected = expected(who, &operation);
-            let path = pattern.replace("{name}", "orders-x").replace("{task}", "0");
+            let path = pattern
+                .replace("{name}", "orders-x")
+                .replace("{task}", "0")
+                .replace("{number}", "1");
             let body = (method == Method::POST).then(|| json!({"name": "orders-x", "config": {}}));
             let answer = client.send(method.clone(), &path, body.as_ref()).await.unwrap();
             assert_eq!(

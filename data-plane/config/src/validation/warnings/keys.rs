@@ -7,7 +7,7 @@ use towpath_plugin_catalog::{InstalledPlugin, InstalledPlugins, JAVA_HOST, JAVA_
 use super::clients::CLIENTS;
 use super::{CONVERTERS, DELEGATE, Warning, WarningKind, spelling};
 use crate::validation::framework::{self, PREDICATES, TOPIC_CREATION_PREFIX, TRANSFORMS};
-use crate::validation::own_keys;
+use crate::validation::towpath_keys;
 
 /// Limits the size of the response for a configuration that is mostly garbage.
 const MAX_UNKNOWN_KEYS: usize = 100;
@@ -49,8 +49,7 @@ impl Scope {
         let of_sinks = framework::keys(PluginKind::Sink).into_iter();
         let dead_letters = of_sinks.filter(|key| key.name.starts_with("errors.deadletterqueue."));
         let keys = framework::keys(plugin.kind()).into_iter();
-        let keys = keys.chain(dead_letters).chain(own_keys::keys());
-        let keys = keys.chain(crate::validation::autoscale::keys());
+        let keys = keys.chain(dead_letters).chain(towpath_keys());
         let mut scope = Self::new(String::new(), plugin, keys.map(|key| key.name).collect());
         scope.reads_undeclared_keys |= scope.def.keys().is_empty();
         scope

@@ -7,8 +7,6 @@ use std::time::Duration;
 
 use reqwest::Method;
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
-use serde_json::value::RawValue;
 use serde_json::{Map as Object, Value as Json, json};
 use tokio::time::Instant;
 use towpath_connect::{ConnectorError, Result};
@@ -16,10 +14,11 @@ use towpath_json::Text;
 use tracing::info;
 
 use super::index::Index;
-use crate::admin::{Admin, encoded};
+use crate::admin::Admin;
 use crate::bulk::Action;
-use crate::client::{Body, HttpResponse, rejection_error};
+use crate::client::{Body, HttpResponse};
 use crate::reason::EngineError;
+use crate::requests::{self, Document, check, from_all_shards, parsed, path};
 
 /// The number of documents that one request deletes. Half of the default `index.max_result_window`.
 const DELETIONS_PER_REQUEST: usize = 5000;
@@ -36,21 +35,6 @@ const PERMANENT_READ_ERRORS: [&str; 5] = [
 
 /// An index and an ID.
 pub(super) type DocumentKey = (Arc<str>, String);
-
-#[derive(Deserialize)]
-struct Documents<'a> {
-    #[serde(borrow)]
-    docs: Vec<Document<'a>>,
-}
-
-#[derive(Deserialize)]
-struct Document<'a> {
-    #[serde(default)]
-    found: bool,
-    #[serde(borrow, rename = "_source")]
-    source: Option<&'a RawValue>,
-    error: Option<EngineError>,
-}
 
 #[derive(Deserialize)]
 struct Search {
@@ -94,11 +78,10 @@ impl Api {
     }
 
     pub(super) async fn read(&self, name: &Arc<str>) -> Result<Option<Index>> {
-        let answer = self.admin.ask(&Method::GET, &path(name, ""), None).await?;
-        if answer.status == 404 {
-            return Ok(None);
-        }
-        Index::from_response(name, &parsed(&answer, "reading", name)?).map(Some)
+        let response = requests::definition(&self.admin, name).await?;
+        response
+            .map(|response| Index::from_response(name, &response))
+            .transpose()
     }
 
     /// Reads an index that existed a moment ago.
@@ -142,7 +125,7 @@ impl Api {
 
     /// Counts the documents, including those that were written since the last refresh.
     pub(super) async fn count(&self, name: &str) -> Result<u64> {
-        self.refresh(name).await?;
+        requests::refresh(&self.admin, name).await?;
         self.count_visible(name).await
     }
 
@@ -152,14 +135,6 @@ impl Api {
         let missing =
             || ConnectorError::external(format!("the search engine did not count index \"{name}\""));
         body["count"].as_u64().ok_or_else(missing)
-    }
-
-    async fn refresh(&self, name: &str) -> Result<()> {
-        let answer = self
-            .admin
-            .ask(&Method::POST, &path(name, "/_refresh"), None)
-            .await?;
-        from_all_shards(&answer, "refreshing", name).map(drop)
     }
 
     /// Deletes all documents, with at least this `version`.
@@ -172,7 +147,7 @@ impl Api {
         let query =
             json!({ "size": DELETIONS_PER_REQUEST, "_source": false, "version": true, "sort": ["_doc"] });
         loop {
-            self.refresh(name).await?;
+            requests::refresh(&self.admin, name).await?;
             let answer = self.admin.ask(&Method::POST, &search, Some(&query)).await?;
             let Search { hits: Hits { hits } } = parsed(&answer, "listing the documents of", name)?;
             if hits.is_empty() {
@@ -223,19 +198,12 @@ impl Api {
     ) -> Result<HashMap<DocumentKey, Option<Vec<u8>>>> {
         keys.sort_unstable();
         keys.dedup();
-        let wanted = keys
+        let wanted: Vec<Json> = keys
             .iter()
-            .map(|(index, id)| json!({ "_index": **index, "_id": id }));
-        let body = json!({ "docs": wanted.collect::<Vec<_>>() });
-        // With `filter_path` or a source filter, the search engine would round numbers to doubles.
-        let answer = self.admin.ask(&Method::POST, "/_mget", Some(&body)).await?;
-        if answer.status != 200 {
-            return Err(rejection_error("reading stored documents", &answer));
-        }
-        let found = serde_json::from_slice::<Documents<'_>>(&answer.body).ok();
-        let found = found.filter(|found| found.docs.len() == keys.len());
-        let found = found.ok_or_else(|| ConnectorError::external("cannot parse the response to `_mget`"))?;
-        let pairs = keys.into_iter().zip(found.docs);
+            .map(|(index, id)| json!({ "_index": **index, "_id": id }))
+            .collect();
+        let found = requests::documents(&self.admin, wanted).await?;
+        let pairs = keys.into_iter().zip(found);
         pairs
             .map(|(key, document)| source(&key.0, document).map(|source| (key, source)))
             .collect()
@@ -255,7 +223,7 @@ pub(super) fn action_line(out: &mut Text, action: Action, index: &str, id: &str,
     out.push(b"}}\n");
 }
 
-fn source(index: &str, document: Document<'_>) -> Result<Option<Vec<u8>>> {
+fn source(index: &str, document: Document) -> Result<Option<Vec<u8>>> {
     let message = |reason: &str| format!("cannot read an unchanged value from index \"{index}\": {reason}");
     match (document.error, document.source) {
         (Some(error), _) if PERMANENT_READ_ERRORS.contains(&error.kind.as_str()) => {
@@ -269,25 +237,6 @@ fn source(index: &str, document: Document<'_>) -> Result<Option<Vec<u8>>> {
     }
 }
 
-fn path(name: &str, endpoint: &str) -> String {
-    format!("/{}{endpoint}", encoded(name))
-}
-
-fn check(answer: &HttpResponse, action: &str, name: &str) -> Result<()> {
-    if (200..=299).contains(&answer.status) {
-        return Ok(());
-    }
-    Err(rejection_error(&format!("{action} index \"{name}\""), answer))
-}
-
-fn parsed<T: DeserializeOwned>(answer: &HttpResponse, action: &str, name: &str) -> Result<T> {
-    check(answer, action, name)?;
-    serde_json::from_slice(&answer.body).map_err(|cause| {
-        ConnectorError::external(format!("cannot parse the response to {action} index \"{name}\""))
-            .with_source(cause)
-    })
-}
-
 /// A change that not all nodes have acknowledged may be missing on the node that gets the next document.
 fn acknowledged(answer: &HttpResponse, action: &str, name: &str) -> Result<()> {
     if parsed::<Json>(answer, action, name)?["acknowledged"] == true {
@@ -295,15 +244,5 @@ fn acknowledged(answer: &HttpResponse, action: &str, name: &str) -> Result<()> {
     }
     Err(ConnectorError::retriable(format!(
         "{action} index \"{name}\" was not acknowledged in time"
-    )))
-}
-
-fn from_all_shards(answer: &HttpResponse, action: &str, name: &str) -> Result<Json> {
-    let body: Json = parsed(answer, action, name)?;
-    if body["_shards"]["failed"].as_u64().unwrap_or_default() == 0 {
-        return Ok(body);
-    }
-    Err(ConnectorError::retriable(format!(
-        "{action} index \"{name}\" failed on some of its shards"
     )))
 }

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use serde_json::{Map as Object, Value as Json};
+use tokio::time::Instant;
 use towpath_connect::{ConnectorError, Result, SinkRecord, TopicPartition};
 use towpath_connector_kit::change_events::{Routing, Sources};
 use tracing::info;
@@ -21,6 +22,10 @@ use crate::writer::Writer;
 const COUNTER_BITS: u32 = 21;
 /// The number of writes after which the next batch starts a new epoch. The remaining half finishes the current batch.
 const WRITES_PER_EPOCH: i64 = 1 << (COUNTER_BITS - 1);
+/// A pause between two writes skips one version for each such interval. That alone takes three hours to fill an epoch.
+const MS_PER_VERSION: u128 = 10;
+/// The most versions that one pause skips. The write after a long pause overwrites this many manual edits.
+const MAX_VERSION_STEP: u8 = 100;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Admission {
@@ -34,6 +39,7 @@ struct Known {
     index: Index,
     /// The number of writes in the index's epoch. `None` if this task did not start that epoch.
     writes: Option<i64>,
+    last_write_at: Instant,
     /// The latest layout that needs no change to the index.
     current: Option<Arc<Layout>>,
 }
@@ -105,15 +111,16 @@ impl Indexes {
         Ok(&known.index)
     }
 
-    /// The version for the next write of an admitted event.
+    /// The version for the next write of an admitted event. Versions also advance with time: each manual edit increments
+    /// a document's version, and would otherwise make the next event of a quiet index conflict.
     pub(super) fn next_version(&mut self, name: &str) -> Result<i64> {
-        let known = self.known.get_mut(name);
-        let Some((epoch, Some(writes))) = known.map(|known| (known.index.meta.epoch, known.writes.as_mut()))
-        else {
-            return Err(unprepared_error());
-        };
-        *writes += 1;
-        Ok((epoch << COUNTER_BITS) + *writes)
+        let known = self.known.get_mut(name).ok_or_else(unprepared_error)?;
+        let writes = known.writes.as_mut().ok_or_else(unprepared_error)?;
+        let now = Instant::now();
+        let pause = now - std::mem::replace(&mut known.last_write_at, now);
+        let step = u8::try_from(pause.as_millis() / MS_PER_VERSION).unwrap_or(MAX_VERSION_STEP);
+        *writes += i64::from(step.clamp(1, MAX_VERSION_STEP));
+        Ok((known.index.meta.epoch << COUNTER_BITS) + *writes)
     }
 
     /// Makes the index ready for the event. All earlier events must be in the writer.
@@ -163,6 +170,7 @@ impl Indexes {
         let known = Known {
             index,
             writes,
+            last_write_at: Instant::now(),
             current: writes.map(|_| Arc::clone(layout)),
         };
         self.known.insert(Arc::clone(&layout.index), known);

@@ -92,7 +92,7 @@ pub(super) fn has_placeholders(row: &Struct) -> bool {
     row.values().iter().any(is_placeholder)
 }
 
-fn is_placeholder(value: &Value) -> bool {
+pub(super) fn is_placeholder(value: &Value) -> bool {
     let single = match value {
         Value::Array(elements) if elements.len() == 1 => &elements[0],
         other => other,
@@ -174,7 +174,7 @@ fn kept_value<'d>(
     Ok(kept.map(RawValue::get))
 }
 
-fn write_value(out: &mut Text, layout: &Layout, column: &Column, value: &Value) -> Result<()> {
+pub(super) fn write_value(out: &mut Text, layout: &Layout, column: &Column, value: &Value) -> Result<()> {
     if array_with_bounds(column, value).is_some() {
         column.warning.call_once(|| {
             warn!(index = %layout.index, column = %column.name, "an array is written without its lower bound");
@@ -188,7 +188,7 @@ fn write_value(out: &mut Text, layout: &Layout, column: &Column, value: &Value) 
     })
 }
 
-fn check_count(columns: &[Column], values: &[Value]) -> Result<()> {
+pub(super) fn check_count(columns: &[Column], values: &[Value]) -> Result<()> {
     if columns.len() == values.len() {
         return Ok(());
     }

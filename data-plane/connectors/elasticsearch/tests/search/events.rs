@@ -3,6 +3,7 @@
 mod documents;
 mod indexes;
 mod truncations;
+mod verification;
 
 use serde_json::{Value as Json, json};
 use towpath_connect::error::Chain;

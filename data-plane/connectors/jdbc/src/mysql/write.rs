@@ -6,6 +6,7 @@ pub(crate) mod codes;
 mod literals;
 mod refused;
 mod repeated_hour;
+pub(crate) mod verify;
 
 use async_trait::async_trait;
 use mysql_async::Value;

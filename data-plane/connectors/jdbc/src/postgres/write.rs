@@ -5,6 +5,7 @@
 mod arrays;
 mod catalog;
 mod refused;
+pub(crate) mod verify;
 
 use std::collections::HashSet;
 use std::fmt::Write as _;
@@ -186,24 +187,24 @@ fn is_too_long(cell: &Cell, declared: &str) -> bool {
     }
 }
 
-/// Builds a statement for any number of rows, which it reads from the relation `r` with columns `c0`, `c1` and so on.
-fn statement(target: &Target, action: Action, wires: &[Wire]) -> String {
-    let table = target.table.quoted(Database::Postgres);
-    let name = |index: usize| Database::Postgres.quoted(&target.columns[index].name);
-    let value = |index: usize| match wires[index] {
-        Wire::Cast => format!("r.c{index}::{}", target.columns[index].sql_type),
-        Wire::Numeric => format!("r.c{index}::numeric"),
-        Wire::Bit => format!("r.c{index}::int::bit(1)"),
-        _ => format!("r.c{index}"),
-    };
+/// Builds the relation `r`, whose columns `c0`, `c1` and so on are this many array parameters.
+fn relation(columns: usize) -> String {
     let (mut places, mut labels) = (String::new(), String::new());
-    for index in 0..wires.len() {
+    for index in 0..columns {
         let comma = if index == 0 { "" } else { "," };
         // Writing to a `String` cannot fail.
         write!(places, "{comma}${}", index + 1).ok();
         write!(labels, "{comma}c{index}").ok();
     }
-    let rows = format!("unnest({places}) AS r({labels})");
+    format!("unnest({places}) AS r({labels})")
+}
+
+/// Builds a statement for any number of rows, which it reads from the relation `r` with columns `c0`, `c1` and so on.
+fn statement(target: &Target, action: Action, wires: &[Wire]) -> String {
+    let table = target.table.quoted(Database::Postgres);
+    let name = |index: usize| Database::Postgres.quoted(&target.columns[index].name);
+    let value = |index: usize| wires[index].expression(index, &target.columns[index].sql_type);
+    let rows = relation(wires.len());
     let list = |indexes: &mut dyn Iterator<Item = usize>, part: &dyn Fn(usize) -> String, between: &str| {
         indexes.map(part).collect::<Vec<_>>().join(between)
     };

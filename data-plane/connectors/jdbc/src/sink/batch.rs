@@ -109,47 +109,15 @@ enum Last {
 
 impl Filling<'_> {
     fn add(&mut self, index: usize, record: &SinkRecord, plan: &Plan) -> Result<(), RejectionReason> {
-        let settings = self.settings;
-        let change = change_events::from_record(&record.record, plan.is_event);
-        let (target, action) = match change.operation {
-            Operation::Nothing => return Ok(()),
-            Operation::Truncate if !settings.events.truncates => return Ok(()),
-            Operation::Write => (&plan.rows, action_of(settings.mode)),
-            Operation::Delete | Operation::Truncate if settings.rejects_removals() => {
-                return Err(
-                    "is a delete or truncate event; set `delete.enabled` to `true`, or filter out such records"
-                        .into(),
-                );
-            }
-            Operation::Delete => (&plan.keys, Action::Delete),
-            Operation::Truncate => (&plan.rows, Action::Truncate),
-        };
-        let Some(target) = target else {
+        let Some(Decision {
+            target,
+            action,
+            unchanged,
+        }) = decide(record, plan, self.settings, &mut self.row)?
+        else {
             return Ok(());
         };
-        let place = Place {
-            record,
-            row: change.row,
-            // In a change event, null is the actual value of the source column.
-            nulls_are_defaults: settings.fields.nulls_are_defaults && !plan.is_event,
-        };
-        self.row.clear();
-        if action != Action::Truncate {
-            fill(&mut self.row, target, place, settings)?;
-            check_key(&self.row, target, action)?;
-        }
-        // Debezium's class treats a flattened record like the change event that it came from.
-        let is_source_row = plan.is_event || settings.is_debezium();
-        let unchanged = match action {
-            Action::Upsert | Action::Update if is_source_row => unchanged_in_event(target, place, plan)?,
-            Action::Upsert | Action::Update if self.row.iter().any(change::is_unchanged) => {
-                let others = target.others();
-                others
-                    .filter(|index| change::is_unchanged(&self.row[*index]))
-                    .collect()
-            }
-            _ => Vec::new(),
-        };
+        let is_source_row = plan.has_source_rows(self.settings);
         // An upsert would fail if one of the omitted columns is NOT NULL, even though the row exists.
         let is_required = |index: &usize| !target.columns[*index].is_nullable;
         let action = if is_source_row && unchanged.iter().any(is_required) {
@@ -258,6 +226,68 @@ impl Filling<'_> {
         self.last.insert(target.number, Last::Single(index));
         index
     }
+}
+
+/// What one record does to its table.
+pub(crate) struct Decision<'p> {
+    pub(crate) target: &'p Arc<Target>,
+    pub(crate) action: Action,
+    /// The columns that keep their stored values, because the record has placeholders for them.
+    pub(crate) unchanged: Vec<usize>,
+}
+
+/// Decides what a record does, and replaces `row` with its cells. Returns `None` if it leaves the table unchanged.
+pub(crate) fn decide<'p>(
+    record: &SinkRecord,
+    plan: &'p Plan,
+    settings: &SinkSettings,
+    row: &mut Vec<Cell>,
+) -> Result<Option<Decision<'p>>, RejectionReason> {
+    let change = change_events::from_record(&record.record, plan.is_event);
+    let (target, action) = match change.operation {
+        Operation::Nothing => return Ok(None),
+        Operation::Truncate if !settings.events.truncates => return Ok(None),
+        Operation::Write => (&plan.rows, action_of(settings.mode)),
+        Operation::Delete | Operation::Truncate if settings.rejects_removals() => {
+            return Err(
+                "is a delete or truncate event; set `delete.enabled` to `true`, or filter out such records"
+                    .into(),
+            );
+        }
+        Operation::Delete => (&plan.keys, Action::Delete),
+        Operation::Truncate => (&plan.rows, Action::Truncate),
+    };
+    let Some(target) = target else {
+        return Ok(None);
+    };
+    let place = Place {
+        record,
+        row: change.row,
+        // In a change event, null is the actual value of the source column.
+        nulls_are_defaults: settings.fields.nulls_are_defaults && !plan.is_event,
+    };
+    row.clear();
+    if action != Action::Truncate {
+        fill(row, target, place, settings)?;
+        check_key(row, target, action)?;
+    }
+    let unchanged = match action {
+        Action::Upsert | Action::Update if plan.has_source_rows(settings) => {
+            unchanged_in_event(target, place, plan)?
+        }
+        Action::Upsert | Action::Update if row.iter().any(change::is_unchanged) => {
+            let others = target.others();
+            others
+                .filter(|index| change::is_unchanged(&row[*index]))
+                .collect()
+        }
+        _ => Vec::new(),
+    };
+    Ok(Some(Decision {
+        target,
+        action,
+        unchanged,
+    }))
 }
 
 /// Returns the columns for which a change event has a placeholder.

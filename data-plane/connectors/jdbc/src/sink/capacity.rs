@@ -316,8 +316,7 @@ impl Capacity {
             Cell::Float64(number) => *number,
             _ => return false,
         };
-        let (whole, factor) = (number.floor(), 10_f64.powi(scale));
-        let rounded = whole + ((number - whole) * factor).round_ties_even() / factor;
+        let rounded = round_as_mysql(number, scale);
         let stored = match self {
             Self::Float32 => f64::from(rounded as f32),
             _ => rounded,
@@ -376,6 +375,12 @@ impl Capacity {
             _ => false,
         }
     }
+}
+
+/// Repeats the rounding of MySQL's `FLOAT(m,d)` and `DOUBLE(m,d)`.
+pub(crate) fn round_as_mysql(number: f64, scale: i32) -> f64 {
+    let (whole, factor) = (number.floor(), 10_f64.powi(scale));
+    whole + ((number - whole) * factor).round_ties_even() / factor
 }
 
 fn wider_than_integer(range: &RangeInclusive<i128>, kind: &Kind) -> Kind {

@@ -2,11 +2,12 @@
 
 use async_trait::async_trait;
 use towpath_connect::config_def::{ConfigWarning, KeyResult};
+use towpath_connect::verify::TargetReader;
 use towpath_connect::{ConfigMap, ConnectorContext, Result, SinkConnector, SinkTask, TopicPartition};
 
 use super::settings::{SinkClass, SinkSettings};
 use super::task::JdbcSinkTask;
-use super::{offsets, validation};
+use super::{offsets, validation, verify};
 use crate::Flavour;
 use crate::connector::warn_of_unknown;
 
@@ -59,6 +60,11 @@ impl SinkConnector for JdbcSinkConnector {
         let settings = SinkSettings::parse(self.class, config)?;
         offsets::alter(&settings, config, offsets).await?;
         Ok(true)
+    }
+
+    async fn target_reader(&self, config: &ConfigMap) -> Result<Option<Box<dyn TargetReader>>> {
+        let settings = SinkSettings::parse(self.class, config)?;
+        verify::open(settings).await.map(Some)
     }
 
     async fn stop(&mut self) {}

@@ -20,7 +20,7 @@ use crate::sqlite::dates::DateClass;
 use crate::table::TableId;
 
 /// A table has one plan for its rows and one for its tombstones.
-const MAX_PLANS: usize = 4096;
+pub(crate) const MAX_PLANS: usize = 4096;
 
 /// The write targets for records with one topic and schema.
 #[derive(Clone, Debug, Default)]
@@ -48,6 +48,12 @@ pub(crate) enum Precondition {
 }
 
 impl Plan {
+    /// Whether the records are rows of a source table. Debezium's class treats a flattened record like the change event
+    /// that it came from.
+    pub(crate) fn has_source_rows(&self, settings: &SinkSettings) -> bool {
+        self.is_event || settings.is_debezium()
+    }
+
     /// Whether the records have no usable table yet.
     fn has_no_table(&self) -> bool {
         self.rows.is_none() && self.keys.is_none()
@@ -130,25 +136,40 @@ impl Plans {
         tables: &mut Tables,
         settings: &SinkSettings,
     ) -> Result<Result<Arc<Plan>, RejectionReason>, DbError> {
-        let is_skipped = settings.is_debezium() && debezium::skips(&record.record, settings);
-        if !is_skipped && let Some(refusal) = missing_part(&record.record, settings) {
-            return Ok(Err(refusal.into()));
+        if let Some(known) = self.look_up(&record.record, settings) {
+            return Ok(known);
         }
-        // A tombstone has no source to name its table, and its delete event has already removed the row.
-        if is_skipped || (record.record.value.is_null() && settings.names.uses_source()) {
-            return Ok(Ok(Arc::clone(
-                self.skip.get_or_insert_with(|| Arc::new(Plan::default())),
-            )));
-        }
-        if let Some(plan) = self.find(&record.record) {
-            return Ok(Ok(plan));
-        }
-        let source = SourceTable::from_record(&record.record).filter(|_| settings.names.uses_source());
         // Boxed, so that the state of this rare path does not enlarge the future of every record.
         let plan = Arc::new(Box::pin(self.make(record, store, tables, settings)).await?);
         if plan.is_event && tables.has_column(&plan.table, MERGED_TABLE_FIELD) {
             self.sources.mark_merged(&plan.table);
         }
+        self.insert(record, settings, &plan);
+        Ok(Ok(plan))
+    }
+
+    /// Like [`Self::for_record`], but returns `None` if the record needs a new plan.
+    pub(crate) fn look_up(
+        &mut self,
+        record: &ConnectRecord,
+        settings: &SinkSettings,
+    ) -> Option<Result<Arc<Plan>, RejectionReason>> {
+        let is_skipped = settings.is_debezium() && debezium::skips(record, settings);
+        if !is_skipped && let Some(refusal) = missing_part(record, settings) {
+            return Some(Err(refusal.into()));
+        }
+        // A tombstone has no source to name its table, and its delete event has already removed the row.
+        if is_skipped || (record.value.is_null() && settings.names.uses_source()) {
+            return Some(Ok(Arc::clone(
+                self.skip.get_or_insert_with(|| Arc::new(Plan::default())),
+            )));
+        }
+        self.find(record).map(Ok)
+    }
+
+    /// Caches the plan for the records that have this one's topic and schema.
+    pub(crate) fn insert(&mut self, record: &SinkRecord, settings: &SinkSettings, plan: &Arc<Plan>) {
+        let source = SourceTable::from_record(&record.record).filter(|_| settings.names.uses_source());
         if self.made >= MAX_PLANS {
             (self.entries, self.made) = Default::default();
         }
@@ -162,9 +183,8 @@ impl Plans {
                 has_value: !record.record.value.is_null(),
                 truncates: change_events::is_truncation(&record.record),
                 source: source.map(|source| source.parts().map(|part| part.map(str::to_owned))),
-                plan: Arc::clone(&plan),
+                plan: Arc::clone(plan),
             });
-        Ok(Ok(plan))
     }
 
     async fn make(
@@ -316,7 +336,10 @@ fn missing_part(record: &ConnectRecord, settings: &SinkSettings) -> Option<&'sta
 }
 
 /// Returns the columns of a record, and whether it is a change event.
-fn layout_of(sink_record: &SinkRecord, settings: &SinkSettings) -> Result<(Layout, bool), DbError> {
+pub(crate) fn layout_of(
+    sink_record: &SinkRecord,
+    settings: &SinkSettings,
+) -> Result<(Layout, bool), DbError> {
     let record = &sink_record.record;
     let unusable = |problem: &str| {
         DbError::Setting(format!(
@@ -398,7 +421,7 @@ async fn key_precondition(
     }
 }
 
-async fn table_of(
+pub(crate) async fn table_of(
     record: &ConnectRecord,
     store: &mut dyn Store,
     settings: &SinkSettings,

@@ -368,6 +368,11 @@ pub(crate) fn is_utc_text(field: &Field) -> bool {
         && !field.has_logical_type
 }
 
+/// Returns the labels of a MySQL `ENUM` or `SET`, or `None` for other types.
+pub(crate) fn mysql_labels(declared: &str) -> Option<Vec<String>> {
+    TypeName::new(declared).labels()
+}
+
 /// Returns the target's spelling of a PostgreSQL type, if it has that type.
 async fn find_postgres_type(store: &mut dyn Store, source: &str) -> Result<Option<String>, DbError> {
     let name = TypeName::new(source);

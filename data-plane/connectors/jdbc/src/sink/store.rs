@@ -96,6 +96,7 @@ impl TableFacts {
 pub(crate) struct UniqueKey {
     pub(crate) name: String,
     pub(crate) is_primary: bool,
+    /// In the order of the index.
     pub(crate) columns: Vec<String>,
 }
 

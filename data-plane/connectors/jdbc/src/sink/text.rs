@@ -102,6 +102,30 @@ fn time(out: &mut String, nanos: i64) {
     }
 }
 
+/// Formats a date or timestamp as PostgreSQL does in UTC. Infinity is text already.
+pub(crate) fn postgres_text(cell: Cell, has_zone: bool) -> Cell {
+    let wall = match cell {
+        Cell::Date(days) => Wall(Moment::new(days * SECONDS_PER_DAY, 0)),
+        Cell::Moment(moment, _) if has_zone => Wall(moment),
+        Cell::Moment(_, wall) => wall,
+        _ => return cell,
+    };
+    let at = wall.civil();
+    let (year, era) = if at.year > 0 {
+        (at.year, "")
+    } else {
+        (1 - at.year, " BC")
+    };
+    let mut time = String::new();
+    if matches!(cell, Cell::Moment(..)) {
+        let fraction = format!(".{:06}", at.nanos / 1000);
+        let fraction = fraction.trim_end_matches('0').trim_end_matches('.');
+        time = format!(" {:02}:{:02}:{:02}{fraction}", at.hour, at.minute, at.second);
+    }
+    let zone = if has_zone { "+00" } else { "" };
+    Cell::Text(format!("{year:04}-{:02}-{:02}{time}{zone}{era}", at.month, at.day).into())
+}
+
 /// Milliseconds since 1970, as Java's driver for SQLite stores dates and times.
 pub(crate) fn epoch_millis(cell: &Cell) -> Option<i64> {
     match cell {

@@ -1,6 +1,8 @@
 //! Writes to a SQLite file with one prepared statement, row by row, which is fastest for SQLite. The library is
 //! blocking, so the connection moves to the blocking thread pool for each operation.
 
+pub(crate) mod verify;
+
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -38,17 +40,26 @@ pub(crate) struct SqliteStore {
 impl SqliteStore {
     /// Opens the file, creating it if necessary, as the Java driver does.
     pub(crate) async fn open(connection: &Connection) -> Result<Self, DbError> {
+        let pragmas = pragmas::statements(&connection.properties);
+        Self::open_with(connection, OpenFlags::SQLITE_OPEN_CREATE, pragmas).await
+    }
+
+    /// `flags` are in addition to those for reading and writing.
+    async fn open_with(
+        connection: &Connection,
+        flags: OpenFlags,
+        pragmas: Vec<String>,
+    ) -> Result<Self, DbError> {
         let path = PathBuf::from(connection.url.name.clone().unwrap_or_default());
         let busy_timeout = connection
             .properties
             .millis("busy_timeout")
             .unwrap_or(BUSY_TIMEOUT);
         let display_url = connection.url.to_string();
-        let pragmas = pragmas::statements(&connection.properties);
         let mut work = JoinSet::new();
         let (answer, opened) = oneshot::channel();
         work.spawn_blocking(move || {
-            answer.send(open(&path, busy_timeout, &pragmas)).ok();
+            answer.send(open(&path, flags, busy_timeout, &pragmas)).ok();
         });
         let opened = opened.await.map_err(|error| DbError::lost(&display_url, error))?;
         let db = opened.map_err(|error| while_opening(error, &display_url))?;
@@ -89,9 +100,13 @@ impl SqliteStore {
     }
 }
 
-fn open(path: &std::path::Path, busy_timeout: Duration, pragmas: &[String]) -> rusqlite::Result<Db> {
-    let flags =
-        OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_CREATE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
+fn open(
+    path: &std::path::Path,
+    flags: OpenFlags,
+    busy_timeout: Duration,
+    pragmas: &[String],
+) -> rusqlite::Result<Db> {
+    let flags = flags | OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let db = Db::open_with_flags(path, flags)?;
     db.busy_timeout(busy_timeout)?;
     db.query_row("PRAGMA schema_version", [], |_| Ok(()))?;

@@ -36,6 +36,7 @@ mod sink_rollback;
 mod sink_source_types;
 mod sink_type_changes;
 mod sink_values;
+mod sink_verify;
 mod sinks;
 mod sqlite;
 mod streaming;

@@ -80,6 +80,11 @@ impl Converter {
         &self.schema
     }
 
+    /// The zero value of the column's type, or null if it has none.
+    pub fn zero(&self) -> Value {
+        defaults::zero(&self.kind, &self.schema).unwrap_or_default()
+    }
+
     /// Names the settings that change the column's values without changing its schema. Offsets store a hash of the text.
     pub fn value_mode(&self) -> &'static str {
         match self.kind {

@@ -1,5 +1,7 @@
 //! Reads a table in chunks, in key order.
 
+mod by_key;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +15,7 @@ use towpath_connect::{ConnectorError, ErrorKind, Result, SchemaRef};
 use towpath_mysql_ddl::Options;
 use towpath_mysql_wire::{Connection, Error, Fetched, TextRow};
 
+pub(crate) use self::by_key::describe_unlocked;
 use crate::captured::Captured;
 use crate::database::Database;
 use crate::settings::Settings;
@@ -31,8 +34,8 @@ const STATEMENT_TIMEOUTS: [u16; 3] = [3024, 1028, 1969];
 /// The errors for a sort that does not fit into its buffer or its temporary table.
 const SORT_FAILURES: [u16; 2] = [1038, 1114];
 
-pub(super) struct Reader {
-    pub(super) captured: Captured,
+pub(crate) struct Reader {
+    pub(crate) captured: Captured,
     live: LiveTable,
     key: RangeKey,
     /// Whether the key is the primary key. Otherwise, several rows can share a key.
@@ -44,11 +47,12 @@ pub(super) struct Reader {
     is_checked: bool,
     /// The number of rows that the next query asks for.
     size: usize,
+    max_size: usize,
     /// The key at which the latest chunk ends, if several rows can share one.
     through: Option<Vec<String>>,
 }
 
-pub(super) type Rows = ChunkRows<TextRow>;
+pub(crate) type Rows = ChunkRows<TextRow>;
 
 enum ReadError {
     Statement(Error),
@@ -92,12 +96,12 @@ fn exact_id(request: &Collection, settings: &Settings) -> Option<TableId> {
     (request.automatic.is_some() && has_case && settings.captures(&id)).then_some(id)
 }
 
-/// Describes the table of a request.
-pub(super) async fn find(
+/// The names that the table of a request may have on the server.
+pub(super) async fn locate(
     database: &mut Database,
     options: &Options,
     request: &Collection,
-) -> Result<LiveTable, Unreadable> {
+) -> Result<Vec<TableId>> {
     let mut tables = match exact_id(request, &database.settings) {
         Some(id) => vec![id],
         None => captured_tables(database).await?,
@@ -107,6 +111,16 @@ pub(super) async fn find(
     let is_requested =
         |name: String| name == request.name || (is_folded && name.to_lowercase() == request.name);
     tables.retain(|id| !request.is_unmatched && is_requested(id.to_string()));
+    Ok(tables)
+}
+
+/// Describes the table of a request.
+pub(super) async fn find(
+    database: &mut Database,
+    options: &Options,
+    request: &Collection,
+) -> Result<LiveTable, Unreadable> {
+    let tables = locate(database, options, request).await?;
     let found = describe(&mut database.connection, options, &tables).await?.pop();
     found.ok_or_else(|| request.not_found("database"))
 }
@@ -150,6 +164,22 @@ impl Reader {
                 captured.table.id
             ))));
         };
+        Ok(Self::with_key(
+            live,
+            captured,
+            key,
+            request,
+            settings.common.signals.chunk_size,
+        ))
+    }
+
+    fn with_key(
+        live: LiveTable,
+        captured: Captured,
+        key: RangeKey,
+        request: &Collection,
+        max_size: usize,
+    ) -> Self {
         let columns = || {
             key.indexes
                 .iter()
@@ -159,7 +189,7 @@ impl Reader {
             .condition
             .as_deref()
             .filter(|condition| !condition.trim().is_empty());
-        Ok(Self {
+        Self {
             is_unique: RangeKey::primary(&captured, &live)
                 .is_some_and(|primary| primary.indexes == key.indexes),
             java_types: columns().map(|column| java_type(&column.kind)).collect(),
@@ -168,13 +198,14 @@ impl Reader {
             filter: format!("({}\n)", condition.unwrap_or("TRUE")),
             size: match request.automatic {
                 Some(Extent::OneRow) => 1,
-                _ => settings.common.signals.chunk_size,
+                _ => max_size,
             },
+            max_size,
             through: None,
             captured,
             live,
             key,
-        })
+        }
     }
 
     /// Makes the cursor refer to this table. Returns whether its position had to be discarded.
@@ -199,14 +230,24 @@ impl Reader {
         }
     }
 
-    pub(super) async fn read(
+    pub(crate) async fn read(
         &mut self,
         database: &mut Database,
         options: &Options,
         cursor: &mut Cursor,
     ) -> Result<Chunk<Rows>> {
         database.connection.query("START TRANSACTION READ ONLY").await?;
-        let outcome = match self.try_read(database, options, cursor).await {
+        let outcome = self.try_read(database, options, cursor).await;
+        self.end_transaction(database, outcome).await
+    }
+
+    /// Also turns the error of a statement into the outcome of its read.
+    async fn end_transaction<T>(
+        &self,
+        database: &mut Database,
+        outcome: Result<Chunk<T>, ReadError>,
+    ) -> Result<Chunk<T>> {
+        let outcome = match outcome {
             Ok(chunk) => Ok(chunk),
             Err(ReadError::Other(error)) => Err(error),
             Err(ReadError::Statement(error)) => match error.code() {
@@ -239,16 +280,8 @@ impl Reader {
         options: &Options,
         cursor: &mut Cursor,
     ) -> Result<Chunk<Rows>, ReadError> {
-        let (id, connection) = (&self.live.definition.id, &mut database.connection);
-        match connection.query(&lock_definition(id)).await {
-            Err(error) if is_table_missing(&error) => return Ok(Chunk::Altered),
-            locked => locked?,
-        };
-        if describe(connection, options, std::slice::from_ref(id))
-            .await?
-            .first()
-            != Some(&self.live)
-        {
+        let connection = &mut database.connection;
+        if !self.lock_if_unchanged(connection, options).await? {
             return Ok(Chunk::Altered);
         }
         self.check_nulls(connection).await?;
@@ -266,6 +299,21 @@ impl Reader {
             Some(maximum) => self.read_rows(database, cursor.after.as_deref(), maximum).await,
             None => Ok(Chunk::Empty),
         }
+    }
+
+    /// Blocks DDL on the table until the transaction ends, and returns whether its definition is still the same.
+    async fn lock_if_unchanged(
+        &self,
+        connection: &mut Connection,
+        options: &Options,
+    ) -> Result<bool, ReadError> {
+        let id = &self.live.definition.id;
+        match connection.query(&lock_definition(id)).await {
+            Err(error) if is_table_missing(&error) => return Ok(false),
+            locked => locked?,
+        };
+        let current = describe(connection, options, std::slice::from_ref(id)).await?;
+        Ok(current.first() == Some(&self.live))
     }
 
     async fn read_rows(
@@ -301,7 +349,7 @@ impl Reader {
             )
         };
         let received = query_chunk(database, &sql).await?;
-        self.size = received.next_size(database.settings.common.signals.chunk_size);
+        self.size = received.next_size(self.max_size);
         let (rows, is_cut) = (received.rows, received.is_cut);
         if is_cut && !self.is_unique {
             self.size = self.size.min(size / 2).max(1);

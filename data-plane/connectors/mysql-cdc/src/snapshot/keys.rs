@@ -1,6 +1,6 @@
 //! The columns by which a table is read in ranges, and the statements that read it.
 
-use towpath_cdc::modes::hex;
+use towpath_cdc::modes::{from_hex, hex};
 use towpath_connect::{ConnectorError, Result};
 use towpath_mysql_wire::{TextRow, quote_identifier};
 
@@ -129,17 +129,14 @@ pub(crate) fn select_all(captured: &Captured, key: Option<&RangeKey>) -> String 
     format!("SELECT {} FROM {}", columns.join(", "), quoted(&table.id))
 }
 
-fn to_text(cell: &[u8]) -> String {
+pub(crate) fn to_text(cell: &[u8]) -> String {
     match str::from_utf8(cell) {
         Ok(text) if !text.starts_with(BINARY) => text.to_owned(),
         _ => format!("{BINARY}{}", hex(cell)),
     }
 }
 
-fn from_text(text: &str) -> Option<Vec<u8>> {
-    let Some(digits) = text.strip_prefix(BINARY) else {
-        return Some(text.into());
-    };
-    let byte = |index: usize| u8::from_str_radix(digits.get(index..index + 2)?, 16).ok();
-    (0..digits.len()).step_by(2).map(byte).collect()
+pub(crate) fn from_text(text: &str) -> Option<Vec<u8>> {
+    text.strip_prefix(BINARY)
+        .map_or_else(|| Some(text.into()), from_hex)
 }

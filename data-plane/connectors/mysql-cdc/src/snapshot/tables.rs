@@ -19,6 +19,8 @@ pub(crate) struct LiveTable {
     pub(crate) definition: Arc<TableDef>,
     /// The columns of the primary key. Empty unless its index returns whole values in ascending order.
     pub(crate) primary_key: Vec<String>,
+    /// The columns of each unique index, starting with the primary key. An expression has an empty name.
+    pub(crate) unique_indexes: Vec<Vec<String>>,
     pub(crate) columns: HashMap<String, LiveColumn>,
 }
 
@@ -165,6 +167,9 @@ pub(crate) async fn describe(
     let mut tables = Vec::new();
     for definition in definitions {
         let (mut key, columns) = (next()?, next()?);
+        key.retain(|part| cell(part, 1) == "0");
+        let names = |parts: &[TextRow]| Vec::from_iter(parts.iter().map(|part| cell(part, 4).to_owned()));
+        let unique_indexes = key.chunk_by(|a, b| cell(a, 2) == cell(b, 2)).map(names).collect();
         key.retain(|part| cell(part, 2) == "PRIMARY");
         if key
             .iter()
@@ -184,7 +189,8 @@ pub(crate) async fn describe(
         };
         tables.push(LiveTable {
             definition,
-            primary_key: key.iter().map(|part| cell(part, 4).to_owned()).collect(),
+            primary_key: names(&key),
+            unique_indexes,
             columns: columns.iter().map(column).collect(),
         });
     }

@@ -28,6 +28,8 @@ pub(super) struct Decoder {
     /// Whether a stream that started by GTID is still passing over transactions that it already has. Its files are then
     /// behind the position.
     is_seeking: bool,
+    /// Whether a group's GTID event has been read, and its end has not.
+    is_in_group: bool,
     /// Whether the current group's time comes from its GTID event, rather than from each event.
     has_commit_time: bool,
     /// Whether `gtid.source.includes` or `gtid.source.excludes` leaves out the current group's rows.
@@ -55,6 +57,7 @@ impl Decoder {
             rows: None,
             changed: Changed::default(),
             is_seeking: matches!(start, Start::Gtids(_)),
+            is_in_group: false,
             has_commit_time: false,
             skips_rows: false,
             is_void: false,
@@ -105,17 +108,13 @@ impl Decoder {
                 opens_transaction,
                 is_void,
             } => {
-                self.is_void = is_void;
+                (self.is_void, self.is_in_group) = (is_void, true);
                 self.start_group(gtid, commit_time_us, records);
                 if !self.has_commit_time {
                     records.origin.time_us = i64::from(event.time) * 1_000_000;
                 }
-                if opens_transaction || self.settings.class == Class::MariaDb {
-                    let opening = if opens_transaction {
-                        Opening::Begin
-                    } else {
-                        Opening::Standalone
-                    };
+                let standalone = (self.settings.class == Class::MariaDb).then_some(Opening::Standalone);
+                if let Some(opening) = opens_transaction.then_some(Opening::Begin).or(standalone) {
                     self.transaction.begin(opening, event.position, records, batch)?;
                 }
             }
@@ -154,14 +153,28 @@ impl Decoder {
                 records.skip_change(incident_error(&message))?;
                 self.commit(event.next_position, records, batch)?;
             }
-            Body::RowsQuery(_) | Body::TableMap(_) | Body::Other => {}
+            Body::Other => self.pass_over(event.next_position, records),
+            Body::RowsQuery(_) | Body::TableMap(_) => {}
         }
         Ok(None)
     }
 
     fn commit(&mut self, end: u64, records: &mut Records, batch: &mut Batch) -> Result<()> {
         self.changed.clear();
+        self.is_in_group = false;
         self.transaction.commit(end, records, batch)
+    }
+
+    /// Moves the position past an event between groups, such as the header of a file, so that the offset of an idle
+    /// stream is the end of the binlog.
+    fn pass_over(&self, end: u64, records: &mut Records) {
+        let (file, position) = (&self.transaction.file, &mut records.position);
+        let is_between_groups = !self.is_in_group && self.transaction.opening().is_none();
+        // A restarted stream repeats the transaction that its position names.
+        let is_repeating = self.is_seeking || position.done.is_some() || position.gtid.is_some();
+        if is_between_groups && !is_repeating && position.file == *file && end > position.pos {
+            position.move_to(file, end);
+        }
     }
 
     /// While MariaDB passes over the transactions of a GTID position, it still sends the incidents between them.

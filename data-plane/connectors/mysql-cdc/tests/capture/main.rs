@@ -17,3 +17,4 @@ mod schemas;
 mod snapshots;
 mod support;
 mod validation;
+mod verify;

@@ -91,6 +91,15 @@ impl Converter {
         }
     }
 
+    /// The zero value of the column's type, or null if it has none.
+    pub fn zero(&self) -> Value {
+        let zero = self
+            .kind
+            .as_ref()
+            .map(|kind| placeholder::zero(kind, &self.schema));
+        zero.and_then(Result::ok).unwrap_or_default()
+    }
+
     /// Whether the type's values are often large, and nothing can stand in for one that an update did not change.
     pub fn lacks_placeholder(&self) -> bool {
         let is_large = matches!(

@@ -18,10 +18,10 @@ use super::survey::{Survey, Surveyed};
 use crate::database::{Database, parsed};
 use crate::records::Records;
 use crate::settings::Settings;
-use crate::slot::FLUSHED_WAL_END;
+use crate::slot::{FLUSHED_WAL_END, await_flush};
 
 /// By default, the server flushes an asynchronous commit within 600 ms.
-const FLUSH_PAUSES: [Duration; 7] = [Duration::from_millis(100); 7];
+const FLUSH_TIMEOUT: Duration = Duration::from_millis(700);
 const AWAITS_COMMIT: &str =
     "it is reloaded after the next offset commit; a lower `offset.flush.interval.ms` shortens the wait";
 
@@ -67,7 +67,8 @@ impl Check {
             table.own.is_partitioned && matches!(action, Action::React((Reaction::Reload, _)))
         };
         if actions.iter().any(is_detaching) {
-            position = await_flush(database).await?.max(position);
+            // The stream would otherwise send the last rows of a detached partition after the truncate event.
+            position = await_flush(database, FLUSH_TIMEOUT).await?.flushed.max(position);
         }
         check.position = has_changed.then_some(position);
         Ok(check)
@@ -168,21 +169,4 @@ pub(super) async fn read_survey(database: &mut Database) -> Result<(Survey, Lsn,
     let survey = Survey::read(&mut database.connection, &database.settings).await?;
     database.connection.query("COMMIT").await?;
     Ok((survey, position, oldest_xid))
-}
-
-/// Returns a position after the asynchronous commits that the survey saw. The stream would otherwise send the last rows
-/// of a detached partition after the truncate event.
-async fn await_flush(database: &mut Database) -> Result<Lsn> {
-    let sql =
-        "SELECT CASE WHEN NOT pg_catalog.pg_is_in_recovery() THEN pg_catalog.pg_current_wal_insert_lsn() END";
-    let inserted: Lsn = database.value(sql).await?.unwrap_or_default();
-    let mut pauses = FLUSH_PAUSES.into_iter();
-    loop {
-        let flushed = database.value(&format!("SELECT {FLUSHED_WAL_END}")).await?;
-        let flushed: Lsn = flushed.unwrap_or_default();
-        match pauses.next().filter(|_| flushed < inserted) {
-            Some(pause) => tokio::time::sleep(pause).await,
-            None => return Ok(flushed),
-        }
-    }
 }

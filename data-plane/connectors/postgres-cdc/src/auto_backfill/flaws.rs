@@ -16,6 +16,14 @@ impl Survey {
             .or_else(|| self.publication_flaw(table, settings))
     }
 
+    /// Describes a table whose topic does not follow the rows that the connector's role can read.
+    pub(crate) fn comparison_flaw(&self, table: &Surveyed, settings: &Settings) -> Option<String> {
+        self.layout_flaw(table, settings).or_else(|| {
+            let flaw = "row-level security can hide its rows; give the connector's role `BYPASSRLS`";
+            table.own.has_row_security.then(|| flaw.to_owned())
+        })
+    }
+
     /// Describes a replica identity that lacks part of the record key, or that the server does not accept.
     pub(crate) fn identity_flaw(&self, table: &Surveyed) -> Option<String> {
         let lacks_key = |relation: &&Relation| {

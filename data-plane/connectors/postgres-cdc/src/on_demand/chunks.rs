@@ -1,5 +1,7 @@
 //! Reads a table in chunks, in key order.
 
+mod by_key;
+
 use tokio::time::Instant;
 use towpath_cdc::auto_backfill::Extent;
 use towpath_cdc::java_key::JavaType;
@@ -8,6 +10,7 @@ use towpath_cdc::requests::{
 };
 use towpath_cdc::{Column, Layout, Row};
 use towpath_connect::{ConnectorError, Result, SchemaRef};
+use towpath_postgres_types::ListedTable;
 use towpath_postgres_wire::{Connection, Error, Fetched, Tuple, quote_identifier, quote_literal};
 
 use super::visibility::{HORIZON, Horizon};
@@ -23,7 +26,7 @@ const BEGIN: &str =
 const QUERY_CANCELED: &str = "57014";
 
 pub(crate) struct Reader {
-    pub(super) oid: u32,
+    pub(crate) oid: u32,
     pub(crate) captured: Captured,
     /// The `FROM` clause.
     rows: String,
@@ -38,12 +41,14 @@ pub(crate) struct Reader {
     is_checked: bool,
     /// The number of rows that the next query asks for.
     size: usize,
+    max_size: usize,
     /// Whether any one row is enough, so that the table need not be sorted.
     is_sample: bool,
 }
 
 /// The rows of a chunk, and the transactions that its query saw.
 type Rows = (ChunkRows<Tuple>, Horizon);
+type Received = (ChunkBuffer<Tuple>, Horizon);
 
 impl ChunkReader<Tuple> for Reader {
     fn layout(&self) -> &Layout {
@@ -69,12 +74,20 @@ impl Reader {
         request: &Collection,
         source: &SchemaRef,
     ) -> Result<Self, Unreadable> {
-        let (settings, name) = (database.settings.clone(), &request.name);
+        let listed = find(database, request).await?;
+        let row_filter = row_filters(database).await?.remove(&listed.oid);
+        Self::describe(database, listed, row_filter, request, source).await
+    }
+
+    async fn describe(
+        database: &mut Database,
+        listed: ListedTable,
+        row_filter: Option<String>,
+        request: &Collection,
+        source: &SchemaRef,
+    ) -> Result<Self, Unreadable> {
+        let settings = database.settings.clone();
         let unknown = || request.not_found("schema");
-        let mut tables = database.captured_tables().await?.into_iter();
-        let listed = tables
-            .find(|table| !request.is_unmatched && table.id.to_string() == *name)
-            .ok_or_else(unknown)?;
         let (oid, rows) = (listed.oid, rows_of(&listed, &settings));
         let definition = database.value(&format!("SELECT {}", definition(oid))).await?;
         let mut described = database
@@ -83,11 +96,7 @@ impl Reader {
             .await?;
         let captured = Captured::new(described.pop().ok_or_else(unknown)?, &settings, source)?;
         let key = request.key_of(&captured.table, &settings.common.filters)?;
-        let filters = [
-            request.condition.clone(),
-            row_filters(database).await?.remove(&oid),
-        ];
-        let filters = filters
+        let filters = [request.condition.clone(), row_filter]
             .into_iter()
             .flatten()
             .filter(|filter| !filter.trim().is_empty());
@@ -105,6 +114,7 @@ impl Reader {
             definition,
             is_checked: false,
             size: settings.common.signals.chunk_size,
+            max_size: settings.common.signals.chunk_size,
             is_sample: request.automatic == Some(Extent::OneRow),
         })
     }
@@ -138,29 +148,34 @@ impl Reader {
         }
     }
 
-    pub(super) async fn read(&mut self, database: &mut Database, cursor: &mut Cursor) -> Result<Chunk<Rows>> {
-        let (began, limit) = (Instant::now(), database.settings.query_timeout.for_statements());
-        let has_timed_out = |error: &Error| {
-            error.code() == Some(QUERY_CANCELED) && !limit.is_zero() && began.elapsed() >= limit
-        };
+    pub(crate) async fn read(&mut self, database: &mut Database, cursor: &mut Cursor) -> Result<Chunk<Rows>> {
+        let began = Instant::now();
         match self.try_read(database, cursor).await {
             Ok(outcome) => outcome,
-            Err(error) if error.code() == Some(LOCK_NOT_AVAILABLE) => Ok(Chunk::Locked),
-            Err(error) if has_timed_out(&error) => Err(database
-                .settings
-                .query_timeout
-                .slow_chunk(&self.captured.table.id)),
-            Err(error) if error.is_transient() => Err(error.into()),
-            Err(error) => {
-                let current: Option<String> = database
-                    .value(&format!("SELECT {}", definition(self.oid)))
-                    .await?;
-                if current == self.definition {
-                    return Err(self.failure(error));
-                }
-                Ok(Chunk::Altered)
-            }
+            Err(error) => self.classify(database, error, began).await,
         }
+    }
+
+    /// Turns the error of a statement that started at `began` into the outcome of its read.
+    async fn classify<T>(&self, database: &mut Database, error: Error, began: Instant) -> Result<Chunk<T>> {
+        let timeout = &database.settings.query_timeout;
+        let limit = timeout.for_statements();
+        if error.code() == Some(LOCK_NOT_AVAILABLE) {
+            return Ok(Chunk::Locked);
+        }
+        if error.code() == Some(QUERY_CANCELED) && !limit.is_zero() && began.elapsed() >= limit {
+            return Err(timeout.slow_chunk(&self.captured.table.id));
+        }
+        if error.is_transient() {
+            return Err(error.into());
+        }
+        let current: Option<String> = database
+            .value(&format!("SELECT {}", definition(self.oid)))
+            .await?;
+        if current == self.definition {
+            return Err(self.failure(error));
+        }
+        Ok(Chunk::Altered)
     }
 
     /// The outer error is that of a statement.
@@ -194,22 +209,14 @@ impl Reader {
         let has_ties = !self.is_sample
             && self.key != self.captured.table.key
             && database.connection.server_version() >= 130_000;
-        // The first statement takes the lock, so that the table cannot change after its definition is read.
-        let sql = format!(
-            "SELECT FROM {table} LIMIT 0; SELECT {HORIZON}, {}; {} FETCH FIRST {size} ROWS {}",
-            definition(self.oid),
-            self.select(cursor),
-            if has_ties { "WITH TIES" } else { "ONLY" }
-        );
-        let mut received = match query_chunk(database, &sql).await? {
-            Ok(received) => received,
+        let ties = if has_ties { "WITH TIES" } else { "ONLY" };
+        let sql = format!("{} FETCH FIRST {size} ROWS {ties}", self.select(cursor));
+        let (received, horizon) = match self.query_rows(database, &sql).await? {
+            Ok(Some(found)) => found,
+            Ok(None) => return Ok(Ok(Chunk::Altered)),
             Err(error) => return Ok(Err(error)),
         };
-        let header = (!received.rows.is_empty()).then(|| received.rows.remove(0));
-        if header.as_ref().and_then(|row| row.text(2)) != self.definition.as_deref() {
-            return Ok(Ok(Chunk::Altered));
-        }
-        self.size = received.next_size(database.settings.common.signals.chunk_size);
+        self.size = received.next_size(self.max_size);
         let (rows, is_cut) = (received.rows, received.is_cut);
         // Only the server can tell where the rows that share a key end.
         if is_cut && has_ties {
@@ -222,15 +229,35 @@ impl Reader {
         }
         let (is_last, rows) = (!is_cut && rows.len() < size, rows.into_iter());
         let rows = ChunkRows { rows, is_last };
-        Ok(Horizon::parse(header.as_ref()).map(|horizon| Chunk::Rows((rows, horizon))))
+        Ok(Ok(Chunk::Rows((rows, horizon))))
     }
 
-    fn select(&self, cursor: &Cursor) -> String {
-        let (table, used, key) = (
-            &self.captured.table,
-            self.captured.layout.used_columns(),
-            self.key_list(""),
+    /// Runs a `SELECT`. Returns `None` if the table's definition has changed. The outer error is that of a statement.
+    async fn query_rows(
+        &self,
+        database: &mut Database,
+        select: &str,
+    ) -> Result<Result<Option<Received>>, Error> {
+        // The first statement takes the lock, so that the table cannot change after its definition is read.
+        let sql = format!(
+            "SELECT FROM {} LIMIT 0; SELECT {HORIZON}, {}; {select}",
+            self.rows,
+            definition(self.oid)
         );
+        let mut received = match query_chunk(database, &sql).await? {
+            Ok(received) => received,
+            Err(error) => return Ok(Err(error)),
+        };
+        let header = (!received.rows.is_empty()).then(|| received.rows.remove(0));
+        if header.as_ref().and_then(|row| row.text(2)) != self.definition.as_deref() {
+            return Ok(Ok(None));
+        }
+        Ok(Horizon::parse(header.as_ref()).map(|horizon| Some((received, horizon))))
+    }
+
+    /// Ends with a condition, to which others can be added.
+    fn select_all(&self) -> String {
+        let (table, used) = (&self.captured.table, self.captured.layout.used_columns());
         // The role may have no right to read an excluded column.
         let columns = joined(table.columns.iter().enumerate().map(|(index, column)| {
             if used[index] || self.key.contains(&index) {
@@ -239,7 +266,11 @@ impl Reader {
                 "NULL".to_owned()
             }
         }));
-        let mut sql = format!("SELECT {columns} FROM {} WHERE {}", self.rows, self.filter);
+        format!("SELECT {columns} FROM {} WHERE {}", self.rows, self.filter)
+    }
+
+    fn select(&self, cursor: &Cursor) -> String {
+        let (mut sql, key) = (self.select_all(), self.key_list(""));
         if self.is_sample {
             return format!("{sql} AND ({key}) IS NOT NULL");
         }
@@ -259,8 +290,15 @@ impl Reader {
     }
 }
 
+/// Finds the table of a request among the captured ones.
+pub(super) async fn find(database: &mut Database, request: &Collection) -> Result<ListedTable, Unreadable> {
+    let mut tables = database.captured_tables().await?.into_iter();
+    let found = tables.find(|table| !request.is_unmatched && table.id.to_string() == request.name);
+    found.ok_or_else(|| request.not_found("schema"))
+}
+
 /// Whether a session holds or awaits an exclusive lock on the table. Describing its defaults would wait for that lock.
-pub(super) async fn is_locked(database: &mut Database, table: &str) -> Result<bool> {
+pub(crate) async fn is_locked(database: &mut Database, table: &str) -> Result<bool> {
     let sql = format!(
         "SELECT FROM pg_catalog.pg_locks l JOIN pg_catalog.pg_database d ON d.oid = l.database \
          JOIN pg_catalog.pg_class c ON c.oid = l.relation JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \

@@ -42,16 +42,20 @@ impl Horizon {
         horizon.ok_or_else(|| ConnectorError::external("the server returned an invalid transaction snapshot"))
     }
 
-    /// Whether the end may lie inside a record, which happens when the server has flushed whole pages. The stream does
-    /// not reach such a position until more is written.
     pub(super) fn may_split_record(&self) -> bool {
-        const SMALLEST_PAGE: u64 = 1024;
-        self.end.0.trailing_zeros() >= SMALLEST_PAGE.trailing_zeros()
+        may_split_record(self.end)
     }
 
     pub(crate) fn sees(&self, xid: u32) -> bool {
         xid.wrapping_sub(self.xmax).cast_signed() < 0 && !self.running.contains(&xid)
     }
+}
+
+/// Whether the flushed end of the log may lie inside a record, which happens when the server has flushed whole pages. The
+/// stream does not reach such a position until more is flushed.
+pub(crate) fn may_split_record(end: Lsn) -> bool {
+    const SMALLEST_PAGE: u64 = 1024;
+    end.0.trailing_zeros() >= SMALLEST_PAGE.trailing_zeros()
 }
 
 /// Where the stream stops.
@@ -104,7 +108,7 @@ impl Gate {
 
     /// Accounts for what was streamed before the gate existed, possibly by another task. A transaction keeps its locks
     /// until it is visible, so every such transaction is among those that hold a write lock on the tables now.
-    pub(super) async fn add_writers(&mut self, database: &mut Database, tables: &[u32]) -> Result<()> {
+    pub(crate) async fn add_writers(&mut self, database: &mut Database, tables: &[u32]) -> Result<()> {
         let sql = format!(
             "WITH RECURSIVE tree (oid) AS (SELECT pg_catalog.unnest(ARRAY[{}]::oid[]) \
              UNION SELECT i.inhrelid FROM pg_catalog.pg_inherits i JOIN tree ON i.inhparent = tree.oid), \
@@ -122,7 +126,7 @@ impl Gate {
     }
 
     /// Waits briefly until queries see every transaction that may have been streamed, and returns whether they do.
-    pub(super) async fn is_all_visible(&mut self, database: &mut Database) -> Result<bool> {
+    pub(crate) async fn is_all_visible(&mut self, database: &mut Database) -> Result<bool> {
         let oldest = self
             .unseen
             .first()

@@ -18,4 +18,5 @@ mod slots;
 mod snapshots;
 mod support;
 mod validation;
+mod verify;
 mod warnings;

@@ -5,7 +5,7 @@ use towpath_connect::data::logical;
 use towpath_connect::error::Chain;
 use towpath_connect::{Converter, Decimal, ErrorKind, Schema, SchemaBuilder, SchemaRef, Struct, Type, Value};
 use towpath_schema_registry::testing::{self, new_topic, read, register, write};
-use towpath_schema_registry::{SchemaText, SchemaType};
+use towpath_schema_registry::{SchemaText, SchemaType, ScratchRegistry};
 use towpath_testkit::{Service, Services};
 
 const CONFLUENT: &str = "io.confluent.connect.avro.AvroConverter";
@@ -227,4 +227,33 @@ async fn schema_that_rejects_every_record_is_a_config_error() {
             kind
         );
     }
+}
+
+#[tokio::test]
+async fn scratch_registry_registers_nothing_but_reads_the_latest_version() {
+    let services = registry().await;
+    let (topic, scratch) = (new_topic("scratch"), ScratchRegistry::default());
+    let url = ("schema.registry.url", services.schema_registry_url());
+    let (schema, value) = order(None);
+    let mut real = converter(CONFLUENT, &[url]);
+    let registered = write(&mut *real, &topic, Some(&schema), &value).await.unwrap();
+
+    let (newer, newer_value) = order(Some("note"));
+    let mut writer = scratch.attach(|| converter(CONFLUENT, &[url]));
+    let bytes = write(&mut *writer, &topic, Some(&newer), &newer_value).await;
+    let bytes = bytes.unwrap().unwrap();
+
+    let latest = [
+        url,
+        ("auto.register.schemas", "false"),
+        ("use.latest.version", "true"),
+    ];
+    let mut with_latest = scratch.attach(|| converter(CONFLUENT, &latest));
+    let read = read(&mut *with_latest, &topic, &bytes).await.unwrap().value;
+    assert_eq!(
+        read.as_struct().unwrap().values(),
+        value.as_struct().unwrap().values()
+    );
+    let written = write(&mut *with_latest, &topic, Some(&schema), &value).await;
+    assert_eq!(written.unwrap(), registered);
 }

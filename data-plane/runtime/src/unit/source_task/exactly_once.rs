@@ -151,6 +151,7 @@ impl ExactlyOnceLoop {
                 self.commit(&stop).await?;
             }
             self.activity.report(state, &self.context);
+            self.handle_requests(state, &stop).await?;
             self.copies.send_if_due();
             if running {
                 self.copy_batch(&stop).await?;
@@ -159,6 +160,22 @@ impl ExactlyOnceLoop {
                 self.wait_while_paused(&stop).await;
             }
         }
+        Ok(())
+    }
+
+    /// Handles repairs and requested commits. A transaction that the connector defines is left open.
+    async fn handle_requests(&mut self, state: UnitState, stop: &CancellationToken) -> Result<(), Ended> {
+        let requests = &self.context.history.requests;
+        requests.deliver_repairs(&mut *self.polling.task, state);
+        if !requests.take_commit() {
+            return Ok(());
+        }
+        if !(self.boundary.is_connector_defined() && self.transaction.is_open()) {
+            self.transaction.make_offsets_due();
+            self.commit(stop).await?;
+        }
+        // A verification reads the control plane's copy.
+        self.copies.send_now();
         Ok(())
     }
 
@@ -397,6 +414,7 @@ impl ExactlyOnceLoop {
             () = stop.cancelled() => {}
             _changed = self.context.target.changed() => {}
             () = tokio::time::sleep_until(next_copy) => {}
+            () = self.context.history.requests.arrival() => {}
             never = super::refresh_findings(&mut *self.polling.task, &self.context.history) => match never {},
         }
     }

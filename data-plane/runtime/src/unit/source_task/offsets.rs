@@ -25,10 +25,10 @@ const TOPIC_READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Reads a connector's offsets from the control plane. Waits while it is unavailable, because a task may start during a
 /// leader election.
-pub(in crate::unit) async fn read_from_store(
-    environment: &Environment,
-    connector: &str,
-) -> Result<KeptOffsets> {
+///
+/// # Errors
+/// When the control plane rejects the request.
+pub async fn read_from_store(environment: &Environment, connector: &str) -> Result<KeptOffsets> {
     let mut backoff = retry_backoff();
     loop {
         match environment.offsets.read(connector).await {

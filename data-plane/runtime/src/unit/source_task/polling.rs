@@ -91,6 +91,7 @@ impl Polling {
                 .await;
             return Ok(None);
         }
+        let max_wait = context.history.requests.poll_wait(max_wait);
         let began = Instant::now();
         let polled = tokio::select! {
             biased;

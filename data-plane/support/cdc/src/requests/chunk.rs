@@ -23,6 +23,18 @@ pub enum Chunk<T> {
     Locked,
 }
 
+impl<T> Chunk<T> {
+    pub fn map<U>(self, convert: impl FnOnce(T) -> U) -> Chunk<U> {
+        match self {
+            Self::Rows(rows) => Chunk::Rows(convert(rows)),
+            Self::Empty => Chunk::Empty,
+            Self::Altered => Chunk::Altered,
+            Self::TooLarge => Chunk::TooLarge,
+            Self::Locked => Chunk::Locked,
+        }
+    }
+}
+
 /// The rows of a chunk that have not been emitted.
 #[derive(Debug)]
 pub struct ChunkRows<R> {

@@ -250,3 +250,19 @@ tests:
             value: 1
           - labels: 'ALERTS{alertname="RunMissed",alertstate="firing",severity="warning",cluster="c",connector="overdue"}'
             value: 1
+
+  - name: a copy that differs, and one that was repaired
+    interval: 1m
+    input_series:
+      - series: 'towpath_verification_differing_keys{cluster="c",instance="n1",connector="drifted"}'
+        values: '0x5 3x10'
+      - series: 'towpath_verification_differing_keys{cluster="c",instance="n2",connector="drifted"}'
+        values: '0x5 3x10'
+      - series: 'towpath_verification_differing_keys{cluster="c",instance="n1",connector="repaired"}'
+        values: '3x5 0x10'
+    promql_expr_test:
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 10m
+        exp_samples:
+          - labels: 'ALERTS{alertname="CopyDiffers",alertstate="firing",severity="critical",cluster="c",connector="drifted"}'
+            value: 1

@@ -1,4 +1,4 @@
-//! Tests the table picker, the backfill and the formatted records with PostgreSQL CDC.
+//! Tests the table picker, the backfill, the formatted records and the Verify tab with PostgreSQL CDC.
 
 use reqwest::{Method, StatusCode};
 use serde_json::json;
@@ -187,5 +187,45 @@ async fn records_tab_formats_change_events_exactly_and_filters_them() {
     browser.sees(".records", r#""v":9007199254740993"#).await;
     browser.click(&format!("{}.public.other", ledger.name)).await;
     browser.sees("main", "matches 0 of 1 loaded record.").await;
+    browser.assert_no_faults().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn verify_tab_finds_a_lost_update_and_repairs_it_after_confirmation() {
+    let (cluster, browser, ledger) = start("SELECT 1", "public.t", "verify").await;
+    cluster.rest.wait_running("cdc", 1).await;
+    browser.click("Verify…").await;
+    browser.fill("Tables (optional, one per line)", "public.t").await;
+    browser.click("Start verification").await;
+    browser.sees("[aria-label='Verified tables']", "Equal").await;
+    assert!(!browser.offers("Repair…").await);
+
+    // The publication omits this update, and the lock keeps the next verification in progress.
+    for sql in [
+        "ALTER PUBLICATION dbz_publication SET (publish = 'insert')",
+        "UPDATE t SET filler = 'lost'",
+        "ALTER PUBLICATION dbz_publication SET (publish = 'insert, update, delete, truncate')",
+        "BEGIN; LOCK t",
+    ] {
+        ledger.sql(sql).await;
+    }
+    browser.click("Verify…").await;
+    browser.click("Start verification").await;
+    browser.click("Cancel verification").await;
+    browser.sees(".card [role=status]", "Cancelled").await;
+    ledger.sql("COMMIT").await;
+
+    browser.click("Verify…").await;
+    browser.click("Start verification").await;
+    for text in ["id=1", "Changed in the topic", "Source", "filler"] {
+        browser.sees("[aria-label=Differences]", text).await;
+    }
+    browser.click("Repair…").await;
+    browser.sees("dialog", "Every consumer of the topics").await;
+    browser.click("Verify and repair").await;
+    browser.sees("[aria-label=Differences]", "Repaired").await;
+    browser
+        .sees("[aria-label='Earlier verifications']", "Different")
+        .await;
     browser.assert_no_faults().await;
 }

@@ -28,7 +28,7 @@ const UNIQUE_KEYS: &str = "SELECT index_name, column_name FROM information_schem
      WHERE table_schema = COALESCE(?, DATABASE()) AND table_name = ? AND non_unique = 0 \
      AND column_name NOT IN (SELECT column_name FROM information_schema.columns \
      WHERE table_schema = COALESCE(?, DATABASE()) AND table_name = ? AND generation_expression = 'ROW END') \
-     ORDER BY index_name";
+     ORDER BY index_name, seq_in_index";
 
 const ENGINES_WITHOUT_ROLLBACK: [&str; 6] = ["MyISAM", "MRG_MyISAM", "Aria", "MEMORY", "CSV", "ARCHIVE"];
 

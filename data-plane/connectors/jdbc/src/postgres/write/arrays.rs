@@ -65,6 +65,16 @@ impl Wire {
         }
     }
 
+    /// The expression that converts column `index` of the relation `r` for a column of `sql_type`.
+    pub(super) fn expression(self, index: usize, sql_type: &str) -> String {
+        match self {
+            Self::Cast => format!("r.c{index}::{sql_type}"),
+            Self::Numeric => format!("r.c{index}::numeric"),
+            Self::Bit => format!("r.c{index}::int::bit(1)"),
+            _ => format!("r.c{index}"),
+        }
+    }
+
     fn array(self) -> Type {
         match self {
             Self::Bool | Self::Bit => Type::BOOL_ARRAY,

@@ -51,9 +51,10 @@ const BEHAVIOR: &str = "WITH RECURSIVE tree AS (SELECT to_regclass($1)::oid AS i
 /// Lists the columns of a table's unique indexes. `indoption` has no entries for the columns of an `INCLUDE` clause.
 const UNIQUE_KEYS: &str = "SELECT c.relname::text, i.indisprimary, a.attname::text FROM pg_catalog.pg_index i \
      JOIN pg_catalog.pg_class c ON c.oid = i.indexrelid \
-     JOIN LATERAL unnest(i.indkey::int2[], i.indoption::int2[]) k(place, flags) ON k.flags IS NOT NULL \
+     JOIN LATERAL unnest(i.indkey::int2[], i.indoption::int2[]) WITH ORDINALITY k(place, flags, n) \
+     ON k.flags IS NOT NULL \
      JOIN pg_catalog.pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = k.place \
-     WHERE i.indrelid = to_regclass($1) AND i.indisunique AND i.indpred IS NULL AND i.indexprs IS NULL ORDER BY 1";
+     WHERE i.indrelid = to_regclass($1) AND i.indisunique AND i.indpred IS NULL AND i.indexprs IS NULL ORDER BY 1, k.n";
 
 pub(super) async fn unique_keys(
     session: &PostgresSession,

@@ -3,7 +3,6 @@
 use bytes::{BufMut, BytesMut};
 use towpath_connect::Value;
 use towpath_connector_kit::change_events::is_placeholder;
-use towpath_java_time::moment::{Moment, SECONDS_PER_DAY, Wall};
 
 use super::names::TypeName;
 use super::{CopiedType, Engine};
@@ -13,7 +12,7 @@ use crate::sink::cell::{Cell, Kind};
 use crate::sink::layout::Field;
 use crate::sink::reading::{Clocks, FieldType, Reading, Unit};
 use crate::sink::store::TableColumn;
-use crate::sink::text;
+use crate::sink::text::{self, postgres_text};
 
 /// The notation in which a value is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -168,28 +167,4 @@ fn vector(numbers: &[Value]) -> Option<Cell> {
         bytes.put_f32_le(*number);
     }
     Some(Cell::Bytes(bytes.freeze()))
-}
-
-/// Formats a date or timestamp as PostgreSQL does in UTC. Infinity is text already.
-fn postgres_text(cell: Cell, has_zone: bool) -> Cell {
-    let wall = match cell {
-        Cell::Date(days) => Wall(Moment::new(days * SECONDS_PER_DAY, 0)),
-        Cell::Moment(moment, _) if has_zone => Wall(moment),
-        Cell::Moment(_, wall) => wall,
-        _ => return cell,
-    };
-    let at = wall.civil();
-    let (year, era) = if at.year > 0 {
-        (at.year, "")
-    } else {
-        (1 - at.year, " BC")
-    };
-    let mut time = String::new();
-    if matches!(cell, Cell::Moment(..)) {
-        let fraction = format!(".{:06}", at.nanos / 1000);
-        let fraction = fraction.trim_end_matches('0').trim_end_matches('.');
-        time = format!(" {:02}:{:02}:{:02}{fraction}", at.hour, at.minute, at.second);
-    }
-    let zone = if has_zone { "+00" } else { "" };
-    Cell::Text(format!("{year:04}-{:02}-{:02}{time}{zone}{era}", at.month, at.day).into())
 }

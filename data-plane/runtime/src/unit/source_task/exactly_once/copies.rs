@@ -68,10 +68,15 @@ impl Copies {
     /// Sends the queued offsets if the interval has elapsed and the previous request has completed.
     pub(super) fn send_if_due(&mut self) {
         if Instant::now() >= self.due_at {
-            self.due_at = Instant::now() + self.interval;
-            self.take_result();
-            self.send();
+            self.send_now();
         }
+    }
+
+    /// Sends the queued offsets if the previous request has completed.
+    pub(super) fn send_now(&mut self) {
+        self.due_at = Instant::now() + self.interval;
+        self.take_result();
+        self.send();
     }
 
     fn send(&mut self) {

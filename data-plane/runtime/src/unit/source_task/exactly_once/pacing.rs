@@ -62,6 +62,7 @@ impl ExactlyOnceLoop {
             self.commit(stop).await?;
         }
         self.activity.report(state, &self.context);
+        self.handle_requests(state, stop).await?;
         self.copies.send_if_due();
         if is_running && let Some(count) = self.throttle.take_records(remaining) {
             return Ok(Some(count));

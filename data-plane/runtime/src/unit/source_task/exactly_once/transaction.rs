@@ -75,7 +75,8 @@ pub(super) struct Transaction {
     offsets: NewestOffsets,
     /// The minimum time between a commit and a transaction that holds only offsets.
     offsets_interval: Duration,
-    committed_at: Instant,
+    /// When the last commit ended. `None` after a request to commit, which does not wait for `offsets_interval`.
+    committed_at: Option<Instant>,
     /// The number of records in the open transaction.
     sent: usize,
     /// The task id, such as `connector-0`, for messages.
@@ -98,7 +99,7 @@ impl Transaction {
             is_abandoned: false,
             offsets: NewestOffsets::default(),
             offsets_interval: context.environment.settings.offset_flush_interval,
-            committed_at: Instant::now(),
+            committed_at: Some(Instant::now()),
             sent: 0,
             task: context.spec.unit.to_string(),
             stop_grace: context.environment.settings.offset_flush_timeout,
@@ -141,9 +142,15 @@ impl Transaction {
 
     /// Returns whether offsets have waited long enough for a transaction of their own, or the task is stopping.
     pub(super) fn are_offsets_alone_due(&self, stop: &CancellationToken) -> bool {
+        let is_over = |since: Instant| since.elapsed() >= self.offsets_interval;
         !self.is_open
             && !self.offsets.is_empty()
-            && (stop.is_cancelled() || self.committed_at.elapsed() >= self.offsets_interval)
+            && (stop.is_cancelled() || self.committed_at.is_none_or(is_over))
+    }
+
+    /// Lets the next commit write offsets that have no records, however recent the last commit is.
+    pub(super) fn make_offsets_due(&mut self) {
+        self.committed_at = None;
     }
 
     /// Sends the batch in order, beginning a transaction if none is open. A stopping task may send only part of the
@@ -262,7 +269,7 @@ impl Transaction {
             }
         }
         self.is_open = false;
-        self.committed_at = Instant::now();
+        self.committed_at = Some(Instant::now());
         meter.committed(began.elapsed(), true);
         meter.transaction(std::mem::take(&mut self.sent));
         meter.set_active(0);

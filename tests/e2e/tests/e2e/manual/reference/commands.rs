@@ -102,7 +102,9 @@ fn describe(words: &[&str], inherited: &[[String; 4]]) -> String {
         rows.retain(|row| !inherited.contains(row));
         options.extend(rows.iter().cloned());
         let first = match heading.as_str() {
-            "Arguments" | "Options" | "Global options" => heading.trim_end_matches('s').to_lowercase(),
+            "Arguments" | "Options" | "Global options" | "Examples" => {
+                heading.trim_end_matches('s').to_lowercase()
+            }
             topic => format!("{} option", topic.to_lowercase()),
         };
         block += &table([&first, "variable", "default", "description"], rows);

@@ -1,0 +1,239 @@
+//! `verify`: starts a verification, follows it to its end and reports the result. A worker does the comparing.
+
+mod conclusion;
+mod report;
+
+use std::time::Duration;
+
+use clap::Args;
+use tokio::signal::ctrl_c;
+use tokio::time::{Instant, sleep};
+use towpath_wire::v1;
+
+use self::conclusion::Conclusion;
+pub(super) use self::conclusion::command_line;
+use crate::args::{OutputArgs, durations};
+use crate::failure::{CommandError, VerifyError};
+use crate::output::{self, Format};
+use crate::printer::Printer;
+use crate::session::Session;
+use crate::untrusted_text::sanitize_line;
+
+/// The control plane polls the worker at about the same interval.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The options of a new verification.
+const START_OPTIONS: [&str; 7] = [
+    "tables",
+    "sink",
+    "repair",
+    "delete_extra",
+    "max_deletes",
+    "rate_limit",
+    "lag_timeout",
+];
+
+pub(super) const EXAMPLES: &str = "\
+Examples:
+  kcctl verify shop-source --sink shop-sink
+          Compare all captured tables with their topics and with the sink's target
+  kcctl verify shop-source public.orders --rate-limit 5000
+          Compare one table with its topic, at 5,000 rows a second
+  kcctl verify shop-source --sink shop-sink --repair --delete-extra
+          Repair all differences, and check those keys again
+  kcctl verify shop-source --last -o json
+          Print the latest verification, such as a scheduled one";
+
+#[derive(Debug, Args)]
+pub(crate) struct VerifyArgs {
+    /// Name of the source connector
+    #[arg(value_name = "CONNECTOR NAME")]
+    name: String,
+    /// Captured tables, each as `schema.table`, or as `database.table` for MySQL and MariaDB [default: all captured tables]
+    #[arg(value_name = "TABLE")]
+    tables: Vec<String>,
+    /// Also compare the target of this JDBC or search sink. Without it, only the topics are compared
+    #[arg(long, value_name = "SINK", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    sink: Option<String>,
+    /// Send the current rows of missing and changed keys again. Every consumer of the topics sees them
+    #[arg(long)]
+    repair: bool,
+    /// Also send deletes for extra keys
+    #[arg(long, requires = "repair")]
+    delete_extra: bool,
+    /// Delete nothing if there are more extra keys than this [default: 100]
+    #[arg(long, value_name = "N", requires = "delete_extra")]
+    max_deletes: Option<u32>,
+    /// The most rows per second to read from each of the source, the topics and the target [default: the source's
+    /// `record.rate.limit`]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    rate_limit: Option<u64>,
+    /// How long each wait for a connector to catch up may take [default: 2m]
+    #[arg(long, value_name = "DURATION", value_parser = durations::parse)]
+    lag_timeout: Option<Duration>,
+    /// Show the latest verification instead of starting one, and follow it if it is in progress. Ctrl-C does not cancel it
+    #[arg(long, conflicts_with_all = START_OPTIONS)]
+    last: bool,
+    /// Cancel the verification in progress, and exit with 0 when it has ended
+    #[arg(long, conflicts_with_all = START_OPTIONS, conflicts_with = "last")]
+    cancel: bool,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+impl VerifyArgs {
+    fn request(&self) -> v1::StartVerificationRequest {
+        let millis = |timeout: Duration| u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX);
+        v1::StartVerificationRequest {
+            connector: self.name.clone(),
+            tables: self.tables.clone(),
+            sink: self.sink.clone().unwrap_or_default(),
+            repair: self.repair,
+            delete_extra: self.delete_extra,
+            max_deletes: self.max_deletes,
+            rate_limit: self.rate_limit,
+            lag_timeout_ms: self.lag_timeout.map(millis),
+        }
+    }
+}
+
+pub(super) async fn run(session: &Session<'_>, args: &VerifyArgs) -> Result<(), CommandError> {
+    let mut own_number = None;
+    let ended = unless_interrupted(verify(session, args, &mut own_number)).await;
+    let ended = match (ended, own_number) {
+        // The handler stays installed, so a second Ctrl-C has to be awaited too.
+        (None, Some(number)) => unless_interrupted(cancel(session, &args.name, number)).await,
+        (ended, _) => ended,
+    };
+    let name = sanitize_line(&args.name);
+    let verification = ended.ok_or(VerifyError::Interrupted { name })??;
+    print(session.printer, args, verification)
+}
+
+/// Returns `None` after Ctrl-C.
+async fn unless_interrupted<T>(work: impl Future<Output = T>) -> Option<T> {
+    tokio::select! {
+        biased;
+        Ok(()) = ctrl_c() => None,
+        result = Box::pin(work) => Some(result),
+    }
+}
+
+/// Returns the verification when it has ended. Sets `own_number` if this command has started it.
+async fn verify(
+    session: &Session<'_>,
+    args: &VerifyArgs,
+    own_number: &mut Option<u64>,
+) -> Result<v1::Verification, CommandError> {
+    let (cluster, name) = (&session.cluster, sanitize_line(&args.name));
+    if args.cancel {
+        let last = cluster.last_verification(&args.name).await?;
+        let running = last.filter(|last| last.ended_ms.is_none());
+        let number = running.ok_or(VerifyError::NoneInProgress { name })?.number;
+        return cancel(session, &args.name, number).await;
+    }
+    if args.last {
+        let last = cluster.last_verification(&args.name).await?;
+        let last = last.ok_or(VerifyError::NoneYet { name })?;
+        return follow(session, &args.name, &last).await;
+    }
+    let request = args.request();
+    let started = session
+        .with_worker(async || cluster.start_verification(&request).await)
+        .await?;
+    let number = *own_number.insert(started.number);
+    session
+        .printer
+        .status(&format!("Started verification {number} of connector {name}"));
+    follow(session, &args.name, &started).await
+}
+
+async fn cancel(session: &Session<'_>, name: &str, number: u64) -> Result<v1::Verification, CommandError> {
+    session
+        .printer
+        .status(&format!("Cancelling verification {number}"));
+    let cancelled = session.cluster.cancel_verification(name, number).await?;
+    follow(session, name, &cancelled).await
+}
+
+/// Waits for as long as the verification takes. `--timeout` limits only an outage of the cluster.
+async fn follow(
+    session: &Session<'_>,
+    name: &str,
+    started: &v1::Verification,
+) -> Result<v1::Verification, CommandError> {
+    let (number, mut answered_at) = (started.number, Instant::now());
+    loop {
+        match session.cluster.verification(name, number).await {
+            Ok(current) if current.started_ms != started.started_ms => {
+                let name = sanitize_line(name);
+                return Err(VerifyError::Replaced { name, number }.into());
+            }
+            Ok(current) if current.ended_ms.is_some() => return Ok(current),
+            Ok(current) => {
+                answered_at = Instant::now();
+                show_progress(session.printer, &current.result.unwrap_or_default());
+            }
+            Err(error) if error.is_transient() && answered_at.elapsed() < session.timeout => {
+                session.printer.progress("waiting for the cluster", "");
+            }
+            Err(error) => return Err(error.into()),
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+fn show_progress(printer: &Printer, result: &v1::VerificationResult) {
+    let counts = result.counts.unwrap_or_default();
+    let counts = format!(
+        " (source {}, topics {}, target {})",
+        counts.source_rows, counts.topic_records, counts.target_rows
+    );
+    printer.progress(
+        &sanitize_line(result.reason.as_deref().unwrap_or("starting")),
+        &counts,
+    );
+}
+
+fn print(printer: &Printer, args: &VerifyArgs, verification: v1::Verification) -> Result<(), CommandError> {
+    let (format, number) = (args.output.format(), verification.number);
+    if format != Format::Table {
+        output::print(printer, format, &verification);
+    }
+    let result = verification.result.unwrap_or_default();
+    let request = v1::StartVerificationRequest {
+        connector: args.name.clone(),
+        ..verification.request.unwrap_or_default()
+    };
+    if args.cancel {
+        if format == Format::Table {
+            printer.note(&format!(
+                "Verification {number} has ended as {}",
+                sanitize_line(&result.state)
+            ));
+        }
+        return Ok(());
+    }
+    if format == Format::Table {
+        if let Some(started) = towpath_rest::iso(verification.started_ms).filter(|_| args.last) {
+            printer.line(&format!("Verification {number} started at {started}"));
+        }
+        printer.lines(&report::lines(&request, &result, printer.style()));
+    }
+    let (sentence, exit) = match Conclusion::new(&request, &result) {
+        Conclusion::Equal(sentence) => (sentence, Ok(())),
+        Conclusion::Different(sentence) => (sentence, Err(CommandError::Reported)),
+        Conclusion::Undecided { outcome, hint } => {
+            return Err(VerifyError::Undecided {
+                number,
+                outcome,
+                hint,
+            }
+            .into());
+        }
+    };
+    if format == Format::Table {
+        printer.line(&sentence);
+    }
+    exit
+}

@@ -1,0 +1,149 @@
+//! Sums up a verification that has ended, and chooses the next step.
+
+use towpath_rest::shell_word;
+use towpath_wire::v1::{StartVerificationRequest, VerificationCounts, VerificationResult};
+
+use crate::args::durations;
+use crate::untrusted_text::{sanitize, sanitize_line};
+
+/// The server's default for `max_deletes`.
+const DEFAULT_MAX_DELETES: u32 = 100;
+
+/// All texts are sanitized.
+pub(super) enum Conclusion {
+    Equal(String),
+    Different(String),
+    Undecided { outcome: String, hint: String },
+}
+
+impl Conclusion {
+    pub(super) fn new(request: &StartVerificationRequest, result: &VerificationResult) -> Self {
+        let counts = result.counts.unwrap_or_default();
+        let repaired = match counts.repaired {
+            0 => String::new(),
+            count => format!(", and {count} key(s) were repaired"),
+        };
+        let (outcome, advice) = match result.state.as_str() {
+            "EQUAL" => {
+                return Self::Equal(format!(
+                    "Equal: {} row(s) were compared{repaired}",
+                    counts.source_rows
+                ));
+            }
+            "DIFFERENT" => {
+                let (left, step) = (
+                    differing_keys(&counts).saturating_sub(counts.repaired),
+                    next_step(request, result),
+                );
+                let unchecked = match counts.unchecked {
+                    0 => String::new(),
+                    count => format!(", {count} more were not checked again"),
+                };
+                return Self::Different(format!(
+                    "Different: {left} key(s) differ{unchecked}{repaired}; {step}"
+                ));
+            }
+            "INCONCLUSIVE" if counts.unchecked > 0 => (
+                "is inconclusive".to_owned(),
+                backfill_step(request, result) + ", and then",
+            ),
+            "INCONCLUSIVE" => (
+                "is inconclusive".to_owned(),
+                "when the cause is resolved,".to_owned(),
+            ),
+            "FAILED" => ("failed".to_owned(), "when the cause is resolved,".to_owned()),
+            "CANCELLED" => ("was cancelled".to_owned(), "to start over,".to_owned()),
+            other => (
+                format!("ended as {}", sanitize_line(other)),
+                "to start over,".to_owned(),
+            ),
+        };
+        Self::Undecided {
+            outcome: match &result.reason {
+                Some(reason) => format!("{outcome}: {}", sanitize(reason)),
+                None => outcome,
+            },
+            hint: format!("{advice} run `{}`", command_line(request)),
+        }
+    }
+}
+
+/// The keys that differ, including those that were repaired.
+pub(super) fn differing_keys(counts: &VerificationCounts) -> u64 {
+    counts
+        .missing
+        .saturating_add(counts.extra)
+        .saturating_add(counts.changed)
+}
+
+fn next_step(request: &StartVerificationRequest, result: &VerificationResult) -> String {
+    let counts = result.counts.unwrap_or_default();
+    if counts.unchecked > 0 {
+        return backfill_step(request, result);
+    }
+    let extra = u32::try_from(counts.extra).unwrap_or(u32::MAX);
+    let is_over_limit = extra > request.max_deletes.unwrap_or(DEFAULT_MAX_DELETES);
+    let repair = StartVerificationRequest {
+        repair: true,
+        delete_extra: request.delete_extra || extra > 0,
+        max_deletes: if is_over_limit {
+            Some(extra)
+        } else {
+            request.max_deletes
+        },
+        ..request.clone()
+    };
+    if repair == *request {
+        let names = [&request.connector, &request.sink]
+            .into_iter()
+            .filter(|name| !name.is_empty());
+        return format!(
+            "the repair did not fix them, so look for errors with `{}`",
+            command("describe connector", names)
+        );
+    }
+    let deletes = match extra {
+        0 => String::new(),
+        count => format!(", which deletes {count} extra row(s)"),
+    };
+    format!("to repair them, run `{}`{deletes}", command_line(&repair))
+}
+
+fn backfill_step(request: &StartVerificationRequest, result: &VerificationResult) -> String {
+    let tables = result
+        .tables
+        .iter()
+        .filter(|table| table.counts.is_some_and(|counts| counts.unchecked > 0));
+    let names = std::iter::once(&request.connector).chain(tables.map(|table| &table.table));
+    let placeholder = if result.tables.is_empty() { " TABLE..." } else { "" };
+    format!(
+        "to send all rows again, run `{}{placeholder}`",
+        command("backfill", names)
+    )
+}
+
+/// The sanitized command that makes this request.
+pub(in crate::commands) fn command_line(request: &StartVerificationRequest) -> String {
+    let mut line = command(
+        "verify",
+        std::iter::once(&request.connector).chain(&request.tables),
+    );
+    let lag_timeout = request
+        .lag_timeout_ms
+        .map(|millis| std::time::Duration::from_millis(millis.into()));
+    let options = [
+        (!request.sink.is_empty()).then(|| format!(" --sink {}", sanitize_line(&shell_word(&request.sink)))),
+        request.repair.then(|| " --repair".to_owned()),
+        request.delete_extra.then(|| " --delete-extra".to_owned()),
+        request.max_deletes.map(|limit| format!(" --max-deletes {limit}")),
+        request.rate_limit.map(|limit| format!(" --rate-limit {limit}")),
+        lag_timeout.map(|timeout| format!(" --lag-timeout {}", durations::show(timeout))),
+    ];
+    line.extend(options.into_iter().flatten());
+    line
+}
+
+fn command<'a>(verb: &str, arguments: impl Iterator<Item = &'a String>) -> String {
+    let words: Vec<String> = arguments.map(|argument| shell_word(argument)).collect();
+    sanitize_line(&format!("kcctl {verb} {}", words.join(" ")))
+}

@@ -1,0 +1,132 @@
+//! Formats the counts, differences, gaps and notes of a verification that has ended.
+
+use towpath_wire::v1;
+
+use super::conclusion::differing_keys;
+use crate::style::Style;
+use crate::table::{self, Column};
+use crate::untrusted_text::{sanitize, sanitize_line};
+
+/// The most differences in the table. JSON and YAML have all that the worker keeps.
+const SHOWN_DIFFERENCES: usize = 50;
+
+type Count = fn(&v1::VerificationCounts) -> u64;
+
+const TARGET_ROWS: &str = "TARGET ROWS";
+const COUNTS: [(&str, Count); 6] = [
+    ("ROWS", |counts| counts.source_rows),
+    ("RECORDS", |counts| counts.topic_records),
+    (TARGET_ROWS, |counts| counts.target_rows),
+    ("MISSING", |counts| counts.missing),
+    ("EXTRA", |counts| counts.extra),
+    ("CHANGED", |counts| counts.changed),
+];
+/// The columns that are shown only if some table has a count in them.
+const RARE_COUNTS: [(&str, Count); 3] = [
+    ("REPAIRED", |counts| counts.repaired),
+    ("NOT RETAINED", |counts| counts.not_retained),
+    ("UNCHECKED", |counts| counts.unchecked),
+];
+
+pub(super) fn lines(
+    request: &v1::StartVerificationRequest,
+    result: &v1::VerificationResult,
+    style: Style,
+) -> Vec<String> {
+    let has_sink = !request.sink.is_empty();
+    let is_complete = matches!(result.state.as_str(), "EQUAL" | "DIFFERENT" | "INCONCLUSIVE");
+    let mut lines = Vec::new();
+    if !result.tables.is_empty() {
+        lines.extend([counts_table(request, result, style), String::new()]);
+    }
+    if !result.differences.is_empty() {
+        lines.push(differences_table(request, result, style));
+        let (total, listed) = (
+            differing_keys(&result.counts.unwrap_or_default()),
+            result.differences.len(),
+        );
+        let shown = listed.min(SHOWN_DIFFERENCES);
+        if u64::try_from(shown).is_ok_and(|shown| shown < total) {
+            lines.push(format!(
+                " These are {shown} of {total} differences; `--last -o json` lists {listed}"
+            ));
+        }
+        lines.push(String::new());
+    }
+    for table in &result.tables {
+        let name = sanitize_line(&table.table);
+        lines.extend(
+            table
+                .gaps
+                .iter()
+                .map(|gap| format!("Not compared in {name}: {}", sanitize(gap))),
+        );
+        lines.extend(
+            table
+                .notes
+                .iter()
+                .map(|note| format!("Note on {name}: {}", sanitize(note))),
+        );
+    }
+    if is_complete && !result.has_details {
+        lines.push("The tables and keys are unavailable: the worker no longer has them, or you lack the operator role".to_owned());
+    }
+    if is_complete && !has_sink {
+        lines.push(
+            "Only the topics were compared; add `--sink SINK` to compare a sink's target too".to_owned(),
+        );
+    }
+    lines
+}
+
+fn counts_table(
+    request: &v1::StartVerificationRequest,
+    result: &v1::VerificationResult,
+    style: Style,
+) -> String {
+    let mut shown = Vec::from(COUNTS);
+    shown.retain(|(heading, _)| *heading != TARGET_ROWS || !request.sink.is_empty());
+    let total = result.counts.unwrap_or_default();
+    shown.extend(RARE_COUNTS.into_iter().filter(|(_, count)| count(&total) > 0));
+    let mut columns = vec![Column::new("TABLE"), Column::new("STATE")];
+    columns.extend(shown.iter().map(|&(heading, _)| Column::new(heading)));
+    let row = |table: &v1::TableVerification| {
+        let counts = table.counts.unwrap_or_default();
+        let mut cells = vec![sanitize_line(&table.table), sanitize_line(&table.state)];
+        cells.extend(shown.iter().map(|(_, count)| count(&counts).to_string()));
+        cells
+    };
+    let rows: Vec<_> = result.tables.iter().map(row).collect();
+    table::render(&columns, &rows, style)
+}
+
+fn differences_table(
+    request: &v1::StartVerificationRequest,
+    result: &v1::VerificationResult,
+    style: Style,
+) -> String {
+    let was_target_compared = |name: &str| {
+        let mut tables = result.tables.iter();
+        !request.sink.is_empty() && tables.any(|table| table.table == name && !table.target.is_empty())
+    };
+    let row = |difference: &v1::RowDifference| {
+        let mut kind = difference.kind.to_lowercase();
+        if !difference.is_in_target && was_target_compared(&difference.table) {
+            kind += ", topic only";
+        }
+        if difference.is_repaired {
+            kind += ", repaired";
+        }
+        let (stage, columns) = (difference.stage.to_lowercase(), difference.columns.join(", "));
+        let cells = [&difference.table, &difference.key, &kind, &stage, &columns];
+        Vec::from(cells.map(|cell| sanitize_line(cell)))
+    };
+    let rows: Vec<_> = result
+        .differences
+        .iter()
+        .take(SHOWN_DIFFERENCES)
+        .map(row)
+        .collect();
+    let columns = ["TABLE", "KEY", "DIFFERENCE", "STAGE", "COLUMNS"].map(Column::new);
+    table::render(&columns, &rows, style)
+}

@@ -1,0 +1,414 @@
+//! Follows one verification: finds its worker, polls it, relays its requests to the connectors' tasks, and stores its
+//! end. Runs as a task of the controller until the verification has ended or this node no longer leads.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use http::StatusCode;
+use tokio::sync::watch;
+use tokio::time::Instant;
+use towpath_raft::{ClusterStore, Reads as _};
+use towpath_state::{
+    ClusterState, Verification, VerificationChange, VerificationOutcome, VerificationRequest,
+    VerificationResult, VerificationStep,
+};
+use towpath_types::{Chain, ConnectorName, RateLimit, WorkerId};
+use towpath_wire::v1::verify_question::Wanted;
+use towpath_wire::v1::worker_answer::Answer;
+use towpath_wire::v1::worker_request::Request;
+use towpath_wire::{features, v1};
+
+use super::messages::{stored_counts, wire_request};
+use super::requirements::{able_workers, check_scheduled_sink};
+use super::{Progress, RUNNING, propose};
+use crate::error::ApiError;
+use crate::health::truncated;
+use crate::sessions::{AskError, Directory, LiveSession};
+use crate::tenants::{Tenant, TenantSet};
+
+/// The time between two polls, which each of the verification's waits for a commit may add.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The time between two attempts to find a worker.
+const BEGIN_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a verification waits for a worker that is able and not busy.
+const BEGIN_TIMEOUT: Duration = Duration::from_secs(600);
+/// How long polls may fail. A worker cancels a verification that has not been polled for a minute.
+const POLL_TIMEOUT: Duration = Duration::from_secs(90);
+/// The deadline for a worker's answer from memory.
+const QUICK_DEADLINE: Duration = Duration::from_secs(5);
+/// The deadline for an answer that involves a config provider or a task. No poll is sent meanwhile.
+const SLOW_DEADLINE: Duration = Duration::from_secs(30);
+/// The maximum length of a stored reason.
+const MAX_REASON_BYTES: usize = 2_000;
+
+pub(super) struct Follower {
+    store: Arc<dyn ClusterStore>,
+    directory: Arc<Directory>,
+    source: ConnectorName,
+    id: String,
+    progress: watch::Sender<Progress>,
+    /// The worker that may still be running the verification.
+    busy_worker: Option<WorkerId>,
+    /// When a worker last answered, or else when this follower started.
+    last_answer: Instant,
+    /// The sequence number of the latest repair that this follower has handled.
+    last_repair: u64,
+    /// The outcome of that repair, until the worker has received it.
+    repair_outcome: Option<v1::RepairOutcome>,
+}
+
+/// A request to begin, with the workers to offer it to.
+struct Begin {
+    workers: Vec<Arc<LiveSession>>,
+    request: Request,
+    tenant: Option<v1::TenantRules>,
+    sink_tenant: Option<v1::TenantRules>,
+}
+
+impl Follower {
+    pub(super) fn new(
+        store: Arc<dyn ClusterStore>,
+        directory: Arc<Directory>,
+        source: ConnectorName,
+        id: String,
+        progress: watch::Sender<Progress>,
+    ) -> Self {
+        Self {
+            store,
+            directory,
+            source,
+            id,
+            progress,
+            busy_worker: None,
+            last_answer: Instant::now(),
+            last_repair: 0,
+            repair_outcome: None,
+        }
+    }
+
+    pub(super) async fn run(mut self) {
+        let progress = self.progress.clone();
+        tokio::select! { () = progress.closed() => {}, () = self.follow() => {} }
+    }
+
+    async fn follow(&mut self) {
+        while let Some(verification) = self.in_progress() {
+            let (step, interval) = match verification.worker.clone() {
+                Some(worker) => (self.poll(worker, &verification.request).await, POLL_INTERVAL),
+                None => (self.begin(&verification).await, BEGIN_INTERVAL),
+            };
+            let Some(step) = step else {
+                tokio::time::sleep(interval).await;
+                continue;
+            };
+            let connector = self.source.clone();
+            if let Err(error) = propose(&*self.store, vec![VerificationChange { connector, step }]).await {
+                let (connector, error) = (&self.source, Chain(&error));
+                tracing::warn!(%connector, %error, "could not store the state of a verification; retrying");
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        if let Some(worker) = &self.busy_worker {
+            let stop = question(
+                self.source.as_str(),
+                &self.id,
+                Wanted::Stop(v1::StopVerification {}),
+            );
+            // If this request is lost, the worker stops because it is no longer polled.
+            if let Err(error) = ask(&self.directory, worker, stop, QUICK_DEADLINE).await {
+                tracing::debug!(connector = %self.source, %error, "could not tell a worker to stop a verification");
+            }
+        }
+    }
+
+    /// Returns `None` once the verification has ended, which the state machine does too if a connector is changed.
+    fn in_progress(&self) -> Option<Verification> {
+        self.store.read_local(|state| {
+            let running = state.verifications(self.source.as_str())?.in_progress()?;
+            (running.id == self.id).then(|| running.clone())
+        })
+    }
+
+    /// Offers the verification to each able worker. One that accepts without this node learning of it is never polled,
+    /// so it repairs nothing and stops by its own timeout.
+    async fn begin(&mut self, verification: &Verification) -> Option<VerificationStep> {
+        let tenants = self.directory.tenants.current();
+        let begin = match self
+            .store
+            .read_local(|state| self.prepare(state, &tenants, verification))
+        {
+            Ok(begin) => begin,
+            Err(error) if error.status() == StatusCode::SERVICE_UNAVAILABLE => {
+                return self.wait_for_worker(&error.to_string());
+            }
+            Err(error) => return Some(self.end(VerificationOutcome::Failed, &error.to_string())),
+        };
+        let mut cause = String::new();
+        for worker in &begin.workers {
+            let (tenant, sink_tenant) = (begin.tenant.clone(), begin.sink_tenant.clone());
+            let asked = worker.ask_for_both(tenant, sink_tenant, begin.request.clone(), SLOW_DEADLINE);
+            cause = match asked.await {
+                Ok(Answer::Verified(_)) => {
+                    let (id, worker) = (self.id.clone(), worker.reporter.worker.clone());
+                    self.busy_worker = Some(worker.clone());
+                    self.last_answer = Instant::now();
+                    return Some(VerificationStep::Assign { id, worker });
+                }
+                // With 409, the source's previous verification is still stopping there.
+                Ok(Answer::Error(error)) if matches!(error.status, 409 | 503) => error.message,
+                Ok(other) => return Some(self.end(VerificationOutcome::Failed, &failure(Ok(other)))),
+                Err(error) => error.to_string(),
+            };
+        }
+        self.wait_for_worker(&cause)
+    }
+
+    fn prepare(
+        &self,
+        state: &ClusterState,
+        tenants: &TenantSet,
+        verification: &Verification,
+    ) -> Result<Begin, ApiError> {
+        let (source, stored) = (self.source.as_str(), &*verification.request);
+        if verification.by.is_none() {
+            check_scheduled_sink(tenants, source, stored)?;
+        }
+        let workers = able_workers(state, &self.directory, source, stored)?;
+        let sink = stored.sink.as_deref();
+        let (tenant, sink_tenant) = (
+            tenants.owner_of(source),
+            sink.and_then(|sink| tenants.owner_of(sink)),
+        );
+        // Workers get configurations without rate limits, so the default is applied here.
+        let default = || RateLimit::from_config(&state.connector(source)?.config).records;
+        let quotas = tenant
+            .into_iter()
+            .chain(sink_tenant)
+            .filter_map(|tenant| tenant.quotas.record_rate);
+        let request = v1::StartVerificationRequest {
+            rate_limit: quotas.chain(stored.rate_limit.or_else(default)).min(),
+            ..wire_request(source, stored)
+        };
+        let config = |name: &str| Some(v1::Config::from(&*state.connector(name)?.config_for_workers()));
+        let begin = v1::BeginVerification {
+            request: Some(request),
+            source_config: config(source),
+            sink_config: sink.and_then(config),
+        };
+        Ok(Begin {
+            workers,
+            request: question(source, &self.id, Wanted::Begin(begin)),
+            tenant: tenant.and_then(Tenant::rules),
+            sink_tenant: sink_tenant.and_then(Tenant::rules),
+        })
+    }
+
+    fn wait_for_worker(&self, cause: &str) -> Option<VerificationStep> {
+        let phase = format!("waiting for a worker: {cause}");
+        self.progress.send_modify(|progress| progress.phase = Some(phase));
+        (self.last_answer.elapsed() >= BEGIN_TIMEOUT).then(|| {
+            let reason = format!(
+                "no worker accepted it within {} s: {cause}",
+                BEGIN_TIMEOUT.as_secs()
+            );
+            self.end(VerificationOutcome::Failed, &reason)
+        })
+    }
+
+    async fn poll(&mut self, worker: WorkerId, request: &VerificationRequest) -> Option<VerificationStep> {
+        self.busy_worker = Some(worker.clone());
+        if self
+            .store
+            .read_local(|state| !state.workers().contains_key(&worker))
+        {
+            return Some(self.lost(&worker, "was lost"));
+        }
+        let poll = Wanted::Poll(v1::PollVerification {
+            wants_details: false,
+            repair: self.repair_outcome.clone(),
+        });
+        let poll = question(self.source.as_str(), &self.id, poll);
+        let mut answer = match ask(&self.directory, &worker, poll, QUICK_DEADLINE).await {
+            Ok(Answer::Verified(answer)) if answer.result.is_some() => answer,
+            Ok(Answer::Error(v1::AnswerError { status: 404, .. })) => {
+                return Some(self.lost(
+                    &worker,
+                    "no longer knows the verification, probably after a restart",
+                ));
+            }
+            other => {
+                let is_overdue = self.last_answer.elapsed() >= POLL_TIMEOUT;
+                return is_overdue
+                    .then(|| self.lost(&worker, &format!("stopped reporting: {}", failure(other))));
+            }
+        };
+        let result = answer.result.take()?;
+        let counts = stored_counts(result.counts.unwrap_or_default());
+        let reason = result.reason.map(|reason| truncated(&reason, MAX_REASON_BYTES));
+        if result.state == RUNNING {
+            self.progress.send_replace(Progress {
+                phase: reason,
+                counts,
+            });
+            self.relay(answer, request).await;
+            self.last_answer = Instant::now();
+            return None;
+        }
+        let outcome = match result.state.as_str() {
+            "EQUAL" => VerificationOutcome::Equal,
+            "DIFFERENT" => VerificationOutcome::Different,
+            "INCONCLUSIVE" => VerificationOutcome::Inconclusive,
+            "FAILED" => VerificationOutcome::Failed,
+            // A user's cancellation is stored before the worker learns of it, so this is the worker's own.
+            _ => return Some(self.lost(&worker, "gave up, because it was stopping or had lost the leader")),
+        };
+        self.busy_worker = None;
+        let (id, result) = (
+            self.id.clone(),
+            VerificationResult {
+                outcome,
+                reason,
+                counts,
+            },
+        );
+        Some(VerificationStep::End { id, result })
+    }
+
+    async fn relay(&mut self, answer: v1::VerifyAnswer, request: &VerificationRequest) {
+        if answer.wants_source_commit {
+            self.request_commit(self.source.as_str()).await;
+        }
+        if let Some(sink) = request.sink.as_deref().filter(|_| answer.wants_sink_commit) {
+            self.request_commit(sink).await;
+        }
+        match answer.repair {
+            Some(repair) if repair.sequence > self.last_repair => {
+                let sequence = repair.sequence;
+                self.last_repair = sequence;
+                let error = self.repair(repair, request).await.err();
+                self.repair_outcome = Some(v1::RepairOutcome { sequence, error });
+            }
+            Some(_) => {}
+            None => self.repair_outcome = None,
+        }
+    }
+
+    /// Ignores failures: the verification asks again, and tasks also commit at their own interval.
+    async fn request_commit(&self, connector: &str) {
+        let workers = self.task_workers(connector);
+        let request = Request::RequestCommit(v1::RequestCommit {
+            connector: connector.to_owned(),
+        });
+        let mut asked = Vec::new();
+        for worker in &workers {
+            asked.push(ask(&self.directory, worker, request.clone(), QUICK_DEADLINE));
+        }
+        join_all(asked).await;
+    }
+
+    async fn repair(&self, mut repair: v1::RepairRows, request: &VerificationRequest) -> Result<(), String> {
+        // The caller's roles were checked for this request only.
+        if !request.repair || (repair.deletes && !request.delete_extra) {
+            return Err("the request does not allow this repair".to_owned());
+        }
+        if self.in_progress().is_none() {
+            return Err("the verification has ended".to_owned());
+        }
+        repair.connector = self.source.to_string();
+        let worker = self.task_workers(self.source.as_str()).pop_first();
+        let worker = worker.ok_or("the source task has no worker; repair again when it is running")?;
+        let session = self.directory.session(&worker);
+        if session.is_some_and(|session| !session.offer.supports(features::VERIFY)) {
+            return Err(format!(
+                "worker \"{worker}\" runs the source task but cannot repair; upgrade it"
+            ));
+        }
+        match ask(
+            &self.directory,
+            &worker,
+            Request::RepairRows(repair),
+            SLOW_DEADLINE,
+        )
+        .await
+        {
+            Ok(Answer::TaskNotified(_)) => Ok(()),
+            other => Err(failure(other)),
+        }
+    }
+
+    fn task_workers(&self, connector: &str) -> BTreeSet<WorkerId> {
+        self.store.read_local(|state| {
+            let tasks = state
+                .connector(connector)
+                .into_iter()
+                .flat_map(|found| &found.tasks);
+            tasks
+                .filter_map(|task| Some(task.unit.holder.as_ref()?.worker.clone()))
+                .collect()
+        })
+    }
+
+    fn lost(&self, worker: &WorkerId, cause: &str) -> VerificationStep {
+        let reason = format!("worker \"{worker}\" {cause}; run the verification again");
+        self.end(VerificationOutcome::Inconclusive, &reason)
+    }
+
+    fn end(&self, outcome: VerificationOutcome, reason: &str) -> VerificationStep {
+        let result = VerificationResult {
+            outcome,
+            reason: Some(truncated(reason, MAX_REASON_BYTES)),
+            counts: self.progress.borrow().counts,
+        };
+        let id = self.id.clone();
+        VerificationStep::End { id, result }
+    }
+}
+
+pub(super) async fn details(
+    directory: &Directory,
+    source: &str,
+    verification: &Verification,
+) -> Option<v1::VerificationResult> {
+    let poll = Wanted::Poll(v1::PollVerification {
+        wants_details: true,
+        repair: None,
+    });
+    let poll = question(source, &verification.id, poll);
+    match ask(directory, verification.worker.as_ref()?, poll, QUICK_DEADLINE).await {
+        Ok(Answer::Verified(answer)) => answer.result,
+        _ => None,
+    }
+}
+
+fn question(source: &str, id: &str, wanted: Wanted) -> Request {
+    Request::Verify(v1::VerifyQuestion {
+        connector: source.to_owned(),
+        id: id.to_owned(),
+        wanted: Some(wanted),
+    })
+}
+
+/// Treats a worker without the feature like one that is not connected.
+async fn ask(
+    directory: &Directory,
+    worker: &WorkerId,
+    request: Request,
+    deadline: Duration,
+) -> Result<Answer, AskError> {
+    let session = directory.session(worker);
+    let session = session
+        .filter(|session| session.offer.supports(features::VERIFY))
+        .ok_or(AskError::Gone)?;
+    session.ask(request, deadline).await
+}
+
+/// Describes a response other than the expected one.
+fn failure(response: Result<Answer, AskError>) -> String {
+    match response {
+        Ok(Answer::Error(error)) => error.message,
+        Ok(_) => "the worker sent a response of an unexpected type".to_owned(),
+        Err(error) => error.to_string(),
+    }
+}

@@ -1,0 +1,131 @@
+//! What a verification requires of its request, its connectors and its worker.
+
+use std::sync::Arc;
+
+use http::StatusCode;
+use towpath_rest::shell_word;
+use towpath_schedule::VERIFY_SINK;
+use towpath_state::{ClusterState, Connector, VerificationRequest};
+use towpath_types::debezium::native_connector;
+use towpath_types::{ConnectorKind, TargetState};
+use towpath_wire::features;
+
+use crate::error::ApiError;
+use crate::sessions::{Directory, LiveSession};
+use crate::tenants::TenantSet;
+
+/// Limits for the list of tables, which is stored with each verification.
+const MAX_TABLES: usize = 1_000;
+const MAX_TABLE_BYTES: usize = 32 * 1024;
+
+/// Returns what is wrong with a request, and what to do.
+pub(crate) fn check_request(request: &VerificationRequest) -> Result<(), String> {
+    let bytes: usize = request.tables.iter().map(String::len).sum();
+    if request.tables.len() > MAX_TABLES || bytes > MAX_TABLE_BYTES {
+        return Err(format!(
+            "the list of tables exceeds {MAX_TABLES} names or {MAX_TABLE_BYTES} bytes; shorten it, or omit it to \
+             compare all captured tables"
+        ));
+    }
+    let is_unusable = |table: &String| table.trim().is_empty() || table.contains(char::is_control);
+    let problem = if request.tables.iter().any(is_unusable) {
+        "a table name is empty or has control characters; use names such as `public.orders`"
+    } else if request.delete_extra && !request.repair {
+        "`delete_extra` is part of a repair; set `repair` too"
+    } else if request.rate_limit == Some(0) {
+        "`rate_limit` is `0`, but it must be at least 1"
+    } else if request.lag_timeout_ms == Some(0) {
+        "`lag_timeout_ms` is `0`, but it must be at least 1"
+    } else {
+        return Ok(());
+    };
+    Err(problem.to_owned())
+}
+
+/// Returns the connected workers that can run the verification, best first.
+///
+/// # Errors
+/// Says why the connectors cannot be verified now. The status is 503 if only a worker is missing.
+pub(crate) fn able_workers(
+    state: &ClusterState,
+    directory: &Directory,
+    name: &str,
+    request: &VerificationRequest,
+) -> Result<Vec<Arc<LiveSession>>, ApiError> {
+    let refuse = |status: StatusCode, reason: &str| ApiError::Refused {
+        status,
+        message: format!("Connector {name} cannot be verified: {reason}"),
+    };
+    check_request(request).map_err(|reason| refuse(StatusCode::BAD_REQUEST, &reason))?;
+    let source = existing(state, name)?;
+    if source.runs_in_java() || native_connector(source.class()).is_none() {
+        let reason = "it is not a native CDC source; name a PostgreSQL, MySQL or MariaDB source that does not run in Java";
+        return Err(refuse(StatusCode::BAD_REQUEST, reason));
+    }
+    let mut connectors = vec![(name, source)];
+    if let Some(sink_name) = request.sink.as_deref() {
+        let sink = existing(state, sink_name)?;
+        if sink.kind != ConnectorKind::Sink {
+            let reason = format!(
+                "connector \"{sink_name}\" is not a sink; name the sink that reads the source's topics"
+            );
+            return Err(refuse(StatusCode::BAD_REQUEST, &reason));
+        }
+        connectors.push((sink_name, sink));
+    }
+    if let Some((idle, connector)) = connectors
+        .iter()
+        .find(|(_, one)| one.target != TargetState::Running)
+    {
+        let (target, word) = (connector.target, shell_word(idle));
+        let reason = format!("connector \"{idle}\" is {target}; run `kcctl resume connector {word}` first");
+        return Err(refuse(StatusCode::CONFLICT, &reason));
+    }
+    let mut workers = directory.sessions();
+    workers.retain(|session| {
+        let worker = state.workers().get(&session.reporter.worker);
+        session.offer.supports(features::VERIFY)
+            && worker.is_some_and(|worker| {
+                connectors
+                    .iter()
+                    .all(|(_, one)| ClusterState::can_run(one, worker))
+            })
+    });
+    if workers.is_empty() {
+        let reason = "no connected worker supports verification, has the plugins of the source and the sink, and meets \
+                      the `worker.selector` of both; start or upgrade one";
+        return Err(refuse(StatusCode::SERVICE_UNAVAILABLE, reason));
+    }
+    let own = source.tasks.first().and_then(|task| task.unit.holder.as_ref());
+    workers.sort_by_key(|session| {
+        let id = &session.reporter.worker;
+        let is_draining = state.workers().get(id).is_some_and(|worker| worker.draining);
+        (is_draining, own.is_none_or(|own| own.worker != *id))
+    });
+    Ok(workers)
+}
+
+/// A schedule has no caller whose roles could be checked, and the roles of its author may have changed since. So a
+/// tenant's source may name only a sink of the same tenant.
+pub(super) fn check_scheduled_sink(
+    tenants: &TenantSet,
+    source: &str,
+    request: &VerificationRequest,
+) -> Result<(), ApiError> {
+    match (tenants.owner_of(source), &request.sink) {
+        (Some(tenant), Some(sink)) if !tenant.owns(sink) => Err(ApiError::Refused {
+            status: StatusCode::FORBIDDEN,
+            message: format!(
+                "Connector {source} cannot be verified on a schedule: `{VERIFY_SINK}` does not name a connector of \
+                 tenant \"{}\"; change it, or run `kcctl verify` as an operator of both connectors",
+                tenant.name
+            ),
+        }),
+        _ => Ok(()),
+    }
+}
+
+fn existing<'s>(state: &'s ClusterState, name: &str) -> Result<&'s Connector, ApiError> {
+    let found = state.connector(name);
+    found.ok_or_else(|| ApiError::ConnectorNotFound(name.to_owned()))
+}

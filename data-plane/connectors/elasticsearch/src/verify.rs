@@ -1,0 +1,190 @@
+//! Reads the sink's indexes for `kcctl verify`. Records become documents through the task's own code, but nothing is
+//! created or written.
+
+pub(crate) mod cells;
+pub(crate) mod definitions;
+mod scroll;
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use serde_json::{Value as Json, json};
+use towpath_connect::error::Chain;
+use towpath_connect::verify::{RowKey, TargetChange, TargetReader, TargetRow};
+use towpath_connect::{ConnectorError, Result, SinkRecord};
+
+use self::cells::stored_row;
+use self::definitions::Definitions;
+use self::scroll::Scroll;
+use crate::admin::Admin;
+use crate::client::Client;
+use crate::config::{IdWithoutKey, Ignored, Routing, Settings};
+use crate::document;
+use crate::events::preview::Preview;
+use crate::naming::Naming;
+use crate::requests::{self, Document};
+use crate::targets::Targets;
+
+/// The number of documents that one `_mget` reads. They may be large, so this bounds the response.
+const DOCUMENTS_PER_FETCH: usize = 100;
+
+/// A row's key is its document's ID, and its cells are the top-level fields.
+#[derive(Debug)]
+pub(crate) struct Reader {
+    admin: Admin,
+    /// Set with `change.events.unwrap`, and then used instead of `naming` and `documents`.
+    events: Option<Preview>,
+    naming: Naming,
+    targets: Targets,
+    documents: document::Writer,
+    routes_by_key: bool,
+    definitions: Definitions,
+    scroll: Option<Scroll>,
+}
+
+impl Reader {
+    /// # Errors
+    /// `Config` if the sink does not keep one document for each key.
+    pub(crate) fn new(settings: Settings, connector: Option<&str>) -> Result<Self> {
+        check_settings(&settings)?;
+        let admin = Admin::new(Arc::new(Client::new(&settings.connection)?), &settings.connection);
+        Ok(Self {
+            definitions: Definitions::new(admin.clone(), connector),
+            admin,
+            events: settings.events.map(Preview::new),
+            naming: settings.naming,
+            targets: Targets::default(),
+            routes_by_key: settings.documents.routing == Routing::Key,
+            documents: document::Writer::new(settings.documents),
+            scroll: None,
+        })
+    }
+
+    async fn change(&mut self, record: &SinkRecord) -> Result<TargetChange> {
+        if let Some(events) = &mut self.events {
+            return events.change(record, &mut self.definitions).await;
+        }
+        let Some(target) = self.targets.for_record(&self.naming, record) else {
+            return Ok(TargetChange::Reject(format!(
+                "topic \"{}\" is not in the mapping of topics to resources",
+                record.record.topic
+            )));
+        };
+        self.definitions.check(&target.name).await?;
+        self.documents.change(record, &target)
+    }
+
+    /// The entry of an `_mget` request.
+    fn lookup(&self, index: &str, key: &RowKey) -> Result<Json> {
+        let [id] = key.as_slice() else {
+            return Err(ConnectorError::bug("a document's key is not a single ID"));
+        };
+        let mut entry = json!({ "_index": index, "_id": id });
+        if self.routes_by_key {
+            entry["routing"] = id.as_str().into();
+        }
+        Ok(entry)
+    }
+}
+
+#[async_trait]
+impl TargetReader for Reader {
+    async fn changes(&mut self, records: &[SinkRecord]) -> Result<Vec<TargetChange>> {
+        self.definitions.forget_missing();
+        let mut changes = Vec::with_capacity(records.len());
+        for record in records {
+            changes.push(self.change(record).await?);
+        }
+        Ok(changes)
+    }
+
+    fn omitted_columns(&self, _target: &str) -> Vec<(String, String)> {
+        Vec::new()
+    }
+
+    async fn scan(&mut self, target: &str) -> Result<Vec<TargetRow>> {
+        if self.scroll.as_ref().is_none_or(|scroll| scroll.index() != target) {
+            self.close().await;
+            if self.definitions.read(target).await?.is_some() {
+                self.scroll = Some(Scroll::new(self.admin.clone(), target));
+            }
+        }
+        let Some(scroll) = &mut self.scroll else {
+            return Ok(Vec::new());
+        };
+        let rows = scroll.next_page().await?;
+        if rows.is_empty() {
+            self.close().await;
+        }
+        Ok(rows)
+    }
+
+    async fn fetch(&mut self, target: &str, keys: &[RowKey]) -> Result<Vec<TargetRow>> {
+        let mut rows = Vec::new();
+        for keys in keys.chunks(DOCUMENTS_PER_FETCH) {
+            let wanted: Vec<Json> = keys
+                .iter()
+                .map(|key| self.lookup(target, key))
+                .collect::<Result<_>>()?;
+            let documents = requests::documents(&self.admin, wanted).await?;
+            for (key, document) in keys.iter().zip(documents) {
+                if exists(target, &document)? {
+                    rows.push(stored_row(target, key.clone(), document.source.as_deref())?);
+                }
+            }
+        }
+        Ok(rows)
+    }
+
+    async fn close(&mut self) {
+        if let Some(scroll) = self.scroll.take() {
+            scroll.free().await;
+        }
+    }
+}
+
+pub(crate) fn rejection(error: &ConnectorError) -> TargetChange {
+    TargetChange::Reject(Chain(error).to_string())
+}
+
+pub(crate) fn ignored_key_error() -> ConnectorError {
+    unverifiable_sink(
+        "it ignores record keys (`key.ignore`, `topic.key.ignore` or `use.autogenerated.ids`), so each change \
+         becomes another document",
+    )
+}
+
+fn unverifiable_sink(reason: &str) -> ConnectorError {
+    ConnectorError::config(format!(
+        "cannot compare the sink's documents, because {reason}; verify without the sink to check only the topics"
+    ))
+}
+
+fn check_settings(settings: &Settings) -> Result<()> {
+    let rules = &settings.documents;
+    if settings.naming.uses_data_streams() {
+        return Err(unverifiable_sink(
+            "it writes to data streams, which never replace or delete a document",
+        ));
+    }
+    if matches!(rules.key_ignored, Ignored::Everywhere) && rules.id_without_key != IdWithoutKey::RecordKey {
+        return Err(ignored_key_error());
+    }
+    if matches!(rules.routing, Routing::Value(_)) {
+        return Err(unverifiable_sink(
+            "`routing.type` is `value`, so a key can have a document in each shard, and tombstones do not reach them",
+        ));
+    }
+    Ok(())
+}
+
+/// An item that failed, for example because its shard is unavailable, says nothing about the document.
+fn exists(index: &str, document: &Document) -> Result<bool> {
+    match &document.error {
+        None => Ok(document.found),
+        Some(error) if error.kind == "index_not_found_exception" => Ok(false),
+        Some(error) => Err(ConnectorError::external(format!(
+            "cannot read a document of index \"{index}\": {error}; check the index's health and the user's permissions"
+        ))),
+    }
+}

@@ -1,0 +1,73 @@
+//! Parses the JSON of a document into cells, in the same way for a record and for a stored document. Numbers keep every
+//! digit.
+
+use std::sync::Arc;
+
+use bytestring::ByteString;
+use serde_json::value::RawValue;
+use towpath_connect::verify::{RowKey, TargetRow};
+use towpath_connect::{ConnectorError, Map, Result, Value};
+use towpath_json::{Cursor, Kind, Number, SyntaxError};
+
+use super::definitions::{NO_SOURCE, unverifiable_index};
+
+/// The search engines' own limit. It also bounds the recursion.
+const MAX_DEPTH: usize = 1000;
+
+pub(crate) type Cells = Vec<(Arc<str>, Option<Value>)>;
+
+pub(super) fn stored_row(index: &str, key: RowKey, source: Option<&RawValue>) -> Result<TargetRow> {
+    let source = source.ok_or_else(|| unverifiable_index(index, NO_SOURCE))?;
+    let cells = fields(source.get().as_bytes())?;
+    Ok(TargetRow { key, cells })
+}
+
+/// Returns the top-level fields of a document.
+pub(crate) fn fields(json: &[u8]) -> Result<Cells> {
+    let Value::Map(members) = value(json)? else {
+        return Err(ConnectorError::data("the document is not a JSON object"));
+    };
+    let cell = |(name, member): (Value, Value)| (Arc::from(name.as_str().unwrap_or_default()), Some(member));
+    Ok(members.into_iter().map(cell).collect())
+}
+
+pub(crate) fn value(json: &[u8]) -> Result<Value> {
+    let unreadable = || ConnectorError::data("cannot parse a document");
+    let text = ByteString::try_from(json).map_err(|cause| unreadable().with_source(cause))?;
+    read(&mut Cursor::new(&text), 0).map_err(|cause| unreadable().with_source(cause))
+}
+
+/// Unlike [`towpath_json::schemaless::read`], this does not round fractions to doubles.
+fn read(cursor: &mut Cursor<'_>, depth: usize) -> Result<Value, SyntaxError> {
+    if depth > MAX_DEPTH {
+        return Err(cursor.error("nested too deeply"));
+    }
+    match cursor.kind()? {
+        Kind::Object => {
+            let mut members = Vec::new();
+            cursor.object(|cursor, name| {
+                read(cursor, depth + 1).map(|member| members.push((Value::from(&*name), member)))
+            })?;
+            Ok(Value::Map(Map::from_entries(members)))
+        }
+        Kind::Array => {
+            let mut elements = Vec::new();
+            cursor.array(|cursor| read(cursor, depth + 1).map(|element| elements.push(element)))?;
+            Ok(Value::Array(elements))
+        }
+        Kind::String => cursor.string().map(Value::String),
+        Kind::Number => cursor.number().map(exact),
+        Kind::Boolean => cursor.boolean().map(Value::Boolean),
+        Kind::Null | Kind::Missing => cursor.null().map(|()| Value::Null),
+    }
+}
+
+/// A number whose exponent is out of range keeps its text.
+fn exact(number: Number<'_>) -> Value {
+    match number.text().parse() {
+        Ok(integer) => Value::Int64(integer),
+        Err(_) => number
+            .decimal()
+            .map_or_else(|| Value::from(number.text()), Value::Decimal),
+    }
+}

@@ -1,0 +1,106 @@
+//! Reads the definitions of indexes, and refuses those that do not return a document as the sink sent it.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use serde_json::Value as Json;
+use towpath_connect::{ConnectorError, Result};
+
+use crate::admin::Admin;
+use crate::events::preview;
+use crate::requests;
+
+pub(super) const NO_SOURCE: &str = "it does not store the complete, original `_source`";
+
+#[derive(Debug)]
+pub(crate) struct Definitions {
+    admin: Admin,
+    connector: Option<String>,
+    /// The results of [`Self::read`].
+    known: HashMap<Arc<str>, Option<Vec<String>>>,
+}
+
+impl Definitions {
+    pub(super) fn new(admin: Admin, connector: Option<&str>) -> Self {
+        Self {
+            admin,
+            connector: connector.map(str::to_owned),
+            known: HashMap::new(),
+        }
+    }
+
+    /// Call this before each batch, because the sink may have created an index since the last one.
+    pub(super) fn forget_missing(&mut self) {
+        self.known.retain(|_, key_order| key_order.is_some());
+    }
+
+    /// Like [`Self::read`], but cached. A missing index has no key columns.
+    pub(crate) async fn check(&mut self, name: &Arc<str>) -> Result<&[String]> {
+        if !self.known.contains_key(name) {
+            let key_order = self.read(name).await?;
+            self.known.insert(Arc::clone(name), key_order);
+        }
+        Ok(self
+            .known
+            .get(name)
+            .and_then(Option::as_deref)
+            .unwrap_or_default())
+    }
+
+    /// Returns the key columns that change events have recorded in the index, or `None` if it does not exist.
+    ///
+    /// # Errors
+    /// `Config` if the index cannot be compared.
+    pub(super) async fn read(&self, name: &str) -> Result<Option<Vec<String>>> {
+        let Some(response) = requests::definition(&self.admin, name).await? else {
+            return Ok(None);
+        };
+        if let Some(reason) = incomparable_reason(&response) {
+            return Err(unverifiable_index(name, reason));
+        }
+        preview::key_order(name, &response, self.connector.as_deref()).map(Some)
+    }
+}
+
+pub(crate) fn unverifiable_index(name: &str, reason: &str) -> ConnectorError {
+    ConnectorError::config(format!(
+        "cannot compare index \"{name}\", because {reason}; verify without the sink to check only the topic"
+    ))
+}
+
+fn incomparable_reason(response: &Json) -> Option<&'static str> {
+    let mut indexes = response.as_object().into_iter().flat_map(serde_json::Map::values);
+    let (Some(index), None) = (indexes.next(), indexes.next()) else {
+        return Some("that name does not resolve to exactly one index");
+    };
+    let settings = &index["settings"]["index"];
+    let has_pipeline = |key: &str| settings[key].as_str().is_some_and(|id| id != "_none");
+    if index["data_stream"].is_string() {
+        Some("it is a data stream")
+    } else if has_pipeline("default_pipeline") || has_pipeline("final_pipeline") {
+        Some("an ingest pipeline can change its documents")
+    } else {
+        (!stores_source(&index["mappings"]["_source"], settings)).then_some(NO_SOURCE)
+    }
+}
+
+/// A synthetic or derived `_source` is rebuilt from the indexed values, which changes their format and order.
+fn stores_source(mapping: &Json, settings: &Json) -> bool {
+    let has_filter = |list: &str| {
+        mapping[list]
+            .as_array()
+            .is_some_and(|patterns| !patterns.is_empty())
+    };
+    let mode = mapping["mode"]
+        .as_str()
+        .or(settings["mapping"]["source"]["mode"].as_str());
+    let is_stored = match mode {
+        Some(mode) => mode.eq_ignore_ascii_case("stored"),
+        None => !matches!(settings["mode"].as_str(), Some("logsdb" | "time_series")),
+    };
+    is_stored
+        && mapping["enabled"] != false
+        && settings["derived_source"]["enabled"] != "true"
+        && !has_filter("includes")
+        && !has_filter("excludes")
+}

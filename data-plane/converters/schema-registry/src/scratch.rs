@@ -1,0 +1,76 @@
+//! An in-memory registry for converters whose output never reaches Kafka, such as those of a verification.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use indexmap::IndexSet;
+use uuid::Uuid;
+
+use crate::client::RegistryError;
+use crate::schema::{KnownSchema, SchemaText};
+use crate::wire::SchemaId;
+
+/// Far more than a connector's tables need, which is a few each.
+const MAX_SCHEMAS: i32 = 100_000;
+/// The first twelve bytes of every GUID. The other four are the ID.
+const GUID_PREFIX: &[u8; 12] = b"towpath-temp";
+
+tokio::task_local! {
+    /// A task-local, because converters are created through the plugin API, which passes only a configuration.
+    static CURRENT: ScratchRegistry;
+}
+
+/// Replaces the real registry for each schema that a converter would register or expect to be registered. A schema
+/// that the configuration selects, as with `use.latest.version`, still comes from the real one. Clones share their
+/// schemas.
+///
+/// IDs count down from `i32::MAX`, because a real registry's count up.
+#[derive(Clone, Debug, Default)]
+pub struct ScratchRegistry(Arc<Mutex<IndexSet<Arc<SchemaText>>>>);
+
+impl ScratchRegistry {
+    /// Calls `create`. The converters that it creates, including delegates, use this registry for as long as they live.
+    pub fn attach<R>(&self, create: impl FnOnce() -> R) -> R {
+        CURRENT.sync_scope(self.clone(), create)
+    }
+
+    pub(crate) fn current() -> Option<Self> {
+        CURRENT.try_with(Self::clone).ok()
+    }
+
+    pub(crate) fn register(&self, schema: &Arc<SchemaText>) -> Result<KnownSchema, RegistryError> {
+        let mut schemas = self.lock();
+        let index = schemas.get_index_of(schema).unwrap_or(schemas.len());
+        let index = i32::try_from(index).ok().filter(|index| *index < MAX_SCHEMAS);
+        let too_many =
+            || RegistryError::Blocking(format!("the records have more than {MAX_SCHEMAS} schemas"));
+        let id = i32::MAX - index.ok_or_else(too_many)?;
+        schemas.insert(Arc::clone(schema));
+        Ok(known(id, schema))
+    }
+
+    /// Returns `None` if the ID is not from this registry.
+    pub(crate) fn find(&self, id: SchemaId) -> Option<KnownSchema> {
+        let id = match id {
+            SchemaId::Id(id) => id,
+            SchemaId::Guid(guid) => i32::from_be_bytes(*guid.strip_prefix(GUID_PREFIX)?.first_chunk()?),
+        };
+        let index = usize::try_from(i32::MAX.checked_sub(id)?).ok()?;
+        self.lock().get_index(index).map(|schema| known(id, schema))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, IndexSet<Arc<SchemaText>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn known(id: i32, schema: &Arc<SchemaText>) -> KnownSchema {
+    let guid = Uuid::from_slice(&[GUID_PREFIX.as_slice(), id.to_be_bytes().as_slice()].concat());
+    KnownSchema {
+        id,
+        guid: guid.ok().map(Uuid::into_bytes),
+        schema: Arc::clone(schema),
+        // Converters generate schemas without references.
+        referenced: Vec::new(),
+        version: None,
+    }
+}

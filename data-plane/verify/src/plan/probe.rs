@@ -1,0 +1,211 @@
+//! Sends a table's example events through the pipelines. What differs between them depends on more than the row.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use towpath_connect::verify::{SourceTable, TargetChange};
+use towpath_connect::{SinkRecord, Value};
+use towpath_kafka_api::ConsumedRecord;
+
+use crate::context::{Context, Outcome, Stop};
+use crate::digest::{ColumnId, Row, column_id};
+use crate::effect::{Effect, View, for_each_column, row_value};
+use crate::readers::{Source, Target};
+use crate::render::{Predictor, Staged};
+
+/// The examples' timestamps are a year, a month, a day and a little more apart, so that any format of them differs.
+const TIME_STEP_MS: i64 = 397 * 86_400_000 + 3_661_001;
+
+type Columns = BTreeMap<ColumnId, Arc<str>>;
+
+/// How a table is copied to one place.
+#[derive(Debug)]
+pub(crate) struct Route {
+    pub(crate) place: Arc<str>,
+    pub(super) columns: Columns,
+    pub(super) unstable: Columns,
+    pub(super) applies_deletes: bool,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Routes {
+    pub(crate) topic: Option<Route>,
+    pub(crate) target: Option<Route>,
+    /// Why the pipeline does not copy the table, if it does not.
+    pub(super) not_copied: Option<String>,
+    pub(super) has_masked_key: bool,
+    pub(super) columns: Vec<Arc<str>>,
+    pub(super) sink_example: Option<SinkRecord>,
+    pub(super) notes: Vec<String>,
+    pub(super) gaps: Vec<String>,
+}
+
+pub(crate) struct Prober<'p, 'a> {
+    pub(crate) context: &'a Context<'a>,
+    pub(crate) source: &'p mut Source<'a>,
+    pub(crate) target: Option<&'p mut Target<'a>>,
+    pub(crate) predictor: &'p mut Predictor,
+}
+
+/// A table's examples after the source's pipeline.
+struct Examples {
+    writes: Vec<Staged<ConsumedRecord>>,
+    deletion: Vec<Staged<ConsumedRecord>>,
+}
+
+impl Prober<'_, '_> {
+    /// # Errors
+    /// `Stop::Reader` if the table cannot be compared.
+    pub(crate) fn probe(&mut self, name: &str) -> Outcome<Routes> {
+        let described = self.source.describe(name)?;
+        let first = described.writes.first().map(|event| &event.value);
+        let mut routes = Routes {
+            has_masked_key: described.has_masked_key,
+            columns: first.map(column_names).unwrap_or_default(),
+            ..Routes::default()
+        };
+        let examples = self.encode(described)?;
+        let mut names = Vec::new();
+        for record in &examples.writes {
+            let decoded = self.predictor.decode_for_topic(record)?;
+            names.extend(decoded.iter().flat_map(|read| column_names(&read.record.value)));
+        }
+        let writes = self.predictor.on_topic(&examples.writes)?;
+        let deletion = self.predictor.on_topic(&examples.deletion)?;
+        let topic = routes.route(View::Topic, &writes, &deletion, names)?;
+        let sink = &self.context.request.sink;
+        if !sink.is_empty() && !self.context.host.sink_reads(&topic.place)? {
+            routes.not_copied = Some(format!("the sink {sink} does not read the topic {}", topic.place));
+        } else if self.target.is_some() {
+            self.probe_target(&examples, &mut routes)?;
+        } else if !sink.is_empty() {
+            let gap = format!("only the topic was compared, because the sink {sink} cannot read its target");
+            routes.gaps.push(gap);
+        }
+        routes.topic = Some(topic);
+        Ok(routes)
+    }
+
+    fn encode(&mut self, table: SourceTable) -> Outcome<Examples> {
+        let writes = table.writes.into_iter().zip(1..).map(|(mut event, step)| {
+            event.timestamp = Some(step * TIME_STEP_MS);
+            event
+        });
+        Ok(Examples {
+            writes: self.predictor.encode_all(writes)?,
+            deletion: self.predictor.encode_all(table.deletion)?,
+        })
+    }
+
+    fn probe_target(&mut self, examples: &Examples, routes: &mut Routes) -> Outcome<()> {
+        let Some((view, target)) = self.predictor.target.as_mut().zip(self.target.as_deref_mut()) else {
+            return Ok(());
+        };
+        let mut records = Vec::new();
+        for record in examples.writes.iter().flatten() {
+            records.extend(view.decode(record)?);
+        }
+        let mut names = Vec::new();
+        for change in target.changes(&records)? {
+            if let TargetChange::Write(_, row) = change {
+                names.extend(row.cells.into_iter().map(|(name, _)| name));
+            }
+        }
+        routes.sink_example = records.into_iter().next();
+        let writes = self.predictor.on_target(Some(&mut *target), &examples.writes)?;
+        let deletion = self.predictor.on_target(Some(&mut *target), &examples.deletion)?;
+        routes.target = Some(routes.route(View::Target, &writes, &deletion, names)?);
+        if let Some(route) = &routes.target {
+            for (column, reason) in target.omitted_columns(&route.place) {
+                routes
+                    .gaps
+                    .push(format!("the target's column {column} was not compared: {reason}"));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Routes {
+    fn route(
+        &mut self,
+        view: View,
+        writes: &[Effect],
+        deletion: &[Effect],
+        names: Vec<Arc<str>>,
+    ) -> Outcome<Route> {
+        let (stage, place) = match view {
+            View::Topic => ("source", "topic"),
+            View::Target => ("sink", "target"),
+        };
+        let refuse = |reason: &str| Err(Stop::Reader(format!("the {place} cannot be compared: {reason}")));
+        if let Some(Effect::Invalid(reason)) =
+            writes.iter().find(|effect| matches!(effect, Effect::Invalid(_)))
+        {
+            return refuse(&format!("the {stage} rejects an example row: {reason}"));
+        }
+        let updates: Vec<_> = writes.iter().filter_map(Effect::update).collect();
+        let Some(first) = updates.first() else {
+            // The table cannot be skipped: a filter on values may let its other rows through.
+            return refuse(&format!(
+                "the {stage} drops an example row; name only the other tables"
+            ));
+        };
+        let rows: Vec<&Row> = updates.iter().filter_map(|update| update.row.as_ref()).collect();
+        if rows.len() < writes.len() {
+            return refuse(&format!("the {stage} drops some kinds of writes"));
+        }
+        if updates.iter().any(|update| update.digest != first.digest) {
+            return refuse(
+                "a row's destination or key depends on the time, offset or operation of its record",
+            );
+        }
+        let is_unstable = |column: &ColumnId| {
+            let cell = |row: &Row| row.finder()(*column);
+            rows.iter().any(|row| cell(row) != cell(rows[0]))
+        };
+        let named = names.into_iter().map(|name| (column_id(&name), name));
+        let (unstable, columns): (Columns, Columns) = named.partition(|(column, _)| is_unstable(column));
+        if columns.is_empty() {
+            return refuse(
+                "it has no field that depends only on the row; use a converter that keeps the fields",
+            );
+        }
+        let deleted = deletion.iter().filter_map(Effect::update).next_back();
+        let route = Route {
+            place: Arc::clone(&first.place),
+            applies_deletes: deleted.is_some_and(|last| last.digest == first.digest && last.row.is_none()),
+            columns,
+            unstable,
+        };
+        self.describe(place, &route);
+        Ok(route)
+    }
+
+    fn describe(&mut self, place: &str, route: &Route) {
+        let list = |names: Vec<&Arc<str>>| Vec::from_iter(names.into_iter().map(|name| &**name)).join(", ");
+        if !route.unstable.is_empty() {
+            let names = list(route.unstable.values().collect());
+            let note =
+                format!("these fields of the {place} differ from event to event, and are ignored: {names}");
+            self.notes.push(note);
+        }
+        // With as many columns as the source, those that are not found were renamed.
+        if route.columns.len() < self.columns.len() {
+            let is_absent = |name: &&Arc<str>| !route.columns.contains_key(&column_id(name));
+            let names = list(self.columns.iter().filter(is_absent).collect());
+            self.notes
+                .push(format!("the {place} has no column of these names: {names}"));
+        }
+        if !route.applies_deletes {
+            let note = format!("deletes do not reach the {place}, so extra rows in it are not differences");
+            self.notes.push(note);
+        }
+    }
+}
+
+fn column_names(value: &Value) -> Vec<Arc<str>> {
+    let mut names = Vec::new();
+    for_each_column(row_value(value), |name, _| names.push(name.into()));
+    names
+}

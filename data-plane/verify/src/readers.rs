@@ -1,0 +1,108 @@
+//! Blocking wrappers around the plugins' readers, which close them when they are dropped.
+
+use std::time::Duration;
+
+use towpath_connect::verify::{
+    Deletion, RowKey, RowReader, SourceRow, SourceTable, TargetChange, TargetReader, TargetRow,
+};
+use towpath_connect::{OffsetMap, SinkRecord, Value};
+
+use crate::context::{Context, Outcome};
+use crate::host::Side;
+
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+
+pub(crate) struct Source<'a> {
+    context: &'a Context<'a>,
+    reader: Box<dyn RowReader>,
+}
+
+impl<'a> Source<'a> {
+    pub(crate) fn open(context: &'a Context<'a>) -> Outcome<Self> {
+        let reader = context.host.row_reader()?;
+        Ok(Self { context, reader })
+    }
+
+    pub(crate) fn tables(&mut self) -> Outcome<Vec<String>> {
+        self.context.call(Side::Source, self.reader.tables())
+    }
+
+    pub(crate) fn describe(&mut self, table: &str) -> Outcome<SourceTable> {
+        self.context.call(Side::Source, self.reader.open(table))
+    }
+
+    pub(crate) fn scan(&mut self, table: &str) -> Outcome<Vec<SourceRow>> {
+        self.context.call(Side::Source, self.reader.scan(table))
+    }
+
+    pub(crate) fn fetch(&mut self, table: &str, keys: &[RowKey]) -> Outcome<Vec<SourceRow>> {
+        self.context.call(Side::Source, self.reader.fetch(table, keys))
+    }
+
+    pub(crate) fn deletion(&mut self, table: &str, values: &[Value]) -> Outcome<Option<Deletion>> {
+        self.context
+            .call(Side::Source, self.reader.deletion(table, values))
+    }
+
+    pub(crate) fn await_visibility(&mut self) -> Outcome<()> {
+        self.context.call(Side::Source, self.reader.await_visibility())
+    }
+
+    pub(crate) fn position(&mut self) -> Outcome<OffsetMap> {
+        self.context.call(Side::Source, self.reader.position())
+    }
+
+    /// Returns why the connector has not committed an offset at or after `position`, or `None` if it has.
+    pub(crate) fn lag(&self, position: &OffsetMap) -> Outcome<Option<String>> {
+        match self.context.host.source_offset(&self.reader.partition())? {
+            Some(committed) => Ok(self.reader.lag(&committed, position)?),
+            None => Ok(Some("has not committed an offset".to_owned())),
+        }
+    }
+}
+
+impl Drop for Source<'_> {
+    fn drop(&mut self) {
+        close(self.context, Side::Source, self.reader.close());
+    }
+}
+
+pub(crate) struct Target<'a> {
+    context: &'a Context<'a>,
+    reader: Box<dyn TargetReader>,
+}
+
+impl<'a> Target<'a> {
+    pub(crate) fn open(context: &'a Context<'a>) -> Outcome<Option<Self>> {
+        let reader = context.host.target_reader()?;
+        Ok(reader.map(|reader| Self { context, reader }))
+    }
+
+    pub(crate) fn changes(&mut self, records: &[SinkRecord]) -> Outcome<Vec<TargetChange>> {
+        self.context.call(Side::Sink, self.reader.changes(records))
+    }
+
+    pub(crate) fn omitted_columns(&self, target: &str) -> Vec<(String, String)> {
+        self.reader.omitted_columns(target)
+    }
+
+    pub(crate) fn scan(&mut self, target: &str) -> Outcome<Vec<TargetRow>> {
+        self.context.call(Side::Sink, self.reader.scan(target))
+    }
+
+    pub(crate) fn fetch(&mut self, target: &str, keys: &[RowKey]) -> Outcome<Vec<TargetRow>> {
+        self.context.call(Side::Sink, self.reader.fetch(target, keys))
+    }
+}
+
+impl Drop for Target<'_> {
+    fn drop(&mut self) {
+        close(self.context, Side::Sink, self.reader.close());
+    }
+}
+
+/// Closes even after a cancellation. After the timeout, dropping the reader closes its sockets.
+fn close(context: &Context<'_>, side: Side, closing: impl Future<Output = ()>) {
+    let closing = tokio::time::timeout(CLOSE_TIMEOUT, context.host.scope(side).around(closing));
+    let _timed_out = context.host.runtime().block_on(closing);
+}

@@ -1,0 +1,144 @@
+//! Reads the topics between two sets of offsets, and notices changes that would make those offsets meaningless.
+
+use std::ops::ControlFlow;
+use std::time::Instant;
+
+use towpath_connect::{TopicPartition, TopicPartitionOffsets};
+use towpath_kafka_api::{ConsumedRecord, Mark, OffsetRanges, Subscription, TopicReader};
+
+use crate::context::{Context, Outcome, Stop};
+use crate::plan::Plan;
+
+const BATCH_RECORDS: usize = 500;
+const BATCH_BYTES: usize = 4 << 20;
+
+pub(crate) struct Topics<'a> {
+    context: &'a Context<'a>,
+    pub(crate) reader: Box<dyn TopicReader>,
+    names: Subscription,
+    /// The result of the last call of [`Self::ends`].
+    known_ends: TopicPartitionOffsets,
+}
+
+impl<'a> Topics<'a> {
+    pub(crate) fn open(context: &'a Context<'a>, plan: &Plan) -> Outcome<Self> {
+        Ok(Self {
+            context,
+            reader: context.host.topic_reader()?,
+            names: Subscription::Topics(plan.topics.keys().map(ToString::to_string).collect()),
+            known_ends: TopicPartitionOffsets::new(),
+        })
+    }
+
+    /// A topic that does not exist has no partitions.
+    pub(crate) fn ends(&mut self) -> Outcome<TopicPartitionOffsets> {
+        let partitions = self.reader.partitions(&self.names)?;
+        let ends = self.reader.offsets(&partitions, Mark::End)?;
+        let has_shrunk = |&(partition, known): &(&TopicPartition, &i64)| ends.get(partition) < Some(known);
+        if let Some((partition, _)) = self.known_ends.iter().find(has_shrunk) {
+            return Err(changed(partition, "was deleted or recreated"));
+        }
+        let is_added = |&partition: &&TopicPartition| {
+            let first = TopicPartition {
+                partition: 0,
+                ..partition.clone()
+            };
+            !self.known_ends.contains_key(partition) && self.known_ends.contains_key(&first)
+        };
+        if let Some(partition) = ends.keys().find(is_added) {
+            return Err(changed(partition, "got more partitions"));
+        }
+        self.known_ends.clone_from(&ends);
+        Ok(ends)
+    }
+
+    /// The offsets before which retention has removed the records of these partitions.
+    pub(crate) fn starts(&self, of: &TopicPartitionOffsets) -> Outcome<TopicPartitionOffsets> {
+        Ok(self
+            .reader
+            .offsets(&Vec::from_iter(of.keys().cloned()), Mark::Start)?)
+    }
+
+    /// Passes batches of all records from `from` to `to` to `take`.
+    ///
+    /// # Errors
+    /// `Inconclusive` if retention has removed some of them.
+    pub(crate) fn read_all(
+        &self,
+        from: &TopicPartitionOffsets,
+        to: &TopicPartitionOffsets,
+        take: impl FnMut(&[ConsumedRecord]) -> Outcome<()>,
+    ) -> Outcome<()> {
+        let ranges = between(from, to);
+        self.read(ranges.clone(), take)?;
+        let starts = self.starts(to)?;
+        let has_expired =
+            |&partition: &&TopicPartition| starts.get(partition) > Some(&ranges[partition].start);
+        match ranges.keys().find(has_expired) {
+            Some(partition) => Err(changed(partition, "lost new records to its retention")),
+            None => Ok(()),
+        }
+    }
+
+    /// Passes batches of the records that the ranges still have to `take`.
+    pub(crate) fn read(
+        &self,
+        mut unread: OffsetRanges,
+        mut take: impl FnMut(&[ConsumedRecord]) -> Outcome<()>,
+    ) -> Outcome<()> {
+        let (mut batch, mut bytes, mut outcome) = (Vec::new(), 0, Ok(()));
+        let mut progressed = Instant::now();
+        while !unread.is_empty() {
+            let mut left = self.reader.read(unread.clone(), &mut |record| {
+                bytes += record.value.as_ref().map_or(0, bytes::Bytes::len);
+                batch.push(record);
+                if batch.len() < BATCH_RECORDS && bytes < BATCH_BYTES {
+                    return ControlFlow::Continue(());
+                }
+                outcome = self.context.check_cancellation().and_then(|()| take(&batch));
+                batch.clear();
+                bytes = 0;
+                if outcome.is_ok() {
+                    ControlFlow::Continue(())
+                } else {
+                    ControlFlow::Break(())
+                }
+            })?;
+            std::mem::replace(&mut outcome, Ok(()))?;
+            self.context.check_cancellation()?;
+            if left == unread {
+                // The reader never reaches the end of a range whose last records compaction has removed.
+                let known = self.reader.have_records(&left)?;
+                left.retain(|partition, _| known.get(partition) != Some(&false));
+            } else {
+                progressed = Instant::now();
+            }
+            unread = left;
+            if let Some(partition) = unread.keys().next()
+                && progressed.elapsed() > self.context.lag_timeout
+            {
+                return Err(Stop::Inconclusive(format!(
+                    "the topic {} could not be read to its end; check the brokers, and for an open transaction",
+                    partition.topic
+                )));
+            }
+        }
+        take(&batch)
+    }
+}
+
+/// The ranges that are not empty. A partition that `from` lacks begins at 0.
+pub(crate) fn between(from: &TopicPartitionOffsets, to: &TopicPartitionOffsets) -> OffsetRanges {
+    let ranges = to.iter().map(|(partition, end)| {
+        let start = from.get(partition).copied().unwrap_or(0);
+        (partition.clone(), start..*end)
+    });
+    ranges.filter(|(_, range)| !range.is_empty()).collect()
+}
+
+fn changed(partition: &TopicPartition, how: &str) -> Stop {
+    let topic = &partition.topic;
+    Stop::Inconclusive(format!(
+        "the topic {topic} {how} during the verification; run it again"
+    ))
+}

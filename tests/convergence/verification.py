@@ -1,0 +1,41 @@
+"""Runs `kcctl verify`, whose verdict must agree with the test's own comparison."""
+
+import json
+from dataclasses import dataclass
+from typing import Any
+
+from .pipeline import SINK, SOURCE, Pipeline
+
+EQUAL, DIFFERENT, INCONCLUSIVE = "EQUAL", "DIFFERENT", "INCONCLUSIVE"
+# Another case can kill the worker that runs a verification.
+ATTEMPTS = 4
+
+
+@dataclass(frozen=True)
+class Verification:
+    state: str
+    differences: list[dict[str, Any]]
+    # The reason, the gaps and the first differences.
+    details: list[str]
+
+
+def verify_once(pipeline: Pipeline, *options: str) -> Verification:
+    source, sink = (f"{pipeline.name}-{side}" for side in (SOURCE, SINK))
+    output = pipeline.cluster.kcctl("verify", source, "--sink", sink, "-q", "-o", "json", *options).stdout
+    if not output.startswith("{"):
+        return Verification("REFUSED", [], [output])
+    # An error message can follow the document.
+    result = json.JSONDecoder().raw_decode(output)[0]["result"]
+    gaps = [f"{table['table']}: {gap}" for table in result["tables"] for gap in table["gaps"]]
+    details = [*filter(None, [result["reason"]]), *gaps, *map(str, result["differences"][:8])]
+    return Verification(result["state"], result["differences"], details)
+
+
+def verify_healthy(pipeline: Pipeline, *tables: str) -> Verification:
+    """Repeats a verification that has no verdict, if a worker has been killed meanwhile."""
+    kills = pipeline.cluster.kills
+    for _ in range(ATTEMPTS):
+        verification = verify_once(pipeline, "--lag-timeout=40s", *tables)
+        if verification.state == EQUAL or verification.differences or pipeline.cluster.kills == kills:
+            break
+    return verification

@@ -1,0 +1,260 @@
+//! A database in PostgreSQL, MySQL or MariaDB, the captured table `items`, and a write load with hot keys.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use rand::Rng as _;
+use rand::rngs::StdRng;
+use tokio::sync::oneshot::error::TryRecvError;
+use tokio::sync::{Mutex, oneshot};
+use tokio::task::JoinSet;
+use towpath_connect::ConfigMap;
+use towpath_testkit::services::Database as Server;
+use towpath_testkit::{Service, Services, wait_until};
+use {towpath_mysql_wire as mysql, towpath_postgres_wire as postgres};
+
+use super::TIMEOUT;
+use crate::cdc::Load;
+
+pub(super) const COLUMNS: [&str; 6] = ["region", "id", "label", "amount", "ratio", "details"];
+/// MySQL ignores case in keys, so it sorts these differently than the targets do.
+const REGIONS: [&str; 4] = ["east", "North", "south", "West"];
+/// The rows up to this ID get most of the changes.
+const HOT_KEYS: u32 = 20;
+
+pub(super) struct Database {
+    pub(super) name: String,
+    engine: Service,
+    server: Server,
+    connection: Mutex<Connection>,
+}
+
+enum Connection {
+    Postgres(Box<postgres::Connection>),
+    MySql(Box<mysql::Connection>),
+}
+
+impl Connection {
+    async fn open(engine: Service, server: &Server, database: &str) -> Self {
+        let port = server.port.to_string();
+        let config = ConfigMap::from_iter([
+            ("database.hostname", server.host.as_str()),
+            ("database.port", &port),
+            ("database.user", &server.user),
+            ("database.password", &server.password),
+            ("database.dbname", database),
+        ]);
+        if engine == Service::Postgres {
+            let settings = postgres::Settings::from_config(&config).unwrap();
+            let connection = Box::pin(postgres::Connection::open(&settings)).await;
+            return Self::Postgres(Box::new(connection.unwrap()));
+        }
+        let settings = mysql::Settings::from_config(&config).unwrap();
+        let mut connection = Box::pin(mysql::Connection::open(&settings)).await.unwrap();
+        connection.query(&format!("USE {database}")).await.unwrap();
+        Self::MySql(Box::new(connection))
+    }
+
+    /// Connects to a database that always exists.
+    async fn for_administration(engine: Service, server: &Server) -> Self {
+        let database = if engine == Service::Postgres {
+            "postgres"
+        } else {
+            "mysql"
+        };
+        Self::open(engine, server, database).await
+    }
+
+    /// Returns the first `width` columns of each row. NULL is empty text.
+    async fn query(&mut self, sql: &str, width: usize) -> Result<Vec<Vec<String>>, String> {
+        let cell = |text: Option<&str>| text.unwrap_or_default().to_owned();
+        Ok(match self {
+            Self::Postgres(connection) => {
+                let rows = connection
+                    .query(sql)
+                    .await
+                    .map_err(|error| format!("{error:?}"))?;
+                rows.iter()
+                    .map(|row| (0..width).map(|index| cell(row.text(index))).collect())
+                    .collect()
+            }
+            Self::MySql(connection) => {
+                let rows = connection
+                    .query(sql)
+                    .await
+                    .map_err(|error| format!("{error:?}"))?;
+                rows.iter()
+                    .map(|row| (0..width).map(|index| cell(row.text(index))).collect())
+                    .collect()
+            }
+        })
+    }
+
+    async fn execute(&mut self, sql: &str) {
+        self.query(sql, 0).await.expect(sql);
+    }
+}
+
+pub(super) fn region(id: u32) -> &'static str {
+    REGIONS[id as usize % REGIONS.len()]
+}
+
+/// Text that only this version of this row has. JSON and Avro both store it unchanged.
+pub(super) fn label(id: u32, version: u32) -> String {
+    format!("row_{id}_{version}_")
+}
+
+/// The literals for the columns after the key. Most of the floats need all of their digits.
+fn values(id: u32, version: u32) -> [String; 4] {
+    let number = (id + version) % 1000;
+    [
+        format!("'{}'", label(id, version)),
+        (f64::from(number) / 3.0).to_string(),
+        (f64::from(number) / 7.0).to_string(),
+        format!(r#"'{{"tags": ["größe", 0.5], "n":  {number}}}'"#),
+    ]
+}
+
+pub(super) fn insert(ids: impl IntoIterator<Item = u32>, version: u32) -> String {
+    let row = |id| format!("('{}', {id}, {})", region(id), values(id, version).join(", "));
+    let rows: Vec<String> = ids.into_iter().map(row).collect();
+    format!(
+        "INSERT INTO items ({}) VALUES {}",
+        COLUMNS.join(", "),
+        rows.join(", ")
+    )
+}
+
+/// Returns a statement that changes exactly one row, and updates the IDs that are `present`.
+fn change(random: &mut StdRng, last_id: u32, present: &mut BTreeSet<u32>) -> String {
+    let last_id = if random.random_bool(0.6) {
+        HOT_KEYS
+    } else {
+        last_id
+    };
+    let (id, version) = (
+        random.random_range(1..=last_id),
+        random.random_range(1..1_000_000_000_u32),
+    );
+    if present.insert(id) {
+        return insert([id], version);
+    }
+    let key = match random.random_range(0..10_u32) {
+        0 => {
+            present.remove(&id);
+            return format!("DELETE FROM items WHERE id = {id}");
+        }
+        1 => "region = upper(region), ",
+        2 => "region = lower(region), ",
+        _ => "",
+    };
+    let [label, amount, ratio, details] = values(id, version);
+    format!(
+        "UPDATE items SET {key}label = {label}, amount = {amount}, ratio = {ratio}, details = {details} WHERE id = {id}"
+    )
+}
+
+impl Database {
+    pub(super) async fn create(services: &Services, engine: Service, name: String) -> Self {
+        let server = match engine {
+            Service::Postgres => services.postgres(),
+            Service::MySql => services.mysql(),
+            _ => services.mariadb(),
+        };
+        let mut administration = Connection::for_administration(engine, &server).await;
+        administration.execute(&format!("CREATE DATABASE {name}")).await;
+        let connection = Mutex::new(Connection::open(engine, &server, &name).await);
+        Self {
+            name,
+            engine,
+            server,
+            connection,
+        }
+    }
+
+    /// The URL for `kcctl replicate`.
+    pub(super) fn url(&self) -> String {
+        let Server {
+            host,
+            port,
+            user,
+            password,
+        } = &self.server;
+        let scheme = if self.engine == Service::Postgres {
+            "postgresql"
+        } else {
+            self.engine.name()
+        };
+        format!("{scheme}://{user}:{password}@{host}:{port}/{}", self.name)
+    }
+
+    pub(super) async fn execute(&self, sql: &str) {
+        self.connection.lock().await.execute(sql).await;
+    }
+
+    /// Fails if `items` does not exist yet.
+    pub(super) async fn select(&self, columns: &[&str]) -> Result<Vec<Vec<String>>, String> {
+        let sql = format!("SELECT {} FROM items", columns.join(", "));
+        self.connection.lock().await.query(&sql, columns.len()).await
+    }
+
+    /// Creates `items` with the IDs from 1 to `rows`. No two rows ever have the same ID.
+    pub(super) async fn create_items(&self, rows: u32) {
+        let (float, json) = if self.engine == Service::Postgres {
+            ("real", "jsonb")
+        } else {
+            ("float", "json")
+        };
+        let table = format!(
+            "CREATE TABLE items (region varchar(20), id int, label varchar(40), amount double precision, \
+             ratio {float}, details {json}, PRIMARY KEY (region, id))"
+        );
+        for sql in [
+            table.as_str(),
+            "CREATE INDEX by_id ON items (id)",
+            &insert(1..=rows, 0),
+        ] {
+            self.execute(sql).await;
+        }
+    }
+
+    /// Starts `rate` changes a second to the rows up to `last_id`, and adds them to `changes`.
+    pub(super) async fn start_load(
+        &self,
+        rate: u32,
+        last_id: u32,
+        mut random: StdRng,
+        changes: Arc<AtomicU32>,
+    ) -> Load {
+        let ids = self.select(&["id"]).await.unwrap();
+        let mut present: BTreeSet<u32> = ids.iter().map(|row| row[0].parse().unwrap()).collect();
+        let mut connection = Connection::open(self.engine, &self.server, &self.name).await;
+        let (stop, mut stopped) = oneshot::channel::<()>();
+        let mut writer = JoinSet::new();
+        writer.spawn(async move {
+            let mut ticks = tokio::time::interval(Duration::from_secs(1) / rate);
+            while matches!(stopped.try_recv(), Err(TryRecvError::Empty)) {
+                ticks.tick().await;
+                let sql = change(&mut random, last_id, &mut present);
+                connection.execute(&sql).await;
+                changes.fetch_add(1, Ordering::Relaxed);
+            }
+        });
+        Load { stop, writer }
+    }
+
+    /// Drops the database. In PostgreSQL that drops its replication slot too, once the source has released it.
+    pub(super) async fn remove(self) {
+        let force = if self.engine == Service::Postgres {
+            " WITH (FORCE)"
+        } else {
+            ""
+        };
+        let sql = format!("DROP DATABASE {}{force}", self.name);
+        let administration = Mutex::new(Connection::for_administration(self.engine, &self.server).await);
+        let is_dropped = || async { administration.lock().await.query(&sql, 0).await };
+        wait_until(&sql, TIMEOUT, is_dropped).await.unwrap();
+    }
+}
