@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use towpath_connect::error::Chain;
 use towpath_connect::verify::{Repair, RowKey};
 
-use crate::context::Outcome;
+use crate::context::{Outcome, Stop};
 use crate::differences::Difference;
 use crate::effect::{Effect, View};
 use crate::recheck::{Mismatch, Recheck, Suspects};
@@ -27,7 +27,26 @@ struct Job<'d> {
     key: RowKey,
 }
 
+/// A repair that fails leaves the differences unrepaired, so that they are still reported.
 pub(crate) fn run(
+    session: &mut Session<'_>,
+    differences: &mut [Difference],
+    record_bytes: &BTreeMap<usize, usize>,
+) -> Outcome<()> {
+    match repair(session, differences, record_bytes) {
+        Ok(()) => Ok(()),
+        Err(Stop::Cancelled) => Err(Stop::Cancelled),
+        Err(stop) => {
+            let note = format!("the repair could not be confirmed: {}", Chain(&stop));
+            for difference in differences {
+                session.context.progress.note(difference.suspect.table, &note);
+            }
+            Ok(())
+        }
+    }
+}
+
+fn repair(
     session: &mut Session<'_>,
     differences: &mut [Difference],
     record_bytes: &BTreeMap<usize, usize>,

@@ -15,7 +15,7 @@ use towpath_config::secrets::SecretScope;
 use towpath_connect::verify::{
     Deletion, Repair, RowKey, RowReader, SourceRow, SourceTable, TargetChange, TargetReader, TargetRow,
 };
-use towpath_connect::{ConnectRecord, OffsetMap, Result, SinkRecord, TimestampType, Value};
+use towpath_connect::{ConnectRecord, ConnectorError, OffsetMap, Result, SinkRecord, TimestampType, Value};
 use towpath_connect::{TopicPartition, TopicPartitionOffsets};
 use towpath_connector_kit::change_events::UNCHANGED;
 use towpath_kafka_api::{ClientError, ConsumedRecord, Mark, OffsetRanges, OutgoingRecord, RawHeaders};
@@ -49,6 +49,8 @@ struct World {
     compacted_tail: usize,
     /// Whether the source finds no row by its key.
     has_broken_lookup: bool,
+    /// The length of the log beyond which the source's offset cannot be read.
+    offset_outage: Option<usize>,
 }
 
 impl World {
@@ -213,9 +215,11 @@ impl Host for Client {
         Ok(true)
     }
     fn source_offset(&self, _: &OffsetMap) -> Result<Option<OffsetMap>> {
-        Ok(Some(
-            OffsetMap::new().with("lsn", long(self.step().source_offset)),
-        ))
+        let world = self.step();
+        if world.offset_outage.is_some_and(|length| world.log.len() > length) {
+            return Err(ConnectorError::external("the control plane is unavailable"));
+        }
+        Ok(Some(OffsetMap::new().with("lsn", long(world.source_offset))))
     }
     fn sink_offsets(&self) -> Result<TopicPartitionOffsets> {
         Ok(offsets(self.step().sink_offset))
@@ -488,4 +492,15 @@ fn a_missing_row_that_the_lookup_by_key_misses_is_inconclusive() {
     world.plant(50, "MISSING", "SINK");
     (world.is_idle, world.has_broken_lookup) = (true, true);
     assert_eq!(Client::new(world).verify(false).state, "INCONCLUSIVE");
+}
+
+#[test]
+fn a_repair_that_cannot_be_confirmed_still_reports_the_difference() {
+    let mut world = World::new(1);
+    world.plant(50, "MISSING", "SINK");
+    (world.is_idle, world.offset_outage) = (true, Some(world.log.len()));
+    let result = Client::new(world).verify(true);
+    assert_eq!((&*result.state, result.differences.len()), ("DIFFERENT", 1));
+    let notes = result.tables[0].notes.join("\n");
+    assert!(notes.contains("the control plane is unavailable"), "{notes}");
 }
