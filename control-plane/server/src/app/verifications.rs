@@ -72,7 +72,7 @@ impl App {
         }
     }
 
-    /// Includes the tables and differences only for an operator of both connectors.
+    /// Includes the tables, the differences and a worker's error only for an operator of both connectors.
     pub(crate) async fn verification(&self, name: &str, number: u64) -> Result<v1::Verification, ApiError> {
         let stored = self.read(|state| numbered(state, name, number)).await??;
         let mut shown = self.verification_summary(name, &stored);
@@ -94,6 +94,9 @@ impl App {
                 self.permit
                     .note_difference(|| audited([("verification", Some(number.to_string()))]));
                 self.permit.record_read();
+            }
+            if details.state == VerificationOutcome::Failed.as_str() {
+                result.reason = details.reason;
             }
             result.has_details = true;
             result.tables = details.tables;

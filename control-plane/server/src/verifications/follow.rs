@@ -42,6 +42,9 @@ const QUICK_DEADLINE: Duration = Duration::from_secs(5);
 const SLOW_DEADLINE: Duration = Duration::from_secs(30);
 /// The maximum length of a stored reason.
 const MAX_REASON_BYTES: usize = 2_000;
+/// Stored in place of a worker's error, whose text comes from plugins, databases or Kafka.
+const ERROR_NOT_STORED: &str = "its error is not stored, because it may quote a key or value; `kcctl verify` with \
+                                `--last` shows it to an operator of both connectors while the worker still has it";
 
 pub(super) struct Follower {
     store: Arc<dyn ClusterStore>,
@@ -265,14 +268,17 @@ impl Follower {
             _ => return Some(self.lost(&worker, "gave up, because it was stopping or had lost the leader")),
         };
         self.busy_worker = None;
-        let (id, result) = (
-            self.id.clone(),
-            VerificationResult {
-                outcome,
-                reason,
-                counts,
-            },
-        );
+        let reason = if outcome == VerificationOutcome::Failed {
+            Some(ERROR_NOT_STORED.to_owned())
+        } else {
+            reason
+        };
+        let result = VerificationResult {
+            outcome,
+            reason,
+            counts,
+        };
+        let id = self.id.clone();
         Some(VerificationStep::End { id, result })
     }
 

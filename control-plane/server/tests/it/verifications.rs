@@ -278,6 +278,30 @@ async fn verification_is_resumed_by_a_new_leader_and_inconclusive_if_the_worker_
 }
 
 #[tokio::test]
+async fn verification_error_is_read_from_the_worker_and_never_stored() {
+    const ERROR: &str = "cannot parse 4111-1111";
+    let store = Arc::new(MemoryStore::default());
+    let cluster = Cluster::on(store.clone()).await;
+    let worker = with_connectors(&cluster).await;
+    let failed = || {
+        let mut answer = verify_answer("FAILED");
+        answer.result.as_mut().unwrap().reason = Some(ERROR.to_owned());
+        Answer::Verified(answer)
+    };
+    start(&cluster, json!({})).await;
+    respond(&worker, reports("RUNNING")).await;
+    respond(&worker, failed()).await;
+    wait_for_state(&cluster, 0, "FAILED").await;
+
+    let stored = store.read_local(|state| format!("{state:?}"));
+    assert!(stored.contains("its error is not stored") && !stored.contains(ERROR));
+    let path = format!("{LIST}/1");
+    let (read, _) = tokio::join!(cluster.get(&path), respond(&worker, failed()));
+    assert_eq!(read.body["result"]["reason"], ERROR);
+    cluster.stop().await;
+}
+
+#[tokio::test]
 async fn verification_requests_that_cannot_work_are_refused() {
     let cluster = Cluster::in_memory().await;
     let _worker = with_connectors(&cluster).await;
