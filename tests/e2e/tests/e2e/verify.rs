@@ -2,6 +2,7 @@
 
 mod copy;
 mod database;
+mod failover;
 mod faults;
 mod pipeline;
 mod seeded;

@@ -93,6 +93,18 @@ impl Plan {
     }
 }
 
+/// A control plane that kcctl can be run against.
+pub(super) trait Kcctl {
+    /// Runs kcctl, and asserts that it exits with 0.
+    async fn succeeds(&self, arguments: &[&str]);
+}
+
+impl Kcctl for Cluster {
+    async fn succeeds(&self, arguments: &[&str]) {
+        succeeds(self, arguments).await;
+    }
+}
+
 pub(super) struct Pipeline<'a> {
     pub(super) services: &'a Services,
     pub(super) plan: Plan,
@@ -115,7 +127,7 @@ pub(super) fn exit_code(state: &str) -> i32 {
 
 impl<'a> Pipeline<'a> {
     /// Returns when the copy is equal.
-    pub(super) async fn create(services: &'a Services, cluster: &Cluster, name: &str, plan: Plan) -> Self {
+    pub(super) async fn create(services: &'a Services, cluster: &impl Kcctl, name: &str, plan: Plan) -> Self {
         let name = unique_name(name).replace('-', "_");
         let source = Database::create(services, plan.source, name.clone()).await;
         source.create_items(plan.rows).await;
@@ -139,7 +151,7 @@ impl<'a> Pipeline<'a> {
         let (from, options) = (source.url(), plan.options(services));
         let mut arguments = vec!["replicate", &name, "--from", &from, "--to", &to];
         arguments.extend(options.iter().map(String::as_str));
-        succeeds(cluster, &arguments).await;
+        cluster.succeeds(&arguments).await;
         let pipeline = Self {
             services,
             plan,
@@ -193,9 +205,11 @@ impl<'a> Pipeline<'a> {
     }
 
     /// Leaves no replication slot on the shared server, and no large data.
-    pub(super) async fn remove(self, cluster: &Cluster) {
+    pub(super) async fn remove(self, cluster: &impl Kcctl) {
         for verb in ["stop", "delete"] {
-            succeeds(cluster, &[verb, "connector", &self.source_name, &self.sink_name]).await;
+            cluster
+                .succeeds(&[verb, "connector", &self.source_name, &self.sink_name])
+                .await;
         }
         self.services.topics().delete(&self.topic).await.unwrap();
         self.source.remove().await;
