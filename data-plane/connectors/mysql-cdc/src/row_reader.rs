@@ -161,7 +161,10 @@ impl Session for BinlogSession {
             position: end.pos,
             gtids: None,
         };
-        let has_passed = compare(&committed.file, committed.pos, &place).is_ge()
+        // After a failover, the file is still that of the old server, and can have a higher number.
+        let trusts_gtids = !self.database.settings.gtids.is_ignored && committed.setbacks == 0;
+        let lacks_gtids = trusts_gtids && gtids.is_some_and(|(read, wanted)| !wanted.is_subset_of(read));
+        let has_passed = (!lacks_gtids && compare(&committed.file, committed.pos, &place).is_ge())
             || gtids.is_some_and(|(read, wanted)| read.has_reached(wanted));
         Ok((!has_passed).then(|| format!("is at {committed} in the binlog, before {end}")))
     }

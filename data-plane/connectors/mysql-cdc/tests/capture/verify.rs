@@ -68,12 +68,12 @@ async fn offset_of_an_idle_task_reaches_the_end_of_a_new_binlog_file() {
             .sql("INSERT INTO t VALUES (1, 0); FLUSH BINARY LOGS")
             .await;
         let position = reader.position().await.unwrap();
-        assert!(
-            reader
-                .lag(task.offset.as_ref().unwrap(), &position)
-                .unwrap()
-                .is_some()
-        );
+        let offset = task.offset.clone().unwrap();
+        assert!(reader.lag(&offset, &position).unwrap().is_some());
+        if offset.get("gtids").is_some() {
+            let of_old_primary = offset.with("file", "a-longer-name-on-the-old-primary.999999");
+            assert!(reader.lag(&of_old_primary, &position).unwrap().is_some());
+        }
         assert_eq!(
             lines(&task.pass_position(&mut *reader).await),
             [r#"t c {"id":1,"v":0}"#]
