@@ -257,6 +257,29 @@ async fn target_reader_maps_change_events_without_creating_or_altering_anything(
 }
 
 #[tokio::test]
+async fn target_reader_ignores_trailing_zeros_in_the_text_of_a_timestamp() {
+    let zoned = semantic(Type::String, "time.ZonedTimestamp").build().unwrap();
+    let fields = [("id", Schema::required(Type::Int32)), ("at", zoned)];
+    let row = |seconds: &str| {
+        vec![
+            Value::Int32(1),
+            Value::string(format!("2026-01-10T10:00:{seconds}Z")),
+        ]
+    };
+    let (schema, _) = structure("Value", &fields, &row("10"));
+    for db in AnyDatabase::create_all().await {
+        db.run("CREATE TABLE t (id int PRIMARY KEY, at text)").await;
+        let mut sink = start(&db, &[]).await;
+        let records = sink.rows("t", &schema, &["10.050", "10.05", "10.5"].map(row));
+        sink.put(&records[..1]).await;
+        let mut reader = upsert_reader(&db).await;
+        let stored = assert_equal(reader.as_mut(), &records[1..2]).await;
+        assert_eq!(expected(reader.as_mut(), &records[..1]).await, stored);
+        assert_ne!(expected(reader.as_mut(), &records[2..]).await, stored);
+    }
+}
+
+#[tokio::test]
 async fn target_reader_rejects_only_the_record_whose_value_cannot_be_cast() {
     let db = AnyDatabase::Postgres(Postgres::create().await);
     db.run("CREATE TABLE t (id int PRIMARY KEY, address inet)").await;

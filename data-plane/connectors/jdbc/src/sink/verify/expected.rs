@@ -34,6 +34,8 @@ pub(super) struct Binding<T> {
     pub(super) columns: Vec<(Arc<str>, Comparison<T>)>,
     /// The indexes of the columns of the table's key. `None` if the records have another key.
     pub(super) key: Option<Vec<usize>>,
+    /// The indexes of the columns that store a `ZonedTimestamp` as the source's text.
+    pub(super) timestamp_texts: Vec<usize>,
     pub(super) rounding: Rounding,
 }
 
@@ -214,7 +216,7 @@ impl<T: ColumnType> Binding<T> {
         ))
     }
 
-    fn change(&self, action: Action, row: Row) -> TargetChange {
+    fn change(&self, action: Action, mut row: Row) -> TargetChange {
         let text = |index: &usize| values::key_text(row[*index].as_ref()?);
         let key: Option<RowKey> = self.key.as_ref().and_then(|key| key.iter().map(text).collect());
         let table = Arc::clone(&self.table);
@@ -225,6 +227,11 @@ impl<T: ColumnType> Binding<T> {
         };
         if action == Action::Delete {
             return TargetChange::Delete(table, key);
+        }
+        for index in &self.timestamp_texts {
+            if let Some(value) = &mut row[*index] {
+                values::trim_fraction(value);
+            }
         }
         let mut cells = Vec::with_capacity(row.len());
         for ((name, comparison), value) in self.columns.iter().zip(row) {

@@ -95,6 +95,19 @@ pub(crate) fn within_length(text: ByteString, length: Option<usize>) -> Value {
     }
 }
 
+/// Removes the trailing zeros from the fraction of a `ZonedTimestamp`'s text. MySQL's binlog events have them, but its
+/// snapshots do not.
+pub(super) fn trim_fraction(value: &mut Value) {
+    let parts = value.as_str().and_then(|text| text.split_once('.'));
+    if let Some((seconds, fraction)) = parts
+        && let Some(fraction) = fraction.strip_suffix("0Z")
+    {
+        let fraction = fraction.trim_end_matches('0');
+        let point = if fraction.is_empty() { "" } else { "." };
+        *value = Value::string(format!("{seconds}{point}{fraction}Z"));
+    }
+}
+
 /// Returns a UUID in lower case with the usual hyphens, or `None` if the text is not 32 hex digits and hyphens.
 pub(crate) fn uuid(text: &str) -> Option<Value> {
     let mut out = String::with_capacity(36);
