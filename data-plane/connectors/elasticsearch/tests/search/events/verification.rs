@@ -1,12 +1,13 @@
 //! Tests for the reader of `kcctl verify`, with change events and with plain records.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::json;
 use towpath_connect::error::Chain;
 use towpath_connect::verify::{TargetChange, TargetReader, TargetRow};
-use towpath_connect::{ConfigMap, Schema, Type, Value};
+use towpath_connect::{ConfigMap, Schema, SchemaBuilder, Struct, Type, Value};
 
 use super::{Table, UNCHANGED, apply, config, create_index, decimal, documents, integer, log, number, text};
 use crate::harness::{AIVEN, Search, Sink, connector, numbered, object, on_both_engines, record};
@@ -15,6 +16,7 @@ on_both_engines![
     reader_maps_an_event_to_its_stored_document_exactly,
     reader_maps_deletes_and_placeholders_without_creating_the_index,
     reader_maps_plain_records_as_the_task_does,
+    reader_ignores_how_mysql_spells_json_and_timestamps,
     reader_scans_each_document_once_while_more_are_added,
     reader_reports_a_closed_index_as_an_error,
     reader_refuses_an_index_that_alters_documents,
@@ -145,6 +147,36 @@ async fn reader_maps_plain_records_as_the_task_does(search: Search) {
         changes[2..],
         [TargetChange::Nothing, TargetChange::Reject(_)]
     ));
+}
+
+async fn reader_ignores_how_mysql_spells_json_and_timestamps(search: Search) {
+    let named = |name: &str| SchemaBuilder::new(Type::String).name(name).build().unwrap();
+    let schema = SchemaBuilder::new_struct()
+        .field("doc", named("io.debezium.data.Json"))
+        .field("at", named("io.debezium.time.ZonedTimestamp"));
+    let (schema, config, index) = (schema.build().unwrap(), search.config(&[]), &search.index);
+    let records = [
+        [r#"{"a b":1}"#, "2026-01-10T10:00:10.050Z"],
+        [r#"{"a b": 1}"#, "2026-01-10T10:00:10.05Z"],
+        [r#"{"ab": 1}"#, "2026-01-10T10:00:10.05Z"],
+    ]
+    .map(|texts| {
+        let row = Struct::of(Arc::clone(&schema), texts.map(Value::from).to_vec()).unwrap();
+        let mut typed = record(index, 0, "k".into(), Value::Struct(row));
+        typed.record.value_schema = Some(Arc::clone(&schema));
+        typed
+    });
+    let mut sink = Sink::start(&config).await;
+    sink.put(&records[..1]).await.unwrap();
+    sink.finish().await.unwrap();
+
+    let mut reader = reader(&config).await;
+    let changes = reader.changes(&records[1..]).await.unwrap();
+
+    let stored = by_id(reader.fetch(index, &[vec!["k".to_owned()]]).await.unwrap());
+    assert_eq!(by_id(scan(&mut *reader, index).await), stored);
+    assert_eq!(by_id([written(&changes[0])]), stored);
+    assert_ne!(by_id([written(&changes[1])]), stored);
 }
 
 async fn reader_scans_each_document_once_while_more_are_added(search: Search) {
