@@ -44,6 +44,8 @@ pub(crate) struct Reader {
     max_size: usize,
     /// Whether any one row is enough, so that the table need not be sorted.
     is_sample: bool,
+    /// Statements that precede the query of a chunk, in its transaction.
+    preamble: &'static str,
 }
 
 /// The rows of a chunk, and the transactions that its query saw.
@@ -116,6 +118,7 @@ impl Reader {
             size: settings.common.signals.chunk_size,
             max_size: settings.common.signals.chunk_size,
             is_sample: request.automatic == Some(Extent::OneRow),
+            preamble: "",
         })
     }
 
@@ -210,7 +213,8 @@ impl Reader {
             && self.key != self.captured.table.key
             && database.connection.server_version() >= 130_000;
         let ties = if has_ties { "WITH TIES" } else { "ONLY" };
-        let sql = format!("{} FETCH FIRST {size} ROWS {ties}", self.select(cursor));
+        let (preamble, select) = (self.preamble, self.select(cursor));
+        let sql = format!("{preamble}{select} FETCH FIRST {size} ROWS {ties}");
         let (received, horizon) = match self.query_rows(database, &sql).await? {
             Ok(Some(found)) => found,
             Ok(None) => return Ok(Ok(Chunk::Altered)),

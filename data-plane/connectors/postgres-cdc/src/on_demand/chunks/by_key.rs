@@ -21,6 +21,9 @@ use crate::on_demand::visibility::Horizon;
 
 /// The class of the SQLSTATEs for invalid values. Their messages quote the value.
 const DATA_EXCEPTION: &str = "22";
+/// Without statistics, the planner assumes that a key range has 0.5 % of the rows, which is less than a large chunk. It
+/// would then read and sort the rest of the table for every chunk.
+const FORCE_INDEX_ORDER: &str = "SET LOCAL enable_sort = off; ";
 
 impl KeyedTable<Tuple> for Reader {
     fn table(&self) -> &Table {
@@ -94,6 +97,7 @@ impl Reader {
             java_types: None,
             size: FIRST_SCAN_ROWS,
             max_size: MAX_SCAN_ROWS,
+            preamble: FORCE_INDEX_ORDER,
             ..reader
         })
     }
