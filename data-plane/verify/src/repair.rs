@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use towpath_connect::TopicPartitionOffsets;
 use towpath_connect::error::Chain;
 use towpath_connect::verify::{Repair, RowKey};
 
@@ -51,15 +52,35 @@ fn repair(
     differences: &mut [Difference],
     record_bytes: &BTreeMap<usize, usize>,
 ) -> Outcome<()> {
-    let mut jobs = choose(session, differences)?;
+    let jobs = choose(session, differences)?.into_iter();
+    let (mut deletes, mut writes): (Vec<_>, Vec<_>) =
+        jobs.partition(|job| job.difference.mismatch == Mismatch::Extra);
+    // A case-insensitive target takes the extra key `a` and the source's `A` for one row, and their records may be in
+    // different partitions. So the deletes are applied first, and then any row that the source finds for their keys is
+    // sent again.
     let start = session.topics.ends()?;
-    send(session, &mut jobs);
+    send(session, &mut deletes, true);
+    let deleted = confirm(session, &mut deletes, start, record_bytes);
+    send(session, &mut deletes, false);
+    deleted?;
+    let start = session.topics.ends()?;
+    send(session, &mut writes, false);
+    confirm(session, &mut writes, start, record_bytes)
+}
+
+/// Marks the differences as repaired whose keys come to agree after the offsets `start`.
+fn confirm(
+    session: &mut Session<'_>,
+    jobs: &mut [Job<'_>],
+    start: TopicPartitionOffsets,
+    record_bytes: &BTreeMap<usize, usize>,
+) -> Outcome<()> {
     let (mut in_topics, mut in_targets) = (Suspects::default(), Suspects::default());
     for Job {
         difference,
         table,
         key,
-    } in &jobs
+    } in &*jobs
     {
         let first = match difference.view {
             View::Topic => &mut in_topics,
@@ -76,7 +97,7 @@ fn repair(
         (View::Topic, in_topics, start.clone()),
         (View::Target, in_targets, start),
     ];
-    let (mut left, mut progressed, mut idle_rounds) = (usize::MAX, Instant::now(), 0);
+    let (mut left, mut progressed, mut idle_rounds) = (2 * jobs.len(), Instant::now(), 0);
     while left > 0 && (idle_rounds < IDLE_ROUNDS || progressed.elapsed() < IDLE_TIME) {
         session.context.pause(ROUND_PAUSE)?;
         for (view, suspects, from) in &mut views {
@@ -103,7 +124,7 @@ fn repair(
         if !difference.is_repaired {
             let note =
                 "some keys still differ after their repair; check the connectors' logs and dead letters";
-            session.context.progress.note(table, note);
+            session.context.progress.note(*table, note);
         }
     }
     Ok(())
@@ -185,14 +206,13 @@ fn find_source_key(session: &mut Session<'_>, difference: &Difference) -> Outcom
 }
 
 /// Keeps only the jobs that the source task has accepted.
-fn send(session: &Session<'_>, jobs: &mut Vec<Job<'_>>) {
+fn send(session: &Session<'_>, jobs: &mut Vec<Job<'_>>, deletes: bool) {
     let context = session.context;
     context.progress.begin(format!("repairing {} keys", jobs.len()));
-    let group = |job: &Job<'_>| (job.table, job.difference.mismatch == Mismatch::Extra);
-    jobs.sort_by_key(group);
+    jobs.sort_by_key(|job| job.table);
     let mut accepted = Vec::new();
-    for jobs in jobs.chunk_by(|one, next| group(one) == group(next)) {
-        let (table, deletes) = group(&jobs[0]);
+    for jobs in jobs.chunk_by(|one, next| one.table == next.table) {
+        let table = jobs[0].table;
         for jobs in jobs.chunks(KEYS_PER_REQUEST) {
             let outcome = context.host.repair(Repair {
                 table: session.plan.tables[&table].name.clone(),

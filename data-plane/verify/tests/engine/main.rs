@@ -51,6 +51,8 @@ struct World {
     has_broken_lookup: bool,
     /// The length of the log beyond which the source's offset cannot be read.
     offset_outage: Option<usize>,
+    /// Whether a delete of an ID also deletes the ID 100 below it from the target, as `a` deletes `A` in some collations.
+    has_loose_keys: bool,
 }
 
 impl World {
@@ -84,6 +86,9 @@ impl World {
         }
         for &change in self.topic.iter().skip(self.applied).take(to_target) {
             apply(&mut self.target, change);
+            if self.has_loose_keys && change.1.is_none() {
+                self.target.remove(&(change.0 - 100));
+            }
             self.applied += 1;
         }
     }
@@ -503,4 +508,16 @@ fn a_repair_that_cannot_be_confirmed_still_reports_the_difference() {
     assert_eq!((&*result.state, result.differences.len()), ("DIFFERENT", 1));
     let notes = result.tables[0].notes.join("\n");
     assert!(notes.contains("the control plane is unavailable"), "{notes}");
+}
+
+#[test]
+fn a_delete_of_an_extra_key_does_not_undo_the_repair_of_its_namesake() {
+    let mut world = World::new(1);
+    world.plant(50, "EXTRA", "SINK");
+    world.plant(50, "MISSING", "SINK");
+    (world.is_idle, world.has_loose_keys) = (true, true);
+    let client = Client::new(world);
+    assert_eq!(client.verify(true).state, "EQUAL");
+    let world = client.step();
+    assert_eq!(world.target, world.table);
 }
