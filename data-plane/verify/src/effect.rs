@@ -7,9 +7,9 @@ use towpath_connect::data::java_text;
 use towpath_connect::verify::{RowKey, TargetChange, TargetRow};
 use towpath_connect::{ConnectRecord, Value};
 use towpath_connector_kit::change_events::is_placeholder;
+use towpath_connector_kit::spelling::normalize;
 
 use crate::digest::{Digester, KeyDigest, Row, UNKNOWN, column_id};
-use crate::spelling::normalize;
 
 /// The field with which `ExtractNewRecordState` marks a deleted row.
 const DELETED: &str = "__deleted";

@@ -21,7 +21,6 @@ mod render;
 mod repair;
 mod scan;
 mod session;
-mod spelling;
 mod spill;
 mod topics;
 

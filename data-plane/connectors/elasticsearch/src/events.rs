@@ -16,7 +16,7 @@ mod names;
 pub(crate) mod preview;
 mod row;
 pub(crate) mod targets;
-pub(crate) mod temporal;
+mod temporal;
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};

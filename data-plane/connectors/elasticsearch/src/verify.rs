@@ -4,7 +4,6 @@
 pub(crate) mod cells;
 pub(crate) mod definitions;
 mod scroll;
-mod spelling;
 
 use std::sync::Arc;
 
@@ -17,7 +16,6 @@ use towpath_connect::{ConnectorError, Result, SinkRecord};
 use self::cells::stored_row;
 use self::definitions::Definitions;
 use self::scroll::Scroll;
-use self::spelling::Spellings;
 use crate::admin::Admin;
 use crate::client::Client;
 use crate::config::{IdWithoutKey, Ignored, Routing, Settings};
@@ -40,7 +38,6 @@ pub(crate) struct Reader {
     targets: Targets,
     documents: document::Writer,
     routes_by_key: bool,
-    spellings: Spellings,
     definitions: Definitions,
     scroll: Option<Scroll>,
 }
@@ -59,7 +56,6 @@ impl Reader {
             targets: Targets::default(),
             routes_by_key: settings.documents.routing == Routing::Key,
             documents: document::Writer::new(settings.documents),
-            spellings: Spellings::default(),
             scroll: None,
         })
     }
@@ -75,14 +71,7 @@ impl Reader {
             )));
         };
         self.definitions.check(&target.name).await?;
-        let mut change = self.documents.change(record, &target)?;
-        if let TargetChange::Write(index, row) = &mut change {
-            if let Some(schema) = &record.record.value_schema {
-                self.spellings.add_schema(index, schema);
-            }
-            self.spellings.normalize(index, row);
-        }
-        Ok(change)
+        self.documents.change(record, &target)
     }
 
     /// The entry of an `_mget` request.
@@ -123,10 +112,7 @@ impl TargetReader for Reader {
         let Some(scroll) = &mut self.scroll else {
             return Ok(Vec::new());
         };
-        let mut rows = scroll.next_page().await?;
-        for row in &mut rows {
-            self.spellings.normalize(target, row);
-        }
+        let rows = scroll.next_page().await?;
         if rows.is_empty() {
             self.close().await;
         }
@@ -143,9 +129,7 @@ impl TargetReader for Reader {
             let documents = requests::documents(&self.admin, wanted).await?;
             for (key, document) in keys.iter().zip(documents) {
                 if exists(target, &document)? {
-                    let mut row = stored_row(target, key.clone(), document.source.as_deref())?;
-                    self.spellings.normalize(target, &mut row);
-                    rows.push(row);
+                    rows.push(stored_row(target, key.clone(), document.source.as_deref())?);
                 }
             }
         }

@@ -6,6 +6,7 @@ pub mod key;
 pub mod schema_names;
 mod setting_error;
 pub mod slots;
+pub mod spelling;
 mod values;
 
 pub use setting_error::SettingError;

@@ -98,7 +98,7 @@ pub(super) fn duration(value: &Value, unit: Unit) -> Option<String> {
 }
 
 /// Normalizes the fraction of a second, which MySQL's snapshots and changes pad differently.
-pub(crate) fn without_trailing_zeros(text: &str) -> String {
+pub(super) fn without_trailing_zeros(text: &str) -> String {
     let Some((whole, rest)) = text.split_once('.') else {
         return text.to_owned();
     };

@@ -1,5 +1,5 @@
 //! Parses the JSON of a document into cells, in the same way for a record and for a stored document. Numbers keep every
-//! digit.
+//! digit, and values get the spelling that MySQL's snapshots and its binlog have in common.
 
 use std::sync::Arc;
 
@@ -7,6 +7,7 @@ use bytestring::ByteString;
 use serde_json::value::RawValue;
 use towpath_connect::verify::{RowKey, TargetRow};
 use towpath_connect::{ConnectorError, Map, Result, Value};
+use towpath_connector_kit::spelling;
 use towpath_json::{Cursor, Kind, Number, SyntaxError};
 
 use super::definitions::{NO_SOURCE, unverifiable_index};
@@ -55,19 +56,25 @@ fn read(cursor: &mut Cursor<'_>, depth: usize) -> Result<Value, SyntaxError> {
             cursor.array(|cursor| read(cursor, depth + 1).map(|element| elements.push(element)))?;
             Ok(Value::Array(elements))
         }
-        Kind::String => cursor.string().map(Value::String),
+        Kind::String => cursor.string().map(|text| normalized(&text)),
         Kind::Number => cursor.number().map(exact),
         Kind::Boolean => cursor.boolean().map(Value::Boolean),
         Kind::Null | Kind::Missing => cursor.null().map(|()| Value::Null),
     }
 }
 
+/// With `change.events.unwrap`, a string may be part of a JSON column. Without it, it may be a whole one.
+fn normalized(text: &ByteString) -> Value {
+    let value = Value::String(text.slice_ref(spelling::json_string(text)));
+    spelling::normalize(None, &value).unwrap_or(value)
+}
+
 /// A number whose exponent is out of range keeps its text.
 fn exact(number: Number<'_>) -> Value {
     match number.text().parse() {
         Ok(integer) => Value::Int64(integer),
-        Err(_) => number
-            .decimal()
+        Err(_) => spelling::json_double(number.text())
+            .or_else(|| number.decimal())
             .map_or_else(|| Value::from(number.text()), Value::Decimal),
     }
 }

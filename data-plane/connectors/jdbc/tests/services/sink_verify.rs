@@ -280,6 +280,22 @@ async fn target_reader_ignores_trailing_zeros_in_the_text_of_a_timestamp() {
 }
 
 #[tokio::test]
+async fn target_reader_normalizes_untyped_json_except_in_keys() {
+    let mut source = SourceTable::new(["name", "doc"].map(|name| (name, Schema::required(Type::String))));
+    source.key_length = 2;
+    let event = |doc: &str| source.event("c", 1, &["[1, 2]".into(), doc.into()]);
+    for db in AnyDatabase::create_all().await {
+        db.run("CREATE TABLE t (id int, name varchar(9), doc text, PRIMARY KEY (id, name))")
+            .await;
+        start(&db, &[]).await.put(&[event(r#"{"a b":  1}"#)]).await;
+        let mut reader = upsert_reader(&db).await;
+        let stored = assert_equal(reader.as_mut(), &[event(r#"{"a b": 1}"#)]).await;
+        assert_eq!(*stored.keys().next().unwrap(), ["1", "[1, 2]"]);
+        assert_ne!(expected(reader.as_mut(), &[event(r#"{"ab": 1}"#)]).await, stored);
+    }
+}
+
+#[tokio::test]
 async fn target_reader_rejects_only_the_record_whose_value_cannot_be_cast() {
     let db = AnyDatabase::Postgres(Postgres::create().await);
     db.run("CREATE TABLE t (id int PRIMARY KEY, address inet)").await;

@@ -156,9 +156,12 @@ async fn reader_ignores_how_mysql_spells_json_and_timestamps(search: Search) {
         .field("at", named("io.debezium.time.ZonedTimestamp"));
     let (schema, config, index) = (schema.build().unwrap(), search.config(&[]), &search.index);
     let records = [
-        [r#"{"a b":1}"#, "2026-01-10T10:00:10.050Z"],
-        [r#"{"a b": 1}"#, "2026-01-10T10:00:10.05Z"],
-        [r#"{"ab": 1}"#, "2026-01-10T10:00:10.05Z"],
+        [
+            r#"{"a b":10000000.09999999962747097015380859375}"#,
+            "2026-01-10T10:00:10.050Z",
+        ],
+        [r#"{"a b": 10000000.1}"#, "2026-01-10T10:00:10.05Z"],
+        [r#"{"ab": 10000000.1}"#, "2026-01-10T10:00:10.05Z"],
     ]
     .map(|texts| {
         let row = Struct::of(Arc::clone(&schema), texts.map(Value::from).to_vec()).unwrap();

@@ -34,8 +34,6 @@ pub(super) struct Binding<T> {
     pub(super) columns: Vec<(Arc<str>, Comparison<T>)>,
     /// The indexes of the columns of the table's key. `None` if the records have another key.
     pub(super) key: Option<Vec<usize>>,
-    /// The indexes of the columns that store a `ZonedTimestamp` as the source's text.
-    pub(super) timestamp_texts: Vec<usize>,
     pub(super) rounding: Rounding,
 }
 
@@ -228,9 +226,11 @@ impl<T: ColumnType> Binding<T> {
         if action == Action::Delete {
             return TargetChange::Delete(table, key);
         }
-        for index in &self.timestamp_texts {
-            if let Some(value) = &mut row[*index] {
-                values::trim_fraction(value);
+        for (index, value) in row.iter_mut().enumerate() {
+            if let Some(value @ Value::String(_)) = value
+                && !self.target.keys.contains(&index)
+            {
+                values::normalize(value);
             }
         }
         let mut cells = Vec::with_capacity(row.len());

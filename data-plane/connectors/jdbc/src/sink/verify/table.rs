@@ -39,8 +39,6 @@ pub(super) struct ComparedTable<S: TargetSession> {
     /// The compared columns, beginning with those of `key`.
     names: Vec<Arc<str>>,
     types: Vec<S::Type>,
-    /// The indexes into `names` of the columns that store a `ZonedTimestamp` as the source's text.
-    timestamp_texts: Vec<usize>,
     pub(super) omitted: Vec<(String, String)>,
     scan: Option<Scan>,
 }
@@ -66,7 +64,6 @@ impl<S: TargetSession> ComparedTable<S> {
             index_order: Vec::new(),
             names: Vec::new(),
             types: Vec::new(),
-            timestamp_texts: Vec::new(),
             omitted: Vec::new(),
             scan: None,
         })
@@ -148,16 +145,12 @@ impl<S: TargetSession> ComparedTable<S> {
             if self.position(&name).is_some() || self.is_omitted(&name) {
                 continue;
             }
-            let written = target.columns.iter().find(|column| column.name == name);
-            let column_type = match written {
+            let column_type = match target.columns.iter().find(|column| column.name == name) {
                 Some(column) => session.column_type(column, role(layout, column)),
                 None => Err("the database generates its values".to_owned()),
             };
             match column_type {
                 Ok(column_type) => {
-                    if written.is_some_and(|column| is_timestamp_text(field, column)) {
-                        self.timestamp_texts.push(self.names.len());
-                    }
                     self.names.push(name.into());
                     self.types.push(column_type);
                 }
@@ -174,10 +167,6 @@ impl<S: TargetSession> ComparedTable<S> {
             None => Comparison::NoColumn,
         };
         let columns = target.columns.iter();
-        let in_target = |index: &usize| {
-            let name = &*self.names[*index];
-            target.columns.iter().position(|column| column.name == name)
-        };
         Binding {
             table: self.id.to_string().into(),
             target: Arc::clone(target),
@@ -185,7 +174,6 @@ impl<S: TargetSession> ComparedTable<S> {
                 .map(|column| (Arc::from(column.name.as_str()), comparison(column)))
                 .collect(),
             key: self.key_in(target),
-            timestamp_texts: self.timestamp_texts.iter().filter_map(in_target).collect(),
             rounding,
         }
     }
@@ -331,8 +319,8 @@ impl<S: TargetSession> ComparedTable<S> {
     }
 
     fn row(&self, mut values: Vec<Value>) -> Option<TargetRow> {
-        for index in &self.timestamp_texts {
-            values::trim_fraction(&mut values[*index]);
+        for value in values.iter_mut().skip(self.key.len()) {
+            values::normalize(value);
         }
         let key = values.iter().take(self.key.len()).map(values::key_text);
         let key = key.collect::<Option<RowKey>>()?;
@@ -446,11 +434,6 @@ fn role(layout: &Layout, column: &TargetColumn) -> Role {
     } else {
         Role::Plain
     }
-}
-
-fn is_timestamp_text(field: &Field, column: &TargetColumn) -> bool {
-    let semantic = field.semantic.as_ref();
-    column.field_type.kind == Kind::Text && semantic.is_some_and(|semantic| semantic.kind == Kind::Instant)
 }
 
 fn unusable_key() -> DbError {

@@ -7,6 +7,7 @@ use bytestring::ByteString;
 use num_bigint::BigInt;
 use num_traits::Signed;
 use towpath_connect::{Decimal, Value};
+use towpath_connector_kit::spelling;
 use towpath_json::{Cursor, Kind, Number, SyntaxError};
 
 use crate::sink::text;
@@ -95,16 +96,10 @@ pub(crate) fn within_length(text: ByteString, length: Option<usize>) -> Value {
     }
 }
 
-/// Removes the trailing zeros from the fraction of a `ZonedTimestamp`'s text. MySQL's binlog events have them, but its
-/// snapshots do not.
-pub(super) fn trim_fraction(value: &mut Value) {
-    let parts = value.as_str().and_then(|text| text.split_once('.'));
-    if let Some((seconds, fraction)) = parts
-        && let Some(fraction) = fraction.strip_suffix("0Z")
-    {
-        let fraction = fraction.trim_end_matches('0');
-        let point = if fraction.is_empty() { "" } else { "." };
-        *value = Value::string(format!("{seconds}{point}{fraction}Z"));
+/// Gives a value the spelling that MySQL's snapshots and its binlog have in common. Not for key columns.
+pub(super) fn normalize(value: &mut Value) {
+    if let Some(normalized) = spelling::normalize(None, value) {
+        *value = normalized;
     }
 }
 
@@ -192,7 +187,7 @@ fn append_json<'a>(
             })?;
             out.push(']');
         }
-        Kind::String => append_string(out, &cursor.text()?),
+        Kind::String => append_string(out, spelling::json_string(&cursor.text()?)),
         Kind::Number => out.push_str(&json_number(cursor.number()?, numbers)),
         Kind::Boolean => out.push_str(if cursor.boolean()? { "true" } else { "false" }),
         Kind::Null | Kind::Missing => {
@@ -216,11 +211,17 @@ fn json_number(number: Number<'_>, numbers: JsonNumbers) -> Cow<'_, str> {
     if text != "-0" && (text.parse::<i64>().is_ok() || text.parse::<u64>().is_ok()) {
         return Cow::Borrowed(text);
     }
-    match (numbers, number.decimal()) {
-        (JsonNumbers::Binary, _) => Cow::Owned((number.double() + 0.0).to_string()),
-        (JsonNumbers::Exact, Some(decimal)) => Cow::Owned(digits(&decimal)),
-        (JsonNumbers::Exact, None) => Cow::Borrowed(text),
+    if numbers == JsonNumbers::Binary {
+        let double = number.double() + 0.0;
+        // The binlog writes a large double as an integer with all of its exact digits.
+        return Cow::Owned(if double.fract() == 0.0 {
+            format!("{double:.0}")
+        } else {
+            double.to_string()
+        });
     }
+    let decimal = spelling::json_double(text).or_else(|| number.decimal());
+    decimal.map_or(Cow::Borrowed(text), |decimal| Cow::Owned(digits(&decimal)))
 }
 
 #[cfg(test)]
@@ -235,6 +236,16 @@ mod tests {
             canonical(r#" { "a": "é\"", "b": [1.5, 100, 0.0] } "#)
         );
         for (one, other) in [
+            ("-10000000.1", "-10000000.09999999962747097015380859375"),
+            ("1e23", "99999999999999991611392"),
+            ("1e23", "100000000000000000000000"),
+            ("1.5e-7", "0.000000150"),
+            (r#""10:00:10.050000""#, r#""10:00:10.05""#),
+        ] {
+            assert_eq!(canonical(one), canonical(other), "{one}");
+        }
+        for (one, other) in [
+            ("1234567890123456700", "1234567890123456768"),
             ("0.10000000000000000001", "0.1"),
             ("[1,2]", "[2,1]"),
             ("1", "\"1\""),

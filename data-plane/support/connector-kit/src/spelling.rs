@@ -1,30 +1,70 @@
-//! One spelling for the values that MySQL's snapshots and its binlog write differently.
+//! One spelling for the values that MySQL's snapshots and its binlog write differently. A verification applies it
+//! to both sides of a comparison, but never to keys.
 
 use std::ops::Range;
 use std::str::Chars;
 
 use serde_json::value::RawValue;
-use towpath_connect::Value;
+use towpath_connect::{Decimal, Value};
 
 /// The doubles that Java writes without an exponent. Changes have all exact digits of the others.
 const PLAIN_DOUBLES: Range<f64> = 1e-3..1e7;
+/// 2^64. JSON has exact integers below it.
+const INTEGER_LIMIT: f64 = 18_446_744_073_709_551_616.0;
 
 /// Returns the value in its common spelling, or `None` if it has only one.
-pub(crate) fn normalize(logical_type: Option<&str>, value: &Value) -> Option<Value> {
+pub fn normalize(logical_type: Option<&str>, value: &Value) -> Option<Value> {
     let text = value.as_str()?;
     match logical_type {
         Some("io.debezium.data.Json") => Some(Value::string(compact_json(text))),
-        Some("io.debezium.time.ZonedTimestamp") => {
-            let trimmed = trim_fraction(text.strip_suffix('Z')?)?;
-            Some(Value::string(format!("{trimmed}Z")))
-        }
-        // MariaDB's `JSON` has its logical type only in changes, and a converter without schemas drops the type.
-        None if text.trim_ascii_start().starts_with(['{', '[']) => {
-            let is_json = serde_json::from_str::<&RawValue>(text).is_ok();
-            is_json.then(|| Value::string(compact_json(text)))
-        }
-        _ => None,
+        Some("io.debezium.time.ZonedTimestamp") => trim_timestamp(text),
+        Some(_) => None,
+        // MariaDB's `JSON` has its logical type only in changes. Targets and schemaless records have no logical types.
+        None => match text.trim_ascii_start().as_bytes() {
+            [b'{' | b'[', ..] => {
+                let is_json = serde_json::from_str::<&RawValue>(text).is_ok();
+                is_json.then(|| Value::string(compact_json(text)))
+            }
+            [b'0'..=b'9', .., b'0', b'Z'] if is_timestamp(text) => trim_timestamp(text),
+            _ => None,
+        },
     }
+}
+
+/// Returns a string of a parsed JSON document in its common spelling. Only times change.
+pub fn json_string(text: &str) -> &str {
+    let time = Some(text).filter(|text| is_server_time(text));
+    time.and_then(trim_fraction).unwrap_or(text)
+}
+
+/// Returns the exact value of a very large or small double in a parsed JSON document, or `None` for any other number.
+/// The result does not depend on the notation, which a target may change, so 64-bit integers are never taken for doubles.
+pub fn json_double(text: &str) -> Option<Decimal> {
+    let number: f64 = text.parse().ok()?;
+    let is_integer = number.fract() == 0.0 && number.abs() < INTEGER_LIMIT;
+    if is_integer || !number.is_finite() || PLAIN_DOUBLES.contains(&number.abs()) {
+        return None;
+    }
+    if significant_digits(text) != significant_digits(&format!("{number:e}")) {
+        return None;
+    }
+    expand(number).parse().ok()
+}
+
+fn significant_digits(number: &str) -> String {
+    let mantissa = number.split(['e', 'E']).next().unwrap_or(number);
+    mantissa.trim_matches(['-', '0', '.']).replace('.', "")
+}
+
+/// Whether the text has the separators of `yyyy-MM-ddTHH:mm:ss.`.
+fn is_timestamp(text: &str) -> bool {
+    let mut separators = (4_usize..).step_by(3).zip(b"--T::.");
+    separators.all(|(index, separator)| text.as_bytes().get(index) == Some(separator))
+}
+
+fn trim_timestamp(text: &str) -> Option<Value> {
+    let trimmed = trim_fraction(text.strip_suffix('Z')?)?;
+    Some(Value::string(format!("{trimmed}Z")))
 }
 
 /// Removes the trailing zeros of a time's fraction. Returns `None` if there is no fraction.
@@ -68,10 +108,10 @@ fn append_string(compact: &mut String, letters: &mut Chars<'_>) {
             }
         }
     }
-    let time = compact.get(start..).filter(|content| is_server_time(content));
-    if let Some(length) = time.and_then(trim_fraction).map(str::len) {
-        compact.truncate(start + length);
-    }
+    let length = compact
+        .get(start..)
+        .map_or(0, |content| json_string(content).len());
+    compact.truncate(start + length);
     compact.push('"');
 }
 
@@ -95,12 +135,17 @@ fn exact_digits(text: &str) -> Option<String> {
     if number == 0.0 || PLAIN_DOUBLES.contains(&number) || !is_shortest() {
         return None;
     }
+    Some(expand(number))
+}
+
+/// Formats a finite double with all of its exact digits.
+fn expand(number: f64) -> String {
     // Each binary digit after the point needs one decimal digit.
     let (mut rest, mut digits) = (number, 0_usize);
     while rest.fract() != 0.0 {
         (rest, digits) = (rest * 2.0, digits + 1);
     }
-    Some(format!("{number:.digits$}"))
+    format!("{number:.digits$}")
 }
 
 #[cfg(test)]
@@ -127,6 +172,8 @@ mod tests {
             ),
             (None, r#" {"a": 1}"#, r#"{"a":1}"#),
             (None, "[a b]", "[a b]"),
+            (None, "1.50Z", "1.50Z"),
+            (None, "2026-01-10T10:00:10.050Z", "2026-01-10T10:00:10.05Z"),
             (time, "2026-01-10T10:00:10.050000Z", "2026-01-10T10:00:10.05Z"),
             (time, "2026-01-10T10:00:10.000Z", "2026-01-10T10:00:10Z"),
         ] {
