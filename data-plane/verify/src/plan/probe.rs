@@ -191,9 +191,13 @@ impl Routes {
             self.notes.push(note);
         }
         // With as many columns as the source, those that are not found were renamed.
-        if route.columns.len() < self.columns.len() {
-            let is_absent = |name: &&Arc<str>| !route.columns.contains_key(&column_id(name));
-            let names = list(self.columns.iter().filter(is_absent).collect());
+        let is_absent = |name: &&Arc<str>| {
+            let column = column_id(name);
+            !route.columns.contains_key(&column) && !route.unstable.contains_key(&column)
+        };
+        let absent: Vec<&Arc<str>> = self.columns.iter().filter(is_absent).collect();
+        if route.columns.len() < self.columns.len() && !absent.is_empty() {
+            let names = list(absent);
             self.notes
                 .push(format!("the {place} has no column of these names: {names}"));
         }
