@@ -190,4 +190,26 @@ async fn replicate_copies_a_mariadb_table_to_a_search_index_without_client_overr
     assert_eq!(document["_id"], "1", "{found}");
     assert_eq!(document["_source"]["title"], "Corrected");
     assert!(document["_source"].get("internal_id").is_none(), "{document}");
+    damage_and_repair(&cluster, &name, &index).await;
+}
+
+/// The tutorial's step "Damage the copy and repair it".
+async fn damage_and_repair(cluster: &Cluster, name: &str, index: &Index) {
+    let edit = [
+        json!({"update": {"_id": "3"}}),
+        json!({"doc": {"title": "Wrong"}}),
+    ];
+    index.bulk(&edit).await;
+    let (source, sink) = (format!("{name}-source"), format!("{name}-sink"));
+    let (code, stdout, stderr) = cluster.kcctl(&["verify", &source, "--sink", &sink]).await;
+    assert_eq!(code, Some(1), "{stdout}{stderr}");
+    assert!(stdout.contains("id=3   changed      sink    title"), "{stdout}");
+
+    let (stdout, _) = succeeds(cluster, &["verify", &source, "--sink", &sink, "--repair"]).await;
+    let conclusion = "Equal: 2999 row(s) were compared, and 1 key(s) were repaired";
+    assert!(stdout.contains(conclusion), "{stdout}");
+    assert_eq!(index.count().await, 2999);
+    let found = index.search(&json!({"query": {"ids": {"values": ["3"]}}})).await;
+    let title = &found["hits"]["hits"][0]["_source"]["title"];
+    assert_eq!(title, "Article \"3\" it's 😀");
 }
