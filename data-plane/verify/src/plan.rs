@@ -103,7 +103,8 @@ impl Plan {
         if let Some(name) = named.iter().find(|name| !known.contains(name)) {
             let example = captured.first().map_or("schema.table", String::as_str);
             return Err(Stop::Reader(format!(
-                "the source captures no table {name}; write the name like `{example}`, and check `table.include.list`"
+                "the source captures no table {name}; write the name like `{example}`, and check `table.include.list` \
+                 and the database user's privileges"
             )));
         }
         let mut plan = Self::default();

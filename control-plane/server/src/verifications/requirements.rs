@@ -58,6 +58,10 @@ pub(crate) fn able_workers(
     };
     check_request(request).map_err(|reason| refuse(StatusCode::BAD_REQUEST, &reason))?;
     let source = existing(state, name)?;
+    if source.kind == ConnectorKind::Sink {
+        let reason = "it is a sink; name the source first, as in `kcctl verify SOURCE --sink SINK`";
+        return Err(refuse(StatusCode::BAD_REQUEST, reason));
+    }
     if source.runs_in_java() || native_connector(source.class()).is_none() {
         let reason = "it is not a native CDC source; name a PostgreSQL, MySQL or MariaDB source that does not run in Java";
         return Err(refuse(StatusCode::BAD_REQUEST, reason));

@@ -310,6 +310,7 @@ async fn verification_requests_that_cannot_work_are_refused() {
     let many = vec!["t"; 1_001];
     for (name, body, status, expected) in [
         ("file", json!({}), 400, "not a native CDC source"),
+        ("sink", json!({"sink": "cdc"}), 400, "it is a sink"),
         ("cdc", json!({"sink": "file"}), 400, "is not a sink"),
         ("cdc", json!({"sink": "none"}), 404, "none not found"),
         ("cdc", json!({"sink": "sink"}), 409, "is PAUSED"),
