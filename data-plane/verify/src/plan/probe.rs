@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use towpath_connect::verify::{SourceTable, TargetChange};
-use towpath_connect::{SinkRecord, Value};
+use towpath_connect::{ConnectRecord, SinkRecord, Value};
 use towpath_kafka_api::ConsumedRecord;
 
 use crate::context::{Context, Outcome, Stop};
@@ -15,6 +15,9 @@ use crate::render::{Predictor, Staged};
 
 /// The examples' timestamps are a year, a month, a day and a little more apart, so that any format of them differs.
 const TIME_STEP_MS: i64 = 397 * 86_400_000 + 3_661_001;
+
+const VARIES: &str = "whose values differ between the source's snapshots and changes; \
+                      see `lossy.type.handling.mode`, or `auto.backfill` for a generated column";
 
 type Columns = BTreeMap<ColumnId, Arc<str>>;
 
@@ -35,6 +38,8 @@ pub(crate) struct Routes {
     pub(super) not_copied: Option<String>,
     pub(super) has_masked_key: bool,
     pub(super) columns: Vec<Arc<str>>,
+    /// The columns that the source's changes omit, or spell differently than its snapshots do.
+    varying: Vec<Arc<str>>,
     pub(super) sink_example: Option<SinkRecord>,
     pub(super) notes: Vec<String>,
     pub(super) gaps: Vec<String>,
@@ -62,6 +67,7 @@ impl Prober<'_, '_> {
         let mut routes = Routes {
             has_masked_key: described.has_masked_key,
             columns: first.map(column_names).unwrap_or_default(),
+            varying: varying_columns(&described.writes),
             ..Routes::default()
         };
         let examples = self.encode(described)?;
@@ -156,9 +162,12 @@ impl Routes {
             return refuse(&format!("the {stage} drops some kinds of writes"));
         }
         if updates.iter().any(|update| update.digest != first.digest) {
-            return refuse(
-                "a row's destination or key depends on the time, offset or operation of its record",
-            );
+            let reason = "a row's destination or key depends on the time, offset or operation of its record";
+            if self.varying.is_empty() {
+                return refuse(reason);
+            }
+            let names = self.varying.join(", ");
+            return refuse(&format!("{reason}, or on one of the columns {names}, {VARIES}"));
         }
         let is_unstable = |column: &ColumnId| {
             let cell = |row: &Row| row.finder()(*column);
@@ -189,6 +198,11 @@ impl Routes {
             let note =
                 format!("these fields of the {place} differ from event to event, and are ignored: {names}");
             self.notes.push(note);
+            // A column that is not among the stable fields is among the ignored ones, possibly under another name.
+            let is_ignored = |name: &&Arc<str>| !route.columns.contains_key(&column_id(name));
+            for name in self.varying.iter().filter(is_ignored) {
+                self.gaps.push(format!("the column {name}, {VARIES}"));
+            }
         }
         // With as many columns as the source, those that are not found were renamed.
         let is_absent = |name: &&Arc<str>| {
@@ -212,4 +226,20 @@ fn column_names(value: &Value) -> Vec<Arc<str>> {
     let mut names = Vec::new();
     for_each_column(row_value(value), |name, _| names.push(name.into()));
     names
+}
+
+/// Returns the columns of the first event that another event lacks, or has with another value.
+fn varying_columns(events: &[ConnectRecord]) -> Vec<Arc<str>> {
+    let cells = |event: &ConnectRecord| {
+        let mut cells = Vec::new();
+        for_each_column(row_value(&event.value), |name, value| {
+            // The debug text makes NaN equal to itself.
+            cells.push((Arc::<str>::from(name), format!("{value:?}")));
+        });
+        cells
+    };
+    let mut rows = events.iter().map(cells);
+    let (mut first, others): (_, Vec<_>) = (rows.next().unwrap_or_default(), rows.collect());
+    first.retain(|cell| others.iter().any(|row| !row.contains(cell)));
+    first.into_iter().map(|(name, _)| name).collect()
 }

@@ -53,6 +53,8 @@ struct World {
     offset_outage: Option<usize>,
     /// Whether a delete of an ID also deletes the ID 100 below it from the target, as `a` deletes `A` in some collations.
     has_loose_keys: bool,
+    /// Whether the body has another value in the example of a change than in that of a snapshot.
+    has_varying_body: bool,
 }
 
 impl World {
@@ -257,8 +259,9 @@ impl RowReader for Client {
         Ok(vec![NAME.to_owned()])
     }
     async fn open(&mut self, _: &str) -> Result<SourceTable> {
+        let bodies = [0, i64::from(self.step().has_varying_body)];
         Ok(SourceTable {
-            writes: vec![event((0, Some((0, Some(0))))); 2],
+            writes: Vec::from(bodies.map(|body| event((0, Some((0, Some(body))))))),
             deletion: vec![event((0, None))],
             has_masked_key: false,
         })
@@ -520,4 +523,14 @@ fn a_delete_of_an_extra_key_does_not_undo_the_repair_of_its_namesake() {
     assert_eq!(client.verify(true).state, "EQUAL");
     let world = client.step();
     assert_eq!(world.target, world.table);
+}
+
+#[test]
+fn a_source_column_that_cannot_be_compared_prevents_an_equal_result() {
+    let mut world = World::new(1);
+    world.plant(50, "CHANGED", "SINK");
+    (world.is_idle, world.has_varying_body) = (true, true);
+    let result = Client::new(world).verify(false);
+    assert_eq!(result.state, "INCONCLUSIVE");
+    assert!(result.tables[0].gaps[0].contains("column body"), "{result:#?}");
 }
