@@ -43,7 +43,7 @@ impl Session<'_> {
                 ends.retain(|partition, _| backlog.contains_key(partition));
             }
             let records: i64 = backlog.values().map(|range| range.end - range.start).sum();
-            Ok((records > 0).then(|| format!("is {records} records behind")))
+            Ok((records > 0).then(|| format!("is {records} record(s) behind")))
         })
     }
 }
