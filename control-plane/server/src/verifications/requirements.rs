@@ -77,13 +77,8 @@ pub(crate) fn able_workers(
         }
         connectors.push((sink_name, sink));
     }
-    if let Some((idle, connector)) = connectors
-        .iter()
-        .find(|(_, one)| one.target != TargetState::Running)
-    {
-        let (target, word) = (connector.target, shell_word(idle));
-        let reason = format!("connector \"{idle}\" is {target}; run `kcctl resume connector {word}` first");
-        return Err(refuse(StatusCode::CONFLICT, &reason));
+    for (name, connector) in &connectors {
+        check_running(name, connector).map_err(|reason| refuse(StatusCode::CONFLICT, &reason))?;
     }
     let mut workers = directory.sessions();
     workers.retain(|session| {
@@ -107,6 +102,24 @@ pub(crate) fn able_workers(
         (is_draining, own.is_none_or(|own| own.worker != *id))
     });
     Ok(workers)
+}
+
+/// Returns why the connector cannot catch up, and what to do. The partitions of a failed sink task move to the other
+/// tasks, so one failed task is not a reason.
+fn check_running(name: &str, connector: &Connector) -> Result<(), String> {
+    let (target, word) = (connector.target, shell_word(name));
+    if target != TargetState::Running {
+        return Err(format!(
+            "connector \"{name}\" is {target}; run `kcctl resume connector {word}` first"
+        ));
+    }
+    if !connector.tasks.is_empty() && connector.tasks.iter().all(|task| task.unit.is_failed()) {
+        return Err(format!(
+            "all tasks of connector \"{name}\" have failed; fix the cause that `kcctl describe connector {word}` \
+             shows, and run `kcctl restart connector {word} --tasks failed`"
+        ));
+    }
+    Ok(())
 }
 
 /// A schedule has no caller whose roles could be checked, and the roles of its author may have changed since. So a
