@@ -87,7 +87,7 @@ pub use saved_offsets::{SaveOffsets, SavedOffsets, SavedTopic};
 pub use state::ClusterState;
 pub use verifications::{
     Verification, VerificationChange, VerificationCounts, VerificationOutcome, VerificationRequest,
-    VerificationResult, VerificationStep, Verifications,
+    VerificationResult, VerificationStep, Verifications, VerifiedTables,
 };
 
 /// The maximum length of a unit's stored error trace. Longer traces are truncated.

@@ -1,5 +1,5 @@
 //! The verifications of a source, and the position of its schedule. Like runs, they are logged as steps in a command's
-//! `Origin`, and no revision or outcome depends on them. They hold counts, never keys or values.
+//! `Origin`, and no revision or outcome depends on them. They hold counts and table names, never keys or values.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ const MAX_VERIFICATIONS: usize = 10;
 pub struct Verifications {
     /// The latest verifications, oldest first. Only the last one can be in progress.
     pub recent: VecDeque<Verification>,
-    /// Those that found differences, and whose tables and sink no later conclusive one has compared. Oldest first.
+    /// Those that found differences, and whose differing tables no later one has compared with the same sink. Oldest first.
     pub unresolved: VecDeque<Verification>,
     pub cursor: Option<ScheduleCursor>,
 }
@@ -57,6 +57,18 @@ pub struct VerificationResult {
     pub outcome: VerificationOutcome,
     pub reason: Option<String>,
     pub counts: VerificationCounts,
+    pub tables: VerifiedTables,
+}
+
+/// What decides which differences a verification resolves. Its outcome cannot, because one table with a permanent gap
+/// makes every verification inconclusive.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct VerifiedTables {
+    /// The tables that differ. Empty if there are too many to store.
+    pub differing: Vec<String>,
+    /// The differing tables of unresolved verifications that this one has compared again.
+    pub compared_again: Vec<String>,
 }
 
 /// The sums over all tables. `verifications.proto` describes the fields.
@@ -122,11 +134,30 @@ impl VerificationOutcome {
 }
 
 impl VerificationRequest {
-    /// Whether this request compares everything that `other` does.
-    fn covers(&self, other: &Self) -> bool {
-        let has_tables = self.tables.is_empty()
-            || (!other.tables.is_empty() && other.tables.iter().all(|table| self.tables.contains(table)));
-        has_tables && (other.sink.is_none() || other.sink == self.sink)
+    pub fn includes(&self, table: &String) -> bool {
+        self.tables.is_empty() || self.tables.contains(table)
+    }
+}
+
+impl Verification {
+    /// Whether this verification has compared everything that differed in `earlier`.
+    fn resolves(&self, earlier: &Self) -> bool {
+        let (Some(result), Some(found)) = (&self.result, &earlier.result) else {
+            return false;
+        };
+        let (request, named) = (&self.request, &earlier.request.tables);
+        let has_tables = if found.tables.differing.is_empty() {
+            let is_conclusive = matches!(
+                result.outcome,
+                VerificationOutcome::Equal | VerificationOutcome::Different
+            );
+            let has_named = !named.is_empty() && named.iter().all(|table| request.includes(table));
+            is_conclusive && (request.tables.is_empty() || has_named)
+        } else {
+            let mut differing = found.tables.differing.iter();
+            differing.all(|table| result.tables.compared_again.contains(table))
+        };
+        has_tables && (earlier.request.sink.is_none() || earlier.request.sink == request.sink)
     }
 }
 
@@ -136,6 +167,7 @@ impl VerificationResult {
             outcome: VerificationOutcome::Inconclusive,
             reason: Some(format!("{cause} during the verification; run it again")),
             counts: VerificationCounts::default(),
+            tables: VerifiedTables::default(),
         }
     }
 }
@@ -249,10 +281,7 @@ impl Verifications {
             Some(reason) => format!("verification {number}: {reason}"),
             None => format!("verification {number}"),
         };
-        if is_different || result.outcome == VerificationOutcome::Equal {
-            self.unresolved
-                .retain(|earlier| !ended.request.covers(&earlier.request));
-        }
+        self.unresolved.retain(|earlier| !ended.resolves(earlier));
         if is_different {
             push_bounded(&mut self.unresolved, ended);
         }

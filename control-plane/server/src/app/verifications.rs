@@ -7,7 +7,7 @@ use http::StatusCode;
 use towpath_raft::Reads as _;
 use towpath_state::{
     ClusterState, Command, Difference, KeyChange, Origin, Verification, VerificationChange,
-    VerificationOutcome, VerificationRequest, VerificationResult, VerificationStep,
+    VerificationOutcome, VerificationRequest, VerificationResult, VerificationStep, VerifiedTables,
 };
 use towpath_types::{ConnectorConfig, ConnectorName};
 use towpath_wire::v1;
@@ -134,6 +134,7 @@ impl App {
                 outcome: VerificationOutcome::Cancelled,
                 reason: None,
                 counts: self.node.verifications.progress(&stored).counts,
+                tables: VerifiedTables::default(),
             };
             let id = stored.id.clone();
             self.propose_verification_step(name, VerificationStep::End { id, result })

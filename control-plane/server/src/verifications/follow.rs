@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use towpath_raft::{ClusterStore, Reads as _};
 use towpath_state::{
     ClusterState, Verification, VerificationChange, VerificationOutcome, VerificationRequest,
-    VerificationResult, VerificationStep,
+    VerificationResult, VerificationStep, VerifiedTables,
 };
 use towpath_types::{Chain, ConnectorName, RateLimit, WorkerId};
 use towpath_wire::v1::verify_question::Wanted;
@@ -20,7 +20,7 @@ use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
 use towpath_wire::{features, v1};
 
-use super::messages::{stored_counts, wire_request};
+use super::messages::{stored_counts, stored_tables, wire_request};
 use super::requirements::{able_workers, check_scheduled_sink};
 use super::{Progress, RUNNING, propose};
 use crate::error::ApiError;
@@ -273,10 +273,14 @@ impl Follower {
         } else {
             reason
         };
+        let tables = self.store.read_local(|state| {
+            stored_tables(&result.tables, request, state.verifications(self.source.as_str()))
+        });
         let result = VerificationResult {
             outcome,
             reason,
             counts,
+            tables,
         };
         let id = self.id.clone();
         Some(VerificationStep::End { id, result })
@@ -366,6 +370,7 @@ impl Follower {
             outcome,
             reason: Some(truncated(reason, MAX_REASON_BYTES)),
             counts: self.progress.borrow().counts,
+            tables: VerifiedTables::default(),
         };
         let id = self.id.clone();
         VerificationStep::End { id, result }

@@ -1,7 +1,10 @@
 //! Conversions between stored verifications and their wire messages.
 
-use towpath_state::{VerificationCounts, VerificationRequest};
+use towpath_state::{VerificationCounts, VerificationRequest, Verifications, VerifiedTables};
 use towpath_wire::v1;
+
+/// The most table names that a stored result has.
+const MAX_DIFFERING_TABLES: usize = 100;
 
 pub(crate) fn stored_request(request: v1::StartVerificationRequest) -> VerificationRequest {
     VerificationRequest {
@@ -39,6 +42,37 @@ pub(super) fn stored_counts(counts: v1::VerificationCounts) -> VerificationCount
         repaired: counts.repaired,
         not_retained: counts.not_retained,
         unchecked: counts.unchecked,
+    }
+}
+
+pub(super) fn stored_tables(
+    tables: &[v1::TableVerification],
+    request: &VerificationRequest,
+    known: Option<&Verifications>,
+) -> VerifiedTables {
+    let differing = tables.iter().filter(|table| table.state == "DIFFERENT");
+    let mut differing: Vec<String> = differing.map(|table| table.table.clone()).collect();
+    if differing.len() > MAX_DIFFERING_TABLES {
+        differing.clear();
+    }
+    // A table with a gap counts as compared if all its differences were found and repaired.
+    let is_compared = |table: &v1::TableVerification| {
+        let counts = table.counts.unwrap_or_default();
+        table.state != "INCONCLUSIVE" || (counts.repaired > 0 && counts.unchecked == 0)
+    };
+    // A verification that ran to its end omits only the tables that the source no longer captures.
+    let is_complete = tables.iter().any(is_compared);
+    let is_compared_again = |name: &&String| {
+        let table = tables.iter().find(|table| table.table == **name);
+        is_complete && request.includes(name) && table.is_none_or(is_compared)
+    };
+    let unresolved = known.into_iter().flat_map(|known| &known.unresolved);
+    let earlier = unresolved
+        .filter_map(|earlier| earlier.result.as_ref())
+        .flat_map(|result| &result.tables.differing);
+    VerifiedTables {
+        differing,
+        compared_again: earlier.filter(is_compared_again).cloned().collect(),
     }
 }
 

@@ -224,6 +224,38 @@ async fn scheduled_verification_that_differs_degrades_both_connectors() {
 }
 
 #[tokio::test]
+async fn differences_are_resolved_table_by_table_although_another_table_has_a_gap() {
+    let cluster = Cluster::in_memory().await;
+    let worker = with_connectors(&cluster).await;
+    let runs = [
+        ("DIFFERENT", "DIFFERENT", true),
+        ("INCONCLUSIVE", "INCONCLUSIVE", true),
+        ("INCONCLUSIVE", "EQUAL", false),
+    ];
+    for (index, (state, of_orders, differs)) in runs.into_iter().enumerate() {
+        let mut answer = verify_answer(state);
+        let tables = [
+            ("orders", of_orders),
+            ("keyless", "INCONCLUSIVE"),
+            ("items", "EQUAL"),
+        ];
+        answer.result.as_mut().unwrap().tables =
+            Vec::from(tables.map(|(table, state)| v1::TableVerification {
+                table: table.to_owned(),
+                state: state.to_owned(),
+                ..v1::TableVerification::default()
+            }));
+        start(&cluster, json!({"sink": "sink"})).await;
+        respond(&worker, reports("RUNNING")).await;
+        respond(&worker, Answer::Verified(answer)).await;
+        wait_for_state(&cluster, index, state).await;
+        let health = cluster.get("/connectors/cdc/health").await.text;
+        assert_eq!(health.contains("copy-differs"), differs, "run {index}: {health}");
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test]
 async fn verification_moves_past_a_busy_worker_and_is_stopped_when_cancelled() {
     let cluster = Cluster::in_memory().await;
     let own = with_connectors(&cluster).await;

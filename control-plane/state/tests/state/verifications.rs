@@ -5,7 +5,7 @@ use std::sync::Arc;
 use towpath_state::VerificationOutcome::{Different, Equal, Inconclusive};
 use towpath_state::{
     ClusterState, Command, Expect, Origin, VerificationChange, VerificationCounts, VerificationOutcome,
-    VerificationRequest, VerificationResult, VerificationStep, Verifications,
+    VerificationRequest, VerificationResult, VerificationStep, Verifications, VerifiedTables,
 };
 use towpath_types::{ConnectorConfig, ConnectorKind, ConnectorName, TargetState};
 
@@ -68,6 +68,7 @@ fn end(state: &mut ClusterState, id: String, outcome: VerificationOutcome) -> &V
         outcome,
         reason: None,
         counts: VerificationCounts::default(),
+        tables: VerifiedTables::default(),
     };
     log(state, VerificationStep::End { id, result });
     state.verifications("source").unwrap()

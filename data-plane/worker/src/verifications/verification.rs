@@ -106,13 +106,23 @@ impl Verification {
         self.lock().polled_at.elapsed()
     }
 
-    /// Returns the result so far without its details, and takes no request.
+    /// Returns the result so far without its details, and takes no request. At the end, it has the state of each table.
     pub(super) fn summary(&self) -> v1::VerifyAnswer {
-        self.answer(|result| v1::VerificationResult {
-            state: result.state.clone(),
-            reason: result.reason.clone(),
-            counts: result.counts,
-            ..v1::VerificationResult::default()
+        self.answer(|result| {
+            let ended = result.tables.iter().filter(|table| table.state != "RUNNING");
+            let tables = ended.map(|table| v1::TableVerification {
+                table: table.table.clone(),
+                state: table.state.clone(),
+                counts: table.counts,
+                ..v1::TableVerification::default()
+            });
+            v1::VerificationResult {
+                state: result.state.clone(),
+                reason: result.reason.clone(),
+                counts: result.counts,
+                tables: tables.collect(),
+                ..v1::VerificationResult::default()
+            }
         })
     }
 
