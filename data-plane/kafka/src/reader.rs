@@ -22,6 +22,8 @@ use crate::subscription::TopicPattern;
 /// The request timeout. It is short because a user is waiting for the result.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(100);
+/// A verification reads all partitions of all topics at once, and change events with schemas expand thirtyfold.
+const VERIFIER_FETCH_BYTES: &str = "1048576";
 
 pub(crate) struct Reader {
     consumer: ResilientConsumer,
@@ -50,6 +52,9 @@ impl Reader {
             }
             // Prefetches as much as a sink task: 20,000 records or 8 MB.
             ReadAs::Verifier => {
+                if translated.local.adapts_fetch_size {
+                    config.set("fetch.max.bytes", VERIFIER_FETCH_BYTES);
+                }
                 let mut config = config.clone();
                 config.set("isolation.level", "read_uncommitted");
                 Some(ResilientConsumer::new(&config).map_err(failed)?)

@@ -17,7 +17,7 @@ use crate::requests::ChunkReader;
 use crate::{Column, Layout, Row, Table, TableId};
 
 /// The most rows that a query of a scan asks for. For all but the narrowest rows, their size is the lower limit.
-pub const MAX_SCAN_ROWS: usize = 100_000;
+pub const MAX_SCAN_ROWS: usize = 10_000;
 /// The rows that a scan's first query asks for, before their size is known.
 pub const FIRST_SCAN_ROWS: usize = 1024;
 /// The most keys in one query. With many more, planning is slow, and MySQL stops using the index.

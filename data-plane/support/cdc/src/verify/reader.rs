@@ -21,8 +21,8 @@ use crate::{Batch, Change, CommonSettings, Emitter, Polls, SourceBlock, TableId}
 /// How long a locked table is retried.
 const LOCK_DEADLINE: Duration = Duration::from_secs(30);
 const LOCK_PAUSE: Duration = Duration::from_millis(200);
-/// The memory for the events that one call of `scan` returns.
-const MAX_EVENT_BYTES: usize = 8 << 20;
+/// The memory for the events that one call of `scan` returns. They should stay in the CPU's cache.
+const MAX_EVENT_BYTES: usize = 512 << 10;
 /// The approximate memory of an event without its row: the record, the envelope and the `source` block.
 const ENVELOPE_BYTES: usize = 1500;
 

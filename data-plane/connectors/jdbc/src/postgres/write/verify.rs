@@ -29,8 +29,10 @@ use crate::sink::verify::values::{self, JsonNumbers, Rounding};
 use crate::sink::writer::{self, Pass};
 
 const EPOCH_MICROS: i64 = EPOCH_SECONDS * 1_000_000;
-/// Without the extra digits, the text of floats in arrays and geometric types may be lossy.
-const PREPARE: &str = "SET TRANSACTION READ ONLY; SET LOCAL extra_float_digits = 3";
+/// Without the extra digits, the text of floats in arrays and geometric types may be lossy. A new copy has no statistics,
+/// so the planner would read and sort the rest of the table for every page.
+const PREPARE: &str =
+    "SET TRANSACTION READ ONLY; SET LOCAL extra_float_digits = 3; SET LOCAL enable_sort = off";
 
 pub(crate) struct PostgresTarget {
     session: PostgresSession,

@@ -21,7 +21,7 @@ use crate::sink::tables::Wanted;
 use crate::table::TableId;
 
 /// The size at which a page of a scan is cut off. Pages aim for half of it, because the rows beyond it are read twice.
-const MAX_PAGE_BYTES: usize = 8 << 20;
+const MAX_PAGE_BYTES: usize = 4 << 20;
 /// The rows of the first page, and the factor by which pages grow. It is small because rows may be large.
 const PAGE_GROWTH: usize = 16;
 /// The keys in one query. SQLite limits the depth of an expression to 1,000.
