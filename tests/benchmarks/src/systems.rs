@@ -1,7 +1,7 @@
 //! The systems that are compared, and their processes.
 
 use std::fmt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
@@ -43,6 +43,8 @@ pub(crate) struct Towpath {
     pub(crate) worker: Process,
     pub(crate) control_plane: Process,
     pub(crate) rest: Rest,
+    /// Has the configuration and the logs.
+    folder: PathBuf,
 }
 
 impl Towpath {
@@ -114,7 +116,25 @@ impl Towpath {
             worker,
             control_plane,
             rest,
+            folder: data,
         })
+    }
+
+    /// Replaces the worker with one of this build, and waits until the first task of each connector runs on it.
+    pub(crate) async fn restart_worker(&mut self, connectors: &[&str]) -> Outcome<()> {
+        self.worker.terminate(READY).await?;
+        let mut command = Command::new(binary("towpath-worker")?);
+        command.arg(self.folder.join("worker.properties"));
+        self.worker = Process::spawn(command, self.folder.join("restarted-worker.log"))?;
+        for name in connectors {
+            let path = format!("/connectors/{name}/status");
+            let is_running = || async {
+                let status = self.rest.get(&path).await;
+                status.is_some_and(|status| status["tasks"][0]["state"] == "RUNNING")
+            };
+            wait_until("the task to run again", READY, is_running).await?;
+        }
+        Ok(())
     }
 
     pub(crate) async fn stop(mut self) -> Outcome<()> {

@@ -1,4 +1,5 @@
-//! `tests/bench verify`: the first copy of a narrow PostgreSQL table into PostgreSQL, and then a verification of it.
+//! `tests/bench verify`: the first copy of a narrow PostgreSQL table into PostgreSQL, and then two verifications of
+//! it: at once, and after a restart of the worker, which frees the memory that the copy has left behind.
 
 use std::time::{Duration, Instant};
 
@@ -44,6 +45,8 @@ struct Line {
     verify_seconds: f64,
     rss_before_verify_mb: f64,
     verify_peak_rss_mb: f64,
+    restarted_verify_seconds: f64,
+    restarted_verify_peak_rss_mb: f64,
 }
 
 pub(crate) async fn run(args: &Args) -> Outcome<()> {
@@ -51,7 +54,15 @@ pub(crate) async fn run(args: &Args) -> Outcome<()> {
         print_row(
             "case",
             "rows",
-            &["copy seconds", "verify seconds", "x copy", "MB before", "peak MB"],
+            &[
+                "copy seconds",
+                "verify seconds",
+                "x copy",
+                "MB before",
+                "peak MB",
+                "restarted: s",
+                "restarted: MB",
+            ],
         );
     }
     for &rows in &args.rows {
@@ -66,6 +77,8 @@ pub(crate) async fn run(args: &Args) -> Outcome<()> {
             (Some(line.verify_seconds / line.copy_seconds), 2),
             (Some(line.rss_before_verify_mb), 0),
             (Some(line.verify_peak_rss_mb), 0),
+            (Some(line.restarted_verify_seconds), 1),
+            (Some(line.restarted_verify_peak_rss_mb), 0),
         ];
         print_row("verify", &rows.to_string(), &cells.map(cell));
     }
@@ -91,17 +104,13 @@ async fn measure(args: &Args, rows: u32) -> Outcome<Line> {
     let mut source_config = bench.config(&source);
     // As `kcctl replicate` does. Ten million events with their schemas would otherwise take tens of gigabytes.
     source_config["producer.override.compression.type"] = "lz4".into();
-    let towpath = Towpath::start(
+    let mut towpath = Towpath::start(
         bench.services.kafka_bootstrap(),
         bench.folder.path(),
         WORKER_LINES,
     )
     .await?;
-    let (rest, worker) = (&towpath.rest, &towpath.worker);
-    let runtime = Runtime {
-        rest,
-        pids: vec![worker.id()],
-    };
+    let (rest, pids) = (&towpath.rest, vec![towpath.worker.id()]);
 
     bench.await_idle_machine().await?;
     note(&format!("{rows} rows: copying"));
@@ -109,24 +118,51 @@ async fn measure(args: &Args, rows: u32) -> Outcome<Line> {
     rest.create(&source.name, &source_config).await?;
     rest.create(&sink.name, &bench.config(&sink)).await?;
     let copies = Destination::Copies(&bench.postgres, &input.tables);
+    let runtime = Runtime { rest, pids };
     runtime.await_records(&sink.name, &copies, rows).await?;
     let copy_seconds = began.elapsed().as_secs_f64();
 
-    bench.await_idle_machine().await?;
-    note(&format!("{rows} rows: verifying"));
-    runtime.reset_peaks()?;
-    let (before, began) = (worker.usage()?, Instant::now());
-    verify(rest, &source.name, &sink.name, rows).await?;
-    let line = Line {
-        rows,
-        copy_seconds,
-        verify_seconds: began.elapsed().as_secs_f64(),
-        rss_before_verify_mb: megabytes(before.resident_bytes)?,
-        verify_peak_rss_mb: megabytes(worker.usage()?.peak_resident_bytes)?,
-    };
+    let names = [source.name.as_str(), sink.name.as_str()];
+    let first = time_verification(&bench, &towpath, names, rows).await?;
+    towpath.restart_worker(&names).await?;
+    let restarted = time_verification(&bench, &towpath, names, rows).await?;
     towpath.stop().await?;
     input.tables.verify_and_empty_copies(&bench.postgres).await?;
-    Ok(line)
+    Ok(Line {
+        rows,
+        copy_seconds,
+        verify_seconds: first.seconds,
+        rss_before_verify_mb: first.mb_before,
+        verify_peak_rss_mb: first.peak_mb,
+        restarted_verify_seconds: restarted.seconds,
+        restarted_verify_peak_rss_mb: restarted.peak_mb,
+    })
+}
+
+struct Timed {
+    seconds: f64,
+    mb_before: f64,
+    peak_mb: f64,
+}
+
+async fn time_verification(
+    bench: &Bench<'_>,
+    towpath: &Towpath,
+    [source, sink]: [&str; 2],
+    rows: u32,
+) -> Outcome<Timed> {
+    let (rest, worker) = (&towpath.rest, &towpath.worker);
+    bench.await_idle_machine().await?;
+    note(&format!("{rows} rows: verifying"));
+    let pids = vec![worker.id()];
+    Runtime { rest, pids }.reset_peaks()?;
+    let (before, began) = (worker.usage()?, Instant::now());
+    verify(rest, source, sink, rows).await?;
+    Ok(Timed {
+        seconds: began.elapsed().as_secs_f64(),
+        mb_before: megabytes(before.resident_bytes)?,
+        peak_mb: megabytes(worker.usage()?.peak_resident_bytes)?,
+    })
 }
 
 /// Fails unless the verification reads every row of the source, the topic and the target, and finds them equal.
