@@ -2,12 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
-use rand::Rng as _;
 use rand::rngs::StdRng;
-use tokio::sync::oneshot::error::TryRecvError;
+use rand::{Rng as _, SeedableRng as _};
 use tokio::sync::{Mutex, oneshot};
 use tokio::task::JoinSet;
 use towpath_connect::ConfigMap;
@@ -23,6 +22,8 @@ pub(super) const COLUMNS: [&str; 6] = ["region", "id", "label", "amount", "ratio
 const REGIONS: [&str; 4] = ["east", "North", "south", "West"];
 /// The rows up to this ID get most of the changes.
 const HOT_KEYS: u32 = 20;
+/// The connections of a load, each with its own IDs. One alone cannot reach a high rate on a busy machine.
+const WRITERS: u32 = 4;
 
 pub(super) struct Database {
     pub(super) name: String,
@@ -128,14 +129,14 @@ pub(super) fn insert(ids: impl IntoIterator<Item = u32>, version: u32) -> String
 }
 
 /// Returns a statement that changes exactly one row, and updates the IDs that are `present`.
-fn change(random: &mut StdRng, last_id: u32, present: &mut BTreeSet<u32>) -> String {
+fn change(random: &mut StdRng, writer: u32, last_id: u32, present: &mut BTreeSet<u32>) -> String {
     let last_id = if random.random_bool(0.6) {
         HOT_KEYS
     } else {
         last_id
     };
     let (id, version) = (
-        random.random_range(1..=last_id),
+        random.random_range(1..=last_id / WRITERS) * WRITERS - writer,
         random.random_range(1..1_000_000_000_u32),
     );
     if present.insert(id) {
@@ -229,18 +230,32 @@ impl Database {
         changes: Arc<AtomicU32>,
     ) -> Load {
         let ids = self.select(&["id"]).await.unwrap();
-        let mut present: BTreeSet<u32> = ids.iter().map(|row| row[0].parse().unwrap()).collect();
-        let mut connection = Connection::open(self.engine, &self.server, &self.name).await;
-        let (stop, mut stopped) = oneshot::channel::<()>();
-        let mut writer = JoinSet::new();
-        writer.spawn(async move {
-            let mut ticks = tokio::time::interval(Duration::from_secs(1) / rate);
-            while matches!(stopped.try_recv(), Err(TryRecvError::Empty)) {
-                ticks.tick().await;
-                let sql = change(&mut random, last_id, &mut present);
-                connection.execute(&sql).await;
-                changes.fetch_add(1, Ordering::Relaxed);
+        let present: BTreeSet<u32> = ids.iter().map(|row| row[0].parse().unwrap()).collect();
+        let (is_stopped, mut writer) = (Arc::new(AtomicBool::new(false)), JoinSet::new());
+        for number in 0..WRITERS {
+            let mut connection = Connection::open(self.engine, &self.server, &self.name).await;
+            if self.engine != Service::Postgres {
+                // Gap locks could deadlock the writers.
+                connection
+                    .execute("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED")
+                    .await;
             }
+            let (mut random, mut present) = (StdRng::seed_from_u64(random.random()), present.clone());
+            let (is_stopped, changes) = (Arc::clone(&is_stopped), Arc::clone(&changes));
+            writer.spawn(async move {
+                let mut ticks = tokio::time::interval(Duration::from_secs(WRITERS.into()) / rate);
+                while !is_stopped.load(Ordering::Relaxed) {
+                    ticks.tick().await;
+                    let sql = change(&mut random, number, last_id, &mut present);
+                    connection.execute(&sql).await;
+                    changes.fetch_add(1, Ordering::Relaxed);
+                }
+            });
+        }
+        let (stop, stopped) = oneshot::channel::<()>();
+        writer.spawn(async move {
+            let _dropped = stopped.await;
+            is_stopped.store(true, Ordering::Relaxed);
         });
         Load { stop, writer }
     }
