@@ -16,7 +16,7 @@ def describe(result: Result, logs: Path, with_script: bool) -> str:
     case = result.case
     path = logs / f"seed-{case.seed}.txt"
     elapsed = f"{result.seconds:.0f} s and {result.kills} worker kills"
-    inconclusive = result.verification.details if result.is_inconclusive else []
+    inconclusive = result.verification.details if result.verification and result.is_inconclusive else []
     head = [
         f"seed {case.seed}, {case.source} to {case.target}: {result.verdict.outcome.value} after {elapsed}",
         *(f"    {line}" for detail in result.verdict.details for line in detail.splitlines()),

@@ -148,7 +148,7 @@ async fn verify_never_calls_a_damaged_copy_equal_when_it_is_disrupted() {
                 pipeline
                     .source
                     .execute("ALTER TABLE items ADD COLUMN added int")
-                    .await
+                    .await;
             }
             DeletedRecords => services
                 .topics()

@@ -1,7 +1,6 @@
 //! A verification during which the leader of a three-node control plane is killed.
 
 use std::process::Command;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use towpath_testkit::{Process, Services, binary, wait_until};
 use towpath_wire::v1;
@@ -57,17 +56,14 @@ async fn verify_never_calls_a_damaged_copy_equal_across_a_leader_change() {
     let began = wait_until("the verification to read rows", TIMEOUT, is_reading).await;
     assert!(began.is_ok(), "{}", client.output().unwrap());
     old_leader.process.kill().unwrap();
-    let killed_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis();
+    let killed_ms = towpath_clock::now_ms();
 
     let code = client.wait(TIMEOUT).await.unwrap().code();
     let output = client.output().unwrap();
     println!("{output}");
     let ended = first_verification(follower, source).await.unwrap();
     let ended_ms = ended.ended_ms.expect("kcctl follows the verification to its end");
-    assert!(
-        u128::try_from(ended_ms).unwrap() > killed_ms,
-        "the new leader stores the end"
-    );
+    assert!(ended_ms > killed_ms, "the new leader stores the end");
     assert!(!pipeline.differences().await.is_empty(), "the fault remains");
     let state = ended.result.unwrap().state;
     let conclusion = match state.as_str() {
