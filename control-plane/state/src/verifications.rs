@@ -60,8 +60,8 @@ pub struct VerificationResult {
     pub tables: VerifiedTables,
 }
 
-/// What decides which differences a verification resolves. Its outcome cannot, because one table with a permanent gap
-/// makes every verification inconclusive.
+/// The per-table results that determine which earlier differences are resolved. The outcome cannot, because one table
+/// with a permanent gap makes every verification inconclusive.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct VerifiedTables {
@@ -140,24 +140,27 @@ impl VerificationRequest {
 }
 
 impl Verification {
-    /// Whether this verification has compared everything that differed in `earlier`.
-    fn resolves(&self, earlier: &Self) -> bool {
-        let (Some(result), Some(found)) = (&self.result, &earlier.result) else {
+    /// Removes the tables that this verification has compared from those that differed in `earlier`. Returns whether
+    /// none is left.
+    fn resolve(&self, earlier: &mut Self) -> bool {
+        let (Some(result), Some(found)) = (&self.result, &mut earlier.result) else {
             return false;
         };
         let (request, named) = (&self.request, &earlier.request.tables);
-        let has_tables = if found.tables.differing.is_empty() {
-            let is_conclusive = matches!(
-                result.outcome,
-                VerificationOutcome::Equal | VerificationOutcome::Different
-            );
-            let has_named = !named.is_empty() && named.iter().all(|table| request.includes(table));
-            is_conclusive && (request.tables.is_empty() || has_named)
-        } else {
-            let mut differing = found.tables.differing.iter();
-            differing.all(|table| result.tables.compared_again.contains(table))
-        };
-        has_tables && (earlier.request.sink.is_none() || earlier.request.sink == request.sink)
+        if earlier.request.sink.is_some() && earlier.request.sink != request.sink {
+            return false;
+        }
+        let differing = &mut found.tables.differing;
+        if !differing.is_empty() {
+            differing.retain(|table| !result.tables.compared_again.contains(table));
+            return differing.is_empty();
+        }
+        let is_conclusive = matches!(
+            result.outcome,
+            VerificationOutcome::Equal | VerificationOutcome::Different
+        );
+        let has_named = !named.is_empty() && named.iter().all(|table| request.includes(table));
+        is_conclusive && (request.tables.is_empty() || has_named)
     }
 }
 
@@ -281,7 +284,7 @@ impl Verifications {
             Some(reason) => format!("verification {number}: {reason}"),
             None => format!("verification {number}"),
         };
-        self.unresolved.retain(|earlier| !ended.resolves(earlier));
+        self.unresolved.retain_mut(|earlier| !ended.resolve(earlier));
         if is_different {
             push_bounded(&mut self.unresolved, ended);
         }

@@ -228,16 +228,16 @@ async fn differences_are_resolved_table_by_table_although_another_table_has_a_ga
     let cluster = Cluster::in_memory().await;
     let worker = with_connectors(&cluster).await;
     let runs = [
-        ("DIFFERENT", "DIFFERENT", true),
-        ("INCONCLUSIVE", "INCONCLUSIVE", true),
-        ("INCONCLUSIVE", "EQUAL", false),
+        ("DIFFERENT", ["DIFFERENT", "DIFFERENT"], true),
+        ("INCONCLUSIVE", ["INCONCLUSIVE", "EQUAL"], true),
+        ("INCONCLUSIVE", ["EQUAL", "INCONCLUSIVE"], false),
     ];
-    for (index, (state, of_orders, differs)) in runs.into_iter().enumerate() {
+    for (index, (state, [of_orders, of_items], differs)) in runs.into_iter().enumerate() {
         let mut answer = verify_answer(state);
         let tables = [
             ("orders", of_orders),
             ("keyless", "INCONCLUSIVE"),
-            ("items", "EQUAL"),
+            ("items", of_items),
         ];
         answer.result.as_mut().unwrap().tables =
             Vec::from(tables.map(|(table, state)| v1::TableVerification {
