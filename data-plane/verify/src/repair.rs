@@ -38,7 +38,7 @@ pub(crate) fn run(
         Ok(()) => Ok(()),
         Err(Stop::Cancelled) => Err(Stop::Cancelled),
         Err(stop) => {
-            let note = format!("the repair could not be confirmed: {}", Chain(&stop));
+            let note = format!("the repair was not completed: {}", Chain(&stop));
             for difference in differences {
                 session.context.progress.note(difference.suspect.table, &note);
             }
@@ -55,7 +55,7 @@ fn repair(
     let jobs = choose(session, differences)?.into_iter();
     let (mut deletes, mut writes): (Vec<_>, Vec<_>) =
         jobs.partition(|job| job.difference.mismatch == Mismatch::Extra);
-    // A case-insensitive target takes the extra key `a` and the source's `A` for one row, and their records may be in
+    // A case-insensitive target treats the extra key `a` and the source's `A` as one row, and their records may be in
     // different partitions. So the deletes are applied first, and then any row that the source finds for their keys is
     // sent again.
     let start = session.topics.ends()?;
