@@ -551,6 +551,10 @@ impl GroupConsumer for TaskConsumer {
         consumer.map_or_else(Vec::new, |consumer| self.losses.poll(consumer))
     }
 
+    fn may_have_lost_records(&self) -> bool {
+        self.losses.is_checking()
+    }
+
     fn connection_failure(&self) -> Option<ConnectionFailure> {
         self.connection.connection_failure()
     }

@@ -298,6 +298,11 @@ pub trait GroupConsumer: Send {
         Vec::new()
     }
 
+    /// Whether an offset was reset, and [`Self::take_lost_records`] cannot tell yet whether records were lost.
+    fn may_have_lost_records(&self) -> bool {
+        false
+    }
+
     /// Returns the connection error that is preventing consumption, if any.
     fn connection_failure(&self) -> Option<ConnectionFailure> {
         None

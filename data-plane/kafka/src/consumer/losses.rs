@@ -65,6 +65,10 @@ impl Losses {
         }
     }
 
+    pub(super) fn is_checking(&self) -> bool {
+        !matches!(self.query, Scheduled::Never)
+    }
+
     fn loss(&self, (partition, start): (TopicPartition, i64)) -> Option<LostRecords> {
         let offsets = *self.resets.get(&partition)?..start;
         let partition = towpath_connect::TopicPartition {

@@ -37,6 +37,8 @@ pub(crate) struct CatchUp {
     /// A std mutex: never held across an await.
     watch: Mutex<Option<Watch>>,
     is_sink_commit_requested: AtomicBool,
+    /// Whether a sink has yet to learn if an offset reset has skipped records. Its run must not succeed before that.
+    is_checking_losses: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -82,6 +84,14 @@ enum Stage {
 }
 
 impl CatchUp {
+    pub(crate) fn set_checking_losses(&self, is_checking: bool) {
+        self.is_checking_losses.store(is_checking, Ordering::Release);
+    }
+
+    pub(super) fn is_checking_losses(&self) -> bool {
+        self.is_checking_losses.load(Ordering::Acquire)
+    }
+
     /// Notes the run in which the task starts. Its idle period is unknown until the first check.
     pub(super) fn expect(&self, run: u64) {
         let goal = RunGoal {

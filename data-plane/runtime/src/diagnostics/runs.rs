@@ -38,6 +38,10 @@ impl Diagnostics {
 
 impl UnitHistory {
     fn check_run(&self, goal: RunGoal) -> Option<RunProgress> {
+        // Read before the findings, which have the loss once this check has ended.
+        let is_checking_losses = self.catch_up.is_checking_losses();
+        let loss_check =
+            is_checking_losses.then(|| "checking whether Kafka deleted unread records".to_owned());
         // Locked first, so that a failure or restart in between cannot make a temporary failure look final.
         let state = self.lock();
         let (unit_state, is_starting) = {
@@ -60,7 +64,7 @@ impl UnitHistory {
             unit: self.unit.clone(),
             epoch: self.spec.get()?.epoch,
             failure: last_failure.clone().filter(|_| is_final),
-            obstacle: last_failure.or(wait).or(not_running),
+            obstacle: last_failure.or(wait).or(not_running).or(loss_check),
             source_activity,
             records_read: self.meter.read.get(),
             records_written: (self.meter.delivered.get()).saturating_sub(self.meter.skipped_after_put.get()),

@@ -100,6 +100,10 @@ impl Consumer {
         self.client.take_lost_records()
     }
 
+    pub(super) fn may_have_lost_records(&self) -> bool {
+        self.client.may_have_lost_records()
+    }
+
     /// Updates the task's gauges, and its status if Kafka is unreachable or stalls the task's reads or writes.
     ///
     /// # Errors

@@ -59,6 +59,9 @@ impl SinkLoop {
             );
             history.record_loss(lost);
         }
+        history
+            .catch_up
+            .set_checking_losses(consumer.may_have_lost_records());
         if now < self.health.due_at {
             return;
         }
