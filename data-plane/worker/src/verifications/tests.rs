@@ -166,7 +166,8 @@ async fn result_masks_the_secrets_of_both_connectors() {
     let result = result(&all, "a1").await;
     assert_eq!(result.reason(), "${v:a} at Some(7)");
     assert_eq!(result.tables[0].gaps, ["${v:b}"]);
-    assert!(ask(&all, "a1", poll()).unwrap().result.unwrap().tables.is_empty());
+    let summary = ask(&all, "a1", poll()).unwrap().result.unwrap();
+    assert!(summary.tables[0].gaps.is_empty(), "{summary:?}");
 }
 
 #[tokio::test]
