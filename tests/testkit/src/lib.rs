@@ -24,6 +24,10 @@ pub use waiting::{TimedOut, wait_for_count, wait_until, wait_until_eq};
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
+/// The environment variable for a worker lease that does not expire on a busy machine. The tasks of a killed worker
+/// still move immediately, if the control plane has reached its port before.
+pub const LONG_LEASE: (&str, &str) = ("TOWPATH_LEASE_MS", "20000");
+
 /// A number that distinguishes this process's topics and tables on a shared server. Process IDs repeat within a run.
 pub fn process_tag() -> u32 {
     static TAG: LazyLock<u32> = LazyLock::new(|| rand::random_range(1 << 20..1 << 31));

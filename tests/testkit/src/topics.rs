@@ -18,9 +18,9 @@ use crate::{TimedOut, wait_until};
 const TIMEOUT: Duration = Duration::from_secs(90);
 const POLL_TIMEOUT: Duration = Duration::from_millis(20);
 
-/// Topics could not be read.
+/// Topics could not be created or read.
 #[derive(Debug, thiserror::Error)]
-pub enum ReadError {
+pub enum TopicsError {
     #[error(transparent)]
     Kafka(#[from] KafkaError),
     #[error(transparent)]
@@ -57,14 +57,28 @@ impl Topics {
         Self { config }
     }
 
-    pub async fn create(&self, topic: &str, partitions: i32, cleanup_policy: &str) -> KafkaResult<()> {
+    /// Creates a topic, and waits until the leader of each partition accepts requests.
+    pub async fn create(
+        &self,
+        topic: &str,
+        partitions: i32,
+        cleanup_policy: &str,
+    ) -> Result<(), TopicsError> {
         let admin: AdminClient<_> = self.config.create()?;
-        let topic = NewTopic::new(topic, partitions, TopicReplication::Fixed(1))
+        let new = NewTopic::new(topic, partitions, TopicReplication::Fixed(1))
             .set("cleanup.policy", cleanup_policy);
-        for result in admin.create_topics([&topic], &AdminOptions::new()).await? {
+        for result in admin.create_topics([&new], &AdminOptions::new()).await? {
             result.map_err(|(_, code)| KafkaError::AdminOp(code))?;
         }
-        Ok(())
+        let served = || {
+            let (config, topic) = (self.config.clone(), topic.to_owned());
+            blocking(move || {
+                let consumer: BaseConsumer = config.create()?;
+                (0..partitions)
+                    .try_for_each(|number| consumer.fetch_watermarks(&topic, number, TIMEOUT).map(drop))
+            })
+        };
+        Ok(wait_until("the new topic's leaders", TIMEOUT, served).await?)
     }
 
     /// Creates a topic with three replicas, unless it exists.
@@ -132,14 +146,14 @@ impl Topics {
     }
 
     /// Returns the sum of a topic's end offsets, which count uncommitted records and transaction markers too.
-    pub async fn end_offset(&self, topic: &str) -> Result<i64, ReadError> {
+    pub async fn end_offset(&self, topic: &str) -> Result<i64, TopicsError> {
         let extents = self.await_extents(vec![topic.to_owned()]).await?;
         Ok(extents.iter().map(|extent| extent.end).sum())
     }
 
     /// Reads the committed records up to where the topics end now, and waits for open transactions. The result is
     /// ordered by topic, partition and offset. A missing topic counts as empty.
-    pub async fn read(&self, topics: Vec<String>) -> Result<Vec<OwnedMessage>, ReadError> {
+    pub async fn read(&self, topics: Vec<String>) -> Result<Vec<OwnedMessage>, TopicsError> {
         let (this, extents) = (self.clone(), self.await_extents(topics).await?);
         let mut records = blocking(move || this.read_extents(extents)).await?;
         records.sort_by(|a, b| (a.topic(), a.partition()).cmp(&(b.topic(), b.partition())));
@@ -147,7 +161,7 @@ impl Topics {
     }
 
     /// [Reads](Self::read) a topic's values as text. A tombstone is `null`.
-    pub async fn values(&self, topic: &str) -> Result<Vec<String>, ReadError> {
+    pub async fn values(&self, topic: &str) -> Result<Vec<String>, TopicsError> {
         let text =
             |record: &OwnedMessage| String::from_utf8_lossy(record.payload().unwrap_or(b"null")).into_owned();
         Ok(self
@@ -196,7 +210,7 @@ impl Topics {
         Ok(extents)
     }
 
-    fn read_extents(&self, mut unread: Vec<Extent>) -> Result<Vec<OwnedMessage>, ReadError> {
+    fn read_extents(&self, mut unread: Vec<Extent>) -> Result<Vec<OwnedMessage>, TopicsError> {
         let mut config = self.config.clone();
         // librdkafka needs a group ID to assign partitions. The group is never joined.
         config
@@ -222,7 +236,7 @@ impl Topics {
             };
             while !is_read(consumer.position()?) {
                 if Instant::now() > deadline {
-                    return Err(ReadError::TimedOut { topic, end });
+                    return Err(TopicsError::TimedOut { topic, end });
                 }
                 // Asking for the positions costs more than a record does.
                 for record in std::iter::from_fn(|| consumer.poll(POLL_TIMEOUT)).take(1000) {

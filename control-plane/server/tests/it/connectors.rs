@@ -51,7 +51,7 @@ async fn validation_fails_over_from_an_unresponsive_worker() {
     let _other = cluster.join("b-other:8083").await;
     let creation = cluster.create("c");
     let crash = async {
-        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+        mute.hear_validation().await;
         drop(mute);
     };
     let (created, ()) = tokio::join!(creation, crash);

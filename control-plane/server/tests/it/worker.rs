@@ -39,7 +39,7 @@ pub(crate) struct WorkerOptions {
     pub(crate) plugins: Vec<v1::RegisteredPlugin>,
     /// The units still running from an earlier session, with their epochs.
     pub(crate) running: BTreeMap<UnitId, u64>,
-    /// Whether the worker responds to requests.
+    /// Whether the worker responds to requests. Otherwise the test receives them.
     pub(crate) answers: bool,
     /// Whether the worker supports log and load requests. Older versions do not.
     pub(crate) knows_monitoring: bool,
@@ -235,6 +235,17 @@ impl ScriptedWorker {
             .expect("a session")
     }
 
+    /// Waits until a worker that does not respond has been asked to validate a configuration.
+    pub(crate) async fn hear_validation(&self) {
+        loop {
+            if let ToWorker::Request(request) = self.hear().await
+                && matches!(request.request, Some(v1::worker_request::Request::Validate(_)))
+            {
+                return;
+            }
+        }
+    }
+
     /// Waits until the control plane has ended the session.
     pub(crate) async fn ended(&mut self) {
         self.go_silent();
@@ -344,7 +355,7 @@ async fn follow(
                 hears.send(ToWorker::Request(request)).await.unwrap();
             }
             ToWorker::Request(request) if shared.answers => answer(request, &says, &shared).await,
-            ToWorker::Request(_) | ToWorker::HeartbeatAck(_) | ToWorker::Assignment(_) => {}
+            ToWorker::HeartbeatAck(_) | ToWorker::Assignment(_) => {}
             other => hears.send(other).await.unwrap(),
         }
     }

@@ -135,8 +135,9 @@ pub(crate) async fn verify_kafka_signals(services: &Services, mut ledger: impl S
     topics.write(&signals, &first).await.unwrap();
     capture.wait_for_offset(is_done_at(3)).await;
 
-    capture.cluster.kill_worker(0);
+    capture.cluster.lose_worker(0);
     topics.write(&signals, &[request(&name, 2)]).await.unwrap();
+    capture.cluster.start_worker(0).await;
     capture.wait_for_offset(is_done_at(4)).await;
 
     // Debezium's offsets lack the position, so the consumer group must have it.

@@ -1,12 +1,12 @@
 //! A Towpath control plane and workers, started the way a user starts them.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 
 use tempfile::TempDir;
-use towpath_testkit::{Process, binary, free_port, wait_until};
+use towpath_testkit::{Process, free_port, wait_until};
 
+use crate::programs::program;
 use crate::rest::Rest;
 
 /// How long a process may take to be ready on a busy machine. A worker first scans the jars on its `plugin.path`.
@@ -103,24 +103,25 @@ impl Cluster {
             worker_lines,
             environment,
         };
-        for _ in 0..workers {
-            cluster.add_worker();
-        }
         cluster.wait_plugins().await;
+        for _ in 0..workers {
+            cluster.add_worker().await;
+        }
         cluster
     }
 
-    /// Starts one more worker.
-    pub(crate) fn add_worker(&mut self) {
+    /// Starts one more worker, and waits until it has registered.
+    pub(crate) async fn add_worker(&mut self) {
         let number = self.workers.len();
         let worker = self.spawn_worker(number);
         self.workers.push(worker);
+        self.wait_registered(number).await;
     }
 
-    /// Starts one more worker from another executable, and waits until the cluster has plugins.
+    /// Starts the first worker from another executable, and waits until it has registered, at any log level.
     pub(crate) async fn add_custom_worker(&mut self, program: &'static str) {
         self.worker_program = program;
-        self.add_worker();
+        self.workers = vec![self.spawn_worker(0)];
         self.wait_plugins().await;
     }
 
@@ -131,9 +132,20 @@ impl Cluster {
     }
 
     /// Sends SIGKILL and restarts the worker.
-    pub(crate) fn kill_worker(&mut self, number: usize) {
+    pub(crate) async fn kill_worker(&mut self, number: usize) {
+        self.lose_worker(number);
+        self.start_worker(number).await;
+    }
+
+    /// Sends SIGKILL without restarting the worker.
+    pub(crate) fn lose_worker(&mut self, number: usize) {
         self.workers[number].kill().expect("the worker runs");
+    }
+
+    /// Restarts a worker that has exited, and waits until it has registered.
+    pub(crate) async fn start_worker(&mut self, number: usize) {
         self.workers[number] = self.spawn_worker(number);
+        self.wait_registered(number).await;
     }
 
     /// Sends SIGKILL and restarts the node with its existing data.
@@ -163,8 +175,7 @@ impl Cluster {
 
     /// Runs kcctl over gRPC and returns its exit code, standard output and standard error.
     pub(crate) async fn kcctl(&self, arguments: &[&str]) -> (Option<i32>, String, String) {
-        let mut command =
-            tokio::process::Command::new(binary("kcctl").expect("tests/run builds the binaries"));
+        let mut command = tokio::process::Command::from(program("kcctl"));
         let cluster = format!("grpc://127.0.0.1:{}", self.grpc_port);
         let output = command
             .args(["--cluster", &cluster])
@@ -178,7 +189,7 @@ impl Cluster {
 
     /// Starts kcctl over gRPC in the background, with its output going to the file `output`.
     pub(crate) fn start_kcctl(&self, arguments: &[&str], output: &str) -> Process {
-        let mut command = Command::new(binary("kcctl").expect("tests/run builds the binaries"));
+        let mut command = program("kcctl");
         let cluster = format!("grpc://127.0.0.1:{}", self.grpc_port);
         command.args(["--cluster", &cluster]).args(arguments);
         Process::spawn(command, self.file(output)).expect("kcctl can be started")
@@ -198,7 +209,13 @@ impl Cluster {
         self.folder.path().join(name)
     }
 
-    /// Waits until the control plane responds and a worker has registered.
+    /// Reads the worker's log, because the API does not distinguish a restarted worker from its killed process.
+    async fn wait_registered(&mut self, number: usize) {
+        let registered = self.workers[number].wait_for_line("registered with the control plane", READY);
+        registered.await.unwrap_or_else(|error| panic!("{error}"));
+    }
+
+    /// Waits until the control plane responds, and knows the plugins of a worker if there is one.
     async fn wait_plugins(&self) {
         let wanted = self.workers.len();
         let ready = || async {
@@ -235,7 +252,7 @@ impl Cluster {
             self.kafka, self.grpc_port, self.worker_lines
         );
         std::fs::write(&properties, text).expect("the folder can be written to");
-        let mut command = Command::new(binary(self.worker_program).expect("tests/run builds the binaries"));
+        let mut command = program(self.worker_program);
         command
             .arg(&properties)
             .env("NO_COLOR", "1")
@@ -284,7 +301,7 @@ fn spawn_control_plane(
     arguments: &[&str],
     environment: &Environment,
 ) -> Process {
-    let mut command = Command::new(binary("towpath-control-plane").expect("tests/run builds the binaries"));
+    let mut command = program("towpath-control-plane");
     command
         .arg(format!("--rest-address=127.0.0.1:{rest}"))
         .arg(format!("--grpc-address=127.0.0.1:{grpc}"))

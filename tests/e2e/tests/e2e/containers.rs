@@ -9,7 +9,7 @@ use std::time::Duration;
 use reqwest::Method;
 use serde_json::json;
 use tempfile::TempDir;
-use towpath_testkit::{Process, Service, Services, binary, free_port, repository_root};
+use towpath_testkit::{LONG_LEASE, Process, Service, Services, binary, free_port, repository_root};
 use towpath_testkit::{wait_until, wait_until_eq};
 
 use crate::rest::Rest;
@@ -77,6 +77,7 @@ impl Container {
                 format!("{}:/usr/bin:/bin", programs.parent().unwrap().display()),
             )
             .env("TMPDIR", self.folder.path())
+            .envs([LONG_LEASE])
             .envs(&self.variables);
         Process::spawn(command, self.folder.path().join("log")).unwrap()
     }

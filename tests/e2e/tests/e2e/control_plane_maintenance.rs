@@ -8,9 +8,10 @@ use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use towpath_testkit::{Service, Services, wait_until};
+use towpath_testkit::{Service, Services, wait_for_count, wait_until};
 
 use crate::nodes::{Group, READY, control_plane, kcctl, source};
+use crate::programs::SHORT_LEASE;
 use crate::rest::Rest;
 use crate::sequence_load::{Arrivals, Numbers, connector, unique_name};
 
@@ -52,8 +53,10 @@ impl Writer {
 
     async fn more(&self, changes: usize) {
         let wanted = self.written.load(Ordering::Relaxed) + changes;
-        let is_written = || async { self.written.load(Ordering::Relaxed) >= wanted };
-        wait_until("more changes", TIMEOUT, is_written).await.unwrap();
+        let written = || async { self.written.load(Ordering::Relaxed) as u64 };
+        wait_for_count("the changes", TIMEOUT, wanted as u64, written)
+            .await
+            .unwrap();
     }
 
     /// Stops the writer and returns the number of changes.
@@ -137,7 +140,7 @@ async fn streaming(group: &Group, name: &str) -> (Numbers, Arrivals) {
 #[tokio::test(flavor = "multi_thread")]
 async fn rolling_node_restart_fails_no_request_and_interrupts_no_task() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
-    let mut group = Group::start(services.kafka_bootstrap()).await;
+    let mut group = Group::start_with(services.kafka_bootstrap(), SHORT_LEASE).await;
     std::fs::write(group.file("in.txt"), "one\n").unwrap();
     let (numbers, arrivals) = streaming(&group, "restarted").await;
     let writer = Writer::start(all(&group), idle(&group));
@@ -155,6 +158,7 @@ async fn rolling_node_restart_fails_no_request_and_interrupts_no_task() {
         group.nodes[index].wait_plugins().await;
         writer.offer(all(&group)).await;
         writer.more(SOME).await;
+        group.wait_ready().await;
     }
     assert!(writer.stop().await > 8 * SOME);
     arrivals.expect_exactly_once(numbers.stop().await).await;
@@ -240,6 +244,7 @@ async fn node_with_a_full_disk_exits_with_an_error_and_other_nodes_continue() {
     let shown = group.nodes[0].rest.get("/connectors/large/config").await;
     assert!(shown == acknowledged, "the last change that was acknowledged");
     // The restarted node counts towards the majority again.
+    group.wait_ready().await;
     group.nodes[1].process.kill().unwrap();
     group.nodes[2].rest.create("with-it", idle(&group)).await;
     let names = group.nodes[0].rest.get("/connectors").await;
@@ -357,7 +362,7 @@ async fn one_surviving_data_directory_recovers_a_cluster_that_has_lost_its_major
 #[tokio::test(flavor = "multi_thread")]
 async fn control_plane_outage_longer_than_the_lease_causes_no_duplicates() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
-    let mut group = Group::start(services.kafka_bootstrap()).await;
+    let mut group = Group::start_with(services.kafka_bootstrap(), SHORT_LEASE).await;
     let (numbers, arrivals) = streaming(&group, "outage").await;
     for node in &mut group.nodes {
         node.process.kill().unwrap();

@@ -91,7 +91,7 @@ async fn a_sink_keeps_bad_records(name: &str, kills: u64) {
         wait_until("the sink to make progress", TIMEOUT, is_on_its_way)
             .await
             .unwrap();
-        cluster.kill_worker(0);
+        cluster.kill_worker(0).await;
     }
     wait_until_eq("the last offset", TIMEOUT, all, || committed(&cluster, &sink))
         .await
@@ -157,11 +157,8 @@ async fn a_source_keeps_bad_records(cluster: &mut Cluster, services: &Services, 
         wait_until("the source to make progress", TIMEOUT, is_on_its_way)
             .await
             .unwrap();
-        cluster.kill_worker(0);
+        cluster.kill_worker(0).await;
     }
-    // The source may have finished before the last kill, and the caller needs a worker.
-    let registered = cluster.workers[0].wait_for_line("registered with the control plane", TIMEOUT);
-    registered.await.unwrap();
     wait_until_eq("the last offset", TIMEOUT, text.len(), || position(cluster))
         .await
         .unwrap();

@@ -1,15 +1,16 @@
 //! `towpath dev --demo`: the README's first command.
 
 use std::os::unix::process::CommandExt;
-use std::process::Command;
 use std::time::Duration;
 
-use towpath_testkit::{Process, Service, Services, binary};
+use towpath_testkit::{Process, Service, Services};
+
+use crate::programs::program;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 fn demo(folder: &std::path::Path, more: &[&str]) -> Process {
-    let mut command = Command::new(binary("towpath").expect("tests/run builds the binaries"));
+    let mut command = program("towpath");
     command
         .args([
             "dev",
@@ -45,7 +46,7 @@ async fn demo_delivers_every_row_without_external_services_and_exits() {
 async fn demo_succeeds_when_its_log_is_unwritable() {
     let folder = tempfile::tempdir().unwrap();
     let full = std::fs::OpenOptions::new().write(true).open("/dev/full").unwrap();
-    let mut command = Command::new(binary("towpath").expect("tests/run builds the binaries"));
+    let mut command = program("towpath");
     command.env("TOWPATH_LOG", "debug").stderr(full);
     command.args(["dev", "--demo", "--exit-when-done", "--rows", "200"]);
     command.args(["--rest-port", "0", "--grpc-port", "0"]);
@@ -120,7 +121,7 @@ async fn dev_takes_worker_settings_from_a_file_and_from_flags() {
 #[test]
 fn towpath_binary_selects_the_program_by_argv0() {
     for name in ["towpath", "towpath-control-plane", "towpath-worker"] {
-        let mut command = Command::new(binary("towpath").expect("tests/run builds the binaries"));
+        let mut command = program("towpath");
         command.arg0(format!("/usr/bin/{name}")).arg("--version");
         let version = String::from_utf8(command.output().unwrap().stdout).unwrap();
         assert_eq!(version.split(' ').next(), Some(name));

@@ -16,6 +16,7 @@ use towpath_testkit::{Service, Services, wait_for_count, wait_until};
 
 use crate::cluster::Cluster;
 use crate::file_connectors::append;
+use crate::programs::SHORT_LEASE;
 use crate::rest::Rest;
 use crate::sequence_load::unique_name;
 
@@ -107,7 +108,7 @@ async fn copy_and_kill(name: &str, count: usize, more: Value) {
         append(&input, &more);
         text += &more;
         wait_position(&cluster, &name, reached + 1).await;
-        cluster.kill_worker(0);
+        cluster.kill_worker(0).await;
         reached = position(&cluster.rest, &name).await;
     }
     wait_position(&cluster, &name, text.len()).await;
@@ -133,8 +134,10 @@ async fn zombie_worker_writes_no_duplicates_after_a_freeze() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let name = unique_name("eos-frozen");
     let offsets_topic = format!("{name}-offsets");
-    let mut cluster = Cluster::start_exactly_once(services.kafka_bootstrap(), &offsets_topic).await;
-    cluster.add_worker();
+    let mut cluster =
+        Cluster::start_exactly_once_with(services.kafka_bootstrap(), "enabled", &offsets_topic, SHORT_LEASE)
+            .await;
+    cluster.add_worker().await;
     let (input, text) = (cluster.file("in.txt"), lines(0..LINES));
     std::fs::write(&input, &text).unwrap();
     cluster.rest.create(&name, source(&input, &name)).await;
@@ -165,7 +168,8 @@ async fn exactly_once_source_keeps_running_without_the_control_plane() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let kafka = services.kafka_bootstrap();
     let name = unique_name("eos-static");
-    let mut cluster = Cluster::start_exactly_once(kafka, &format!("{name}-offsets")).await;
+    let mut cluster =
+        Cluster::start_exactly_once_with(kafka, "enabled", &format!("{name}-offsets"), SHORT_LEASE).await;
     let input = cluster.file("in.txt");
     std::fs::write(&input, lines(0..10)).unwrap();
     cluster.rest.create(&name, source(&input, &name)).await;

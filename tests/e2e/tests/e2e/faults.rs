@@ -36,7 +36,7 @@ async fn killing_any_component_under_load_loses_no_rows() {
 
     // Kill Towpath's processes while rows are being loaded.
     rows = load(&news, &services, rows).await;
-    cluster.kill_worker(0);
+    cluster.kill_worker(0).await;
     arrived(&cluster, &index, rows, "the worker was killed").await;
     rows = load(&news, &services, rows).await;
     cluster.kill_control_plane().await;
@@ -73,7 +73,7 @@ async fn worker_started_during_a_database_outage_reports_it_and_retries() {
     cluster.rest.wait_running("article-source", 1).await;
 
     services.kill(Service::MariaDb).await.unwrap();
-    cluster.kill_worker(0);
+    cluster.kill_worker(0).await;
     let waiting = Some(("RESTARTING".to_owned(), vec!["RESTARTING".to_owned()]));
     wait_until_eq("states without the database", RECOVERY, waiting, || {
         cluster.rest.states("article-source")

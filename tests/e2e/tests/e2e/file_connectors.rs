@@ -3,13 +3,13 @@
 use std::fs::OpenOptions;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 
 use serde_json::json;
-use towpath_testkit::{Process, Service, Services, binary, free_port, wait_until_eq};
+use towpath_testkit::{Process, Service, Services, free_port, wait_until_eq};
 
 use crate::cluster::Cluster;
+use crate::programs::program;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -113,7 +113,7 @@ impl Standalone {
     }
 
     pub(crate) fn start(&self, connectors: &[&str], log: &str) -> Process {
-        let mut command = Command::new(binary("towpath").expect("tests/run builds the binaries"));
+        let mut command = program("towpath");
         let connectors = connectors.iter().map(|name| self.file(name));
         command
             .arg("standalone")

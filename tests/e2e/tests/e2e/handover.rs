@@ -7,6 +7,7 @@ use serde_json::Value;
 use towpath_testkit::{Service, Services, wait_until, wait_until_eq};
 
 use crate::cluster::Cluster;
+use crate::programs::SHORT_LEASE;
 use crate::sequence_load::{Arrivals, Numbers, connector, unique_name};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -17,11 +18,6 @@ const SOME: usize = 300;
 async fn under_load(services: &Services, name: &str) -> (Cluster, Numbers, Arrivals) {
     let topic = unique_name(name);
     let cluster = Cluster::start(services.kafka_bootstrap(), 2).await;
-    wait_until_eq("both workers", TIMEOUT, 2, || async {
-        workers(&cluster).await.len()
-    })
-    .await
-    .unwrap();
     let (input, output) = (cluster.file("in.txt"), cluster.file("out.txt"));
     let numbers = Numbers::write_to(&input);
     let source = connector("FileStreamSource", &input, ("topic", &topic));
@@ -82,7 +78,7 @@ async fn worker_shutdown_under_load_causes_no_loss_or_duplicates() {
     cluster.stop_worker(1).await;
     arrivals.wait_for_more(SOME).await;
     // Restart the stopped worker, then stop the other one, which now runs all units.
-    cluster.add_worker();
+    cluster.add_worker().await;
     wait_until_eq("both workers", TIMEOUT, 2, || async {
         workers(&cluster).await.len()
     })
@@ -99,10 +95,10 @@ async fn tasks_of_a_killed_worker_fail_over_before_the_kafka_session_timeout() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let (mut cluster, numbers, arrivals) = under_load(&services, "killed").await;
     for killed in [0, 1] {
-        cluster.workers[killed].kill().unwrap();
+        cluster.lose_worker(killed);
         // Wait for more records than could have been in flight when the worker died.
         arrivals.wait_for_more(10 * SOME).await;
-        cluster.add_worker();
+        cluster.add_worker().await;
         wait_until_eq("both workers", TIMEOUT, 2, || async {
             workers(&cluster).await.len()
         })
@@ -157,7 +153,7 @@ async fn a_selector_chooses_workers_by_their_labels() {
 #[tokio::test(flavor = "multi_thread")]
 async fn worker_stops_its_tasks_and_logs_a_hint_on_a_kafka_cluster_id_mismatch() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
-    let cluster = Cluster::start(services.kafka_bootstrap(), 1).await;
+    let cluster = Cluster::start_with(services.kafka_bootstrap(), 1, SHORT_LEASE).await;
     let name = unique_name("foreign");
     let sink = connector("FileStreamSink", &cluster.file("out.txt"), ("topics", &name));
     cluster.rest.create(&name, sink).await;

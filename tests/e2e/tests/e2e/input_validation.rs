@@ -1,14 +1,14 @@
 //! Tests invalid and very large input. Each case must either work or get the same error as in Kafka Connect.
 
-use std::process::Command;
 use std::time::Duration;
 
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
-use towpath_testkit::{Process, Service, Services, binary, wait_until};
+use towpath_testkit::{Process, Service, Services, wait_until};
 
 use crate::cluster::Cluster;
 use crate::news_database::{News, merge};
+use crate::programs::program;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -35,7 +35,7 @@ async fn invalid_log_level_fails_startup_with_an_error() {
         ("towpath-worker", &["worker.properties"]),
         ("towpath-control-plane", &[]),
     ] {
-        let mut command = Command::new(binary(name).unwrap());
+        let mut command = program(name);
         command.args(arguments).env("TOWPATH_LOG", "inof");
         let mut process = Process::spawn(command, folder.path().join(name)).unwrap();
         let ended = process.wait(TIMEOUT).await.unwrap();
@@ -55,7 +55,7 @@ async fn invalid_log_level_fails_startup_with_an_error() {
 #[tokio::test(flavor = "multi_thread")]
 async fn log_redirected_to_a_file_has_no_ansi_escapes() {
     let folder = tempfile::tempdir().unwrap();
-    let mut command = Command::new(binary("towpath-worker").unwrap());
+    let mut command = program("towpath-worker");
     command.arg("no-such.properties");
     let mut process = Process::spawn(command, folder.path().join("log")).unwrap();
     process.wait(TIMEOUT).await.unwrap();

@@ -252,7 +252,11 @@ fn typed_row() -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn java_and_native_sinks_receive_the_same_values() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
-    let cluster = start(&services, "java.options=-Xmx128m -Duser.timezone=UTC\n").await;
+    let cluster = start(
+        &services,
+        "java.options=-Xmx128m -XX:TieredStopAtLevel=1 -Duser.timezone=UTC\n",
+    )
+    .await;
     let topic = unique_name("java-values");
     std::fs::write(cluster.file("in.txt"), typed_row() + "\n").unwrap();
     let source = json!({
@@ -307,8 +311,9 @@ async fn python_source_and_sink_resume_after_a_worker_kill() {
         }
     };
     until(&cluster, "numbers", || async { last(&cluster).await > 10 }).await;
-    cluster.kill_worker(0);
+    cluster.lose_worker(0);
     let before = last(&cluster).await;
+    cluster.start_worker(0).await;
     let goes_on = || async {
         let now = last(&cluster).await;
         assert!(now >= before, "it began again at {now}, after {before}");

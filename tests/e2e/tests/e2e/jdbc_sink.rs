@@ -76,7 +76,7 @@ async fn jdbc_sink_has_no_loss_or_duplicates_after_a_worker_kill() {
             let has_grown = || async { count(&services, table).await > before + 300 };
             wait_until("the table to grow", TIMEOUT, has_grown).await.unwrap();
         }
-        cluster.kill_worker(0);
+        cluster.kill_worker(0).await;
     }
     // The source resends some lines after a kill, but the sinks write no record twice.
     let written = numbers.stop().await;

@@ -37,6 +37,7 @@ mod object_storage;
 mod outages;
 mod postgres_cdc;
 mod preload;
+mod programs;
 mod readme_scenario;
 mod record_traces;
 mod registry;

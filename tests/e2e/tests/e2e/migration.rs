@@ -13,8 +13,9 @@ use std::time::Duration;
 use reqwest::Method;
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use towpath_testkit::{Process, Service, Services, binary, free_port, wait_until, wait_until_eq};
+use towpath_testkit::{Process, Service, Services, free_port, wait_until, wait_until_eq};
 
+use crate::programs::program;
 use crate::rest::Rest;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -86,13 +87,13 @@ impl Machine {
     }
 
     async fn start_towpath(&mut self) {
-        let mut control_plane = Command::new(binary("towpath-control-plane").unwrap());
+        let mut control_plane = program("towpath-control-plane");
         control_plane
             .args(&self.control_plane)
             .arg("--data-dir")
             .arg(self.folder.path().join("control-plane"));
         self.spawn(control_plane);
-        let mut worker = Command::new(binary("towpath-worker").unwrap());
+        let mut worker = program("towpath-worker");
         worker.arg(self.folder.path().join("worker.properties"));
         self.spawn(worker);
         self.wait_ready().await;
@@ -202,7 +203,7 @@ async fn two_workers_start_with_configs_that_differ_only_in_listeners() {
     machine.rest = Rest::new(format!("http://127.0.0.1:{}", free_port().unwrap()));
     let other = machine.folder.path().join("other.properties");
     std::fs::write(&other, text.replace(&first, &machine.rest.base)).unwrap();
-    let mut worker = Command::new(binary("towpath-worker").unwrap());
+    let mut worker = program("towpath-worker");
     worker.arg(&other);
     machine.spawn(worker);
     machine.wait_ready().await;

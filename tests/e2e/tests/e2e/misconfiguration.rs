@@ -1,11 +1,11 @@
 //! Tests that a wrong port or a duplicate worker ID gets a message that names the cause.
 
-use std::process::Command;
 use std::time::Duration;
 
-use towpath_testkit::{Process, Service, Services, binary};
+use towpath_testkit::{Process, Service, Services};
 
 use crate::cluster::Cluster;
+use crate::programs::program;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -21,7 +21,7 @@ async fn duplicate_worker_id_or_wrong_port_is_logged_with_its_cause() {
     ] {
         let properties = cluster.file(&format!("{name}.properties"));
         std::fs::write(&properties, format!("{original}{line}")).unwrap();
-        let mut command = Command::new(binary("towpath-worker").unwrap());
+        let mut command = program("towpath-worker");
         command.arg(properties);
         let mut worker = Process::spawn(command, cluster.file(&format!("{name}.log"))).unwrap();
         let logged = worker.wait_for_line(cause, TIMEOUT).await.unwrap();
@@ -42,7 +42,7 @@ async fn kcctl_reports_a_mismatch_between_url_scheme_and_port() {
             "start the URL with `grpc://`",
         ),
     ] {
-        let mut command = tokio::process::Command::new(binary("kcctl").unwrap());
+        let mut command = tokio::process::Command::from(program("kcctl"));
         let output = command.args(["--cluster", &url, "info"]).output().await.unwrap();
         let stderr = String::from_utf8_lossy(&output.stderr);
         assert!(stderr.contains(cause), "{url}: {stderr}");

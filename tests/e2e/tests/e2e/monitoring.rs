@@ -211,10 +211,10 @@ async fn alerts_fire_when_their_condition_is_triggered() {
     let _numbers = run_connectors(&cluster, "alerts", &bad).await;
     let expected = ["ConnectorFailing", "TaskFailed", "RecordsLeftOut", "DeadLetters"];
     fire(&watch, &expected).await;
-    cluster.workers[0].kill().unwrap();
+    cluster.lose_worker(0);
     fire(&watch, &["WorkerLost", "TasksWithoutWorker"]).await;
     kafka.cut().await.unwrap();
-    cluster.add_worker();
+    cluster.add_worker().await;
     fire(&watch, &["WorkerWithoutKafka"]).await;
     cluster.lose_control_plane();
     fire(&watch, &["WorkerWithoutControlPlane", "NodeLost"]).await;

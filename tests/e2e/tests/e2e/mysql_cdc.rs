@@ -81,7 +81,7 @@ async fn no_change_is_lost_when_the_worker_is_killed() {
     capture.wait_for_streaming().await;
     for _ in 0..setting("TOWPATH_CDC_KILLS", 3) {
         capture.wait_for_progress().await;
-        capture.cluster.kill_worker(0);
+        capture.cluster.kill_worker(0).await;
     }
     capture.wait_for_new_table().await;
     load.stop().await;

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use towpath_testkit::{Process, binary, free_port, wait_until};
+use towpath_testkit::{LONG_LEASE, Process, free_port, wait_for_count, wait_until};
 
+use crate::programs::program;
 use crate::rest::Rest;
 
 pub(crate) const READY: Duration = Duration::from_secs(30);
@@ -34,15 +35,20 @@ pub(crate) struct Group {
 impl Group {
     /// Starts three nodes as the initial members of a group.
     pub(crate) async fn start(kafka: &str) -> Self {
-        Self::launch(kafka, |_| None).await
+        Self::start_with(kafka, &[]).await
+    }
+
+    /// Like [`Self::start`], with extra arguments for each node.
+    pub(crate) async fn start_with(kafka: &str, arguments: &[&str]) -> Self {
+        Self::launch(kafka, arguments, |_| None).await
     }
 
     /// Like [`Self::start`], but limits the first node's file size to `blocks` blocks of 512 bytes.
     pub(crate) async fn start_limited(kafka: &str, blocks: u32) -> Self {
-        Self::launch(kafka, |number| (number == 1).then_some(blocks)).await
+        Self::launch(kafka, &[], |number| (number == 1).then_some(blocks)).await
     }
 
-    async fn launch(kafka: &str, limit: impl Fn(usize) -> Option<u32>) -> Self {
+    async fn launch(kafka: &str, extra: &[&str], limit: impl Fn(usize) -> Option<u32>) -> Self {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let ports: Vec<Ports> = (0..3).map(|_| [(); 3].map(|()| free_port().unwrap())).collect();
         let members: Vec<String> = ports
@@ -50,7 +56,8 @@ impl Group {
             .zip(1..)
             .map(|([_, grpc, peer], number)| format!("{number}=127.0.0.1:{peer}/{grpc}"))
             .collect();
-        let arguments = vec![format!("--initial-members={}", members.join(","))];
+        let mut arguments = vec![format!("--initial-members={}", members.join(","))];
+        arguments.extend(extra.iter().map(ToString::to_string));
         let numbered = ports.iter().zip(1..);
         let nodes = numbered.map(|(ports, number)| {
             let command = limited(limit(number));
@@ -64,10 +71,21 @@ impl Group {
             folder,
             arguments,
         };
-        for node in &group.nodes {
-            node.wait_plugins().await;
-        }
+        group.wait_ready().await;
         group
+    }
+
+    /// Waits until every node responds and has caught up. A node forwards requests while it is still behind.
+    pub(crate) async fn wait_ready(&self) {
+        let mut latest = 0;
+        for node in &self.nodes {
+            node.wait_plugins().await;
+            latest = latest.max(node.applied_index().await);
+        }
+        for node in &self.nodes {
+            let waited = wait_for_count("the applied index", READY, latest, || node.applied_index()).await;
+            waited.unwrap_or_else(|error| panic!("{error}\n{}", node.log()));
+        }
     }
 
     /// Starts an additional local node with these arguments.
@@ -76,7 +94,7 @@ impl Group {
         spawn_node(control_plane(), self.folder.path(), number, ports, arguments)
     }
 
-    /// Restarts a node that has exited, with its existing data.
+    /// Restarts a node that has exited, with its existing data. It does not wait, because there may be no majority.
     pub(crate) fn restart(&mut self, index: usize) {
         let Node { number, ports, .. } = self.nodes[index];
         self.start_again(index, number, ports, &self.arguments.clone());
@@ -154,13 +172,22 @@ impl Node {
         waited.unwrap_or_else(|error| panic!("{error}\n{}", self.log()));
     }
 
+    async fn applied_index(&self) -> u64 {
+        let response = reqwest::get(format!("{}/metrics", self.rest.base)).await;
+        let metrics = response.unwrap().text().await.unwrap();
+        let index = metrics
+            .lines()
+            .find_map(|line| line.strip_prefix("towpath_log_applied_index "));
+        index.expect("every node has this metric").parse().unwrap()
+    }
+
     pub(crate) fn log(&self) -> String {
         self.process.output().expect("the node's log can be read")
     }
 }
 
 pub(crate) fn control_plane() -> Command {
-    Command::new(binary("towpath-control-plane").expect("tests/run builds the binaries"))
+    program("towpath-control-plane")
 }
 
 /// Simulates a full disk with a file size limit, which makes writes fail in the same way.
@@ -171,6 +198,7 @@ fn limited(blocks: Option<u32>) -> Command {
     let mut command = Command::new("sh");
     let script = format!(r#"trap "" XFSZ; ulimit -f {blocks}; exec "$0" "$@""#);
     command.arg("-c").arg(script).arg(control_plane().get_program());
+    command.envs([LONG_LEASE]);
     command
 }
 
@@ -214,13 +242,13 @@ fn spawn_worker(folder: &Path, kafka: &str, ports: &[Ports]) -> Process {
         endpoints.join(",")
     );
     std::fs::write(&properties, text).expect("the folder can be written to");
-    let mut command = Command::new(binary("towpath-worker").expect("tests/run builds the binaries"));
+    let mut command = program("towpath-worker");
     command.arg(&properties).env("NO_COLOR", "1");
     Process::spawn(command, folder.join("worker.log")).expect("the worker starts")
 }
 
 pub(crate) fn kcctl(node: &Node, arguments: &[&str]) -> std::process::Output {
-    let mut command = Command::new(binary("kcctl").expect("tests/run builds the binaries"));
+    let mut command = program("kcctl");
     command.arg(format!("--cluster=grpc://127.0.0.1:{}", node.grpc_port));
     command.args(arguments).output().expect("kcctl runs")
 }

@@ -135,7 +135,7 @@ async fn copy_and_kill(store: Store, count: usize, schedule_ms: Option<u32>) {
             .unwrap();
         peaks.push(peak_mb(&cluster));
         relay.lock().unwrap().limit += if kill < 5 { OBJECTS_BETWEEN_KILLS } else { count };
-        cluster.kill_worker(0);
+        cluster.kill_worker(0).await;
     }
     wait_committed(&cluster, &directory.name, "kafka_offset", count).await;
     peaks.push(peak_mb(&cluster));

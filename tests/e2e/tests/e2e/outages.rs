@@ -7,6 +7,7 @@ use towpath_testkit::{Service, Services, wait_until, wait_until_eq};
 
 use crate::cluster::Cluster;
 use crate::file_connectors::Standalone;
+use crate::programs::SHORT_LEASE;
 use crate::sequence_load::{Arrivals, Numbers, connector, unique_name};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -17,7 +18,7 @@ const SINKS: usize = 8;
 #[tokio::test(flavor = "multi_thread")]
 async fn control_plane_outage_keeps_sinks_running_and_sources_resume_afterwards() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
-    let mut cluster = Cluster::start(services.kafka_bootstrap(), 1).await;
+    let mut cluster = Cluster::start_with(services.kafka_bootstrap(), 1, SHORT_LEASE).await;
     // A standalone worker produces the records, so it does not depend on the control plane.
     let topic = unique_name("stable-numbers");
     let producer = Standalone::new(services.kafka_bootstrap(), &topic);
@@ -67,7 +68,14 @@ async fn sinks_that_hang_on_stop_do_not_block_the_worker() {
     // Disable periodic commits, so that each sink's first commit is the blocking one on stop. After a periodic commit,
     // a sink might have nothing left to commit when Kafka goes down.
     let lines = "offset.flush.interval.ms=3600000\noffset.flush.timeout.ms=3600000\n";
-    let cluster = Cluster::start_with_lines(services.kafka_bootstrap(), lines.to_owned()).await;
+    let cluster = Cluster::launch_in(
+        Vec::new(),
+        services.kafka_bootstrap(),
+        1,
+        SHORT_LEASE,
+        lines.to_owned(),
+    )
+    .await;
     let input = cluster.file("in.txt");
     let numbers = Numbers::write_to(&input);
     let source = connector("FileStreamSource", &input, ("topic", "held-up"));

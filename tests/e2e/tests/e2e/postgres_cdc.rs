@@ -121,13 +121,13 @@ async fn kill_under_load(name: &str, is_exactly_once: bool) {
             .wait_for_offset(|offset| offset[progress] != before[progress])
             .await;
         assert_eq!(offset["snapshot_completed"], false, "{offset}");
-        capture.cluster.kill_worker(0);
+        capture.cluster.kill_worker(0).await;
     }
     capture.ledger.value(&format!("setval('gate', {half})")).await;
     capture.wait_for_streaming().await;
     for _ in in_snapshot..kills {
         capture.wait_for_progress().await;
-        capture.cluster.kill_worker(0);
+        capture.cluster.kill_worker(0).await;
     }
     capture.wait_for_progress().await;
     load.stop().await;
@@ -158,7 +158,7 @@ async fn replication_slot_does_not_advance_past_unacknowledged_changes() {
     );
     assert_eq!(ledger.slot(&format!("confirmed_flush_lsn < '{end}'")).await, "t");
     let sender = ledger.slot("pid").await;
-    capture.cluster.kill_worker(0);
+    capture.cluster.kill_worker(0).await;
     ledger.wait_for_slot(&format!("pid <> {sender}")).await;
     capture
         .configure(json!({ "producer.override.linger.ms": "0" }))

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use towpath_testkit::binary;
+use crate::programs::program;
 
 const LIBRARY: &str = "void free(void *);
     __attribute__((constructor)) static void load(void) { void *volatile nothing = 0; free(nothing); }";
@@ -16,7 +16,7 @@ fn preloaded_library_may_call_free_before_the_first_allocation() {
     compile.args(["-shared", "-fPIC", "-o"]).args([&library, &source]);
     assert!(compile.status().unwrap().success());
 
-    let mut towpath = Command::new(binary("towpath").unwrap());
+    let mut towpath = program("towpath");
     let output = towpath
         .arg("--version")
         .env("LD_PRELOAD", &library)

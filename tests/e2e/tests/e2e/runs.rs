@@ -311,12 +311,10 @@ async fn run_survives_a_worker_kill_and_has_an_exit_code_per_outcome() {
     append(&input, "three\n");
     let mut waiting = cluster.start_kcctl(&["run", "lines", "--wait"], "survived.txt");
     cluster.rest.wait_running("lines", 1).await;
-    cluster.kill_worker(0);
+    cluster.kill_worker(0).await;
     let patch = ["patch", "connector", "lines", "-s", "run.idle.ms=500"];
-    let is_patched = || async { cluster.kcctl(&patch).await.0 == Some(0) };
-    wait_until("a worker to validate the change", TIMEOUT, is_patched)
-        .await
-        .unwrap();
+    let (code, stdout, stderr) = cluster.kcctl(&patch).await;
+    assert_eq!(code, Some(0), "{stdout}{stderr}");
     assert_eq!(waiting.wait(TIMEOUT).await.unwrap().code(), Some(0));
     assert_eq!(offset(&cluster.rest, "lines").await["position"], 14);
 

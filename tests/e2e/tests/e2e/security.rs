@@ -12,7 +12,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use tempfile::TempDir;
-use towpath_testkit::{Process, Service, Services, binary, free_port, repository_root, wait_until};
+use towpath_testkit::{
+    LONG_LEASE, Process, Service, Services, binary, free_port, repository_root, wait_until,
+};
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 const CURL: &str = "curl -sS --max-time 60 --cacert certs/ca.pem";
@@ -48,6 +50,7 @@ impl Shell {
             .arg(programs.parent().unwrap());
         command
             .current_dir(&self.folder)
+            .envs([LONG_LEASE])
             .env("HOME", self.folder.path())
             .env("no_proxy", "*");
         command

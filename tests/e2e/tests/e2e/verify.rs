@@ -156,7 +156,7 @@ async fn verify_never_calls_a_damaged_copy_equal_when_it_is_disrupted() {
                 .await
                 .unwrap(),
             ControlPlaneKill => cluster.kill_control_plane().await,
-            WorkerKill => cluster.kill_worker(0),
+            WorkerKill => cluster.kill_worker(0).await,
         }
 
         let code = kcctl.wait(TIMEOUT).await.unwrap().code();

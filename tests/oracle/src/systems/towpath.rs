@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use towpath_testkit::{Process, binary, free_port};
+use towpath_testkit::{LONG_LEASE, Process, binary, free_port};
 
 use super::{Place, Started, log_of};
 use crate::Outcome;
@@ -11,6 +11,7 @@ pub(super) fn start(place: &Place) -> Outcome<Started> {
     let (rest, grpc, folder) = (free_port()?, free_port()?, &place.folder);
     let mut control_plane = Command::new(binary("towpath-control-plane")?);
     control_plane
+        .envs([LONG_LEASE])
         .arg(format!("--rest-address=127.0.0.1:{rest}"))
         .arg(format!("--grpc-address=127.0.0.1:{grpc}"))
         .arg("--peer-address=127.0.0.1:0")

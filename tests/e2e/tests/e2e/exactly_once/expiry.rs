@@ -6,6 +6,7 @@ use towpath_testkit::{Service, Services, wait_until};
 
 use super::{TIMEOUT, committed, lines, source, unique_name, wait_position};
 use crate::cluster::Cluster;
+use crate::programs::SHORT_LEASE;
 
 /// Settings that keep one transaction open until the task is paused, which is longer than the transaction timeout.
 fn one_transaction() -> serde_json::Value {
@@ -75,7 +76,7 @@ async fn expired_transaction_fails_the_task_with_a_hint_and_causes_no_duplicates
 async fn worker_declared_dead_restarts_its_task_without_duplicates() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let name = unique_name("eos-late");
-    let cluster = frozen(&services, &name, &[]).await;
+    let cluster = frozen(&services, &name, SHORT_LEASE).await;
     let is_dead = || async {
         let states = cluster.rest.states(&name).await;
         states.is_some_and(|(_, tasks)| tasks == ["UNASSIGNED"])

@@ -112,7 +112,7 @@ async fn every_row_arrives_exactly_once_though_the_worker_is_killed_under_load()
     let mut reached = 0;
     for _kill in 0..3 {
         copy.wait_progress(reached + 1).await;
-        copy.cluster.kill_worker(0);
+        copy.cluster.kill_worker(0).await;
         reached = copy.progress().await;
         copy.more_rows().await;
     }

@@ -76,7 +76,7 @@ async fn alter_and_reset(support: &str) {
     );
     assert_eq!(rest.get(&path(&name)).await, json!({"offsets": []}));
     // The next run must find no offset in either store.
-    cluster.kill_worker(0);
+    cluster.kill_worker(0).await;
     resume(&rest, &name).await;
     wait_position(&cluster, &name, position_of(20)).await;
     let seen = committed(&services, &name).await;

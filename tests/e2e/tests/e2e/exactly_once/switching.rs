@@ -31,7 +31,7 @@ async fn source_keeps_its_offset_when_exactly_once_support_is_toggled() {
     ] {
         // The previous run has committed everything that it read before it is killed.
         cluster.set_exactly_once(support, &topic);
-        cluster.kill_worker(0);
+        cluster.kill_worker(0).await;
         cluster.rest.wait_running(&name, 1).await;
         append(&input, &lines(count..count + STEP));
         count += STEP;
@@ -57,7 +57,7 @@ async fn switch_to_at_least_once_after_a_worker_kill_causes_no_duplicates() {
     wait_position(&cluster, &name, lines(0..super::LINES).len() / 10).await;
     // Kill the worker mid-copy, when the control plane's offsets lag behind Kafka's and a transaction is open.
     cluster.set_exactly_once("disabled", &topic);
-    cluster.kill_worker(0);
+    cluster.kill_worker(0).await;
     wait_position(&cluster, &name, lines(0..super::LINES).len()).await;
     let seen = committed(&services, &name).await;
     assert!(

@@ -130,7 +130,7 @@ async fn source_that_acts_on_commits_gets_each_commit_before_the_next_poll() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let lines = exactly_once_lines("enabled", &unique_name("java-queue-offsets"));
     // Select the garbage collector that Kafka's scripts use, which must override the default one.
-    let lines = lines + "java.options=-Xmx256m -XX:+UseG1GC\n";
+    let lines = lines + "java.options=-Xmx256m -XX:TieredStopAtLevel=1 -XX:+UseG1GC\n";
     let cluster = start_with(&services, &["picky"], &lines).await;
     let source = Probe::new(&cluster, "java-queue");
     source.set("singly", 1);

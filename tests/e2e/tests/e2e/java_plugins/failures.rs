@@ -8,9 +8,10 @@ use reqwest::Method;
 use serde_json::json;
 use towpath_testkit::{Service, Services};
 
-use super::probe::{Probe, add_worker, request, wait_offset, worker_command};
-use super::{java_file, kill_java, signal_java, start_with, until};
+use super::probe::{Probe, request, wait_offset, worker_command};
+use super::{java_file, kill_java, signal_java, start_with, until, worker_lines};
 use crate::cluster::{Cluster, exactly_once_lines};
+use crate::programs::SHORT_LEASE;
 use crate::sequence_load::{Arrivals, Numbers, connector, unique_name};
 
 /// Tracks the longest time for which the file did not grow.
@@ -95,8 +96,10 @@ async fn repeated_jvm_kills_lose_no_records_and_do_not_affect_native_connectors(
 #[tokio::test(flavor = "multi_thread")]
 async fn tasks_that_hang_can_be_paused_stopped_drained_and_deleted() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
-    let mut cluster = start_with(&services, &["picky"], "task.shutdown.graceful.timeout.ms=1000\n").await;
-    add_worker(&mut cluster).await;
+    let lines = worker_lines(&services, &["picky"]).await + "task.shutdown.graceful.timeout.ms=1000\n";
+    // The tasks hang for longer than the lease, which the worker must keep renewing.
+    let mut cluster = Cluster::launch_in(Vec::new(), services.kafka_bootstrap(), 1, SHORT_LEASE, lines).await;
+    cluster.add_worker().await;
     worker_command(&cluster, "drain", "worker-1:8083").await;
     let [feed, source, sink] =
         ["java-feed", "java-hung-poll", "java-hung-put"].map(|name| Probe::new(&cluster, name));

@@ -2,14 +2,14 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use serde_json::{Value, json};
 use towpath_testkit::http::{Mock, reply};
-use towpath_testkit::{Process, Service, Services, binary};
+use towpath_testkit::{Process, Service, Services};
 
 use super::{STRING, TIMEOUT, refusal, until};
 use crate::cluster::{Cluster, Environment};
+use crate::programs::program;
 use crate::sequence_load::{connector, unique_name};
 
 const COORDINATES: &str = "org.mongodb.kafka:mongo-kafka-connect:2.0.1";
@@ -46,7 +46,7 @@ async fn install(
     });
     let maven = tool_path(services, Service::JavaPlugins, "maven").await;
     let path = std::env::var_os("PATH").unwrap();
-    let mut command = Command::new(binary("towpath").unwrap());
+    let mut command = program("towpath");
     command
         .args(["plugin", "install", coordinates, "--repository", &repository.url])
         .envs(environment)

@@ -100,20 +100,6 @@ pub(super) async fn wait_offset(cluster: &Cluster, name: &str, wanted: Value) {
     waited.unwrap_or_else(|error| panic!("{error}\n{}", cluster.logs()));
 }
 
-/// Adds a second worker and waits until it has registered.
-pub(super) async fn add_worker(cluster: &mut Cluster) {
-    cluster.add_worker();
-    let cluster = &*cluster;
-    let is_listed = || async {
-        cluster
-            .kcctl(&["get", "workers"])
-            .await
-            .1
-            .contains("worker-1:8083")
-    };
-    until(cluster, "the second worker", is_listed).await;
-}
-
 /// Runs `kcctl worker drain` or `kcctl worker undrain`.
 pub(super) async fn worker_command(cluster: &Cluster, verb: &str, worker: &str) {
     let (code, stdout, stderr) = cluster.kcctl(&["worker", verb, worker]).await;

@@ -5,7 +5,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use towpath_testkit::{Service, Services, wait_until_eq};
 
-use super::probe::{add_worker, offset, request, worker_command};
+use super::probe::{offset, request, worker_command};
 use super::{TIMEOUT, start_with, until};
 use crate::cluster::Cluster;
 use crate::jdbc_sink;
@@ -107,7 +107,7 @@ async fn table_replication_survives_a_task_restart_and_a_worker_drain() {
     change("DELETE FROM items WHERE id = 2; INSERT INTO items VALUES (3, 'c', 8)").await;
     wait_rows(&cluster, "1|a|7\n3|c|8\n").await;
 
-    add_worker(&mut cluster).await;
+    cluster.add_worker().await;
     worker_command(&cluster, "drain", "worker-0:8083").await;
     change("UPDATE items SET label = 'd' WHERE id = 3").await;
     wait_rows(&cluster, "1|a|7\n3|d|8\n").await;

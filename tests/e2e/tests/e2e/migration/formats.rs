@@ -1,16 +1,16 @@
 //! Tests that a move to Towpath does not silently change the format of records.
 
-use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use reqwest::Method;
 use serde_json::{Value, json};
 use towpath_testkit::http::{Mock, reply_json};
 use towpath_testkit::topics::Topics;
-use towpath_testkit::{Process, Service, Services, binary, wait_until, wait_until_eq};
+use towpath_testkit::{Process, Service, Services, wait_until, wait_until_eq};
 
 use super::{Machine, TIMEOUT, lines, wait_lines};
 use crate::news_database::merge;
+use crate::programs::program;
 use crate::sequence_load::unique_name;
 
 const JSON: &str = "org.apache.kafka.connect.json.JsonConverter";
@@ -34,7 +34,7 @@ fn machine(services: &Services, name: &str, settings: &str) -> Machine {
 }
 
 async fn migrate(old: &Machine, new: &Machine, arguments: &[&str], code: i32) -> String {
-    let mut command = Command::new(binary("kcctl").unwrap());
+    let mut command = program("kcctl");
     command
         .current_dir(old.folder.path())
         .arg("migrate")

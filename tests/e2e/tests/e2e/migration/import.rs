@@ -1,15 +1,14 @@
 //! `towpath server` in the place of a Kafka Connect worker: the import, and the checks against running twice.
 
-use std::process::Command;
-
 use reqwest::Method;
 use serde_json::{Value, json};
 use towpath_testkit::topics::Topics;
-use towpath_testkit::{Process, Service, Services, binary, free_port, wait_until, wait_until_eq};
+use towpath_testkit::{Process, Service, Services, free_port, wait_until, wait_until_eq};
 
 use super::{Machine, TIMEOUT, lines, wait_lines};
 use crate::java_plugins::debezium::{ROWS, Shop};
 use crate::java_plugins::worker_lines;
+use crate::programs::program;
 use crate::rest::Rest;
 use crate::sequence_load::unique_name;
 
@@ -32,7 +31,7 @@ impl Server {
         let ports = format!("listeners=http://127.0.0.1:{port}\nworker.admin.listener=127.0.0.1:0\n");
         let file = folder.join(format!("{port}.properties"));
         std::fs::write(&file, format!("{settings}\n{ports}")).unwrap();
-        let mut command = Command::new(binary("towpath").unwrap());
+        let mut command = program("towpath");
         command
             .current_dir(folder)
             .args(["server", "--data-dir", data_dir])
@@ -291,7 +290,7 @@ async fn import_happens_once_per_data_directory_and_names_what_it_leaves_out() {
         .call(Method::DELETE, &format!("/connectors/{sink}"), None)
         .await;
     server.stop().await;
-    let mut export = Command::new(binary("towpath-control-plane").unwrap());
+    let mut export = program("towpath-control-plane");
     export.current_dir(machine.folder.path());
     export.args(["--data-dir", "new-data", "--export-backup", "backup"]);
     assert!(export.status().unwrap().success());

@@ -2,16 +2,16 @@
 
 use std::cell::Cell;
 use std::path::PathBuf;
-use std::process::Command;
 use std::time::Duration;
 
 use reqwest::Method;
 use serde_json::{Value, json};
-use towpath_testkit::{Process, Service, Services, binary, wait_until, wait_until_eq};
+use towpath_testkit::{Process, Service, Services, wait_until, wait_until_eq};
 
 use super::{Machine, TIMEOUT};
 use crate::java_plugins::debezium::{ROWS, Shop};
 use crate::java_plugins::worker_lines;
+use crate::programs::program;
 use crate::sequence_load::{Arrivals, Numbers, connector, unique_name};
 
 /// Each pipeline is a source and a sink that carry ascending numbers into a file.
@@ -108,7 +108,7 @@ impl Migration {
     }
 
     fn spawn(&self, arguments: &[&str]) -> Process {
-        let mut command = Command::new(binary("kcctl").unwrap());
+        let mut command = program("kcctl");
         command
             .current_dir(self.old.folder.path())
             .arg("migrate")

@@ -23,8 +23,7 @@ async fn records_flow_while_a_cluster_moves_to_tls() {
     let members = [0, 1, 2]
         .map(|index| format!("{}=127.0.0.1:{}/{}", index + 1, all[index][2], all[index][1]))
         .join(",");
-    // A long lease, so that a busy machine stops no task.
-    let group = format!("--initial-members {members} --lease-ms 20000");
+    let group = format!("--initial-members {members}");
     let mut nodes = [0, 1, 2].map(|index| shell.node(index + 1, all[index], &group));
     let endpoints = format!(
         "control.plane.endpoints={}",

@@ -2,16 +2,17 @@
 
 use std::process::Command;
 
-use towpath_testkit::{Process, Services, binary, wait_until};
+use towpath_testkit::{Process, Services, wait_until};
 use towpath_wire::v1;
 
 use super::faults::{self, Fault, Kind, Stage};
 use super::pipeline::{Kcctl, Pipeline, exit_code};
 use super::{POSTGRES_COPY, TIMEOUT};
 use crate::nodes::{Group, Node};
+use crate::programs::program;
 
 fn kcctl(node: &Node, arguments: &[&str]) -> Command {
-    let mut command = Command::new(binary("kcctl").expect("tests/run builds the binaries"));
+    let mut command = program("kcctl");
     command.arg(format!("--cluster=grpc://127.0.0.1:{}", node.grpc_port));
     command.args(arguments);
     command

@@ -162,7 +162,7 @@ async fn workers_view_shows_zone_and_budget_and_can_drain_and_undrain() {
     browser.sees("dialog", "No other worker is live").await;
     browser.click("Drain worker").await;
     browser.sees(first, "Cannot finish draining").await;
-    cluster.add_worker();
+    cluster.add_worker().await;
     browser.sees(first, "Drained").await;
     browser.sees("[data-key='worker-1:8083']", "1 task").await;
     browser.click("By load").await;

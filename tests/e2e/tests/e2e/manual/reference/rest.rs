@@ -1,14 +1,14 @@
 //! The REST API, from a control plane's `/openapi.json`.
 
 use std::collections::BTreeMap;
-use std::process::Command;
 use std::time::Duration;
 
 use serde_json::Value;
-use towpath_testkit::{Process, binary, free_port, wait_until};
+use towpath_testkit::{Process, free_port, wait_until};
 
 use super::Blocks;
 use crate::manual::markdown::{code, link, paragraphs, sentences, table, text};
+use crate::programs::program;
 use crate::rest::Rest;
 
 const START_TIMEOUT: Duration = Duration::from_secs(120);
@@ -47,7 +47,7 @@ pub(super) async fn blocks() -> Blocks {
 async fn openapi_document() -> Value {
     let folder = tempfile::tempdir().unwrap();
     let address = format!("127.0.0.1:{}", free_port().unwrap());
-    let mut command = Command::new(binary("towpath-control-plane").expect("tests/run builds the binaries"));
+    let mut command = program("towpath-control-plane");
     command.args([
         "--rest-address",
         &address,
