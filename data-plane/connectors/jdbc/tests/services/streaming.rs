@@ -39,26 +39,30 @@ async fn start(url: &str, query: &str) -> Pipeline {
 async fn read_all(pipeline: &mut Pipeline) {
     let mut next = 1i64;
     let mut schema = None;
-    pipeline
-        .poll_until("all rows", |records| {
-            assert!(records.len() <= BATCH, "a batch of {}", records.len());
-            for record in &records {
-                assert_eq!(field(record, "id").as_integer(), Some(next));
-                next += 1;
-                let its_schema = record.record.value_schema.as_ref().unwrap();
-                assert!(Arc::ptr_eq(
-                    schema.get_or_insert_with(|| Arc::clone(its_schema)),
-                    its_schema
-                ));
-            }
-            let seen = usize::try_from(next - 1).unwrap();
-            if seen == ROWS {
-                Ok(())
-            } else {
-                Err(format!("{seen} rows"))
-            }
-        })
-        .await;
+    let end = i64::try_from(ROWS).unwrap() + 1;
+    // Each batch has its own timeout, so that the test fails if the read stalls, and not if the machine is slow.
+    while next < end {
+        pipeline
+            .poll_until("more rows", |records| {
+                assert!(records.len() <= BATCH, "a batch of {}", records.len());
+                for record in &records {
+                    assert_eq!(field(record, "id").as_integer(), Some(next));
+                    next += 1;
+                    let its_schema = record.record.value_schema.as_ref().unwrap();
+                    assert!(Arc::ptr_eq(
+                        schema.get_or_insert_with(|| Arc::clone(its_schema)),
+                        its_schema
+                    ));
+                }
+                if records.is_empty() {
+                    Err(format!("{} rows", next - 1))
+                } else {
+                    Ok(())
+                }
+            })
+            .await;
+    }
+    assert_eq!(next, end);
 }
 
 #[tokio::test]

@@ -19,22 +19,28 @@ use towpath_testkit::{Service, Services, wait_until};
 pub(crate) const DEADLINE: Duration = Duration::from_secs(120);
 pub(crate) const BUFFER: NonZeroUsize = NonZeroUsize::new(8 << 20).unwrap();
 
-/// The latest statistics of a client.
+/// The latest statistics of a client. They are parsed only when they are read: on a busy machine, parsing takes longer
+/// than the tests' statistics interval, and the client would never finish draining its events.
 #[derive(Default)]
-pub(crate) struct Latest(Mutex<Value>);
+pub(crate) struct Latest(Mutex<Option<String>>);
 
 impl Listener for Latest {
     fn statistics(&self, json: &str, _buffer: Option<BufferUsage>) {
-        *self.0.lock().unwrap() = serde_json::from_str(json).unwrap();
+        *self.0.lock().unwrap() = Some(json.to_owned());
     }
 
     fn not_written(&self, _topic: &str) {}
 }
 
 impl Latest {
+    fn parse(&self) -> Value {
+        let json = self.0.lock().unwrap().clone();
+        json.map_or(Value::Null, |json| serde_json::from_str(&json).unwrap())
+    }
+
     /// Sums a counter over all brokers.
     pub(crate) fn total(&self, pointer: &str) -> u64 {
-        let latest = self.0.lock().unwrap();
+        let latest = self.parse();
         let brokers = latest["brokers"]
             .as_object()
             .into_iter()
@@ -45,11 +51,11 @@ impl Latest {
     }
 
     pub(crate) fn knows_topic(&self, name: &str) -> bool {
-        self.0.lock().unwrap()["topics"].get(name).is_some()
+        self.parse()["topics"].get(name).is_some()
     }
 
     fn time(&self) -> u64 {
-        self.0.lock().unwrap()["ts"].as_u64().unwrap_or(0)
+        self.parse()["ts"].as_u64().unwrap_or(0)
     }
 
     /// Waits for statistics that were collected after this call began.
