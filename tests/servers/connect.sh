@@ -31,7 +31,7 @@ plugin.discovery=hybrid_warn
 connector.client.config.override.policy=All
 END
     if [[ -f $data/extra.properties ]]; then cat "$data/extra.properties" >>"$dir/connect.properties"; fi
-    kafka_java -Xms256m -Xmx2g -XX:+UseG1GC
+    kafka_java -Xms256m -Xmx2g "${server_options[@]}"
     command+=(org.apache.kafka.connect.cli.ConnectDistributed "$dir/connect.properties")
 }
 

@@ -24,7 +24,7 @@ fetch_connectors() { # FOLDER
     local name
     cp "$files/java-plugins/pom.xml" "$1/pom.xml"
     for name in file mirror debezium-postgres debezium-mysql debezium-mariadb debezium-jdbc mongodb iceberg; do
-        MAVEN_OPTS="${MAVEN_OPTS:-} -XX:TieredStopAtLevel=1" maven -f "$1/pom.xml" -P "$name" \
+        maven -f "$1/pom.xml" -P "$name" \
             dependency:copy-dependencies -DincludeScope=runtime "-DoutputDirectory=$1/$name" || return
     done
 }

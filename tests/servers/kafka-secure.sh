@@ -81,7 +81,7 @@ prepare() {
 
 launch() {
     write_configuration
-    kafka_java -Xms128m -Xmx512m -XX:+UseSerialGC "$broker_compiler"
+    kafka_java -Xms128m -Xmx512m "${server_options[@]}"
     command+=("$(kerberos_option)")
     # The last class path takes precedence.
     command+=(-cp "$kafka_home/lib/*:$validator" kafka.Kafka "$dir/broker.properties")

@@ -39,7 +39,7 @@ prepare() {
 
 launch() {
     write_configuration
-    kafka_java -Xms256m -Xmx1g -XX:+UseG1GC "$broker_compiler"
+    kafka_java -Xms256m -Xmx1g "${server_options[@]}"
     command+=(kafka.Kafka "$dir/broker.properties")
 }
 

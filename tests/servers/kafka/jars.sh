@@ -11,8 +11,12 @@ fetch() {
 
 kafka_jars() { maven_jars "$files/kafka/pom.xml" "$1"; } # FOLDER
 
-# Test brokers get little load, so the optimizing compiler would cost more CPU time than it saves. Benchmarks set 4.
-broker_compiler=-XX:TieredStopAtLevel=${TOWPATH_KAFKA_COMPILER_LEVEL:-1}
+# Test servers get little load, so the optimizing compiler and a concurrent collector would cost more CPU time than
+# they save. Benchmarks set level 4, which also selects Kafka's usual collector.
+server_options=(-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:+UseTransparentHugePages)
+if [[ ${TOWPATH_KAFKA_COMPILER_LEVEL:-1} != 1 ]]; then
+    server_options=("-XX:TieredStopAtLevel=$TOWPATH_KAFKA_COMPILER_LEVEL" -XX:+UseG1GC)
+fi
 
 # Formats the storage of a new single-node cluster.
 format_storage() { # PROPERTIES STORAGE_TOOL_ARG...

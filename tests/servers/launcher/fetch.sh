@@ -27,9 +27,7 @@ need_command() { # COMMAND PACKAGE...
 
 jdk_version() { # JAVA_HOME: its major version, if it is a whole JDK
     [[ -x $1/bin/java && -x $1/bin/javac && -r $1/release ]] || return 1
-    local version
-    version=$(sed -n 's/^JAVA_VERSION="\([0-9]*\).*/\1/p' "$1/release")
-    [[ -n $version ]] && echo "$version"
+    [[ $(<"$1/release") =~ JAVA_VERSION=\"([0-9]+) ]] && echo "${BASH_REMATCH[1]}"
 }
 
 # The oldest JDK on this machine that is new enough: it is the one that the servers' authors tested longest.
@@ -54,6 +52,8 @@ need_jdk() { # OLDEST_VERSION
 }
 
 need_maven() {
+    # Maven ends before the optimizing compiler would pay off.
+    export MAVEN_OPTS="-XX:TieredStopAtLevel=1 ${MAVEN_OPTS:-}"
     command -v mvn >/dev/null && return
     if is_root; then install_packages maven default-jdk-headless; else conda_tool maven 3.9; fi
     JAVA_HOME=$(need_jdk 17)

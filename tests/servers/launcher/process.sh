@@ -5,23 +5,22 @@
 # A server that has not ended by then is killed.
 readonly stop_deadline_ms=20000
 
-# The fields of /proc/PID/stat from the third on; the second is the program's name and may hold anything.
-stat_fields() { # PID
+# Sets `fields` to those of /proc/PID/stat from the third on; the second is the program's name and may hold anything.
+read_stat() { # PID
     local stat
-    stat=$(cat "/proc/$1/stat" 2>/dev/null) || return 1
-    echo "${stat##*) }"
+    read -r stat 2>/dev/null <"/proc/$1/stat" && read -r -a fields <<<"${stat##*) }"
 }
 
 start_time() { # PID
     local fields
-    read -r -a fields < <(stat_fields "$1") || return 1
+    read_stat "$1" || return 1
     echo "${fields[19]}"
 }
 
 # Whether the process still runs. One that ended but was not collected by its parent yet (a zombie) does not.
 is_alive() { # PID START_TIME
     local fields
-    read -r -a fields < <(stat_fields "$1") || return 1
+    read_stat "$1" || return 1
     [[ ${fields[19]} == "$2" && ${fields[0]} != [ZX] ]]
 }
 
@@ -39,7 +38,7 @@ children_of() { # PID
     local stat fields
     for stat in /proc/[0-9]*/stat; do
         stat=${stat#/proc/}
-        read -r -a fields < <(stat_fields "${stat%/stat}") || continue
+        read_stat "${stat%/stat}" || continue
         if [[ ${fields[1]} == "$1" ]]; then echo "${stat%/stat}"; fi
     done
 }

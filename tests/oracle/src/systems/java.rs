@@ -46,7 +46,7 @@ impl Jvm {
         let classes = jar.with_extension("classes");
         let mut compiler = Command::new(self.java.with_file_name("javac"));
         compiler
-            .args(["-nowarn", "--release", "17", "-cp"])
+            .args(["-J-XX:TieredStopAtLevel=1", "-nowarn", "--release", "17", "-cp"])
             .arg(format!("{}:{}/*", self.class_path, libraries.display()))
             .arg("-d")
             .arg(&classes)
