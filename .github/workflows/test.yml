@@ -31,6 +31,11 @@ jobs:
         run: |
           rustup component add clippy rustfmt
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      # Keeps the compiled dependencies, but not the workspace's own crates.
+      - uses: Swatinem/rust-cache@v2
+        with:
+          key: ${{ hashFiles('.ci/run', 'tests/runner/build.sh') }}
+          cache-on-failure: true
       - name: Run the gate
         if: github.event_name != 'schedule'
         run: .ci/run
