@@ -12,7 +12,16 @@ has_kerberos() {
 choose_build() {
     options=(--locked)
     if has_kerberos; then options+=(--features kerberos); fi
+    export RUSTC_WORKSPACE_WRAPPER=$PWD/tests/runner/rustc
     # Off by default, as in a plain `cargo test`: each switch between the two would rebuild OpenSSL.
     # shellcheck source=deploy/system-libraries.sh
     TOWPATH_SYSTEM_LIBRARIES=${TOWPATH_SYSTEM_LIBRARIES:-0} source deploy/system-libraries.sh
+}
+
+# Always the whole workspace: for a single package, cargo would build the dependencies again with other features.
+# `--all-targets` would omit the suites with `test = false`. `--benches` covers the unit tests.
+build_all() { # OPTION...
+    # With huge pages, rustc has a quarter as many page faults, which are slow in a virtual machine.
+    MALLOC_CONF=thp:always,metadata_thp:always \
+        cargo build --workspace "${options[@]}" --lib --bins --examples --benches --test '*' "$@"
 }

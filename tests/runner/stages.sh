@@ -3,6 +3,8 @@
 
 stages=()
 failed=""
+# A hint appended to the error message.
+advice=""
 
 # Stops the servers of runs that were killed before they could.
 sweep() {
@@ -34,8 +36,18 @@ stage() { # NAME COMMAND...
     began=$(now_ms)
     printf '\n==== %s\n' "$1"
     "${@:2}" || outcome=FAILED
-    stages+=("$(printf '%-12s %-8s %s' "$1" "$outcome" "$(seconds_since "$began")")")
+    record_stage "$1" "$outcome" "$(seconds_since "$began")"
     if [[ $outcome == FAILED ]]; then failed="the stage \"$1\" failed" && exit; fi
+}
+
+record_stage() { stages+=("$(printf '%-12s %-8s %s' "$@")"); } # NAME OUTCOME DURATION
+
+print_slowest_tests() {
+    local report=target/nextest/default/junit.xml
+    [[ $report -nt $run_folder/owner ]] || return 0
+    printf '\nthe slowest tests:\n'
+    sed -En 's/^ *<testcase name="([^"]*)" classname="([^"]*)".* time="([0-9]*\.[0-9]).*/\3 \2 \1/p' "$report" |
+        LC_ALL=C sort -rn | awk 'NR <= 10 { printf "%7s s  %s %s\n", $1, $2, $3 }'
 }
 
 not_run() { echo "not run: $1" >>"$TOWPATH_SERVICES_DIR/not-run"; } # WHAT
@@ -55,6 +67,8 @@ finish() {
     for job in $(jobs -p); do kill -- "-$job" 2>/dev/null; done
     if [[ -n $failed ]]; then keep_logs; fi
     stop_servers
+    print_slowest_tests
+    record_stage total "" "$((SECONDS / 60)) min $((SECONDS % 60)) s"
     printf '%s\n' "" "${stages[@]}"
     if [[ -s $TOWPATH_SERVICES_DIR/not-run ]]; then
         sort -u "$TOWPATH_SERVICES_DIR/not-run"
@@ -63,7 +77,7 @@ finish() {
     fi
     rm -rf "$run_folder"
     if [[ -n $failed ]]; then
-        echo "error: $failed" >&2
+        echo "error: $failed$advice" >&2
         exit 1
     fi
 }
