@@ -26,7 +26,6 @@ fn source(services: &Services, kafka: &str, name: &str) -> Value {
         "topic.prefix": name,
         "schema.history.internal.kafka.bootstrap.servers": kafka,
         "schema.history.internal.kafka.topic": format!("{name}-history"),
-        // Other tests use the server too: neither lock nor parse their tables.
         "snapshot.locking.mode": "none",
         "include.schema.changes": "false",
         "schema.history.internal.store.only.captured.databases.ddl": "true",
@@ -57,22 +56,19 @@ fn sink(services: &Services, name: &str) -> Value {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn table_replication_survives_a_task_restart_and_a_worker_drain() {
-    let services = Services::require(&[Service::Kafka, Service::MariaDb, Service::Postgres])
+    let services = Services::require(&[Service::Kafka, Service::Postgres])
         .await
         .unwrap();
+    // Debezium decodes every table's rows in the binlog, and fails on the invalid dates that other tests write.
+    let mariadb = Services::private(&[Service::MariaDb]).await.unwrap();
     let name = unique_name("java_replica").replace('-', "_");
     let create = format!("CREATE DATABASE {name}");
-    services.tool(Service::MariaDb, &["-e", &create]).await.unwrap();
+    mariadb.tool(Service::MariaDb, &["-e", &create]).await.unwrap();
     services
         .tool(Service::Postgres, &["-d", "app", "-c", &create])
         .await
         .unwrap();
-    let change = async |sql: &str| {
-        services
-            .tool(Service::MariaDb, &[&name, "-e", sql])
-            .await
-            .unwrap()
-    };
+    let change = async |sql: &str| mariadb.tool(Service::MariaDb, &[&name, "-e", sql]).await.unwrap();
     let wait_rows = async |cluster: &Cluster, wanted: &str| {
         let query = ["-d", &name, "-t", "-A", "-c", "SELECT * FROM items ORDER BY id"];
         let rows = || async { services.tool(Service::Postgres, &query).await.unwrap_or_default() };
@@ -87,7 +83,7 @@ async fn table_replication_survives_a_task_restart_and_a_worker_drain() {
     let copy = format!("{name}-copy");
     cluster
         .rest
-        .create(&name, source(&services, services.kafka_bootstrap(), &name))
+        .create(&name, source(&mariadb, services.kafka_bootstrap(), &name))
         .await;
     cluster.rest.create(&copy, sink(&services, &name)).await;
     wait_rows(&cluster, "1|a\n2|b\n").await;
