@@ -18,9 +18,9 @@ use crate::{TimedOut, wait_until};
 const TIMEOUT: Duration = Duration::from_secs(90);
 const POLL_TIMEOUT: Duration = Duration::from_millis(20);
 
-/// Topics could not be created or read.
+/// Topics could not be read.
 #[derive(Debug, thiserror::Error)]
-pub enum TopicsError {
+pub enum ReadError {
     #[error(transparent)]
     Kafka(#[from] KafkaError),
     #[error(transparent)]
@@ -58,12 +58,7 @@ impl Topics {
     }
 
     /// Creates a topic, and waits until the leader of each partition accepts requests.
-    pub async fn create(
-        &self,
-        topic: &str,
-        partitions: i32,
-        cleanup_policy: &str,
-    ) -> Result<(), TopicsError> {
+    pub async fn create(&self, topic: &str, partitions: i32, cleanup_policy: &str) -> KafkaResult<()> {
         let admin: AdminClient<_> = self.config.create()?;
         let new = NewTopic::new(topic, partitions, TopicReplication::Fixed(1))
             .set("cleanup.policy", cleanup_policy);
@@ -78,7 +73,8 @@ impl Topics {
                     .try_for_each(|number| consumer.fetch_watermarks(&topic, number, TIMEOUT).map(drop))
             })
         };
-        Ok(wait_until("the new topic's leaders", TIMEOUT, served).await?)
+        let waited = wait_until("the new topic's leaders", TIMEOUT, served).await;
+        waited.map_err(|timeout| KafkaError::AdminOpCreation(timeout.to_string()))
     }
 
     /// Creates a topic with three replicas, unless it exists.
@@ -146,14 +142,14 @@ impl Topics {
     }
 
     /// Returns the sum of a topic's end offsets, which count uncommitted records and transaction markers too.
-    pub async fn end_offset(&self, topic: &str) -> Result<i64, TopicsError> {
+    pub async fn end_offset(&self, topic: &str) -> Result<i64, ReadError> {
         let extents = self.await_extents(vec![topic.to_owned()]).await?;
         Ok(extents.iter().map(|extent| extent.end).sum())
     }
 
     /// Reads the committed records up to where the topics end now, and waits for open transactions. The result is
     /// ordered by topic, partition and offset. A missing topic counts as empty.
-    pub async fn read(&self, topics: Vec<String>) -> Result<Vec<OwnedMessage>, TopicsError> {
+    pub async fn read(&self, topics: Vec<String>) -> Result<Vec<OwnedMessage>, ReadError> {
         let (this, extents) = (self.clone(), self.await_extents(topics).await?);
         let mut records = blocking(move || this.read_extents(extents)).await?;
         records.sort_by(|a, b| (a.topic(), a.partition()).cmp(&(b.topic(), b.partition())));
@@ -161,7 +157,7 @@ impl Topics {
     }
 
     /// [Reads](Self::read) a topic's values as text. A tombstone is `null`.
-    pub async fn values(&self, topic: &str) -> Result<Vec<String>, TopicsError> {
+    pub async fn values(&self, topic: &str) -> Result<Vec<String>, ReadError> {
         let text =
             |record: &OwnedMessage| String::from_utf8_lossy(record.payload().unwrap_or(b"null")).into_owned();
         Ok(self
@@ -210,7 +206,7 @@ impl Topics {
         Ok(extents)
     }
 
-    fn read_extents(&self, mut unread: Vec<Extent>) -> Result<Vec<OwnedMessage>, TopicsError> {
+    fn read_extents(&self, mut unread: Vec<Extent>) -> Result<Vec<OwnedMessage>, ReadError> {
         let mut config = self.config.clone();
         // librdkafka needs a group ID to assign partitions. The group is never joined.
         config
@@ -236,7 +232,7 @@ impl Topics {
             };
             while !is_read(consumer.position()?) {
                 if Instant::now() > deadline {
-                    return Err(TopicsError::TimedOut { topic, end });
+                    return Err(ReadError::TimedOut { topic, end });
                 }
                 // Asking for the positions costs more than a record does.
                 for record in std::iter::from_fn(|| consumer.poll(POLL_TIMEOUT)).take(1000) {
