@@ -19,6 +19,8 @@ use crate::errors::{is_harmless_to_reader, kafka_error};
 
 /// How long one librdkafka call may block its thread. A cancelled reader stops after at most this long.
 const SLICE: Duration = Duration::from_millis(200);
+/// The timeout for discarding queued errors. With zero, a poll would end at the first log event.
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(5);
 /// Interval between checks for open transactions.
 const OPEN_TRANSACTION_PAUSE: Duration = Duration::from_millis(50);
 /// A warning is logged after waiting this long for open transactions.
@@ -145,6 +147,8 @@ impl Reader {
             let ends = ends.clone();
             let (kept, are_stable) = blocking(what, move || {
                 let are_stable = are_stable(&consumer, &ends, timeout)?;
+                // The request has succeeded, so the errors of earlier connections are obsolete.
+                while consumer.poll(DRAIN_TIMEOUT).is_some() {}
                 Ok((consumer, are_stable))
             })
             .await?;

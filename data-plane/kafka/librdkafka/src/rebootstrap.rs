@@ -18,13 +18,14 @@ use std::time::Duration;
 
 use rdkafka::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
-use rdkafka::error::KafkaResult;
+use rdkafka::error::{KafkaError, KafkaResult};
+use rdkafka::message::BorrowedMessage;
 use rdkafka_sys as sys;
 
 use crate::context::LoggingContext;
 use crate::drop_on_thread::DropOnThread;
 use crate::native;
-use crate::tokens::Authenticated;
+use crate::tokens::{Authenticated, reclassify};
 
 /// The interval between checks. An outage of the only broker lasts longer than this.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -182,6 +183,17 @@ impl ResilientConsumer {
             _guard: guard,
             consumer,
         })))
+    }
+
+    /// Like [`BaseConsumer::poll`], but a login that fails for lack of a current token is a connection error.
+    pub fn poll(&self, timeout: Duration) -> Option<KafkaResult<BorrowedMessage<'_>>> {
+        match self.0.consumer.poll(timeout) {
+            Some(Err(KafkaError::MessageConsumption(code))) => {
+                let (code, _) = reclassify(self.client().native_ptr(), code, String::new());
+                Some(Err(KafkaError::MessageConsumption(code)))
+            }
+            other => other,
+        }
     }
 
     /// Returns a partition's high watermark from the last fetch response, or 0 before the first.

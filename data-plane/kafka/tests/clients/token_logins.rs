@@ -7,9 +7,10 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
+use tokio::task::JoinSet;
 use towpath_kafka::RdKafkaClients;
 use towpath_kafka_api::{ClientError, KafkaClients};
-use towpath_testkit::{Service, Services};
+use towpath_testkit::{Service, Services, wait_until};
 
 use crate::security::worker;
 use crate::support::{DEADLINE, assigned, deliver, numbered, numbers, owner, read, topics, unique};
@@ -126,8 +127,22 @@ fn rotate_token_file() {
     std::fs::rename(next, path).unwrap();
 }
 
-async fn move_records(broker: &str, settings: &Settings) {
+/// Rotates the file independently of the clients, which wait for a valid token once theirs has expired.
+fn keep_token_file_valid() -> JoinSet<()> {
     rotate_token_file();
+    let mut rotation = JoinSet::new();
+    rotation.spawn(async {
+        let mut pace = tokio::time::interval(Duration::from_secs(1));
+        loop {
+            pace.tick().await;
+            rotate_token_file();
+        }
+    });
+    rotation
+}
+
+async fn move_records(broker: &str, settings: &Settings) {
+    let _rotation = keep_token_file_valid();
     let clients = clients(broker, settings);
     let topic = unique("tokens");
     let task = owner(&topic, &[]);
@@ -143,7 +158,6 @@ async fn move_records(broker: &str, settings: &Settings) {
     for number in 1.. {
         pace.tick().await;
         let is_last = Instant::now() > first_token_expiry;
-        rotate_token_file();
         deliver(producer.as_mut(), &numbered(&topic, number..number + 1)).await;
         assert_eq!(numbers(&read(consumer.as_mut(), 1).await), [number]);
         if is_last {
@@ -168,6 +182,23 @@ async fn every_token_login_keeps_working_after_its_token_expires() {
         setups.push(Setup::new(case).await);
     }
     join_all(setups.iter().map(Setup::run_child)).await;
+}
+
+/// The readers of offsets topics and of records use the same kind of consumer.
+#[tokio::test]
+async fn group_client_waits_for_a_token_during_an_outage_of_its_issuer() {
+    let case = cases::all().into_iter().find(|case| case.issuer.has_outage);
+    let setup = Setup::new(case.unwrap()).await;
+    let (clients, name) = (clients(&setup.broker, &setup.settings()), unique("outage"));
+    let group = clients.group(&name, &name, &name).unwrap();
+    let has_recovered = || async {
+        let is_renewed = setup.issuer.token_count() > 1;
+        group.poll().await.unwrap();
+        is_renewed && group.end_offset().await.is_ok()
+    };
+    wait_until("a login with a new token", DEADLINE, has_recovered)
+        .await
+        .unwrap();
 }
 
 #[tokio::test]
