@@ -81,6 +81,7 @@ async fn run(table: &'static Table, start: impl Future<Output = Environment>) {
         return;
     }
     let environment = Rc::new(start.await);
+    environment.warm_up(table.warm_up).await;
     let history = Arc::new(History::default());
     // On another thread than the rows, whose Kafka clients block when they are dropped.
     let (mut sampler, samples, rest) = (

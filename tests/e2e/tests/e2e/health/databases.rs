@@ -13,6 +13,7 @@ use super::steps::Step::{
 const TABLES: &str = "table.include.list";
 
 pub(super) const TABLE: Table = Table {
+    warm_up: &[JdbcSource, JdbcSink],
     breakages: BREAKAGES,
     healthy: HEALTHY,
 };

@@ -14,6 +14,7 @@ const JSON_WITHOUT_SCHEMA: &str = r#"{"note": "confidential"}"#;
 const DLQ: (&str, &str) = ("errors.deadletterqueue.topic.name", "{name}-dlq");
 
 pub(super) const TABLE: Table = Table {
+    warm_up: &[FileSource, FileSink],
     breakages: BREAKAGES,
     healthy: HEALTHY,
 };
@@ -36,7 +37,11 @@ const BREAKAGES: &[Breakage] = &[
     Breakage {
         name: "file source record too large for its topic",
         set_up: FileSource.defaults(),
-        fault: &[ConfigureTopic("max.message.bytes", "1000"), WriteLarge(5000)],
+        // Repeated, because a broker applies a topic's configuration after it has responded.
+        fault: &[
+            ConfigureTopic("max.message.bytes", "1000"),
+            Repeat(&[WriteLarge(5000)]),
+        ],
         expected: Failing("failed", &["orders.txt", "max.message.bytes"]),
         fix: &[ConfigureTopic("max.message.bytes", "1000000"), Restart],
     },

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use towpath_testkit::topics::Topics;
 use towpath_testkit::{Service, Services, process_tag, wait_until};
 
+use super::steps::Step;
 use super::systems::System;
 use crate::cluster::Cluster;
 use crate::file_connectors::append;
@@ -16,6 +17,8 @@ use crate::news_database::merge;
 pub(super) const TIMEOUT: Duration = Duration::from_secs(120);
 /// A part of every password and record, which no verdict may show.
 pub(super) const CONFIDENTIAL: &str = "confidential";
+/// Above the number of every row.
+const FIRST_WARM_UP_NUMBER: usize = 1000;
 
 pub(super) struct Environment {
     pub(super) cluster: Cluster,
@@ -33,6 +36,15 @@ impl Environment {
             cluster: Cluster::start_with_lines(kafka.kafka_bootstrap(), lines).await,
             topics: kafka.topics(),
             servers,
+        }
+    }
+
+    /// Moves a record through a connector of each kind. A server's first requests, such as the one that creates
+    /// `__consumer_offsets`, can be so slow that a verdict correctly reports them.
+    pub(super) async fn warm_up(&self, kinds: &[Kind]) {
+        for (number, kind) in (FIRST_WARM_UP_NUMBER..).zip(kinds) {
+            let pipeline = Box::pin(Pipeline::numbered(self, number, &kind.defaults())).await;
+            pipeline.perform(&[Step::Write, Step::Arrives, Step::Stop]).await;
         }
     }
 }
@@ -82,7 +94,11 @@ impl Kind {
 /// The name of a row's connector, topic, database and user. It hides the row's name, so that a verdict cannot contain
 /// an expected text by accident.
 pub(super) fn connector_name(row: &str) -> String {
-    format!("h{}_{}", process_tag(), row_number(row))
+    numbered_name(row_number(row))
+}
+
+fn numbered_name(number: usize) -> String {
+    format!("h{}_{number}", process_tag())
 }
 
 pub(super) fn row_number(row: &str) -> usize {
@@ -104,7 +120,11 @@ pub(super) struct Pipeline<'e> {
 
 impl<'e> Pipeline<'e> {
     pub(super) async fn create(environment: &'e Environment, row: &str, set_up: &SetUp) -> Self {
-        let (name, kind) = (connector_name(row), set_up.kind);
+        Box::pin(Self::numbered(environment, row_number(row), set_up)).await
+    }
+
+    async fn numbered(environment: &'e Environment, number: usize, set_up: &SetUp) -> Self {
+        let (name, kind) = (numbered_name(number), set_up.kind);
         let topic = match kind {
             Kind::PostgresCdc | Kind::PostgresCdcOnOwnServer => format!("{name}.public.orders"),
             Kind::MySqlCdc | Kind::MariaDbCdc => format!("{name}.{name}.orders"),
@@ -126,7 +146,7 @@ impl<'e> Pipeline<'e> {
             .create(&pipeline.topic, 1, "delete")
             .await
             .unwrap();
-        let mut config = pipeline.config(row_number(row));
+        let mut config = pipeline.config(number);
         for (key, value) in set_up.settings {
             config[*key] = json!(pipeline.expand(value));
         }

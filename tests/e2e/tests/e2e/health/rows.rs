@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 use super::history::{Change, History};
-use super::pipeline::{CONFIDENTIAL, Environment, Pipeline, SetUp};
+use super::pipeline::{CONFIDENTIAL, Environment, Kind, Pipeline, SetUp};
 use super::steps::Step;
 use super::systems::System;
 
@@ -18,6 +18,8 @@ const RECOVERY_DURATION: Duration = Duration::from_secs(5);
 const OBSERVATION: Duration = Duration::from_secs(65);
 
 pub(super) struct Table {
+    /// The connectors that use each server before the rows do.
+    pub(super) warm_up: &'static [Kind],
     pub(super) breakages: &'static [Breakage],
     pub(super) healthy: &'static [Healthy],
 }

@@ -11,6 +11,7 @@ const WITH_NEW_FIELD: &str = r#"{"payload": {"coupon": "confidential"},
     "schema": {"type": "struct", "fields": [{"field": "coupon", "type": "string"}]}}"#;
 
 pub(super) const TABLE: Table = Table {
+    warm_up: &[SearchSink, S3Sink, JavaSink],
     breakages: BREAKAGES,
     healthy: HEALTHY,
 };
