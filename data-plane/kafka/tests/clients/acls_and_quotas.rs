@@ -31,15 +31,18 @@ async fn minimal_kafka_connect_acls_are_sufficient() {
         create_with(kafka, name, 1, &[("cleanup.policy", "compact")]).await;
     }
     write(kafka, &keyed(&offsets, 0..3)).await;
+    let grant = "AclCommand --add --allow-principal User:ANONYMOUS --operation Read --operation Write";
+    tool(&services, &format!("{grant} --topic offsets --topic data")).await;
     tool(
         &services,
         "AclCommand --add --allow-principal User:other --operation All --group * --topic hidden",
     )
     .await;
-    let grant = "AclCommand --add --allow-principal User:ANONYMOUS --operation Read --operation Write";
-    tool(&services, &format!("{grant} --topic offsets --topic data")).await;
     let clients = clients(kafka, &[]);
     let anyone = owner("c", &[]);
+    // The broker applies ACLs in order, after it has responded.
+    let is_denied = || async { clients.topic_exists(&anyone, &hidden).await.is_err() };
+    wait_until("the ACLs", DEADLINE, is_denied).await.unwrap();
 
     let existing = NewTopic {
         name: offsets.to_string(),

@@ -164,7 +164,8 @@ async fn timed_out_transaction_is_reported_as_expired_not_fenced() {
     let kafka = kafka().await;
     let clients = clients(&kafka, &[]);
     let topic = offsets_topic(&clients, "expired").await;
-    let short = owner("c", &[("transaction.timeout.ms", "1000")]);
+    // The timeout also limits the delivery, which must succeed.
+    let short = owner("c", &[("transaction.timeout.ms", "10000")]);
     let mut producer = clients
         .transactional_producer(&short, &unique("expired"))
         .await

@@ -134,6 +134,10 @@ async fn replicate_copies_a_postgres_database_and_can_start_over() {
     for table in ["articles", "Gr__e__a.b_", "later"] {
         let topic = format!("{name}.public.{table}");
         services.topics().delete(&topic).await.unwrap();
+        let end = || async { services.topics().end_offset(&topic).await.ok() };
+        wait_until_eq("the deleted topic's end", TIMEOUT, Some(0), end)
+            .await
+            .unwrap();
     }
     let (_, stderr) = succeeds(&cluster, &command).await;
     assert!(stderr.contains("removed the offset"), "{stderr}");

@@ -9,6 +9,7 @@ use rdkafka::client::DefaultClientContext;
 use rdkafka_sys::RDKafkaApiKey;
 use rdkafka_sys::types::RDKafkaRespErr;
 use towpath_librdkafka::{BatchConsumer, ErrorCode, GroupEvent, MockBroker, ReadLimits, TopicPartition};
+use towpath_testkit::wait_until;
 
 use crate::support::{
     DEADLINE, consumer, consumer_config, deliver, event, join, kafka, number, numbered, numbers, partition,
@@ -96,6 +97,11 @@ async fn superseded_assignment_is_reported_lost_and_its_replacement_is_consumed(
         panic!("an assignment comes first")
     };
     add_partition(&kafka, &topic).await;
+    let observer = producer(&kafka);
+    let has_grown = || async { observer.partition_count(&topic, DEADLINE).await == Ok(Some(2)) };
+    wait_until("the new partition", DEADLINE, has_grown)
+        .await
+        .unwrap();
     // Give librdkafka time to refresh the topic's metadata.
     tokio::time::sleep(Duration::from_secs(3)).await;
     take_over(&mut reader, &first).await;

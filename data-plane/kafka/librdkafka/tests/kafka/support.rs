@@ -14,6 +14,7 @@ use towpath_librdkafka::{
     BatchConsumer, BatchProducer, BufferUsage, Delivery, GroupEvent, Headers, Lane, Listener, Message,
     Payload, ReadLimits, RecordRef, Stop, TopicPartition,
 };
+use towpath_testkit::topics::Topics;
 use towpath_testkit::{Service, Services, wait_until};
 
 pub(crate) const DEADLINE: Duration = Duration::from_secs(120);
@@ -172,7 +173,10 @@ pub(crate) fn unique(name: &str) -> Arc<str> {
 }
 
 pub(crate) async fn create_topic(bootstrap: &str, name: &str, partitions: i32) {
-    assert!(try_create_topic(bootstrap, name, partitions).await, "{name}");
+    Topics::new(bootstrap)
+        .create(name, partitions, "delete")
+        .await
+        .unwrap();
 }
 
 /// Returns whether the topic was created.

@@ -166,7 +166,7 @@ impl Migration {
     /// Towpath's machine lacks the folder that the sinks write to.
     async fn a_sink_that_fails_goes_back(&self) {
         let name = sink("file1");
-        let output = self.migrate(&["run", &name, "--watch=3s"], 1).await;
+        let output = self.migrate(&["run", &name, "--watch=60s"], 1).await;
         assert!(output.contains("in Towpath, task 0 is FAILED"));
         wait_state(&self.new, &name, "STOPPED").await;
         self.arrivals("file1").wait_for_more(1).await;
