@@ -3,7 +3,7 @@
 #   docker build -f deploy/docker/Dockerfile -t towpath .
 
 FROM rust:1.95-bookworm AS build
-# The image has a C and C++ compiler, make and perl; TLS, compression and curl are built from source.
+# The image has a C and C++ compiler, make and perl; TLS and compression are built from source.
 RUN apt-get update \
     && apt-get install --yes --no-install-recommends cmake jq libsasl2-dev maven unzip default-jdk-headless \
     && rm -rf /var/lib/apt/lists/*

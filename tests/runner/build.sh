@@ -2,6 +2,9 @@
 # The build settings of tests/run and tests/check. All their builds must use the same ones, or librdkafka and
 # everything above it is built again.
 
+# shellcheck source=deploy/huge-pages.sh
+source deploy/huge-pages.sh
+
 # Kerberos needs Cyrus SASL to build, and its GSSAPI plugin and Debian's KDC to be tested.
 has_kerberos() {
     [[ -f /etc/debian_version ]] && pkg-config --exists libsasl2 2>/dev/null &&
@@ -21,7 +24,5 @@ choose_build() {
 # Always the whole workspace: for a single package, cargo would build the dependencies again with other features.
 # `--all-targets` would omit the suites with `test = false`. `--benches` covers the unit tests.
 build_all() { # OPTION...
-    # With huge pages, rustc has a quarter as many page faults, which are slow in a virtual machine.
-    MALLOC_CONF=thp:always,metadata_thp:always \
-        cargo build --workspace "${options[@]}" --lib --bins --examples --benches --test '*' "$@"
+    with_huge_pages cargo build --workspace "${options[@]}" --lib --bins --examples --benches --test '*' "$@"
 }
