@@ -7,13 +7,11 @@ can_resume() { [[ -e $progress/passed ]]; }
 
 forget_progress() { rm -rf "$progress"; }
 
-# Skipped tests count as passed, so their list belongs to the progress.
-track_progress() {
-    mkdir -p "$progress"
-    touch "$progress"/{passed,not-run}
-    cat "$TOWPATH_SERVICES_DIR/not-run" 2>/dev/null >>"$progress/not-run"
-    ln -sf "$progress/not-run" "$TOWPATH_SERVICES_DIR/not-run"
-}
+track_progress() { mkdir -p "$progress" && touch "$progress"/{passed,not-run}; }
+
+# Skipped tests count as passed, so their list belongs to the progress. What the lints have skipped stays in a backup
+# file of this run, because they run again.
+track_skipped_tests() { ln -s --backup=simple "$progress/not-run" "$TOWPATH_SERVICES_DIR/not-run"; }
 
 stage_unless_passed() { # NAME COMMAND...
     if grep -qxF -- "$*" "$progress/passed"; then

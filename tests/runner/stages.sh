@@ -42,11 +42,21 @@ stage() { # NAME COMMAND...
 
 record_stage() { stages+=("$(printf '%-12s %-8s %s' "$@")"); } # NAME OUTCOME DURATION
 
-print_slowest_tests() {
-    local report=target/nextest/default/junit.xml
-    [[ $report -nt $run_folder/owner ]] || return 0
+# Prints the last panic of each failed test, because CI may keep only the end of the output, which is a backtrace.
+print_failures() { # REPORT
+    awk -F '"' '
+        /^ *<testcase / { test = $4 " " $2; text = ""; has_failed = left = 0 }
+        /^ *<(failure|error) / { has_failed = 1 }
+        /^(stack backtrace|note: run with)/ { left = 0 }
+        /thread .* panicked at / { sub(/.* panicked at /, ""); text = ""; left = 8 }
+        left > 0 && NF > 0 { left--; gsub(/&quot;/, "\""); text = text "  " substr($0, 1, 300) "\n" }
+        /<\/testcase>/ && has_failed { printf "\nfailed: %s\n%s", test, text }
+    ' "$1" | sed "s/&apos;/'/g; s/&lt;/</g; s/&gt;/>/g; s/&amp;/\\&/g"
+}
+
+print_slowest_tests() { # REPORT
     printf '\nthe slowest tests:\n'
-    sed -En 's/^ *<testcase name="([^"]*)" classname="([^"]*)".* time="([0-9]*\.[0-9]).*/\3 \2 \1/p' "$report" |
+    sed -En 's/^ *<testcase name="([^"]*)" classname="([^"]*)".* time="([0-9]*\.[0-9]).*/\3 \2 \1/p' "$1" |
         LC_ALL=C sort -rn | awk 'NR <= 10 { printf "%7s s  %s %s\n", $1, $2, $3 }'
 }
 
@@ -63,15 +73,17 @@ keep_logs() {
 
 finish() {
     trap - EXIT INT TERM
-    local job
+    local job report=target/nextest/default/junit.xml
     for job in $(jobs -p); do kill -- "-$job" 2>/dev/null; done
     if [[ -n $failed ]]; then keep_logs; fi
     stop_servers
-    print_slowest_tests
+    if [[ $report -nt $run_folder/owner ]]; then
+        print_slowest_tests "$report"
+        print_failures "$report"
+    fi
     record_stage total "" "$((SECONDS / 60)) min $((SECONDS % 60)) s"
     printf '%s\n' "" "${stages[@]}"
-    if [[ -s $TOWPATH_SERVICES_DIR/not-run ]]; then
-        sort -u "$TOWPATH_SERVICES_DIR/not-run"
+    if sort -u "$TOWPATH_SERVICES_DIR"/not-run* 2>/dev/null | grep .; then
         echo "the number of passed tests includes those that ended early because they could not run"
         if [[ -n ${CI:-} ]]; then failed=${failed:-CI is set, so everything must run}; fi
     fi
