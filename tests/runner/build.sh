@@ -2,9 +2,6 @@
 # The build settings of tests/run and tests/check. All their builds must use the same ones, or librdkafka and
 # everything above it is built again.
 
-# shellcheck source=deploy/huge-pages.sh
-source deploy/huge-pages.sh
-
 # Kerberos needs Cyrus SASL to build, and its GSSAPI plugin and Debian's KDC to be tested.
 has_kerberos() {
     [[ -f /etc/debian_version ]] && pkg-config --exists libsasl2 2>/dev/null &&
@@ -23,6 +20,8 @@ choose_build() {
 
 # Always the whole workspace: for a single package, cargo would build the dependencies again with other features.
 # `--all-targets` would omit the suites with `test = false`. `--benches` covers the unit tests.
-build_all() { # OPTION...
-    with_huge_pages cargo build --workspace "${options[@]}" --lib --bins --examples --benches --test '*' "$@"
-}
+build_all() ( # OPTION...
+    # shellcheck source=deploy/huge-pages.sh
+    source deploy/huge-pages.sh
+    cargo build --workspace "${options[@]}" --lib --bins --examples --benches --test '*' "$@"
+)
