@@ -11,15 +11,17 @@ from concurrent.futures import ThreadPoolExecutor, as_completed
 from pathlib import Path
 
 from . import report, self_check
-from .cases import engines_of, generate
+from .cases import disaster_of, engines_of, generate
 from .cluster import Cluster
 from .engines import SOURCES, TARGETS
+from .recovery import RecoveryTrial
 from .servers import MAX_JOBS, Servers
 from .topics import Topics
-from .trial import Environment, Result, run_case
+from .trial import Environment, Result, Trial, run_case
 
 # Later failures have their script only in their file.
 PRINTED_SCRIPTS = 3
+DISASTERS_PER_CORE = 5
 
 
 def positive(text: str) -> int:
@@ -35,7 +37,7 @@ def parse_arguments() -> argparse.Namespace:
         description="Copies random tables through changes and faults, and compares them with their copies.",
     )
     add = parser.add_argument
-    add("--seed", type=positive, default=1, help="the first seed (1)")
+    add("--seed", type=positive, default=1, help="the first seed (1); 1000000 to 1999999 have disasters")
     add("--cases", type=positive, default=30, help="the number of cases (30)")
     add("--only", type=positive, nargs="+", metavar="SEED", help="run exactly these seeds")
     add("--source", choices=SOURCES, action="append", help="skip the seeds of other sources")
@@ -60,20 +62,22 @@ def choose_seeds(arguments: argparse.Namespace) -> list[int]:
     return list(dict.fromkeys(arguments.only or itertools.islice(wanted, arguments.cases)))
 
 
+def run_seed(environment: Environment, seed: int) -> Result:
+    return run_case(environment, generate(seed), RecoveryTrial if disaster_of(seed) else Trial)
+
+
 def run_cases(environment: Environment, seeds: list[int], jobs: int, logs: Path) -> list[Result]:
     results: list[Result] = []
     failures = 0
     pool = ThreadPoolExecutor(jobs)
     try:
-        for future in as_completed(
-            pool.submit(lambda s: run_case(environment, generate(s)), s) for s in seeds
-        ):
+        for future in as_completed(pool.submit(run_seed, environment, seed) for seed in seeds):
             result = future.result()
             results.append(result)
             if not result.verdict.outcome.passes:
                 failures += 1
                 print(report.describe(result, logs, with_script=failures <= PRINTED_SCRIPTS), flush=True)
-            elif result.verdict.details or result.rejections or result.is_inconclusive:
+            elif result.verdict.details or result.rejections or result.is_inconclusive or result.journal:
                 report.describe(result, logs, with_script=False)
             if len(results) % 50 == 0:
                 print(f"{len(results)} of {len(seeds)} cases, {failures} failures", flush=True)
@@ -101,7 +105,12 @@ def main() -> int:
     started = time.monotonic()
     with Cluster(arguments.programs, kafka, logs) as cluster:
         environment = Environment(servers, Topics(kafka), cluster, tag, arguments.deadline)
-        results = run_cases(environment, seeds, arguments.jobs, logs)
+        results = run_cases(
+            environment, [seed for seed in seeds if not disaster_of(seed)], arguments.jobs, logs
+        )
+        # On an overloaded machine, mere lag would count as a copy that lacks data while it is healthy.
+        jobs = min(arguments.jobs, DISASTERS_PER_CORE * (os.cpu_count() or 1))
+        results += run_cases(environment, list(filter(disaster_of, seeds)), jobs, logs)
     print(f"\n{report.summary(results, time.monotonic() - started)}\nthe logs are in {logs}")
     return int(not all(result.verdict.outcome.passes for result in results))
 

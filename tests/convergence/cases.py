@@ -5,13 +5,15 @@ from enum import Enum
 from random import Random
 
 from . import column_changes, row_changes, table_changes
-from .engines import SOURCES, TARGETS
+from .engines import POSTGRES, SEARCH, SOURCES, TARGETS, family
 from .model import Model
 
 SCHEMA_CHANGES = column_changes.CHANGES | table_changes.CHANGES
 UNHOLDABLE = "insert a value that the target cannot hold"
 # A kill interrupts every case that runs at the time, so few cases need one of their own.
 KILL_SHARE = 0.05
+# The seeds of every second block of this size have a disaster.
+SEED_BLOCK = 1_000_000
 
 
 class Action(Enum):
@@ -24,6 +26,29 @@ class Action(Enum):
     RESTART_SOURCE = "restart the source's task"
     RESTART_SINK = "restart the sink's tasks"
     AWAIT_SNAPSHOT = "wait for the initial snapshot"
+    AWAIT_EQUAL = "wait until the copy is equal"
+    AWAIT_TOPICS = "wait until the topics stop growing"
+    STOP_SOURCE = "stop the source"
+    STOP_SINK = "stop the sink"
+    EDIT_SOURCE = "edit the source's batch size"
+    EDIT_SINK = "edit the sink's batch size"
+    BACK_UP = "back up the target"
+    RESTORE = "restore the target"
+    DETACH_REPLICA = "stop the target's replica"
+    FAIL_OVER = "fail the target over to its replica"
+    LOSE_LOG = "lose the slot or the binlog"
+    RECREATE_TOPICS = "recreate the topics"
+    EXPIRE_RECORDS = "expire the records"
+    EXCLUDE_TABLES = "exclude the tables"
+    INCLUDE_TABLES = "include the tables again"
+
+
+# With seven entries, any 105 consecutive seeds give each disaster to each of the 15 pairs of engines.
+DISASTERS = (
+    *(Action.RESTORE, Action.FAIL_OVER, Action.LOSE_LOG, Action.RECREATE_TOPICS),
+    *(Action.EXPIRE_RECORDS, Action.EXCLUDE_TABLES, Action.RECREATE_TOPICS),
+)
+DISTRACTIONS = (Action.EDIT_SOURCE, Action.EDIT_SINK, Action.RESTART_SOURCE, Action.RESTART_SINK)
 
 
 @dataclass(frozen=True)
@@ -49,6 +74,19 @@ class Case:
     unholdable_tables: set[str]
     # The pairs of table and column names that have only ever had one type.
     untouched_columns: set[tuple[str, str]]
+    disaster: Action | None = None
+    # What happens between the report of a disaster and its fix, and must not clear the report.
+    distractions: tuple[Action, ...] = ()
+
+    @property
+    def needs_verification(self) -> bool:
+        """An index stores no offsets, so a new sink task cannot see what happened before it started."""
+        restarts = (Action.STOP_SINK, Action.EDIT_SINK, Action.RESTART_SINK)
+        return (
+            family(self.target) == SEARCH
+            and self.disaster in (Action.RESTORE, Action.RECREATE_TOPICS)
+            and any(step in restarts for step in self.steps)
+        )
 
     def script(self) -> str:
         lines = [f"-- seed {self.seed}: {self.source} to {self.target}"]
@@ -62,6 +100,7 @@ class Case:
             else:
                 lines.append(f"-- {step.kind}, with pauses of {step.pause} s")
                 lines += [f"{statement};" for statement in step.statements]
+        lines += [f"-- before following any advice, {action.value}" for action in self.distractions]
         return "\n".join(lines)
 
 
@@ -70,13 +109,24 @@ def engines_of(seed: int) -> tuple[str, str]:
     return SOURCES[seed % len(SOURCES)], TARGETS[seed % len(TARGETS)]
 
 
+def disaster_of(seed: int) -> Action | None:
+    if seed // SEED_BLOCK % 2 == 0:
+        return None
+    disaster = DISASTERS[seed % len(DISASTERS)]
+    # A search engine's replicas are synchronous, so its failover loses nothing.
+    is_harmless = disaster is Action.FAIL_OVER and family(engines_of(seed)[1]) == SEARCH
+    return Action.EXPIRE_RECORDS if is_harmless else disaster
+
+
 def generate(seed: int) -> Case:
     random = Random(seed)
     model = Model(random, *engines_of(seed))
+    if disaster := disaster_of(seed):
+        return generate_disaster(seed, model, disaster)
     during_snapshot = model.chance(0.2)
     setup = create_tables(model, first_rows=300 if during_snapshot else 12)
     initial_tables = [table.name for table in model.tables]
-    changes = generate_changes(model)
+    changes = generate_changes(model, random.randint(10, 25), unholdable_share=0.06)
     later_tables = [table.name for table in model.tables if table.name not in initial_tables]
     has_six_partitions = model.chance(0.2)
     # The command cannot refuse a topic that is created after it, so the connectors have to.
@@ -93,8 +143,54 @@ def generate(seed: int) -> Case:
         partitioned_before=initial_tables if has_six_partitions and not only_later else [],
         partitioned_after=later_tables if has_six_partitions and only_later else [],
         unholdable_tables=model.unholdable_tables,
-        untouched_columns={column for column, seen in model.declarations.items() if len(seen) == 1},
+        untouched_columns=model.untouched_columns(),
     )
+
+
+def generate_disaster(seed: int, model: Model, disaster: Action) -> Case:
+    """Every such case can be copied. Half of them write nothing after the disaster."""
+    random = model.random
+    setup = create_tables(model, first_rows=12)
+    before = generate_changes(model, random.randint(0, 3))
+    # A backfill alone would not repair a lost delete.
+    lost = [
+        Change(kind, row_changes.CHANGES[kind](model, model.tables[0]), 0) for kind in ("delete", "insert")
+    ]
+    lost += generate_changes(model, random.randint(0, 5))
+    after = generate_changes(model, random.choice((0, 0, 1, 4)))
+    prepare, strike = disaster_actions(model, disaster)
+    strike += random.sample(DISTRACTIONS, model.chance(0.3))
+    return Case(
+        seed,
+        model.source,
+        model.target,
+        tasks=random.choice((1, 3)),
+        chunk_size=random.choice((7, 20)),
+        setup=setup,
+        steps=[Action.AWAIT_SNAPSHOT, *before, Action.AWAIT_EQUAL, *prepare, *lost, *strike, *after],
+        partitioned_before=[],
+        partitioned_after=[],
+        unholdable_tables=set(),
+        untouched_columns=model.untouched_columns(),
+        disaster=disaster,
+        distractions=tuple(random.sample(DISTRACTIONS, model.chance(0.6))),
+    )
+
+
+def disaster_actions(model: Model, disaster: Action) -> tuple[list[Action], list[Action]]:
+    """Returns the actions before and after the changes that the disaster destroys."""
+    if disaster is Action.EXCLUDE_TABLES:
+        return [disaster, Action.AWAIT_TOPICS], [Action.AWAIT_TOPICS, Action.INCLUDE_TABLES]
+    if disaster is Action.LOSE_LOG:
+        # A server does not purge the binlog that a connected source reads.
+        holds = [Action.STOP_SOURCE, *([Action.PAUSE_SOURCE] if model.source == POSTGRES else [])]
+        return [model.random.choice(holds)], [disaster, Action.RESUME_SOURCE]
+    is_running = disaster is not Action.EXPIRE_RECORDS and model.chance(0.5)
+    hold = [] if is_running else [model.random.choice((Action.PAUSE_SINK, Action.STOP_SINK))]
+    resume = [] if is_running else [Action.RESUME_SINK]
+    if save := {Action.RESTORE: Action.BACK_UP, Action.FAIL_OVER: Action.DETACH_REPLICA}.get(disaster):
+        return [save], [Action.AWAIT_EQUAL, *hold, disaster, *resume]
+    return hold, [*([] if is_running else [Action.AWAIT_TOPICS]), disaster, *resume]
 
 
 def create_tables(model: Model, first_rows: int) -> list[str]:
@@ -107,9 +203,8 @@ def create_tables(model: Model, first_rows: int) -> list[str]:
     return statements
 
 
-def generate_changes(model: Model) -> list[Change]:
-    count = model.random.randint(10, 25)
-    unholdable_at = model.random.randrange(count) if model.chance(0.06) else None
+def generate_changes(model: Model, count: int, unholdable_share: float = 0) -> list[Change]:
+    unholdable_at = model.random.randrange(count) if model.chance(unholdable_share) else None
     # Few schema changes leave differences in place that a later backfill would repair.
     schema_share = model.random.choice((0.1, 0.3, 0.5))
     changes: list[Change] = []

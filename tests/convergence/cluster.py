@@ -12,7 +12,6 @@ from typing import Any
 from .json_http import HttpError, request
 from .waiting import wait_until
 
-WORKERS = 2
 # Offsets are committed rarely enough that a kill leaves events to replay.
 WORKER_SETTINGS = """
 group.id=convergence
@@ -35,8 +34,8 @@ def free_addresses(count: int) -> list[str]:
 class Cluster:
     """A context manager. The logs of its processes go to the folder `logs`."""
 
-    def __init__(self, programs: Path, kafka: str, logs: Path) -> None:
-        self.kills = 0
+    def __init__(self, programs: Path, kafka: str, logs: Path, workers: int = 2) -> None:
+        self.kills, self._workers = 0, workers
         self._programs, self._kafka, self._logs = programs, kafka, logs
         self._rest, self._grpc, self._peer = free_addresses(3)
         self._folder = Path(tempfile.mkdtemp(prefix="towpath-convergence-"))
@@ -55,7 +54,7 @@ class Cluster:
                 ),
                 *(f"--grpc-address={self._grpc}", f"--peer-address={self._peer}"),
             )
-            for number in range(WORKERS):
+            for number in range(self._workers):
                 self._start_worker(number)
             wait_until(lambda: self.exited_processes() or self._has_workers(), 60)
             if not self._has_workers():
@@ -105,11 +104,11 @@ class Cluster:
             process = self._processes.pop(name if name in workers else workers[0])
             process.kill()
             process.wait()
-            self._start_worker(WORKERS + self.kills)
+            self._start_worker(self._workers + self.kills)
             self.kills += 1
 
-    def request(self, method: str, path: str) -> Any:  # noqa: ANN401
-        return request(method, f"http://{self._rest}{path}")
+    def request(self, method: str, path: str, body: object = None) -> Any:  # noqa: ANN401
+        return request(method, f"http://{self._rest}{path}", body)
 
     def kcctl(self, *arguments: str) -> subprocess.CompletedProcess[str]:
         command = [str(self._programs / "kcctl"), f"--cluster=http://{self._rest}", *arguments]

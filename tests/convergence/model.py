@@ -106,6 +106,9 @@ class Model:
             if table.has_unholdable_value:
                 self.unholdable_tables.add(table.name)
 
+    def untouched_columns(self) -> set[tuple[str, str]]:
+        return {column for column, seen in self.declarations.items() if len(seen) == 1}
+
     def table_name(self) -> str:
         return f"{self.random.choice(AWKWARD_TABLES) if self.chance(0.2) else 'items_'}{self.serial()}"
 

@@ -55,7 +55,7 @@ class MysqlClient:
     def close(self) -> None:
         self._connection.close()
 
-    def _query(self, statements: str) -> list[tuple[Any, ...]]:
+    def query(self, statements: str) -> list[tuple[Any, ...]]:
         with self._connection.cursor() as cursor:
             cursor.execute(statements)
             rows = list(cursor.fetchall())
@@ -65,7 +65,7 @@ class MysqlClient:
 
     def execute(self, statements: str) -> None:
         try:
-            self._query(statements)
+            self.query(statements)
         except pymysql.MySQLError as error:
             self._connection.rollback()
             raise StatementError(
@@ -73,7 +73,7 @@ class MysqlClient:
             ) from error
 
     def tables(self) -> list[TableName]:
-        rows = self._query("SHOW FULL TABLES")
+        rows = self.query("SHOW FULL TABLES")
         return [TableName(self._database, name) for name, kind in rows if kind == "BASE TABLE"]
 
     def read_copy(self, table: TableName) -> Contents | None:
@@ -87,16 +87,16 @@ class MysqlClient:
     def read(self, table: TableName) -> Contents:
         name = quote(MYSQL, table.name)
         try:
-            described = self._query(f"SHOW COLUMNS FROM {name}")
+            described = self.query(f"SHOW COLUMNS FROM {name}")
             columns = {row[0]: column_info(row[1]) for row in described}
             if self.engine == MARIADB:
                 # MariaDB's JSON is LONGTEXT with a constraint.
-                definition = self._query(f"SHOW CREATE TABLE {name}")[0][1]
+                definition = self.query(f"SHOW CREATE TABLE {name}")[0][1]
                 for column, info in columns.items():
                     if f"json_valid({quote(MYSQL, column)})" in definition:
                         columns[column] = ColumnInfo(Kind.JSON, declaration=info.declaration)
             selected = ", ".join(expression(column, info) for column, info in columns.items())
-            rows = self._query(f"SELECT {selected} FROM {name}")
+            rows = self.query(f"SELECT {selected} FROM {name}")
         except pymysql.MySQLError as error:
             raise ReadError(f"cannot read {name}: {error}") from error
         key = [row[0] for row in described if row[3] == "PRI"]

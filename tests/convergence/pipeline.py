@@ -4,6 +4,7 @@ import json
 from dataclasses import dataclass
 from typing import Any
 
+from .advice import Reason
 from .cluster import Cluster
 from .json_http import HttpError
 from .topics import Offsets
@@ -31,6 +32,16 @@ class UnitStatus:
         return f"{unit}: {self.state} {self.trace}".strip()
 
 
+def sink_offsets(response: dict[str, Any]) -> Offsets:
+    return {
+        (each["partition"]["kafka_topic"], int(each["partition"]["kafka_partition"])): int(
+            each["offset"]["kafka_offset"]
+        )
+        for each in response["offsets"]
+        if each["offset"]
+    }
+
+
 class Pipeline:
     def __init__(self, cluster: Cluster, name: str) -> None:
         self.cluster, self.name = cluster, name
@@ -42,13 +53,13 @@ class Pipeline:
         )
         return result.stdout if result.returncode else None
 
-    def request(self, method: str, side: str, path: str = "") -> Any:  # noqa: ANN401
+    def request(self, method: str, side: str, path: str = "", body: object = None) -> Any:  # noqa: ANN401
         """Repeats the request while the cluster is unavailable, or a new connector has no status yet."""
         answers = []
 
         def is_answered() -> bool:
             try:
-                answers.append(self.cluster.request(method, f"/connectors/{self.name}-{side}{path}"))
+                answers.append(self.cluster.request(method, f"/connectors/{self.name}-{side}{path}", body))
             except HttpError as error:
                 if error.status not in (404, 409, 503, 504):
                     raise
@@ -68,6 +79,24 @@ class Pipeline:
                     UnitStatus(side, task, unit["state"], unit.get("worker_id"), unit.get("trace") or "")
                 )
         return units
+
+    def reasons(self) -> list[Reason]:
+        """Returns why the connectors are not healthy."""
+        return [
+            Reason(f"{self.name}-{side}", reason["code"], reason["message"], reason.get("fix") or "")
+            for side in (SOURCE, SINK)
+            if (health := self.request("GET", side, "/health"))["verdict"] != "healthy"
+            for reason in health["reasons"]
+            if reason["severity"] != "notice"
+        ]
+
+    def patch(self, side: str, key: str, value: str) -> None:
+        self.request("PATCH", side, "/config", {key: value})
+
+    def stop(self, *sides: str) -> None:
+        for side in sides:
+            self.request("PUT", side, "/stop")
+        wait_until(lambda: all(unit.state == "STOPPED" for unit in self.status(sides)), 20)
 
     def kill_worker(self, side: str) -> None:
         self.cluster.kill_worker(self.status((side,))[-1].worker)
@@ -89,20 +118,12 @@ class Pipeline:
         ]
 
     def committed_offsets(self) -> Offsets:
-        return {
-            (each["partition"]["kafka_topic"], int(each["partition"]["kafka_partition"])): int(
-                each["offset"]["kafka_offset"]
-            )
-            for each in self.request("GET", SINK, "/offsets")["offsets"]
-            if each["offset"]
-        }
+        return sink_offsets(self.request("GET", SINK, "/offsets"))
 
     def delete(self) -> None:
         """Stops the tasks first, so that they do not create again what the caller drops next."""
         existing = self.cluster.request("GET", "/connectors")
         sides = tuple(side for side in (SOURCE, SINK) if f"{self.name}-{side}" in existing)
-        for side in sides:
-            self.request("PUT", side, "/stop")
-        wait_until(lambda: all(unit.state == "STOPPED" for unit in self.status(sides)), 20)
+        self.stop(*sides)
         for side in sides:
             self.request("DELETE", side)

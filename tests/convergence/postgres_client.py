@@ -1,5 +1,7 @@
 """Runs statements in a PostgreSQL database and reads its tables, as the server's own text."""
 
+from typing import Any
+
 import psycopg
 
 from .engines import POSTGRES, quote
@@ -44,6 +46,9 @@ class PostgresClient:
 
     def close(self) -> None:
         self._connection.close()
+
+    def query(self, statement: str) -> list[tuple[Any, ...]]:
+        return self._connection.execute(statement.encode(), prepare=False).fetchall()
 
     def execute(self, statements: str) -> None:
         try:

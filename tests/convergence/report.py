@@ -20,6 +20,7 @@ def describe(result: Result, logs: Path, with_script: bool) -> str:
     head = [
         f"seed {case.seed}, {case.source} to {case.target}: {result.verdict.outcome.value} after {elapsed}",
         *(f"    {line}" for detail in result.verdict.details for line in detail.splitlines()),
+        *(f"    {line}" for event in result.journal for line in event.splitlines()),
         *(f"    kcctl verify was inconclusive: {detail}" for detail in inconclusive),
         *(f"    rejected: {rejection}" for rejection in result.rejections),
     ]
@@ -55,6 +56,14 @@ def summary(results: list[Result], seconds: float) -> str:
         lines.append(f"equal after a failure and a restart: seeds {' '.join(map(str, recovered))}")
     if inconclusive := sorted(each.case.seed for each in equal if each.is_inconclusive):
         lines.append(f"equal, but kcctl verify was inconclusive: seeds {' '.join(map(str, inconclusive))}")
+    if disasters := [each for each in results if each.case.disaster]:
+        worst = max(disasters, key=lambda each: each.silent_seconds)
+        lines.append(
+            f"after {len(disasters)} disasters, a differing copy was healthy for at most"
+            f" {worst.silent_seconds:.1f} s (seed {worst.case.seed})"
+        )
+    if verified := sorted(each.case.seed for each in results if each.case.needs_verification):
+        lines.append(f"disasters that only kcctl verify can detect: seeds {' '.join(map(str, verified))}")
     failures = sum(not each.verdict.outcome.passes for each in results)
     rejected, statements = (
         sum(len(each.rejections) for each in results),

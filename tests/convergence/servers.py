@@ -1,7 +1,9 @@
 """Starts the servers with tests/services, and creates and drops the databases of the cases."""
 
+import os
 import shlex
 import subprocess
+import threading
 from collections.abc import Iterable, Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
@@ -19,13 +21,23 @@ MAX_JOBS = 40
 class Servers:
     """Servers that already run are reused. They are left running, for `tests/run` to stop."""
 
-    def __init__(self, names: Iterable[str]) -> None:
+    def __init__(self, names: Iterable[str], folder: str | None = None) -> None:
         names = sorted(set(names))
-        subprocess.run([SERVICES, "up", *names], check=True)
-        exports = subprocess.run([SERVICES, "env"], check=True, capture_output=True, text=True).stdout
+        env = os.environ | ({"TOWPATH_SERVICES_DIR": folder} if folder else {})
+        self._turns = {name: threading.Lock() for name in names}
+        subprocess.run([SERVICES, "up", *names], env=env, check=True)
+        exports = subprocess.run(
+            [SERVICES, "env"], env=env, check=True, capture_output=True, text=True
+        ).stdout
         self.addresses = dict(word.split("=", 1) for word in shlex.split(exports) if "=" in word)
         for engine in {MYSQL, MARIADB} & set(names):
             self.execute(engine, "", "SET GLOBAL max_connections = 1000")
+
+    @contextmanager
+    def exclusive(self, engine: str) -> Iterator["Servers"]:
+        """Yields a second server of this engine, to one caller at a time."""
+        with self._turns[engine]:
+            yield Servers([engine], f"{self.addresses['TOWPATH_SERVICES_DIR']}/private-exclusive-{engine}")
 
     def url(self, engine: str, name: str) -> str:
         """Returns the URL of a database, or of the indexes with this prefix."""

@@ -15,7 +15,7 @@ from .pipeline import SINK, SOURCE, Pipeline, UnitStatus
 from .servers import Servers
 from .tables import StatementError
 from .topics import Offsets, Topics, topic_name
-from .verdicts import Outcome, Verdict, judge, judge_refusal
+from .verdicts import Outcome, Verdict, VerdictError, judge, judge_refusal
 from .verification import DIFFERENT, EQUAL, INCONCLUSIVE, Verification, verify_healthy, verify_once
 from .waiting import wait_until
 
@@ -63,18 +63,24 @@ class Result:
     seconds: float = 0
     # What `kcctl verify` said about a copy that the test's own comparison found equal.
     verification: Verification | None = None
+    # The faults, health reasons and fixes of a case with a disaster.
+    journal: list[str] = field(default_factory=list)
+    # The longest time for which the copy differed after a disaster, while both connectors were healthy.
+    silent_seconds: float = 0
 
     @property
     def is_inconclusive(self) -> bool:
         return self.verification is not None and self.verification.state == INCONCLUSIVE
 
 
-def run_case(environment: Environment, case: Case) -> Result:
+def run_case(environment: Environment, case: Case, trial: type["Trial"]) -> Result:
     result = Result(case, f"c{case.seed}_{environment.tag}")
     started, kills = time.monotonic(), environment.cluster.kills
     try:
         with ExitStack() as cleanup:
-            result.verdict = Trial(environment, result, cleanup).run()
+            result.verdict = trial(environment, result, cleanup).run()
+    except VerdictError as error:
+        result.verdict = error.verdict
     except Exception:  # noqa: BLE001 (the other cases continue, and the run fails)
         result.verdict = Verdict(Outcome.ERROR, [*result.verdict.details, traceback.format_exc()])
     result.seconds, result.kills = time.monotonic() - started, environment.cluster.kills - kills
@@ -91,7 +97,11 @@ class Trial:
         servers, name = environment.servers, result.name
         self.schema = "public" if self.case.source == POSTGRES else name
         cleanup.callback(environment.topics.delete_containing, name)
-        self.source_url = cleanup.enter_context(servers.database(self.case.source, name))
+        self.topic_prefix = f"{name}.{self.schema}."
+        # All databases of a server share its binlog.
+        purges_binlog = self.case.disaster is Action.LOSE_LOG and self.case.source != POSTGRES
+        sources = cleanup.enter_context(servers.exclusive(self.case.source)) if purges_binlog else servers
+        self.source_url = cleanup.enter_context(sources.database(self.case.source, name))
         self.target_url = cleanup.enter_context(servers.database(self.case.target, f"{name}_copy"))
         self.source = cleanup.enter_context(closing(connect_sql(self.source_url)))
         self.target = cleanup.enter_context(closing(connect(self.target_url)))
@@ -187,15 +197,18 @@ class Trial:
         return any(unit.has_error for unit in self.pipeline.status())
 
     def await_verdict(self) -> Verdict:
+        return self.await_copy(writes_marker=True)
+
+    def await_copy(self, writes_marker: bool) -> Verdict:
         """Writes the marker only once the copy is equal, so the last step must arrive on its own."""
         originals = read_all(self.source)
         same_type = self.case.untouched_columns if self.case.source == self.case.target else set()
-        has_last_write = False
+        has_last_write = not writes_marker
         progress: tuple[Offsets, int] = {}, -1
         started = progressed = time.monotonic()
         while True:
             status = self.pipeline.status()
-            ends = self.environment.topics.end_offsets(f"{self.pipeline.name}.{self.schema}.")
+            ends = self.environment.topics.end_offsets(self.topic_prefix)
             now = time.monotonic()
             if progress != (ends, self.environment.cluster.kills):
                 progress, progressed = (ends, self.environment.cluster.kills), now

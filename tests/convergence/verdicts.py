@@ -34,6 +34,13 @@ class Verdict:
     details: list[str] = field(default_factory=list)
 
 
+class VerdictError(Exception):
+    """Ends a case early."""
+
+    def __init__(self, verdict: Verdict) -> None:
+        self.verdict = verdict
+
+
 def names(message: str, table: str) -> bool:
     return simplified(table) in simplified(message)
 

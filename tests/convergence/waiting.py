@@ -13,3 +13,15 @@ def wait_until(condition: Callable[[], object], seconds: float) -> bool:
         time.sleep(interval)
         interval = min(1.0, interval * 1.4)
     return True
+
+
+class Unchanged:
+    """Measures for how long a polled value has been the same."""
+
+    def __init__(self) -> None:
+        self._value, self._since = object(), 0.0
+
+    def seconds(self, value: object) -> float:
+        if value != self._value:
+            self._value, self._since = value, time.monotonic()
+        return time.monotonic() - self._since
