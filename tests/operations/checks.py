@@ -1,4 +1,4 @@
-"""Failed checks, and what the command lines of both tests share."""
+"""Failed checks, and what the command lines of the soak, upgrade and behavior tests share."""
 
 import argparse
 import os
