@@ -6,12 +6,14 @@ import json
 import secrets
 import shutil
 from collections.abc import Callable
+from contextlib import ExitStack
 from pathlib import Path
 
-from tests.convergence.engines import POSTGRES
+from tests.convergence.engines import MARIADB, POSTGRES
 from tests.convergence.servers import Servers
 
 from .checks import eventually, eventually_equal, expect, run_program, run_test
+from .copies import Copy, can_replicate
 from .group import NODES, PROCESSES, WORKERS, Group
 from .workload import (
     check_copy,
@@ -41,12 +43,17 @@ AT_REST = {
 class Upgrade:
     """One cluster and its connectors."""
 
-    def __init__(self, group: Group, old: Path, new: Path) -> None:
-        self._group, self._old, self._new = group, old, new
+    def __init__(self, group: Group, old: Path, new: Path, copies: list[Copy]) -> None:
+        self._group, self._old, self._new, self._copies = group, old, new, copies
+        self._old_configs: dict[str, object] = {}
         self._topic = f"upgrade_{secrets.token_hex(4)}"
 
     def _sink(self, name: str) -> dict[str, str]:
         return file_sink(self._group.folder / f"{name}.txt", self._topic)
+
+    def _configs(self) -> dict[str, object]:
+        listed = self._group.request("GET", "/connectors?expand=info")
+        return {name: entry["info"]["config"] for name, entry in listed.items()}
 
     def _outcomes(self, name: str) -> list[str]:
         return [run["state"] for run in self._group.runs(name)]
@@ -73,6 +80,9 @@ class Upgrade:
         for name, state, config in (("suspended", "PAUSED", FREQUENT), ("stopped", "STOPPED", {})):
             document = {"name": name, "config": self._sink(name) | config, "initial_state": state}
             group.request("POST", "/connectors", document)
+        for copy in self._copies:
+            copy.create(self._old)
+        self._old_configs = self._configs()
         self._check_step("old programs")
 
     def _check_kcctl(self, programs: Path, cluster: str) -> None:
@@ -110,6 +120,9 @@ class Upgrade:
             lambda: {n: (group.state(n), self._outcomes(n)) for n in AT_REST},
             AT_REST,
         )
+        expect("the configurations", self._configs(), self._old_configs)
+        for copy in self._copies:
+            copy.check_progress()
         index = group.metrics(group.leader())["towpath_log_last_index"]
         eventually(
             "every node to apply the log",
@@ -190,7 +203,10 @@ class Upgrade:
             "the runs of between-runs", lambda: self._outcomes("between-runs"), ["SUCCEEDED"] * 2
         )
         expect("the records that a source read again", group.runs("between-runs")[-1]["records_read"], 0)
+        # This precedes the verifications, which would clear a loss that the upgrade made up.
         self._check_verdicts(may_be_partial=False)
+        for copy in self._copies:
+            copy.check_complete(self._old, self._new)
         group.check_running()
 
 
@@ -198,18 +214,23 @@ SCENARIOS: dict[str, Callable[[Upgrade], None]] = {"rolling": Upgrade.roll, "off
 
 
 def upgrade(arguments: argparse.Namespace, folder: Path) -> None:
-    servers = Servers(["kafka", POSTGRES])
+    servers = Servers(["kafka", POSTGRES, MARIADB])
+    engines = [(POSTGRES, MARIADB), (MARIADB, POSTGRES)] if can_replicate(arguments.old) else []
+    print(f"the old programs create {len(engines)} pipelines with `kcctl replicate`")
     for name in [arguments.only] if arguments.only else SCENARIOS:
         print(f"\n{name} upgrade", flush=True)
         source, target = create_database(servers, POSTGRES), create_database(servers, POSTGRES)
         with Group(servers.addresses["KAFKA_BOOTSTRAP"], folder / name) as group:
-            cluster = Upgrade(group, arguments.old, arguments.programs)
-            with steady_writes(source):
+            copies = [Copy(servers, group, *pair) for pair in engines]
+            cluster = Upgrade(group, arguments.old, arguments.programs, copies)
+            with ExitStack() as writers:
+                for database in (source, *(copy.source for copy in copies)):
+                    writers.enter_context(steady_writes(database))
                 cluster.prepare(source, target)
                 SCENARIOS[name](cluster)
             check_copy(source, target)
             cluster.finish()
-            print("ok: the run and the copy are complete, and all connectors are healthy", flush=True)
+            print("ok: the run and the copies are complete, and all connectors are healthy", flush=True)
 
 
 if __name__ == "__main__":
