@@ -1,5 +1,6 @@
 //! A session that runs statements with the simple query protocol.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::time::Duration;
 
@@ -64,6 +65,11 @@ pub struct Connection {
     /// The error of the current query, which is returned once the server is ready again.
     failure: Option<Error>,
     column_names: Vec<String>,
+    /// The `SET LOCAL` statements that begin each transaction, if a pooler may give the session to other clients.
+    local_settings: Option<String>,
+    is_in_transaction: bool,
+    /// See [`Self::execute_verbatim`].
+    is_next_verbatim: bool,
 }
 
 impl fmt::Debug for Connection {
@@ -157,6 +163,9 @@ impl Connection {
             is_busy: false,
             failure: None,
             column_names: Vec::new(),
+            local_settings: None,
+            is_in_transaction: false,
+            is_next_verbatim: false,
         }
     }
 
@@ -179,6 +188,23 @@ impl Connection {
 
     /// The session settings come last, so that the initial statements cannot change the format of values.
     async fn prepare(mut self, settings: &Settings, purpose: Purpose) -> Result<Self, Error> {
+        match purpose {
+            Purpose::Trial => self.local_settings = Some(String::new()),
+            Purpose::Queries => self.local_settings = self.is_pooled().await?.then(String::new),
+            // A pooler that ignores the `replication` parameter provides a shared session, which rejects this command.
+            Purpose::Replication => {
+                let context =
+                    "the session rejects replication commands; connect to the server instead of a pooler";
+                let explain = |error: Error| {
+                    if error.is_transient() {
+                        error
+                    } else {
+                        error.with_context(context)
+                    }
+                };
+                self.query("IDENTIFY_SYSTEM").await.map_err(explain)?;
+            }
+        }
         let initial = match purpose {
             Purpose::Replication => &[][..],
             Purpose::Queries | Purpose::Trial => &settings.initial_statements,
@@ -200,14 +226,58 @@ impl Connection {
                 }
             })?;
         }
-        let mut sql = String::new();
-        for (since, setting) in SESSION_SETTINGS {
-            if self.server_version() >= since {
-                sql.extend(["SET ", setting, ";"]);
+        let supported = SESSION_SETTINGS
+            .into_iter()
+            .filter(|(since, _)| self.server_version() >= *since);
+        let assignments: Vec<_> = supported.map(|(_, assignment)| assignment).collect();
+        self.set(&assignments).await?;
+        Ok(self)
+    }
+
+    /// A pooler invents the process ID of the cancel key, because its client has no fixed server process.
+    async fn is_pooled(&mut self) -> Result<bool, Error> {
+        let rows = self.query("SELECT pg_catalog.pg_backend_pid()").await?;
+        let process: Option<i32> = rows.first().and_then(|row| row.text(0)?.parse().ok());
+        Ok(process != self.session.cancel_key.map(|(process, _)| process))
+    }
+
+    /// Applies assignments such as `lock_timeout = 10` to all later queries, and to no other client of a pooler. A query
+    /// must not have statements after a `COMMIT`, because they may lack the settings.
+    pub async fn set(&mut self, assignments: &[&str]) -> Result<(), Error> {
+        let command = if self.local_settings.is_some() {
+            "SET LOCAL "
+        } else {
+            "SET "
+        };
+        let sql: String = assignments
+            .iter()
+            .flat_map(|assignment| [command, assignment, ";"])
+            .collect();
+        if let Some(local) = &mut self.local_settings {
+            local.push_str(&sql);
+            if !self.is_in_transaction {
+                return Ok(());
             }
         }
-        self.query(&sql).await?;
-        Ok(self)
+        self.query(&sql).await.map(drop)
+    }
+
+    /// The statements of one query share a transaction, which a `BEGIN` among them continues. A leading comment stays
+    /// first, because it identifies the session in `pg_stat_activity`.
+    fn with_local_settings<'a>(&self, sql: &'a str) -> Cow<'a, str> {
+        let Some(local) = self.local_settings.as_ref().filter(|_| !self.is_in_transaction) else {
+            return sql.into();
+        };
+        match sql.strip_prefix("/*").and_then(|rest| rest.split_once("*/")) {
+            Some((comment, rest)) => format!("/*{comment}*/{local}{rest}").into(),
+            None => format!("{local}{sql}").into(),
+        }
+    }
+
+    /// Runs a user's statement with nothing before it, because some statements cannot share a transaction.
+    pub async fn execute_verbatim(&mut self, sql: &str) -> Result<(), Error> {
+        self.is_next_verbatim = true;
+        self.query(sql).await.map(drop)
     }
 
     /// Runs a statement in the open transaction, unless it would end that or cannot be part of one.
@@ -257,12 +327,21 @@ impl Connection {
     /// Sends a query, whose rows the caller reads with [`Self::try_next_row`]. The rest of an unfinished query is first
     /// read and discarded; to abandon a large result, close the connection instead.
     pub async fn start_query(&mut self, sql: &str) -> Result<(), Error> {
+        let is_verbatim = std::mem::take(&mut self.is_next_verbatim);
         while self.is_busy {
             self.session.transport.flush().await?;
-            self.is_busy = self.session.transport.next().await?.tag != b'Z';
+            let frame = self.session.transport.next().await?;
+            if frame.tag == b'Z' {
+                self.mark_ready(&frame);
+            }
         }
+        let sql = if is_verbatim {
+            sql.into()
+        } else {
+            self.with_local_settings(sql)
+        };
         let mut message = bytes::BytesMut::new();
-        frontend::query(sql, &mut message).map_err(|error| {
+        frontend::query(&sql, &mut message).map_err(|error| {
             Error::permanent(format!("the statement cannot be sent to PostgreSQL: {error}"))
         })?;
         self.session.transport.outbox.unsplit(message);
@@ -284,6 +363,11 @@ impl Connection {
         Ok(Fetched::End)
     }
 
+    /// Handles `ReadyForQuery`.
+    fn mark_ready(&mut self, frame: &Frame) {
+        (self.is_busy, self.is_in_transaction) = (false, frame.body.first() != Some(&b'I'));
+    }
+
     /// Handles a message of a query's response other than a row.
     fn handle(&mut self, frame: &Frame) -> Result<(), Error> {
         match frame.tag {
@@ -303,7 +387,7 @@ impl Connection {
                 self.failure = Some(report.into());
             }
             b'Z' => {
-                self.is_busy = false;
+                self.mark_ready(frame);
                 return self.failure.take().map_or(Ok(()), Err);
             }
             b'N' => Report::parse(&frame.body).log(),

@@ -5,8 +5,9 @@ pub fn quote_identifier(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 
-/// Returns `text` as a string constant. Backslashes need no escaping, because every session has
-/// `standard_conforming_strings` on.
+/// Returns `text` as an SQL string constant that does not depend on `standard_conforming_strings`. Behind a pooler, the
+/// server parses a query before that setting takes effect.
 pub fn quote_literal(text: &str) -> String {
-    format!("'{}'", text.replace('\'', "''"))
+    let escape = if text.contains('\\') { "E" } else { "" };
+    format!("{escape}'{}'", text.replace('\\', r"\\").replace('\'', "''"))
 }

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
 use towpath_connect::ConnectorError;
 use towpath_connect::error::ErrorKind;
 use towpath_postgres_wire::{Cell, Connection, Fetched, quote_identifier, quote_literal};
-use towpath_testkit::wait_until;
+use towpath_testkit::{Service, Services, wait_until};
 
 use crate::database::{self, DEADLINE, open, shared, value};
 
@@ -200,4 +202,67 @@ async fn target_server_type_is_enforced() {
         error.is_transient() && error.to_string().contains("targetServerType"),
         "{error}"
     );
+}
+
+/// Relays one session, and replaces the process ID in its cancel key, as a pooler does.
+async fn relay_as_pooler(listener: TcpListener) {
+    let server = Services::require(&[Service::Postgres]).await.unwrap().postgres();
+    let (mut from_client, mut to_client) = listener.accept().await.unwrap().0.into_split();
+    let upstream = TcpStream::connect((server.host.as_str(), server.port)).await;
+    let (mut from_server, mut to_server) = upstream.unwrap().into_split();
+    let responses = async {
+        while let Ok(tag) = from_server.read_u8().await {
+            let length = from_server.read_u32().await.unwrap();
+            let mut body = vec![0; length as usize - 4];
+            from_server.read_exact(&mut body).await.unwrap();
+            if tag == b'K' {
+                body.fill(0);
+            }
+            let frame = [&[tag][..], &length.to_be_bytes(), &body].concat();
+            to_client.write_all(&frame).await.unwrap();
+        }
+    };
+    drop(tokio::join!(
+        tokio::io::copy(&mut from_client, &mut to_server),
+        responses
+    ));
+}
+
+#[tokio::test]
+async fn pooled_and_trial_connections_keep_their_settings_within_transactions() {
+    const SHOW: &str = "SELECT current_setting('statement_timeout') || ' ' || '1 day'::interval";
+    let options = (
+        "options",
+        "-c statement_timeout=80s -c IntervalStyle=iso_8601 -c standard_conforming_strings=off",
+    );
+    let check = async |mut connection: Connection| {
+        assert_eq!(value(&mut connection, SHOW).await, "0 1 day");
+        let literal = format!("/* tag */ SELECT {}", quote_literal(r"a\'b"));
+        assert_eq!(value(&mut connection, &literal).await, r"a\'b");
+        connection
+            .query("BEGIN ISOLATION LEVEL REPEATABLE READ")
+            .await
+            .unwrap();
+        assert_eq!(value(&mut connection, SHOW).await, "0 1 day");
+        // The pooler's next client would see these values.
+        assert_eq!(
+            value(&mut connection, &format!("COMMIT; {SHOW}")).await,
+            "80s P1D"
+        );
+        connection
+            .execute_verbatim("DO 'BEGIN COMMIT; END'")
+            .await
+            .unwrap();
+        connection.query("BEGIN; SELECT 1 / 0").await.unwrap_err();
+        connection.query("ROLLBACK").await.unwrap();
+        assert_eq!(value(&mut connection, SHOW).await, "0 1 day");
+        connection.close().await;
+    };
+    check(Connection::open_trial(&shared(&[options]).await).await.unwrap()).await;
+
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let port = listener.local_addr().unwrap().port();
+    let settings = database::settings("127.0.0.1", port, &[options, ("sslmode", "disable")]);
+    let pooled = async { check(Connection::open(&settings).await.unwrap()).await };
+    tokio::join!(relay_as_pooler(listener), pooled);
 }
