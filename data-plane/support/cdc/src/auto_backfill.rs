@@ -417,6 +417,9 @@ impl Requests {
     pub fn disable_auto_backfill(&mut self, skipped: &[Operation]) {
         let mut stale = self.withheld_tables();
         for read in &mut self.queue {
+            if matches!(read.automatic, Some(Extent::Table | Extent::Reload)) {
+                self.unread.insert(read.name.clone());
+            }
             match read.automatic {
                 Some(Extent::Reload) if skipped.contains(&Operation::Truncate) => {
                     stale.push(read.name.clone());
@@ -427,16 +430,13 @@ impl Requests {
                 Some(Extent::Reload | Extent::OneRow) | None => {}
             }
         }
-        if !stale.is_empty() {
-            warn!(tables = ?stale, "`auto.backfill` was turned off before these tables were reloaded, so their copies \
-                have missed changes; empty the copies and backfill the tables");
-        }
+        self.report_abandoned_reloads(stale);
         self.remove_reads(|read| matches!(read.automatic, Some(Extent::OneRow | Extent::Trial)));
         self.withheld.is_disabled = true;
         self.forget_withheld();
     }
 
-    /// Names the tables that cannot be copied, whose reload is delayed, or whose requested snapshot was abandoned.
+    /// Names the tables that cannot be copied, whose copies are incomplete, or whose requested snapshot was abandoned.
     pub fn findings(&self) -> Vec<Finding> {
         let abandoned = (!self.abandoned.is_empty()).then(|| {
             let message = format!("the requested snapshot of {} failed", listed(&self.abandoned));
@@ -444,10 +444,14 @@ impl Requests {
             Finding::new(FindingKind::NeedsBackfill, Severity::Notice, message, fix)
         });
         let findings = [self.withheld.finding.clone(), self.delayed_reloads(), abandoned];
-        findings.into_iter().flatten().collect()
+        findings
+            .into_iter()
+            .chain(self.gap_findings())
+            .flatten()
+            .collect()
     }
 
-    /// A paused reload is reported at once, because a run would otherwise end successfully without it.
+    /// Explains in the task's trace why a reload does not start.
     fn delayed_reloads(&self) -> Option<Finding> {
         let waiting = self.withheld.waiting.iter();
         let delayed = waiting.filter(|(_, since)| self.is_paused || since.elapsed() >= REPORT_DELAY);

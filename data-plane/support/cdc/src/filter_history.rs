@@ -1,19 +1,22 @@
 //! Notices the tables that a change of the filters has added after the initial snapshot, whose existing rows are
-//! missing from the topics. With `auto.backfill`, the connector reads such tables itself, and this module does nothing.
+//! missing from the topics. With `auto.backfill`, the connector reads such tables itself. A table that is already
+//! unread stays so, whatever the settings are.
 //!
-//! The offset at the end of each batch has the filters. An offset without them, such as Debezium's, reports no table.
+//! The offset at the end of each batch has the filters and the available tables. An offset without them, such as
+//! Debezium's, reports no table.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use towpath_connect::{ConfigMap, Finding, FindingKind, OffsetMap, OffsetValue, Severity};
 
 use crate::filter::{Patterns, Selection};
-use crate::requests::{Requests, UNREAD};
+use crate::requests::{Requests, UNREAD, table_gap};
 use crate::snapshot::{Progress, select_tables};
 use crate::validation::{MAX_LISTED, ServerFindings, listed};
 use crate::{CommonSettings, CommonState, SnapshotWhen, TableId};
 
 const FILTERS: &str = "towpath_table_filters";
+const KNOWN_TABLES: &str = "towpath_known_tables";
 /// Set while the initial snapshot has matched no table, and no row has been emitted since.
 const EMPTY_SNAPSHOT: &str = "towpath_empty_snapshot";
 /// Longer filters are not stored, because every offset commit would repeat them.
@@ -24,6 +27,8 @@ pub(crate) const MAX_ADDED_TABLES: usize = 1000;
 #[derive(Debug, Default)]
 pub struct FilterHistory {
     connector: String,
+    /// Has the available tables. `None` if they are not stored.
+    server: Option<ServerFindings>,
     /// The current filters as JSON. `None` if they are not stored.
     filters: Option<OffsetValue>,
     /// The filters for namespaces and for tables in the stored offset, if they have changed since.
@@ -51,7 +56,12 @@ impl FilterHistory {
         stored: &mut Option<OffsetMap>,
     ) -> Self {
         if !reports_unread(settings) {
-            return Self::default();
+            let unread = stored.as_ref().and_then(|stored| field(stored, UNREAD));
+            return Self {
+                connector: connector.to_owned(),
+                unread: unread.unwrap_or_default(),
+                ..Self::default()
+            };
         }
         let keys =
             [namespace, "table"].map(|name| ["include", "exclude"].map(|kind| format!("{name}.{kind}.list")));
@@ -63,6 +73,7 @@ impl FilterHistory {
         let json = json.filter(|json| !current.is_empty() && json.len() <= MAX_FILTER_BYTES);
         let mut history = Self {
             connector: connector.to_owned(),
+            server: Some(server.clone()),
             filters: json.map(|json| json.as_str().into()),
             is_snapshot_empty: server.has_no_table(),
             ..Self::default()
@@ -82,6 +93,9 @@ impl FilterHistory {
             history.earlier = earlier.and_then(|earlier| selections(&earlier, &keys));
             history.unread = field(stored, UNREAD).unwrap_or_default();
             history.follows_empty_snapshot = was_empty;
+            if let Some(OffsetValue::String(tables)) = stored.get(KNOWN_TABLES) {
+                server.restore_tables(tables);
+            }
         }
         history
     }
@@ -101,15 +115,18 @@ impl FilterHistory {
 
     /// Keeps those of the captured tables that no snapshot has read. The caller passes the ones that have rows to
     /// [`Requests::add_unread`].
-    pub fn unread_tables(&self, mut tables: Vec<TableId>, settings: &CommonSettings) -> Vec<TableId> {
-        tables.retain(|id| {
+    pub fn unread_tables(&self, tables: Vec<TableId>, settings: &CommonSettings) -> Vec<TableId> {
+        let is_stored = |id: &TableId| self.unread.contains(&id.to_string());
+        let (mut unread, mut others): (Vec<_>, Vec<_>) = tables.into_iter().partition(is_stored);
+        others.retain(|id| {
             let name = id.to_string();
             let is_added = |[namespaces, names]: &[Selection; 2]| {
                 !(namespaces.admits(&id.namespace) && names.admits(&name))
             };
-            self.is_all_unread || self.unread.contains(&name) || self.earlier.as_ref().is_some_and(is_added)
+            self.is_all_unread || self.earlier.as_ref().is_some_and(is_added)
         });
-        Self::reportable(tables, settings)
+        unread.extend(Self::reportable(others, settings));
+        unread
     }
 
     /// After an empty snapshot, delays the report of these unread tables until [`Self::forget_new_tables`] has decided.
@@ -146,8 +163,11 @@ impl FilterHistory {
         tables
     }
 
-    /// Adds the filters to the offset at the end of a batch.
+    /// Adds the filters and the available tables to the offset at the end of a batch.
     pub fn store(&self, mut offset: OffsetMap, state: &CommonState) -> OffsetMap {
+        if let Some(tables) = self.server.as_ref().and_then(ServerFindings::stored_tables) {
+            offset.insert_static(KNOWN_TABLES, OffsetValue::String(tables));
+        }
         if let Some(filters) = &self.filters {
             offset.insert_static(FILTERS, filters.clone());
             let counts = state.emitter.counts;
@@ -158,29 +178,34 @@ impl FilterHistory {
         offset
     }
 
-    /// Reports the unread tables that still exist and are not being read.
+    /// Reports the unread tables that still exist, until a snapshot has read them.
     pub fn finding(&self, requests: &Requests, server: &ServerFindings) -> Option<Finding> {
-        let mut names = requests.unread_and_unrequested();
+        let mut names = Vec::from_iter(requests.unread.iter().cloned());
         names.retain(|name| !server.lacks_table(name) && !self.undecided.contains_key(name));
         if names.is_empty() {
             return None;
         }
         let message = format!(
-            "the existing rows of {} have not been read, because they were not captured during the initial snapshot",
+            "the existing rows of {} have not been read, for example because they were not captured during the initial \
+             snapshot",
             listed(&names)
         );
-        let arguments = std::iter::once(&self.connector).chain(names.iter().take(MAX_LISTED));
-        let fix = format!(
-            "run `kcctl backfill {}`, or set `snapshot.mode=no_data` if you need only new changes; for a table \
-             without a key, first set `message.key.columns`, or send a blocking snapshot signal instead",
-            Vec::from_iter(arguments.map(|argument| shell_word(argument))).join(" ")
-        );
-        Some(Finding::new(
-            FindingKind::NeedsBackfill,
-            Severity::Degraded,
-            message,
-            fix,
-        ))
+        let finding = |fix: &str| {
+            Finding::new(FindingKind::NeedsBackfill, Severity::Degraded, &message, fix)
+                .with_tracked_gaps("unread", names.iter().map(|name| table_gap(name, "")))
+        };
+        let being_read = requests.tables_being_read();
+        let unrequested = names.iter().filter(|name| !being_read.contains(name));
+        let tables = Vec::from_iter(unrequested.take(MAX_LISTED).map(|name| shell_word(name))).join(" ");
+        if tables.is_empty() {
+            return Some(finding("keep the connector running until its backfill has ended").being_repaired());
+        }
+        let connector = shell_word(&self.connector);
+        Some(finding(&format!(
+            "run `kcctl backfill {connector} {tables}`; for a table without a key, first set `message.key.columns`, or \
+             send a blocking snapshot signal instead. If you need only new changes, run `kcctl acknowledge {connector} \
+             {tables}`"
+        )))
     }
 }
 
@@ -208,7 +233,8 @@ fn selections(filters: &BTreeMap<String, String>, keys: &[[String; 2]; 2]) -> Op
     Some([selection(&keys[0])?, selection(&keys[1])?])
 }
 
-fn shell_word(text: &str) -> String {
+/// Quotes an argument of a printed command, if a shell needs that.
+pub fn shell_word(text: &str) -> String {
     if text
         .chars()
         .all(|letter| letter.is_alphanumeric() || "._-".contains(letter))

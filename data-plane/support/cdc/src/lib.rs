@@ -42,7 +42,7 @@ pub mod verify;
 
 pub use batch::Batch;
 pub use emitter::{Change, Emitter, Operation};
-pub use filter_history::FilterHistory;
+pub use filter_history::{FilterHistory, shell_word};
 pub use heartbeat::Heartbeats;
 pub use intern::intern;
 pub use layout::{Layout, Row};

@@ -5,6 +5,7 @@
 mod actions;
 mod blocking;
 mod chunk;
+mod gaps;
 mod incremental;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,9 +14,10 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
-use towpath_connect::{ConnectorError, OffsetMap, OffsetValue, Result};
+use towpath_connect::{ConnectorError, Finding, OffsetMap, OffsetValue, Result};
 
 pub use self::chunk::{Chunk, ChunkBuffer, ChunkReader, ChunkRows, null_in_key, too_many_ties};
+pub(crate) use self::gaps::table_gap;
 pub use self::incremental::Unreadable;
 use crate::auto_backfill::{BackfillCounts, Extent, Withheld};
 use crate::java_key::{self, JavaType};
@@ -38,6 +40,7 @@ const BLOCKING: &str = "towpath_blocking_snapshots";
 const WITHHELD: &str = "towpath_withheld_tables";
 /// The tables whose existing rows no snapshot has read. [`crate::FilterHistory`] restores this field.
 pub(crate) const UNREAD: &str = "towpath_unread_tables";
+const REPEATED_SNAPSHOT: &str = "towpath_repeated_snapshot";
 /// `kcctl backfill` appends to this field.
 const SIGNALS: &str = "towpath_signals";
 /// The position in the topic of the `kafka` signal channel.
@@ -62,7 +65,13 @@ pub struct Requests {
     pub(crate) withheld: Withheld,
     pub(crate) backfills: BackfillCounts,
     /// See [`Self::add_unread`].
-    unread: BTreeSet<String>,
+    pub(crate) unread: BTreeSet<String>,
+    /// See [`Self::mark_snapshot_repeated`].
+    is_snapshot_repeated: bool,
+    /// See [`Self::report_lost_changes`].
+    lost_changes: Option<Finding>,
+    /// The tables of [`Self::report_abandoned_reloads`], each with the time of its report.
+    abandoned_reloads: BTreeMap<String, i64>,
     /// When a requested snapshot last finished each table. Older entries are dropped after [`READS_KEPT_FOR`].
     read_at: BTreeMap<String, Instant>,
     /// The tables of the last requested snapshot that was abandoned, until they are read.
@@ -103,6 +112,14 @@ pub struct Collection {
 }
 
 impl Collection {
+    fn covers_table(&self) -> bool {
+        let has_condition = self
+            .condition
+            .as_ref()
+            .is_some_and(|condition| !condition.trim().is_empty());
+        !has_condition && self.automatic != Some(Extent::OneRow)
+    }
+
     /// Quoting the name would not help, because Debezium stores it again without quotes.
     fn has_name_that_debezium_parses(&self) -> bool {
         let is_special = |letter: char| letter.is_whitespace() || "\"'`".contains(letter);
@@ -148,6 +165,14 @@ pub struct Blocking {
     /// The attempts that have failed since `progress` last changed.
     #[serde(default)]
     pub failures: u32,
+}
+
+impl Blocking {
+    fn whole_tables(&self) -> impl Iterator<Item = &String> {
+        self.tables
+            .iter()
+            .filter(|table| !self.statements.contains_key(*table))
+    }
 }
 
 impl Cursor {
@@ -215,17 +240,8 @@ impl Requests {
             correlation_id: text(offset, CORRELATION_ID).map(str::to_owned),
             blocking: parsed(offset, BLOCKING)?.unwrap_or_default(),
             withheld: Withheld::new(parsed(offset, WITHHELD)?.unwrap_or_default()),
-            repairs: Repairs::default(),
-            backfills: BackfillCounts::default(),
-            unread: BTreeSet::new(),
-            read_at: BTreeMap::new(),
-            abandoned: Vec::new(),
-            is_restarted: false,
-            fields: Vec::new(),
-            bytes: 0,
-            file_read_at: None,
-            topic_position: None,
-            awaits_topic: false,
+            is_snapshot_repeated: offset.get(REPEATED_SNAPSHOT).is_some(),
+            ..Self::default()
         };
         requests.refresh();
         Ok(requests)
@@ -310,33 +326,35 @@ impl Requests {
             .is_some_and(|at| *at >= since)
     }
 
-    pub(crate) fn clear_unread(&mut self) {
+    pub(crate) fn complete_snapshot(&mut self) {
         self.unread.clear();
+        self.is_snapshot_repeated = false;
         self.refresh();
     }
 
-    pub(crate) fn unread_and_unrequested(&self) -> Vec<String> {
-        if self.unread.is_empty() {
-            return Vec::new();
-        }
+    /// The tables that a queued or running snapshot reads completely.
+    pub(crate) fn tables_being_read(&self) -> BTreeSet<&String> {
         let queued = self
             .queue
             .iter()
-            .filter(|_| !self.is_paused)
+            .filter(|read| !self.is_paused && read.covers_table())
             .map(|read| &read.name);
-        let blocking = self.blocking.iter().flat_map(|request| &request.tables);
-        let requested: BTreeSet<&String> = queued.chain(blocking).collect();
-        let names = self.unread.iter().filter(|name| !requested.contains(name));
-        names.cloned().collect()
+        queued
+            .chain(self.blocking.iter().flat_map(Blocking::whole_tables))
+            .collect()
+    }
+
+    /// Notes that all rows of the table have been emitted.
+    fn mark_read(&mut self, table: &str) {
+        let now = Instant::now();
+        self.read_at.retain(|_, at| now - *at < READS_KEPT_FOR);
+        self.read_at.insert(table.to_owned(), now);
+        self.unread.remove(table);
     }
 
     /// Notes the outcome of a requested snapshot of these tables.
     fn note_outcome(&mut self, tables: &[String], has_succeeded: bool) {
         if has_succeeded {
-            let now = Instant::now();
-            self.read_at.retain(|_, at| now - *at < READS_KEPT_FOR);
-            self.read_at.extend(tables.iter().map(|name| (name.clone(), now)));
-            self.unread.retain(|name| !tables.contains(name));
             self.abandoned.retain(|name| !tables.contains(name));
         } else {
             self.abandoned = tables.to_vec();
@@ -387,6 +405,10 @@ impl Requests {
         fields.extend((!self.blocking.is_empty()).then(|| (BLOCKING, json(&self.blocking))));
         fields.extend(self.withheld.stored().map(|tables| (WITHHELD, json(&tables))));
         fields.extend((!self.unread.is_empty()).then(|| (UNREAD, json(&self.unread))));
+        fields.extend(
+            self.is_snapshot_repeated
+                .then_some((REPEATED_SNAPSHOT, OffsetValue::Boolean(true))),
+        );
         self.fields = fields;
         let bytes = self.fields.iter().map(|(_, value)| match value {
             OffsetValue::String(text) => text.len() + text.matches('"').count(),

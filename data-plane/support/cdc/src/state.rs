@@ -162,7 +162,7 @@ impl CommonState {
     /// Reports the end of the initial snapshot.
     pub fn complete_snapshot(&mut self, batch: &mut Batch) -> Result<()> {
         self.metrics.complete_snapshot();
-        self.requests.clear_unread();
+        self.requests.complete_snapshot();
         self.notifier.snapshot("COMPLETED");
         if let Some(heartbeats) = &mut self.heartbeats {
             batch.push(heartbeats.beat()?);

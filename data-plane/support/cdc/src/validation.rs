@@ -1,6 +1,7 @@
 //! What the checks of a configuration against a database have in common.
 
 mod expressions;
+mod known_tables;
 mod running;
 
 use std::collections::BTreeMap;
@@ -12,6 +13,7 @@ use towpath_connect::{Finding, FindingKind, Severity};
 use towpath_connector_kit::SettingError;
 
 pub use self::expressions::Expressions;
+pub use self::known_tables::{Available, PublicationEntry};
 pub use self::running::{CheckSchedule, Checks, ServerFindings};
 use crate::{CommonSettings, TableId};
 
@@ -34,7 +36,7 @@ pub struct Findings {
     /// The qualified names of the captured tables, if they were listed.
     captured: Option<Vec<String>>,
     /// See [`Self::set_available`].
-    available: Option<BTreeMap<String, TableId>>,
+    available: Option<Vec<Available>>,
 }
 
 /// The values that a connector's last validation has found for keys.
@@ -81,9 +83,18 @@ impl Findings {
         self.running.push(finding);
     }
 
-    /// Lists the captured tables that the server shows or publishes. A key that the previous check lacked marks a table
-    /// as newly available.
+    /// Lists the captured tables that the server shows, each by its [`Available::identity`].
     pub fn set_available(&mut self, tables: BTreeMap<String, TableId>) {
+        let tables = tables.into_iter().map(|(identity, table)| Available {
+            table,
+            identity,
+            entry: None,
+        });
+        self.set_published(tables.collect());
+    }
+
+    /// Like [`Self::set_available`], for the tables of a publication.
+    pub fn set_published(&mut self, tables: Vec<Available>) {
         self.available = Some(tables);
     }
 
@@ -143,7 +154,7 @@ impl Findings {
         for (key, message) in errors.chain(warnings) {
             tracing::warn!(key = without_salt(&key), "{message}");
         }
-        ServerFindings::new(self.running, self.captured, self.available)
+        ServerFindings::new(self.running, self.captured, self.available.as_deref())
     }
 }
 

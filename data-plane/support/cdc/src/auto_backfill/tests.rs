@@ -1,6 +1,6 @@
 //! Tests the queue of automatic reads, and the reports of withheld tables.
 
-use towpath_connect::{ConnectorError, OffsetMap};
+use towpath_connect::{ConnectorError, GapScope, OffsetMap};
 use towpath_testkit::cdc::missing_data;
 
 use super::*;
@@ -63,7 +63,7 @@ async fn delayed_reload_is_reported_with_its_cause_and_is_not_downgraded() {
     requests.backfill("a.big", "test");
     requests.schedule_reload("a.t", "test");
     requests.backfill("a.t", "test");
-    assert_eq!(requests.findings(), []);
+    assert_eq!(requests.delayed_reloads(), None);
     tokio::time::advance(REPORT_DELAY).await;
     let text = missing_data(&requests.findings()).unwrap();
     assert!(
@@ -109,7 +109,12 @@ fn reload_without_auto_backfill_is_an_ordinary_backfill_after_its_truncation() {
         requests.schedule_reload("a.t", "test");
         requests.disable_auto_backfill(skipped);
         assert_eq!(requests.names(), ["a.t"]);
-        assert!(requests.findings().is_empty() && !requests.awaits_truncation("a.t"));
+        assert!(requests.unread.contains("a.t") && !requests.awaits_truncation("a.t"));
+        let abandoned = gaps(&requests, "abandoned-reload");
+        assert_eq!(
+            (abandoned.contains_key("a.v"), abandoned.contains_key("a.t")),
+            (true, extent.is_none())
+        );
         assert_eq!(requests.current_extent(), extent);
         requests.mark_truncated();
         assert_eq!(requests.current_extent(), None);
@@ -150,4 +155,31 @@ fn run_fails_while_a_table_is_withheld_or_its_reload_is_paused() {
             .unwrap()
             .contains("resume-snapshot")
     );
+}
+
+/// The occurrence of each table's gap with this cause.
+fn gaps(requests: &Requests, cause: &str) -> BTreeMap<String, String> {
+    let all = requests.findings().into_iter().filter_map(|finding| finding.gaps);
+    let items = all.filter(|gaps| gaps.cause == cause).flat_map(|gaps| gaps.items);
+    let entries = items.map(|gap| match gap.scope {
+        GapScope::Table(table) => (table, gap.occurrence),
+        other => panic!("{other:?} is not a table"),
+    });
+    entries.collect()
+}
+
+#[test]
+fn reload_is_a_gap_across_restarts_until_the_table_is_refilled() {
+    let mut requests = Requests::default();
+    requests.schedule_reload("a.t", "test");
+    requests.send_one_row("a.u");
+    let waiting = gaps(&requests, "reload");
+    requests.mark_truncated();
+    let mut offset = OffsetMap::new();
+    requests.store_fields(&mut offset);
+
+    let mut restored = Requests::from_offset(&offset).unwrap();
+    assert_ne!(gaps(&restored, "reload")["a.t"], waiting["a.t"]);
+    restored.finish_table("SUCCEEDED", &mut Notifier::new(&settings("")).unwrap());
+    assert_eq!(restored.findings(), []);
 }

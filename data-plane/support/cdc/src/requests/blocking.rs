@@ -77,6 +77,9 @@ impl Requests {
         }
         if !self.blocking.is_empty() {
             let request = self.blocking.remove(0);
+            for table in request.whole_tables().filter(|_| has_succeeded) {
+                self.mark_read(table);
+            }
             self.note_outcome(&request.tables, has_succeeded);
         }
         self.refresh();

@@ -179,8 +179,12 @@ impl Requests {
         notifier.incremental(self.correlation_id.as_deref(), "TABLE_SCAN_COMPLETED", &data);
         let read = self.queue.remove(0);
         self.backfills.note_end(&read, rows);
+        let has_succeeded = matches!(status, "SUCCEEDED" | "EMPTY");
+        if has_succeeded && read.covers_table() {
+            self.mark_read(table);
+        }
         if read.automatic.is_none() {
-            self.note_outcome(&[read.name], matches!(status, "SUCCEEDED" | "EMPTY"));
+            self.note_outcome(&[read.name], has_succeeded);
         }
         if read.automatic == Some(Extent::Table) {
             self.withheld.remove(table);

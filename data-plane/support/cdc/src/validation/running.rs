@@ -7,9 +7,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use tokio::time::{Instant, timeout};
+use towpath_connect::error::Chain;
 use towpath_connect::{ConnectorError, Finding, FindingKind, Result, Severity};
 
 use super::Findings;
+use super::known_tables::{Available, KnownTables};
 use crate::filter_history::MAX_ADDED_TABLES;
 use crate::requests::Requests;
 use crate::{CommonSettings, FilterHistory, TableId};
@@ -23,6 +25,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const SETTINGS_INTERVAL: Duration = Duration::from_secs(300);
 /// A check is repeated no sooner than this multiple of its duration, which limits its cost with thousands of tables.
 const PAUSE_FACTOR: u32 = 10;
+/// A longer list of tables is not stored, because every offset commit would repeat it.
+const MAX_STORED_BYTES: usize = 64 << 10;
 
 /// The checks of one kind of database, on an open connection.
 #[async_trait]
@@ -51,14 +55,52 @@ struct Results {
     /// The qualified names of the captured tables. `None` until they have been listed.
     captured: Option<BTreeSet<String>>,
     /// See [`Findings::set_available`].
-    available: Option<BTreeMap<String, TableId>>,
+    available: Option<KnownTables>,
+    /// `available` as the offset has it. It lags until the task has taken `late`, so that a restart finds those again.
+    stored: Option<Arc<str>>,
+    is_stored_current: bool,
+    /// Whether `available` is from the offset, and no check has been attempted since.
+    awaits_comparison: bool,
+    /// The steps whose last attempt failed, with the error if the attempt before it failed too.
+    failures: BTreeMap<Step, Option<String>>,
     /// The tables that had rows when they became available, each with the time of the last check before that.
     late: BTreeMap<TableId, Instant>,
     /// The names that have left `captured`, until [`ServerFindings::forget_dropped_tables`] takes them.
     dropped: BTreeSet<String>,
 }
 
+/// What can fail in the background.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Step {
+    Connection,
+    Tables,
+    Settings,
+}
+
 impl Results {
+    fn failure(&self) -> Option<Finding> {
+        let mut failures = self.failures.iter();
+        let (step, error) = failures.find_map(|(step, error)| Some((step, error.as_ref()?)))?;
+        let query_fix =
+            "end the transactions that lock the tables, or grant the privilege that the error names";
+        let (subject, fix) = match step {
+            Step::Connection => (
+                "server",
+                "make sure that the connector's user can open an additional connection",
+            ),
+            Step::Tables => ("captured tables", query_fix),
+            Step::Settings => ("server's settings", query_fix),
+        };
+        let message =
+            format!("the {subject} cannot be checked, so missing changes can go unnoticed: {error}");
+        Some(Finding::new(
+            FindingKind::CheckFailed,
+            Severity::Degraded,
+            message,
+            fix,
+        ))
+    }
+
     fn set_captured(&mut self, captured: Option<BTreeSet<String>>) {
         // If a name has appeared too, a missing table may only have been renamed.
         if let (Some(previous), Some(current)) = (&self.captured, &captured)
@@ -76,13 +118,17 @@ impl ServerFindings {
     pub(super) fn new(
         tables: Vec<Finding>,
         captured: Option<Vec<String>>,
-        available: Option<BTreeMap<String, TableId>>,
+        available: Option<&[Available]>,
     ) -> Self {
         Self(Arc::new(Mutex::new(Results {
             tables,
             settings: Vec::new(),
             captured: captured.map(BTreeSet::from_iter),
-            available,
+            available: available.map(KnownTables::new),
+            stored: None,
+            is_stored_current: false,
+            awaits_comparison: false,
+            failures: BTreeMap::new(),
             late: BTreeMap::new(),
             dropped: BTreeSet::new(),
         })))
@@ -90,7 +136,51 @@ impl ServerFindings {
 
     pub fn current(&self) -> Vec<Finding> {
         let results = self.lock();
-        results.tables.iter().chain(&results.settings).cloned().collect()
+        let found = results.tables.iter().chain(&results.settings).cloned();
+        found.chain(results.failure()).collect()
+    }
+
+    /// Makes the first check compare the available tables with those of the stored offset.
+    pub(crate) fn restore_tables(&self, stored: &str) {
+        let mut results = self.lock();
+        results.available = Some(KnownTables::decode(stored));
+        (results.stored, results.awaits_comparison) = (Some(stored.into()), true);
+    }
+
+    /// Makes the first check accept whatever tables are available. Call it before the checks begin.
+    pub fn discard_stored_tables(&self) {
+        let mut results = self.lock();
+        (results.available, results.stored, results.awaits_comparison) = (None, None, false);
+    }
+
+    /// The text for [`Self::restore_tables`].
+    pub(crate) fn stored_tables(&self) -> Option<Arc<str>> {
+        let mut results = self.lock();
+        if !results.is_stored_current && results.late.is_empty() {
+            let text = results.available.as_ref().map(KnownTables::encode);
+            results.stored = text.filter(|text| text.len() <= MAX_STORED_BYTES).map(Arc::from);
+            results.is_stored_current = true;
+        }
+        results.stored.clone()
+    }
+
+    /// Whether a table may have become available that [`Self::report_late_tables`] has not seen yet.
+    pub fn is_comparing(&self) -> bool {
+        let results = self.lock();
+        results.awaits_comparison || !results.late.is_empty()
+    }
+
+    /// Returns whether this is the step's first failure in a row. That one is not reported, because DDL can cause it.
+    fn note_attempt(&self, step: Step, error: Option<String>) -> bool {
+        let mut results = self.lock();
+        results.awaits_comparison &= step != Step::Tables && error.is_none();
+        let earlier = results.failures.remove(&step);
+        let Some(error) = error else { return false };
+        if earlier == Some(None) {
+            tracing::warn!(?step, error, "the server cannot be checked");
+        }
+        results.failures.insert(step, earlier.is_some().then_some(error));
+        earlier.is_none()
     }
 
     /// Whether [`Self::forget_dropped_tables`] or [`Self::report_late_tables`] has anything to do.
@@ -125,15 +215,14 @@ impl ServerFindings {
         }
     }
 
-    /// The tables whose keys the previous check lacked.
-    fn newly_available(&self, current: Option<&BTreeMap<String, TableId>>) -> Vec<TableId> {
+    fn newly_available(&self, current: Option<&[Available]>) -> Vec<TableId> {
         let results = self.lock();
         let Some((previous, current)) = results.available.as_ref().zip(current) else {
             return Vec::new();
         };
-        let new = current.iter().filter(|(key, _)| !previous.contains_key(*key));
+        let new = current.iter().filter(|table| !previous.covers(table));
         let room = MAX_ADDED_TABLES.saturating_sub(results.late.len());
-        new.map(|(_, id)| id.clone()).take(room).collect()
+        new.map(|available| available.table.clone()).take(room).collect()
     }
 
     /// Whether the filters are known to match no table.
@@ -178,7 +267,12 @@ impl CheckSchedule {
         }
     }
 
-    /// Runs the checks that are due. A check that fails keeps its earlier findings.
+    /// Notes whether the connection for the checks works. Call it once for each round.
+    pub fn note_connection(&self, error: Option<String>) {
+        self.findings.note_attempt(Step::Connection, error);
+    }
+
+    /// Runs the checks that are due. A check that fails keeps its earlier findings, and is reported if it fails again.
     ///
     /// # Errors
     /// If a check fails or times out. The caller must then discard the connection.
@@ -187,20 +281,34 @@ impl CheckSchedule {
         let began = Instant::now();
         if began >= self.tables_due_at {
             let outcome = timeout(CHECK_TIMEOUT, self.check_tables(checks)).await;
-            self.tables_due_at = began + CHECK_INTERVAL.max(began.elapsed() * PAUSE_FACTOR);
-            outcome.map_err(timed_out)??;
+            let outcome = outcome.map_err(timed_out).flatten();
+            self.tables_due_at = self.end_attempt(Step::Tables, began, outcome.as_ref().err());
+            outcome?;
             self.checked_at = began;
         }
         let began = Instant::now();
         if began >= self.settings_due_at {
             let outcome = timeout(CHECK_TIMEOUT, self.check_settings(checks)).await;
-            self.settings_due_at = began + CHECK_INTERVAL.max(began.elapsed() * PAUSE_FACTOR);
-            let loses_data = outcome.map_err(timed_out)??;
+            let outcome = outcome.map_err(timed_out).flatten();
+            self.settings_due_at = self.end_attempt(Step::Settings, began, outcome.as_ref().err());
+            let loses_data = outcome?;
             if !loses_data {
                 self.settings_due_at = began + SETTINGS_INTERVAL;
             }
         }
         Ok(())
+    }
+
+    /// Returns when the check is due again. After a first failure, that is in the next round, which decides the report.
+    fn end_attempt(&self, step: Step, began: Instant, error: Option<&ConnectorError>) -> Instant {
+        if self
+            .findings
+            .note_attempt(step, error.map(|error| Chain(error).to_string()))
+        {
+            Instant::now()
+        } else {
+            began + CHECK_INTERVAL.max(began.elapsed() * PAUSE_FACTOR)
+        }
     }
 
     async fn check_tables(&mut self, checks: &mut dyn Checks) -> Result<()> {
@@ -214,14 +322,15 @@ impl CheckSchedule {
             .running
             .retain(|finding| finding.kind != FindingKind::Setting);
         let mut late = Vec::new();
-        for table in self.findings.newly_available(found.available.as_ref()) {
+        for table in self.findings.newly_available(found.available.as_deref()) {
             if checks.has_earlier_rows(&table).await? {
                 late.push((table, self.checked_at));
             }
         }
         let mut results = self.findings.lock();
         results.late.extend(late);
-        results.available = found.available;
+        results.available = found.available.as_deref().map(KnownTables::new);
+        results.is_stored_current = false;
         for finding in &found.running {
             if finding.severity > Severity::Notice && !results.tables.contains(finding) {
                 tracing::warn!(key = finding.key, "{finding}");
@@ -244,3 +353,6 @@ impl CheckSchedule {
         Ok(loses_data)
     }
 }
+
+#[cfg(test)]
+mod tests;
