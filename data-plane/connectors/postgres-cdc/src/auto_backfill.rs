@@ -14,9 +14,7 @@ mod probes;
 mod publishing;
 mod survey;
 
-pub(crate) use self::baseline::{
-    Baseline, TableKey, select_for_snapshot, take_if_missing, warn_of_lost_reads,
-};
+pub(crate) use self::baseline::{Baseline, TableKey, select_for_snapshot, stale_tables, take_if_missing};
 pub(crate) use self::check::Check;
 pub(crate) use self::fingerprint::Reaction;
 pub(crate) use self::probes::has_unchecked_key;

@@ -2,13 +2,14 @@
 
 use std::mem;
 
+use towpath_cdc::shell_word;
 use towpath_connect::{ConnectorError, Result};
 use tracing::warn;
 
 use crate::database::Database;
 use crate::position::Position;
 use crate::server_history::Server;
-use crate::settings::{Settings, WhenAhead};
+use crate::settings::{Settings, TRUNCATE_KEY, WhenAhead};
 use crate::slot::Slot;
 
 /// Why the changes after an offset are not available.
@@ -54,11 +55,23 @@ impl Gap {
         reason
     }
 
-    pub(crate) fn error(&self, position: &Position) -> ConnectorError {
+    pub(crate) fn error(&self, position: &Position, settings: &Settings, connector: &str) -> ConnectorError {
+        let name = shell_word(connector);
+        let reset = format!(
+            "run `kcctl stop connector {name}`, `kcctl reset offsets {name}` and `kcctl resume connector {name}`"
+        );
+        let alternative = match (settings.truncates_copies, settings.common.auto_backfill) {
+            (true, _) => reset,
+            (false, Some(_)) => format!("set `{TRUNCATE_KEY}=true` and {reset}"),
+            (false, None) => format!(
+                "{reset}. Either way, copies keep the rows that were deleted meanwhile, unless you first set \
+                 `{TRUNCATE_KEY}=true` and `skipped.operations=none`, which empties the copies"
+            ),
+        };
         let message = |check| {
             format!(
                 "the changes after the stored offset {} are not available: {}. {check}To start over with a new snapshot, \
-                 set `snapshot.mode=when_needed`, or stop the connector and reset its offsets",
+                 set `snapshot.mode=when_needed`, or {alternative}",
                 position.resume,
                 self.reason()
             )

@@ -33,6 +33,7 @@ pub(crate) fn definition() -> ConfigDef {
     .pass_through("database.")
     .pass_through("driver.")
     .claim_with(crate::claims::claims)
+    .probe_claims_with(|config| Box::pin(crate::claims::probe(config)))
     .warn_with(crate::validation::property_warnings);
     unsupported().into_iter().fold(definition, ConfigDef::unsupported)
 }
@@ -158,6 +159,10 @@ fn content() -> Vec<ConfigKey> {
         text("snapshot.locking.mode", "none")
             .low()
             .doc("With `shared`, a snapshot locks its tables against schema changes."),
+        ConfigKey::boolean(crate::settings::TRUNCATE_KEY).default_null().low().doc(
+            "Whether an initial snapshot begins with a truncate event for each table, unless the task has just created the \
+             publication. By default, only for a source of `kcctl replicate`.",
+        ),
     ]
 }
 

@@ -10,14 +10,28 @@ use towpath_postgres_wire::{Connection, quote_identifier, quote_literal};
 use tracing::{info, warn};
 
 use crate::auto_backfill::{self, Survey};
-use crate::database::{Database, is_true, joined, parsed, quoted};
+use crate::database::{Database, UNDEFINED_TABLE, is_true, joined, parsed, quoted};
 use crate::partitions::Partitions;
 use crate::settings::{Creation, ReplicaIdentity, Settings};
 use crate::slot;
 
+/// The errors of a statement whose catalog rows were changed by another session after they were read: a missing table,
+/// schema or entry, and a duplicate publication or entry.
+const CONCURRENT_CHANGES: [&str; 5] = [UNDEFINED_TABLE, "3F000", "42704", "42710", "23505"];
+
+/// An SQL condition for a row `c` of `pg_class`: the server would refuse its updates and deletes if it were published.
+pub(crate) const LACKS_IDENTITY: &str = "c.relkind = 'r' AND c.relreplident <> 'f' AND NOT EXISTS ( \
+    SELECT FROM pg_catalog.pg_index i WHERE i.indrelid = c.oid AND i.indisvalid AND i.indimmediate \
+    AND (c.relreplident = 'd' AND i.indisprimary OR c.relreplident = 'i' AND i.indisreplident))";
+
+pub(crate) enum Prepared {
+    Created,
+    /// Has the tables that the publication did not publish before.
+    Existing(Vec<TableId>),
+}
+
 /// Must run before the slot is created: the server cannot decode changes that are older than the publication.
-/// Returns the tables that an existing publication did not publish before.
-pub(crate) async fn prepare(database: &mut Database, has_position: bool) -> Result<Vec<TableId>> {
+pub(crate) async fn prepare(database: &mut Database, has_position: bool) -> Result<Prepared> {
     let settings = database.settings.clone();
     let (publication, name) = (&settings.publication, &settings.publication.name);
     let tables = database.captured_tables().await?;
@@ -71,16 +85,16 @@ pub(crate) async fn prepare(database: &mut Database, has_position: bool) -> Resu
                          `table.include.list` and `schema.include.list`"
                     )));
                 }
-                Some(oid) => return update(database, oid, &tables).await,
+                Some(oid) => return update(database, oid, &tables).await.map(Prepared::Existing),
             }
         }
-        (Some(_), _) => return Ok(Vec::new()),
+        (Some(_), _) => return Ok(Prepared::Existing(Vec::new())),
     };
     // The check comes first, so that a restart of the failed task finds the same state.
     if !has_position {
         slot::refuse_existing(database).await?;
     }
-    run(database, &statement).await.map(|()| Vec::new())
+    run(database, &statement).await.map(|()| Prepared::Created)
 }
 
 /// Removes unlogged tables, which a publication cannot contain.
@@ -160,6 +174,15 @@ async fn run(database: &mut Database, statement: &str) -> Result<()> {
     match database.connection.query(statement).await {
         Ok(_) => Ok(()),
         Err(error) if error.is_transient() => Err(error.into()),
+        Err(error)
+            if error
+                .code()
+                .is_some_and(|code| CONCURRENT_CHANGES.contains(&code)) =>
+        {
+            Err(ConnectorError::retriable(format!(
+                "another session changed the tables or the publication while it was being prepared: {error}"
+            )))
+        }
         Err(error) => {
             let advice = "run it as a superuser or as the owner of the tables, or change `publication.autocreate.mode`";
             Err(

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use towpath_cdc::filter::{Patterns, Selection};
-use towpath_cdc::{CommonSettings, QueryTimeout, TableId};
+use towpath_cdc::{CommonSettings, Operation, QueryTimeout, SnapshotWhen, TableId};
 use towpath_connect::{ConfigMap, Result};
 use towpath_connector_kit::{SettingError, Values};
 use towpath_postgres_types::{Catalog, KeyChoice, TypeOptions};
@@ -11,6 +11,7 @@ use towpath_postgres_types::{Catalog, KeyChoice, TypeOptions};
 use crate::keys::Postgres;
 
 pub(crate) const RETENTION_KEY: &str = "slot.retention.warning.bytes";
+pub(crate) const TRUNCATE_KEY: &str = "snapshot.truncate";
 
 #[derive(Clone)]
 pub(crate) struct Settings {
@@ -22,6 +23,8 @@ pub(crate) struct Settings {
     pub(crate) message_prefixes: Selection,
     pub(crate) on_unreliable_key: UnreliableKeyMode,
     pub(crate) locks_tables: bool,
+    /// `snapshot.truncate`.
+    pub(crate) truncates_copies: bool,
     pub(crate) status_interval: Duration,
     pub(crate) replication_timeout: Duration,
     /// Zero if `source.xmin` is not filled in.
@@ -130,6 +133,7 @@ impl Settings {
                     ));
                 }
             },
+            truncates_copies: truncates_copies(values, &common)?,
             status_interval: values.duration_ms("status.update.interval.ms"),
             replication_timeout: values.duration_ms("replication.timeout.ms"),
             xmin_interval: values.duration_ms("xmin.fetch.interval.ms"),
@@ -184,6 +188,30 @@ fn read_common(values: &Values<'_, Postgres>) -> Result<CommonSettings, SettingE
     let mut common = CommonSettings::read(&others, "schema")?;
     common.filters.tables.excluded = Patterns::read(values, EXCLUDED)?;
     Ok(common)
+}
+
+/// A task without an offset cannot tell a reset from a first start, where a truncation could empty a preloaded or shared
+/// target. The default is therefore true only with the slot name and settings of `kcctl replicate`, which owns its target.
+fn truncates_copies(values: &Values<'_, Postgres>, common: &CommonSettings) -> Result<bool, SettingError> {
+    if values.untrimmed(TRUNCATE_KEY).is_some() {
+        let truncates = values.flag(TRUNCATE_KEY);
+        if truncates && common.skipped_operations.contains(&Operation::Truncate) {
+            return Err(SettingError::new(
+                TRUNCATE_KEY,
+                "needs truncate events; set `skipped.operations=none`",
+            ));
+        }
+        return Ok(truncates);
+    }
+    let pipeline = values.text("slot.name").strip_prefix("towpath_");
+    let is_hash = |text: &str| text.len() == 8 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    Ok(pipeline
+        .and_then(|name| name.rsplit_once('_'))
+        .is_some_and(|(_, hash)| is_hash(hash))
+        && common.auto_backfill.is_some()
+        && common.snapshot.mode.when == SnapshotWhen::Initially
+        && values.is("publication.autocreate.mode", "filtered")
+        && values.given.get("topic.creation.default.partitions") == Some("1"))
 }
 
 impl SlotSettings {

@@ -12,12 +12,12 @@ use async_trait::async_trait;
 use tokio::time::Instant;
 use towpath_cdc::modes::FailureMode;
 use towpath_cdc::snapshot::{PartReader, Parts, Progress, Range, Readers, Received, RowSink};
-use towpath_cdc::{Batch, CommonState, Marker, Row};
+use towpath_cdc::{Batch, Change, CommonState, Marker, Row};
 use towpath_connect::{ConnectorError, OffsetMap, Result};
 use towpath_postgres_wire::{Connection, Error, Fetched, Tuple, quote_literal};
 
 use self::plan::TableRead;
-use crate::auto_backfill::select_for_snapshot;
+use crate::auto_backfill::{TableKey, select_for_snapshot};
 use crate::database::{Database, UNDEFINED_TABLE, joined, quoted};
 use crate::records::Records;
 
@@ -31,6 +31,8 @@ pub(crate) struct Snapshot {
     readers: Readers<Connection, ReadRow>,
     /// Whether a row that cannot be converted is skipped.
     skips_failures: bool,
+    /// Whether the next read begins with the tables' truncate events.
+    pub(crate) needs_truncations: bool,
 }
 
 /// A row is converted when it arrives, because the marker of the row before it depends on whether it is skipped.
@@ -145,6 +147,7 @@ impl Snapshot {
             tables: reads,
             readers: Readers::new(parts, connections, &settings.query_timeout),
             skips_failures: settings.common.on_event_failure != FailureMode::Fail,
+            needs_truncations: false,
         })
     }
 
@@ -157,6 +160,9 @@ impl Snapshot {
         offset: &OffsetMap,
         deadline: Instant,
     ) -> Result<bool> {
+        if std::mem::take(&mut self.needs_truncations) {
+            self.emit_truncations(records, batch)?;
+        }
         let mut output = Output {
             tables: &mut self.tables,
             records,
@@ -165,6 +171,21 @@ impl Snapshot {
             skips_failures: self.skips_failures,
         };
         self.readers.read(&mut output, deadline).await
+    }
+
+    /// A table that awaits a reload is emptied by that.
+    fn emit_truncations(&self, records: &mut Records, batch: &mut Batch) -> Result<()> {
+        for TableRead { captured, .. } in &self.tables {
+            let key = TableKey::new(&captured.layout.name);
+            if !records
+                .baseline
+                .as_ref()
+                .is_some_and(|baseline| baseline.awaits_reload(key))
+            {
+                records.emit(captured, Change::Truncate, batch)?;
+            }
+        }
+        Ok(())
     }
 
     pub(crate) fn progress(&self) -> Progress {

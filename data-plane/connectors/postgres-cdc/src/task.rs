@@ -16,7 +16,7 @@ use towpath_connect::{ConfigMap, Finding, OffsetMap, Result, SourceTaskContext};
 use self::backlog::Backlog;
 use self::capture::Capture;
 use crate::database::{Database, quoted};
-use crate::settings::Settings;
+use crate::settings::{Settings, WhenAhead};
 use crate::validation;
 
 pub(crate) struct PostgresTask {
@@ -51,6 +51,10 @@ impl Running for PostgresTask {
         match capture.connect().await {
             Err(error) if capture.is_creating_slot() => tracing::warn!("{}", error.message()),
             outcome => outcome?,
+        }
+        // A snapshot reads all tables. `trust_slot` follows `pg_upgrade`, which recreates the publication's entries.
+        if capture.is_in_snapshot() || settings.slot.when_ahead == WhenAhead::TrustSlot {
+            server.discard_stored_tables();
         }
         let task = Self {
             backlog: Backlog::watch(
@@ -91,7 +95,12 @@ impl Running for PostgresTask {
     }
 
     fn activity(&self) -> SourceActivity {
-        self.capture.activity()
+        match self.capture.activity() {
+            SourceActivity::Idle | SourceActivity::CaughtUp { .. } if self.server.is_comparing() => {
+                SourceActivity::Busy("checking the catalog")
+            }
+            activity => activity,
+        }
     }
 
     fn findings(&self) -> Vec<Finding> {
@@ -132,7 +141,7 @@ async fn without_empty_tables(mut database: Database, mut tables: Vec<TableId>) 
     limit_start_checks(async {
         for index in (0..tables.len()).rev() {
             let sql = format!(
-                "SET lock_timeout = '1s'; SELECT 1 FROM {} LIMIT 1",
+                "SET LOCAL lock_timeout = '1s'; SELECT 1 FROM {} LIMIT 1",
                 quoted(&tables[index])
             );
             if database

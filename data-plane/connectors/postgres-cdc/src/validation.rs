@@ -3,6 +3,7 @@
 //! A finding is an error only if the task is certain to fail. Everything else is a warning, so that a configuration
 //! that works in Debezium, or belongs to a running connector, stays acceptable.
 
+mod advice;
 mod columns;
 mod copies;
 mod identity;
@@ -101,7 +102,7 @@ impl Checks for RunningChecks<'_> {
         if settings.common.auto_backfill.is_none() {
             let publication = publication::Publication::read(connection, settings, &tables).await?;
             publication.check_lacking(&|table| publication.publishes(table), findings);
-            findings.set_available(publication.entries());
+            findings.set_published(publication.entries(connection).await?);
         }
         Ok(())
     }
@@ -235,7 +236,7 @@ async fn check_connected(
         server.check_replication(settings, findings).await;
     }
     if streams && settings.slot.is_failover {
-        server.check_failover(findings);
+        server.check_failover(settings, findings);
     }
     let tables = Tables::read(connection, settings).await?;
     if purpose == Purpose::Validation {
@@ -260,6 +261,10 @@ async fn check_connected(
             // This is no problem for an existing connector, but `kcctl replicate` must not adopt another pipeline's slot.
             findings.recommend("slot.name", vec![settings.slot.name.clone()]);
         }
+        if server.supports_failover() {
+            findings.recommend("slot.failover", vec!["true".to_owned()]);
+        }
+        copies::check_policies(&tables, findings);
         copies::check(connection, settings, findings).await?;
     }
     Ok(())

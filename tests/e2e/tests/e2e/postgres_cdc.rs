@@ -211,7 +211,21 @@ async fn conflicting_copy_of_a_connector_is_rejected_also_after_a_leader_change(
     cluster.rest.create(&ledger.name, ledger.source.clone()).await;
     ledger.wait_for_slot("active").await;
     let mut copy = ledger.source.clone();
-    merge(&mut copy, json!({ "topic.prefix": "copy" }));
+    merge(
+        &mut copy,
+        json!({ "topic.prefix": "copy", "table.include.list": "public.t,public.other" }),
+    );
+    // Another spelling of 127.0.0.1, which only the server's identity reveals.
+    let mut alias = copy.clone();
+    merge(&mut alias, json!({ "database.hostname": "127.1" }));
+    let (status, body) = cluster
+        .rest
+        .call(Method::PUT, "/connectors/copy/config", Some(&alias))
+        .await;
+    assert!(
+        status == 400 && body.to_string().contains("`publication.name` is in use"),
+        "{body}"
+    );
     for is_restarted in [false, true] {
         if is_restarted {
             cluster.kill_control_plane().await;

@@ -7,7 +7,7 @@ use towpath_cdc::requests::Requests;
 use towpath_connect::{ConnectorError, Finding, OffsetMap, OffsetValue, Result};
 use towpath_postgres_types::{ListedTable, tables_with_two_keys};
 use towpath_postgres_wire::{Relation, quote_literal};
-use tracing::{info, warn};
+use tracing::info;
 
 use super::check::read_survey;
 use super::fingerprint::{Column, Fingerprint, Reaction, hash};
@@ -268,23 +268,18 @@ async fn first_baseline(database: &mut Database, survey: &Survey, is_resumed: bo
     Ok(baseline)
 }
 
-/// Logs the tables that the next check would have read, if `auto.backfill` had not been turned off.
-pub(crate) async fn warn_of_lost_reads(database: &mut Database, baseline: &Baseline) -> Result<()> {
+/// The tables that the next check would have read, if `auto.backfill` had not been turned off.
+pub(crate) async fn stale_tables(database: &mut Database, baseline: &Baseline) -> Result<Vec<String>> {
     let is_stale = |name: &String| {
         let print = baseline.tables.get(&TableKey::new(name));
         print.is_some_and(|print| print.evidence.reaction >= Reaction::Backfill)
     };
     let tables = database.captured_tables().await?;
-    let stale: Vec<_> = tables
+    Ok(tables
         .iter()
         .map(|table| table.id.to_string())
         .filter(is_stale)
-        .collect();
-    if !stale.is_empty() {
-        warn!(tables = ?stale, "`auto.backfill` was turned off before these tables were read again, so their copies \
-            have missed changes; empty the copies and backfill the tables");
-    }
-    Ok(())
+        .collect())
 }
 
 /// Runs in a snapshot's transaction. Takes the baseline unless there is one, and removes the tables that are not copied.

@@ -12,16 +12,14 @@ impl Survey {
             .key_flaw()
             .or_else(|| self.identity_flaw(table))
             .or_else(|| self.layout_flaw(table, settings))
-            .or_else(|| table.privilege_flaw(settings))
+            .or_else(|| table.privilege_flaw(&self.role, settings))
             .or_else(|| self.publication_flaw(table, settings))
     }
 
     /// Describes a table whose topic does not follow the rows that the connector's role can read.
     pub(crate) fn comparison_flaw(&self, table: &Surveyed, settings: &Settings) -> Option<String> {
-        self.layout_flaw(table, settings).or_else(|| {
-            let flaw = "row-level security can hide its rows; give the connector's role `BYPASSRLS`";
-            table.own.has_row_security.then(|| flaw.to_owned())
-        })
+        self.layout_flaw(table, settings)
+            .or_else(|| table.row_security_flaw(&self.role))
     }
 
     /// Describes a replica identity that lacks part of the record key, or that the server does not accept.
@@ -33,7 +31,8 @@ impl Survey {
         if let Some(Relation { quoted, .. }) = table.relations().find(lacks_key) {
             return Some(format!(
                 "the replica identity of {quoted} does not contain the record key; use a primary key that is not \
-                 deferrable with `REPLICA IDENTITY DEFAULT`, or run `ALTER TABLE {quoted} REPLICA IDENTITY FULL;`"
+                 deferrable with `REPLICA IDENTITY DEFAULT`, or run `ALTER TABLE {quoted} REPLICA IDENTITY FULL;` unless a \
+                 publication lists its columns"
             ));
         }
         let Relation { quoted, .. } = self.without_identity(table)?;
@@ -78,14 +77,15 @@ impl Survey {
         }
         if table.publication.is_none() {
             return Some(format!(
-                "it is not in the publication; as its owner, run `ALTER PUBLICATION {publication} ADD TABLE ONLY {};`",
+                "it is not in the publication; as a superuser or the owner of both, run `ALTER PUBLICATION \
+                 {publication} ADD TABLE ONLY {};`",
                 quoted(id)
             ));
         }
         if !self.publication.has_all_operations {
             return Some(format!(
-                "the publication omits operations; run `ALTER PUBLICATION {publication} SET (publish = 'insert, \
-                 update, delete, truncate');`"
+                "the publication omits operations; once all of its tables have a replica identity, run `ALTER PUBLICATION \
+                 {publication} SET (publish = 'insert, update, delete, truncate');`"
             ));
         }
         let is_omitted = |one: &&Attribute| {
@@ -118,23 +118,24 @@ impl Surveyed {
         ))
     }
 
-    fn privilege_flaw(&self, settings: &Settings) -> Option<String> {
+    fn privilege_flaw(&self, role: &str, settings: &Settings) -> Option<String> {
         let id = &self.listed.id;
         let is_denied = |one: &Attribute| {
             !one.is_readable && (one.column.is_key || settings.common.filters.admits_column(id, &one.name))
         };
         if !self.own.has_schema_usage || self.own.attributes.iter().any(is_denied) {
             return Some(format!(
-                "the connector's role may not read it; grant that role `USAGE ON SCHEMA {}` and `SELECT ON {}`. To \
-                 publish the table, the role must also own it",
+                "the connector's role may not read it; run `GRANT USAGE ON SCHEMA {} TO {role}; GRANT SELECT ON {} TO {role};`",
                 quote_identifier(&id.namespace),
                 quoted(id)
             ));
         }
-        self.own.has_row_security.then(|| {
-            "row-level security can hide its rows from a backfill; give the connector's role `BYPASSRLS`"
-                .to_owned()
-        })
+        self.row_security_flaw(role)
+    }
+
+    fn row_security_flaw(&self, role: &str) -> Option<String> {
+        let describe = || format!("row-level security can hide its rows; run `ALTER ROLE {role} BYPASSRLS;`");
+        self.own.has_row_security.then(describe)
     }
 }
 

@@ -51,6 +51,8 @@ pub(crate) struct Survey {
     pub(super) publication: Publication,
     /// Whether the server requires the generated columns of a replica identity to be published.
     pub(super) checks_generated_identity: bool,
+    /// The connector's role, quoted for SQL.
+    pub(super) role: String,
 }
 
 #[derive(Default)]
@@ -159,7 +161,11 @@ impl Survey {
                 listed,
             });
         }
+        let role = connection
+            .query("SELECT pg_catalog.quote_ident(current_user)")
+            .await?;
         Ok(Self {
+            role: role.first().and_then(|row| parsed(row, 0)).unwrap_or_default(),
             tables,
             publication,
             checks_generated_identity: connection.server_version() >= 180_000,

@@ -9,6 +9,7 @@ use towpath_postgres_wire::{quote_identifier, quote_literal};
 use super::chunks::Reader;
 use crate::database::{Database, is_true, quoted};
 use crate::position::Position;
+use crate::publication::LACKS_IDENTITY;
 use crate::records::Records;
 use crate::settings::{Creation, Settings};
 
@@ -49,7 +50,11 @@ async fn check_published(database: &mut Database, reader: &Reader) -> Result<()>
          JOIN pg_catalog.pg_namespace n ON n.nspname = t.schemaname \
          JOIN pg_catalog.pg_class c ON c.relnamespace = n.oid AND c.relname = t.tablename \
          WHERE t.pubname = {} AND c.oid IN (SELECT {oid}::oid UNION SELECT relid FROM pg_catalog.pg_partition_tree({oid}::oid) \
-         UNION SELECT relid FROM pg_catalog.pg_partition_ancestors({oid}::oid))) FROM pg_catalog.pg_class WHERE oid = {oid}",
+         UNION SELECT relid FROM pg_catalog.pg_partition_ancestors({oid}::oid))), \
+         (SELECT string_agg(format('ALTER TABLE %s.%I REPLICA IDENTITY FULL; ', relnamespace::regnamespace, relname), '') \
+          FROM pg_catalog.pg_class c WHERE {LACKS_IDENTITY} \
+          AND oid IN (SELECT {oid}::oid UNION SELECT relid FROM pg_catalog.pg_partition_tree({oid}::oid))) \
+         FROM pg_catalog.pg_class WHERE oid = {oid}",
         quote_literal(&publication.name)
     );
     let rows = database.connection.query(&sql).await?;
@@ -61,12 +66,13 @@ async fn check_published(database: &mut Database, reader: &Reader) -> Result<()>
         return Ok(());
     } else {
         format!(
-            "ALTER PUBLICATION {} ADD TABLE {}",
+            "ALTER PUBLICATION {} ADD TABLE ONLY {}",
             quote_identifier(&publication.name),
             quoted(id)
         )
     };
+    let identities = rows.first().and_then(|row| row.text(2)).unwrap_or_default();
     Err(ConnectorError::config(format!(
-        "the table {id} is not published, so its later changes would not be captured; run `{fix};`"
+        "the table {id} is not published, so its later changes would not be captured; run `{identities}{fix};`"
     )))
 }

@@ -146,6 +146,10 @@ impl Reader {
     pub(crate) async fn probe(&self, database: &mut Database) -> Result<()> {
         let sql = format!("{} LIMIT 0", self.select(&Cursor::default()));
         match query(database, &sql).await {
+            // The server has rejected the request's condition, or the role's access.
+            Err(error) if error.code().is_some() && !error.is_transient() => {
+                Err(ConnectorError::config(self.failure(error).message()))
+            }
             Err(error) if error.code() != Some(LOCK_NOT_AVAILABLE) => Err(self.failure(error)),
             _ => Ok(()),
         }

@@ -188,7 +188,7 @@ impl Doubt {
             Reason::NotLogged(column) => format!(
                 "an old row of the table {table} has no value in the key column `{column}`, so its delete would remove \
                  another row; name the columns of the replica identity in `message.key.columns`, or, for later changes, \
-                 {full} (for a partitioned table, on its partitions too)"
+                 {full} (for a partitioned table, on its partitions too) unless a publication lists its columns"
             ),
             Reason::Shared => format!(
                 "a transaction added and then removed a value of the deferrable key of the table {table}, so its delete \

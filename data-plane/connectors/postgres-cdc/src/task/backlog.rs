@@ -184,15 +184,12 @@ async fn measure(
             tracing::debug!(%error, "failed to check the server");
         }
         // This query comes last, because validation looks for its tag in `pg_stat_activity`.
-        let slot = match timeout(TIMEOUT, read_slot(&mut connection, &settings)).await {
-            Ok(Ok(slot)) => slot,
-            // The task itself reports an outage.
-            Ok(Err(error)) => {
-                tracing::debug!(%error, "failed to measure the slot's lag");
-                None
-            }
-            Err(_elapsed) => None,
+        let (slot, error) = match timeout(TIMEOUT, read_slot(&mut connection, &settings)).await {
+            Ok(Ok(slot)) => (slot, None),
+            Ok(Err(error)) => (None, Some(error.to_string())),
+            Err(_elapsed) => (None, Some("the query for the slot timed out".to_owned())),
         };
+        schedule.note_connection(error);
         let position = |index| parsed::<Lsn>(slot.as_ref()?, index);
         let bytes_after = |index| Some(position(0)?.0.saturating_sub(position(index)?.0));
         metrics.set_backlog(bytes_after(1), bytes_after(2));
@@ -255,7 +252,7 @@ async fn take_or_open(kept: &mut Option<Connection>, settings: &Settings) -> Res
     }
     let mut connection = Connection::open(&settings.connection).await?;
     // A check can wait for DDL. Without the lock timeout, each attempt would leave a session behind.
-    connection.query("SET lock_timeout = '1s'").await?;
+    connection.set(&["lock_timeout = '1s'"]).await?;
     Ok(connection)
 }
 

@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep_until};
 use towpath_cdc::auto_backfill::size_finding;
 use towpath_cdc::requests::Requests;
 use towpath_cdc::snapshot::Progress;
-use towpath_cdc::{Batch, CommonState, FilterHistory, Metrics, SnapshotWhen};
+use towpath_cdc::{Batch, CommonState, FilterHistory, Metrics, Operation, SnapshotWhen};
 use towpath_connect::source::SourceActivity;
 use towpath_connect::{ConnectorError, Finding, OffsetMap, Result, SourceTaskContext};
 use towpath_postgres_wire::Lsn;
@@ -20,7 +20,7 @@ use crate::database::{Database, UNDEFINED_TABLE};
 use crate::gap::{DelayedFailure, Gap};
 use crate::on_demand::OnDemand;
 use crate::position::Position;
-use crate::publication;
+use crate::publication::{self, Prepared};
 use crate::records::Records;
 use crate::server_history::Server;
 use crate::settings::Settings;
@@ -29,12 +29,15 @@ use crate::snapshot::Snapshot;
 use crate::stream::Stream;
 
 pub(super) struct Capture {
+    connector: String,
     settings: Arc<Settings>,
     records: Records,
     /// Whether `records.position` is valid. It is not until an offset has been read or the server has given one.
     has_position: bool,
     /// The progress of the snapshot, unless that is complete or not wanted.
     snapshot: Option<Progress>,
+    /// Whether this task has created the publication, so that no copy can have rows from before its snapshot.
+    is_first_capture: bool,
     /// The position of the newest offset that is durably stored.
     durable: Option<Lsn>,
     phase: Phase,
@@ -100,6 +103,8 @@ impl Capture {
             .unwrap_or_default();
         let mut capture = Self {
             records,
+            connector: context.connector().to_owned(),
+            is_first_capture: false,
             has_position: position.is_some(),
             snapshot,
             // The stored offset may not have reached the offsets topic yet, so only a commit advances the slot.
@@ -193,7 +198,8 @@ impl Capture {
         }
         let mut database = Database::open(&self.settings).await?;
         if let Some(baseline) = &self.discarded_baseline {
-            auto_backfill::warn_of_lost_reads(&mut database, baseline).await?;
+            let stale = auto_backfill::stale_tables(&mut database, baseline).await?;
+            self.records.common.requests.report_abandoned_reloads(stale);
             self.discarded_baseline = None;
         }
         let created = if streams {
@@ -226,9 +232,14 @@ impl Capture {
             }
             self.records.position.time = towpath_clock::now_ms().saturating_mul(1000);
             let exported = created.as_ref().map(|created| created.snapshot.as_str());
-            Phase::Snapshot(Box::new(
-                Snapshot::start(database, exported, progress, &mut self.records).await?,
-            ))
+            let mut snapshot = Snapshot::start(database, exported, progress, &mut self.records).await?;
+            // Every offset with progress follows the truncate events, so a crash can neither skip them nor repeat them
+            // without the rows.
+            if self.settings.truncates_copies && !self.is_first_capture && *progress == Progress::default() {
+                snapshot.needs_truncations = true;
+                self.records.common.requests.mark_snapshot_repeated();
+            }
+            Phase::Snapshot(Box::new(snapshot))
         } else if streams {
             Box::pin(auto_backfill::take_if_missing(&mut database, &mut self.records)).await?;
             let stream = Stream::start(database, &self.records).await?;
@@ -245,7 +256,10 @@ impl Capture {
 
     /// Remembers the tables that it publishes after the snapshot, because the stream lacks their earlier rows.
     async fn prepare_publication(&mut self, database: &mut Database) -> Result<()> {
-        let added = publication::prepare(database, self.has_position).await?;
+        let Prepared::Existing(added) = publication::prepare(database, self.has_position).await? else {
+            self.is_first_capture = !self.has_position;
+            return Ok(());
+        };
         let mut unread = FilterHistory::reportable(added, &self.settings.common);
         if self.has_position && self.snapshot.is_none() && !unread.is_empty() {
             // An error must not discard the tables, because the next attempt finds them published.
@@ -300,11 +314,10 @@ impl Capture {
                 "{}; starting over, and the deletes since the offset are lost",
                 gap.reason()
             );
-            if let Some(baseline) = &mut self.records.baseline {
-                baseline.demand_reloads(|_| true);
+            self.start_over();
+            if !is_expected {
+                self.report_gap();
             }
-            let reads_again = self.snapshot.is_some() || (mode.recovers && mode.when != SnapshotWhen::Never);
-            self.snapshot = reads_again.then(Progress::default);
         }
         self.records.position.server = Some(server.id());
         // An earlier attempt may have emitted rows without storing an offset, so none of the slot's changes is skipped.
@@ -319,9 +332,38 @@ impl Capture {
         self.wait_for_slot(database).await.map(Some)
     }
 
+    fn start_over(&mut self) {
+        if let Some(baseline) = &mut self.records.baseline {
+            baseline.demand_reloads(|_| true);
+        }
+        let mode = self.settings.common.snapshot.mode;
+        let reads_again = self.snapshot.is_some() || (mode.recovers && mode.when != SnapshotWhen::Never);
+        (self.snapshot, self.is_first_capture) = (reads_again.then(Progress::default), false);
+    }
+
+    /// Reports what copies lack after [`Self::start_over`].
+    fn report_gap(&mut self) {
+        let (records, reads_again) = (&mut self.records, self.snapshot.is_some());
+        if reads_again {
+            records.common.requests.mark_snapshot_repeated();
+        }
+        let skips_deletes = self
+            .settings
+            .common
+            .skipped_operations
+            .contains(&Operation::Delete);
+        let is_snapshot_enough = reads_again && (self.settings.truncates_copies || skips_deletes);
+        if records.baseline.is_none() && !is_snapshot_enough {
+            records
+                .common
+                .requests
+                .report_lost_changes(records.position.resume.to_string());
+        }
+    }
+
     /// Returns the gap's error, unless the offset has to remember the gap first.
     fn fail_at(&mut self, gap: &Gap) -> Result<()> {
-        let error = gap.error(&self.records.position);
+        let error = gap.error(&self.records.position, &self.settings, &self.connector);
         let Gap::Rewound(reason) = gap else {
             return Err(error);
         };
@@ -473,8 +515,8 @@ async fn run_heartbeat_query(database: &mut Database) -> Result<Option<String>> 
     let Some(query) = &database.settings.common.heartbeat_query else {
         return Ok(None);
     };
-    match database.connection.query(query).await {
-        Ok(_) => {}
+    match database.connection.execute_verbatim(query).await {
+        Ok(()) => {}
         Err(error) if error.is_transient() => return Err(error.into()),
         Err(error) if error.code() == Some(UNDEFINED_TABLE) => {
             return Err(ConnectorError::config(format!(

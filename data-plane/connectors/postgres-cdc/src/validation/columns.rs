@@ -8,17 +8,17 @@ use towpath_connect::{Finding, FindingKind, Result, Severity};
 use towpath_postgres_types::{Described, KeyFlaw, list_tables};
 use towpath_postgres_wire::Connection;
 
+use super::advice::full_identity;
 use super::identity::Identities;
 use super::publication::Publication;
 use super::tables::Table;
-use super::{Findings, alter_each, names};
+use super::{Findings, names};
 use crate::database::{joined, parsed};
 use crate::publication::{Unpublished, unpublished_columns};
 use crate::record_key;
 use crate::settings::{Settings, UnreliableKeyMode};
 
 const KEY_COLUMNS: &str = "message.key.columns";
-const FULL: &str = "REPLICA IDENTITY FULL";
 
 struct Columns<'a> {
     settings: &'a Settings,
@@ -153,9 +153,9 @@ impl<'a> Columns<'a> {
         };
         let message = format!(
             "the replica identity of these tables lacks a column of the record key, so a delete {delete}, and an update \
-             of that column does not delete the old key: {}; run `{}`, or name the identity's columns in `{KEY_COLUMNS}`",
+             of that column does not delete the old key: {}; {}, or name the identity's columns in `{KEY_COLUMNS}`",
             names(&affected),
-            alter_each(&affected, FULL)
+            full_identity(&affected, self.publication.tables)
         );
         findings.warning(KEY_COLUMNS, message);
     }
@@ -188,10 +188,10 @@ impl<'a> Columns<'a> {
         if !tables.is_empty() {
             let message = format!(
                 "the types of these columns have no placeholder, so a large (TOAST) value that an update does not change \
-                 becomes null, or fails the task if the column is required: {}; run `{}`, or reselect the columns with \
+                 becomes null, or fails the task if the column is required: {}; {}, or reselect the columns with \
                  `post.processors`",
                 listed(&Vec::from_iter(columns)),
-                alter_each(&tables, FULL)
+                full_identity(&tables, self.publication.tables)
             );
             findings.warning("unavailable.value.placeholder", message);
         }

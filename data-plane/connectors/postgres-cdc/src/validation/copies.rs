@@ -7,7 +7,9 @@ use towpath_cdc::validation::MAX_LISTED;
 use towpath_connect::Result;
 use towpath_postgres_wire::Connection;
 
-use super::Findings;
+use super::advice::first_listed;
+use super::tables::Tables;
+use super::{Findings, names};
 use crate::auto_backfill::{Baseline, Survey};
 use crate::settings::Settings;
 
@@ -51,4 +53,18 @@ pub(super) async fn check(
     );
     findings.recommend("datatype.propagate.source.type", types.into_iter().collect());
     Ok(())
+}
+
+/// Warns even if the policies do not apply to the connector's role.
+pub(super) fn check_policies(tables: &Tables, findings: &mut Findings) {
+    let protected = tables.matching(&|table| table.is_captured && table.has_policies);
+    let (first, others) = protected.split_at(first_listed(&protected).len());
+    for group in first.chunks(1).chain((!others.is_empty()).then_some(others)) {
+        let message = format!(
+            "the row-level security policies of {} are not copied, so every reader of the topic or the copy sees all \
+             rows; restrict access to both, or exclude the table",
+            names(group)
+        );
+        findings.validation_only(TABLES, message);
+    }
 }

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 
 use towpath_postgres_wire::{Connection, Error, Tuple, quote_literal};
 
+use super::advice::full_identity;
 use super::publication::Publication;
-use super::tables::Table;
-use super::{Findings, alter_each, names};
+use super::tables::{Table, Tables};
+use super::{Findings, names};
 use crate::database::{is_true, parsed};
 use crate::settings::{ReplicaIdentity, Settings};
 
@@ -112,7 +113,7 @@ impl<'a> Identities<'a> {
         let published = self.publication.tables_needing_identity();
         let mut keyless = published.clone();
         keyless.retain(|table| self.identity(table) == Some(Identity::Missing));
-        check_keyless(connection, keyless, findings).await?;
+        check_keyless(connection, keyless, self.publication.tables, findings).await?;
         if connection.server_version() < 180_000 {
             return Ok(());
         }
@@ -149,6 +150,7 @@ fn by_oid(rows: Vec<Tuple>) -> BTreeMap<u32, Tuple> {
 async fn check_keyless(
     connection: &mut Connection,
     keyless: Vec<&Table>,
+    all: &Tables,
     findings: &mut Findings,
 ) -> Result<(), Error> {
     let keys = by_oid(connection.query(DEFERRABLE_KEYS).await?);
@@ -158,10 +160,10 @@ async fn check_keyless(
     if !deferrable.is_empty() {
         let message = format!(
             "the publication makes the server refuse UPDATE and DELETE on these tables, because a deferrable primary \
-             key cannot be a replica identity: {}; recreate the key as NOT DEFERRABLE, or run `{}`, after which a \
+             key cannot be a replica identity: {}; recreate the key as NOT DEFERRABLE, or {}, after which a \
              transaction that shifts or swaps keys fails the task",
             names(&deferrable),
-            alter_each(&deferrable, "REPLICA IDENTITY FULL")
+            full_identity(&deferrable, all)
         );
         findings.warning(KEY, message);
     }
@@ -175,9 +177,9 @@ async fn check_keyless(
         if !tables.is_empty() {
             let message = format!(
                 "the publication makes the server refuse UPDATE and DELETE on these {kind}, which have no primary key \
-                 or replica identity: {}; add a primary key, or run `{}`{alternative}",
+                 or replica identity: {}; add a primary key, or {}{alternative}",
                 names(&tables),
-                alter_each(&tables, "REPLICA IDENTITY FULL")
+                full_identity(&tables, all)
             );
             findings.warning(KEY, message);
         }

@@ -2,13 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use towpath_cdc::{Operation, TableId};
+use towpath_cdc::Operation;
+use towpath_cdc::validation::{Available, PublicationEntry};
 use towpath_connect::{Finding, FindingKind, Severity};
 use towpath_postgres_wire::{Connection, Error, quote_identifier, quote_literal};
 
+use super::advice::{first_listed, grantable_role, missing_identities, publication_list, without_ownership};
 use super::server::{Hosting, Server};
 use super::tables::{Table, Tables};
-use super::{Findings, USER, alter_each, names, sql_list};
+use super::{Findings, USER, names};
 use crate::database::{is_true, joined, parsed};
 use crate::settings::{Creation, Settings};
 
@@ -32,12 +34,14 @@ pub(super) struct Publication<'a> {
 struct Existing {
     is_for_all_tables: bool,
     is_owned: bool,
+    /// See [`grantable_role`].
+    owner: Option<String>,
     is_via_root: bool,
     has_updates_or_deletes: bool,
     /// Whether each of [`OPERATIONS`] is published.
     operations: [bool; 4],
-    /// The tables that were added by name, each with the OID of its entry.
-    listed: BTreeMap<u32, u32>,
+    /// The tables that were added by name.
+    listed: BTreeSet<u32>,
     /// The tables under whose names changes are sent.
     published: BTreeSet<u32>,
 }
@@ -49,17 +53,18 @@ impl<'a> Publication<'a> {
         tables: &'a Tables,
     ) -> Result<Self, Error> {
         let name = quote_literal(&settings.publication.name);
+        let owner = grantable_role("p.pubowner");
         let sql = format!(
             "SELECT puballtables, pg_has_role(pubowner, 'USAGE'), (to_jsonb(p) ->> 'pubviaroot')::bool, pubupdate OR pubdelete, \
-             (SELECT string_agg(prrelid || ',' || oid, ',') FROM pg_catalog.pg_publication_rel WHERE prpubid = p.oid), \
+             (SELECT string_agg(prrelid::text, ',') FROM pg_catalog.pg_publication_rel WHERE prpubid = p.oid), \
              (SELECT string_agg(c.oid::text, ',') FROM pg_catalog.pg_publication_tables t \
                JOIN pg_catalog.pg_namespace n ON n.nspname = t.schemaname \
                JOIN pg_catalog.pg_class c ON c.relnamespace = n.oid AND c.relname = t.tablename WHERE t.pubname = {name}), \
-             pubinsert, pubupdate, pubdelete, (to_jsonb(p) ->> 'pubtruncate')::bool \
+             pubinsert, pubupdate, pubdelete, (to_jsonb(p) ->> 'pubtruncate')::bool, {owner} \
              FROM pg_catalog.pg_publication p WHERE pubname = {name}"
         );
         let existing = connection.query(&sql).await?.first().map(|row| {
-            let oids = |index| -> Vec<u32> {
+            let oids = |index| -> BTreeSet<u32> {
                 let list: String = parsed(row, index).unwrap_or_default();
                 list.split(',').filter_map(|oid| oid.parse().ok()).collect()
             };
@@ -69,8 +74,9 @@ impl<'a> Publication<'a> {
                 is_via_root: is_true(row, 2),
                 has_updates_or_deletes: is_true(row, 3),
                 operations: [6, 7, 8, 9].map(|index| is_true(row, index)),
-                listed: oids(4).chunks_exact(2).map(|pair| (pair[0], pair[1])).collect(),
-                published: oids(5).into_iter().collect(),
+                listed: oids(4),
+                owner: parsed(row, 10),
+                published: oids(5),
             }
         });
         Ok(Self {
@@ -130,12 +136,69 @@ impl<'a> Publication<'a> {
         })
     }
 
-    /// The captured tables that were added by name, by the OID of their entry, which changes if they are added again.
-    pub(super) fn entries(&self) -> BTreeMap<String, TableId> {
-        let entry = |table: &Table| self.existing.as_ref()?.listed.get(&table.oid).copied();
-        let tables = self.tables.matching(&|table| table.is_captured);
-        let keyed = |table: &Table| Some((entry(table)?.to_string(), table.id.clone()));
-        tables.into_iter().filter_map(keyed).collect()
+    /// The captured tables that were added by name. A row filter is part of the identity, because another one can admit
+    /// older rows. `SET TABLE` drops an entry before it adds the new one, so that is never a transaction's first command.
+    pub(super) async fn entries(&self, connection: &mut Connection) -> Result<Vec<Available>, Error> {
+        let sql = format!(
+            "SELECT prrelid, r.oid, to_jsonb(r) ->> 'prattrs', r.cmin::text <> '0', \
+             concat(prrelid, regexp_replace(to_jsonb(r) ->> 'prqual', ':location -?[0-9]+', '', 'g')) \
+             FROM pg_catalog.pg_publication_rel r JOIN pg_catalog.pg_publication p ON p.oid = r.prpubid WHERE pubname = {}",
+            quote_literal(&self.settings.publication.name)
+        );
+        let rows = connection.query(&sql).await?;
+        let rows: BTreeMap<u32, _> = rows
+            .iter()
+            .filter_map(|row| Some((parsed(row, 0)?, row)))
+            .collect();
+        let available = |table: &Table| {
+            let row = rows.get(&table.oid)?;
+            Some(Available {
+                table: table.id.clone(),
+                identity: parsed(row, 4)?,
+                entry: Some(PublicationEntry {
+                    oid: parsed(row, 1)?,
+                    columns: parsed(row, 2).unwrap_or_default(),
+                    may_be_replacement: is_true(row, 3),
+                }),
+            })
+        };
+        let captured = self.tables.matching(&|table| table.is_captured);
+        Ok(captured.into_iter().filter_map(available).collect())
+    }
+
+    /// The statements that create the publication as the task would.
+    fn creation_sql(&self, captured: &[&Table]) -> String {
+        let logged = self.tables.matching(&|table| table.is_logged);
+        let (published, contents) = match self.creation() {
+            Creation::AllTables => (&logged[..], " FOR ALL TABLES".to_owned()),
+            _ if captured.is_empty() => (captured, String::new()),
+            _ => (captured, format!(" FOR TABLE {}", publication_list(captured))),
+        };
+        let options = if self.is_via_root() {
+            " WITH (publish_via_partition_root = true)"
+        } else {
+            ""
+        };
+        format!(
+            "{}CREATE PUBLICATION {}{contents}{options};",
+            missing_identities(published, self.tables),
+            self.quoted
+        )
+    }
+
+    /// Unlike `SET TABLE`, these statements keep the other tables' row filters and column lists.
+    fn alteration_sql(&self, added: &[&Table], dropped: &[&Table]) -> String {
+        let changes = [("ADD", added), ("DROP", dropped)]
+            .into_iter()
+            .filter(|(_, tables)| !tables.is_empty());
+        let statements = changes.map(|(action, tables)| {
+            format!(
+                "ALTER PUBLICATION {} {action} TABLE {};",
+                self.quoted,
+                publication_list(tables)
+            )
+        });
+        missing_identities(added, self.tables) + &Vec::from_iter(statements).join(" ")
     }
 
     /// Reports the captured tables and partitions for which `is_published` is false.
@@ -151,11 +214,7 @@ impl<'a> Publication<'a> {
             "the publication lacks {}, so their changes are not captured",
             names(&lacking)
         );
-        let fix = format!(
-            "run `ALTER PUBLICATION {} ADD TABLE {};`",
-            self.quoted,
-            sql_list(&lacking)
-        );
+        let fix = format!("run `{}`", self.alteration_sql(first_listed(&lacking), &[]));
         findings.validation_only(NAME, format!("{message}; {fix}"));
         let common = &self.settings.common;
         // With `auto.backfill`, the task itself publishes or reports such tables.
@@ -228,9 +287,10 @@ impl<'a> Publication<'a> {
         }
         if !omitted.is_empty() {
             let message = format!(
-                "the publication omits {}, so those changes are not captured; run `ALTER PUBLICATION {} SET \
+                "the publication omits {}, so those changes are not captured; run `{}ALTER PUBLICATION {} SET \
                  (publish = '{}');`, or list them in `skipped.operations`",
                 joined(omitted.into_iter().map(str::to_uppercase)),
+                missing_identities(&self.published(), self.tables),
                 self.quoted,
                 wanted.join(", ")
             );
@@ -240,12 +300,8 @@ impl<'a> Publication<'a> {
 
     fn check_creation(&self, captured: &[&Table], server: &Server, findings: &mut Findings) {
         let (name, Server { role, database, .. }) = (&self.quoted, server);
-        let contents = match self.creation() {
-            Creation::AllTables => " FOR ALL TABLES".to_owned(),
-            _ if captured.is_empty() => String::new(),
-            _ => format!(" FOR TABLE {}", sql_list(captured)),
-        };
-        let create = format!("`CREATE PUBLICATION {name}{contents};`");
+        let statements = self.creation_sql(captured);
+        let create = format!("`{statements}`");
         match self.creation() {
             Creation::Disabled => {
                 let message = format!(
@@ -273,7 +329,7 @@ impl<'a> Publication<'a> {
                     format!("the publication {name} cannot be created, because the filters match no table"),
                 );
             }
-            Creation::Filtered => check_ownership(captured, server, findings),
+            Creation::Filtered => self.check_ownership(captured, &statements, server, findings),
             Creation::AllTables | Creation::NoTables => {}
         }
         if !server.can_create {
@@ -292,7 +348,7 @@ impl<'a> Publication<'a> {
         server: &Server,
         findings: &mut Findings,
     ) {
-        let (name, role) = (&self.quoted, &server.role);
+        let name = &self.quoted;
         if existing.is_for_all_tables {
             let message = format!(
                 "the publication {name} is for all tables, so `filtered` cannot change it; set another `{NAME}`, or use \
@@ -301,19 +357,20 @@ impl<'a> Publication<'a> {
             return findings.error(MODE, message);
         }
         let wanted: BTreeSet<u32> = captured.iter().map(|table| table.oid).collect();
-        if wanted.is_empty() || wanted.iter().eq(existing.listed.keys()) {
+        if wanted.is_empty() || wanted == existing.listed {
             return;
-        }
-        if server.is_standby {
-            let message = format!(
-                "the publication cannot be changed on a standby; run `ALTER PUBLICATION {name} SET TABLE {};` on the primary",
-                sql_list(captured)
-            );
-            return findings.error(MODE, message);
         }
         let dropped = self
             .tables
-            .matching(&|table| existing.listed.contains_key(&table.oid) && !wanted.contains(&table.oid));
+            .matching(&|table| existing.listed.contains(&table.oid) && !wanted.contains(&table.oid));
+        let mut added = captured.to_vec();
+        added.retain(|table| !existing.listed.contains(&table.oid));
+        let statements = self.alteration_sql(&added, &dropped);
+        if server.is_standby {
+            let message =
+                format!("the publication cannot be changed on a standby; run `{statements}` on the primary");
+            return findings.error(MODE, message);
+        }
         if !dropped.is_empty() {
             let message = format!(
                 "the task will drop {} from the publication {name}, because the filters do not match them; if another \
@@ -322,18 +379,27 @@ impl<'a> Publication<'a> {
             );
             findings.warning(NAME, message);
         }
-        if !existing.is_owned {
-            let message = format!(
-                "the publication {name} differs from the captured tables, and only its owner can change it; run \
-                 `ALTER PUBLICATION {name} OWNER TO {role};`, or set `{MODE}` to `disabled`"
-            );
-            findings.error_if(!server.is_admin, MODE, message);
-        }
-        let added = captured
-            .iter()
-            .copied()
-            .filter(|table| !existing.listed.contains_key(&table.oid));
-        check_ownership(&added.collect::<Vec<_>>(), server, findings);
+        self.check_ownership(&added, &statements, server, findings);
+    }
+
+    /// `statements` are those that the task would run to publish `added`.
+    fn check_ownership(&self, added: &[&Table], statements: &str, server: &Server, findings: &mut Findings) {
+        let tables: Vec<_> = added.iter().copied().filter(|table| !table.is_owned).collect();
+        let publication = self.existing.as_ref().filter(|existing| !existing.is_owned);
+        let problem = if !tables.is_empty() {
+            format!("only their owner can add {} to a publication", names(&tables))
+        } else if publication.is_some() {
+            format!(
+                "the publication {} differs from the captured tables, and only its owner can change it",
+                self.quoted
+            )
+        } else {
+            return;
+        };
+        let owners = tables.iter().map(|table| table.owner.clone());
+        let owners = owners.chain(publication.map(|existing| existing.owner.clone()));
+        let fix = without_ownership(owners.collect(), &server.role, statements);
+        findings.error_if(!server.is_admin, MODE, format!("{problem}; {fix}"));
     }
 
     /// Warns about captured tables whose changes would never arrive.
@@ -369,18 +435,5 @@ impl<'a> Publication<'a> {
             );
             findings.data_loss("publish.via.partition.root", message);
         }
-    }
-}
-
-fn check_ownership(added: &[&Table], server: &Server, findings: &mut Findings) {
-    let foreign: Vec<_> = added.iter().copied().filter(|table| !table.is_owned).collect();
-    if !foreign.is_empty() {
-        let message = format!(
-            "only their owner can add {} to a publication; run `{}`, or let the owner manage the publication and set \
-             `{MODE}` to `disabled`",
-            names(&foreign),
-            alter_each(&foreign, &format!("OWNER TO {}", server.role))
-        );
-        findings.error_if(!server.is_admin, MODE, message);
     }
 }

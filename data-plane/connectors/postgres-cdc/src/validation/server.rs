@@ -1,6 +1,6 @@
 //! Checks the server's version and settings, the right to replicate, and the replication slot.
 
-use towpath_postgres_wire::{Connection, Error, Tuple, quote_literal};
+use towpath_postgres_wire::{Connection, Error, Tuple, quote_identifier, quote_literal};
 
 use super::{Findings, HOSTNAME, USER, session_tag};
 use crate::database::{is_true, parsed};
@@ -77,7 +77,8 @@ pub(super) struct Server {
     max_senders: u32,
     max_slots: u32,
     used_slots: u32,
-    has_standby_slots: bool,
+    /// Whether the server has a standby, but no `synchronized_standby_slots`.
+    can_outrun_standby: bool,
     encoding: String,
     pub(super) slot: Option<Slot>,
 }
@@ -138,7 +139,10 @@ impl Server {
                OR (rolname IN ('rds_replication', 'rds_superuser') AND pg_has_role(session_user, oid, 'MEMBER'))), \
              current_setting('wal_level'), current_setting('max_wal_senders'), current_setting('max_replication_slots'), \
              (SELECT count(*) FROM pg_catalog.pg_replication_slots), \
-             current_setting('synchronized_standby_slots', true) <> '', current_setting('server_encoding'); \
+             current_setting('synchronized_standby_slots', true) = '' AND ( \
+               EXISTS (SELECT FROM pg_catalog.pg_replication_slots WHERE slot_type = 'physical') \
+               OR EXISTS (SELECT FROM pg_catalog.pg_stat_replication JOIN pg_catalog.pg_stat_activity a USING (pid) \
+                 WHERE a.datid IS NULL)), current_setting('server_encoding'); \
              SELECT plugin, database, database = current_database(), active, \
              (restart_lsn IS NULL AND NOT active) OR to_jsonb(s) ->> 'wal_status' = 'lost', \
              (to_jsonb(s) ->> 'failover')::bool, \
@@ -165,7 +169,7 @@ impl Server {
             max_senders: number(9),
             max_slots: number(10),
             used_slots: number(11),
-            has_standby_slots: text(12) == "t",
+            can_outrun_standby: text(12) == "t",
             encoding: text(13).to_owned(),
             slot: rows.get(1).map(Slot::from_row),
         })
@@ -287,18 +291,23 @@ impl Server {
         }
     }
 
-    pub(super) fn check_failover(&self, findings: &mut Findings) {
+    pub(super) fn supports_failover(&self) -> bool {
+        self.version >= 170_000 && !self.is_standby
+    }
+
+    pub(super) fn check_failover(&self, settings: &Settings, findings: &mut Findings) {
         let mut warn = |message: &str| findings.warning("slot.failover", message.to_owned());
         if self.version < 170_000 {
             return warn("has no effect, because failover slots need PostgreSQL 17 or later");
         }
         if self.slot.as_ref().is_some_and(|slot| !slot.is_failover) {
-            warn(
+            warn(&format!(
                 "has no effect, because the slot was created without it; stop the connector, and run \
-                 `ALTER_REPLICATION_SLOT name (FAILOVER true);` on a replication connection",
-            );
+                 `ALTER_REPLICATION_SLOT {} (FAILOVER true);` on a replication connection",
+                quote_identifier(&settings.slot.name)
+            ));
         }
-        if !self.has_standby_slots && !self.is_standby {
+        if self.can_outrun_standby && !self.is_standby {
             warn(
                 "the connector can get ahead of the standby, and then cannot resume after a failover; run \
                  `ALTER SYSTEM SET synchronized_standby_slots = 'STANDBY_SLOT'; SELECT pg_reload_conf();` with the \

@@ -6,17 +6,21 @@ use towpath_cdc::{SnapshotWhen, TableId};
 use towpath_connect::Severity;
 use towpath_postgres_wire::{Connection, Error, Tuple};
 
+use super::advice::{first_listed, grantable_role, missing_identities};
 use super::server::Server;
 use super::{Findings, USER, alter_each, names, sql_list};
 use crate::database::{is_true, joined, parsed};
+use crate::publication::LACKS_IDENTITY;
 use crate::settings::Settings;
 
-const TABLES: &str = "SELECT c.oid, n.nspname, c.relname, format('%I.%I', n.nspname, c.relname), quote_ident(n.nspname), \
+const COLUMNS: &str = "c.oid, n.nspname, c.relname, format('%I.%I', n.nspname, c.relname), quote_ident(n.nspname), \
     (SELECT inhparent FROM pg_catalog.pg_inherits WHERE inhrelid = c.oid AND c.relispartition), \
     c.relkind = 'p', c.relpersistence = 'p', pg_has_role(c.relowner, 'USAGE'), has_schema_privilege(n.oid, 'USAGE'), \
     has_table_privilege(c.oid, 'SELECT'), row_security_active(c.oid), \
-    (SELECT string_agg(inhparent::text, ',') FROM pg_catalog.pg_inherits WHERE inhrelid = c.oid AND NOT c.relispartition) \
-    FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
+    (SELECT string_agg(inhparent::text, ',') FROM pg_catalog.pg_inherits WHERE inhrelid = c.oid AND NOT c.relispartition), \
+    c.relrowsecurity, c.relkind = 'r' AND c.relhassubclass, \
+    c.oid IN (SELECT prrelid FROM pg_catalog.pg_publication_rel r WHERE to_jsonb(r) ->> 'prattrs' IS NOT NULL)";
+const TABLES: &str = "pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
     WHERE c.relkind IN ('r', 'p') AND n.nspname !~ '^pg_' AND n.nspname <> 'information_schema' ORDER BY 2, 3";
 
 pub(super) struct Table {
@@ -35,7 +39,18 @@ pub(super) struct Table {
     pub(super) is_owned: bool,
     has_schema_usage: bool,
     has_select: bool,
+    /// Whether row-level security applies to the connector's role.
     has_row_security: bool,
+    /// Whether row-level security is enabled.
+    pub(super) has_policies: bool,
+    /// Whether other tables may inherit from this one.
+    pub(super) has_children: bool,
+    /// Whether any publication lists its columns.
+    pub(super) has_column_list: bool,
+    /// See [`LACKS_IDENTITY`].
+    pub(super) lacks_identity: bool,
+    /// See [`grantable_role`].
+    pub(super) owner: Option<String>,
     pub(super) is_captured: bool,
 }
 
@@ -62,6 +77,11 @@ impl Table {
             has_schema_usage: is_true(row, 9),
             has_select: is_true(row, 10),
             has_row_security: is_true(row, 11),
+            has_policies: is_true(row, 13),
+            has_children: is_true(row, 14),
+            has_column_list: is_true(row, 15),
+            lacks_identity: is_true(row, 16),
+            owner: parsed(row, 17),
             is_captured: settings.captures(&id),
             id,
         })
@@ -76,7 +96,15 @@ pub(super) struct Tables {
 
 impl Tables {
     pub(super) async fn read(connection: &mut Connection, settings: &Settings) -> Result<Self, Error> {
-        let rows = connection.query(TABLES).await?;
+        let owner = grantable_role("c.relowner");
+        let sql = format!("SELECT {COLUMNS}, {LACKS_IDENTITY}, {owner} FROM {TABLES}");
+        // With thousands of tables, the estimated cost would trigger just-in-time compilation.
+        let no_jit = if connection.server_version() >= 110_000 {
+            "SET LOCAL jit = off; "
+        } else {
+            ""
+        };
+        let rows = connection.query(&format!("{no_jit}{sql}")).await?;
         let all: Vec<_> = rows
             .iter()
             .filter_map(|row| Table::from_row(row, settings))
@@ -117,8 +145,9 @@ impl Tables {
             .matching(&|table| !table.is_logged && !table.is_partitioned && self.is_wanted(table, settings));
         if !unlogged.is_empty() {
             let message = format!(
-                "the changes of unlogged tables cannot be captured: {}; run `{}`, or exclude the tables",
+                "the changes of unlogged tables cannot be captured: {}; run `{}{}`, or exclude the tables",
                 names(&unlogged),
+                missing_identities(first_listed(&unlogged), self),
                 alter_each(&unlogged, "SET LOGGED")
             );
             // A pattern may match such a table only because it happens to be in the schema.

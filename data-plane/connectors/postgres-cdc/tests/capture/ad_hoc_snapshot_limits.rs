@@ -6,7 +6,7 @@ use towpath_connect::{ErrorKind, OffsetMap, SourceRecord};
 use crate::ad_hoc_snapshots::{
     SIGNAL_TABLE, TABLE, finish, notifications, of_t, read_ids, signal, start, with_backfill,
 };
-use crate::support::{DEADLINE, Database, connect, connector, lines, offset_after};
+use crate::support::{DEADLINE, Database, connect, connector, lines, offset_after, printed_sql};
 
 const SIGNALS_AND_NOTIFICATIONS: [(&str, &str); 3] = [
     ("signal.data.collection", "public.signals"),
@@ -159,7 +159,7 @@ async fn a_backfill_of_a_table_that_is_not_published_is_refused() {
     .await;
     let offset = OffsetMap::new().with("lsn", 1_i64);
     for (mode, table, fix) in [
-        ("disabled", "public.t", Some(r#"ADD TABLE "public"."t";"#)),
+        ("disabled", "public.t", Some(r#"ADD TABLE ONLY "public"."t";"#)),
         ("disabled", "public.root", None),
         ("disabled", "public.leaf", None),
         ("filtered", "public.t", None),
@@ -171,6 +171,17 @@ async fn a_backfill_of_a_table_that_is_not_published_is_refused() {
             fix.map_or(reason.is_empty(), |fix| reason.contains(fix)),
             "{mode}, {table}: {reason}"
         );
+    }
+    database
+        .sql("CREATE TABLE indexed (id int NOT NULL UNIQUE)")
+        .await;
+    for (mode, table) in [("disabled", "public.indexed"), ("filtered", "public.unlogged")] {
+        database.set(&[("publication.autocreate.mode", mode)]);
+        let request = with_signals(&offset, &[("backfill", &[table])]);
+        let reason = refusal(&database, &request).await;
+        database.sql(printed_sql(&reason)[0]).await;
+        assert_eq!(refusal(&database, &request).await, "");
+        database.sql(&format!("UPDATE {table} SET id = 1")).await;
     }
 }
 

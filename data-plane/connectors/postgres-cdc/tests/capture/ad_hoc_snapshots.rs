@@ -126,7 +126,7 @@ async fn backfill_is_validated_and_resumes_after_its_last_row() {
             .alter_offsets(&database.config, &change)
             .await
             .unwrap_err();
-        assert!(error.message().contains(reason), "{error}");
+        crate::support::assert_permanent(&error, reason);
     }
     let mut task = database.start(Some(offset)).await;
     let mut records = task.take(5).await;
@@ -192,7 +192,7 @@ async fn a_table_whose_query_times_out_is_skipped() {
     database.drop_slot().await;
 }
 
-async fn wait_for(database: &mut Database, sql: &str) {
+pub(crate) async fn wait_for(database: &mut Database, sql: &str) {
     let deadline = Instant::now() + DEADLINE;
     while database.sql(sql).await.is_empty() {
         assert!(Instant::now() < deadline, "`{sql}` returns no row");
@@ -200,10 +200,10 @@ async fn wait_for(database: &mut Database, sql: &str) {
     }
 }
 
-const HELD: &str = "FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
+pub(crate) const HELD: &str = "FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
 
 /// Returns a database, and a connection whose commits are logged but stay invisible until they are canceled.
-async fn with_missing_standby() -> (Database, Connection) {
+pub(crate) async fn with_missing_standby() -> (Database, Connection) {
     let mut database = Database::on(Services::private(&[Service::Postgres]).await.unwrap(), TABLE).await;
     database.sql("ALTER SYSTEM SET synchronous_commit = local").await;
     database

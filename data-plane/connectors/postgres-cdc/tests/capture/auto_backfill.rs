@@ -2,6 +2,7 @@
 
 mod cases;
 mod inheritance;
+mod recovery;
 mod reloads;
 mod settings;
 

@@ -2,9 +2,10 @@
 
 use tokio::task::JoinSet;
 use tokio::time::Instant;
+use towpath_postgres_wire::{Connection, Settings};
 use towpath_testkit::{Service, Services};
 
-use crate::support::{DEADLINE, Database, connect};
+use crate::support::{DEADLINE, Database, connect, printed_sql, warnings};
 
 #[tokio::test]
 async fn a_standby_that_is_promoted_under_load_continues_without_a_gap() {
@@ -20,6 +21,7 @@ async fn a_standby_that_is_promoted_under_load_continues_without_a_gap() {
     );
     let mut database = Database::at(services, primary, "CREATE TABLE t (id serial PRIMARY KEY, v int)").await;
     database.set(&[("slot.failover", "true"), ("max.batch.size", "7")]);
+    enable_failover_as_advised(&mut database).await;
     let mut task = database.start(None).await;
     let mut records = database.catch_up(&mut task).await;
     let mut writer = connect(&database.config).await;
@@ -64,4 +66,46 @@ async fn a_standby_that_is_promoted_under_load_continues_without_a_gap() {
         [records.len().to_string()]
     );
     task.stop().await;
+}
+
+/// Starts from a slot without failover, on a primary that does not wait for its standby.
+async fn enable_failover_as_advised(database: &mut Database) {
+    let standby_slot = database.sql("SHOW synchronized_standby_slots").await.remove(0);
+    database
+        .sql("ALTER SYSTEM SET synchronized_standby_slots = ''")
+        .await;
+    // Until a restart, the server's command line takes precedence.
+    database.services.restart(Service::PostgresPrimary).await.unwrap();
+    database.reconnect().await;
+    database
+        .sql("CREATE PUBLICATION dbz_publication FOR TABLE t")
+        .await;
+    let create = format!(
+        "SELECT pg_create_logical_replication_slot('{}', 'pgoutput')",
+        database.name
+    );
+    database.sql(&create).await;
+
+    let found = wait_for_advice(database, 2)
+        .await
+        .replace("STANDBY_SLOT", &standby_slot);
+    let settings = Settings::from_config(&database.config).unwrap();
+    let mut replication = Connection::open_replication(&settings).await.unwrap();
+    // Like `psql`, this sends one statement at a time.
+    for statement in printed_sql(&found).concat().split_inclusive(';') {
+        replication.query(statement).await.unwrap();
+    }
+    assert_eq!(wait_for_advice(database, 0).await, "");
+}
+
+/// The server reloads its settings asynchronously.
+async fn wait_for_advice(database: &Database, count: usize) -> String {
+    let deadline = Instant::now() + DEADLINE;
+    loop {
+        let found = warnings(&database.config).await;
+        if printed_sql(&found).len() == count {
+            return found;
+        }
+        assert!(Instant::now() < deadline, "{found}");
+    }
 }

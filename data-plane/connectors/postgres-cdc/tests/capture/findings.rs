@@ -6,7 +6,7 @@ use towpath_connect::{Finding, FindingKind, OffsetMap, Severity};
 use towpath_testkit::cdc::{DEADLINE, POLL, has_finding};
 
 use crate::ad_hoc_snapshots::{finish, with_backfill};
-use crate::support::{Database, Task, lines};
+use crate::support::{Database, Task, lines, printed_sql};
 
 const TABLES: &str = "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1); \
     CREATE TABLE u (id int PRIMARY KEY); INSERT INTO u VALUES (2); CREATE TABLE empty (id int PRIMARY KEY)";
@@ -286,5 +286,88 @@ async fn retained_wal_above_the_threshold_is_reported_only_while_the_task_does_n
     // The slot retains as much as before, as it does between two offset commits.
     task.poll().await.unwrap();
     assert!(!is_reported(&task.findings()), "{:?}", task.findings());
+    task.stop().await;
+}
+
+#[tokio::test]
+async fn table_that_is_republished_during_a_stop_is_reported_until_all_rows_are_backfilled() {
+    let setup = "ALTER TABLE u ADD v int; CREATE PUBLICATION dbz_publication FOR TABLE t, u, empty";
+    let mut database = Database::create(&format!("{TABLES}; {setup}")).await;
+    let mut task = database.start(None).await;
+    task.stream_until(|offset| offset.get("towpath_known_tables").is_some())
+        .await;
+    let offset = task.offset.clone();
+    task.stop().await;
+    database
+        .sql("ALTER PUBLICATION dbz_publication DROP TABLE t")
+        .await;
+    database.sql("INSERT INTO t VALUES (2)").await;
+    // A new column list replaces the entry of `u` without a gap.
+    if database.version() >= 150_000 {
+        database
+            .sql("ALTER PUBLICATION dbz_publication SET TABLE u (id, v), empty")
+            .await;
+    }
+    let found = crate::support::warnings(&database.config).await;
+    database.sql(printed_sql(&found)[0]).await;
+
+    let command = "`kcctl backfill cdc public.t`";
+    let mut task = database.start(offset).await;
+    task.until_idle().await;
+    assert!(
+        task.missing_data().unwrap().contains(command),
+        "{:?}",
+        task.findings()
+    );
+
+    // Neither another setting nor a partial backfill repairs the gap.
+    database.set(&[("snapshot.mode", "no_data")]);
+    let offset = with_backfill(task, json!({"tables": ["public.t"], "condition": "id = 1"})).await;
+    let mut task = database.start(Some(offset)).await;
+    task.until_idle().await;
+    assert!(task.missing_data().unwrap().contains(command));
+
+    let offset = with_backfill(task, json!({"tables": ["public.t"]})).await;
+    let mut task = database.start(Some(offset)).await;
+    assert_eq!(
+        lines(&task.until_idle().await),
+        [r#"t r {"id":1}"#, r#"t r {"id":2}"#]
+    );
+    assert_eq!(task.missing_data(), None);
+    task.stop().await;
+}
+
+#[tokio::test]
+async fn background_check_without_a_connection_is_degraded_until_it_gets_one() {
+    let setup = "GRANT SELECT ON t, u, empty TO PUBLIC; CREATE PUBLICATION dbz_publication FOR ALL TABLES";
+    let mut database = Database::create(&format!("{TABLES}; {setup}")).await;
+    database.use_own_role().await;
+    let mut task = database.start(None).await;
+    task.until_idle().await;
+    let role = database.name.clone();
+    database
+        .sql(&format!("ALTER ROLE {role} CONNECTION LIMIT 1"))
+        .await;
+    let disconnect = format!(
+        "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = '{role}' AND query LIKE '/* slot%'"
+    );
+    let is_reported = |found: &[Finding]| {
+        has_finding(
+            found,
+            FindingKind::CheckFailed,
+            Severity::Degraded,
+            "too many connections",
+        )
+    };
+    let deadline = Instant::now() + DEADLINE;
+    while database.sql(&disconnect).await.is_empty() && !is_reported(&task.findings()) {
+        assert!(Instant::now() < deadline, "the checks have no connection");
+        task.poll().await.unwrap();
+    }
+    task.until_findings(is_reported).await;
+    database
+        .sql(&format!("ALTER ROLE {role} CONNECTION LIMIT -1"))
+        .await;
+    task.until_findings(<[Finding]>::is_empty).await;
     task.stop().await;
 }

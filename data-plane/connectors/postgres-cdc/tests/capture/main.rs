@@ -4,6 +4,7 @@
 
 mod ad_hoc_snapshot_limits;
 mod ad_hoc_snapshots;
+mod advice;
 mod auto_backfill;
 mod failover;
 mod findings;

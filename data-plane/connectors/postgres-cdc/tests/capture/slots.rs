@@ -4,7 +4,7 @@ use tokio::time::Instant;
 use towpath_connect::ErrorKind;
 use towpath_postgres_wire::Lsn;
 
-use crate::support::{DEADLINE, Database, lines, offset_after, resume_position};
+use crate::support::{DEADLINE, Database, Task, connect, connector, lines, offset_after, resume_position};
 
 const TABLES: &str = "CREATE TABLE t (id int PRIMARY KEY, v int); CREATE TABLE other (id int PRIMARY KEY)";
 
@@ -90,6 +90,11 @@ async fn a_lost_or_recreated_slot_fails_the_task_unless_a_new_snapshot_is_allowe
         lines(&database.catch_up(&mut task).await),
         [r#"t r {"id":1,"v":0}"#]
     );
+    assert!(
+        task.missing_data()
+            .unwrap()
+            .contains("copies keep the rows that were deleted")
+    );
     task.stop().await;
     database.drop_slot().await;
 }
@@ -168,4 +173,29 @@ async fn continuous_heartbeats_do_not_starve_the_change_stream() {
     assert!(lines(&records).contains(&r#"t c {"id":1,"v":0}"#.to_owned()));
     task.stop().await;
     database.drop_slot().await;
+}
+
+#[tokio::test]
+async fn table_that_is_dropped_while_the_publication_is_created_gives_a_retriable_error() {
+    let mut database = Database::create(TABLES).await;
+    database.set(&[("publication.autocreate.mode", "filtered")]);
+    let config = database.config.clone();
+    let mut migration = connect(&config).await;
+    migration.query("BEGIN; LOCK other IN SHARE MODE").await.unwrap();
+    let drop_table = async {
+        let is_waiting =
+            "SELECT FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'relation'";
+        let deadline = Instant::now() + DEADLINE;
+        while database.sql(is_waiting).await.is_empty() {
+            assert!(Instant::now() < deadline, "the task did not publish the table");
+            tokio::time::sleep(towpath_testkit::cdc::POLL).await;
+        }
+        migration.query("DROP TABLE other; COMMIT").await.unwrap();
+    };
+    let (started, ()) = tokio::join!(
+        Task::start(connector().new_task(), &config, None, None),
+        drop_table
+    );
+    assert_eq!(started.unwrap_err().kind(), ErrorKind::Retriable);
+    database.start(None).await.stop().await;
 }

@@ -89,6 +89,16 @@ impl Database {
         database
     }
 
+    /// Creates a role with the database's name that may only replicate, and lets the connector use it.
+    pub(crate) async fn use_own_role(&mut self) {
+        let (role, password) = (self.name.clone(), self.services.postgres().password);
+        self.sql(&format!(
+            "CREATE ROLE {role} LOGIN REPLICATION PASSWORD '{password}'"
+        ))
+        .await;
+        self.set(&[("database.user", &role)]);
+    }
+
     /// Connects to the server that the configuration now names.
     pub(crate) async fn reconnect(&mut self) {
         self.connection = connect(&self.config).await;
@@ -186,6 +196,12 @@ pub(crate) async fn warnings(config: &ConfigMap) -> String {
     let mut results = (towpath_postgres_cdc::plugins()[0].config_def)().validate(config);
     let warnings = connector().validate_with_warnings(config, &mut results).await;
     warnings.into_iter().map(|warning| warning.message).collect()
+}
+
+/// The SQL that a message advises, with one item for each alternative.
+pub(crate) fn printed_sql(message: &str) -> Vec<&str> {
+    let code = message.split('`').skip(1).step_by(2);
+    code.filter(|code| code.ends_with(';')).collect()
 }
 
 /// Asserts that an error causes no automatic restart, and that it or one of its causes has these words.

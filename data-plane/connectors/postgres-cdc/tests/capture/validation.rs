@@ -4,6 +4,8 @@ use towpath_connect::{ConfigMap, PluginFactory};
 use towpath_postgres_wire::{Connection, Settings};
 use towpath_testkit::{Service, Services};
 
+use crate::support::printed_sql;
+
 /// A database and a role without privileges, both with the same name.
 struct Fixture {
     name: String,
@@ -94,13 +96,12 @@ impl Fixture {
     async fn follow_advice(&mut self, overrides: &[(&str, &str)]) {
         let outcome = self.validate(overrides).await;
         for finding in outcome.errors.iter().chain(&outcome.warnings) {
-            let sql = finding
-                .split('`')
-                .skip(1)
-                .step_by(2)
-                .find(|code| code.ends_with(';'));
-            self.run(sql.unwrap_or_else(|| panic!("no SQL in {finding}")))
-                .await;
+            self.run(
+                printed_sql(finding)
+                    .first()
+                    .unwrap_or_else(|| panic!("no SQL in {finding}")),
+            )
+            .await;
         }
         assert_eq!(self.validate(overrides).await, Outcome::default());
     }
@@ -196,7 +197,7 @@ async fn validation_checks_the_privileges_of_each_publication_mode() {
     let (filtered, only_a) = ((MODE, "filtered"), (TABLES, "public.a"));
     assert_findings(
         &db.validate(&[filtered, only_a]).await.errors,
-        &[(MODE, "ALTER TABLE public.a OWNER TO")],
+        &[(MODE, "publication; as a superuser or the owner, run `CREATE")],
     );
     assert_findings(
         &db.validate(&[filtered, (TABLES, "a")]).await.errors,
@@ -217,10 +218,7 @@ async fn validation_checks_the_privileges_of_each_publication_mode() {
     let outcome = db.validate(&[]).await;
     assert_findings(&outcome.errors, &[]);
     assert_findings(&outcome.warnings, &[(PUBLICATION, "lacks public.b,")]);
-    let errors = [
-        (MODE, "ALTER PUBLICATION \"dbz_publication\" OWNER TO"),
-        (MODE, "ALTER TABLE public.b OWNER TO"),
-    ];
+    let errors = [(MODE, "ADD TABLE public.b;")];
     assert_findings(&db.validate(&[filtered]).await.errors, &errors);
     db.follow_advice(&[filtered]).await;
     db.run("CREATE PUBLICATION everything FOR ALL TABLES").await;
@@ -311,15 +309,6 @@ async fn filter_login_and_slot_problems_are_reported_on_their_config_keys() {
         (TABLES, r"public.a{1\,2}, public.typo", "matches `public.typo`;"),
         ("schema.include.list", "absent", "no table is captured"),
         (
-            "slot.failover",
-            "true",
-            if db.admin.server_version() < 170_000 {
-                "17"
-            } else {
-                "synchronized_standby_slots"
-            },
-        ),
-        (
             "snapshot.include.collection.list",
             "public.aa,aa",
             "matches `aa`;",
@@ -344,6 +333,12 @@ async fn filter_login_and_slot_problems_are_reported_on_their_config_keys() {
         assert_findings(&outcome.errors, &[]);
         assert_findings(&outcome.warnings, &[(key, words)]);
     }
+    // This server has no standby that the connector could get ahead of.
+    let too_old = (db.admin.server_version() < 170_000).then_some(("slot.failover", "17"));
+    assert_findings(
+        &db.validate(&[("slot.failover", "true")]).await.warnings,
+        too_old.as_slice(),
+    );
     for (key, words) in [
         ("database.password", "28P01"),
         ("database.dbname", "3D000"),
@@ -386,23 +381,27 @@ async fn validation_lists_all_server_settings_needed_for_logical_decoding() {
         ("slot.name", "ALTER SYSTEM SET max_replication_slots = 10;"),
         (USER, "REPLICATION;"),
     ];
-    assert_findings(&db.validate(&[]).await.errors, &errors);
+    let found = db.validate(&[]).await.errors;
+    assert_findings(&found, &errors);
     assert_eq!(
         db.validate(&[("snapshot.mode", "initial_only")]).await,
         Outcome::default()
     );
 
-    superuser(&db.config, "postgres")
-        .await
-        .query("CREATE ROLE rds_superuser")
-        .await
-        .unwrap();
+    db.admin = superuser(&db.config, "postgres").await;
+    db.run("CREATE ROLE rds_superuser").await;
     let on_amazon = db.validate(&[]).await;
     assert!(
         on_amazon.errors.concat().contains("rds.logical_replication"),
         "{on_amazon:?}"
     );
     assert_findings(&on_amazon.warnings, &[(USER, "GRANT rds_replication TO")]);
+
+    for error in &found {
+        db.run(printed_sql(error).last().unwrap()).await;
+    }
+    services.restart(Service::Postgres).await.unwrap();
+    assert_eq!(db.validate(&[]).await, Outcome::default());
 }
 
 #[tokio::test]
@@ -463,6 +462,11 @@ async fn validation_warns_about_rows_and_columns_that_differ_between_snapshot_an
         &[(USER, "hide rows of public.a")],
     );
     db.follow_advice(&no_data).await;
+    let copy = [("auto.backfill", "true"), ("skipped.operations", "none")];
+    assert_findings(
+        &db.validate(&copy).await.warnings,
+        &[(TABLES, "policies of public.a are not copied")],
+    );
     // Column lists need PostgreSQL 15.
     if db.admin.server_version() >= 150_000 {
         db.run("ALTER PUBLICATION dbz_publication SET TABLE a (id)").await;
@@ -471,6 +475,17 @@ async fn validation_warns_about_rows_and_columns_that_differ_between_snapshot_an
         assert_eq!(
             db.validate(&[(key, "public.a.password")]).await,
             Outcome::default()
+        );
+        // With a column list, `REPLICA IDENTITY FULL` would make the server refuse the application's updates.
+        db.run("ALTER TABLE a ADD large float8[]; ALTER PUBLICATION dbz_publication SET TABLE a (id, large)")
+            .await;
+        let expected = [(
+            "unavailable.value.placeholder",
+            "; publish public.a without a column list",
+        )];
+        assert_findings(
+            &db.validate(&[(key, "public.a.password")]).await.warnings,
+            &expected,
         );
     }
 }
