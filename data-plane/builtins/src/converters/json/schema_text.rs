@@ -47,6 +47,11 @@ impl SchemaTexts {
         };
         if self.by_address.len() >= self.limit {
             self.by_address.clear();
+        } else if self.by_address.len() == self.by_address.capacity() {
+            // A schema that only this cache holds cannot be looked up again. The spare room keeps these passes rare.
+            self.by_address
+                .retain(|_, (schema, _)| Arc::strong_count(schema) > 1);
+            self.by_address.reserve(self.by_address.len());
         }
         let entry = (Arc::clone(schema), text);
         Ok(self.by_address.insert_full(Arc::as_ptr(schema).addr(), entry).0)
@@ -157,5 +162,28 @@ fn type_name(kind: Type) -> &'static str {
         Type::Array => "array",
         Type::Map => "map",
         Type::Struct => "struct",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use towpath_connect::{ConfigMap, ConverterRole, SchemaBuilder};
+
+    use super::*;
+
+    #[test]
+    fn schema_cache_frees_replaced_schemas_and_keeps_those_in_use() {
+        let settings = Settings::parse(&ConfigMap::default(), ConverterRole::Value).unwrap();
+        let schema = |kind| SchemaBuilder::new(kind).build().unwrap();
+        let (mut texts, in_use) = (SchemaTexts::new(1000), schema(Type::Int8));
+        let text = Arc::clone(texts.start(&in_use, &settings).unwrap());
+        let mut replaced = Vec::new();
+        for _ in 0..500 {
+            let schema = schema(Type::String);
+            texts.start(&schema, &settings).unwrap();
+            replaced.push(Arc::downgrade(&schema));
+        }
+        assert!(replaced.iter().filter(|schema| schema.strong_count() > 0).count() < 10);
+        assert!(Arc::ptr_eq(texts.start(&in_use, &settings).unwrap(), &text));
     }
 }
