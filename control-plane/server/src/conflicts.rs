@@ -4,7 +4,7 @@
 mod conflict;
 mod loader;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -15,11 +15,11 @@ use towpath_wire::v1::ResourceClaim;
 
 pub(crate) use self::conflict::Conflict;
 use self::conflict::{Claimant, Usage};
-pub(crate) use self::loader::{keep_claims_loaded, load_missing_claims, may_have_claims};
+pub(crate) use self::loader::{has_unknown_claims, keep_claims_loaded, load_missing_claims, may_have_claims};
 use crate::runs::settings_of;
 
-/// How long claims that may depend on a config provider are cached.
-const REFERENCE_TTL: Duration = Duration::from_secs(300);
+/// How long claims are cached. They can depend on a config provider, and on the identity of a server.
+const CLAIMS_TTL: Duration = Duration::from_secs(300);
 /// The delay before claims that no worker could compute are requested again.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 
@@ -44,9 +44,22 @@ struct Entry {
     /// The connector's `config_revision`.
     revision: Revision,
     claims: Vec<ResourceClaim>,
-    reload_at: Option<Instant>,
+    reload_at: Instant,
+    /// Whether the claims come from [`Source::Unresolved`], and no worker has tried to resolve the references yet.
+    is_provisional: bool,
     /// Whether this configuration has run in conflict with another. Two such connectors may run together again.
     has_run_in_conflict: bool,
+}
+
+/// What a worker consults to compute claims.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Source {
+    /// Only the configuration, with its config provider references as text.
+    Unresolved,
+    /// Also the config providers.
+    Providers,
+    /// Also the external system.
+    System,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -160,28 +173,33 @@ impl Claims {
         name: &ConnectorName,
         config: &ConnectorConfig,
         claims: Option<Vec<ResourceClaim>>,
+        source: Source,
     ) {
         let stored = state.connector(name.as_str());
         let Some(connector) = stored.filter(|connector| *connector.config == *config) else {
             return;
         };
-        let mut values = config.iter().filter_map(|(_, value)| value);
-        let ttl = match claims {
-            Some(_) => values.any(|value| value.contains("${")).then_some(REFERENCE_TTL),
-            None => Some(RETRY_DELAY),
+        let ttl = match (&claims, source) {
+            (Some(_), Source::System) => CLAIMS_TTL,
+            (Some(_), Source::Providers) => Duration::ZERO,
+            (Some(_), Source::Unresolved) | (None, _) => RETRY_DELAY,
         };
         let mut cache = self.lock();
         let previous = cache.entry(state, name.as_str());
+        if source == Source::Unresolved && previous.is_some() {
+            return;
+        }
         let entry = Entry {
             has_run_in_conflict: previous.is_some_and(|entry| entry.has_run_in_conflict),
             revision: connector.config_revision,
             claims: claims.unwrap_or_else(|| cache.claims_of(state, name.as_str()).to_vec()),
-            reload_at: ttl.map(|ttl| Instant::now() + ttl),
+            reload_at: Instant::now() + ttl,
+            is_provisional: source == Source::Unresolved,
         };
         cache.stored.insert(name.clone(), entry);
     }
 
-    /// Returns the conflicts of all stored connectors that have any, at most one for each key. Takes linear time.
+    /// Returns the conflicts of all stored connectors that have any, at most one for each key.
     pub(crate) fn conflicts(&self, state: &ClusterState) -> BTreeMap<ConnectorName, Vec<Conflict>> {
         let cache = self.lock();
         let mut by_resource: HashMap<&[u8], Vec<(&ConnectorName, &Connector, &ResourceClaim)>> =
@@ -218,7 +236,10 @@ impl Claims {
                 } else {
                     &claimants
                 };
-                if let Some(other) = others.iter().find(|other| other.name != own.name) {
+                if let Some(other) = others
+                    .iter()
+                    .find(|other| other.name != own.name && collide(own.claim, other.claim))
+                {
                     let conflict = Conflict::new(own.claim, own.usage != Usage::Stopped, *other);
                     found.entry(own.name.clone()).or_default().push(conflict);
                 }
@@ -323,5 +344,14 @@ impl Cache {
 }
 
 fn collide(one: &ResourceClaim, other: &ResourceClaim) -> bool {
-    one.digest == other.digest && !(one.is_shared && other.is_shared)
+    one.digest == other.digest && (disturbs(one, other) || disturbs(other, one))
+}
+
+/// Whether the owner of `one` can remove something that the owner of `other` needs.
+fn disturbs(one: &ResourceClaim, other: &ResourceClaim) -> bool {
+    if one.is_shared {
+        return false;
+    }
+    let kept: HashSet<_> = one.parts.iter().collect();
+    other.parts.is_empty() || !other.parts.iter().all(|part| kept.contains(part))
 }

@@ -7,7 +7,7 @@ mod parsed;
 mod validator;
 mod warning;
 
-pub use claim::{Claim, ClaimCheck};
+pub use claim::{Claim, ClaimCheck, ClaimProbe};
 pub use key::{ConfigKey, ConfigType, Default, Importance, Recommend, Width};
 pub use parse::{KeyResult, parse_value};
 pub use parsed::{ConfigValue, ParsedConfig};
@@ -24,6 +24,7 @@ pub struct ConfigDef {
     unsupported: Vec<UnsupportedKey>,
     checks: Vec<WarningCheck>,
     claims: Option<ClaimCheck>,
+    claim_probe: Option<ClaimProbe>,
     open_prefixes: Vec<String>,
 }
 
@@ -35,6 +36,7 @@ impl ConfigDef {
             unsupported: Vec::new(),
             checks: Vec::new(),
             claims: None,
+            claim_probe: None,
             open_prefixes: Vec::new(),
         }
     }
@@ -65,6 +67,17 @@ impl ConfigDef {
     pub fn claim_with(mut self, claims: ClaimCheck) -> Self {
         self.claims = Some(claims);
         self
+    }
+
+    /// Adds claims to those of [`Self::claim_with`], which detect a conflict between two addresses of one system.
+    pub fn probe_claims_with(mut self, probe: ClaimProbe) -> Self {
+        self.claim_probe = Some(probe);
+        self
+    }
+
+    /// Returns the function that [`Self::probe_claims_with`] has set.
+    pub fn claim_probe(&self) -> Option<ClaimProbe> {
+        self.claim_probe
     }
 
     /// Whether any configuration can have claims.

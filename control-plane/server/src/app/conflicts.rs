@@ -10,11 +10,12 @@ use towpath_wire::v1::{ConfigWarning, ResourceClaim, ValidationAnswer};
 use super::validation::{Validated, add_error};
 use super::{App, REQUEST_DEADLINE};
 use crate::conflicts::{
-    Candidate, Conflict, ReservationId, is_active, load_missing_claims, may_have_claims, will_be_active,
+    Candidate, Conflict, ReservationId, Source, has_unknown_claims, is_active, load_missing_claims,
+    may_have_claims, will_be_active,
 };
 use crate::error::ApiError;
 
-/// How long a request waits for the claims of stored connectors. After that it is decided with those that are known,
+/// How long a request waits for the claims of stored connectors. After that it is decided with provisional ones,
 /// so that a hanging config provider blocks no other connector.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(15);
 /// The delay before a busy or disconnected worker is asked again.
@@ -42,10 +43,11 @@ impl App {
         tokio::time::timeout(LOAD_TIMEOUT, load)
             .await
             .unwrap_or_else(|_| {
-                tracing::warn!(
-                    "the claims of some connectors were not read in time, so a conflict may be accepted"
-                );
-                Ok(())
+                if !has_unknown_claims(&*self.node.store, &self.node.directory) { return Ok(()); }
+Err(ApiError::Refused {
+status: StatusCode::SERVICE_UNAVAILABLE,
+message: "Conflicts with other connectors cannot be checked, because the workers are busy; try again".to_owned(),
+})
             })
     }
 
@@ -109,7 +111,7 @@ impl App {
         if valid.claims.is_some() {
             let (cache, claims) = (&self.node.directory.claims, valid.claims.clone());
             let store = &self.node.store;
-            store.read_local(|state| cache.record(state, &valid.name, &valid.config, claims));
+            store.read_local(|state| cache.record(state, &valid.name, &valid.config, claims, Source::System));
         }
     }
 

@@ -100,7 +100,10 @@ impl Conflict {
             Usage::Stopped => {
                 return (
                     format!("{other} has the same {kind} but is stopped, and only one of the two can run"),
-                    format!("delete the one that is no longer needed, or set another `{key}`"),
+                    format!(
+                        "delete the one that is no longer needed, or set another `{key}`. A replacement does not inherit \
+                         the offsets; `kcctl get offsets` shows them, and `kcctl patch offsets` sets them"
+                    ),
                 );
             }
             Usage::Started => "stop that connector".to_owned(),

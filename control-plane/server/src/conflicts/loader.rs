@@ -1,5 +1,5 @@
-//! Asks workers for the claims of stored connectors: after a leader change or an upgrade, and when a secret may have
-//! changed. Only connectors whose class can have claims cause a request.
+//! Asks workers for the claims of stored connectors: after a leader change or an upgrade, and when a secret or a
+//! server may have changed. Only connectors whose class can have claims cause a request.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,12 +13,12 @@ use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
 use towpath_wire::{features, v1};
 
-use super::Entry;
+use super::{Entry, Source, Usage, usage_of};
 use crate::sessions::{AskError, Directory, LiveSession};
 use crate::tenants::Tenant;
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Timeout for a worker's response. The worker contacts only its config providers.
+/// Timeout for a worker's response.
 const DEADLINE: Duration = Duration::from_secs(5);
 /// The most concurrent requests for missing claims, and the most reloads in one interval. Together they fit into a
 /// worker's slots for background requests.
@@ -32,6 +32,8 @@ struct Lookup {
     config: Arc<ConnectorConfig>,
     workers: Vec<Arc<LiveSession>>,
     tenant: Option<v1::TenantRules>,
+    /// A connector that is stopped or between runs must not wake its database.
+    may_connect: bool,
 }
 
 /// Keeps the cache complete and free of deleted connectors. Runs until it is dropped.
@@ -44,26 +46,44 @@ pub(crate) async fn keep_claims_loaded(store: &dyn ClusterStore, directory: &Dir
         load_missing_claims(store, directory).await;
         let now = Instant::now();
         let mut due = lookups(store, directory, |entry| {
-            entry.is_some_and(|entry| entry.reload_at.is_some_and(|at| at <= now))
+            entry.is_some_and(|entry| entry.reload_at <= now)
         });
         // Oldest first, so that connectors that keep failing cannot starve the others.
         {
             let cache = directory.claims.lock();
-            due.sort_by_key(|lookup| cache.stored.get(&lookup.name).and_then(|entry| entry.reload_at));
+            due.sort_by_key(|lookup| cache.stored.get(&lookup.name).map(|entry| entry.reload_at));
         }
         due.truncate(MAX_REQUESTS);
-        load_all(store, directory, due).await;
+        load_all(store, directory, due, Source::System).await;
     }
 }
 
 /// Loads the claims that are not cached. Returns false if some are still missing because workers were gone or busy.
 pub(crate) async fn load_missing_claims(store: &dyn ClusterStore, directory: &Directory) -> bool {
-    let missing = || lookups(store, directory, |entry| entry.is_none());
+    let missing = || {
+        lookups(store, directory, |entry| {
+            entry.is_none_or(|entry| entry.is_provisional)
+        })
+    };
     if missing().is_empty() {
         return true;
     }
     let _loading = directory.claims.loading.lock().await;
-    load_all(store, directory, missing()).await
+    // Usually only a password is a reference, so these claims are right even if a config provider then hangs or fails.
+    let mut unknown = lookups(store, directory, |entry| entry.is_none());
+    unknown.retain(|lookup| {
+        lookup
+            .config
+            .iter()
+            .any(|(_, value)| value.is_some_and(is_reference))
+    });
+    load_all(store, directory, unknown, Source::Unresolved).await;
+    load_all(store, directory, missing(), Source::Providers).await
+}
+
+/// Whether a connector lacks even provisional claims.
+pub(crate) fn has_unknown_claims(store: &dyn ClusterStore, directory: &Directory) -> bool {
+    !lookups(store, directory, |entry| entry.is_none()).is_empty()
 }
 
 fn lookups(
@@ -97,15 +117,24 @@ fn lookups(
                 config: Arc::clone(&connector.config),
                 workers,
                 tenant: tenant.and_then(Tenant::rules),
+                may_connect: usage_of(connector) == Usage::Started,
             })
         };
         state.list().filter_map(lookup).collect()
     })
 }
 
-/// Only a worker can resolve a class that comes from a config provider.
-fn is_reference(class: &str) -> bool {
-    class.contains("${")
+/// Only a worker can resolve a value that comes from a config provider.
+fn is_reference(value: &str) -> bool {
+    value.contains("${")
+}
+
+/// Turns references into text that is equal if they are.
+fn without_references(config: &ConnectorConfig) -> ConnectorConfig {
+    config
+        .iter()
+        .filter_map(|(key, value)| Some((key, value?.replace("${", "$("))))
+        .collect()
 }
 
 /// Whether the worker can compute claims for connectors of this class.
@@ -135,18 +164,27 @@ fn workers_for(
 }
 
 /// Returns whether every connector now has an entry.
-async fn load_all(store: &dyn ClusterStore, directory: &Directory, lookups: Vec<Lookup>) -> bool {
+async fn load_all(
+    store: &dyn ClusterStore,
+    directory: &Directory,
+    lookups: Vec<Lookup>,
+    source: Source,
+) -> bool {
     let loads: Vec<_> = lookups
         .into_iter()
-        .map(|lookup| load(store, directory, lookup))
+        .map(|lookup| load(store, directory, lookup, source))
         .collect();
     let loaded: Vec<bool> = stream::iter(loads).buffer_unordered(MAX_REQUESTS).collect().await;
     !loaded.contains(&false)
 }
 
-async fn load(store: &dyn ClusterStore, directory: &Directory, lookup: Lookup) -> bool {
+async fn load(store: &dyn ClusterStore, directory: &Directory, lookup: Lookup, source: Source) -> bool {
     let request = Request::ReadClaims(v1::ReadClaims {
-        config: Some((&*lookup.config).into()),
+        config: Some(match source {
+            Source::Unresolved => (&without_references(&lookup.config)).into(),
+            Source::Providers | Source::System => (&*lookup.config).into(),
+        }),
+        may_connect: source == Source::System && lookup.may_connect,
     });
     let (mut claims, mut is_answered) = (None, false);
     for worker in &lookup.workers {
@@ -167,7 +205,7 @@ async fn load(store: &dyn ClusterStore, directory: &Directory, lookup: Lookup) -
                 tracing::warn!(
                     connector = %lookup.name,
                     worker = %worker.reporter.worker,
-                    "reading the connector's claims timed out, so its conflicts may be missed; check the worker's \
+                    "reading the connector's claims timed out, so its references are compared as text; check the worker's \
                      config providers"
                 );
             }
@@ -177,7 +215,7 @@ async fn load(store: &dyn ClusterStore, directory: &Directory, lookup: Lookup) -
         store.read_local(|state| {
             directory
                 .claims
-                .record(state, &lookup.name, &lookup.config, claims);
+                .record(state, &lookup.name, &lookup.config, claims, source);
         });
     }
     is_answered

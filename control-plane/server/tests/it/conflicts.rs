@@ -22,6 +22,12 @@ pub(crate) fn claims(config: &ConnectorConfig) -> v1::ResourceClaims {
         key: "slot".to_owned(),
         consequence: "both fail".to_owned(),
         is_shared: config.contains_key("shared"),
+        parts: config
+            .get("parts")
+            .unwrap_or_default()
+            .bytes()
+            .map(|part| vec![part])
+            .collect(),
     });
     v1::ResourceClaims {
         claims: claim.into_iter().collect(),
@@ -35,7 +41,7 @@ pub(crate) fn read_claims(question: v1::ReadClaims) -> v1::worker_answer::Answer
         let message = "too many requests".to_owned();
         return v1::worker_answer::Answer::Error(v1::AnswerError { status: 503, message });
     }
-    if config.get("slot") == Some("${missing}") {
+    if config.iter().any(|(_, value)| value == Some("${missing}")) {
         let message = "the reference cannot be resolved".to_owned();
         return v1::worker_answer::Answer::Error(v1::AnswerError { status: 400, message });
     }
@@ -224,5 +230,37 @@ async fn conflict_check_waits_for_a_busy_worker() {
     assert_accepted(put(&cluster, config("a", "busy")).await);
     let _worker = ScriptedWorker::start(cluster.grpc, claiming_worker()).await;
     assert_rejected(put(&cluster, config("b", "busy")).await, USED_BY_A);
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn conflict_needs_a_part_that_the_other_connector_would_remove() {
+    let (cluster, _worker) = start().await;
+    let writer = |name: &str, parts: &str| with(config(name, "x"), "parts", parts);
+    let reader = |name: &str, parts: &str| with(writer(name, parts), "shared", "");
+    for accepted in [writer("a", "tu"), writer("b", "ut"), reader("c", "t")] {
+        assert_accepted(put(&cluster, accepted).await);
+    }
+    for rejected in [
+        writer("d", "t"),
+        writer("b", "tuv"),
+        reader("d", "tv"),
+        reader("d", ""),
+    ] {
+        assert_rejected(put(&cluster, rejected).await, USED_BY_A);
+    }
+    for name in ["a", "b", "c"] {
+        wait_for_severity(&cluster, name, None).await;
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn conflict_is_found_although_the_other_connectors_password_cannot_be_resolved() {
+    let (cluster, _older) = Cluster::with_worker().await;
+    assert_accepted(put(&cluster, with(config("a", "x"), "password", "${missing}")).await);
+    let _worker = ScriptedWorker::start(cluster.grpc, claiming_worker()).await;
+    assert_rejected(put(&cluster, config("b", "x")).await, USED_BY_A);
+    assert_accepted(put(&cluster, config("b", "y")).await);
     cluster.stop().await;
 }

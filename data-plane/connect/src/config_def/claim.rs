@@ -1,5 +1,7 @@
 //! Claims: resources that two connectors cannot both use, such as a replication slot.
 
+use std::pin::Pin;
+
 use crate::config::ConfigMap;
 
 /// A resource that a connector uses. Two claims conflict if their kinds and identities are equal, unless both are
@@ -18,6 +20,8 @@ pub struct Claim {
     pub consequence: String,
     /// Whether the connector only reads the resource, so that other readers do not conflict with it.
     pub is_shared: bool,
+    /// See [`Self::with_parts`].
+    pub parts: Vec<String>,
 }
 
 impl Claim {
@@ -34,6 +38,7 @@ impl Claim {
             key: key.into(),
             consequence: consequence.into(),
             is_shared: false,
+            parts: Vec::new(),
         }
     }
 
@@ -42,7 +47,18 @@ impl Claim {
         self.is_shared = true;
         self
     }
+
+    /// Names the parts of the resource that the connector needs, such as the tables of a publication. An exclusive claim
+    /// then stands for removing all other parts, and does not conflict with a claim that needs none of those.
+    pub fn with_parts(mut self, parts: Vec<String>) -> Self {
+        self.parts = parts;
+        self
+    }
 }
 
 /// A function that returns the claims of a configuration, which may be invalid. It must not block or open connections.
 pub type ClaimCheck = fn(&ConfigMap) -> Vec<Claim>;
+
+/// A function that asks the external system for its identity, and returns claims that do not depend on its address. It
+/// returns none if the system is unavailable. The worker drops the future after a short timeout.
+pub type ClaimProbe = fn(ConfigMap) -> Pin<Box<dyn Future<Output = Vec<Claim>> + Send>>;

@@ -47,6 +47,7 @@ mod tests {
             ),
             (towpath_mysql_history::BROKERS, "c:9092", &[SERVER_ID]),
             ("schema.history.internal", memory, &[SERVER_ID]),
+            ("topic.prefix", "other", &[SERVER_ID]),
             ("database.port", "3307", &[TOPIC]),
             ("snapshot.mode", "initial_only", &[TOPIC]),
         ] {

@@ -2,11 +2,23 @@
 
 use towpath_cdc::claims::{database_servers, is_set_to, reads_log, value};
 use towpath_connect::{Claim, ConfigMap};
+use towpath_postgres_wire::{Connection, Settings};
 
 use crate::keys::{DEFAULT_PORT, DEFAULT_PUBLICATION, DEFAULT_SLOT};
 
 const SLOT: &str = "slot.name";
 const PUBLICATION: &str = "publication.name";
+/// The other keys that decide which tables an expression of `table.include.list` publishes.
+const TABLE_KEYS: [&str; 5] = [
+    "schema.include.list",
+    "schema.exclude.list",
+    "table.exclude.list",
+    "table.ignore.builtin",
+    "auto.backfill",
+];
+/// A server's start time in microseconds identifies it. Its clones and standbys share its system identifier, and the
+/// servers behind one proxy share an IP address.
+const IDENTITY: &str = "SELECT extract(epoch FROM pg_catalog.pg_postmaster_start_time())";
 
 pub(crate) fn claims(config: &ConfigMap) -> Vec<Claim> {
     if !reads_log(config) {
@@ -17,6 +29,42 @@ pub(crate) fn claims(config: &ConfigMap) -> Vec<Claim> {
         .iter()
         .flat_map(|server| [slot(config, server), publication(config, server)]);
     claims.collect()
+}
+
+/// The same claims for the server's identity instead of its address.
+pub(crate) async fn probe(config: ConfigMap) -> Vec<Claim> {
+    // With a selector, the address can mean another server on this worker than where the connector runs.
+    if !reads_log(&config) || value(&config, "worker.selector").is_some() {
+        return Vec::new();
+    }
+    let server = identify(&config).await;
+    server
+        .iter()
+        .flat_map(|server| [slot(&config, server), publication(&config, server)])
+        .collect()
+}
+
+async fn identify(config: &ConfigMap) -> Option<String> {
+    let settings = Settings::from_config(config).ok()?;
+    let mut connection = Connection::open_trial(&settings).await.ok()?;
+    let rows = connection.query(IDENTITY).await;
+    connection.close().await;
+    Some(format!("started at {}", rows.ok()?.first()?.text(0)?))
+}
+
+/// One text for each expression or signal table that the publication must cover. Equal texts select equal tables.
+fn published_tables(config: &ConfigMap) -> Vec<String> {
+    let context = TABLE_KEYS
+        .map(|key| value(config, key).unwrap_or_default())
+        .join("\n");
+    let list = value(config, "table.include.list").unwrap_or_default();
+    let list = list.replace("\\,", "\0");
+    let tables = list
+        .split(',')
+        .map(|expression| format!("{}\n{context}", expression.trim()));
+    tables
+        .chain(value(config, "signal.data.collection").map(str::to_owned))
+        .collect()
 }
 
 /// A slot's name is unique across the databases of a server.
@@ -37,8 +85,7 @@ fn publication(config: &ConfigMap, server: &str) -> Claim {
         "publication",
         vec![server.to_owned(), database.to_owned(), name.to_owned()],
         PUBLICATION,
-        "a connector with `publication.autocreate.mode=filtered` publishes only its own tables, so the other misses changes",
-    );
+        "a connector with `publication.autocreate.mode=filtered` publishes only its own tables, so the other misses changes",).with_parts(published_tables(config));
     if is_set_to(config, "publication.autocreate.mode", "filtered") {
         claim
     } else {
@@ -61,7 +108,9 @@ mod tests {
             let mut same = others
                 .iter()
                 .filter(|other| (&own.kind, &own.identity) == (&other.kind, &other.identity));
-            same.any(|other| !own.is_shared || !other.is_shared)
+            same.any(|other| {
+                !(own.is_shared && other.is_shared) && (own.parts.is_empty() || own.parts != other.parts)
+            })
         });
         own.into_iter().map(|claim| claim.key).collect()
     }
@@ -70,7 +119,21 @@ mod tests {
     fn claims_cover_a_slot_per_server_and_a_filtered_publication_per_database() {
         let filtered = ("publication.autocreate.mode", "FILTERED");
         assert_eq!(conflicts(&[], &[(SLOT, "debezium")]), [SLOT]);
-        assert_eq!(conflicts(&[filtered], &[(SLOT, "b")]), [PUBLICATION]);
+        let tables = |list| ("table.include.list", list);
+        assert_eq!(
+            conflicts(
+                &[filtered, tables("s.a,s.b")],
+                &[filtered, (SLOT, "b"), tables("s.a, s.b")]
+            ),
+            [""; 0]
+        );
+        for filter in [
+            tables("s.a"),
+            ("schema.exclude.list", "s"),
+            ("signal.data.collection", "s.signals"),
+        ] {
+            assert_eq!(conflicts(&[filtered], &[(SLOT, "b"), filter]), [PUBLICATION]);
+        }
         assert_eq!(conflicts(&[filtered], &[("database.dbname", "b")]), [SLOT]);
         for unrelated in [("database.port", "5433"), ("snapshot.mode", "initial_only")] {
             assert_eq!(conflicts(&[filtered], &[unrelated]), [""; 0]);

@@ -31,7 +31,11 @@ pub fn reads_log(config: &ConfigMap) -> bool {
 pub fn database_servers(config: &ConfigMap, default_port: u16) -> Vec<String> {
     let mut hosts = addresses(value(config, "database.hostname").unwrap_or_default());
     if let Some((_, last @ None)) = hosts.last_mut() {
-        *last = value(config, "database.port").and_then(|port| port.parse().ok());
+        // An unresolved reference must not count as the default port.
+        let Ok(port) = value(config, "database.port").map(str::parse::<u16>).transpose() else {
+            return Vec::new();
+        };
+        *last = port;
     }
     let qualify = |server: String| match value(config, "worker.selector") {
         Some(selector) if server.starts_with("localhost:") => format!("{server} on {selector}"),
@@ -85,6 +89,7 @@ mod tests {
             ("::1", "5432", &["localhost:5432"]),
             ("a,[::1]:7,b", "9", &["a:5432", "localhost:7", "b:9"]),
             ("", "5432", &[]),
+            ("db", "$(env:PORT}", &[]),
         ] {
             let config = ConfigMap::from_iter([("database.hostname", hosts), ("database.port", port)]);
             assert_eq!(database_servers(&config, 5432), expected);

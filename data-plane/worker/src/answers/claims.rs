@@ -1,5 +1,7 @@
 //! Computes the claims of a configuration, from which the control plane detects conflicts between connectors.
 
+use std::time::Duration;
+
 use sha2::{Digest as _, Sha256};
 use towpath_connect::ConfigMap;
 use towpath_connect::config_def::Claim;
@@ -11,25 +13,36 @@ use towpath_wire::v1::worker_answer::Answer;
 use super::{Answering, error};
 use crate::session::config_map;
 
+/// How long an external system may take to identify itself. The leader waits 5 seconds for a stored connector's claims.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+
 impl Answering {
-    pub(super) fn read_claims(&self, question: v1::ReadClaims) -> Answer {
+    pub(super) async fn read_claims(&self, question: v1::ReadClaims) -> Answer {
         let raw = config_map(question.config.unwrap_or_default());
         match self.environment.resolved(&raw) {
-            Ok(resolved) => Answer::Claims(self.claims(&resolved.config)),
+            Ok(resolved) => Answer::Claims(self.claims(&resolved.config, question.may_connect).await),
             Err(cause) => error(400, Chain(&cause).to_string()),
         }
     }
 
     /// Returns the claims of a resolved configuration. The native plugin's claims also apply to a Java class of the same
     /// name.
-    pub(super) fn claims(&self, config: &ConfigMap) -> v1::ResourceClaims {
+    pub(super) async fn claims(&self, config: &ConfigMap, may_connect: bool) -> v1::ResourceClaims {
         let plugins = self.environment.plugins.set.current();
         let class = config.get(CONNECTOR_CLASS).unwrap_or_default().trim();
-        let claims = plugins
+        let (mut claims, probe) = plugins
             .find_connector(class)
-            .map(|plugin| plugin.config_def().claims(config));
+            .map(|plugin| {
+                let definition = plugin.config_def();
+                (definition.claims(config), definition.claim_probe())
+            })
+            .unwrap_or_default();
+        if let Some(probe) = probe.filter(|_| may_connect) {
+            let probed = tokio::time::timeout(PROBE_TIMEOUT, probe(config.clone())).await;
+            claims.extend(probed.unwrap_or_default());
+        }
         v1::ResourceClaims {
-            claims: claims.into_iter().flatten().map(encode).collect(),
+            claims: claims.into_iter().map(encode).collect(),
         }
     }
 }
@@ -47,5 +60,10 @@ fn encode(claim: Claim) -> v1::ResourceClaim {
         key: claim.key,
         consequence: claim.consequence,
         is_shared: claim.is_shared,
+        parts: claim
+            .parts
+            .iter()
+            .map(|part| Sha256::digest(part).to_vec())
+            .collect(),
     }
 }

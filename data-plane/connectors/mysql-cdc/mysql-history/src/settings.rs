@@ -43,7 +43,8 @@ pub fn define_keys(definition: ConfigDef) -> ConfigDef {
         .fold(definition, ConfigDef::unsupported)
 }
 
-/// Claims the history topic once for each broker, so that overlapping broker lists conflict.
+/// Claims the history topic once for each broker, so that overlapping broker lists conflict. A recovery skips the records
+/// of other topic prefixes.
 pub fn claims(config: &ConfigMap) -> Vec<Claim> {
     let is_in_kafka = value(config, CLASS).is_none_or(|class| class == KAFKA_CLASS);
     let Some(topic) = value(config, TOPIC).filter(|_| is_in_kafka) else {
@@ -54,10 +55,11 @@ pub fn claims(config: &ConfigMap) -> Vec<Claim> {
         .or_else(|| value(config, "producer.override.bootstrap.servers"));
     // Without brokers, the history is in the worker's cluster.
     let brokers = list.map_or_else(|| vec![String::new()], brokers);
+    let prefix = value(config, "topic.prefix").unwrap_or_default();
     let claim = |broker| {
         Claim::exclusive(
             "schema history topic",
-            vec![broker, topic.to_owned()],
+            vec![broker, topic.to_owned(), prefix.to_owned()],
             TOPIC,
             "each connector can restore the other's table definitions, and then fails or misreads rows",
         )
