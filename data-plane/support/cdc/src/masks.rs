@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use md5::{Digest, Md5};
 use ring::digest;
-use towpath_connect::{ConfigMap, SchemaBuilder, SchemaRef, Struct, Value};
+use towpath_connect::{ConfigMap, SchemaBuilder, SchemaRef, Struct, Type, Value};
 use towpath_connector_kit::SettingError;
 
 use crate::filter::Patterns;
@@ -97,7 +97,7 @@ impl CommonSettings {
 }
 
 impl Rule {
-    fn of_key(key: &str) -> Result<Option<Self>, SettingError> {
+    pub(crate) fn of_key(key: &str) -> Result<Option<Self>, SettingError> {
         let length = |prefix: &str| {
             key.strip_prefix(prefix)?
                 .strip_suffix(".chars")?
@@ -121,6 +121,21 @@ impl Rule {
         } else {
             return Ok(None);
         }))
+    }
+
+    /// Whether the rule can change values of the column's type.
+    pub(crate) fn supports(&self, column: &Column) -> bool {
+        let Some(schema) = &column.schema else {
+            return false;
+        };
+        let is_string = schema.kind() == Type::String;
+        match self {
+            // Decimals and bit strings are bytes with a schema name.
+            Self::Truncate(_) => is_string || (schema.kind() == Type::Bytes && schema.name().is_none()),
+            Self::Asterisks(_) => column.is_character && schema.kind() != Type::Struct,
+            Self::Hash(_) => column.is_character && is_string,
+            Self::PropagateColumn | Self::PropagateType => false,
+        }
     }
 
     /// Adds the rule's parameters to a column's schema, and returns what happens to its values.

@@ -1,11 +1,12 @@
 //! Lists the names that the configuration's regular expressions should match.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use towpath_cdc::naming::check_shared_topics;
 use towpath_cdc::validation::Expressions;
-use towpath_connect::ConfigMap;
-use towpath_postgres_wire::{Connection, Error};
+use towpath_connect::{ConfigMap, Result};
+use towpath_postgres_types::list_tables;
+use towpath_postgres_wire::Connection;
 
 use super::Findings;
 use super::tables::{Table, Tables};
@@ -47,32 +48,39 @@ pub(super) async fn check(
     settings: &Settings,
     config: &ConfigMap,
     findings: &mut Findings,
-) -> Result<(), Error> {
+) -> Result<()> {
     let captured = tables.matching(&|table| table.is_captured);
     check_shared_topics(&settings.common, captured.iter().map(|table| &table.id), findings);
     if !check_tables(tables, settings, config, findings) {
         return Ok(());
     }
-    let by_oid: BTreeMap<u32, String> = captured
-        .iter()
-        .map(|table| (table.oid, table.id.to_string()))
-        .collect();
+    let by_oid: BTreeMap<u32, _> = captured.iter().map(|table| (table.oid, &table.id)).collect();
     let sql = format!(
         "SELECT attrelid, attname FROM pg_catalog.pg_attribute WHERE attrelid = ANY ('{{{}}}') AND attnum > 0 \
          AND NOT attisdropped",
         joined(by_oid.keys().map(u32::to_string))
     );
     let rows = connection.query(&sql).await?;
-    let column_names: Vec<String> = rows
-        .iter()
-        .filter_map(|row| {
-            Some(format!(
-                "{}.{}",
-                by_oid.get(&parsed::<u32>(row, 0)?)?,
-                row.text(1)?
-            ))
-        })
-        .collect();
-    expressions(settings, config).check_columns(&column_names, findings);
+    let (mut columns, mut masked) = (Vec::new(), BTreeSet::new());
+    for row in &rows {
+        let id = parsed::<u32>(row, 0).and_then(|oid| by_oid.get(&oid));
+        let (Some(&id), Some(column)) = (id, row.text(1)) else {
+            continue;
+        };
+        columns.push(format!("{id}.{column}"));
+        masked.extend(settings.common.mask_signature(id, column).map(|_| id));
+    }
+    let expressions = expressions(settings, config);
+    expressions.check_columns(&columns, findings);
+    if !masked.is_empty() {
+        let mut listed = list_tables(connection).await?;
+        listed.retain(|table| masked.contains(&table.id));
+        let described = settings
+            .new_catalog()
+            .describe_tables(connection, &listed)
+            .await?;
+        let described = Vec::from_iter(described.into_iter().map(|described| described.table));
+        expressions.check_masks(&settings.common, &described, findings);
+    }
     Ok(())
 }

@@ -1,9 +1,14 @@
-//! Warns about filters, masks and other expressions that match nothing. A mask with a typo would publish private data.
+//! Warns about filters, masks and other expressions that match nothing or have no effect. Such a mask publishes private
+//! data.
+
+use std::collections::BTreeMap;
 
 use towpath_connect::{ConfigMap, Finding, FindingKind, Severity};
 
 use super::{Findings, listed};
 use crate::filter::{Patterns, is_name};
+use crate::masks::Rule;
+use crate::{CommonSettings, Table};
 
 const TABLE_LIST: &str = "table.include.list";
 const SNAPSHOT_LIST: &str = "snapshot.include.collection.list";
@@ -131,12 +136,77 @@ impl Expressions<'_> {
             }
         }
     }
+
+    /// Names the columns that a mask, hash or truncation matches, but whose values it does not hide.
+    pub fn check_masks(&self, settings: &CommonSettings, tables: &[Table], findings: &mut Findings) {
+        for (key, list) in self.config.iter().filter(|(key, _)| is_mask(key)) {
+            let list = list.unwrap_or_default();
+            let (Ok(Some(rule)), Ok(patterns)) = (Rule::of_key(key), Patterns::parse(key, list)) else {
+                continue;
+            };
+            let mut exposed: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+            for table in tables {
+                for (index, column) in table.columns.iter().enumerate() {
+                    let name = format!("{}.{}", table.id, column.name);
+                    if patterns.matches(&name)
+                        && let Some(reason) = exposure(&rule, table, index, settings)
+                    {
+                        exposed.entry(reason).or_default().push(name);
+                    }
+                }
+            }
+            for (reason, names) in exposed {
+                // An expression for all columns of a table is usually meant only for those that can be masked.
+                let is_named = expressions(key, list).iter().any(|expression| {
+                    !expression
+                        .trim_end()
+                        .trim_end_matches([')', '$'])
+                        .ends_with(['*', '+'])
+                        && matches_any(expression, &names)
+                });
+                let severity = if is_named {
+                    Severity::Degraded
+                } else {
+                    Severity::Notice
+                };
+                findings.warning_with_severity(
+                    severity,
+                    key,
+                    format!(
+                        "the values of {} are not hidden, because {reason}",
+                        listed(&names)
+                    ),
+                );
+            }
+        }
+    }
+}
+
+/// Why a rule that matches a column does not hide it, with the fix.
+fn exposure(rule: &Rule, table: &Table, index: usize, settings: &CommonSettings) -> Option<&'static str> {
+    let column = &table.columns[index];
+    let is_truncation = |rule: &Rule| matches!(rule, Rule::Truncate(_));
+    if settings.filters.key_of(table).contains(&index) {
+        Some("record keys are never masked or truncated; name other unique columns in `message.key.columns`")
+    } else if column.schema.is_none() || !settings.filters.admits_column(&table.id, &column.name) {
+        None
+    } else if !rule.supports(column) {
+        Some("this setting does not apply to their type; omit the columns with `column.exclude.list`")
+    } else if !is_truncation(rule) && settings.rules.find(&table.id, column).is_some_and(is_truncation) {
+        Some(
+            "a truncation takes precedence over a mask; remove the columns from `column.truncate.to.N.chars`",
+        )
+    } else {
+        None
+    }
+}
+
+fn is_mask(key: &str) -> bool {
+    key.starts_with("column.mask.") || key.starts_with("column.truncate.")
 }
 
 fn names_columns(key: &str) -> bool {
-    ["column.include.list", "column.exclude.list", KEY_COLUMNS].contains(&key)
-        || key.starts_with("column.mask.")
-        || key.starts_with("column.truncate.")
+    ["column.include.list", "column.exclude.list", KEY_COLUMNS].contains(&key) || is_mask(key)
 }
 
 /// The expressions in the value of `key` that match none of the names.
