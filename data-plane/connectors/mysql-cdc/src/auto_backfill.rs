@@ -6,7 +6,7 @@
 pub(crate) mod cascades;
 mod prepared;
 mod published;
-mod stored;
+pub(crate) mod stored;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

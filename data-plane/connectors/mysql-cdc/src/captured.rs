@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use bytestring::ByteString;
 use towpath_cdc::modes::FailureMode;
-use towpath_cdc::{Layout, Row, Table, intern};
+use towpath_cdc::{Layout, Row, Table, TableId, intern};
 use towpath_connect::{ConnectorError, Result, SchemaRef, Value};
 use towpath_mysql_ddl::TableDef;
 use towpath_mysql_types::{Converter, Described, ValueError, describe, describe_mariadb};
@@ -14,11 +14,27 @@ use towpath_mysql_wire::{Cell, Image, LoggedColumn, TableMap};
 
 use crate::keys::Class;
 use crate::settings::Settings;
+use crate::snapshot::tables::quoted;
 
 /// The logged types that `binlog_row_image=NOBLOB` leaves out. `BLOB` includes `TEXT`.
 const LARGE_TYPES: [u8; 4] = [BLOB, BLOB_COMPRESSED, GEOMETRY, JSON];
 
-pub(crate) const VERSIONING_PROBLEM: &str = "it has system versioning, which is not supported; run `ALTER TABLE ... DROP SYSTEM VERSIONING`, or exclude the table";
+pub(crate) fn versioning_problem(id: &TableId) -> String {
+    format!(
+        "it has system versioning, which is not supported; exclude the table, or, if nothing needs its history, run \
+         `ALTER TABLE {} DROP SYSTEM VERSIONING;`",
+        quoted(id)
+    )
+}
+
+/// The column is invisible, so the application's `SELECT *` and `INSERT` without a column list keep working.
+pub(crate) fn add_key_advice(id: &TableId) -> String {
+    format!(
+        "to add a primary key that applications do not see, run `ALTER TABLE {} ADD towpath_row_id BIGINT NOT NULL \
+         AUTO_INCREMENT INVISIBLE PRIMARY KEY;`",
+        quoted(id)
+    )
+}
 
 pub(crate) struct Captured {
     pub(crate) definition: Arc<TableDef>,
@@ -72,16 +88,16 @@ impl Captured {
     pub(crate) fn key_problem(&self, settings: &Settings) -> Option<String> {
         let key = settings.common.filters.key_of(&self.table);
         let problem = match key.first() {
-            None => "it has no key".to_owned(),
+            None => format!("it has no key; {}", add_key_advice(&self.table.id)),
             Some(&first) if self.converters[first].can_be_range_key() => return None,
             Some(&first) => format!(
-                "it cannot be read in ranges of its first key column `{}`, which has the type {}",
+                "it cannot be read in ranges of its first key column `{}`, which has the type {}; give it a \
+                 primary key that starts with an integer, a `VARCHAR` or a time",
                 self.table.columns[first].name, self.table.columns[first].type_name
             ),
         };
         Some(format!(
-            "{problem}; add a primary key that starts with an integer, a `VARCHAR` or a time, name such a key in \
-             `message.key.columns`, or exclude the table"
+            "{problem}, or name the `NOT NULL` columns of a unique index in `message.key.columns`, or exclude the table"
         ))
     }
 
@@ -228,7 +244,7 @@ impl Captured {
     fn null_in_key(&self, index: usize) -> ConnectorError {
         ConnectorError::data(format!(
             "a row has NULL in the column {}.{}, which the schema history has as its key, so different rows would share a \
-             key; name other columns in `message.key.columns`, or set a new `schema.history.internal.kafka.topic` to read \
+             key; name unique columns in `message.key.columns`, or set a new `schema.history.internal.kafka.topic` to read \
              the definitions from the server",
             self.table.id, self.table.columns[index].name
         ))

@@ -13,6 +13,7 @@ use crate::auto_backfill::cascades::Cascades;
 use crate::auto_backfill::{Prepared, Published};
 use crate::keys::Class;
 use crate::on_demand::check_backfills;
+use crate::restores::Restores;
 use crate::settings::Settings;
 use crate::task::BinlogTask;
 use crate::{row_reader, validation};
@@ -76,6 +77,7 @@ impl SourceConnector for BinlogConnector {
             Published::from_offset(offset)?;
             Cascades::from_offset(offset)?;
             Prepared::from_offset(offset)?;
+            Restores::from_offset(offset)?;
             Box::pin(check_backfills(self.class, config, offset)).await?;
         }
         Ok(true)

@@ -10,6 +10,7 @@ use crate::auto_backfill::cascades::Cascades;
 use crate::auto_backfill::{Prepared, Published};
 use crate::captured::Captured;
 use crate::position::Position;
+use crate::restores::Restores;
 use crate::settings::Settings;
 
 /// The state that outlives a connection: what has been emitted, and how to emit more.
@@ -18,6 +19,7 @@ pub(crate) struct Records {
     pub(crate) origin: Origin,
     pub(crate) common: CommonState,
     pub(crate) source: SourceBlock,
+    pub(crate) restores: Restores,
     /// This and the next two fields are empty without `auto.backfill`.
     pub(crate) published: Published,
     pub(crate) cascades: Cascades,
@@ -71,6 +73,7 @@ impl Records {
             position,
             common,
             source,
+            restores: Restores::default(),
             published: Published::default(),
             cascades: Cascades::default(),
             prepared: Prepared::default(),
@@ -88,6 +91,7 @@ impl Records {
         let mut offset = self.published.store(self.position.to_offset());
         self.cascades.store(&mut offset);
         self.prepared.store(&mut offset);
+        self.restores.store(&mut offset);
         offset
     }
 
@@ -105,6 +109,7 @@ impl Records {
         let bytes = requests.stored_bytes() + self.published.stored_bytes() + self.cascades.stored_bytes();
         let mut findings = self.common.findings();
         findings.extend(self.cascades.finding());
+        findings.extend(self.restores.findings());
         findings.extend(size_finding(bytes).filter(|_| self.published.has_baseline()));
         findings
     }

@@ -20,6 +20,7 @@ const BUILTIN_DATABASES: [&str; 4] = ["mysql", "performance_schema", "sys", "inf
 #[derive(Clone)]
 pub(crate) struct Settings {
     pub(crate) class: Class,
+    pub(crate) behavior_version: u32,
     pub(crate) common: CommonSettings,
     pub(crate) connection: towpath_mysql_wire::Settings,
     pub(crate) history: HistorySettings,
@@ -77,6 +78,7 @@ impl Settings {
         let connection = towpath_mysql_wire::Settings::from_config(values.given)?;
         Ok(Self {
             class: values.flavour,
+            behavior_version: values.given.behavior_version(),
             history: HistorySettings::read(values, &common)?,
             types: TypeOptions {
                 modes: common.modes.clone(),

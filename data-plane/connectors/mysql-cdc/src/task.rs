@@ -26,6 +26,8 @@ pub(crate) struct BinlogTask {
     filters: FilterHistory,
     server: ServerFindings,
     backlog: Backlog,
+    /// Whether the capture has the results of the first checks of the server, without which a run must not end.
+    is_checked: bool,
 }
 
 #[async_trait]
@@ -61,12 +63,15 @@ impl Running for BinlogTask {
             capture,
             filters,
             server,
+            is_checked: false,
         };
         Ok((task, polls))
     }
 
     async fn read(&mut self, batch: &mut Batch, deadline: Instant) -> Result<()> {
         let outcome = self.capture.read(batch, deadline).await;
+        self.is_checked = self.backlog.has_checked();
+        self.capture.check_restores(self.backlog.take_listing()).await;
         self.capture.forget_new_tables(&mut self.filters);
         if self.server.has_changed_tables()
             && let Some(end) = self.backlog.listed_at()
@@ -92,7 +97,13 @@ impl Running for BinlogTask {
     }
 
     fn activity(&self) -> SourceActivity {
-        self.capture.activity()
+        let is_comparing = || self.server.is_comparing() && self.backlog.listed_at().is_some();
+        match self.capture.activity() {
+            SourceActivity::Idle | SourceActivity::CaughtUp { .. } if !self.is_checked || is_comparing() => {
+                SourceActivity::Busy("checking the tables")
+            }
+            activity => activity,
+        }
     }
 
     fn findings(&self) -> Vec<Finding> {

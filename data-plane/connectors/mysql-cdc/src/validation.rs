@@ -3,6 +3,7 @@
 //! A finding is an error only if the task is certain to fail. Everything else is a warning, so that a configuration
 //! that works in Debezium, or belongs to a running connector, stays acceptable.
 
+mod columns;
 mod copies;
 mod history;
 mod privileges;
@@ -16,12 +17,14 @@ use towpath_cdc::validation::{Checks, Findings, Recommended, ServerFindings, lim
 use towpath_connect::config_def::{ConfigWarning, KeyResult};
 use towpath_connect::{ConfigMap, ConnectorError};
 use towpath_connector_kit::Values;
+use towpath_mysql_ddl::Options;
 use towpath_mysql_wire::{Connection, Error, Flavor, LogPosition, TextRow};
 
 use self::privileges::Account;
 pub(crate) use self::privileges::is_denied;
 use self::server::Server;
 use crate::keys::Class;
+use crate::restores::Listing;
 use crate::settings::Settings;
 use crate::snapshot::tables::is_known_empty;
 
@@ -45,6 +48,7 @@ pub(crate) struct RunningChecks<'a> {
     pub(crate) config: &'a ConfigMap,
     /// Receives the end of the binlog after the tables have been listed.
     pub(crate) listed_at: &'a watch::Sender<Option<LogPosition>>,
+    pub(crate) listing: &'a watch::Sender<Option<Listing>>,
 }
 
 impl RunningChecks<'_> {
@@ -62,12 +66,15 @@ impl RunningChecks<'_> {
 
 #[async_trait]
 impl Checks for RunningChecks<'_> {
+    /// Also lists the creation times, which can change while the checksum stays the same.
     async fn checksum(&mut self) -> Result<String, ConnectorError> {
-        Ok(self
-            .checker(&mut Findings::default())
-            .await?
-            .tables_checksum()
-            .await?)
+        let mut findings = Findings::default();
+        let mut checker = self.checker(&mut findings).await?;
+        let databases = checker.captured_databases().await?;
+        let (count, checksum) = checker.tables_checksum(&databases).await?;
+        let listing = Listing::read(&mut self.connection, self.settings, &databases, count).await?;
+        self.listing.send_replace(listing);
+        Ok(format!("{count} {checksum}"))
     }
 
     async fn check_tables(&mut self, findings: &mut Findings) -> Result<(), ConnectorError> {
@@ -196,6 +203,15 @@ impl Checker<'_> {
             self.check_cascades(&tables).await?;
         }
         Ok(())
+    }
+
+    fn ddl_options(&self) -> Options {
+        Options {
+            ignores_case: false,
+            is_mariadb: self.settings.class == Class::MariaDb,
+            release: self.settings.common.modes.release,
+            keeps_comments: false,
+        }
     }
 
     fn check_class(&mut self) {

@@ -3,7 +3,7 @@
 
 mod ledger;
 
-use serde_json::json;
+use serde_json::{Value, json};
 use towpath_testkit::{Service, Services, wait_until};
 
 use self::ledger::Ledger;
@@ -39,6 +39,31 @@ impl Capture<Ledger> {
             (offset["file"].as_str(), offset["pos"].as_u64()) >= (Some(file.as_str()), Some(position))
         })
         .await;
+    }
+
+    /// Waits for a reason with these words, runs the first command of its fix, and waits until the connector is healthy.
+    async fn follow_fix(&self, words: &str) {
+        let path = format!("/connectors/{}/health", self.ledger.name);
+        let fix = || async {
+            let health = self.cluster.rest.get(&path).await;
+            let is_wanted = |reason: &&Value| reason["message"].to_string().contains(words);
+            let reason = health["reasons"].as_array().unwrap().iter().find(is_wanted);
+            reason.map(|reason| reason["fix"].to_string()).ok_or(health)
+        };
+        let fix = wait_until(words, TIMEOUT, fix).await.unwrap();
+        let command = fix
+            .split('`')
+            .find_map(|part| part.strip_prefix("kcctl "))
+            .expect(&fix);
+        let (code, stdout, stderr) = self.cluster.kcctl(&Vec::from_iter(command.split(' '))).await;
+        assert_eq!(code, Some(0), "{command}: {stdout}{stderr}");
+        let is_healthy = || async {
+            let health = self.cluster.rest.get(&path).await;
+            (health["verdict"] == "healthy").then_some(()).ok_or(health)
+        };
+        wait_until("a healthy verdict", TIMEOUT, is_healthy)
+            .await
+            .unwrap();
     }
 
     async fn verify(&self) {
@@ -86,4 +111,41 @@ async fn no_change_is_lost_when_the_worker_is_killed() {
     capture.wait_for_new_table().await;
     load.stop().await;
     capture.verify().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn printed_repair_clears_each_cascade_and_an_unlogged_restore() {
+    let services = Services::require(&[Service::Kafka]).await.unwrap();
+    let mut ledger = Ledger::create(&services, "binlog_gaps").await;
+    let child = "CREATE TABLE c (id int PRIMARY KEY, FOREIGN KEY (id) REFERENCES t (id) ON DELETE CASCADE)";
+    for sql in [child, "INSERT INTO c VALUES (1), (2), (3)"] {
+        ledger.sql(sql).await;
+    }
+    let settings = json!({
+        "auto.backfill": "true", "skipped.operations": "none", "table.include.list": format!("{}.c", ledger.name),
+        "key.converter": "org.apache.kafka.connect.json.JsonConverter",
+    });
+    merge(&mut ledger.source, settings);
+    let capture = Capture::start(&services, ledger, false, String::new()).await;
+    capture
+        .wait_for_offset(|offset| offset["towpath_cascades"].is_string())
+        .await;
+    for id in [1, 2] {
+        capture
+            .ledger
+            .sql(&format!("DELETE FROM t WHERE id = {id}"))
+            .await;
+        capture.follow_fix("foreign key").await;
+    }
+    // Creation times have whole seconds.
+    for sql in [
+        "DO SLEEP(1)",
+        "SET sql_log_bin = 0",
+        "DROP TABLE c",
+        child,
+        "INSERT INTO c VALUES (7)",
+    ] {
+        capture.ledger.sql(sql).await;
+    }
+    capture.follow_fix("without being logged").await;
 }

@@ -192,3 +192,30 @@ pub fn mentioned_tables(sql: &str, session: Session<'_>) -> Vec<TableId> {
     tables.dedup();
     tables
 }
+
+/// The tables to which a statement may give a new creation time. They include those whose definition stays the same.
+pub fn rebuilt_tables(sql: &str, session: Session<'_>) -> Vec<TableId> {
+    const VERBS: [&str; 7] = [
+        "CREATE", "ALTER", "DROP", "RENAME", "TRUNCATE", "OPTIMIZE", "REPAIR",
+    ];
+    let dialect = Dialect::any(session.sql_mode);
+    let Some(tokens) = statement::next_tokens(&mut Lexer::new(sql, dialect), &VERBS) else {
+        return Vec::new();
+    };
+    let mut cursor = Cursor::new(&tokens, session.database, dialect);
+    let mut tables = mentioned_tables(sql, session);
+    if cursor.eat_any(&["TRUNCATE", "OPTIMIZE", "REPAIR"]) {
+        cursor.eat_any(&["TABLE", "TABLES"]);
+        tables.extend(cursor.table());
+        while cursor.eat(",") {
+            tables.extend(cursor.table());
+        }
+    } else {
+        // The longest start of an index statement is `CREATE OR REPLACE UNIQUE INDEX`.
+        let is_index = tables.is_empty() && tokens.iter().take(5).any(|token| token.is("INDEX"));
+        let marker = if is_index { "ON" } else { "WITH TABLE" };
+        while !cursor.eat(marker) && cursor.advance().is_some() {}
+        tables.extend(cursor.table());
+    }
+    tables
+}

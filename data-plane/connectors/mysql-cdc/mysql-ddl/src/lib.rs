@@ -31,7 +31,7 @@ pub use cascades::{CascadingKey, Propagation, cascading_keys};
 pub use catalog::Catalog;
 pub use classify::{
     ConditionalCreation, StatementKind, classify, conditional_creation, dropped_database, indexed_table,
-    may_have_password, mentioned_tables, rename_targets,
+    may_have_password, mentioned_tables, rebuilt_tables, rename_targets,
 };
 pub use effect::{Effect, Event};
 pub use model::{ColumnDef, Known, Options, Session, TableDef, UniqueIndex, jdbc};

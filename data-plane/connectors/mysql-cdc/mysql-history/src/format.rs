@@ -30,6 +30,9 @@ pub(crate) struct Record {
     /// In the first record of a snapshot, the number of records that follow. It reveals an interrupted write.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) towpath_following: Option<usize>,
+    /// In the first record of a snapshot, the connector that took it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) towpath_connector: Option<String>,
 }
 
 impl Record {

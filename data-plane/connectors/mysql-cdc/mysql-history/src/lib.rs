@@ -19,6 +19,6 @@ mod store;
 pub use changes::SchemaChange;
 pub use order::GTID_SETBACKS;
 pub use renames::Renames;
-pub use schemas::{Applied, Definitions, Schemas, Scope};
+pub use schemas::{Applied, Definitions, Schemas, Scope, Writers};
 pub use server::read_tables;
 pub use settings::{BROKERS, HistorySettings, claims, define_keys};

@@ -12,7 +12,7 @@ use tracing::{info, warn};
 
 use crate::changes::{Entry, Outcome, Policy, Statement};
 use crate::event::Events;
-use crate::format::Record;
+use crate::format::{Record, SNAPSHOT_START};
 use crate::recovery::{Recovery, Replay};
 use crate::server::{self, Definition};
 use crate::store::Store;
@@ -58,6 +58,17 @@ pub struct Applied {
     pub previous: Option<Catalog>,
 }
 
+/// Who has stored snapshots with this `topic.prefix`. A later variant takes precedence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Writers {
+    None,
+    /// This connector.
+    Own,
+    /// Debezium or an earlier release, which store no name.
+    Unnamed,
+    Other,
+}
+
 /// The catalog at the connector's position, and its history.
 pub struct Schemas {
     settings: HistorySettings,
@@ -67,6 +78,7 @@ pub struct Schemas {
     catalog: Catalog,
     /// Set from a recovery until the next statement.
     replay: Option<Replay>,
+    connector: Option<String>,
 }
 
 impl fmt::Debug for Schemas {
@@ -96,9 +108,39 @@ impl Schemas {
             events: Events::new(&scope)?,
             catalog: Catalog::new(scope.options.clone()),
             replay: None,
+            connector: None,
             settings: settings.clone(),
             scope,
         })
+    }
+
+    /// Sets the name that is stored with each snapshot.
+    pub fn set_connector(&mut self, name: &str) {
+        self.connector = Some(name.to_owned());
+    }
+
+    /// Call this before anything is stored.
+    ///
+    /// # Errors
+    /// If the store cannot be read to its end.
+    pub async fn writers(&mut self) -> Result<Writers> {
+        let (mut writers, prefix) = (Writers::None, self.scope.common.naming.prefix.as_str());
+        let mut take = |json: &[u8]| {
+            if let Ok(record) = serde_json::from_slice::<Record>(json)
+                && order::text(&record.source, "server") == Some(prefix)
+                && record.ddl().starts_with(SNAPSHOT_START)
+            {
+                writers = writers.max(match record.towpath_connector {
+                    None => Writers::Unnamed,
+                    name if name == self.connector => Writers::Own,
+                    Some(_) => Writers::Other,
+                });
+            }
+        };
+        if !matches!(self.store, Store::Kafka { is_new: true, .. }) {
+            self.store.read(&mut take).await?;
+        }
+        Ok(writers)
     }
 
     /// Replaces the catalog with the history up to the offset. Returns `false`, and changes nothing, if the history is
@@ -396,6 +438,7 @@ impl Schemas {
                     source: source.clone(),
                     position: position.clone(),
                     time_ms: towpath_clock::now_ms(),
+                    towpath_connector: following.and_then(|_| self.connector.clone()),
                     towpath_following: following.take(),
                     ..entry.to_record(catalog)
                 };

@@ -19,6 +19,8 @@ pub(crate) enum Store {
         log: Box<dyn TopicLog>,
         /// Whether the last append failed, perhaps because the topic was deleted.
         has_failed: bool,
+        /// Whether opening the store created the topic.
+        is_new: bool,
     },
     File(PathBuf),
     Memory(Vec<Bytes>),
@@ -35,9 +37,10 @@ impl Store {
                     )
                 })?;
                 let mut log = logs.open(settings).await.map_err(in_history)?;
-                log.create().await.map_err(in_history)?;
+                let is_new = log.create().await.map_err(in_history)?;
                 Ok(Self::Kafka {
                     log,
+                    is_new,
                     has_failed: false,
                 })
             }
@@ -75,7 +78,7 @@ impl Store {
     /// Returns when the records are durable.
     pub(crate) async fn append(&mut self, values: Vec<Bytes>) -> Result<()> {
         match self {
-            Self::Kafka { log, has_failed } => {
+            Self::Kafka { log, has_failed, .. } => {
                 if std::mem::replace(has_failed, true) {
                     log.create().await.map_err(in_history)?;
                 }

@@ -7,8 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
 use towpath_cdc::TableId;
-use towpath_cdc::auto_backfill::incomplete_copy;
-use towpath_cdc::validation::listed;
 use towpath_connect::{Finding, OffsetMap, OffsetValue, Result};
 use towpath_mysql_ddl::{
     CascadingKey, Catalog, Propagation, Session, cascading_keys, dropped_database, mentioned_tables,
@@ -19,9 +17,11 @@ use towpath_mysql_wire::{Cell, Connection, Error, Rows, RowsKind};
 use super::{definition, stored};
 use crate::settings::Settings;
 use crate::snapshot::tables::{is_table_missing, quoted};
+use crate::stale::StaleTables;
 use crate::validation::is_denied;
 
 const FIELD: &str = "towpath_cascades";
+const STALE: &str = "towpath_cascaded_tables";
 /// An offset has the index of a propagation in this list.
 const PROPAGATIONS: [Propagation; 3] = [
     Propagation::DeleteDeletes,
@@ -50,7 +50,10 @@ pub(crate) struct Cascades {
     /// Whether no statement has affected the keys since they were read from the server.
     pub(crate) is_current: bool,
     field: Option<OffsetValue>,
-    finding: Option<Finding>,
+    /// The captured children of the triggered actions, each with the time of its latest trigger in milliseconds.
+    stale: StaleTables,
+    /// The actions that this poll has triggered, by parent. Once is enough, because findings are read between polls.
+    recent: BTreeMap<String, BTreeSet<Action>>,
 }
 
 /// MySQL 9.6 introduced the variable, and logs cascaded changes while it is off.
@@ -179,10 +182,12 @@ impl Cascades {
                     .or_default()
                     .insert(action, is_triggered);
             }
-            cascades.refresh();
             Some(cascades)
         };
-        Ok(stored::parse(offset, FIELD, parse)?.unwrap_or_default())
+        let mut cascades = stored::parse(offset, FIELD, parse)?.unwrap_or_default();
+        cascades.stale = StaleTables::from_offset(offset, STALE)?;
+        cascades.refresh();
+        Ok(cascades)
     }
 
     #[inline]
@@ -190,6 +195,7 @@ impl Cascades {
         if let Some(value) = &self.field {
             offset.insert_static(FIELD, value.clone());
         }
+        self.stale.store(offset, STALE);
     }
 
     pub(crate) fn stored_bytes(&self) -> usize {
@@ -200,7 +206,15 @@ impl Cascades {
     }
 
     pub(crate) fn finding(&self) -> Option<Finding> {
-        self.finding.clone()
+        self.stale.finding(
+            "cascade",
+            "the server does not log what a foreign key's `CASCADE` or `SET NULL` changes",
+            "Each later delete or key update in a parent table needs another repair",
+        )
+    }
+
+    pub(crate) fn begin_poll(&mut self) {
+        self.recent.clear();
     }
 
     fn refresh(&mut self) {
@@ -224,25 +238,13 @@ impl Cascades {
                     is_captured,
                     is_triggered
                 ]));
-                let event = if *propagation == Propagation::UpdateUpdates {
-                    "UPDATE"
-                } else {
-                    "DELETE"
-                };
-                stale.extend(
-                    (*is_triggered && *is_captured).then(|| format!("{child} (`ON {event}` of {parent})")),
-                );
+                stale.extend((*is_triggered && *is_captured).then(|| child.clone()));
             }
         }
         self.field = (!entries.is_empty()).then(|| json!(entries).to_string().as_str().into());
-        self.finding = (!stale.is_empty()).then(|| {
-            let message = format!(
-                "the copies of these tables may be stale, because the server does not log what a foreign key has \
-                 cascaded: {}",
-                listed(&Vec::from_iter(stale))
-            );
-            incomplete_copy(message, "replace `CASCADE` or `SET NULL` with `RESTRICT`, and the table is reloaded automatically")
-        });
+        self.stale.retain(|name, _| stale.contains(name));
+        // An earlier release stored no times.
+        self.stale.extend(stale.into_iter().map(|name| (name, 0)));
     }
 
     pub(crate) fn add(&mut self, keys: &[CascadingKey], settings: &Settings) {
@@ -316,20 +318,37 @@ impl Cascades {
         if triggered.is_empty() {
             return;
         }
+        let (now, mut children) = (
+            towpath_clock::now_ms().max(self.stale.latest().saturating_add(1)),
+            Vec::new(),
+        );
         while let Some(action) = triggered.pop() {
             triggered.extend(self.trigger(&action.child, |next| action.triggers(next)));
+            children.extend(action.is_captured.then_some((action.child, now)));
         }
-        self.refresh();
+        self.stale.extend(children);
     }
 
-    /// Marks the parent's actions that `is_triggered` selects, and returns those that were not marked yet.
+    /// Marks the parent's actions that `is_triggered` selects, and returns those that are new in this poll.
     fn trigger(&mut self, parent: &str, is_triggered: impl Fn(&Action) -> bool) -> Vec<Action> {
-        let mut triggered = Vec::new();
+        let (mut triggered, mut has_new_mark) = (Vec::new(), false);
         for (action, is_marked) in self.actions.get_mut(parent).into_iter().flatten() {
-            if !*is_marked && is_triggered(action) {
-                *is_marked = true;
+            let is_recent = *is_marked
+                && self
+                    .recent
+                    .get(parent)
+                    .is_some_and(|recent| recent.contains(action));
+            if !is_recent && is_triggered(action) {
+                has_new_mark |= !std::mem::replace(is_marked, true);
+                self.recent
+                    .entry(parent.to_owned())
+                    .or_default()
+                    .insert(action.clone());
                 triggered.push(action.clone());
             }
+        }
+        if has_new_mark {
+            self.refresh();
         }
         triggered
     }

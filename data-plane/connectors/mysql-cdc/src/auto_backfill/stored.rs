@@ -1,9 +1,9 @@
-//! The form of the state of `auto.backfill` in an offset.
+//! The form of the connector's own state in an offset.
 
 use towpath_connect::{ConnectorError, OffsetMap, OffsetValue, Result};
 
 /// Parses a text field. Returns `None` if the offset lacks it.
-pub(super) fn parse<T>(
+pub(crate) fn parse<T>(
     offset: &OffsetMap,
     key: &str,
     parse: impl FnOnce(&str) -> Option<T>,

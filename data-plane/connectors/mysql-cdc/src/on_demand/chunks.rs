@@ -225,7 +225,15 @@ impl Reader {
         );
         connection.query("START TRANSACTION READ ONLY").await?;
         match connection.query(&sql).await {
-            Err(error) if error.code() != Some(LOCK_WAIT_TIMEOUT) => Err(self.failure(error)),
+            Err(error) if error.code() != Some(LOCK_WAIT_TIMEOUT) => {
+                let is_rejected = error.code().is_some() && !error.is_transient();
+                let failure = self.failure(error);
+                Err(if is_rejected {
+                    ConnectorError::config(failure.message())
+                } else {
+                    failure
+                })
+            }
             _ => Ok(connection.query("ROLLBACK").await.map(drop)?),
         }
     }

@@ -104,7 +104,7 @@ impl Lock {
             let locked = connection
                 .query(&format!("LOCK TABLES {}", list.join(", ")))
                 .await;
-            locked.map_err(|error| refusal("lock the captured tables", "RELOAD or LOCK TABLES", &error))?;
+            locked.map_err(|error| refusal("lock the captured tables", "LOCK TABLES", &error))?;
         }
         Ok(Some(Self {
             connection,

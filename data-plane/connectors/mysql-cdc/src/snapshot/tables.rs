@@ -67,14 +67,18 @@ pub(crate) fn quoted(id: &TableId) -> String {
     )
 }
 
-/// Whether the table is known to have no rows. A table that is locked or unreadable may have some.
+/// Whether the table is known to have no rows, or not to exist. A table that is locked or unreadable may have some.
 pub(crate) async fn is_known_empty(connection: &mut Connection, id: &TableId) -> bool {
     let statements = [
         "SET lock_wait_timeout = 1".to_owned(),
         format!("SELECT 1 FROM {} LIMIT 1", quoted(id)),
     ];
     let outcome = connection.query_all(&statements).await;
-    outcome.is_ok_and(|outcomes| matches!(outcomes.last(), Some(Ok(rows)) if rows.is_empty()))
+    outcome.is_ok_and(|outcomes| {
+        outcomes
+            .last()
+            .is_some_and(|rows| rows.as_ref().map_or_else(is_table_missing, Vec::is_empty))
+    })
 }
 
 /// A statement that blocks DDL on the table until the transaction ends.
@@ -98,7 +102,7 @@ pub(crate) async fn captured_tables(database: &mut Database) -> Result<Vec<Table
 }
 
 /// When a table was created or last altered, in seconds. It tells a table from another one that has taken its name.
-pub(super) const CREATION_TIME: &str = "CAST(UNIX_TIMESTAMP(create_time) AS SIGNED)";
+pub(crate) const CREATION_TIME: &str = "CAST(UNIX_TIMESTAMP(create_time) AS SIGNED)";
 
 pub(super) async fn creation_time(connection: &mut Connection, id: &TableId) -> Result<i64> {
     let sql = format!(

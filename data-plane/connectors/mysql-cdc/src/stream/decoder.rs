@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use towpath_cdc::{Batch, Change, Marker, Operation, TableId};
 use towpath_connect::{ConnectorError, Result, Value};
-use towpath_mysql_ddl::{Session, StatementKind, classify, emptied_table, mentioned_tables};
+use towpath_mysql_ddl::{Session, StatementKind, classify, emptied_table, mentioned_tables, rebuilt_tables};
 use towpath_mysql_wire::{Body, Event, Gtid, Rows, RowsKind, Start, TableMap, charset_of_collation};
 use tracing::warn;
 
@@ -14,7 +14,7 @@ use super::tables::{Found, table_id};
 use super::transaction::{Opening, Transaction};
 use super::{State, lookups};
 use crate::auto_backfill::Planner;
-use crate::captured::{Captured, VERSIONING_PROBLEM};
+use crate::captured::{Captured, versioning_problem};
 use crate::keys::Class;
 use crate::records::Records;
 use crate::settings::Settings;
@@ -46,6 +46,8 @@ struct Statement<'a> {
     session: Session<'a>,
     is_atomic_ddl: Option<bool>,
     thread: u32,
+    /// When the statement began, in seconds.
+    time: u32,
     end: u64,
 }
 
@@ -136,6 +138,7 @@ impl Decoder {
                     session,
                     is_atomic_ddl,
                     thread,
+                    time: event.time,
                     end: event.next_position,
                 };
                 return self.execute(&statement, state, batch).await;
@@ -253,7 +256,7 @@ impl Decoder {
     /// Withholds a table whose rows do not fit its definition, which is then read from the server.
     #[cold]
     fn withhold_unfit(&self, table: &Captured, map: &TableMap, difference: &str, state: &mut State<'_>) {
-        let (id, mut reason) = (table_id(map), VERSIONING_PROBLEM.to_owned());
+        let (id, mut reason) = (table_id(map), versioning_problem(&table.table.id));
         if !table.is_versioned(map) {
             reason = format!(
                 "{difference}; its definition is read from the server once the connector has caught up"
@@ -377,8 +380,15 @@ impl Decoder {
         let applied = schemas
             .apply(sql, session, statement.is_atomic_ddl, &position)
             .await?;
+        let rebuilt = rebuilt_tables(sql, session);
+        records
+            .restores
+            .follow_statement(&rebuilt, statement.time.into(), &|id| self.settings.captures(id));
         if applied.has_changed_tables {
             state.tables.refresh(state.schemas);
+            state
+                .tables
+                .note_removed(rebuilt, applied.previous.as_ref(), state.schemas);
         }
         if self.transaction.repeated_rows() != i64::MAX {
             state.tables.reconsider(statement.sql, statement.session);

@@ -5,28 +5,49 @@ use towpath_mysql_wire::{Flavor, Gtid, GtidSet, Start};
 
 use crate::database::Database;
 use crate::position::Position;
+use crate::settings::Settings;
 
 /// Why the server cannot send every change after a position.
 pub(crate) struct Gap(pub(crate) String);
 
 impl Gap {
-    pub(crate) fn into_error(self, position: &Position) -> ConnectorError {
+    pub(crate) fn into_error(self, position: &Position, settings: &Settings) -> ConnectorError {
         ConnectorError::external(format!(
-            "the server cannot send the changes after the stored position {position}: {}. Connect to a server that has \
-             them, or take a new snapshot, which misses the deletes since then: reset the offsets, or set \
-             `snapshot.mode=when_needed`",
-            self.0
+            "the server cannot send the changes after the stored position {position}: {}. Unless another server has them, {}",
+            self.0,
+            snapshot_advice(settings)
         ))
     }
+}
+
+/// The fix for changes that the binlog lacks.
+pub(crate) fn snapshot_advice(settings: &Settings) -> &'static str {
+    if settings.common.auto_backfill.is_some() {
+        "set `snapshot.mode=when_needed`; its new snapshot empties and refills each copy, which also removes deleted rows"
+    } else {
+        "set `snapshot.mode=when_needed`; its new snapshot misses the deletes, and the verdict then shows how to repair them"
+    }
+}
+
+/// The GTIDs after which a stream resumes, unless it resumes by file.
+fn resumed_gtids<'a>(position: &'a Position, settings: &Settings) -> Option<&'a GtidSet> {
+    position
+        .gtids
+        .as_ref()
+        .filter(|set| !set.is_empty() && !settings.gtids.is_ignored)
+}
+
+/// Those of MySQL's purged transactions that the connector needs and has not read.
+pub(crate) fn unread(purged: &GtidSet, position: &Position, settings: &Settings) -> Option<GtidSet> {
+    let mut unread = purged.subtract(resumed_gtids(position, settings)?);
+    unread.retain_sources(&|source| settings.gtids.admits(source));
+    (!unread.is_empty()).then_some(unread)
 }
 
 /// GTIDs are preferred, because they are also valid on another server. The server itself checks a file position.
 pub(crate) async fn find(database: &mut Database, position: &Position) -> Result<Result<Start, Gap>> {
     let settings = database.settings.clone();
-    let stored = position
-        .gtids
-        .as_ref()
-        .filter(|set| !set.is_empty() && !settings.gtids.is_ignored);
+    let stored = resumed_gtids(position, &settings);
     // This is read first, because a transaction moves from here to the executed ones.
     let committing = committing(database).await?;
     let end = database.log_end().await?;
@@ -58,8 +79,7 @@ pub(crate) async fn find(database: &mut Database, position: &Position) -> Result
     // A writable server is not catching up: it was promoted without these transactions, or its binlog was reset.
     if !missing.is_empty() && matches!(&*database.variable("read_only").await?, "0" | "OFF") {
         return Ok(Err(Gap(format!(
-            "it does not have the transactions {missing}, which the connector has already read. To continue from the \
-             server's state instead, remove them from the offset's `gtids`"
+            "it does not have the transactions {missing}, which the connector has already read"
         ))));
     }
     if !missing.is_empty() {
@@ -73,8 +93,7 @@ pub(crate) async fn find(database: &mut Database, position: &Position) -> Result
         return Ok(Ok(Start::Gtids(stored.clone())));
     }
     let purged = GtidSet::parse(Flavor::MySql, &database.variable("gtid_purged").await?)?;
-    let lost = admitted(purged.subtract(stored));
-    if !lost.is_empty() {
+    if let Some(lost) = unread(&purged, position, &settings) {
         return Ok(Err(Gap(format!("it has purged the transactions {lost}"))));
     }
     Ok(Ok(Start::Gtids(stored.union(&purged))))

@@ -1,13 +1,13 @@
 //! Finds the captured table for a table map, and checks that the two agree.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 
 use towpath_cdc::TableId;
 use towpath_cdc::modes::FailureMode;
 use towpath_cdc::validation::listed;
 use towpath_connect::{ConnectorError, Finding, FindingKind, Result, SchemaRef, Severity};
-use towpath_mysql_ddl::{Known, Session, mentioned_tables};
+use towpath_mysql_ddl::{Catalog, Known, Session, mentioned_tables};
 use towpath_mysql_history::Schemas;
 use towpath_mysql_wire::column_type::{LONGLONG, TINY};
 use towpath_mysql_wire::{Connection, Flavor, TableMap};
@@ -18,6 +18,8 @@ use crate::settings::Settings;
 
 /// The most table maps that are remembered. The server assigns a new id whenever it reopens a table.
 const MAX_MAPS: usize = 1 << 15;
+/// The most names of dropped or renamed tables that are remembered.
+const MAX_REMOVED: usize = 1000;
 
 #[derive(Clone)]
 pub(super) enum Found {
@@ -41,6 +43,8 @@ pub(crate) struct Tables {
     inconsistent: BTreeSet<TableId>,
     /// The unknown table that was found last, if its rows look like those of a sequence.
     possible_sequence: Option<TableId>,
+    /// The captured names that had a definition until a statement dropped or renamed their table, the latest first.
+    removed: VecDeque<TableId>,
 }
 
 impl Tables {
@@ -53,6 +57,7 @@ impl Tables {
             abandoned: HashSet::new(),
             inconsistent: BTreeSet::new(),
             possible_sequence: None,
+            removed: VecDeque::new(),
         }
     }
 
@@ -62,6 +67,29 @@ impl Tables {
         self.described.retain(|id, captured| {
             matches!(schemas.get(id), Some(Known::Table(table)) if Arc::ptr_eq(table, &captured.definition))
         });
+    }
+
+    pub(super) fn note_removed(
+        &mut self,
+        mentioned: Vec<TableId>,
+        previous: Option<&Catalog>,
+        schemas: &Schemas,
+    ) {
+        for id in mentioned {
+            let was_defined = matches!(
+                previous.and_then(|catalog| catalog.get(&id)),
+                Some(Known::Table(_))
+            );
+            if was_defined && schemas.get(&id).is_none() && self.settings.captures(&id) {
+                self.removed.push_front(id);
+            }
+        }
+        self.removed.truncate(MAX_REMOVED);
+    }
+
+    /// Whether the stream has followed a table with this name until its end, like the helper tables of gh-ost.
+    pub(crate) fn was_removed(&self, id: &TableId) -> bool {
+        self.removed.contains(id)
     }
 
     /// Applies `inconsistent.schema.handling.mode` to a table whose definition could not be found.

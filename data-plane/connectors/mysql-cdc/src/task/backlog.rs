@@ -14,6 +14,7 @@ use towpath_connect::{ConfigMap, OffsetMap, OffsetValue};
 use towpath_mysql_wire::{Connection, Error, LogPosition};
 use tracing::Instrument;
 
+use crate::restores::Listing;
 use crate::settings::Settings;
 use crate::validation::RunningChecks;
 
@@ -25,6 +26,8 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) struct Backlog {
     committed: watch::Sender<OffsetMap>,
     listed_at: watch::Receiver<Option<LogPosition>>,
+    listings: watch::Receiver<Option<Listing>>,
+    has_checked: watch::Receiver<bool>,
     _watcher: JoinSet<()>,
 }
 
@@ -37,33 +40,32 @@ impl Backlog {
         start: OffsetMap,
     ) -> Self {
         let (committed, offsets) = watch::channel(start);
-        let (listings, listed_at) = watch::channel(None);
+        let (positions, listed_at) = watch::channel(None);
+        let (listing, listings) = watch::channel(None);
+        let (checked, has_checked) = watch::channel(!settings.common.snapshot.mode.streams);
         let mut watcher = JoinSet::new();
         if settings.common.snapshot.mode.streams {
             let measurements = async move {
                 let mut schedule = CheckSchedule::new(findings);
                 loop {
                     let offset = offsets.borrow().clone();
-                    let (lag, connection) =
-                        match timeout(TIMEOUT, Box::pin(measure(&settings, &offset))).await {
-                            Ok(Ok((lag, connection))) => (lag, Some(connection)),
-                            // The task itself reports an outage.
-                            Ok(Err(error)) => {
-                                tracing::debug!(%error, "failed to measure the lag");
-                                (None, None)
-                            }
-                            Err(_elapsed) => (None, None),
-                        };
-                    metrics.set_backlog(lag, None);
-                    if let Some(connection) = connection {
+                    let measured = match timeout(TIMEOUT, Box::pin(measure(&settings, &offset))).await {
+                        Ok(measured) => measured.map_err(|error| error.to_string()),
+                        Err(_elapsed) => Err("it timed out".to_owned()),
+                    };
+                    schedule.note_connection(measured.as_ref().err().cloned());
+                    metrics.set_backlog(measured.as_ref().ok().and_then(|(lag, _)| *lag), None);
+                    if let Ok((_, connection)) = measured {
                         let checks = RunningChecks {
                             connection,
                             settings: &settings,
                             config: &config,
-                            listed_at: &listings,
+                            listed_at: &positions,
+                            listing: &listing,
                         };
                         run_checks(checks, &mut schedule).await;
                     }
+                    checked.send_replace(true);
                     sleep(INTERVAL).await;
                 }
             };
@@ -72,6 +74,8 @@ impl Backlog {
         Self {
             committed,
             listed_at,
+            listings,
+            has_checked,
             _watcher: watcher,
         }
     }
@@ -79,6 +83,17 @@ impl Backlog {
     /// Where the binlog ended when the tables were last listed.
     pub(super) fn listed_at(&self) -> Option<LogPosition> {
         self.listed_at.borrow().clone()
+    }
+
+    /// Whether the first checks have ended, even if they failed.
+    pub(super) fn has_checked(&self) -> bool {
+        *self.has_checked.borrow()
+    }
+
+    /// Returns the latest listing, unless it has been taken before.
+    pub(super) fn take_listing(&mut self) -> Option<Listing> {
+        let latest = self.listings.borrow_and_update();
+        latest.as_ref().filter(|_| latest.has_changed()).cloned()
     }
 
     pub(super) fn commit(&self, offset: &OffsetMap) {

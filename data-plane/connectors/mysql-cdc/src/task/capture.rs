@@ -1,6 +1,7 @@
 //! The phases of a capture: read the snapshot, then stream. After an error, the connections are closed, and the next
 //! read continues from what has been emitted.
 
+mod gaps;
 mod recovery;
 mod snapshots;
 
@@ -27,6 +28,7 @@ use crate::database::Database;
 use crate::on_demand::{Interruption, OnDemand};
 use crate::position::Position;
 use crate::records::Records;
+use crate::restores::Restores;
 use crate::settings::Settings;
 use crate::snapshot::Snapshot;
 use crate::stream::start::{self, Gap};
@@ -54,6 +56,8 @@ pub(super) struct Capture {
     /// The tables whose rows arrived although neither the snapshot nor the stream had defined them.
     undefined: BTreeSet<TableId>,
     has_rebuilt_history: bool,
+    /// Set if the connector replaces another, and has missed changes in between.
+    handover: Option<Finding>,
     recovery: Recovery,
     phase: Phase,
 }
@@ -109,6 +113,7 @@ impl Capture {
         };
         let mut records = Records::new(&settings, position)?;
         records.common.requests = Requests::restore(&mut records.common.emitter, stored)?;
+        records.restores = stored.map(Restores::from_offset).transpose()?.unwrap_or_default();
         match (common.auto_backfill, stored) {
             (Some(_), Some(stored)) => records.restore(stored)?,
             (Some(_), None) => {}
@@ -119,6 +124,7 @@ impl Capture {
         }
         let scope = scope(&mut database, &records).await?;
         let mut schemas = Schemas::open(&settings.history, scope, context.topic_logs()).await?;
+        schemas.set_connector(context.connector());
         let snapshot = Progress::at_start(common.snapshot.mode.when, stored);
         let pending = match stored.filter(|stored| snapshots::keeps_position(stored, snapshot.is_some())) {
             None => Some(Pending::Snapshot),
@@ -145,10 +151,14 @@ impl Capture {
             definitions: VecDeque::new(),
             truncations: Vec::new(),
             undefined: BTreeSet::new(),
+            handover: None,
             recovery: Recovery::new(&settings, stored),
             phase: Phase::Disconnected,
             settings,
         };
+        if stored.is_none() {
+            capture.check_predecessor().await;
+        }
         capture.connect(database).await?;
         capture.report_reads();
         Ok(capture)
@@ -174,7 +184,9 @@ impl Capture {
             Phase::Streaming(..) if self.records.common.requests.has_pending_reads() => {
                 SourceActivity::Busy("taking a snapshot")
             }
-            Phase::Streaming(..) if self.recovery.is_busy(&self.records) => {
+            Phase::Streaming(..)
+                if self.recovery.is_busy(&self.records) || self.records.restores.is_waiting() =>
+            {
                 SourceActivity::Busy("checking the tables")
             }
             Phase::Streaming(stream, _) => stream
@@ -188,6 +200,8 @@ impl Capture {
         let mut findings = self.records.findings();
         findings.extend(self.recovery.finding.clone());
         findings.extend(self.tables.finding());
+        findings.extend(self.missed_transactions());
+        findings.extend(self.handover.clone());
         findings
     }
 
@@ -201,7 +215,8 @@ impl Capture {
         let is_caught_up =
             matches!(&self.phase, Phase::Streaming(stream, _) if !stream.has_backlog(&self.records));
         let is_new = |id: &TableId| {
-            !matches!(self.schemas.get(id), None | Some(Known::Unknown(_))) && !self.undefined.contains(id)
+            (matches!(self.schemas.get(id), Some(Known::Table(_))) || self.tables.was_removed(id))
+                && !self.undefined.contains(id)
         };
         filters.forget_new_tables(&mut self.records.common.requests, &is_new, is_caught_up);
     }
@@ -217,7 +232,10 @@ impl Capture {
                     .any(|(id, _)| id.to_string() == name)
             };
             server.forget_dropped_tables(&mut self.records.common.requests, &is_defined);
-            let was_hidden = |id: &TableId| self.schemas.get(id).is_none() || self.undefined.contains(id);
+            let was_hidden = |id: &TableId| {
+                (self.schemas.get(id).is_none() && !self.tables.was_removed(id))
+                    || self.undefined.contains(id)
+            };
             server.report_late_tables(
                 &mut self.records.common.requests,
                 &self.settings.common,
@@ -276,14 +294,9 @@ impl Capture {
             self.phase = Phase::Finished;
         } else if let Err(gap) = self.start_stream(&mut database).await? {
             if !mode.recovers {
-                return Err(gap.into_error(&self.records.position));
+                return Err(gap.into_error(&self.records.position, &self.settings));
             }
-            warn!(
-                reason = gap.0,
-                "the stored position is unavailable; starting over, and the deletes since then are lost"
-            );
-            self.snapshot = (mode.when != SnapshotWhen::Never).then(Progress::default);
-            (self.pending, self.is_in_snapshot) = (Some(Pending::Snapshot), true);
+            self.start_over(&gap.0, (mode.when != SnapshotWhen::Never).then(Progress::default));
             self.records.common.notifier.snapshot("STARTED");
         }
         database.connection.close().await;
@@ -351,6 +364,7 @@ impl Capture {
 
     /// Adds records to the batch. They are valid even if an error is returned.
     pub(super) async fn read(&mut self, batch: &mut Batch, deadline: Instant) -> Result<()> {
+        self.records.cascades.begin_poll();
         let outcome = self.read_phase(batch, deadline).await;
         let (common, time_us) = (&mut self.records.common, self.records.origin.time_us);
         let outcome = common.end_read(outcome, self.is_in_snapshot, time_us, batch);

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use towpath_cdc::TableId;
 use towpath_cdc::validation::{MAX_LISTED, listed};
 use towpath_connect::{Schema, Type};
-use towpath_mysql_ddl::Options;
 use towpath_mysql_history::read_tables;
 use towpath_mysql_wire::{Error, quote_identifier};
 
@@ -13,7 +12,7 @@ use super::privileges::Account;
 use super::tables::table_id;
 use super::{Checker, USER, text};
 use crate::auto_backfill::cascades::{logs_cascades, read_keys};
-use crate::captured::{Captured, VERSIONING_PROBLEM};
+use crate::captured::{Captured, versioning_problem};
 use crate::keys::Class;
 
 const TABLES: &str = "table.include.list";
@@ -22,21 +21,14 @@ impl Checker<'_> {
     /// Checks the keys, and recommends the tables and their types.
     pub(super) async fn check_copies(&mut self, tables: &BTreeSet<TableId>) -> Result<(), Error> {
         let settings = self.settings;
-        let options = Options {
-            ignores_case: false,
-            is_mariadb: settings.class == Class::MariaDb,
-            release: settings.common.modes.release,
-            keeps_comments: false,
-        };
+        let options = self.ddl_options();
         let (mut names, mut types, mut problems) = (Vec::new(), BTreeSet::new(), Vec::new());
         if settings.class == Class::MariaDb && !tables.is_empty() {
             let rows = self.describe(tables, "table_type", "tables").await?;
             let versioned = rows.iter().filter(|row| text(row, 2) == "SYSTEM VERSIONED");
             problems.extend(versioned.map(|row| {
-                format!(
-                    "the table {} cannot be copied: {VERSIONING_PROBLEM}",
-                    table_id(row)
-                )
+                let id = table_id(row);
+                format!("the table {id} cannot be copied: {}", versioning_problem(&id))
             }));
         }
         for id in tables.iter().filter(|id| settings.backfills_automatically(id)) {
@@ -100,8 +92,8 @@ impl Checker<'_> {
         if !names.is_empty() {
             let message = format!(
                 "these tables have foreign keys with `CASCADE` or `SET NULL`, whose changes the server does not log, so \
-                 a copy misses them: {}; change the rows explicitly and use `RESTRICT`, or use MySQL 9.6 or later with \
-                 `innodb_native_foreign_keys=OFF`",
+                 a copy misses them: {}; the verdict then shows how to repair the copy. MySQL 9.6 and later log \
+                 them with `innodb_native_foreign_keys=OFF`",
                 listed(&names)
             );
             self.findings.warning(TABLES, message);

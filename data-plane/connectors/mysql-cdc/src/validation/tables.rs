@@ -13,7 +13,7 @@ use super::{Checker, USER, text};
 use crate::settings::Settings;
 
 impl Checker<'_> {
-    async fn captured_databases(&mut self) -> Result<Vec<String>, Error> {
+    pub(super) async fn captured_databases(&mut self) -> Result<Vec<String>, Error> {
         let rows = self
             .connection
             .query("SELECT schema_name FROM information_schema.schemata")
@@ -24,18 +24,19 @@ impl Checker<'_> {
             .collect())
     }
 
-    /// Reads only names, for which MariaDB does not open the tables.
-    pub(super) async fn tables_checksum(&mut self) -> Result<String, Error> {
-        let databases = self.captured_databases().await?;
+    /// The number of tables, and a checksum. Reads only names, for which MariaDB does not open the tables.
+    pub(super) async fn tables_checksum(&mut self, databases: &[String]) -> Result<(u64, String), Error> {
         if databases.is_empty() {
-            return Ok(String::new());
+            return Ok((0, String::new()));
         }
         let sql = format!(
-            "SELECT concat_ws(' ', count(*), sum(crc32(concat(table_schema, '.', table_name)))) \
+            "SELECT count(*), sum(crc32(concat(table_schema, '.', table_name))) \
              FROM information_schema.tables WHERE table_schema IN ({})",
             literals(databases.iter().collect())
         );
-        Ok(self.connection.query_value(&sql).await?.unwrap_or_default())
+        let rows = self.connection.query(&sql).await?;
+        let parse = |row: &TextRow| (text(row, 0).parse().unwrap_or_default(), text(row, 1).to_owned());
+        Ok(rows.first().map(parse).unwrap_or_default())
     }
 
     /// Lists the captured tables, unless their databases have more than `limit` tables.
@@ -93,22 +94,28 @@ impl Checker<'_> {
             }
         }
         if has_column_expressions {
-            let mut columns = Vec::new();
+            let (common, mut columns, mut customized) = (&self.settings.common, Vec::new(), BTreeSet::new());
             for row in self.describe(tables, "column_name", "columns").await? {
                 let (id, column) = (table_id(&row), text(&row, 2));
-                if self.settings.common.filters.has_key_column(&id, column) {
+                let is_key = common.filters.has_key_column(&id, column);
+                if is_key {
                     keyless.remove(&id);
                 }
                 columns.push(format!("{id}.{column}"));
+                if (is_key && common.auto_backfill.is_some()) || common.mask_signature(&id, column).is_some()
+                {
+                    customized.insert(id);
+                }
             }
             expressions(self.settings, self.config).check_columns(&columns, self.findings);
+            self.check_customized(&Vec::from_iter(customized)).await;
         }
         // With `auto.backfill`, a stricter check of the keys follows.
         if !keyless.is_empty() && self.settings.common.auto_backfill.is_none() {
             let names: Vec<String> = keyless.iter().map(ToString::to_string).collect();
             let message = format!(
                 "these tables have no primary key or unique index, so their records have no key, and a sink cannot apply \
-                 their updates and deletes: {}; add a primary key, or set `message.key.columns`",
+                 their updates and deletes: {}; add a primary key, or name unique columns in `message.key.columns`",
                 listed(&names)
             );
             self.findings.warning("table.include.list", message);
@@ -184,7 +191,7 @@ impl Checker<'_> {
     }
 }
 
-fn expressions<'a>(settings: &'a Settings, config: &'a ConfigMap) -> Expressions<'a> {
+pub(super) fn expressions<'a>(settings: &'a Settings, config: &'a ConfigMap) -> Expressions<'a> {
     Expressions {
         needs_table: true,
         config,

@@ -243,6 +243,13 @@ async fn alter_offsets_rejects_a_backfill_that_cannot_run() {
             let offset = with_backfill(&database, task, table, condition).await;
             let offsets = [(Some(OffsetMap::new().with("server", "db")), Some(offset))];
             let outcome = connector(flavor).alter_offsets(&database.config, &offsets).await;
+            assert!(
+                outcome
+                    .as_ref()
+                    .err()
+                    .is_none_or(|error| error.kind() == towpath_connect::ErrorKind::Config),
+                "{outcome:?}"
+            );
             let message = outcome.map_or_else(|error| error.to_string(), |_| "accepted".to_owned());
             assert!(message.contains(expected), "{message}");
         }

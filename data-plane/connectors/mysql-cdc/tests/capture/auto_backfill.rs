@@ -23,7 +23,7 @@ pub(crate) async fn database(flavor: Flavor, sql: &str) -> Database {
     database
 }
 
-fn configure(database: &mut Database) {
+pub(crate) fn configure(database: &mut Database) {
     database.set(&[
         ("auto.backfill", "true"),
         ("skipped.operations", "none"),
@@ -59,13 +59,16 @@ async fn table_without_a_key_is_reported_and_withheld_until_it_has_one() {
         );
         assert_eq!(task.missing_data().as_deref(), Some(&*report));
 
-        database.sql("ALTER TABLE u ADD PRIMARY KEY (n)").await;
+        database.run_advised_sql(&report).await;
+        database.sql("INSERT INTO u VALUES (2)").await;
+        let rows = database.connect().await.query("SELECT * FROM u").await.unwrap();
+        assert_eq!((rows.len(), rows[0].cells().count()), (3, 1));
         records.extend(database.settle(&mut task).await);
         database.assert_copied("u", &records, "with a key").await;
         assert_eq!((problem(&task), task.missing_data()), (None, None));
 
         database
-            .sql("ALTER TABLE u DROP PRIMARY KEY; DROP DATABASE @; CREATE DATABASE @; USE @")
+            .sql("ALTER TABLE u DROP towpath_row_id; DROP DATABASE @; CREATE DATABASE @; USE @")
             .await;
         database
             .sql(&format!("{TABLE}; INSERT INTO t VALUES (2, 2)"))
@@ -169,8 +172,8 @@ async fn server_needs_full_row_images_and_may_ignore_the_case_of_names() {
     let mut database = Database::private(Flavor::MariaDb, "--lower-case-table-names=1", "").await;
     configure(&mut database);
     database.sql("SET GLOBAL binlog_row_image = NOBLOB").await;
-    assert!(database.failure(None).await.contains("binlog_row_image = 'FULL'"));
-    database.sql("SET GLOBAL binlog_row_image = FULL").await;
+    let message = database.failure(None).await;
+    database.run_advised_sql(&message).await;
     database.set(&[("table.include.list", r"(?-i)@\.mixed")]);
     let mut task = database.start_streaming().await;
     let sql = "CREATE TABLE Mixed (id int); INSERT INTO mixed VALUES (1), (2); ALTER TABLE MIXED ADD PRIMARY KEY (id)";

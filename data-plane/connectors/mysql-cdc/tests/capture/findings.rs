@@ -1,10 +1,11 @@
 //! Tests the findings of a running task: each appears with its cause, and clears after its fix.
 
 use towpath_connect::{Finding, FindingKind, Severity};
+use towpath_mysql_wire::Flavor;
 use towpath_testkit::cdc::has_finding;
 
 use crate::ad_hoc_snapshots::with_backfill;
-use crate::support::{Database, TABLE, flavors, lines};
+use crate::support::{Database, TABLE, flavors, gaps, lines};
 
 const LIST: &str = "table.include.list";
 
@@ -160,4 +161,59 @@ async fn table_that_a_grant_reveals_to_a_running_task_needs_a_backfill_unless_it
         );
         task.stop().await;
     }
+}
+
+#[tokio::test]
+async fn table_that_is_granted_during_a_stop_needs_a_backfill_but_a_swapped_helper_table_does_not() {
+    let sql = format!(
+        "{TABLE}; CREATE TABLE u LIKE t; INSERT INTO u VALUES (1, 1); CREATE USER @ IDENTIFIED BY 'secret'; \
+         GRANT REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO @; GRANT SELECT ON t TO @"
+    );
+    let mut database = Database::create(Flavor::MariaDb, &sql).await;
+    database.set(&[("database.user", "@")]);
+    let task = database.start_streaming().await;
+    let offset = task.offset.clone();
+    task.stop().await;
+    database
+        .sql("CREATE TABLE _t_gho LIKE t; INSERT INTO _t_gho VALUES (1, 1); GRANT SELECT ON @.* TO @")
+        .await;
+    let mut task = database.start(offset).await;
+    // The pause lets the first check list the helper table, and the stream reads nothing before the swap.
+    database
+        .sql("DO SLEEP(0.5); RENAME TABLE t TO _t_del, _t_gho TO t")
+        .await;
+    database.settle(&mut task).await;
+    assert!(
+        gaps(&task.findings(), "unread").keys().eq(["u"]),
+        "{:?}",
+        task.findings()
+    );
+    task.stop().await;
+    database.sql("DROP USER @").await;
+}
+
+#[tokio::test]
+async fn background_check_that_cannot_connect_is_reported_until_it_can() {
+    let sql = format!(
+        "{TABLE}; CREATE USER @ IDENTIFIED BY 'secret'; GRANT REPLICATION SLAVE, REPLICATION CLIENT, SELECT ON *.* TO @"
+    );
+    let mut database = Database::create(Flavor::MariaDb, &sql).await;
+    database.set(&[("database.user", "@")]);
+    let mut task = database.start_streaming().await;
+    for (limit, is_reported) in [(-1, true), (0, false)] {
+        database
+            .sql(&format!("ALTER USER @ WITH MAX_USER_CONNECTIONS {limit}"))
+            .await;
+        task.until_findings(|found| {
+            has_finding(
+                found,
+                FindingKind::CheckFailed,
+                Severity::Degraded,
+                "max_user_connections",
+            ) == is_reported
+        })
+        .await;
+    }
+    task.stop().await;
+    database.sql("DROP USER @").await;
 }

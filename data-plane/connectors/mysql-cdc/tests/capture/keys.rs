@@ -81,10 +81,13 @@ async fn nullable_unique_column_never_merges_rows() {
             r#""primaryKeyColumnNames":[]"#,
             r#""primaryKeyColumnNames":["e"]"#,
         );
-        let message = database.failure(offset).await;
+        let message = database.failure(offset.clone()).await;
         assert!(
             message.contains(".t.e") && message.contains("`message.key.columns`"),
             "{message}"
         );
+        database.set(&[("message.key.columns", "@.t:id")]);
+        let mut task = database.start(offset).await;
+        database.assert_inserts(&mut task, "").await;
     }
 }

@@ -12,6 +12,7 @@ mod keys;
 mod mariadb;
 mod private_servers;
 mod restarts;
+mod restores;
 mod runs;
 mod schemas;
 mod snapshots;

@@ -20,7 +20,13 @@ async fn with_one_server(flavor: Flavor) {
     logs::the_lag_counts_every_file_after_the_offset(&services, flavor).await;
     logs::an_incident_fails_the_task(&services, flavor).await;
     match flavor {
-        Flavor::MySql => logs::gaps_and_new_sources_in_the_gtid_set_skip_nothing(&services).await,
+        Flavor::MySql => {
+            logs::gaps_and_new_sources_in_the_gtid_set_skip_nothing(&services).await;
+            Box::pin(logs::transactions_of_a_dump_are_reported_while_streaming(
+                &services,
+            ))
+            .await;
+        }
         Flavor::MariaDb => {
             logs::a_new_gtid_domain_skips_nothing(&services).await;
             logs::sequence_numbers_that_go_back_skip_nothing(&services).await;

@@ -2,7 +2,7 @@
 
 use towpath_mysql_wire::Flavor;
 
-use crate::support::{Database, TABLE, flavors, lines};
+use crate::support::{Database, TABLE, advised_setting, flavors, lines};
 
 /// Adds a column to a table that has the column `v`, with a statement whose second clause the connector cannot apply.
 fn half_understood(flavor: Flavor, table: &str, column: &str) -> String {
@@ -230,7 +230,7 @@ async fn boolean_with_another_number_fails_the_task_unless_it_is_an_integer() {
             message.contains(".t.b") && message.contains("`boolean.handling.mode=tinyint`"),
             "{message}"
         );
-        database.set(&[("boolean.handling.mode", "tinyint")]);
+        database.set(&[advised_setting(&message)]);
         let mut task = database.start(offset).await;
         database.assert_inserts(&mut task, "").await;
     }

@@ -436,7 +436,7 @@ async fn only_the_extended_mode_keeps_its_lock_while_rows_are_read() {
             .await;
         let (kind, message) = start_error(&mut database).await;
         assert!(
-            kind == ErrorKind::Config && message.contains("grant RELOAD or LOCK TABLES"),
+            kind == ErrorKind::Config && message.contains("grant LOCK TABLES"),
             "{message}"
         );
         database.set(&[("snapshot.locking.mode", "minimal_percona_no_table_locks")]);

@@ -1,5 +1,6 @@
 //! A database of its own for each test.
 
+mod advice;
 mod copies;
 mod history;
 
@@ -9,7 +10,8 @@ use std::sync::Arc;
 
 use serde_json::{Value as Json, json};
 use towpath_connect::{
-    ConfigMap, ErrorKind, OffsetMap, Plugin, PluginFactory, Result, SourceConnector, SourceRecord,
+    ConfigMap, ErrorKind, Finding, GapScope, OffsetMap, Plugin, PluginFactory, Result, SourceConnector,
+    SourceRecord,
 };
 use towpath_mysql_wire::{Connection, Flavor, Settings};
 pub(crate) use towpath_testkit::cdc::{DEADLINE, Task, lines, offset_after, to_json};
@@ -17,6 +19,7 @@ use towpath_testkit::cdc::{assert_folds_to, clean_up};
 use towpath_testkit::services::Database as Address;
 use towpath_testkit::{Service, Services};
 
+pub(crate) use self::advice::advised_setting;
 use self::history::History;
 
 pub(crate) const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, v int)";
@@ -316,6 +319,21 @@ pub(crate) fn connector(flavor: Flavor) -> Box<dyn SourceConnector> {
 pub(crate) fn with_causes(error: &dyn std::error::Error) -> String {
     let messages = std::iter::successors(Some(error), |error| error.source()).map(ToString::to_string);
     messages.collect::<Vec<_>>().join(": ")
+}
+
+/// The occurrence of each gap with this cause, by the table's own name. A gap of the connector has an empty name.
+pub(crate) fn gaps(findings: &[Finding], cause: &str) -> BTreeMap<String, String> {
+    let lists = findings
+        .iter()
+        .filter_map(|finding| finding.gaps.clone())
+        .filter(|gaps| gaps.cause == cause);
+    lists
+        .flat_map(|gaps| gaps.items)
+        .map(|gap| match gap.scope {
+            GapScope::Table(name) => (name.split_once('.').unwrap().1.to_owned(), gap.occurrence),
+            _ => (String::new(), gap.occurrence),
+        })
+        .collect()
 }
 
 pub(crate) fn resume_position(offset: &OffsetMap) -> (String, u64) {

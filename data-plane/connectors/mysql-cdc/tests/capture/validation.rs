@@ -2,12 +2,15 @@
 
 use std::sync::Arc;
 
-use towpath_connect::ConfigMap;
+use towpath_connect::{ConfigMap, FindingKind, Severity};
 use towpath_mysql_wire::{Connection, Flavor};
+use towpath_testkit::cdc::has_finding;
 use towpath_testkit::services::Database as Address;
-use towpath_testkit::{Service, Services};
+use towpath_testkit::{Service, Services, wait_until};
 
-use crate::support::{Database, TABLE, connector, flavors, has_mysql, lines, plugin, root};
+use crate::support::{
+    DEADLINE, Database, TABLE, advised_setting, connector, flavors, has_mysql, lines, plugin, root,
+};
 
 /// Validates with the class for `flavor`. Returns each finding as `error KEY: MESSAGE` or `warning KEY: MESSAGE`.
 async fn all_findings(flavor: Flavor, config: &ConfigMap) -> Vec<String> {
@@ -62,7 +65,7 @@ async fn auto_backfill_rejects_unusable_keys_and_warns_about_cascades() {
         let logs_cascades =
             "SHOW VARIABLES WHERE variable_name = 'innodb_native_foreign_keys' AND value = 'OFF'";
         if database.sql(logs_cascades).await.is_empty() {
-            expected.push(("warning table.include.list", ".c; change the rows"));
+            expected.push(("warning table.include.list", ".c; the verdict"));
         }
         if flavor == Flavor::MariaDb {
             database
@@ -119,15 +122,7 @@ impl Database {
     /// Asserts the findings, and runs the SQL of each.
     async fn follow_advice(&mut self, expected: &[(&str, &str)]) {
         for finding in self.assert_findings(expected).await {
-            let quoted = finding
-                .split_once("run `")
-                .and_then(|(_, rest)| rest.split_once(";`"));
-            // Statements with quoted names end the message.
-            let sql = quoted
-                .map(|(sql, _)| sql)
-                .or_else(|| Some(finding.split_once("run: ")?.1));
-            let sql = sql.unwrap_or_else(|| panic!("no SQL in {finding}"));
-            self.sql(sql).await;
+            self.run_advised_sql(&finding).await;
         }
     }
 }
@@ -146,6 +141,29 @@ async fn each_missing_privilege_is_reported_with_a_grant_that_fixes_it() {
         ];
         database.follow_advice(&expected).await;
         database.assert_findings(&[]).await;
+        // Session settings end with their sessions.
+        let sql = format!(
+            "SELECT id FROM information_schema.processlist WHERE user = '{}'",
+            database.name
+        );
+        let has_no_session = || async { database.connect().await.query(&sql).await.unwrap().is_empty() };
+        wait_until("the sessions of validation to end", DEADLINE, has_no_session)
+            .await
+            .unwrap();
+
+        database
+            .sql("INSERT INTO t VALUES (1, 0); REVOKE RELOAD, LOCK TABLES ON *.* FROM @")
+            .await;
+        let (warning, error) = (
+            database.assert_findings(&expected[2..3]).await,
+            database.failure(None).await,
+        );
+        assert_eq!(advised_setting(&warning[0]), advised_setting(&error));
+        database.set(&[advised_setting(&error)]);
+        database.assert_findings(&[]).await;
+        let mut task = database.start(None).await;
+        database.assert_inserts(&mut task, "").await;
+        task.stop().await;
         database.set(&[("database.password", "wrong")]);
         database
             .assert_findings(&[("error database.password", "denied")])
@@ -217,6 +235,7 @@ async fn keyless_tables_unmatched_expressions_and_ignored_properties_give_warnin
         let expected = [
             ("warning table.include.list", "matches `orders`;"),
             ("warning column.mask.with.3.chars", ".t.secret`;"),
+            ("warning column.mask.with.3.chars", ".t.v are not hidden"),
             ("warning table.include.list", &keyless),
             ("warning driver.useCompression", "ignores"),
         ];
@@ -277,6 +296,10 @@ async fn connector_class_that_does_not_match_the_server_is_reported() {
         &found,
         &[("warning database.hostname", "mariadb.MariaDbConnector")],
     );
+    assert_eq!(
+        advised_setting(&found[0]),
+        ("connector.class", plugin(Flavor::MariaDb).class)
+    );
     // Before Debezium 2.7, this was the only class for MariaDB.
     mariadb.flavor = Flavor::MySql;
     let offset = mariadb.start_streaming().await.offset;
@@ -287,6 +310,10 @@ async fn connector_class_that_does_not_match_the_server_is_reported() {
         let mysql = Database::create(Flavor::MySql, TABLE).await;
         let found = findings(Flavor::MariaDb, &mysql.config).await;
         assert_match(&found, &[("error database.hostname", "mysql.MySqlConnector")]);
+        assert_eq!(
+            advised_setting(&found[0]),
+            ("connector.class", plugin(Flavor::MySql).class)
+        );
     }
 }
 
@@ -323,7 +350,7 @@ pub(crate) async fn server_settings_are_reported_with_their_fixes(mut database: 
                 "GRANT XA_RECOVER_ADMIN ON *.* TO 'cdc'@'%'",
             )],
         );
-        database.sql("GRANT XA_RECOVER_ADMIN ON *.* TO 'cdc'@'%'").await;
+        database.run_advised_sql(&found[0]).await;
     }
     assert_match(&all_findings(database.flavor, &database.config).await, &[]);
 
@@ -342,6 +369,8 @@ pub(crate) async fn server_settings_are_reported_with_their_fixes(mut database: 
         ),
     ];
     database.assert_findings(&expected).await;
+    database.set(&[("database.include.list", "@"), ("database.server.id", "78")]);
+    database.assert_findings(&[]).await;
 }
 
 pub(crate) async fn the_id_of_a_replica_gives_a_warning(services: &Arc<Services>, flavor: Flavor) {
@@ -391,12 +420,18 @@ pub(crate) async fn a_replica_must_log_what_it_replicates(
         services.kill(replica).await.unwrap();
         services.start(replica).await.unwrap();
         let found = findings(flavor, &config).await;
-        assert!(
-            found
-                .iter()
-                .any(|finding| finding.starts_with(severity) && finding.contains(fix)),
-            "{found:#?}"
-        );
+        let is_expected = |finding: &&String| finding.starts_with(severity) && finding.contains(fix);
+        let finding = found
+            .iter()
+            .find(is_expected)
+            .unwrap_or_else(|| panic!("{found:#?}"));
+        if flavor == Flavor::MariaDb {
+            let (name, value) = advised_setting(finding);
+            services.set_mysql_options(&format!("{option} --{name}={value}"));
+            services.kill(replica).await.unwrap();
+            services.start(replica).await.unwrap();
+            assert!(!findings(flavor, &config).await.contains(finding), "{finding}");
+        }
     }
 }
 
@@ -420,4 +455,51 @@ async fn custom_snapshot_statements_give_a_warning_unless_the_server_is_in_utc()
             "{found:?}"
         );
     }
+}
+
+async fn shared_key_and_its_advice(flavor: Flavor) {
+    let sql = "CREATE TABLE t (a int NOT NULL, b int NOT NULL); INSERT INTO t VALUES (1, 1), (1, 1), (1, 2); \
+               CREATE TABLE u (id int PRIMARY KEY, a int NOT NULL UNIQUE, b int UNIQUE)";
+    let mut database = crate::auto_backfill::database(flavor, sql).await;
+    for (version, keys, expected) in [
+        (
+            "2",
+            "@.t:a,b;@.u:b",
+            &[
+                ("error message.key.columns", ".t loses"),
+                ("error message.key.columns", ".u loses"),
+            ][..],
+        ),
+        (
+            "1",
+            "@.t:a,b;@.u:a,b",
+            &[("warning message.key.columns", ".t loses")],
+        ),
+    ] {
+        database.set(&[("behavior.version", version), ("message.key.columns", keys)]);
+        database.assert_findings(expected).await;
+    }
+    let mut task = database.start(None).await;
+    let mut records = database.settle(&mut task).await;
+    database.sql("DELETE FROM t WHERE b = 1 LIMIT 1").await;
+    records.extend(database.settle(&mut task).await);
+    let found = task
+        .until_findings(|found| has_finding(found, FindingKind::Setting, Severity::Degraded, ".t loses"))
+        .await;
+
+    database.run_advised_sql(&found[0].message).await;
+    let mut task = database
+        .restart(task, &[("message.key.columns", "@.u:a,b")])
+        .await;
+    database.sql("INSERT INTO t VALUES (1, 2)").await;
+    records.extend(database.settle(&mut task).await);
+    database.assert_copied("t", &records, "after the advice").await;
+    database.assert_findings(&[]).await;
+    assert_eq!(task.missing_data(), None);
+    task.stop().await;
+}
+
+#[tokio::test]
+async fn key_that_rows_can_share_is_rejected_for_a_new_copy_and_reported_for_a_stored_one() {
+    futures::future::join_all(flavors().await.into_iter().map(shared_key_and_its_advice)).await;
 }

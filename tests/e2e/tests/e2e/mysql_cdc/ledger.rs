@@ -116,7 +116,7 @@ impl Ledger {
     }
 
     /// Runs a statement, and returns the first column of its rows.
-    async fn sql(&self, sql: &str) -> Vec<String> {
+    pub(super) async fn sql(&self, sql: &str) -> Vec<String> {
         let rows = self.connection.lock().await.query(sql).await.unwrap();
         rows.iter()
             .map(|row| row.text(0).unwrap_or_default().to_owned())

@@ -283,3 +283,30 @@ fn mentioned_tables_lists_the_tables_a_statement_may_modify() {
         assert_eq!(tables.join(" "), expected, "{sql}");
     }
 }
+
+#[test]
+fn rebuilt_tables_include_those_whose_definition_stays_the_same() {
+    let session = crate::Session {
+        database: "d",
+        ..crate::Session::default()
+    };
+    for (sql, expected) in [
+        ("/* nightly */ optimize tables a, e.`b c`", "d.a,e.b c"),
+        ("REPAIR TABLE a QUICK", "d.a"),
+        ("TRUNCATE a", "d.a"),
+        ("CREATE OR REPLACE FULLTEXT INDEX `on` ON a (v)", "d.a"),
+        ("DROP INDEX i ON e.a", "e.a"),
+        ("ALTER TABLE a EXCHANGE PARTITION p WITH TABLE b", "d.a,d.b"),
+        ("RENAME TABLE a TO b", "d.a,d.b"),
+        ("ANALYZE TABLE a", ""),
+        ("GRANT INDEX ON a TO u", ""),
+    ] {
+        let mut names = Vec::from_iter(
+            crate::rebuilt_tables(sql, session)
+                .iter()
+                .map(ToString::to_string),
+        );
+        names.dedup();
+        assert_eq!(names.join(","), expected, "{sql}");
+    }
+}

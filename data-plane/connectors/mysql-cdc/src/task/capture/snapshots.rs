@@ -9,13 +9,14 @@ use towpath_cdc::{Batch, Change, Marker, TableId};
 use towpath_connect::{OffsetMap, Result};
 use towpath_mysql_history::Renames;
 use towpath_mysql_wire::Start;
-use tracing::{info, warn};
+use tracing::info;
 
 use super::{Capture, Pending, Phase};
 use crate::auto_backfill::Planner;
 use crate::database::Database;
 use crate::position::Position;
 use crate::records::Origin;
+use crate::restores::{Restores, ServerTime};
 use crate::settings::Settings;
 use crate::snapshot::tables::Declared;
 use crate::snapshot::{Output, Snapshot, View, changed};
@@ -39,12 +40,7 @@ impl Capture {
             match self.find_start(database).await? {
                 Ok(start) => resumed = self.snapshot.is_some().then_some(start),
                 Err(Gap(reason)) => {
-                    warn!(
-                        reason,
-                        "the position of the unfinished snapshot is unavailable; starting over, and the deletes since then are lost"
-                    );
-                    self.snapshot = self.snapshot.as_ref().map(|_| Progress::default());
-                    self.pending = Some(Pending::Snapshot);
+                    self.start_over(&reason, self.snapshot.as_ref().map(|_| Progress::default()));
                 }
             }
         }
@@ -113,6 +109,9 @@ impl Capture {
         let (view, position, shown) =
             View::at_new_position(database, &self.schemas, self.snapshot.is_some()).await?;
         (self.records.position, self.renames) = (Position::at(position), Renames::default());
+        if self.settings.common.snapshot.mode.streams {
+            self.records.restores = Restores::starting_at(ServerTime::read(&mut database.connection).await?);
+        }
         let mut offset = self.records.position.to_offset();
         Progress::mark(self.settings.common.modes.release, &mut offset);
         self.definitions = self.schemas.store_server(&shown, &offset).await?.into();

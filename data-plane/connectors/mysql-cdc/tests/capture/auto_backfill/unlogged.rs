@@ -12,7 +12,7 @@ use towpath_testkit::link::Link;
 use towpath_testkit::{Service, Services};
 
 use super::{ROWS, database, problem};
-use crate::support::{Database, TABLE, Task, connector, flavors, lines};
+use crate::support::{Database, TABLE, Task, connector, flavors, gaps, lines};
 
 struct Stored(Option<OffsetMap>);
 
@@ -31,16 +31,6 @@ impl Database {
         let mut task = connector(self.flavor).new_task();
         task.start(context, &self.config).await.unwrap();
         task
-    }
-
-    /// Restarts the task, and also returns the status of a task that starts at its offset.
-    async fn status_after_restart(&mut self, task: Task) -> (Task, String) {
-        let offset = task.offset.clone();
-        task.stop().await;
-        let mut restarted = self.start_unwrapped(offset.clone()).await;
-        let status = missing_data(&restarted.findings()).unwrap_or_default();
-        restarted.stop().await;
-        (self.start(offset).await, status)
     }
 
     async fn run(&mut self, task: &mut Task, sql: &str) -> Vec<SourceRecord> {
@@ -131,24 +121,33 @@ async fn cascaded_change_is_reported_until_its_action_is_replaced() {
         let is_unlogged = database.sql(native).await.is_empty();
         database.set(&[("table.exclude.list", "@.p")]);
         let mut task = database.start(None).await;
-        let (mut records, mut status) = (database.settle(&mut task).await, String::new());
-        for (sql, expected) in [
-            (&*format!("{add}; UPDATE p SET v = 0"), [false, false]),
-            ("UPDATE p SET id = 3 WHERE id = 2", [true, false]),
-            ("DELETE FROM p WHERE id = 1", [true, true]),
-            ("ALTER TABLE c DROP FOREIGN KEY ck", [false, true]),
-            ("ALTER TABLE g DROP FOREIGN KEY gk", [false, false]),
+        let mut records = database.settle(&mut task).await;
+        // The tables with a gap, and those whose gap would reopen after a verification.
+        for (sql, stale, reopened) in [
+            (&*format!("{add}; UPDATE p SET v = 0"), "", ""),
+            ("UPDATE p SET id = 3 WHERE id = 2", "c", "c"),
+            ("DELETE FROM p WHERE id = 1", "cg", "cg"),
+            ("UPDATE p SET v = 1", "cg", ""),
+            ("UPDATE p SET id = 4", "cg", "c"),
+            ("ALTER TABLE c DROP FOREIGN KEY ck", "g", ""),
+            ("ALTER TABLE g DROP FOREIGN KEY gk", "", ""),
         ] {
+            let before = gaps(&task.findings(), "cascade");
             records.extend(database.run(&mut task, sql).await);
-            (task, status) = database.status_after_restart(task).await;
-            let found = [".c (", ".g ("].map(|name| status.contains(name));
+            task = database.restart(task, &[]).await;
+            let after = gaps(&task.findings(), "cascade");
+            let changed = after.keys().filter(|name| before.get(*name) != after.get(*name));
+            let found = [
+                String::from_iter(after.keys().cloned()),
+                changed.cloned().collect(),
+            ];
             assert_eq!(
                 found,
-                expected.map(|is_stale| is_stale && is_unlogged),
-                "{sql}: {status}"
+                if is_unlogged { [stale, reopened] } else { ["", ""] },
+                "{sql}"
             );
         }
-        assert_eq!(status, "");
+        assert_eq!(task.missing_data(), None);
 
         // The key exists only while the task lags.
         let sql = format!("{add}; DELETE FROM p; ALTER TABLE c DROP FOREIGN KEY ck");
@@ -280,16 +279,8 @@ async fn table_whose_rows_do_not_fit_its_definition_is_withheld_and_reloaded() {
         if flavor == Flavor::MariaDb {
             let sql = "ALTER TABLE t ADD SYSTEM VERSIONING; DELETE FROM t WHERE id = 2";
             records.extend(database.run(&mut task, sql).await);
-            assert!(
-                problem(&task).unwrap().contains("DROP SYSTEM VERSIONING"),
-                "{:?}",
-                lines(&records)
-            );
-            records.extend(
-                database
-                    .run(&mut task, "ALTER TABLE t DROP SYSTEM VERSIONING")
-                    .await,
-            );
+            database.run_advised_sql(&problem(&task).unwrap()).await;
+            records.extend(database.run(&mut task, "INSERT INTO t VALUES (9, 9, 9)").await);
             database.assert_copied("t", &records, sql).await;
         }
         assert_eq!(problem(&task), None);

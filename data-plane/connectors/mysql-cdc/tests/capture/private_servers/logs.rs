@@ -5,10 +5,11 @@ use std::sync::Arc;
 use tokio::time::Instant;
 use towpath_connect::{OffsetMap, OffsetValue};
 use towpath_mysql_wire::Flavor;
+use towpath_testkit::cdc::missing_data;
 use towpath_testkit::{Services, wait_until};
 
 use crate::restarts::{AWKWARD_CHANGES, restart_everywhere};
-use crate::support::{DEADLINE, Database, TABLE, lines, resume_position, to_json};
+use crate::support::{DEADLINE, Database, TABLE, advised_setting, gaps, lines, resume_position, to_json};
 
 async fn create(services: &Arc<Services>, flavor: Flavor) -> Database {
     Database::on(Arc::clone(services), flavor, TABLE).await
@@ -42,14 +43,44 @@ pub(super) async fn a_purged_position_fails_the_task_unless_it_may_snapshot_agai
     for offset in [without_gtids(&offset), offset] {
         database.set(&[("snapshot.mode", "initial")]);
         let message = database.failure(Some(offset.clone())).await;
-        assert!(message.contains("`snapshot.mode=when_needed`"), "{message}");
-        database.set(&[("snapshot.mode", "when_needed")]);
+        assert!(message.contains("misses the deletes"), "{message}");
+        database.set(&[advised_setting(&message)]);
         let mut task = database.start(Some(offset)).await;
         assert_eq!(
             lines(&database.catch_up(&mut task).await),
             [r#"t r {"id":1,"v":0}"#]
         );
+        assert_eq!(gaps(&task.findings(), "lost-changes").len(), 1);
     }
+}
+
+pub(super) async fn transactions_of_a_dump_are_reported_while_streaming(services: &Arc<Services>) {
+    const GTIDS: &str = "11111111-2222-3333-4444-555555555555:1-50";
+    let mut database = create(services, Flavor::MySql).await;
+    crate::auto_backfill::configure(&mut database);
+    database.sql("INSERT INTO t VALUES (1, 1)").await;
+    let mut task = database.start(None).await;
+    let mut records = database.settle(&mut task).await;
+    database
+        .sql(&format!(
+            "SET GLOBAL gtid_purged = '+{GTIDS}'; {}",
+            crate::restores::restore("t")
+        ))
+        .await;
+    task.until_findings(|found| missing_data(found).is_some_and(|text| text.contains(GTIDS)))
+        .await;
+    let (report, offset) = (task.missing_data().unwrap(), task.offset.clone());
+    task.stop().await;
+    let error = database.failure(offset.clone()).await;
+    assert!(error.contains("removes deleted rows"), "{error}");
+    assert_eq!(advised_setting(&error), advised_setting(&report));
+
+    database.set(&[advised_setting(&report)]);
+    let mut task = database.start(offset).await;
+    records.extend(database.settle(&mut task).await);
+    database.assert_copied("t", &records, "after the advice").await;
+    assert_eq!(task.missing_data(), None);
+    task.stop().await;
 }
 
 pub(super) async fn an_offset_beyond_4_gib_is_not_truncated(services: &Arc<Services>, flavor: Flavor) {

@@ -1,0 +1,210 @@
+//! Notices tables that were recreated without being logged, as by a dump with `SQL_LOG_BIN=0`.
+//!
+//! The offset has a time up to which all creation times are accounted for. A later one needs a statement in the binlog.
+//! A table without one is reported instead of reloaded, because nothing shows when a restore has finished.
+
+mod listing;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use serde_json::json;
+use tokio::time::Instant;
+use towpath_cdc::TableId;
+use towpath_connect::{Finding, FindingKind, OffsetMap, OffsetValue, Result, Severity};
+use towpath_mysql_wire::{GtidSet, LogPosition};
+
+use self::listing::MAX_OPENED_TABLES;
+pub(crate) use self::listing::{Listing, ServerTime};
+use crate::auto_backfill::stored;
+use crate::hash::stable_hash;
+use crate::stale::StaleTables;
+
+const FIELD: &str = "towpath_creation_times";
+const RECREATED: &str = "towpath_recreated_tables";
+/// With more tables in logged statements between two listings, the next listing only takes a new baseline.
+const MAX_LOGGED: usize = 4096;
+/// The part of that for tables that are not captured, which matter only if the filters change before the next listing.
+const MAX_UNCAPTURED: usize = 64;
+/// A listing accounts only for the server's completed seconds, so it covers the statements that precede it by this much.
+const CLOCK_MARGIN: Duration = Duration::from_secs(2);
+
+#[derive(Default)]
+pub(crate) struct Restores {
+    baseline: Option<ServerTime>,
+    /// The hashed names in the statements that `baseline` may not cover, with the time at which the stream read them.
+    logged: BTreeMap<u64, Instant>,
+    /// Each table has its creation time.
+    recreated: StaleTables,
+    /// The listings that wait for the stream: the oldest, which even a lagging stream reaches, and the newest.
+    waiting: Vec<Listing>,
+    has_too_many_tables: bool,
+    /// The transactions that the server has declared purged, and that the stream never received.
+    pub(crate) missed: Option<GtidSet>,
+    field: Option<OffsetValue>,
+}
+
+/// A statement can spell a name in another case than the server lists it.
+fn name_hash(id: &TableId) -> u64 {
+    stable_hash([&*id.to_string().to_lowercase()])
+}
+
+impl Restores {
+    /// The state after a snapshot has taken its position at `time`.
+    pub(crate) fn starting_at(time: ServerTime) -> Self {
+        let mut restores = Self {
+            baseline: Some(time),
+            ..Self::default()
+        };
+        restores.refresh();
+        restores
+    }
+
+    pub(crate) fn from_offset(offset: &OffsetMap) -> Result<Self> {
+        let mut restores = Self {
+            recreated: StaleTables::from_offset(offset, RECREATED)?,
+            ..Self::default()
+        };
+        let parse = |text: &str| serde_json::from_str::<(i64, i64, Vec<u64>)>(text).ok();
+        if let Some((server_id, seconds, logged)) = stored::parse(offset, FIELD, parse)? {
+            restores.baseline = Some(ServerTime { server_id, seconds });
+            restores.logged = logged.into_iter().map(|hash| (hash, Instant::now())).collect();
+        }
+        restores.refresh();
+        Ok(restores)
+    }
+
+    #[inline]
+    pub(crate) fn store(&self, offset: &mut OffsetMap) {
+        if let Some(value) = &self.field {
+            offset.insert_static(FIELD, value.clone());
+        }
+        self.recreated.store(offset, RECREATED);
+    }
+
+    fn refresh(&mut self) {
+        self.field = self.baseline.map(|time| {
+            json!([time.server_id, time.seconds, Vec::from_iter(self.logged.keys())])
+                .to_string()
+                .as_str()
+                .into()
+        });
+    }
+
+    /// Notes the tables that a statement may have rebuilt. It began at `seconds`.
+    pub(crate) fn follow_statement(
+        &mut self,
+        tables: &[TableId],
+        seconds: i64,
+        is_captured: &dyn Fn(&TableId) -> bool,
+    ) {
+        for id in tables {
+            if self.logged.len() >= MAX_LOGGED {
+                (self.baseline, self.logged) = (None, BTreeMap::new());
+            }
+            if is_captured(id) || self.logged.len() < MAX_UNCAPTURED {
+                self.logged.insert(name_hash(id), Instant::now());
+            }
+            // `OPTIMIZE TABLE a, b` is logged only at its end, by which time `a` may have been reported.
+            let name = id.to_string();
+            self.recreated
+                .retain(|other, created| created < seconds || !other.eq_ignore_ascii_case(&name));
+        }
+        self.refresh();
+    }
+
+    pub(crate) fn receive(&mut self, listing: Listing) {
+        self.waiting.truncate(1);
+        self.waiting.push(listing);
+    }
+
+    pub(crate) fn is_waiting(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
+    /// Applies the newest listing that has nothing unexplained, or whose end the stream has read. `unread` returns those of
+    /// the purged transactions that the stream lacks.
+    pub(crate) fn compare(
+        &mut self,
+        has_read: &dyn Fn(&LogPosition) -> bool,
+        unread: &dyn Fn(&GtidSet) -> Option<GtidSet>,
+    ) {
+        let missed = |listing: &Listing| listing.purged.as_ref().and_then(unread);
+        let is_ready = |listing: &Listing| {
+            has_read(&listing.end)
+                || (self.unexplained(listing).next().is_none() && missed(listing).is_none())
+        };
+        let Some(index) = self.waiting.iter().rposition(is_ready) else {
+            return;
+        };
+        let listing = self.waiting.remove(index);
+        self.waiting.drain(..index);
+        self.missed = missed(&listing);
+        self.apply(&listing);
+    }
+
+    fn baseline_for(&self, listing: &Listing) -> Option<i64> {
+        self.baseline
+            .filter(|time| time.server_id == listing.time.server_id)
+            .map(|time| time.seconds)
+    }
+
+    fn unexplained<'a>(&'a self, listing: &'a Listing) -> impl Iterator<Item = &'a (TableId, i64)> {
+        let since = self.baseline_for(listing).unwrap_or(i64::MAX);
+        listing.tables.iter().flatten().filter(move |(id, created)| {
+            since < *created && *created <= listing.time.seconds && !self.logged.contains_key(&name_hash(id))
+        })
+    }
+
+    fn apply(&mut self, listing: &Listing) {
+        let found = Vec::from_iter(
+            self.unexplained(listing)
+                .map(|(id, created)| (id.to_string(), *created)),
+        );
+        // Otherwise the baseline stays, so that the offset of an idle connector does not change.
+        let has_news = !found.is_empty() || !self.logged.is_empty() || listing.tables.is_none();
+        self.has_too_many_tables = listing.tables.is_none();
+        if let Some(tables) = listing.tables.as_ref().filter(|_| !self.recreated.is_empty()) {
+            // No verification could clear the gap of a table that is dropped or no longer captured.
+            let names = BTreeSet::from_iter(tables.iter().map(|(id, _)| id.to_string()));
+            self.recreated.retain(|name, _| names.contains(name));
+        }
+        self.recreated.extend(found);
+        match self.baseline_for(listing) {
+            None => self.baseline = Some(listing.time),
+            Some(since) if has_news && !listing.is_partial => {
+                self.baseline = Some(ServerTime {
+                    seconds: since.max(listing.time.seconds - 1),
+                    ..listing.time
+                });
+                self.logged
+                    .retain(|_, read_at| *read_at + CLOCK_MARGIN > listing.began);
+            }
+            Some(_) => {}
+        }
+        self.refresh();
+    }
+
+    pub(crate) fn findings(&self) -> impl Iterator<Item = Finding> {
+        let recreated = self.recreated.finding(
+            "unlogged-change",
+            "they were recreated or altered without being logged, as by a restore with `SQL_LOG_BIN=0`",
+            "Let a restore finish first, and create future dumps with `--set-gtid-purged=OFF`",
+        );
+        let unchecked = self.has_too_many_tables.then(|| {
+            let message = format!(
+                "an unlogged restore would go unnoticed, because the captured databases have more than \
+                 {MAX_OPENED_TABLES} tables"
+            );
+            Finding::new(
+                FindingKind::Setting,
+                Severity::Notice,
+                message,
+                "narrow `database.include.list`, or set `verify.schedule`",
+            )
+        });
+        recreated.into_iter().chain(unchecked)
+    }
+}
