@@ -185,7 +185,7 @@ fn located(record: &RecordReference, error: &ConnectorError) -> ConnectorError {
     ConnectorError::new(
         error.kind(),
         format!(
-            "the record at offset {offset} of topic \"{topic}\", partition {partition}, could not be written: {chain}"
+            "topic \"{topic}\": {chain} (the record at offset {offset} of topic \"{topic}\", partition {partition}, could not be written)"
         ),
     )
 }

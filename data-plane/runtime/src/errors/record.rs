@@ -30,8 +30,12 @@ impl RecordFailure<'_> {
     pub(crate) fn to_task_error(&self) -> ConnectorError {
         if is_interrupted(self.error) {
             // Keep an `Interruption` as the cause, so that the task restarts instead of failing.
-            return ConnectorError::external(format!("{self} could not be processed in {}", self.class))
-                .with_source(Interruption(Chain(self.error).to_string()));
+            return ConnectorError::external(format!(
+                "{}a record could not be processed in {}",
+                self.prefix(),
+                self.class
+            ))
+            .with_source(Interruption(Chain(self.error).to_string()));
         }
         let advice = match self.error.kind() {
             // These errors are not caused by the record, so they are never tolerated.
@@ -40,16 +44,32 @@ impl RecordFailure<'_> {
             ErrorKind::Data | ErrorKind::External | ErrorKind::Retriable => self.bad_record_advice(),
         };
         let what = format!(
-            "{self} could not be processed ({} in {}): {}{advice}",
+            "{}{}{advice}. It failed for {self} ({} in {})",
+            self.prefix(),
+            self.cause(),
             self.stage.name(),
-            self.class,
-            Chain(self.error)
+            self.class
         );
         ConnectorError::external("Tolerance exceeded in error handler")
             .with_source(ConnectorError::new(self.error.kind(), what))
     }
 
-    /// Puts the converter first if a sink cannot read a record. The usual cause is a topic in another format, and
+    /// The start of every message. The position comes last, because a source offset can be longer than a verdict.
+    fn prefix(&self) -> String {
+        let topic = match &self.origin {
+            RecordSource::Sink(place) => Some(&place.topic),
+            RecordSource::Source { topic, .. } => topic.as_ref(),
+        };
+        // A producer's error begins with the topic.
+        let topic = topic.filter(|_| self.stage != Stage::KafkaProduce);
+        topic.map_or_else(String::new, |topic| format!("topic \"{topic}\": "))
+    }
+
+    fn cause(&self) -> String {
+        Chain(self.error).to_string().trim_end_matches('.').to_owned()
+    }
+
+    /// Puts the converter first if that has failed. The usual cause is a topic in another format or a new schema, and
     /// `errors.tolerance=all` would then skip every record.
     fn bad_record_advice(&self) -> String {
         const SKIP: &str = "set `errors.tolerance=all` to skip such records and `errors.deadletterqueue.topic.name` to keep them";
@@ -63,19 +83,24 @@ impl RecordFailure<'_> {
             | Stage::KafkaProduce
             | Stage::KafkaConsume => None,
         };
-        match converter.filter(|_| matches!(self.origin, RecordSource::Sink(_))) {
-            Some(key) => format!(
+        match (converter, &self.origin) {
+            (Some(key), RecordSource::Sink(_)) => format!(
                 ". Change `{key}` or its settings to match the topic's format. Only if the topic's other records are \
                  readable, {SKIP}"
             ),
-            None => format!(". Correct the record, or {SKIP}"),
+            (Some(key), RecordSource::Source { .. }) => format!(
+                ". Restart the task once `{key}` can write the record. Do not tolerate the error if the schema causes it, \
+                 because every record with that schema would be skipped"
+            ),
+            (None, _) => format!(". Correct the record, or {SKIP}"),
         }
     }
 
     /// Returns the error that fails the task when a converter's lookup service does not respond.
     pub(crate) fn to_lookup_error(&self, cause: ConnectorError, hint: &str) -> ConnectorError {
         ConnectorError::external(format!(
-            "{self} could not be converted because a lookup by {} failed{hint}. No record was skipped",
+            "{}a lookup by {} failed{hint}. No record was skipped, and the task stopped at {self}",
+            self.prefix(),
             self.class
         ))
         .with_source(cause)
@@ -83,10 +108,10 @@ impl RecordFailure<'_> {
 
     /// Returns the reason why the task is waiting, including the record's position.
     pub(crate) fn to_wait_reason(&self) -> ConnectorError {
-        let chain = Chain(self.error);
+        let (prefix, cause) = (self.prefix(), self.cause());
         ConnectorError::new(
             self.error.kind(),
-            format!("{self} cannot be processed now; trying again: {chain}"),
+            format!("{prefix}{cause}; {self} cannot be processed now; trying again"),
         )
     }
 }
@@ -208,11 +233,33 @@ mod tests {
     }
 
     #[test]
+    fn source_converter_error_begins_with_the_topic_and_cause_and_does_not_advise_skipping() {
+        let failure = RecordFailure {
+            stage: Stage::ValueConverter,
+            class: "Converter",
+            error: &ConnectorError::data("the schema is incompatible"),
+            origin: RecordSource::Source {
+                topic: Some("db.orders".into()),
+                partition: None,
+                offset: None,
+            },
+        };
+        let text = std::error::Error::source(&failure.to_task_error())
+            .unwrap()
+            .to_string();
+        assert!(
+            text.starts_with("topic \"db.orders\": the schema is incompatible. "),
+            "{text}"
+        );
+        assert!(!text.contains("errors.tolerance=all"), "{text}");
+    }
+
+    #[test]
     fn errors_tolerance_hint_appears_only_for_tolerable_errors() {
         let advised = |error: &ConnectorError| {
             let failure = RecordFailure {
-                stage: Stage::ValueConverter,
-                class: "Converter",
+                stage: Stage::Transformation,
+                class: "Transform",
                 error,
                 origin: RecordSource::Source {
                     topic: None,
@@ -224,7 +271,7 @@ mod tests {
                 .to_string()
                 .contains("errors.tolerance=all")
         };
-        assert!(advised(&ConnectorError::data("the schema was refused")));
+        assert!(advised(&ConnectorError::data("the field is missing")));
         assert!(!advised(&ConnectorError::config("the login was refused")));
     }
 }

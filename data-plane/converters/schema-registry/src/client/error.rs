@@ -9,6 +9,9 @@ use url::Url;
 /// The maximum number of characters of a response body to quote in an error.
 const MAX_QUOTED_CHARS: usize = 2000;
 
+const INCOMPATIBLE: &str = "the schema conflicts with an earlier version; lower the compatibility level in the registry, if \
+                            necessary to `NONE`, once consumers can read both. The registry responded";
+
 /// The HTTP statuses that mean the credentials were rejected, regardless of the requested resource.
 const LOGIN: [StatusCode; 2] = [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN];
 
@@ -154,7 +157,16 @@ impl RegistryError {
     /// as incompatible, because records with earlier schemas can then still be written.
     pub(crate) fn into_write_error(self) -> Self {
         match self {
-            Self::Refused { status, .. } if status == StatusCode::CONFLICT => self,
+            Self::Refused {
+                status,
+                detail,
+                is_schema_error,
+            } if status == StatusCode::CONFLICT => Self::Refused {
+                status,
+                // The advice comes first, because a registry's response can quote both schemas.
+                detail: format!("{INCOMPATIBLE}: {detail}"),
+                is_schema_error,
+            },
             _ => self.into_blocking(),
         }
     }

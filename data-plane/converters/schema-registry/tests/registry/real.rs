@@ -121,6 +121,15 @@ async fn incompatible_schema_error_names_the_subject_and_affects_no_other_schema
     );
     serde.writer_schema(&other, None, &first).unwrap();
     serde.writer_schema(&topic, None, &first).unwrap();
+
+    // Follow the advice, and restart.
+    let (url, level) = (services.schema_registry_url(), message.split('`').nth(1).unwrap());
+    let request = reqwest::Client::new().put(format!("{url}/config/{topic}-value"));
+    let request = request
+        .header("content-type", "application/json")
+        .body(serde_json::json!({"compatibility": level}).to_string());
+    request.send().await.unwrap().error_for_status().unwrap();
+    writer(&mut serde_of(url), &topic, &changed).await.unwrap();
 }
 
 #[tokio::test]

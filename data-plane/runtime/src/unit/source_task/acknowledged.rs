@@ -140,8 +140,8 @@ impl Acknowledged {
         self.needs_restart |= matches!(error, ClientError::RestartTask(_));
         let (partition, offset) = self.tracker.place_of(token);
         let what = format!(
-            "the dead letter of the record with the source offset {} of source partition {} could not be written; \
-             the record is read again. Check the dead letter topic, its `max.message.bytes` and the producer's ACLs",
+            "a dead letter could not be written, so its record is read again. Check the dead letter topic, its \
+             `max.message.bytes` and the producer's ACLs. The record has the source offset {} of source partition {}",
             json(offset.as_ref()),
             json(partition.as_deref())
         );
