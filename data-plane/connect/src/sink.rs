@@ -168,6 +168,27 @@ pub trait ConsumerGroup: std::fmt::Debug + Send + Sync {
     /// # Errors
     /// If the consumer is closed or the group coordinator does not respond.
     async fn committed(&self, partitions: &[TopicPartition]) -> Result<TopicPartitionOffsets>;
+
+    /// See [`SinkTaskContext::topic_id`].
+    fn topic_id(&self, _topic: &str) -> Option<String> {
+        None
+    }
+
+    /// See [`SinkTaskContext::subscribed_topics`].
+    ///
+    /// # Errors
+    /// `Retriable` if no broker responds.
+    async fn subscribed_topics(&self) -> Result<Option<Vec<Topic>>> {
+        Ok(None)
+    }
+
+    /// See [`SinkTaskContext::partition_count`].
+    ///
+    /// # Errors
+    /// `Retriable` if no broker responds.
+    async fn partition_count(&self, _topic: &str) -> Result<Option<usize>> {
+        Ok(None)
+    }
 }
 
 /// The requests that a sink task has made since the runtime last collected them.
@@ -188,6 +209,8 @@ pub struct SinkTaskContext {
     task: u32,
     /// The pending requests. A std mutex is sufficient, because it is never held across an await.
     requests: Arc<Mutex<SinkRequests>>,
+    /// The pending arguments of [`SinkTaskContext::seek_recreated`].
+    recreated: Arc<Mutex<TopicPartitionOffsets>>,
     outbox: Outbox,
     keeps_reports: bool,
     /// Whether [`SinkTaskContext::use_own_offsets`] was called. The flag is shared by all clones.
@@ -204,6 +227,7 @@ impl SinkTaskContext {
             connector: connector.into(),
             task,
             requests: Arc::default(),
+            recreated: Arc::default(),
             outbox: Outbox::default(),
             keeps_reports: false,
             own_offsets: Arc::default(),
@@ -262,6 +286,37 @@ impl SinkTaskContext {
     /// The task's consumer group, or `None` during `start`, which runs before the consumer is created.
     pub fn consumer_group(&self) -> Option<&dyn ConsumerGroup> {
         self.group.get().map(|group| &**group)
+    }
+
+    /// The ID of an assigned topic, as 32 hexadecimal digits. Store it with any offset that is kept outside Kafka.
+    ///
+    /// It is known from `open` on, without a request, and never changes: the runtime restarts the task if the topic is
+    /// recreated. `None` if the brokers report no IDs, as before Kafka 2.8.
+    pub fn topic_id(&self, topic: &str) -> Option<String> {
+        self.consumer_group()?.topic_id(topic)
+    }
+
+    /// Returns the topics of all the connector's tasks: those in `topics`, or those that match `topics.regex` now. `None`
+    /// during `start`.
+    ///
+    /// # Errors
+    /// `Retriable` if no broker responds.
+    pub async fn subscribed_topics(&self) -> Result<Option<Vec<Topic>>> {
+        match self.consumer_group() {
+            Some(group) => group.subscribed_topics().await,
+            None => Ok(None),
+        }
+    }
+
+    /// Asks Kafka how many partitions a topic has. `None` if the topic does not exist, and during `start`.
+    ///
+    /// # Errors
+    /// `Retriable` if no broker responds.
+    pub async fn partition_count(&self, topic: &str) -> Result<Option<usize>> {
+        match self.consumer_group() {
+            Some(group) => group.partition_count(topic).await,
+            None => Ok(None),
+        }
     }
 
     /// Makes the consumer group available to this context and its clones. Called by the runtime.
@@ -323,10 +378,25 @@ impl SinkTaskContext {
         });
     }
 
-    /// Moves the consumer to these offsets.
+    /// Moves the consumer to these offsets, forwards or backwards. A batch that awaits redelivery loses its records of
+    /// these partitions. If Kafka has deleted an offset, the runtime reports the lost records.
     #[doc(alias = "SinkTaskContext#offset")]
     pub fn seek(&self, offsets: &TopicPartitionOffsets) {
         self.with(|requests| requests.seek.extend(offsets.iter().map(|(p, o)| (p.clone(), *o))));
+    }
+
+    /// Moves the consumer to the beginning of these partitions, because their `stored` offsets have another
+    /// [topic ID](SinkTaskContext::topic_id). Call it in `open`. The runtime reports that the deleted topic may have had
+    /// later records, unless a task saw how it ended.
+    pub fn seek_recreated(&self, stored: &TopicPartitionOffsets) {
+        self.seek(&stored.keys().map(|partition| (partition.clone(), 0)).collect());
+        let mut recreated = self.recreated.lock().unwrap_or_else(PoisonError::into_inner);
+        recreated.extend(stored.clone());
+    }
+
+    /// Takes the offsets that were passed to [`SinkTaskContext::seek_recreated`]. Called by the runtime.
+    pub fn take_recreated(&self) -> TopicPartitionOffsets {
+        std::mem::take(&mut self.recreated.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Limits the next wait for records, or the next backoff before a batch is redelivered, to `timeout`. Applies only

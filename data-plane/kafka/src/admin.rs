@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::TryFutureExt as _;
-use rdkafka::admin::{AdminOptions, NewTopic as KafkaTopic, ResourceSpecifier, TopicReplication};
+use rdkafka::admin::{AdminOptions, ResourceSpecifier};
 use rdkafka::error::KafkaResult;
 use rdkafka::metadata::MetadataTopic;
 use rdkafka::{Offset, TopicPartitionList};
@@ -17,20 +17,23 @@ use tokio::time::Instant;
 use towpath_connect::{TopicPartition, TopicPartitionOffsets};
 use towpath_kafka_api::{ClientError, NewTopic};
 use towpath_librdkafka::{
-    ErrorCode, GroupOffsets, GroupOffsetsError, TopicPartition as GroupPartition, change_group_offsets,
-    controller_id,
+    CreateTopics, ErrorCode, GroupOffsets, GroupOffsetsError, TopicCreationError,
+    TopicPartition as GroupPartition, TopicRequest, change_group_offsets, controller_id, create_topics,
 };
 
 pub(crate) use self::probe::Probe;
 use self::shared::KafkaAdmin;
 pub(crate) use self::shared::SharedAdmins;
 use crate::config::{Settings, Translated};
-use crate::errors::{client_error, is_unrecoverable, kafka_error};
+use crate::errors::{client_error, is_permanent, is_unrecoverable, kafka_error};
 
 /// Backoff before retrying a request whose group coordinator is not available yet.
 const COORDINATOR_PAUSE: Duration = Duration::from_millis(100);
 /// Interval between metadata checks for a newly created topic.
 const NEW_TOPIC_PAUSE: Duration = Duration::from_millis(100);
+
+const NO_CREATION: &str =
+    "the broker does not support CreateTopics, so the topic must be created by other means";
 
 /// How often to check for connection errors while waiting for a response.
 const ERROR_CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -105,30 +108,18 @@ impl Admin {
         if found == Found::Topic {
             return Ok(false);
         }
-        let cannot = || {
-            ClientError::Fatal(format!(
-                "{what}: the broker does not support CreateTopics, so the topic must be created by other means"
-            ))
-        };
         if found == Found::NoController {
-            return Err(cannot());
+            return Err(ClientError::Fatal(format!("{what}: {NO_CREATION}")));
         }
-        let replication = TopicReplication::Fixed(topic.replication_factor);
-        let mut new = KafkaTopic::new(&topic.name, topic.partitions, replication);
-        for (key, value) in topic.configs.iter() {
-            new = new.set(key, value.unwrap_or_default());
-        }
-        let options = self.options();
-        let created = client.create_topics([&new], &options);
-        let created = created.map_err(|error| match error.rdkafka_error_code() {
-            Some(ErrorCode::UnsupportedFeature | ErrorCode::UnsupportedVersion) => cannot(),
-            _ => kafka_error(&what, &error),
-        });
-        let created = answered(&client, &what, created).await?;
-        let is_new = match created.into_iter().next() {
-            Some(Err((_, ErrorCode::TopicAlreadyExists))) => false,
-            Some(Err((_, code))) => return Err(client_error(what, code)),
-            Some(Ok(_)) | None => true,
+        let request = CreateTopics {
+            topics: vec![topic_request(topic)],
+            validates_only: false,
+            timeout: self.timeout,
+        };
+        let is_new = match send_creation(&client, &what, &request).await?.pop() {
+            Some((_, error)) if error.code == ErrorCode::TopicAlreadyExists => false,
+            Some((_, error)) => return Err(creation_error(&what, &error)),
+            None => true,
         };
         // The new topic's metadata can take a moment to reach all brokers.
         let deadline = Instant::now() + self.timeout;
@@ -136,6 +127,35 @@ impl Admin {
             tokio::time::sleep(NEW_TOPIC_PAUSE).await;
         }
         Ok(is_new)
+    }
+
+    /// Returns the missing topics that the brokers would not create, each with the reason. Creates none.
+    pub async fn validate_topics(&self, topics: &[NewTopic]) -> Result<Vec<(String, String)>, ClientError> {
+        const WHAT: &str = "could not check whether the topics can be created";
+        let existing = self.topics().await?;
+        let missing = topics.iter().filter(|topic| !existing.contains_key(&topic.name));
+        let missing = BTreeMap::from_iter(missing.map(|topic| (topic.name.as_str(), topic_request(topic))));
+        let Some(&first) = missing.keys().next() else {
+            return Ok(Vec::new());
+        };
+        let client = self.client().map_err(|error| kafka_error(WHAT, &error))?;
+        if self.look_for(&client, first).await? == Found::NoController {
+            return Err(ClientError::Fatal(format!("{WHAT}: {NO_CREATION}")));
+        }
+        let request = CreateTopics {
+            topics: missing.into_values().collect(),
+            validates_only: true,
+            timeout: self.timeout,
+        };
+        let mut refused = Vec::new();
+        for (topic, error) in send_creation(&client, WHAT, &request).await? {
+            match error.code {
+                ErrorCode::TopicAlreadyExists => {}
+                code if is_permanent(code) => refused.push((topic, creation_reason(&error))),
+                _ => return Err(creation_error(WHAT, &error)),
+            }
+        }
+        Ok(refused)
     }
 
     async fn look_for(&self, client: &Arc<KafkaAdmin>, topic: &str) -> Result<Found, ClientError> {
@@ -305,6 +325,52 @@ async fn answered<T>(
             }
             (Ok(answered), _) => return answered,
         }
+    }
+}
+
+fn topic_request(topic: &NewTopic) -> TopicRequest<'_> {
+    TopicRequest {
+        name: &topic.name,
+        partitions: topic.partitions,
+        replication_factor: topic.replication_factor,
+        configs: topic
+            .configs
+            .iter()
+            .map(|(key, value)| (key, value.unwrap_or_default()))
+            .collect(),
+    }
+}
+
+async fn send_creation(
+    client: &Arc<KafkaAdmin>,
+    what: &str,
+    request: &CreateTopics<'_>,
+) -> Result<Vec<(String, TopicCreationError)>, ClientError> {
+    let rejected = async {
+        let rejected = create_topics(client, |admin: &KafkaAdmin| admin.inner(), request).await;
+        rejected.map_err(|error| creation_error(what, &error))
+    };
+    answered(client, what, rejected).await
+}
+
+fn creation_reason(error: &TopicCreationError) -> String {
+    let text = error.to_string();
+    let text = text.trim_end_matches('.');
+    match error.code {
+        ErrorCode::UnsupportedFeature | ErrorCode::UnsupportedVersion => NO_CREATION.to_owned(),
+        ErrorCode::TopicAuthorizationFailed | ErrorCode::ClusterAuthorizationFailed => {
+            format!("{text}; grant CREATE and DESCRIBE on the topic to the admin client's user")
+        }
+        _ => text.to_owned(),
+    }
+}
+
+fn creation_error(what: &str, error: &TopicCreationError) -> ClientError {
+    let text = format!("{what}: {}", creation_reason(error));
+    if is_permanent(error.code) {
+        ClientError::Fatal(text)
+    } else {
+        ClientError::Retriable(text)
     }
 }
 

@@ -374,6 +374,14 @@ impl KafkaClients for RdKafkaClients {
         self.admin(&owner.overrides)?.create_topic(topic).await
     }
 
+    async fn validate_topics(
+        &self,
+        owner: &ClientOwner,
+        topics: &[NewTopic],
+    ) -> Result<Vec<(String, String)>, ClientError> {
+        self.admin(&owner.overrides)?.validate_topics(topics).await
+    }
+
     async fn read_compacted(
         &self,
         owner: &ClientOwner,
@@ -399,7 +407,17 @@ impl KafkaClients for RdKafkaClients {
         owner: &ClientOwner,
         subscription: &Subscription,
     ) -> Result<Box<dyn GroupConsumer>, ClientError> {
+        self.consumer_within(owner, subscription, usize::MAX).await
+    }
+
+    async fn consumer_within(
+        &self,
+        owner: &ClientOwner,
+        subscription: &Subscription,
+        share_bytes: usize,
+    ) -> Result<Box<dyn GroupConsumer>, ClientError> {
         let mut translated = self.consumer_settings(owner)?;
+        translated.limit_prefetch(share_bytes);
         if matches!(subscription, Subscription::Pattern(_)) {
             // Towpath resolves the pattern to topic names. A metadata request for one of them must not recreate a
             // deleted topic.

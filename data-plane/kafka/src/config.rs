@@ -112,7 +112,7 @@ pub struct LocalSettings {
     /// The maximum bytes per poll. A poll can always return at least one record.
     pub max_poll_bytes: usize,
     /// Whether a sink chooses its fetch size, because no setting fixes it or depends on it.
-    pub adapts_fetch_size: bool,
+    pub chooses_fetch_size: bool,
     /// `auto.offset.reset=by_duration:…`: how far in the past to start if there is no committed offset.
     pub reset_by: Option<Duration>,
     /// The timeout for admin and metadata requests.
@@ -133,7 +133,7 @@ impl Default for LocalSettings {
             kerberos: None,
             max_poll_records: MAX_POLL_RECORDS,
             max_poll_bytes: MAX_POLL_BYTES,
-            adapts_fetch_size: false,
+            chooses_fetch_size: false,
             reset_by: None,
             api_timeout: API_TIMEOUT,
             exclude_internal_topics: true,

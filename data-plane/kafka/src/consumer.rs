@@ -1,16 +1,23 @@
 //! The consumer of a sink task.
 
+mod commit_metadata;
 mod convert;
+mod deletions;
 mod group;
+pub(crate) mod identities;
 mod losses;
+mod offsets;
 mod paused;
 mod peeked;
+mod progress;
 mod stall;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures::FutureExt as _;
 use tokio::time::Instant;
 use towpath_connect::error::Chain;
 use towpath_connect::sink::ConsumerGroup;
@@ -31,25 +38,20 @@ use self::group::TaskGroup;
 use self::losses::Losses;
 use self::paused::Paused;
 use self::peeked::Peeked;
+use self::progress::Progress;
 use crate::config::{LocalSettings, Translated};
 use crate::coverage::GroupCheck;
 use crate::errors::{client_error, is_unrecoverable, kafka_error};
 use crate::membership::{InstanceId, OnClose};
 use crate::outage::{ConnectionState, Outages};
 use crate::statistics::ClientStats;
-use crate::subscription::{Change, SubscriptionWatcher};
+use crate::subscription::{Change, DESCRIBE_INTERVAL, SubscriptionWatcher};
 
-/// The most that one partition contributes to a fetch of adaptive size.
-const ADAPTIVE_PARTITION_FETCH_BYTES: &str = "4194304";
 /// How long `close` waits to leave the group before finishing in the background. Equals a task's graceful shutdown
 /// time.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for one attempt to read committed offsets, which occupies a thread.
 const COMMITTED_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a task waits for partitions of a recreated topic before it restarts. The deletion may cause a rebalance.
-const REASSIGNMENT_WAIT: Duration = Duration::from_secs(10);
-/// The part of [`CLOSE_TIMEOUT`] in which a closing consumer looks for recreated topics.
-const LAST_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 /// librdkafka's default for `max.poll.interval.ms`.
 const MAX_POLL_INTERVAL_MS: u64 = 300_000;
 /// The minimum number of polls per `max.poll.interval.ms`, so that an idle consumer stays in its group.
@@ -60,9 +62,12 @@ pub(crate) struct TaskConsumer {
     consumer: Option<BatchConsumer>,
     local: LocalSettings,
     watched: SubscriptionWatcher,
-    /// The topics that were recreated, which makes this consumer unusable, and when that was noticed.
-    recreated: Vec<String>,
-    recreated_at: Instant,
+    /// When the task restarts at the latest, because a topic was recreated.
+    restart_at: Option<Instant>,
+    progress: BTreeMap<KafkaPartition, Progress>,
+    /// The losses that the task has not taken yet.
+    lost: Vec<LostRecords>,
+    polled_at: Instant,
     check: GroupCheck,
     /// The assigned partitions.
     own: Vec<KafkaPartition>,
@@ -97,16 +102,9 @@ impl TaskConsumer {
             librdkafka, local, ..
         } = translated;
         let watched = SubscriptionWatcher::new(subscription, &local)?;
-        let mut config = librdkafka.to_client_config();
-        if local.adapts_fetch_size {
-            config.set("max.partition.fetch.bytes", ADAPTIVE_PARTITION_FETCH_BYTES);
-        }
-        let consumer = BatchConsumer::new(&config);
+        let consumer = BatchConsumer::new(&librdkafka.to_client_config());
         let consumer = consumer.map_err(|error| ClientError::Config(error.to_string()))?;
         let mut consumer = consumer.with_listener(Arc::clone(&stats) as _);
-        if local.adapts_fetch_size {
-            consumer.adapt_fetch_size();
-        }
         consumer
             .subscribe(watched.topics().iter().map(String::as_str))
             .map_err(from_consumer_error)?;
@@ -133,8 +131,10 @@ impl TaskConsumer {
             consumer: Some(consumer),
             local,
             watched,
-            recreated: Vec::new(),
-            recreated_at: Instant::now(),
+            restart_at: None,
+            progress: BTreeMap::new(),
+            lost: Vec::new(),
+            polled_at: Instant::now(),
             last_error: None,
             stats,
             identity: librdkafka.identity(),
@@ -150,10 +150,12 @@ impl TaskConsumer {
     /// Returns a pending group event or records, without waiting.
     fn poll(&mut self, batch: &mut Vec<ConsumedRecord>) -> Result<Option<ConsumerEvent>, ClientError> {
         loop {
-            if let Some(event) = self.poll_group()? {
-                return Ok(Some(event));
+            let event = self.poll_group()?;
+            self.check_resets()?;
+            if event.is_some() {
+                return Ok(event);
             }
-            if self.limit.records == 0 {
+            if self.limit.records == 0 || self.losses.delays_records() {
                 self.consumer()?.keep_alive();
                 return Ok(None);
             }
@@ -207,6 +209,7 @@ impl TaskConsumer {
                     self.peeked.discard(|partition| partitions.contains(partition));
                     self.is_lost = lost;
                     let event = if lost {
+                        self.confirm_read(&partitions)?;
                         ConsumerEvent::Lost
                     } else {
                         ConsumerEvent::Revoked
@@ -249,7 +252,7 @@ impl TaskConsumer {
         // Skip the end offset query while the cluster is unreachable, because it would block one thread per task.
         let is_reachable = self.connection.connection_failure().is_none();
         let topics = Arc::clone(self.watched.topics());
-        tokio::select! {
+        let is_over = tokio::select! {
             waited = tokio::time::timeout_at(deadline, consumer.ready()) => Ok(waited.is_err()),
             must = self.check.must_rejoin(consumer, &topics, &self.own) => {
                 self.rejoin_if(must);
@@ -258,61 +261,27 @@ impl TaskConsumer {
             change = self.watched.change(consumer) => self.follow(change).map(|()| false),
             () = self.connection.wait_until_reachable(consumer, topics.first()) => Ok(false),
             never = self.paused.follow(consumer), if is_reachable => match never {},
-        }
+            expired = self.losses.check(consumer) => {
+                self.report_expired(expired);
+                Ok(false)
+            }
+        };
+        self.polled_at = Instant::now();
+        is_over
     }
 
     fn follow(&mut self, change: Change) -> Result<(), ClientError> {
-        match change {
-            Change::Resubscribe => {
-                let topics = Arc::clone(self.watched.topics());
-                let subscribed = self.consumer()?.subscribe(topics.iter().map(String::as_str));
-                subscribed.map_err(|error| self.cause_of(error))
-            }
-            Change::Recreated(topics) => {
-                self.recreated.extend(topics);
-                self.recreated_at = Instant::now();
-                Ok(())
+        if let Change::Described { has_appeared } = change {
+            self.review_topics()?;
+            let needs_assignment = self.note_recreation() && self.recreated_beginnings().is_empty();
+            // A rebalance would reject the commits that precede a restart.
+            if !(needs_assignment || (has_appeared && self.restart_at.is_none())) {
+                return Ok(());
             }
         }
-    }
-
-    /// Commits the beginning of the assigned partitions of recreated topics, because an offset of the old topic may
-    /// have been committed to the new one. Returns whether there were any. Cancel safe.
-    async fn reset_recreated(&mut self) -> bool {
-        let is_recreated = |own: &&KafkaPartition| self.recreated.iter().any(|topic| **topic == *own.topic);
-        let beginnings = self.own.iter().filter(is_recreated).map(|own| (own.clone(), 0));
-        let beginnings = to_runtime_offsets(beginnings.collect());
-        if beginnings.is_empty() {
-            return false;
-        }
-        if let Err(error) = self.commit(&beginnings).await {
-            tracing::warn!(%error, "could not reset the offsets of a recreated topic");
-        }
-        true
-    }
-
-    /// Looks for recreated topics once more, because the next consumer knows only their new IDs.
-    async fn reset_recreated_on_close(&mut self) {
-        let is_useful = !self.own.is_empty() && self.connection.connection_failure().is_none();
-        let Some(consumer) = self.consumer.as_ref().filter(|_| is_useful) else {
-            return;
-        };
-        let recreated = self.watched.newly_recreated(consumer);
-        self.recreated.extend(recreated.await);
-        self.reset_recreated().await;
-    }
-
-    /// Restarts the task if topics were recreated. Cancel safe.
-    async fn restart_if_recreated(&mut self) -> Result<(), ClientError> {
-        if self.recreated.is_empty()
-            || (!self.reset_recreated().await && self.recreated_at.elapsed() < REASSIGNMENT_WAIT)
-        {
-            return Ok(());
-        }
-        Err(ClientError::RestartTask(format!(
-            "topic \"{}\" was deleted and created again, so the task restarts and reads it from the beginning",
-            self.recreated.join("\", \"")
-        )))
+        let topics = Arc::clone(self.watched.topics());
+        let subscribed = self.consumer()?.subscribe(topics.iter().map(String::as_str));
+        subscribed.map_err(|error| self.cause_of(error))
     }
 
     /// Advances the [`GroupCheck`] without waiting, so that the check also runs while records keep arriving.
@@ -413,7 +382,14 @@ impl GroupConsumer for TaskConsumer {
         max_wait: Duration,
         batch: &mut Vec<ConsumedRecord>,
     ) -> Result<ConsumerEvent, ClientError> {
-        let deadline = Instant::now() + max_wait.min(self.longest_wait);
+        let now = Instant::now();
+        if now - std::mem::replace(&mut self.polled_at, now) > DESCRIBE_INTERVAL {
+            // The sink was blocked, and the topics were not watched meanwhile.
+            self.progress
+                .values_mut()
+                .for_each(|progress| progress.was_interrupted = true);
+        }
+        let deadline = now + max_wait.min(self.longest_wait);
         loop {
             self.check_group().await;
             if let Some(change) = self
@@ -423,7 +399,9 @@ impl GroupConsumer for TaskConsumer {
             {
                 self.follow(change)?;
             }
-            self.restart_if_recreated().await?;
+            if let Some(event) = self.restart_if_recreated().await? {
+                return Ok(event);
+            }
             if let Some(event) = self.poll(batch)? {
                 return Ok(event);
             }
@@ -452,11 +430,18 @@ impl GroupConsumer for TaskConsumer {
         if let Some(duration) = self.local.reset_by {
             self.begin_ago(duration, &mut start).await?;
         }
+        for (partition, offset) in &mut start {
+            if let Some(progress) = self.progress.get_mut(partition) {
+                *offset = progress.start_at(*offset);
+            }
+        }
         let taken = self.consumer()?.take_over(&start);
         taken.map_err(|error| self.cause_of(error))
     }
 
     async fn complete_revocation(&mut self) -> Result<(), ClientError> {
+        self.report_deletions();
+        self.watched.describe_now();
         let released = self.consumer()?.release();
         released.map_err(|error| self.cause_of(error))
     }
@@ -464,6 +449,11 @@ impl GroupConsumer for TaskConsumer {
     fn pause(&mut self, partitions: &[TopicPartition]) -> Result<(), ClientError> {
         let partitions = to_rdkafka_partitions(partitions);
         self.paused.add(&partitions);
+        for partition in &partitions {
+            if let Some(progress) = self.progress.get_mut(partition) {
+                progress.was_interrupted = true;
+            }
+        }
         self.consumer()?.pause(&partitions).map_err(from_consumer_error)
     }
 
@@ -474,7 +464,12 @@ impl GroupConsumer for TaskConsumer {
     }
 
     async fn seek(&mut self, offsets: &TopicPartitionOffsets) -> Result<(), ClientError> {
-        let offsets = to_rdkafka_offsets(offsets);
+        let mut offsets = to_rdkafka_offsets(offsets);
+        for (partition, offset) in &mut offsets {
+            if let Some(progress) = self.progress.get_mut(partition) {
+                *offset = progress.seek(*offset);
+            }
+        }
         self.peeked
             .discard(|partition| offsets.iter().any(|(sought, _)| sought == partition));
         let sought = self.consumer()?.seek(&offsets).await;
@@ -482,32 +477,20 @@ impl GroupConsumer for TaskConsumer {
     }
 
     async fn commit(&mut self, offsets: &TopicPartitionOffsets) -> Result<(), ClientError> {
-        if self.consumer()?.is_lost() {
-            let count = offsets.len();
-            return Err(ClientError::Retriable(format!(
-                "the offsets of {count} partitions could not be committed: this task was removed from its consumer group"
-            )));
-        }
-        let offsets = to_rdkafka_offsets(offsets);
-        self.consumer()?
-            .commit(&offsets)
-            .await
-            .map_err(from_consumer_error)
+        self.store_offsets(to_rdkafka_offsets(offsets)).await
+    }
+
+    fn commits_before_markers(&self) -> TopicPartitionOffsets {
+        to_runtime_offsets(self.find_commits_before_markers())
     }
 
     async fn committed(
         &mut self,
         partitions: &[TopicPartition],
     ) -> Result<TopicPartitionOffsets, ClientError> {
-        let timeout = self.local.api_timeout.min(COMMITTED_TIMEOUT);
         self.consumer()?.keep_alive();
-        let found = self
-            .consumer()?
-            .committed(&to_rdkafka_partitions(partitions), timeout)
-            .await;
-        found
-            .map(to_runtime_offsets)
-            .map_err(|error| self.cause_of(error))
+        let found = self.load_offsets(&to_rdkafka_partitions(partitions)).await;
+        found.map(to_runtime_offsets)
     }
 
     fn limit_batches(&mut self, limit: BatchLimit) {
@@ -534,6 +517,9 @@ impl GroupConsumer for TaskConsumer {
         Some(Arc::new(TaskGroup {
             view: self.consumer.as_ref()?.group_view(),
             timeout: self.local.api_timeout,
+            identities: self.watched.identities.clone(),
+            named_topics: Arc::clone(self.watched.topics()),
+            pattern: self.watched.pattern.clone(),
         }))
     }
 
@@ -547,8 +533,12 @@ impl GroupConsumer for TaskConsumer {
     }
 
     fn take_lost_records(&mut self) -> Vec<LostRecords> {
-        let consumer = self.consumer.as_mut();
-        consumer.map_or_else(Vec::new, |consumer| self.losses.poll(consumer))
+        // A consumer with a backlog never waits, so the check also advances here.
+        let consumer = self.consumer.as_ref().filter(|_| self.losses.is_checking());
+        if let Some(expired) = consumer.and_then(|consumer| self.losses.check(consumer).now_or_never()) {
+            self.report_expired(expired);
+        }
+        std::mem::take(&mut self.lost)
     }
 
     fn may_have_lost_records(&self) -> bool {
@@ -565,7 +555,6 @@ impl GroupConsumer for TaskConsumer {
 
     async fn close(&mut self) {
         let end = Instant::now() + CLOSE_TIMEOUT;
-        let _best_effort = tokio::time::timeout(LAST_CHECK_TIMEOUT, self.reset_recreated_on_close()).await;
         let Some(mut consumer) = self.consumer.take() else {
             return;
         };

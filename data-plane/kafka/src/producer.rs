@@ -327,6 +327,7 @@ impl RecordProducer for TaskProducer {
                 self.reports.push(Report {
                     token: first.token,
                     result: Err(ErrorCode::InvalidTopic),
+                    rejected_by: Some(Topic::clone(&first.topic)),
                 });
                 return Ok(1);
             }
@@ -387,7 +388,7 @@ impl RecordProducer for TaskProducer {
                 result: report
                     .result
                     .map(position)
-                    .map_err(|code| self.judge_delivery(code)),
+                    .map_err(|code| with_topic(self.judge_delivery(code), report.rejected_by.as_deref())),
             }
         }));
         self.reports = reports;
@@ -455,6 +456,15 @@ pub(crate) fn restart_error(code: ErrorCode) -> ClientError {
         _ => "",
     };
     ClientError::RestartTask(format!("a record was not written to Kafka: {code}{hint}"))
+}
+
+/// Begins a permanent delivery error with the record's topic, which the task no longer knows.
+#[cold]
+pub(crate) fn with_topic(mut error: ClientError, topic: Option<&str>) -> ClientError {
+    if let (ClientError::Refused(text) | ClientError::Fatal(text), Some(topic)) = (&mut error, topic) {
+        *text = format!("topic \"{topic}\": {text}");
+    }
+    error
 }
 
 /// Builds the error for a record that failed after librdkafka exhausted its retries.

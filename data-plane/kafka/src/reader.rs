@@ -12,7 +12,7 @@ use rdkafka::topic_partition_list::TopicPartitionListElem;
 use rdkafka::{Offset, Timestamp, TopicPartitionList};
 use towpath_connect::{TimestampType, Topic, TopicPartition, TopicPartitionOffsets};
 use towpath_kafka_api::{ClientError, ConsumedRecord, Mark, OffsetRanges, ReadAs, Subscription, TopicReader};
-use towpath_librdkafka::{ErrorCode, ResilientConsumer};
+use towpath_librdkafka::{ErrorCode, ResilientConsumer, describe_topic};
 
 use crate::admin::offsets_in;
 use crate::config::{LocalSettings, Translated};
@@ -52,7 +52,7 @@ impl Reader {
             }
             // Prefetches as much as a sink task: 20,000 records or 8 MB.
             ReadAs::Verifier => {
-                if translated.local.adapts_fetch_size {
+                if translated.local.chooses_fetch_size {
                     config.set("fetch.max.bytes", VERIFIER_FETCH_BYTES);
                 }
                 let mut config = config.clone();
@@ -156,6 +156,12 @@ impl Reader {
 }
 
 impl TopicReader for Reader {
+    fn topic_id(&self, topic: &str) -> Result<Option<String>, ClientError> {
+        let found = describe_topic(self.consumer.client(), topic, TIMEOUT)
+            .ok_or_else(crate::topic_ids::unanswered)?;
+        Ok(found.get(topic).and_then(|found| found.id.to_hex()))
+    }
+
     fn partitions(&self, topics: &Subscription) -> Result<Vec<TopicPartition>, ClientError> {
         let metadata = self.consumer.fetch_metadata(None, TIMEOUT).map_err(failed)?;
         let mut found = Vec::new();

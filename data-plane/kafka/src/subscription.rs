@@ -9,7 +9,7 @@
 //! Recreated topics: librdkafka ignores a partition's new leader epoch if it is lower, and then never fetches it again
 //! (its issue 4898). Towpath therefore compares topic IDs, so that the consumer can be replaced.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,19 +18,20 @@ use tokio::time::Instant;
 use towpath_connect::error::Chain;
 use towpath_connect::{Finding, Pattern};
 use towpath_kafka_api::{ClientError, Subscription};
-use towpath_librdkafka::{BatchConsumer, ConsumerError, TopicId};
+use towpath_librdkafka::{BatchConsumer, ConsumerError, TopicDescriptions};
 
 use crate::config::LocalSettings;
+use crate::consumer::identities::{Identities, TopicState};
 use crate::scheduled::Scheduled;
 
 /// Kafka's internal topics, to which `exclude.internal.topics` applies.
 const INTERNAL_TOPICS: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
 
 /// The interval between descriptions of the subscribed topics, and the shorter one while a named topic is missing.
-const DESCRIBE_INTERVAL: Duration = Duration::from_secs(10);
+pub(crate) const DESCRIBE_INTERVAL: Duration = Duration::from_secs(5);
 const MISSING_TOPIC_INTERVAL: Duration = Duration::from_secs(1);
 /// The timeout for a description. It is short, because the next one may go to a broker that is available.
-const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay before the next listing when no topic matches a pattern yet, or the cluster did not respond.
 const LISTING_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// The interval between requests to auto-create the missing topics. Each topic needs a request and a thread.
@@ -45,16 +46,15 @@ pub(crate) struct SubscriptionWatcher {
     /// The subscribed topics, sorted and distinct.
     topics: Arc<[String]>,
     /// The pattern that selects `topics`, if they are not named.
-    pattern: Option<TopicPattern>,
+    pub(crate) pattern: Option<Arc<TopicPattern>>,
     listing: Scheduled<Result<Vec<String>, ConsumerError>>,
     listing_interval: Duration,
-    description: Scheduled<Option<HashMap<String, TopicId>>>,
-    /// The ID of every topic that was ever subscribed to, because librdkafka can remember a topic as long.
-    ids: HashMap<String, TopicId>,
+    description: Scheduled<Option<TopicDescriptions>>,
+    pub(crate) identities: Identities,
     /// The named topics that did not exist at the last description.
     missing: BTreeSet<String>,
-    /// The named topics that were ever missing.
-    once_missing: BTreeSet<String>,
+    /// The named topics that were ever missing, and when that was last seen.
+    once_missing: BTreeMap<String, Instant>,
     /// Whether librdkafka has reported since the last description that a topic is missing. It does not say which.
     is_any_reported: bool,
     creation: Scheduled<()>,
@@ -65,8 +65,8 @@ pub(crate) struct SubscriptionWatcher {
 pub(crate) enum Change {
     /// Subscribe to [`SubscriptionWatcher::topics`] again. The group notices a new topic only then.
     Resubscribe,
-    /// These topics have a new ID.
-    Recreated(Vec<String>),
+    /// Review the [`Identities`], and subscribe again if a missing topic has appeared.
+    Described { has_appeared: bool },
 }
 
 /// A compiled `topics.regex`.
@@ -102,7 +102,12 @@ impl SubscriptionWatcher {
             }
             Subscription::Pattern(text) => {
                 let pattern = TopicPattern::new(text, local)?;
-                (Vec::new(), Some(pattern), Scheduled::At(now), Scheduled::Never)
+                (
+                    Vec::new(),
+                    Some(Arc::new(pattern)),
+                    Scheduled::At(now),
+                    Scheduled::Never,
+                )
             }
         };
         Ok(Self {
@@ -113,9 +118,9 @@ impl SubscriptionWatcher {
             listing,
             listing_interval: local.metadata_max_age,
             description,
-            ids: HashMap::new(),
+            identities: Identities::default(),
             missing: BTreeSet::new(),
-            once_missing: BTreeSet::new(),
+            once_missing: BTreeMap::new(),
             is_any_reported: false,
             creation: Scheduled::Never,
             timeout: local.api_timeout,
@@ -132,7 +137,7 @@ impl SubscriptionWatcher {
         self.missing.iter()
     }
 
-    pub(crate) fn once_missing(&self) -> impl Iterator<Item = &String> {
+    pub(crate) fn once_missing(&self) -> impl Iterator<Item = (&String, &Instant)> {
         self.once_missing.iter()
     }
 
@@ -146,6 +151,11 @@ impl SubscriptionWatcher {
             self.is_any_reported = true;
             self.description = Scheduled::At(Instant::now());
         }
+    }
+
+    /// Describes the topics at once, because something has happened that a deletion would cause.
+    pub(crate) fn describe_now(&mut self) {
+        self.description = Scheduled::At(Instant::now());
     }
 
     /// Advances the requests without waiting, so that they also run while records keep arriving.
@@ -166,9 +176,17 @@ impl SubscriptionWatcher {
                 futures::stream::iter(Vec::from_iter(requests))
                     .for_each_concurrent(CONCURRENT_CREATIONS, |request| request.map(drop))
             };
+            let describe = || {
+                // A topic that a pattern's listing has dropped is described until its deletion is certain.
+                let known =
+                    [TopicState::Exists, TopicState::Missing].map(|state| self.identities.names(state));
+                let names =
+                    BTreeSet::from_iter(self.topics.iter().cloned().chain(known.into_iter().flatten()));
+                consumer.describe_topics(&Vec::from_iter(names), DESCRIBE_TIMEOUT)
+            };
             let change = tokio::select! {
                 found = self.listing.answer(|| consumer.topics(self.timeout)) => self.listed(found),
-                found = self.description.answer(|| consumer.topic_ids(&self.topics, DESCRIBE_TIMEOUT)) => self.described(found),
+                found = self.description.answer(describe) => self.described(found),
                 () = self.creation.answer(create) => {
                     self.creation = Scheduled::At(Instant::now() + CREATE_INTERVAL);
                     None
@@ -205,7 +223,7 @@ impl SubscriptionWatcher {
         Some(Change::Resubscribe)
     }
 
-    fn described(&mut self, found: Option<HashMap<String, TopicId>>) -> Option<Change> {
+    fn described(&mut self, found: Option<TopicDescriptions>) -> Option<Change> {
         let Some(found) = found else {
             self.description = Scheduled::At(Instant::now() + MISSING_TOPIC_INTERVAL);
             return None;
@@ -217,46 +235,19 @@ impl SubscriptionWatcher {
             self.listing = Scheduled::At(Instant::now());
         }
         let has_appeared = self.pattern.is_none() && self.note_missing(&found);
-        let pause = if self.missing.is_empty() {
+        self.identities.note_found(&found);
+        self.identities.note_missing(|topic| !found.contains_key(topic));
+        let pause = if self.missing.is_empty() && self.identities.names(TopicState::Missing).is_empty() {
             DESCRIBE_INTERVAL
         } else {
             MISSING_TOPIC_INTERVAL
         };
         self.description = Scheduled::At(Instant::now() + pause);
-        let recreated = self.note_ids(found);
-        if recreated.is_empty() {
-            return has_appeared.then_some(Change::Resubscribe);
-        }
-        Some(Change::Recreated(recreated))
-    }
-
-    /// Describes the topics now, and returns those that were recreated since the last description.
-    pub(crate) fn newly_recreated(
-        &mut self,
-        consumer: &BatchConsumer,
-    ) -> impl Future<Output = Vec<String>> + use<'_> {
-        let found = consumer.topic_ids(&self.topics, DESCRIBE_TIMEOUT);
-        found.map(|found| self.note_ids(found.unwrap_or_default()))
-    }
-
-    /// Returns the topics whose ID has changed, sorted.
-    fn note_ids(&mut self, found: HashMap<String, TopicId>) -> Vec<String> {
-        let mut recreated = Vec::new();
-        for (topic, id) in found {
-            if self
-                .ids
-                .insert(topic.clone(), id)
-                .is_some_and(|known| known.contradicts(id))
-            {
-                recreated.push(topic);
-            }
-        }
-        recreated.sort_unstable();
-        recreated
+        Some(Change::Described { has_appeared })
     }
 
     /// Returns whether a topic that was missing exists now.
-    fn note_missing(&mut self, found: &HashMap<String, TopicId>) -> bool {
+    fn note_missing(&mut self, found: &TopicDescriptions) -> bool {
         let missing: BTreeSet<_> = self
             .topics
             .iter()
@@ -270,7 +261,8 @@ impl SubscriptionWatcher {
         } else if !missing.is_subset(&self.missing) {
             self.creation = Scheduled::At(Instant::now());
         }
-        self.once_missing.extend(missing.iter().cloned());
+        self.once_missing
+            .extend(missing.iter().map(|topic| (topic.clone(), Instant::now())));
         self.missing = missing;
         has_appeared
     }

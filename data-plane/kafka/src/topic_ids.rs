@@ -10,20 +10,24 @@ use crate::config::Translated;
 
 /// The request timeout. It is short because a sink task may be waiting in the middle of a rebalance.
 const TIMEOUT: Duration = Duration::from_secs(10);
+const WHAT: &str = "the IDs of the connector's topics could not be read";
+
+pub(crate) fn unanswered() -> ClientError {
+    ClientError::Retriable(format!("{WHAT}: no broker responded"))
+}
 
 pub(crate) async fn read(
     translated: Translated,
     topics: &[String],
 ) -> Result<HashMap<String, String>, ClientError> {
-    const WHAT: &str = "the IDs of the connector's topics could not be read";
     let mut config = translated.librdkafka.to_client_config();
     config.remove("group.instance.id");
     let consumer =
         BatchConsumer::new(&config).map_err(|error| ClientError::Config(format!("{WHAT}: {error}")))?;
-    let found = consumer.topic_ids(topics, TIMEOUT).await;
-    let found = found.ok_or_else(|| ClientError::Retriable(format!("{WHAT}: no broker responded")))?;
+    let found = consumer.describe_topics(topics, TIMEOUT).await;
+    let found = found.ok_or_else(unanswered)?;
     let known = found
         .into_iter()
-        .filter_map(|(topic, id)| Some((topic, id.to_hex()?)));
+        .filter_map(|(topic, found)| Some((topic, found.id.to_hex()?)));
     Ok(known.collect())
 }

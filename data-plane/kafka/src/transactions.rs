@@ -17,6 +17,7 @@ use crate::errors::{is_permanent, is_unrecoverable};
 use crate::pool::PooledLane;
 use crate::producer::{
     OnFatalError, TaskProducer, is_record_error, is_transient, not_written, position, restart_error,
+    with_topic,
 };
 
 /// How long one librdkafka call may block its thread while brokers are unreachable. The call is then retried.
@@ -211,7 +212,7 @@ impl RecordProducer for TaskTransactions {
                 result: report
                     .result
                     .map(position)
-                    .map_err(|code| self.judge_delivery(code)),
+                    .map_err(|code| with_topic(self.judge_delivery(code), report.rejected_by.as_deref())),
             }
         }));
     }

@@ -8,7 +8,7 @@ pub mod limits;
 pub mod meter;
 pub mod offsets;
 pub mod pipeline;
-mod topic_creation;
+pub mod topic_creation;
 pub mod topic_logs;
 pub mod traces;
 pub mod tracker;

@@ -13,8 +13,49 @@ const MAX_NAMED_TOPICS: usize = 10;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LostRecords {
     pub partition: TopicPartition,
-    /// From the consumer's position to the start of the log. Never empty.
+    /// The ID under which the consumer knows the topic. It distinguishes equal offsets of a recreated topic.
+    pub topic_id: Option<String>,
+    /// From the consumer's position to the start of the log, or to the last known end of a deleted topic.
     pub offsets: Range<i64>,
+    pub cause: LossCause,
+}
+
+/// Why [`LostRecords`] cannot be read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LossCause {
+    /// Retention or a user has deleted the offsets.
+    Retention,
+    /// The same for one offset that may have held only a transaction marker.
+    RecordOrMarker,
+    /// The topic was deleted. The offsets are empty if it is unknown where the topic ended.
+    TopicDeleted,
+}
+
+impl std::fmt::Display for LostRecords {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let TopicPartition { topic, partition } = &self.partition;
+        let (first, last) = (self.offsets.start, self.offsets.end - 1);
+        let offsets = if first == last {
+            format!("offset {first}")
+        } else {
+            format!("offsets {first} to {last}")
+        };
+        write!(f, "topic \"{topic}\", partition {partition}: ")?;
+        match self.cause {
+            LossCause::Retention => write!(f, "Kafka deleted {offsets}, which the task had not read"),
+            LossCause::RecordOrMarker => write!(
+                f,
+                "Kafka deleted {offsets}, which the task had not read. It held one record, or only a transaction marker"
+            ),
+            LossCause::TopicDeleted if self.offsets.is_empty() => write!(
+                f,
+                "the topic was deleted while the task was not reading it, so any records from offset {first} on are lost"
+            ),
+            LossCause::TopicDeleted => {
+                write!(f, "the topic was deleted before the sink had confirmed {offsets}")
+            }
+        }
+    }
 }
 
 impl Subscription {

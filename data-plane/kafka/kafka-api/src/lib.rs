@@ -23,7 +23,7 @@ use towpath_connect::{
 
 pub use client_keys::Client;
 pub use headers::RawHeaders;
-pub use inputs::LostRecords;
+pub use inputs::{LossCause, LostRecords};
 pub use reader::{GroupReader, Mark, OffsetRanges, ReadAs, TopicReader};
 pub use statistics::{
     Batches, ClientStatistics, ConsumerStatistics, Count, NodeStatistics, PartitionStatistics,
@@ -246,13 +246,19 @@ pub trait GroupConsumer: Send {
     /// When a partition is not assigned.
     async fn seek(&mut self, offsets: &TopicPartitionOffsets) -> Result<(), ClientError>;
 
-    /// Commits the offsets and waits for the response.
+    /// Commits the offsets, each moved past the transaction markers that follow it, and waits for the response.
     ///
     /// # Errors
     /// `Retriable` when the commit may be retried.
     async fn commit(&mut self, offsets: &TopicPartitionOffsets) -> Result<(), ClientError>;
 
-    /// Returns the committed offsets of these partitions, omitting partitions that have none. Cancel-safe.
+    /// Returns the committed offsets that should be committed again, because transaction markers have followed them.
+    fn commits_before_markers(&self) -> TopicPartitionOffsets {
+        TopicPartitionOffsets::new()
+    }
+
+    /// Returns the committed offsets of newly assigned partitions, omitting partitions that have none. An offset that
+    /// belongs to a deleted topic of the same name is replaced with 0. Cancel-safe.
     ///
     /// # Errors
     /// `Retriable` when the coordinator does not respond, or responds for only some partitions.
@@ -264,7 +270,7 @@ pub trait GroupConsumer: Send {
     /// Limits the following calls of [`GroupConsumer::next`].
     fn limit_batches(&mut self, _limit: BatchLimit) {}
 
-    /// Limits the memory for fetched records. Brokers always return at least one record batch, which may exceed it.
+    /// Sizes batches for the task's current memory share. [`KafkaClients::consumer_within`] limits the prefetching.
     fn limit_memory(&mut self, _bytes: usize) {}
 
     /// Returns the estimated memory of the fetched records, including the last batch.
@@ -293,7 +299,7 @@ pub trait GroupConsumer: Send {
         None
     }
 
-    /// Takes the losses that the consumer has found since the last call, at most one per partition.
+    /// Takes the losses that the consumer has found since the last call.
     fn take_lost_records(&mut self) -> Vec<LostRecords> {
         Vec::new()
     }
@@ -423,6 +429,18 @@ pub trait KafkaClients: Send + Sync {
     /// `Retriable` when no broker responds in time. Other errors carry the broker's reason.
     async fn create_topic(&self, owner: &ClientOwner, topic: &NewTopic) -> Result<bool, ClientError>;
 
+    /// Returns the missing topics that the brokers would not create, each with the reason. Creates none.
+    ///
+    /// # Errors
+    /// When the check fails.
+    async fn validate_topics(
+        &self,
+        _owner: &ClientOwner,
+        _topics: &[NewTopic],
+    ) -> Result<Vec<(String, String)>, ClientError> {
+        Ok(Vec::new())
+    }
+
     /// Reads the latest value of each key in a compacted topic for which `keep` returns true. The result includes
     /// everything committed before the call, so this waits for open transactions. `owner` holds the connector's
     /// consumer overrides.
@@ -445,6 +463,19 @@ pub trait KafkaClients: Send + Sync {
         owner: &ClientOwner,
         subscription: &Subscription,
     ) -> Result<Box<dyn GroupConsumer>, ClientError>;
+
+    /// Like [`KafkaClients::consumer`], for a task that starts with this share of a memory budget.
+    ///
+    /// # Errors
+    /// `Config` when the settings are invalid.
+    async fn consumer_within(
+        &self,
+        owner: &ClientOwner,
+        subscription: &Subscription,
+        _share_bytes: usize,
+    ) -> Result<Box<dyn GroupConsumer>, ClientError> {
+        self.consumer(owner, subscription).await
+    }
 
     /// Creates a reader for a connector's topics. `owner` holds the consumer or producer overrides, as `client`
     /// selects.

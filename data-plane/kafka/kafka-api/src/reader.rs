@@ -38,6 +38,14 @@ pub trait TopicReader {
     /// When no broker responds, or the principal is not authorized to describe a topic.
     fn partitions(&self, topics: &Subscription) -> Result<Vec<TopicPartition>, ClientError>;
 
+    /// Returns a topic's ID, or `None` if the topic does not exist or the brokers report no IDs.
+    ///
+    /// # Errors
+    /// When no broker responds.
+    fn topic_id(&self, _topic: &str) -> Result<Option<String>, ClientError> {
+        Ok(None)
+    }
+
     /// Returns each partition's offset at `mark`. For [`Mark::Time`], partitions with only older records are omitted.
     ///
     /// # Errors

@@ -13,7 +13,6 @@ mod commit;
 mod coverage;
 mod events;
 mod fetch;
-mod fetch_size;
 mod group_view;
 mod headers;
 mod leave;
@@ -22,14 +21,14 @@ mod partitions;
 mod positions;
 mod prefetch;
 mod queries;
-mod queue_backoff;
-mod queue_depth;
+mod resets;
 mod seek;
 mod turns;
 
 use std::any::Any;
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
+use std::ops::Range;
 use std::ptr::NonNull;
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,15 +48,15 @@ use crate::listener::Listener;
 use crate::native::Queue;
 use crate::rebootstrap::ResilientConsumer;
 use assignment::OffsetReset;
-pub use commit::Commit;
+pub use commit::{Commit, CommittedOffset};
 pub use coverage::Coverage;
 pub use events::{GroupError, GroupEvent};
 use fetch::DataQueue;
 pub use fetch::ReadLimits;
-use fetch_size::Burst;
-pub use fetch_size::MIN_FETCH_BYTES;
 pub use group_view::{GroupMetadata, GroupView};
 use leave::Membership;
+use memory::Burst;
+pub use memory::RECORD_OVERHEAD_BYTES;
 use partitions::{list_of, list_with_offsets, offsets_of};
 use positions::Positions;
 use prefetch::Prefetch;
@@ -116,7 +115,7 @@ pub struct BatchConsumer {
     supersedes: bool,
     membership: Membership,
     reset: OffsetReset,
-    /// The offset at which each partition was first reset since [`Self::take_resets`].
+    /// The lowest offset at which each partition was reset since [`Self::take_resets`].
     resets: BTreeMap<TopicPartition, i64>,
     /// The consumer's `group.id`.
     group: String,
@@ -155,7 +154,7 @@ impl BatchConsumer {
         let events = unsafe { Queue::new(events, Arc::clone(&ready), keep()) };
         let data = DataQueue::new(inner.client().native_ptr(), Arc::clone(&ready), keep());
         Ok(Self {
-            prefetch: Prefetch::new(&inner, config),
+            prefetch: Prefetch::new(&inner),
             positions: Positions::default(),
             data,
             events,
@@ -181,20 +180,14 @@ impl BatchConsumer {
         self
     }
 
-    /// Replaces the configured `fetch.max.bytes` with a size that follows the backlog and the round trip.
-    pub fn adapt_fetch_size(&mut self) {
-        self.prefetch.adapt_size();
-    }
-
-    /// Keeps prefetched records and reads within about this much memory. A broker returns at least one record batch,
-    /// however large. The size of fetches follows only after [`Self::adapt_fetch_size`].
+    /// Sizes reads for a consumer that should use about this much memory. Its configuration limits the prefetching.
     pub fn limit_memory(&mut self, bytes: usize) {
-        self.prefetch.limit_memory(bytes);
+        self.prefetch.memory.set_limit(bytes);
     }
 
     /// Returns the estimated memory of the last read and of the records that were queued after it.
     pub fn buffered_bytes(&self) -> usize {
-        self.prefetch.memory().buffered()
+        self.prefetch.memory.buffered()
     }
 
     /// Replaces the subscription. Takes only literal topic names: the caller resolves patterns, because librdkafka's
@@ -254,9 +247,7 @@ impl BatchConsumer {
             }
             match events::read(&event) {
                 events::Seen::Nothing => {}
-                events::Seen::Reset(partition, offset) => {
-                    self.resets.entry(partition).or_insert(offset);
-                }
+                events::Seen::Reset(partition, offset) => self.note_reset(&partition, offset),
                 events::Seen::Error(mut error) => {
                     let rk = self.inner.client().native_ptr();
                     (error.code, error.text) = crate::tokens::reclassify(rk, error.code, error.text);
@@ -295,6 +286,7 @@ impl BatchConsumer {
             code,
             text,
             fatal: true,
+            partition: None,
         })
     }
 
@@ -308,7 +300,7 @@ impl BatchConsumer {
     pub fn keep_alive(&mut self) {
         self.data.poll_nothing();
         self.prefetch
-            .note_read(&self.data, &mut self.positions, Burst::default(), 0);
+            .note_read(&self.data, &mut self.positions, Burst::default());
     }
 
     /// Whether errors arrived with the records. [`Self::poll_event`] returns them.
@@ -321,7 +313,7 @@ impl BatchConsumer {
         if !self.assigned {
             return 0;
         }
-        limits.bytes = limits.bytes.min(self.prefetch.memory().read_bytes());
+        limits.bytes = limits.bytes.min(self.prefetch.memory.read_bytes());
         let mut header_bytes = 0;
         let measure = |message: Message| {
             for (name, value) in message.headers.as_deref().unwrap_or_default() {
@@ -333,11 +325,13 @@ impl BatchConsumer {
         let mut read = self.data.read(limits, measure, &mut self.errors);
         read.bytes += header_bytes;
         let rewound = self.positions.end_read();
+        if self.errors.front().is_some_and(|error| error.fatal) {
+            self.positions.mark_all_unreliable();
+        }
         if !rewound.is_empty() {
             self.correct_positions(&rewound);
         }
-        self.prefetch
-            .note_read(&self.data, &mut self.positions, read, limits.records);
+        self.prefetch.note_read(&self.data, &mut self.positions, read);
         read.records
     }
 
@@ -352,8 +346,11 @@ impl BatchConsumer {
         self.errors.drain(..).collect()
     }
 
-    pub fn pause(&self, partitions: &[TopicPartition]) -> Result<(), ConsumerError> {
+    pub fn pause(&mut self, partitions: &[TopicPartition]) -> Result<(), ConsumerError> {
         let paused = list_of(partitions).and_then(|list| self.inner.pause(&list));
+        for partition in partitions {
+            self.note_pause(partition);
+        }
         paused.map_err(|source| pause_resume("pause", partitions, source))
     }
 
@@ -369,6 +366,33 @@ impl BatchConsumer {
             .position()
             .map_err(|source| ConsumerError::Position { source })?;
         Ok(offsets_of(&list))
+    }
+
+    /// Returns the offsets that the consumer has passed since each partition's last record. They hold only transaction
+    /// markers and aborted records. Never blocks.
+    pub fn passed_markers(&self) -> BTreeMap<TopicPartition, Range<i64>> {
+        let native = partitions::native_positions(&self.inner, self.positions.partitions());
+        let passed = native.into_iter().filter_map(|(partition, end)| {
+            let start = self.positions.reliable(&partition)?;
+            (start < end).then_some((partition, start..end))
+        });
+        passed.collect()
+    }
+
+    /// Returns each assigned partition's position and its end in the last fetch response, or 0 before the first. Never
+    /// blocks.
+    pub fn unread(&mut self) -> BTreeMap<TopicPartition, Range<i64>> {
+        let all = prefetch::progress(&self.inner, &mut self.positions).into_iter();
+        let unread = all.map(|progress| {
+            let (start, end) = prefetch::watermarks(&self.inner, &progress.partition);
+            (progress.partition, progress.position.unwrap_or(start)..end)
+        });
+        unread.collect()
+    }
+
+    /// Returns a partition's end in the last fetch response, or 0 before the first.
+    pub fn known_end(&self, partition: &TopicPartition) -> i64 {
+        prefetch::watermarks(&self.inner, partition).1
     }
 
     /// Returns the group's committed offsets for those `partitions` that have one. Fails if any partition has an error,
@@ -409,6 +433,19 @@ impl BatchConsumer {
     /// Commits offsets, each that of the next record to read. The request is already in flight when this returns. The
     /// future yields the result, and dropping it does not cancel the commit.
     pub fn commit(&self, offsets: &[(TopicPartition, i64)]) -> Commit {
+        let plain = offsets
+            .iter()
+            .cloned()
+            .map(|(partition, offset)| CommittedOffset {
+                partition,
+                offset,
+                metadata: String::new(),
+            });
+        self.commit_with_metadata(&Vec::from_iter(plain))
+    }
+
+    /// Like [`Self::commit`], with metadata for each offset.
+    pub fn commit_with_metadata(&self, offsets: &[CommittedOffset]) -> Commit {
         Commit::start(&self.inner, offsets)
     }
 

@@ -23,10 +23,11 @@ mod native;
 mod producer;
 mod rebootstrap;
 mod tokens;
+mod topic_creation;
 
 pub use consumer::{
-    BatchConsumer, Commit, Coverage, GroupError, GroupEvent, GroupMetadata, GroupView, MIN_FETCH_BYTES,
-    Message, ReadLimits, Timestamp, TimestampKind, TopicPartition,
+    BatchConsumer, Commit, CommittedOffset, Coverage, GroupError, GroupEvent, GroupMetadata, GroupView,
+    Message, RECORD_OVERHEAD_BYTES, ReadLimits, Timestamp, TimestampKind, TopicPartition,
 };
 pub use context::{LoggingContext, controller_id, ping, take_connection_error};
 pub use drop_on_thread::DropOnThread;
@@ -35,7 +36,7 @@ pub use groups::{GroupOffsets, change_group_offsets};
 pub use gssapi::Gssapi;
 pub use listener::{BufferUsage, Listener};
 pub use mock::{MockBroker, MockBrokerError};
-pub use native::TopicId;
+pub use native::{TopicDescription, TopicDescriptions, TopicId, describe_topic};
 pub use producer::{
     BatchProducer, ConnectionError, Delivery, LARGE_VALUE_BYTES, Lane, MAX_TOKEN, MESSAGE_OVERHEAD_BYTES,
     PartitionCount, Payload, Position, ROUND_ROBIN, RecordRef, Sent, Stop, TOKEN_BITS, TopicConfig,
@@ -43,6 +44,7 @@ pub use producer::{
 pub use rdkafka_sys::types::RDKafkaErrorCode as ErrorCode;
 pub use rebootstrap::ResilientConsumer;
 pub use tokens::{Authenticated, TOKEN_LOGIN};
+pub use topic_creation::{CreateTopics, TopicCreationError, TopicRequest, create_topics};
 
 /// Name and value of a header.
 pub type Header = (Arc<str>, Option<Bytes>);

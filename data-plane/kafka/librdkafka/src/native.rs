@@ -26,8 +26,8 @@ use crate::producer::layout::note_layout;
 pub(crate) use client::{Client, log};
 pub(crate) use loans::Loans;
 pub(crate) use requests::{Request, RequestObserver};
-pub use topic_ids::TopicId;
-pub(crate) use topic_ids::topic_ids;
+pub(crate) use topic_ids::describe_topics;
+pub use topic_ids::{TopicDescription, TopicDescriptions, TopicId, describe_topic};
 
 /// Borrows a C string from librdkafka. Null becomes the empty string.
 ///

@@ -25,7 +25,6 @@ mod partitioner;
 mod replacement;
 mod reports;
 mod returned;
-mod sole;
 mod stalls;
 mod topic;
 mod topics;
@@ -120,10 +119,12 @@ impl<'a> Payload<'a> {
 }
 
 /// The delivery report of one record.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Delivery {
     pub token: u64,
     pub result: Result<Position, RDKafkaErrorCode>,
+    /// The record's topic, if the client or a broker has rejected it.
+    pub rejected_by: Option<Arc<str>>,
 }
 
 /// Where a record was written. The offset is negative with `acks=0`.
@@ -365,7 +366,6 @@ impl Shared {
             native,
             self.limits,
             partitioner,
-            Arc::clone(&self.load.sole),
         )))
     }
 
@@ -455,11 +455,14 @@ impl Shared {
                 reported.returned.push(report.copy());
                 return;
             }
-            let judge = |code| {
-                self.not_written(&report.topic());
-                self.batches.judge(code, report.bytes, &report.topic())
-            };
-            lanes.deliver(report.opaque, report.bytes, report.result.map_err(judge));
+            if let Err(code) = report.result {
+                let topic = report.topic();
+                self.not_written(&topic);
+                let code = self.batches.judge(code, report.bytes, &topic);
+                lanes.reject(report.opaque, report.bytes, code, &topic);
+            } else {
+                lanes.deliver(report.opaque, report.bytes, report.result);
+            }
         });
         if written {
             *self.connection_error() = None;
@@ -482,7 +485,7 @@ impl Shared {
         let mut lanes = self.lanes();
         for record in rejected {
             self.not_written(topic);
-            lanes.deliver(record.opaque, record.bytes, Err(record.code));
+            lanes.reject(record.opaque, record.bytes, record.code, topic);
         }
         self.freed.notify_waiters();
     }

@@ -1,21 +1,22 @@
 //! Consumer settings: group membership, offset reset and prefetch limits.
 
-use towpath_librdkafka::MIN_FETCH_BYTES;
+use towpath_librdkafka::RECORD_OVERHEAD_BYTES;
 
+use super::Translated;
 use super::draft::Draft;
 use super::duration;
 use super::rules::{clamped, flag};
 
 /// librdkafka prefetches up to this many records or kilobytes, with an overhead of about 500 bytes per record. Twice a
 /// large `max.poll.records` is enough; more only costs memory.
-const QUEUED_MIN_MESSAGES: &str = "20000";
-const QUEUED_MAX_KBYTES: &str = "8192";
+const QUEUED_MIN_MESSAGES: usize = 20_000;
+const QUEUED_MAX_KBYTES: usize = 8192;
 /// How soon fetching resumes after the prefetch limit was reached. librdkafka's default of 1 s would stall a fast
 /// consumer.
 const FETCH_QUEUE_BACKOFF_MS: &str = "5";
-/// The maximum size of a fetch response if the size is not adaptive. The whole response is held in memory.
+/// The maximum size of a fetch response if the user tunes fetching. The whole response is held in memory.
 const FETCH_MAX_BYTES: i64 = 8 << 20;
-/// The maximum fetch size per partition if the size is not adaptive. A fetch is decompressed as a whole on arrival, so
+/// The maximum fetch size per partition if the user tunes fetching. A fetch is decompressed as a whole on arrival, so
 /// Java's default of 1 MB can expand to hundreds of MB.
 const MAX_PARTITION_FETCH_BYTES: &str = "262144";
 /// librdkafka's default `message.max.bytes`, which it requires to be at most `fetch.max.bytes`.
@@ -24,6 +25,13 @@ const MESSAGE_MAX_BYTES: i64 = 1_000_000;
 /// valid batches as corrupt. The value stays below what a TLS alert looks like as a length, to keep detecting that.
 const RECEIVE_MAX_BYTES: i64 = 300 << 20;
 const FETCH_LIMITS: (i64, i64) = (1000, 2_147_483_135);
+/// The smallest and largest fetch that a sink chooses.
+const SINK_FETCH_BYTES: (usize, usize) = (32 << 10, 512 << 10);
+/// The factor by which a response may expand without exceeding its memory.
+const ASSUMED_EXPANSION: usize = 32;
+/// The queue and a response each get a task's initial memory share divided by this. They cannot shrink when more tasks
+/// start, and the initial shares of 100 tasks add up to five times the memory that they divide.
+const SHARE_DIVISOR: usize = 8;
 
 /// Defaults of both the Java client and librdkafka.
 const SESSION_TIMEOUT_MS: i64 = 45_000;
@@ -35,12 +43,12 @@ pub(super) fn apply(draft: &mut Draft<'_>) {
     for (name, value) in [
         ("enable.auto.commit", "false"),
         ("enable.auto.offset.store", "false"),
-        ("queued.min.messages", QUEUED_MIN_MESSAGES),
-        ("queued.max.messages.kbytes", QUEUED_MAX_KBYTES),
         ("fetch.queue.backoff.ms", FETCH_QUEUE_BACKOFF_MS),
     ] {
         draft.set(name, value);
     }
+    draft.set("queued.min.messages", QUEUED_MIN_MESSAGES.to_string());
+    draft.set("queued.max.messages.kbytes", QUEUED_MAX_KBYTES.to_string());
     // Apply Java's defaults where librdkafka's differ.
     for (key, value) in [
         ("isolation.level", "read_uncommitted"),
@@ -60,6 +68,33 @@ pub(super) fn apply(draft: &mut Draft<'_>) {
     reset(draft);
     fetch_size(draft);
     group(draft);
+}
+
+impl Translated {
+    /// Sizes a sink's prefetching for its memory share. librdkafka cannot change these settings later.
+    pub(crate) fn limit_prefetch(&mut self, share_bytes: usize) {
+        let bytes = share_bytes / SHARE_DIVISOR;
+        let mut set = |name: &'static str, value: usize| self.librdkafka.set(name, value.to_string());
+        // Half of the queue's memory is for values, and half for the overhead of its records.
+        set(
+            "queued.max.messages.kbytes",
+            (bytes / 2 / 1024).clamp(1, QUEUED_MAX_KBYTES),
+        );
+        set(
+            "queued.min.messages",
+            (bytes / 2 / RECORD_OVERHEAD_BYTES).clamp(1, QUEUED_MIN_MESSAGES),
+        );
+        if self.local.chooses_fetch_size {
+            let fetch = (bytes / ASSUMED_EXPANSION).clamp(SINK_FETCH_BYTES.0, SINK_FETCH_BYTES.1);
+            for name in [
+                "fetch.max.bytes",
+                "max.partition.fetch.bytes",
+                "message.max.bytes",
+            ] {
+                set(name, fetch);
+            }
+        }
+    }
 }
 
 fn reset(draft: &mut Draft<'_>) {
@@ -91,7 +126,8 @@ fn fetch_size(draft: &mut Draft<'_>) {
         let wanted = draft
             .filled("fetch.min.bytes")
             .and_then(|bytes| bytes.parse().ok());
-        draft.local.adapts_fetch_size = configured.is_none() && wanted.unwrap_or(1) <= MIN_FETCH_BYTES;
+        draft.local.chooses_fetch_size =
+            configured.is_none() && wanted.unwrap_or(1) <= SINK_FETCH_BYTES.1 / 2;
         draft.set("max.partition.fetch.bytes", MAX_PARTITION_FETCH_BYTES);
     }
     // For a larger fetch, librdkafka raises the limit itself.

@@ -1,18 +1,25 @@
 //! Lets a sink task query its consumer group.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use towpath_connect::sink::{ConsumerGroup, GroupMetadata};
-use towpath_connect::{ConnectorError, Result, TopicPartition, TopicPartitionOffsets};
+use towpath_connect::{ConnectorError, ErrorKind, Result, Topic, TopicPartition, TopicPartitionOffsets};
 use towpath_librdkafka::{ConsumerError, GroupView};
 
 use super::convert::{to_rdkafka_partitions, to_runtime_offsets};
+use super::identities::Identities;
+use crate::subscription::{DESCRIBE_TIMEOUT, TopicPattern};
 
 #[derive(Debug)]
 pub(super) struct TaskGroup {
     pub(super) view: GroupView,
     pub(super) timeout: Duration,
+    pub(super) identities: Identities,
+    /// The subscription, unless there is a `pattern`.
+    pub(super) named_topics: Arc<[String]>,
+    pub(super) pattern: Option<Arc<TopicPattern>>,
 }
 
 #[async_trait]
@@ -34,8 +41,39 @@ impl ConsumerGroup for TaskGroup {
             .await;
         found.map(to_runtime_offsets).map_err(unanswered)
     }
+
+    fn topic_id(&self, topic: &str) -> Option<String> {
+        self.identities.id(topic)
+    }
+
+    async fn subscribed_topics(&self) -> Result<Option<Vec<Topic>>> {
+        let mut names = self.named_topics.to_vec();
+        if let Some(pattern) = &self.pattern {
+            names = self.view.topics(self.timeout).await.map_err(unanswered)?;
+            names.retain(|name| pattern.matches(name));
+        }
+        Ok(Some(names.into_iter().map(Topic::from).collect()))
+    }
+
+    async fn partition_count(&self, topic: &str) -> Result<Option<usize>> {
+        let found = self
+            .view
+            .describe_topics(&[topic.to_owned()], DESCRIBE_TIMEOUT)
+            .await;
+        let found = found.ok_or_else(|| {
+            ConnectorError::retriable(format!(
+                "topic \"{topic}\" could not be described: no broker responded"
+            ))
+        })?;
+        Ok(found.get(topic).map(|found| found.partitions))
+    }
 }
 
 fn unanswered(cause: ConsumerError) -> ConnectorError {
-    ConnectorError::external("could not query the task's consumer group").with_source(cause)
+    let kind = if matches!(cause, ConsumerError::Stopped) {
+        ErrorKind::External
+    } else {
+        ErrorKind::Retriable
+    };
+    ConnectorError::new(kind, "could not query the task's consumer group").with_source(cause)
 }

@@ -2,11 +2,10 @@
 //! that, because an offset beyond the end of the log causes one too.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
-use futures::FutureExt as _;
 use tokio::time::Instant;
-use towpath_kafka_api::LostRecords;
 use towpath_librdkafka::{BatchConsumer, TopicPartition};
 
 use crate::scheduled::Scheduled;
@@ -34,47 +33,50 @@ impl Losses {
         }
     }
 
-    /// Advances the query without waiting, and returns the losses that it has confirmed.
-    pub(super) fn poll(&mut self, consumer: &mut BatchConsumer) -> Vec<LostRecords> {
-        if matches!(self.query, Scheduled::Never) {
-            self.resets = consumer.take_resets();
-            if !self.resets.is_empty() {
-                (self.query, self.failed_queries) = (Scheduled::At(Instant::now()), 0);
-            }
+    /// Schedules a check of the offsets at which these partitions were reset.
+    pub(super) fn add(&mut self, resets: BTreeMap<TopicPartition, i64>) {
+        for (partition, at) in resets {
+            let first = self.resets.entry(partition).or_insert(at);
+            *first = at.min(*first);
         }
-        if !self.query.is_active() {
-            return Vec::new();
-        }
+        (self.query, self.failed_queries) = (Scheduled::At(Instant::now()), 0);
+    }
+
+    /// Waits for the next query, and returns the deleted offsets that it has confirmed. Cancel safe.
+    pub(super) async fn check(&mut self, consumer: &BatchConsumer) -> Vec<(TopicPartition, Range<i64>)> {
         let query = || consumer.starts(self.resets.keys().cloned().collect(), QUERY_TIMEOUT);
-        match self.query.answer(query).now_or_never() {
-            Some(Some(starts)) => starts.into_iter().filter_map(|start| self.loss(start)).collect(),
-            Some(None) => {
-                self.failed_queries += 1;
-                if self.failed_queries < MAX_FAILED_QUERIES {
-                    self.query = Scheduled::At(Instant::now() + QUERY_TIMEOUT);
-                } else {
-                    tracing::warn!(
-                        resets = ?self.resets,
-                        "these offsets were reset, and Kafka did not report where the partitions start; check \
-                         whether retention deleted unread records"
-                    );
-                }
-                Vec::new()
-            }
-            None => Vec::new(),
+        let Some(starts) = self.query.answer(query).await else {
+            self.note_failure();
+            return Vec::new();
+        };
+        let resets = std::mem::take(&mut self.resets);
+        let lost = starts.into_iter().filter_map(|(partition, start)| {
+            let offsets = *resets.get(&partition)?..start;
+            (!offsets.is_empty()).then_some((partition, offsets))
+        });
+        lost.collect()
+    }
+
+    fn note_failure(&mut self) {
+        self.failed_queries += 1;
+        if self.failed_queries < MAX_FAILED_QUERIES {
+            self.query = Scheduled::At(Instant::now() + QUERY_TIMEOUT);
+            return;
         }
+        tracing::warn!(
+            resets = ?self.resets,
+            "these offsets were reset, and Kafka did not report where the partitions start; check whether retention \
+             deleted unread records"
+        );
+        self.resets.clear();
     }
 
     pub(super) fn is_checking(&self) -> bool {
         !matches!(self.query, Scheduled::Never)
     }
 
-    fn loss(&self, (partition, start): (TopicPartition, i64)) -> Option<LostRecords> {
-        let offsets = *self.resets.get(&partition)?..start;
-        let partition = towpath_connect::TopicPartition {
-            topic: partition.topic,
-            partition: partition.partition,
-        };
-        (!offsets.is_empty()).then_some(LostRecords { partition, offsets })
+    /// Records wait for the first query, so that a loss is reported before the sink stores a later offset.
+    pub(super) fn delays_records(&self) -> bool {
+        self.is_checking() && self.failed_queries == 0
     }
 }

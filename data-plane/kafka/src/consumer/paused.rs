@@ -47,6 +47,10 @@ impl Paused {
         !self.partitions.is_empty() && self.partitions.contains(&partition_of(record))
     }
 
+    pub(super) fn includes(&self, partition: &TopicPartition) -> bool {
+        self.partitions.contains(partition)
+    }
+
     pub(super) fn includes_all(&self, partitions: &[TopicPartition]) -> bool {
         partitions
             .iter()

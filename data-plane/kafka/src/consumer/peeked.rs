@@ -33,9 +33,10 @@ impl Peeked {
         self.taken_bytes + self.records.iter().map(size_of).sum::<usize>()
     }
 
-    /// Drops the records of partitions that were revoked or moved to another offset.
+    /// Drops the records and errors of partitions that were revoked or moved to another offset.
     pub(super) fn discard(&mut self, is_affected: impl Fn(&TopicPartition) -> bool) {
         self.records.retain(|record| !is_affected(&partition_of(record)));
+        self.errors.retain(|error| !error.concerns(&is_affected));
     }
 
     /// Appends the records of the partitions that are not paused to `batch`, and returns what is left of `limits`.

@@ -1,34 +1,42 @@
 //! Explains why a consumer that is connected to Kafka reads nothing. librdkafka keeps retrying in these cases.
 
+use std::time::Duration;
+
 use towpath_connect::{Finding, FindingKind, Severity};
 
 use super::TaskConsumer;
 
 /// Kafka's limit on the length of a topic name.
 const LONGEST_TOPIC_NAME: usize = 249;
+/// How long a producer that starts after the sink has to write to an auto-created topic.
+const PRODUCER_WAIT: Duration = Duration::from_secs(60);
 
 impl TaskConsumer {
-    /// A broker that auto-creates topics turns a misspelled name into an empty topic. That is only a notice, because a
-    /// sink may also start before its producer.
+    /// A broker that auto-creates topics turns a misspelled name into an empty topic. A topic that existed before the
+    /// task, or has ever had a record, is only idle.
     pub(super) fn find_auto_created(&self) -> Option<Finding> {
-        let latest = self.stats.latest();
-        let is_unread = |name: &&String| {
-            let mut known = latest.iter().flat_map(|latest| &latest.topics);
-            self.own.iter().any(|own| *own.topic == **name)
-                && !known.any(|topic| *topic.topic == **name && topic.records.total > 0.0)
-        };
-        let topic = self
-            .watched
-            .once_missing()
-            .find(is_unread)
-            .filter(|_| self.may_create_topics)?;
+        let consumer = self.consumer.as_ref().filter(|_| self.may_create_topics)?;
+        let empty = self.watched.once_missing().filter_map(|(topic, missing_at)| {
+            let own = Vec::from_iter(self.own.iter().filter(|own| *own.topic == **topic));
+            // Paused partitions and those of other tasks may have records.
+            let fetched = own.iter().filter(|own| !self.paused.includes(own)).count();
+            let is_certain = self.watched.identities.partition_count(topic) == Some(fetched);
+            let severity = if is_certain && missing_at.elapsed() >= PRODUCER_WAIT {
+                Severity::Degraded
+            } else {
+                Severity::Notice
+            };
+            let is_empty = !own.is_empty() && own.iter().all(|own| consumer.known_end(own) == 0);
+            is_empty.then_some((severity, topic))
+        });
+        let (severity, topic) = empty.max()?;
         Some(Finding::new(
             FindingKind::MissingInput,
-            Severity::Notice,
+            severity,
             format!(
                 "topic \"{topic}\" was missing and may have been auto-created; the task has read no record from it"
             ),
-            "check the name in `topics`, unless the topic's producer has not started yet",
+            "correct the name in `topics`, or start the topic's producer",
         ))
     }
 

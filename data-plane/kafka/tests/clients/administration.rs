@@ -54,6 +54,28 @@ async fn topics_are_created_once_and_listed_with_their_partitions() {
         error.starts_with(&format!("topic \"{}\" could not be created: ", wanted.name)),
         "{error}"
     );
+    assert!(
+        error.contains("no.such.setting") && !error.contains("grant"),
+        "{error}"
+    );
+
+    let named = |name: String| NewTopic {
+        name,
+        partitions: 1,
+        replication_factor: 1,
+        configs: ConfigMap::new(),
+    };
+    let planned = [".a", "_a", "-b"].map(|suffix| named(format!("{name}{suffix}")));
+    admin.create_topic(&planned[0]).await.unwrap();
+    let refused = admin.validate_topics(&planned).await.unwrap();
+    assert!(
+        matches!(&refused[..], [(topic, reason)] if *topic == planned[1].name && reason.contains("collides")),
+        "{refused:?}"
+    );
+    assert!(
+        admin.create_topic(&planned[2]).await.unwrap(),
+        "validation creates nothing"
+    );
 }
 
 #[tokio::test]

@@ -201,8 +201,8 @@ async fn peeked_records_are_dropped_when_their_partition_is_revoked() {
     other.close().await;
 }
 
-#[tokio::test]
-async fn peeked_records_are_returned_before_an_error_that_follows_them() {
+/// Returns a consumer that has peeked the record 2, and the error of the next fetch.
+async fn peek_before(error: RDKafkaRespErr) -> (MockBroker, Box<dyn GroupConsumer>, towpath_connect::Topic) {
     let topic = unique("peeked-error");
     let broker = MockBroker::start().unwrap();
     broker.create_topic(&topic, 1).unwrap();
@@ -223,12 +223,26 @@ async fn peeked_records_are_returned_before_an_error_that_follows_them() {
     });
     assert_eq!(numbers(&read(reader.as_mut(), 2).await), [0, 1]);
     reader.limit_batches(BatchLimit::UNLIMITED);
-    let expired = [RDKafkaRespErr::RD_KAFKA_RESP_ERR_OFFSET_OUT_OF_RANGE; 10];
-    broker.cluster().request_errors(RDKafkaApiKey::Fetch, &expired);
+    broker.cluster().request_errors(RDKafkaApiKey::Fetch, &[error]);
     // Nothing shows that the next fetch has failed. If it is late, the test only covers less.
     tokio::time::sleep(Duration::from_secs(2)).await;
 
     assert_eq!(peek(reader.as_mut()).await, 2);
+    (broker, reader, topic)
+}
+
+#[tokio::test]
+async fn peeked_error_is_dropped_by_a_seek() {
+    let (broker, mut reader, topic) = peek_before(RDKafkaRespErr::RD_KAFKA_RESP_ERR_INVALID_MSG).await;
+    broker.cluster().clear_request_errors(RDKafkaApiKey::Fetch);
+    reader.seek(&offset(&topic, 1)).await.unwrap();
+    assert_eq!(numbers(&read(reader.as_mut(), 2).await), [1, 2]);
+    reader.close().await;
+}
+
+#[tokio::test]
+async fn peeked_records_are_returned_before_an_error_that_follows_them() {
+    let (_broker, mut reader, _) = peek_before(RDKafkaRespErr::RD_KAFKA_RESP_ERR_OFFSET_OUT_OF_RANGE).await;
     assert_eq!(numbers(&read(reader.as_mut(), 1).await), [2]);
     let failure = reader.next(DEADLINE, &mut Vec::new()).await;
     assert!(matches!(failure, Err(ClientError::Fatal(_))), "{failure:?}");
@@ -355,6 +369,16 @@ async fn subscribing_to_a_missing_topic_auto_creates_it() {
         .unwrap();
     assert_eq!(assigned(reader.as_mut(), &[&topic]).await, [zero(&topic)]);
     crate::topic_changes::poll_until_missing(reader.as_mut(), Some(towpath_connect::Severity::Notice)).await;
+
+    tokio::time::pause();
+    tokio::time::advance(Duration::from_secs(60)).await;
+    tokio::time::resume();
+    assert_eq!(
+        reader.missing_input().unwrap().severity,
+        towpath_connect::Severity::Degraded
+    );
+    write(&kafka, &numbered(&topic, 0..1)).await;
+    crate::topic_changes::poll_until_missing(reader.as_mut(), None).await;
     reader.close().await;
 }
 

@@ -1,7 +1,7 @@
 //! Tests for the poll size and the start offset of a sink's consumer.
 
 use bytes::Bytes;
-use towpath_kafka_api::KafkaClients;
+use towpath_kafka_api::{BatchLimit, KafkaClients};
 
 use crate::support::{
     assigned, clients, deliver, event, kafka, numbered, numbers, owner, read, topic, topics, unique, write,
@@ -55,5 +55,57 @@ async fn auto_offset_reset_by_duration_starts_at_the_configured_age() {
     assert_eq!(numbers(&read(consumer.as_mut(), 2).await), [1, 2]);
     write(&kafka, &numbered(&old, 3..4)).await;
     assert_eq!(numbers(&read(consumer.as_mut(), 1).await), [3]);
+    consumer.close().await;
+}
+
+#[tokio::test]
+async fn prefetched_records_stay_within_the_memory_share_and_are_freed_on_pause() {
+    const SHARE: usize = 1 << 20;
+    let kafka = kafka().await;
+    let (topic, clients) = (topic(&kafka, "limited", 1).await, clients(&kafka, &[]));
+    let mut records = numbered(&topic, 0..5000);
+    for record in &mut records {
+        record.key = Some(Bytes::from_static(&[b'k'; 1000]));
+    }
+    let mut producer = clients
+        .producer(&owner("limited", &[("batch.size", "16384")]))
+        .await
+        .unwrap();
+    deliver(producer.as_mut(), &records).await;
+    let (owner, subscription) = (owner(&topic, &[]), topics(&[&topic]));
+    let mut consumer = clients
+        .consumer_within(&owner, &subscription, SHARE)
+        .await
+        .unwrap();
+    consumer.limit_batches(BatchLimit {
+        records: 1,
+        bytes: SHARE,
+    });
+    let (partitions, group) = (
+        assigned(consumer.as_mut(), &[&topic]).await,
+        consumer.group().unwrap(),
+    );
+
+    for _ in 0..100 {
+        read(consumer.as_mut(), 1).await;
+        // Each round trip to the broker gives the consumer time to prefetch.
+        group.committed(&partitions).await.unwrap();
+        let buffered = consumer.buffered_bytes();
+        assert!((1..=SHARE / 4).contains(&buffered), "{buffered}");
+    }
+
+    consumer.pause(&partitions).unwrap();
+    consumer
+        .next(std::time::Duration::ZERO, &mut Vec::new())
+        .await
+        .unwrap();
+    assert_eq!(consumer.buffered_bytes(), 0);
+    consumer.resume(&partitions).unwrap();
+    consumer.limit_batches(BatchLimit::UNLIMITED);
+    assert!(
+        numbers(&read(consumer.as_mut(), 4900).await)
+            .into_iter()
+            .eq(100..5000)
+    );
     consumer.close().await;
 }

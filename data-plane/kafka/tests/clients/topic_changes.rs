@@ -6,11 +6,13 @@ use rdkafka::admin::{AdminClient, AdminOptions};
 use rdkafka::client::DefaultClientContext;
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 use towpath_connect::{Severity, Topic, TopicPartition, TopicPartitionOffsets};
-use towpath_kafka_api::{BatchLimit, ClientError, ConsumerEvent, GroupConsumer, KafkaClients, Subscription};
+use towpath_kafka_api::{
+    BatchLimit, ClientError, ConsumerEvent, GroupConsumer, KafkaClients, LossCause, Subscription,
+};
 
 use crate::support::{
-    DEADLINE, assigned, clients, consumer, create, delete, event, kafka, numbered, numbers, owner, read,
-    stall_that_says, topic, topics, unique, write,
+    DEADLINE, assigned, clients, consumer, create, delete, deliver, event, kafka, numbered, numbers, owner,
+    read, stall_that_says, topic, topics, unique, write,
 };
 
 /// Polls once, and confirms a rebalance.
@@ -37,6 +39,7 @@ async fn recreate_under_a_consumer(polls_until_restart: bool) {
     let mut reader = clients.consumer(&owner, &subscription).await.unwrap();
     let partitions = assigned(reader.as_mut(), &[&topic]).await;
     read(reader.as_mut(), 100).await;
+    let old_id = reader.group().unwrap().topic_id(&topic).unwrap();
 
     // The new topic is longer than the old one, so the old offset is valid in it.
     delete(&kafka, &topic).await;
@@ -57,6 +60,7 @@ async fn recreate_under_a_consumer(polls_until_restart: bool) {
             matches!(&error, ClientError::RestartTask(reason) if reason.contains(&*topic)),
             "{error}"
         );
+        assert_eq!(reader.group().unwrap().topic_id(&topic).unwrap(), old_id);
     } else {
         drop(failed);
     }
@@ -69,6 +73,14 @@ async fn recreate_under_a_consumer(polls_until_restart: bool) {
             .into_iter()
             .eq(1000..1200)
     );
+    let group = reader.group().unwrap();
+    assert_ne!(group.topic_id(&topic).unwrap(), old_id);
+    assert_eq!(group.partition_count(&topic).await.unwrap(), Some(1));
+    // Unless a task has seen the deletion, it is unknown where the old topic ended.
+    assert_eq!(
+        reader.take_lost_records().len(),
+        usize::from(!polls_until_restart)
+    );
     reader.close().await;
 }
 
@@ -78,7 +90,7 @@ async fn sink_restarts_at_the_beginning_of_a_recreated_topic() {
 }
 
 #[tokio::test]
-async fn sink_that_stops_right_after_a_recreation_leaves_no_old_offset() {
+async fn sink_ignores_an_offset_that_was_committed_for_a_deleted_topic() {
     recreate_under_a_consumer(false).await;
 }
 
@@ -145,6 +157,10 @@ async fn sink_reports_missing_topics_until_they_exist() {
     let message = named.missing_input().unwrap().message;
     assert_eq!(message, format!("topic \"{second}\" does not exist"));
     poll_until_missing(matched.as_mut(), None).await;
+    for (group, count) in [(named.group(), 2), (matched.group(), 1)] {
+        let subscribed = group.unwrap().subscribed_topics().await.unwrap().unwrap();
+        assert_eq!(subscribed, [first.clone(), second.clone()][..count]);
+    }
     create(&kafka, &second, 1).await;
     poll_until_missing(named.as_mut(), None).await;
     tokio::join!(named.close(), matched.close());
@@ -154,18 +170,12 @@ async fn sink_reports_missing_topics_until_they_exist() {
 async fn sink_reports_a_loss_only_for_a_position_below_the_log_start() {
     let kafka = kafka().await;
     let topic = topic(&kafka, "retention", 4).await;
-    let (mut records, mut starts) = (numbered(&topic, 0..40), TopicPartitionList::new());
+    let mut records = numbered(&topic, 0..40);
     for (record, partition) in records.iter_mut().zip((0..4).cycle()) {
         record.partition = Some(partition);
     }
     write(&kafka, &records).await;
-    starts.add_partition_range(&topic, 0, 3);
-    starts.set_all_offsets(Offset::Offset(7)).unwrap();
-    let admin: AdminClient<DefaultClientContext> = ClientConfig::new()
-        .set("bootstrap.servers", &kafka)
-        .create()
-        .unwrap();
-    admin.delete_records(&starts, &AdminOptions::new()).await.unwrap();
+    expire(&kafka, &topic, 4, 7).await;
 
     let mut reader = consumer(&kafka, &topic, &topics(&[&topic])).await;
     let ConsumerEvent::Assigned(mut partitions) = event(reader.as_mut()).await.0 else {
@@ -188,5 +198,90 @@ async fn sink_reports_a_loss_only_for_a_position_below_the_log_start() {
     let lost = tokio::time::timeout(DEADLINE, found).await.unwrap();
     let lost = Vec::from_iter(lost.into_iter().map(|lost| (lost.partition, lost.offsets)));
     assert_eq!(lost, [(partitions[0].clone(), 2..7)]);
+    reader.close().await;
+}
+
+/// Deletes the offsets before `start` in each partition.
+async fn expire(kafka: &str, topic: &str, partitions: i32, start: i64) {
+    let mut starts = TopicPartitionList::new();
+    starts.add_partition_range(topic, 0, partitions - 1);
+    starts.set_all_offsets(Offset::Offset(start)).unwrap();
+    let admin: AdminClient<DefaultClientContext> = ClientConfig::new()
+        .set("bootstrap.servers", kafka)
+        .create()
+        .unwrap();
+    admin.delete_records(&starts, &AdminOptions::new()).await.unwrap();
+}
+
+#[tokio::test]
+async fn paused_sink_reports_the_unconfirmed_records_of_a_recreated_topic() {
+    let kafka = kafka().await;
+    let topic = topic(&kafka, "unread", 1).await;
+    write(&kafka, &numbered(&topic, 0..10)).await;
+    let owner = owner(&topic, &[("allow.auto.create.topics", "false")]);
+    let mut reader = clients(&kafka, &[])
+        .consumer(&owner, &topics(&[&topic]))
+        .await
+        .unwrap();
+    let partitions = assigned(reader.as_mut(), &[&topic]).await;
+    reader.pause(&partitions).unwrap();
+    reader.commit(&[(partitions[0].clone(), 4)].into()).await.unwrap();
+
+    delete(&kafka, &topic).await;
+    create(&kafka, &topic, 1).await;
+    let restart = async { while poll(reader.as_mut()).await.is_ok() {} };
+    tokio::time::timeout(DEADLINE, restart).await.unwrap();
+
+    let lost = reader.take_lost_records();
+    let lost = Vec::from_iter(lost.iter().map(|lost| (lost.cause, lost.offsets.start)));
+    assert_eq!(lost, [(LossCause::TopicDeleted, 4)]);
+    reader.close().await;
+}
+
+#[tokio::test]
+async fn expired_transaction_marker_is_no_loss_but_one_expired_record_is() {
+    let kafka = kafka().await;
+    let topic = topic(&kafka, "markers", 1).await;
+    let (clients, subscription) = (clients(&kafka, &[]), topics(&[&topic]));
+    let mut producer = clients
+        .transactional_producer(&owner("c", &[]), &topic)
+        .await
+        .unwrap();
+    producer.begin().await.unwrap();
+    deliver(producer.as_mut(), &numbered(&topic, 0..3)).await;
+    let mut reader = consumer(&kafka, &topic, &subscription).await;
+    let partitions = assigned(reader.as_mut(), &[&topic]).await;
+    read(reader.as_mut(), 3).await;
+    let written = TopicPartitionOffsets::from([(partitions[0].clone(), 3)]);
+    reader.commit(&written).await.unwrap();
+    producer.commit().await.unwrap();
+    let passed = async {
+        while reader.commits_before_markers() != written {
+            poll(reader.as_mut()).await.unwrap();
+        }
+    };
+    tokio::time::timeout(DEADLINE, passed).await.unwrap();
+    reader.commit(&written).await.unwrap();
+    assert!(reader.commits_before_markers().is_empty());
+    reader.close().await;
+
+    write(&kafka, &numbered(&topic, 4..6)).await;
+    expire(&kafka, &topic, 1, 4).await;
+    let mut reader = consumer(&kafka, &topic, &subscription).await;
+    assert!(matches!(
+        event(reader.as_mut()).await.0,
+        ConsumerEvent::Assigned(_)
+    ));
+    assert_eq!(reader.committed(&partitions).await.unwrap()[&partitions[0]], 4);
+    // A sink that stores its own offsets starts before the marker.
+    reader.complete_assignment(&written).await.unwrap();
+    assert_eq!(numbers(&read(reader.as_mut(), 2).await), [4, 5]);
+    assert_eq!(reader.take_lost_records(), []);
+
+    expire(&kafka, &topic, 1, 5).await;
+    reader.seek(&written).await.unwrap();
+    assert_eq!(numbers(&read(reader.as_mut(), 1).await), [5]);
+    let lost = reader.take_lost_records().pop().unwrap();
+    assert_eq!((lost.cause, lost.offsets), (LossCause::Retention, 4..5));
     reader.close().await;
 }

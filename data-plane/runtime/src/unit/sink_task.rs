@@ -101,9 +101,14 @@ async fn run_once(
         return Ok(());
     }
     let owner = consumer_owner(context, &start);
+    let (subscription, memory) = (
+        environment.subscription(&start.config)?,
+        context.join_memory_budget(),
+    );
+    let share = memory.as_ref().map_or(usize::MAX, |memory| memory.share());
     let consumer = match environment
         .clients
-        .consumer(&owner, &environment.subscription(&start.config)?)
+        .consumer_within(&owner, &subscription, share)
         .await
     {
         Ok(consumer) => consumer,
@@ -117,7 +122,7 @@ async fn run_once(
     let mut sink = SinkLoop {
         context: context.clone(),
         task: Task::new(task, requests, context, version),
-        consumer: Consumer::new(consumer, context.join_memory_budget()),
+        consumer: Consumer::new(consumer, memory),
         batch: Batch::new(),
         throttle: context.throttle(),
         side_output: SideOutput::new(context, &start, &policy, dead_letters),
@@ -207,13 +212,26 @@ impl SinkLoop {
 
     /// Applies the requests that the task made through its context.
     async fn apply_requests(&mut self) -> Result<()> {
-        let requests = self.task.requests.take_requests();
+        let mut requests = self.task.requests.take_requests();
         self.take_reported().await?;
         let history = &self.context.history;
         if requests.commit || history.catch_up.take_sink_commit_request() || history.requests.take_commit() {
             self.commit_due_at = Instant::now();
         }
-        self.consumer.apply(requests, self.batch.is_waiting()).await
+        let sought = std::mem::take(&mut requests.seek);
+        self.consumer.apply(requests, self.batch.is_waiting())?;
+        self.seek(sought).await
+    }
+
+    /// Applies the task's seek. A waiting batch must not deliver these partitions' records, or move their offsets.
+    async fn seek(&mut self, offsets: TopicPartitionOffsets) -> Result<()> {
+        if offsets.is_empty() {
+            return Ok(());
+        }
+        self.report_recreated(&TopicPartitionOffsets::new());
+        self.batch
+            .remove_partitions(&Vec::from_iter(offsets.keys().cloned()));
+        self.consumer.seek(offsets).await
     }
 
     async fn take_reported(&mut self) -> Result<()> {
@@ -302,6 +320,7 @@ impl SinkLoop {
         if !partitions.is_empty() && !self.task.open(partitions, &mut self.consumer).await? {
             return Ok(());
         }
+        self.report_recreated(&start);
         // A task that stores its own offsets seeks to them in `open`.
         let sought = self.task.requests.take_seeks(partitions);
         self.consumer.assignment.record_seeks(&sought);
@@ -400,8 +419,15 @@ impl SinkLoop {
     /// The periodic commit. If `pre_commit` fails, the error is logged and the uncommitted records are redelivered.
     async fn commit(&mut self) -> Result<()> {
         self.commit_due_at = Instant::now() + self.context.environment.settings.offset_flush_interval;
+        // A seek back means that the task still needs records that it was given.
+        let sought = self
+            .task
+            .requests
+            .take_seeks(&self.consumer.assignment.partitions());
+        self.seek(sought).await?;
         let delivered = self.consumer.assignment.delivered(|_| true);
         if delivered.is_empty() {
+            self.try_commit_offsets(delivered).await;
             return Ok(());
         }
         let written = self.task.pre_commit(&delivered, &mut self.consumer).await;
@@ -420,9 +446,7 @@ impl SinkLoop {
         if !self.side_output.flush().await? {
             return Ok(());
         }
-        if let Err(error) = self.commit_offsets(offsets).await {
-            warn!(error = %Chain(&error), "offsets were not committed; trying again at the next commit");
-        }
+        self.try_commit_offsets(offsets).await;
         Ok(())
     }
 
@@ -430,9 +454,11 @@ impl SinkLoop {
     /// offsets before that record are still committed, because these partitions get no later commit.
     async fn closing_commit(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         let is_closing = |partition: &TopicPartition| partitions.contains(partition);
+        let sought = self.task.requests.take_seeks(partitions);
+        self.consumer.assignment.record_seeks(&sought);
         let delivered = self.consumer.assignment.delivered(is_closing);
         if delivered.is_empty() {
-            return Ok(());
+            return self.commit_offsets(delivered).await;
         }
         let written = self.task.pre_commit(&delivered, &mut self.consumer).await;
         let reported = self.take_reported().await;
@@ -462,9 +488,25 @@ impl SinkLoop {
         offsets
     }
 
-    async fn commit_offsets(&mut self, offsets: TopicPartitionOffsets) -> Result<()> {
+    async fn try_commit_offsets(&mut self, offsets: TopicPartitionOffsets) {
+        if let Err(error) = self.commit_offsets(offsets).await {
+            warn!(error = %Chain(&error), "offsets were not committed; trying again at the next commit");
+        }
+    }
+
+    /// Commits the offsets, and moves those of the other partitions past new transaction markers.
+    async fn commit_offsets(&mut self, written: TopicPartitionOffsets) -> Result<()> {
+        let mut offsets = self.consumer.commits_before_markers();
+        offsets.extend(written);
         if offsets.is_empty() {
             return Ok(());
+        }
+        // After a crash, a loss is found again only if no later offset has been committed.
+        self.collect_gaps();
+        if !self.context.history.await_gaps_stored().await {
+            return Err(ConnectorError::retriable(
+                "the control plane has not stored a detected loss yet",
+            ));
         }
         // The sink has written records, even if it reads none while it drains its queue.
         self.health.restart_idle_period();
@@ -516,6 +558,7 @@ impl SinkLoop {
         {
             traces.mark_task_failed();
         }
+        self.collect_gaps();
         self.task.stop(&partitions).await;
         self.consumer.close().await;
         info!(

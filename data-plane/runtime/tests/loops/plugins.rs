@@ -45,6 +45,8 @@ pub(crate) struct ScriptState {
     pub(crate) pre_commit_errors: Vec<ConnectorError>,
     /// The offset that the sink seeks to in `open`.
     pub(crate) seek_to: Option<i64>,
+    /// The offset that the sink seeks to in the next `put` with records.
+    pub(crate) seek_in_put: Option<i64>,
     /// The highest offset that the sink reports as written.
     pub(crate) written_up_to: Option<i64>,
     /// The offsets passed to `SourceTask::commit`.
@@ -444,6 +446,13 @@ impl SinkTask for ListTask {
         }
         if records.is_empty() {
             return Ok(());
+        }
+        if let Some(offset) = self.script.with(|s| s.seek_in_put.take()) {
+            let partition = TopicPartition {
+                topic: records[0].original_topic().clone(),
+                partition: 0,
+            };
+            self.context.as_ref().unwrap().seek(&[(partition, offset)].into());
         }
         if let Some(duration) = Some(self.script.with(|s| s.put_duration)).filter(|time| !time.is_zero()) {
             tokio::time::sleep(duration).await;

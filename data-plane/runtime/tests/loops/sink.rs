@@ -64,6 +64,39 @@ async fn retriable_put_error_redelivers_the_same_batch() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn seek_in_a_retriable_put_replaces_the_batch() {
+    let mut harness = Harness::new("sink-seek-retry");
+    harness.script.with(|s| {
+        (s.seek_to, s.seek_in_put) = (Some(4), Some(1));
+        s.put_errors = vec![ConnectorError::retriable("the target was restored")];
+    });
+    appended(&harness, 0..6);
+    harness.start_sink();
+    harness
+        .until("records are taken", |h| !h.taken().is_empty())
+        .await;
+    harness.stop().await;
+    assert_eq!(harness.taken(), numbers(1..6));
+}
+
+#[tokio::test(start_paused = true)]
+async fn seek_in_the_last_put_moves_the_final_commit_back() {
+    let mut harness = Harness::new("sink-seek-stop");
+    harness
+        .script
+        .with(|s| (s.seek_in_put, s.put_duration) = (Some(1), std::time::Duration::from_secs(2)));
+    appended(&harness, 0..6);
+    harness.start_sink();
+    harness
+        .until("the put has begun", |h| {
+            h.script.with(|s| s.seek_in_put.is_none())
+        })
+        .await;
+    harness.stop().await;
+    assert_eq!(harness.kafka.committed("connect-sink-seek-stop", "in"), Some(1));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_revoked_partition_is_committed_before_it_is_closed() {
     let mut harness = Harness::new("sink-revoked");
     appended(&harness, 0..5);

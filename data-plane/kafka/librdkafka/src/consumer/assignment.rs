@@ -7,7 +7,8 @@ use rdkafka::consumer::Consumer;
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 
 use super::leave::Membership;
-use super::partitions::list_of;
+use super::partitions::{list_of, native_positions};
+use super::positions::NativePosition;
 use super::{BatchConsumer, GroupEvent, Pending, TopicPartition};
 use crate::error::ConsumerError;
 
@@ -108,6 +109,10 @@ impl BatchConsumer {
         }
         self.positions
             .set(partitions.iter().cloned().zip(offsets.iter().copied()));
+        // Nothing has been read yet, so these are left from an earlier assignment.
+        for partition in native_positions(&self.inner, &partitions).keys() {
+            self.positions.set_native(partition, NativePosition::Unreliable);
+        }
         self.assigned = true;
         self.held = if is_eager { partitions } else { Vec::new() };
         Ok(())
@@ -116,6 +121,7 @@ impl BatchConsumer {
     /// Must be called before librdkafka stops fetching the partitions for which `is_revoked` is true.
     pub(super) fn forget(&mut self, is_revoked: impl Fn(&TopicPartition) -> bool) {
         self.prefetch.abandon_round(&self.data);
+        self.errors.retain(|error| !error.concerns(&is_revoked));
         self.positions.remove(is_revoked);
         self.data.forget_topics();
     }

@@ -7,21 +7,64 @@ use std::ptr::{self, NonNull};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use rdkafka::TopicPartitionList;
 use rdkafka::consumer::Consumer;
+use rdkafka::error::KafkaResult;
+use rdkafka::{Offset, TopicPartitionList};
 use rdkafka_sys as sys;
 use rdkafka_sys::types::RDKafkaErrorCode;
 use tokio::sync::Notify;
 
 use super::TopicPartition;
-use super::partitions::list_with_offsets;
 use crate::error::ConsumerError;
-use crate::native::{Event, Queue};
+use crate::native::{self, Event, Queue};
 use crate::rebootstrap::ResilientConsumer;
 
 const NO_ERROR: sys::rd_kafka_resp_err_t = sys::rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_NO_ERROR;
 
 type Answer = Result<(), RDKafkaErrorCode>;
+
+/// A group's offset, and the text that Kafka stores with it.
+#[derive(Clone, Debug)]
+pub struct CommittedOffset {
+    pub partition: TopicPartition,
+    pub offset: i64,
+    pub metadata: String,
+}
+
+fn list_with_metadata(offsets: &[CommittedOffset]) -> KafkaResult<TopicPartitionList> {
+    let mut list = TopicPartitionList::with_capacity(offsets.len());
+    for committed in offsets {
+        let mut entry = list.add_partition(&committed.partition.topic, committed.partition.partition);
+        entry.set_offset(Offset::Offset(committed.offset))?;
+        if !committed.metadata.is_empty() {
+            entry.set_metadata(&committed.metadata);
+        }
+    }
+    Ok(list)
+}
+
+/// Returns the entries that have an offset. The `rdkafka` crate would panic on metadata that is not UTF-8.
+pub(super) fn committed_in(list: &TopicPartitionList) -> Vec<CommittedOffset> {
+    // SAFETY: the list is alive.
+    let first = unsafe { (*list.ptr()).elems };
+    // SAFETY: the list owns this many entries.
+    let entries = unsafe { native::elements(first, list.count()) };
+    let known = entries.iter().filter(|entry| entry.offset >= 0).map(|entry| {
+        // SAFETY: a C string that the entry owns.
+        let topic = unsafe { native::text(entry.topic) }.into();
+        // SAFETY: the entry owns this many bytes.
+        let metadata = unsafe { native::elements(entry.metadata.cast::<u8>(), entry.metadata_size) };
+        CommittedOffset {
+            partition: TopicPartition {
+                topic,
+                partition: entry.partition,
+            },
+            offset: entry.offset,
+            metadata: String::from_utf8_lossy(metadata).into_owned(),
+        }
+    });
+    known.collect()
+}
 
 /// An offset commit that resolves when the coordinator has responded.
 pub struct Commit {
@@ -38,7 +81,7 @@ impl std::fmt::Debug for Commit {
 }
 
 impl Commit {
-    pub(super) fn start(consumer: &Arc<ResilientConsumer>, offsets: &[(TopicPartition, i64)]) -> Self {
+    pub(super) fn start(consumer: &Arc<ResilientConsumer>, offsets: &[CommittedOffset]) -> Self {
         let partitions = offsets.len();
         if offsets.is_empty() {
             return Self {
@@ -46,7 +89,7 @@ impl Commit {
                 answer: Box::pin(std::future::ready(Ok(()))),
             };
         }
-        let started = list_with_offsets(offsets).map_err(|_| RDKafkaErrorCode::InvalidArgument);
+        let started = list_with_metadata(offsets).map_err(|_| RDKafkaErrorCode::InvalidArgument);
         match started.and_then(|list| send(consumer, &list)) {
             Ok(queue) => Self {
                 partitions,

@@ -32,6 +32,15 @@ pub struct GroupError {
     pub code: RDKafkaErrorCode,
     pub text: String,
     pub fatal: bool,
+    /// The partition among whose records the error arrived. The error is obsolete after a seek or revocation.
+    pub partition: Option<TopicPartition>,
+}
+
+impl GroupError {
+    /// Whether the error belongs to one of the selected partitions.
+    pub fn concerns(&self, is_selected: impl FnOnce(&TopicPartition) -> bool) -> bool {
+        self.partition.as_ref().is_some_and(is_selected)
+    }
 }
 
 /// A decoded event.
@@ -57,6 +66,7 @@ pub(super) fn read(event: &Event) -> Seen {
             code: RDKafkaErrorCode::Inconsistent,
             text: String::from("a record arrived outside the data queue"),
             fatal: true,
+            partition: None,
         }),
         _ => Seen::Nothing,
     }
@@ -70,6 +80,7 @@ fn rebalance(event: &Event) -> Seen {
             code,
             text: String::from("the rebalance did not succeed"),
             fatal: false,
+            partition: None,
         }),
     }
 }
@@ -98,6 +109,7 @@ fn error(event: &Event) -> Seen {
         code: RDKafkaErrorCode::from(event.error()),
         text: event.error_text(),
         fatal,
+        partition: None,
     })
 }
 

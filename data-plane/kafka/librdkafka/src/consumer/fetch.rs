@@ -12,8 +12,8 @@ use rdkafka_sys::types::RDKafkaErrorCode;
 use tokio::sync::Notify;
 
 use super::events::GroupError;
-use super::fetch_size::Burst;
-use super::{Message, headers};
+use super::memory::Burst;
+use super::{Message, TopicPartition, headers};
 use crate::Headers;
 use crate::native::{self, Queue, message};
 
@@ -188,22 +188,36 @@ impl Batch<'_> {
                 _ => Err(error_of(message)),
             };
             match read {
+                Ok(message) if !errors.is_empty() && follows_fatal_error(&message, errors) => {}
                 Ok(message) => {
                     out(message);
                     count += 1;
                 }
-                // No record after a fatal error may be consumed.
-                Err(error) if error.fatal => {
-                    errors.push_front(error);
-                    break;
-                }
-                // Keep only one error. librdkafka reports it again if it persists.
-                Err(error) if errors.is_empty() => errors.push_back(error),
-                Err(_) => {}
+                Err(error) if error.fatal => errors.push_front(error),
+                // Keep one error per partition. librdkafka reports it again if it persists.
+                Err(error) if errors.iter().any(|known| known.partition == error.partition) => {}
+                Err(error) => errors.push_back(error),
             }
         }
         count
     }
+}
+
+/// No record after a fatal error may be consumed. Other partitions keep theirs, because the error may become obsolete.
+#[cold]
+fn follows_fatal_error(message: &Message, errors: &VecDeque<GroupError>) -> bool {
+    let is_own =
+        |failed: &TopicPartition| failed.partition == message.partition && failed.topic == message.topic;
+    errors
+        .iter()
+        .any(|error| error.fatal && error.partition.as_ref().is_none_or(is_own))
+}
+
+fn partition_of(message: &sys::rd_kafka_message_t) -> Option<TopicPartition> {
+    (!message.rkt.is_null() && message.partition >= 0).then(|| TopicPartition {
+        topic: topic_of(message, &mut Topics::new()),
+        partition: message.partition,
+    })
 }
 
 /// One copy of all keys and values of a batch, handed out in slices.
@@ -283,6 +297,7 @@ fn unreadable(message: &sys::rd_kafka_message_t, code: RDKafkaErrorCode) -> Grou
         code,
         text,
         fatal: true,
+        partition: partition_of(message),
     }
 }
 
@@ -296,6 +311,7 @@ fn error_of(message: &sys::rd_kafka_message_t) -> GroupError {
         code,
         text,
         fatal: is_unreadable(code),
+        partition: partition_of(message),
     }
 }
 

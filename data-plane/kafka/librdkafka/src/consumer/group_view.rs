@@ -6,10 +6,11 @@ use std::time::Duration;
 use rdkafka::consumer::Consumer;
 use rdkafka_sys as sys;
 
-use super::partitions::{list_of, offsets_of};
+use super::commit::{CommittedOffset, committed_in};
+use super::partitions::list_of;
 use super::{TopicPartition, blocking};
 use crate::error::ConsumerError;
-use crate::native;
+use crate::native::{self, TopicDescriptions};
 use crate::rebootstrap::ResilientConsumer;
 
 /// A handle for querying a consumer's group. It does not keep the consumer alive.
@@ -32,6 +33,19 @@ impl GroupView {
         partitions: &[TopicPartition],
         timeout: Duration,
     ) -> Result<Vec<(TopicPartition, i64)>, ConsumerError> {
+        let found = self.committed_with_metadata(partitions, timeout).await?;
+        Ok(found
+            .into_iter()
+            .map(|found| (found.partition, found.offset))
+            .collect())
+    }
+
+    /// Like [`Self::committed`], with the metadata of each offset.
+    pub async fn committed_with_metadata(
+        &self,
+        partitions: &[TopicPartition],
+        timeout: Duration,
+    ) -> Result<Vec<CommittedOffset>, ConsumerError> {
         let count = partitions.len();
         let failed = |source| ConsumerError::Committed {
             partitions: count,
@@ -44,7 +58,19 @@ impl GroupView {
             .map_err(failed)?;
         let mut entries = list.elements().into_iter();
         entries.try_for_each(|entry| entry.error()).map_err(failed)?;
-        Ok(offsets_of(&list))
+        Ok(committed_in(&list))
+    }
+
+    /// Like [`BatchConsumer::describe_topics`](super::BatchConsumer::describe_topics).
+    pub async fn describe_topics(&self, names: &[String], timeout: Duration) -> Option<TopicDescriptions> {
+        let inner = self.0.upgrade()?;
+        super::queries::describe_topics(inner, names, timeout).await
+    }
+
+    /// Like [`BatchConsumer::topics`](super::BatchConsumer::topics).
+    pub async fn topics(&self, timeout: Duration) -> Result<Vec<String>, ConsumerError> {
+        let inner = self.0.upgrade().ok_or(ConsumerError::Stopped)?;
+        super::queries::list_topics(inner, timeout).await
     }
 
     /// Returns the current membership. This is a round trip to librdkafka's main thread.

@@ -1,19 +1,28 @@
-//! Divides a consumer's memory limit among the places that hold records. It does no I/O.
-//!
-//! librdkafka fetches whenever its queue is below a depth, so a consumer holds that depth, a round of responses, and
-//! the records that were read last. Its limit in bytes cannot be changed at run time, so the depth is set in records.
+//! Estimates the memory of a consumer's records, and limits the size of a read. It does no I/O.
 //!
 //! A response holds at least one record batch, which can exceed the limit and stays in memory until its last record is
-//! read. The consumer then fetches only when its queue is empty, and reads more at a time to free the batch sooner.
+//! read. The consumer then reads more at a time, to free the batch sooner.
 
-use super::fetch_size::Burst;
-
-/// Each of these gets the limit divided by its number. The last read exists twice, because it is converted.
-const RESPONSES_DIVISOR: usize = 2;
-const QUEUE_DIVISOR: usize = 4;
+/// A read gets the limit divided by this. It exists twice, because it is converted.
 const READ_DIVISOR: usize = 8;
+/// librdkafka's memory per queued record, in addition to its key and value.
+pub const RECORD_OVERHEAD_BYTES: usize = 400;
 /// The record size that is assumed until the first record arrives.
 const FIRST_RECORD_BYTES: usize = 1 << 20;
+
+/// Records that were read without waiting for the broker.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Burst {
+    pub(super) records: usize,
+    /// The total size of keys, values and headers.
+    pub(super) bytes: usize,
+}
+
+impl Burst {
+    fn memory(self) -> usize {
+        self.bytes + self.records * RECORD_OVERHEAD_BYTES
+    }
+}
 
 #[derive(Debug)]
 pub(super) struct Memory {
@@ -38,9 +47,8 @@ impl Memory {
         }
     }
 
-    /// Returns whether the limit has changed.
-    pub(super) fn set_limit(&mut self, bytes: usize) -> bool {
-        std::mem::replace(&mut self.limit, bytes) != bytes
+    pub(super) fn set_limit(&mut self, bytes: usize) {
+        self.limit = bytes;
     }
 
     pub(super) fn note_read(&mut self, read: Burst, queued: usize) {
@@ -59,15 +67,6 @@ impl Memory {
         self.buffered
     }
 
-    pub(super) fn response_bytes(&self) -> usize {
-        self.limit / RESPONSES_DIVISOR
-    }
-
-    pub(super) fn queued_records(&self) -> usize {
-        let room = self.limit.saturating_sub(self.arrival_bytes);
-        (room.min(self.limit / QUEUE_DIVISOR) / self.record_bytes).max(1)
-    }
-
     pub(super) fn read_bytes(&self) -> usize {
         self.limit.max(self.arrival_bytes) / READ_DIVISOR
     }
@@ -78,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn batch_above_the_memory_limit_is_drained_before_the_next_fetch() {
+    fn batch_above_the_memory_limit_is_drained_in_few_reads() {
         let mut memory = Memory::new();
         memory.set_limit(100_000);
         let read = |records| Burst {
@@ -90,12 +89,10 @@ mod tests {
             let records = (memory.read_bytes() / 1000).min(queued);
             (queued, reads) = (queued - records, reads + 1);
             memory.note_read(read(records), queued);
-            assert_eq!(memory.queued_records(), 1);
         }
         assert!(reads < 10, "{reads} reads");
 
         memory.note_read(read(10), 10);
-        assert!(memory.queued_records() > 10);
         assert!(memory.read_bytes() < 20_000);
     }
 }

@@ -1,5 +1,6 @@
 //! Converts partitions and offsets to and from librdkafka's lists.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -69,6 +70,21 @@ pub(super) fn look_up(
     // Kafka accepts these two in place of a timestamp.
     list.set_all_offsets(mark)?;
     Ok(offsets_of(&consumer.offsets_for_times(list, timeout)?))
+}
+
+/// Returns librdkafka's own positions, which include transaction markers. A partition has none until something was read
+/// after its assignment or last seek. Never blocks.
+pub(super) fn native_positions<'a>(
+    consumer: &ResilientConsumer,
+    partitions: impl IntoIterator<Item = &'a TopicPartition>,
+) -> BTreeMap<TopicPartition, i64> {
+    let mut list = TopicPartitionList::new();
+    for entry in partitions {
+        list.add_partition(&entry.topic, entry.partition);
+    }
+    // SAFETY: the client and the list are alive. An entry without a position keeps its invalid offset.
+    unsafe { rdkafka_sys::rd_kafka_position(consumer.client().native_ptr(), list.ptr()) };
+    offsets_of(&list).into_iter().collect()
 }
 
 /// Returns the entries that have a concrete offset.

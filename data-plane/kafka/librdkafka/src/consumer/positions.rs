@@ -12,12 +12,31 @@ use super::{Message, TopicPartition};
 
 #[derive(Debug, Default)]
 pub(super) struct Positions {
-    /// The next offset to read. It is `Beginning` or `End` until a partition that starts there has been read.
-    next: BTreeMap<TopicPartition, Offset>,
+    partitions: BTreeMap<TopicPartition, Position>,
     /// The consecutive records that are being read, which saves a lookup per record.
     run: Option<Run>,
     /// The partitions that have returned an earlier record than their position.
     rewound: Vec<TopicPartition>,
+}
+
+#[derive(Debug)]
+struct Position {
+    /// The next offset to read. It is `Beginning` or `End` until a partition that starts there has been read.
+    next: Offset,
+    native: NativePosition,
+}
+
+/// What librdkafka's own position in a partition means.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum NativePosition {
+    /// No record lies between the next offset to read and it.
+    Reliable,
+    /// The same, and the partition has been paused since its last record.
+    Paused,
+    /// Fetching was reset at this offset, and no record from after the reset has been read.
+    Reset(i64),
+    /// It means nothing until the next record is read.
+    Unreliable,
 }
 
 #[derive(Debug)]
@@ -30,29 +49,67 @@ struct Run {
 impl Positions {
     /// Notes an assignment or a seek.
     pub(super) fn set(&mut self, starts: impl IntoIterator<Item = (TopicPartition, Offset)>) {
-        self.next.extend(starts);
+        let native = NativePosition::Reliable;
+        self.partitions.extend(
+            starts
+                .into_iter()
+                .map(|(partition, next)| (partition, Position { next, native })),
+        );
+    }
+
+    pub(super) fn partitions(&self) -> impl Iterator<Item = &TopicPartition> {
+        self.partitions.keys()
+    }
+
+    pub(super) fn native(&self, partition: &TopicPartition) -> Option<NativePosition> {
+        Some(self.partitions.get(partition)?.native)
+    }
+
+    pub(super) fn set_native(&mut self, partition: &TopicPartition, native: NativePosition) {
+        if let Some(position) = self.partitions.get_mut(partition) {
+            position.native = native;
+        }
+    }
+
+    /// Notes that librdkafka has moved past records that could not be read.
+    pub(super) fn mark_all_unreliable(&mut self) {
+        for position in self.partitions.values_mut() {
+            position.native = NativePosition::Unreliable;
+        }
+    }
+
+    /// Returns the next offset to read, if no record lies between it and librdkafka's position.
+    pub(super) fn reliable(&self, partition: &TopicPartition) -> Option<i64> {
+        let position = self.partitions.get(partition)?;
+        let is_reliable = matches!(position.native, NativePosition::Reliable | NativePosition::Paused);
+        position.next.to_raw().filter(|next| is_reliable && *next >= 0)
     }
 
     pub(super) fn remove(&mut self, is_revoked: impl Fn(&TopicPartition) -> bool) {
-        self.next.retain(|partition, _| !is_revoked(partition));
+        self.partitions.retain(|partition, _| !is_revoked(partition));
     }
 
     /// Whether librdkafka may still be looking up the offset at which this partition starts.
     pub(super) fn starts_with_lookup(&self, partition: &TopicPartition) -> bool {
-        matches!(self.next.get(partition), Some(Offset::Beginning | Offset::End))
+        let next = self.partitions.get(partition).map(|position| position.next);
+        matches!(next, Some(Offset::Beginning | Offset::End))
     }
 
     pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (&TopicPartition, &mut Offset)> {
-        self.next.iter_mut()
+        self.partitions
+            .iter_mut()
+            .map(|(partition, position)| (partition, &mut position.next))
     }
 
     /// Returns the known positions. The beginning is 0, even if the log starts later.
     pub(super) fn known(&self) -> impl Iterator<Item = (TopicPartition, i64)> {
-        self.next.iter().filter_map(|(partition, next)| match next {
-            Offset::Offset(offset) => Some((partition.clone(), *offset)),
-            Offset::Beginning => Some((partition.clone(), 0)),
-            _ => None,
-        })
+        self.partitions
+            .iter()
+            .filter_map(|(partition, position)| match &position.next {
+                Offset::Offset(offset) => Some((partition.clone(), *offset)),
+                Offset::Beginning => Some((partition.clone(), 0)),
+                _ => None,
+            })
     }
 
     /// Notes a record of the current read, which [`Self::end_read`] must end.
@@ -83,17 +140,22 @@ impl Positions {
         let rewound = self.rewound.drain(..);
         rewound
             .filter_map(|partition| {
-                let next = self.next.get(&partition)?.to_raw()?;
-                Some((partition, next))
+                let position = self.partitions.get_mut(&partition)?;
+                position.native = NativePosition::Unreliable;
+                Some((partition, position.next.to_raw()?))
             })
             .collect()
     }
 
     fn end_run(&mut self) {
         let Some(run) = self.run.take() else { return };
-        let Some(next) = self.next.get_mut(&run.partition) else {
+        let Some(Position { next, native }) = self.partitions.get_mut(&run.partition) else {
             return;
         };
+        // Records that were prefetched before a reset end at its offset.
+        if !matches!(*native, NativePosition::Reset(at) if run.next <= at) {
+            *native = NativePosition::Reliable;
+        }
         let before = std::mem::replace(next, Offset::Offset(run.next));
         if matches!(before, Offset::Offset(expected) if run.first < expected) {
             self.rewound.push(run.partition);

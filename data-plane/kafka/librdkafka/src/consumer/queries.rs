@@ -1,16 +1,17 @@
 //! Metadata and offset queries through a consumer.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use rdkafka::Offset;
 use rdkafka::consumer::Consumer as _;
+use rdkafka_sys as sys;
 
 use super::{BatchConsumer, TopicPartition, blocking, partitions};
 use crate::context;
 use crate::error::ConsumerError;
-use crate::native::{self, TopicId};
+use crate::native::{self, TopicDescriptions};
+use crate::rebootstrap::ResilientConsumer;
 
 impl BatchConsumer {
     /// Returns the names of all topics, including internal ones.
@@ -18,16 +19,7 @@ impl BatchConsumer {
         &self,
         timeout: Duration,
     ) -> impl Future<Output = Result<Vec<String>, ConsumerError>> + Send + use<> {
-        let inner = Arc::clone(&self.inner);
-        async move {
-            let found = blocking(move || inner.fetch_metadata(None, timeout)).await?;
-            let metadata = found.map_err(|source| ConsumerError::Metadata { source })?;
-            Ok(metadata
-                .topics()
-                .iter()
-                .map(|topic| topic.name().to_owned())
-                .collect())
-        }
+        list_topics(Arc::clone(&self.inner), timeout)
     }
 
     /// Whether a topic exists. With `allow.auto.create.topics`, this request lets the broker auto-create the topic,
@@ -46,21 +38,25 @@ impl BatchConsumer {
         }
     }
 
-    /// Returns the IDs of those topics that exist, or `None` if no broker responds. The names must be distinct.
-    pub fn topic_ids(
+    /// Describes those topics that exist, or returns `None` if no broker responds. The names must be distinct.
+    pub fn describe_topics(
         &self,
         names: &[String],
         timeout: Duration,
-    ) -> impl Future<Output = Option<HashMap<String, TopicId>>> + Send + use<> {
-        // SAFETY: the second argument owns the client.
-        unsafe {
-            native::topic_ids(
-                self.inner.client().native_ptr(),
-                Arc::clone(&self.inner) as _,
-                names,
-                timeout,
-            )
-        }
+    ) -> impl Future<Output = Option<TopicDescriptions>> + Send + use<> {
+        describe_topics(Arc::clone(&self.inner), names, timeout)
+    }
+
+    /// Returns the cluster's ID from the last metadata response. It is empty if there is none.
+    pub fn cluster_id(&self) -> String {
+        let rk = self.inner.client().native_ptr();
+        // SAFETY: the client is alive. With a timeout of 0 the call does not block.
+        let raw = unsafe { sys::rd_kafka_clusterid(rk, 0) };
+        // SAFETY: null or a C string.
+        let id = unsafe { native::text(raw) }.into_owned();
+        // SAFETY: the string is ours, and has been copied.
+        unsafe { sys::rd_kafka_mem_free(rk, raw.cast()) };
+        id
     }
 
     /// Returns the end offsets of these partitions, or `None` if the request fails or times out.
@@ -97,4 +93,26 @@ impl BatchConsumer {
             answered.await.unwrap_or(false)
         }
     }
+}
+
+pub(super) fn describe_topics(
+    consumer: Arc<ResilientConsumer>,
+    names: &[String],
+    timeout: Duration,
+) -> impl Future<Output = Option<TopicDescriptions>> + Send + use<> {
+    // SAFETY: the second argument owns the client.
+    unsafe { native::describe_topics(consumer.client().native_ptr(), consumer, names, timeout) }
+}
+
+pub(super) async fn list_topics(
+    consumer: Arc<ResilientConsumer>,
+    timeout: Duration,
+) -> Result<Vec<String>, ConsumerError> {
+    let found = blocking(move || consumer.fetch_metadata(None, timeout)).await?;
+    let metadata = found.map_err(|source| ConsumerError::Metadata { source })?;
+    Ok(metadata
+        .topics()
+        .iter()
+        .map(|topic| topic.name().to_owned())
+        .collect())
 }

@@ -28,7 +28,7 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 const MARGIN: Duration = Duration::from_millis(100);
 
 impl BatchConsumer {
-    /// Sets the next offset to read from each of these partitions. Their prefetched records are dropped.
+    /// Sets the next offset to read from each of these partitions. Their prefetched records and errors are dropped.
     pub async fn seek(&mut self, offsets: &[(TopicPartition, i64)]) -> Result<(), ConsumerError> {
         let mut starting = offsets.to_vec();
         starting.retain(|(partition, _)| self.positions.starts_with_lookup(partition));
@@ -45,6 +45,8 @@ impl BatchConsumer {
                 self.seek_each(&starting).await?;
             }
         }
+        let is_sought = |partition: &TopicPartition| offsets.iter().any(|(sought, _)| sought == partition);
+        self.errors.retain(|error| !error.concerns(is_sought));
         let starts = offsets.iter().cloned();
         self.positions
             .set(starts.map(|(partition, offset)| (partition, rdkafka::Offset::Offset(offset))));

@@ -26,9 +26,6 @@ pub(crate) enum Request {
 pub(crate) trait RequestObserver: Send + Sync {
     fn produce_sent(&self, bytes: usize);
 
-    /// Returns how long the broker's thread should sleep for the response to the produce request that it has just sent.
-    fn sleep_after(&self, bytes: usize) -> Option<Duration>;
-
     /// A produce request was answered or has failed.
     fn produce_ended(&self);
 
@@ -73,7 +70,7 @@ unsafe extern "C" fn attach(
 
 unsafe extern "C" fn note_request(
     _client: *mut sys::rd_kafka_t,
-    socket: c_int,
+    _socket: c_int,
     _broker_name: *const c_char,
     _broker_id: i32,
     api_key: i16,
@@ -86,28 +83,8 @@ unsafe extern "C" fn note_request(
     let Subscription(observer) = unsafe { &*opaque.cast_const().cast::<Subscription>() };
     if api_key == PRODUCE {
         observer.produce_sent(bytes);
-        if let Some(longest) = observer.sleep_after(bytes) {
-            await_input(socket, longest);
-        }
     }
     NO_ERROR
-}
-
-/// librdkafka holds no lock during this callback, and has already noted when it sent the request.
-fn await_input(socket: c_int, longest: Duration) {
-    let mut watched = libc::pollfd {
-        fd: socket,
-        events: libc::POLLIN,
-        revents: 0,
-    };
-    // SAFETY: one entry is passed. The call reads no data, and any outcome only ends the sleep.
-    unsafe {
-        libc::poll(
-            &raw mut watched,
-            1,
-            c_int::try_from(longest.as_millis()).unwrap_or(0),
-        )
-    };
 }
 
 unsafe extern "C" fn note_response(

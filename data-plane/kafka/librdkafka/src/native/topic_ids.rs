@@ -7,9 +7,10 @@ use std::ptr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rdkafka::client::{Client, ClientContext};
 use rdkafka_sys as sys;
 
-use super::admin::Options;
+use super::admin::{Options, Replies};
 use super::{Event, Queue, elements, text};
 
 /// The number of topics per request. librdkafka's time for a response grows with its square.
@@ -34,43 +35,71 @@ impl TopicId {
     }
 }
 
-/// Returns the IDs of those topics that exist and may be described, or `None` if no broker responds. It creates no
+#[derive(Clone, Copy, Debug)]
+pub struct TopicDescription {
+    pub id: TopicId,
+    pub partitions: usize,
+}
+
+/// The topics that exist and may be described, by name.
+pub type TopicDescriptions = HashMap<String, TopicDescription>;
+
+/// Describes one topic, or returns `None` if no broker responds. Blocks the thread.
+pub fn describe_topic<C: ClientContext>(
+    client: &Client<C>,
+    name: &str,
+    timeout: Duration,
+) -> Option<TopicDescriptions> {
+    // SAFETY: the client is borrowed and outlives the queue.
+    let replies = unsafe { Replies::new(client.native_ptr()) };
+    // SAFETY: the client and the queue are alive.
+    unsafe { describe(client.native_ptr(), &[name.to_owned()], timeout, replies.ptr()) };
+    let reply = replies.wait(timeout)?;
+    descriptions_in(&reply)
+}
+
+/// Describes the topics, or returns `None` if no broker responds. It creates no
 /// topic and occupies no thread. The names must be distinct.
 ///
 /// # Safety
 /// `client` keeps `rk` alive.
-pub(crate) unsafe fn topic_ids(
+pub(crate) unsafe fn describe_topics(
     rk: *mut sys::rd_kafka_t,
     client: Arc<dyn Any + Send + Sync>,
     names: &[String],
     timeout: Duration,
-) -> impl Future<Output = Option<HashMap<String, TopicId>>> + Send + use<> {
+) -> impl Future<Output = Option<TopicDescriptions>> + Send + use<> {
     // SAFETY: guaranteed by the caller.
     let replies = unsafe { Queue::create(rk, Arc::default(), client) };
     let mut unanswered = 0;
     for names in names.chunks(TOPICS_PER_REQUEST) {
         // SAFETY: `replies` keeps the client alive.
-        unsafe { describe(rk, names, timeout, &replies) };
+        unsafe { describe(rk, names, timeout, replies.ptr()) };
         unanswered += 1;
     }
     async move {
-        let mut ids = HashMap::new();
+        let mut all = HashMap::new();
         while unanswered > 0 {
-            let reply = replies.poll().map(|reply| ids_in(&reply));
+            let reply = replies.poll().map(|reply| descriptions_in(&reply));
             if let Some(found) = reply {
-                ids.extend(found?);
+                all.extend(found?);
                 unanswered -= 1;
             } else {
                 replies.ready().notified().await;
             }
         }
-        Some(ids)
+        Some(all)
     }
 }
 
 /// # Safety
-/// The client is alive.
-unsafe fn describe(rk: *mut sys::rd_kafka_t, names: &[String], timeout: Duration, replies: &Queue) {
+/// The client and the queue are alive.
+unsafe fn describe(
+    rk: *mut sys::rd_kafka_t,
+    names: &[String],
+    timeout: Duration,
+    replies: *mut sys::rd_kafka_queue_t,
+) {
     let names: Vec<_> = names
         .iter()
         .filter_map(|name| CString::new(name.as_str()).ok())
@@ -92,7 +121,7 @@ unsafe fn describe(rk: *mut sys::rd_kafka_t, names: &[String], timeout: Duration
     let topics =
         unsafe { sys::rd_kafka_TopicCollection_of_topic_names(pointers.as_mut_ptr(), pointers.len()) };
     // SAFETY: everything is alive, and librdkafka copies the topics and options. It always sends one reply.
-    unsafe { sys::rd_kafka_DescribeTopics(rk, topics, options.ptr(), replies.ptr()) };
+    unsafe { sys::rd_kafka_DescribeTopics(rk, topics, options.ptr(), replies) };
     // SAFETY: the collection is ours and not used after this.
     unsafe { sys::rd_kafka_TopicCollection_destroy(topics) };
 }
@@ -117,7 +146,7 @@ unsafe fn substitute_for_controller(rk: *mut sys::rd_kafka_t) -> Option<i32> {
         .filter(|_| !brokers.contains(&controller))
 }
 
-fn ids_in(reply: &Event) -> Option<Vec<(String, TopicId)>> {
+fn descriptions_in(reply: &Event) -> Option<TopicDescriptions> {
     // SAFETY: the event is alive. The result is null for other event types.
     let result = unsafe { sys::rd_kafka_event_DescribeTopics_result(reply.ptr()) };
     if result.is_null() || reply.error() != sys::rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_NO_ERROR {
@@ -144,8 +173,14 @@ fn ids_in(reply: &Event) -> Option<Vec<(String, TopicId)>> {
             let high = unsafe { sys::rd_kafka_Uuid_most_significant_bits(id) };
             // SAFETY: as above.
             let low = unsafe { sys::rd_kafka_Uuid_least_significant_bits(id) };
+            let (id, mut partitions) = (TopicId(high, low), 0);
+            // SAFETY: the description is alive, and the call writes only the count.
+            unsafe { sys::rd_kafka_TopicDescription_partitions(topic, &raw mut partitions) };
             // SAFETY: the name is a C string.
-            Some((unsafe { text(name) }.into_owned(), TopicId(high, low)))
+            Some((
+                unsafe { text(name) }.into_owned(),
+                TopicDescription { id, partitions },
+            ))
         });
     Some(described.collect())
 }

@@ -12,7 +12,6 @@
 use std::time::{Duration, Instant};
 
 use super::limits::BatchLimits;
-use super::sole::Outstanding;
 
 /// librdkafka sends another batch for a partition that has fewer records than this in flight.
 const PIPELINED_RECORDS: usize = 5;
@@ -100,19 +99,6 @@ impl Gate {
         // Reports do not include the size of headers, so the records count as equally large.
         self.bytes = (self.bytes * left).checked_div(self.records).unwrap_or(0);
         self.records = left;
-    }
-
-    pub(super) fn outstanding(&self, limits: &BatchLimits) -> Outstanding {
-        // librdkafka pipelines the requests of records that are too large to share a batch.
-        let fills_pipeline = self.bytes * PIPELINED_RECORDS <= limits.bytes.saturating_mul(self.records)
-            && limits.records >= PIPELINED_RECORDS;
-        match self.records {
-            0 => Outstanding::Nothing,
-            PIPELINED_RECORDS.. if limits.is_gated && self.is_broker_near && fills_pipeline => {
-                Outstanding::Near
-            }
-            _ => Outstanding::Other,
-        }
     }
 
     /// Returns since when the partition has been waiting for a report, if it has outstanding records.
@@ -231,17 +217,6 @@ mod tests {
         let mut gate = known(start);
         for now in [start, start + ms(50)] {
             assert_eq!(gate.admit(&limits, std::iter::repeat_n(10, 500), 500, now), 500);
-        }
-    }
-
-    #[test]
-    fn gate_lets_the_broker_thread_sleep_only_if_one_request_fills_the_pipeline() {
-        let start = Instant::now();
-        for (size, expected) in [(1_000, Outstanding::Near), (6_000, Outstanding::Other)] {
-            let mut gate = known(start);
-            gate.note_latency(&LIMITS, ms(11), start);
-            offer(&mut gate, 20, size, start);
-            assert_eq!(gate.outstanding(&LIMITS), expected, "{size} bytes");
         }
     }
 

@@ -201,6 +201,23 @@ impl Lanes {
 
     /// Routes a delivery report to its lane. `bytes` is the size of the message's key and value.
     pub(super) fn deliver(&mut self, opaque: u64, bytes: usize, result: Result<Position, RDKafkaErrorCode>) {
+        self.route(opaque, bytes, result, None);
+    }
+
+    /// Like [`Self::deliver`], for a record that was not written to `topic`.
+    #[cold]
+    pub(super) fn reject(&mut self, opaque: u64, bytes: usize, code: RDKafkaErrorCode, topic: &str) {
+        self.route(opaque, bytes, Err(code), Some(topic.into()));
+    }
+
+    #[inline]
+    fn route(
+        &mut self,
+        opaque: u64,
+        bytes: usize,
+        result: Result<Position, RDKafkaErrorCode>,
+        rejected_by: Option<Arc<str>>,
+    ) {
         let (index, token) = LaneIndex::split_opaque(opaque);
         let cost = MESSAGE_OVERHEAD_BYTES + bytes;
         self.drained += 1;
@@ -218,7 +235,11 @@ impl Lanes {
         if lane.mailbox.is_empty() {
             lane.delivered.notify_one();
         }
-        lane.mailbox.push(Delivery { token, result });
+        lane.mailbox.push(Delivery {
+            token,
+            result,
+            rejected_by,
+        });
     }
 
     pub(super) fn drain(&mut self, index: LaneIndex, out: &mut Vec<Delivery>) {

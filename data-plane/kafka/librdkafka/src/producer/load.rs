@@ -23,7 +23,6 @@ use tokio::task::JoinSet;
 
 use super::Shared;
 use super::limits::{self, BatchLimits};
-use super::sole::SolePartition;
 use crate::native::RequestObserver;
 use meter::{ClientMeter, Totals};
 pub(super) use rounds::Allowance;
@@ -47,7 +46,6 @@ pub(super) struct Load {
     is_holding: AtomicBool,
     holding_began: Notify,
     state: Mutex<State>,
-    pub(super) sole: Arc<SolePartition>,
 }
 
 #[derive(Debug)]
@@ -64,7 +62,6 @@ impl Load {
         let is_measured = limits::waits_for_replicas(config) && config.get("transactional.id").is_none();
         Self {
             is_measured,
-            sole: Arc::default(),
             may_hold: is_measured
                 && config.get("linger.ms").is_none()
                 && limits.timeout.is_none_or(|timeout| timeout >= LEAST_TIMEOUT),

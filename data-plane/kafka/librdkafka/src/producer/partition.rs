@@ -10,7 +10,6 @@ use super::held::Held;
 use super::limits::{self, BatchLimits};
 use super::load::{Route, Urgency};
 use super::returned::{Enqueued, Returned, Settled};
-use super::sole::Outstanding;
 use crate::native::Topic;
 
 /// Held records are released in chunks of this size, because the gate checks the time before each chunk.
@@ -54,10 +53,6 @@ impl Partition {
     pub(super) fn has_backlog(&self, batch: &BatchLimits) -> bool {
         self.held.records() >= batch.records.max(limits::DEFAULT_RECORDS)
             || self.held.bytes() >= batch.bytes.max(limits::DEFAULT_BYTES)
-    }
-
-    pub(super) fn outstanding(&self, limits: &BatchLimits) -> Outstanding {
-        self.gate.outstanding(limits)
     }
 
     pub(super) fn is_holding(&self) -> bool {

@@ -11,6 +11,7 @@
 //! A transactional producer is never replaced. It has one lane, and its successor fences it. If one of its topics is
 //! recreated, its records fail, so that the task starts a new producer.
 
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
@@ -239,10 +240,11 @@ async fn watch_topic_ids(shared: Weak<Shared>, topic_added: Arc<Notify>) {
             let client = Arc::clone(&shared.native().client);
             // SAFETY: the second argument owns the client.
             (!names.is_empty())
-                .then(|| unsafe { native::topic_ids(client.ptr(), client, &names, DESCRIBE_TIMEOUT) })
+                .then(|| unsafe { native::describe_topics(client.ptr(), client, &names, DESCRIBE_TIMEOUT) })
         });
         let Some(request) = request else { continue };
-        let ids = request.await.unwrap_or_default();
+        let found = request.await.unwrap_or_default();
+        let ids = HashMap::from_iter(found.into_iter().map(|(name, topic)| (name, topic.id)));
         let Some(producer) = shared.upgrade() else { return };
         let recreated = producer.topics().note_ids(ids);
         if !recreated.is_empty() {

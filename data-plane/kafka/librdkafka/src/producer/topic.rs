@@ -12,7 +12,6 @@ use super::load::{Spreading, Urgency};
 use super::partition::{Partition, Reported};
 use super::partitioner::Partitioner;
 use super::returned::Settled;
-use super::sole::SolePartition;
 use crate::native::Topic;
 
 /// How long a topic's layout is used before it is read from librdkafka again.
@@ -47,17 +46,10 @@ pub(super) struct TopicState {
     /// The partitions that began to wait in the current round.
     waiting: Vec<i32>,
     pub(super) spreading: Spreading,
-    sole: Arc<SolePartition>,
 }
 
 impl ProducerTopic {
-    pub(super) fn new(
-        name: Arc<str>,
-        native: Topic,
-        limits: BatchLimits,
-        partitioner: Partitioner,
-        sole: Arc<SolePartition>,
-    ) -> Self {
+    pub(super) fn new(name: Arc<str>, native: Topic, limits: BatchLimits, partitioner: Partitioner) -> Self {
         let state = Mutex::new(TopicState {
             native: Arc::new(native),
             is_suspended: false,
@@ -71,7 +63,6 @@ impl ProducerTopic {
             backlogs: 0,
             waiting: Vec::new(),
             spreading: Spreading::new(),
-            sole,
         });
         Self { name, state }
     }
@@ -283,10 +274,7 @@ impl TopicState {
         if let Some(partition) = index.and_then(|index| self.partitions.get_mut(index)) {
             self.backlogs -= usize::from(partition.has_backlog(&self.limits));
             let topic = (!self.is_suspended).then_some(&*self.native);
-            let outstanding = partition.outstanding(&self.limits);
             change(partition, topic, &self.limits, rejected);
-            self.sole
-                .note_change(outstanding, partition.outstanding(&self.limits));
             self.backlogs += usize::from(partition.has_backlog(&self.limits));
         }
         if rejected.len() > before {

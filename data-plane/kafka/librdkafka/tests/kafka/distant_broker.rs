@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use rdkafka::ClientConfig;
+use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
 use towpath_librdkafka::{BatchProducer, ErrorCode, GroupEvent, Lane, MockBroker, Stop};
 use towpath_testkit::wait_until;
 
@@ -215,4 +216,30 @@ async fn seek_is_not_overwritten_by_a_pending_start_offset_lookup() {
         seek_during_lookup(BACKOFF / 2),
         seek_during_lookup(BACKOFF * 3 / 2)
     );
+}
+
+#[tokio::test]
+async fn pause_before_the_first_record_does_not_undo_an_offset_reset() {
+    let mut setup = Setup::start(1, Duration::ZERO, |_| {}).await;
+    deliver(&mut setup.lane, &numbered(&setup.topic, 1..5)).await;
+    let mut reader = consumer(&setup.broker.bootstrap_servers(), &unique("reset"));
+    join(&mut reader, &[&setup.topic]).await;
+    read(&mut reader, 5, 100).await;
+    // As if the log had been truncated, and had grown back by the next fetch.
+    let truncated = [RDKafkaRespErr::RD_KAFKA_RESP_ERR_OFFSET_OUT_OF_RANGE];
+    setup
+        .broker
+        .cluster()
+        .request_errors(RDKafkaApiKey::Fetch, &truncated);
+    while reader.take_resets().is_empty() {
+        tokio::time::timeout(DEADLINE, reader.ready()).await.unwrap();
+        assert_eq!(reader.poll_event(), None);
+    }
+
+    let partitions = [partition(&setup.topic, 0)];
+    reader.pause(&partitions).unwrap();
+    deliver(&mut setup.lane, &numbered(&setup.topic, 5..6)).await;
+    reader.resume(&partitions).unwrap();
+
+    assert_eq!(numbers(&read(&mut reader, 1, 1).await), [0]);
 }

@@ -65,7 +65,7 @@ async fn offsets_in_a_partition_follow_the_order_of_sending() {
     let mut delivered = deliver(&mut lane, &records).await;
     delivered.sort_unstable_by_key(|delivery| delivery.token);
     let mut last: HashMap<i32, i64> = HashMap::new();
-    for Delivery { token, result } in delivered {
+    for Delivery { token, result, .. } in delivered {
         let position = result.unwrap();
         let before = last.insert(position.partition, position.offset);
         assert!(
@@ -191,7 +191,8 @@ async fn oversized_record_is_rejected_without_affecting_other_records() {
             refused,
             [&Delivery {
                 token: 4,
-                result: Err(ErrorCode::MessageSizeTooLarge)
+                result: Err(ErrorCode::MessageSizeTooLarge),
+                rejected_by: Some(topic.clone()),
             }]
         );
     }

@@ -544,15 +544,15 @@ fn librdkafka_accepts_the_translated_settings() {
 }
 
 #[test]
-fn adaptive_fetch_size_is_disabled_by_conflicting_fetch_settings() {
-    let adapts = |key, value| {
+fn fetch_size_is_chosen_only_without_conflicting_fetch_settings() {
+    let chooses = |key, value| {
         overrides(Consumer, &[(key, value)])
             .unwrap()
             .local
-            .adapts_fetch_size
+            .chooses_fetch_size
     };
-    assert!(adapts("fetch.min.bytes", "100000"));
-    assert!(!adapts("fetch.min.bytes", "1048576"));
-    assert!(!adapts("fetch.max.bytes", "52428800"));
-    assert!(!adapts("max.partition.fetch.bytes", "1048576"));
+    assert!(chooses("fetch.min.bytes", "100000"));
+    assert!(!chooses("fetch.min.bytes", "1048576"));
+    assert!(!chooses("fetch.max.bytes", "52428800"));
+    assert!(!chooses("max.partition.fetch.bytes", "1048576"));
 }

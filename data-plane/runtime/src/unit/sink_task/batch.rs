@@ -207,7 +207,7 @@ impl Batch {
         }
     }
 
-    /// Drops the records of partitions that are no longer assigned.
+    /// Drops the records of partitions that are no longer assigned, or have moved to another offset.
     pub(super) fn remove_partitions(&mut self, partitions: &[TopicPartition]) {
         let is_removed = |topic: &Topic, partition: i32| {
             let mut removed = partitions.iter();

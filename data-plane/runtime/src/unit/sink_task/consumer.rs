@@ -119,9 +119,8 @@ impl Consumer {
         self.connection.check(failure, stall, history)
     }
 
-    /// Applies the task's timeout, pause, resume and seek requests. Partitions stay paused while a batch awaits a
-    /// retry.
-    pub(super) async fn apply(&mut self, mut requests: SinkRequests, is_batch_waiting: bool) -> Result<()> {
+    /// Applies the task's timeout, pause and resume requests. Partitions stay paused while a batch awaits a retry.
+    pub(super) fn apply(&mut self, mut requests: SinkRequests, is_batch_waiting: bool) -> Result<()> {
         self.requested_timeout = requests.timeout.or(self.requested_timeout);
         self.assignment.set_paused_by_task(&requests.pause, true);
         self.assignment.set_paused_by_task(&requests.resume, false);
@@ -133,9 +132,6 @@ impl Consumer {
         }
         if !requests.resume.is_empty() && !is_batch_waiting {
             self.resume()?;
-        }
-        if !requests.seek.is_empty() {
-            self.seek(requests.seek).await?;
         }
         Ok(())
     }
@@ -185,6 +181,10 @@ impl Consumer {
         partitions: &[TopicPartition],
     ) -> Result<TopicPartitionOffsets, ClientError> {
         self.client.committed(partitions).await
+    }
+
+    pub(super) fn commits_before_markers(&self) -> TopicPartitionOffsets {
+        self.client.commits_before_markers()
     }
 
     pub(super) async fn commit(&mut self, offsets: &TopicPartitionOffsets, timeout: Duration) -> Result<()> {

@@ -20,6 +20,10 @@ use crate::pipeline::Failure;
 impl SinkLoop {
     /// Converts the consumed records and puts them.
     pub(super) async fn begin_batch(&mut self, processing: &mut Processing) -> Result<()> {
+        if self.collect_losses() {
+            // A task that stores its own offsets would hide the loss from its successor. The wait is bounded.
+            let _is_stored = self.context.history.await_gaps_stored().await;
+        }
         let count = self.batch.begin(&mut self.consumer.assignment);
         self.throttle.charge_records(count);
         self.throttle.charge_bytes(self.batch.sizes());

@@ -2,6 +2,8 @@
 //! the task does not read.
 
 use tokio::time::Instant;
+use towpath_connect::TopicPartitionOffsets;
+use towpath_kafka_api::{LossCause, LostRecords};
 use tracing::warn;
 
 use super::SinkLoop;
@@ -47,18 +49,45 @@ impl HealthCheck {
 }
 
 impl SinkLoop {
-    pub(super) fn check_health(&mut self) {
-        let (history, consumer, now) = (&self.context.history, &mut self.consumer, Instant::now());
-        for lost in consumer.take_lost_records() {
-            warn!(
-                topic = %lost.partition.topic,
-                partition = lost.partition.partition,
-                offset = lost.offsets.start,
-                log_start_offset = lost.offsets.end,
-                "Kafka deleted these offsets before the task had read them; their records are lost to this sink"
-            );
-            history.record_loss(lost);
+    /// Reports the losses that the consumer has found, and returns whether there were any.
+    pub(super) fn collect_losses(&mut self) -> bool {
+        let losses = self.consumer.take_lost_records();
+        let has_losses = !losses.is_empty();
+        for lost in losses {
+            self.report_loss(lost);
         }
+        has_losses
+    }
+
+    /// Reports all known losses now, including those that the plugin has found.
+    pub(super) fn collect_gaps(&mut self) {
+        self.collect_losses();
+        self.context.history.set_plugin_findings(self.task.findings());
+    }
+
+    /// Reports the task's stored offsets in deleted topics. Kafka deletes the group's offsets with a topic, so a partition
+    /// in `committed` has since had a task that reported its loss, if there was one.
+    pub(super) fn report_recreated(&self, committed: &TopicPartitionOffsets) {
+        for (partition, offset) in self.task.requests.take_recreated() {
+            if !committed.contains_key(&partition) {
+                self.report_loss(LostRecords {
+                    topic_id: self.task.requests.topic_id(&partition.topic),
+                    partition,
+                    offsets: offset..offset,
+                    cause: LossCause::TopicDeleted,
+                });
+            }
+        }
+    }
+
+    fn report_loss(&self, lost: LostRecords) {
+        warn!(topic = %lost.partition.topic, partition = lost.partition.partition, offset = lost.offsets.start, "{lost}");
+        self.context.history.record_loss(lost);
+    }
+
+    pub(super) fn check_health(&mut self) {
+        self.collect_losses();
+        let (history, consumer, now) = (&self.context.history, &self.consumer, Instant::now());
         history
             .catch_up
             .set_checking_losses(consumer.may_have_lost_records());

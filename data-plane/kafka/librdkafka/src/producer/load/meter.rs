@@ -32,10 +32,6 @@ impl RequestObserver for ClientMeter {
         self.load.note_request(bytes);
     }
 
-    fn sleep_after(&self, bytes: usize) -> Option<Duration> {
-        self.load.sole.sleep_after(bytes)
-    }
-
     fn produce_ended(&self) {
         let totals = &mut self.load.state().totals;
         // A request can also fail before it is sent.

@@ -1,0 +1,75 @@
+//! Remembers the ID under which a consumer first saw each topic, and what has become of that topic. It does no I/O.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use towpath_librdkafka::{TopicDescription, TopicDescriptions};
+
+/// The state of the topic that the consumer first saw under a name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TopicState {
+    Exists,
+    /// One description lacked it, which also happens if a broker has not learned of a new topic yet.
+    Missing,
+    Deleted,
+    Recreated,
+}
+
+type Topics = HashMap<String, (TopicDescription, TopicState)>;
+
+/// Every topic that was ever subscribed to, because librdkafka can remember a topic as long. Clones share the content.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Identities(Arc<Mutex<Topics>>);
+
+impl Identities {
+    pub(crate) fn note_found(&self, found: &TopicDescriptions) {
+        let mut topics = self.lock();
+        for (name, found) in found {
+            let (known, state) = topics.entry(name.clone()).or_insert((*found, TopicState::Exists));
+            if *state == TopicState::Recreated || known.id.contradicts(found.id) {
+                *state = TopicState::Recreated;
+            } else {
+                (*known, *state) = (*found, TopicState::Exists);
+            }
+        }
+    }
+
+    /// Notes that a description lacked the selected topics.
+    pub(crate) fn note_missing(&self, is_missing: impl Fn(&str) -> bool) {
+        for (_, (_, state)) in self.lock().iter_mut().filter(|(name, _)| is_missing(name)) {
+            *state = match *state {
+                TopicState::Exists => TopicState::Missing,
+                TopicState::Missing | TopicState::Deleted => TopicState::Deleted,
+                TopicState::Recreated => TopicState::Recreated,
+            };
+        }
+    }
+
+    /// Returns the names of the topics in this state, sorted.
+    pub(crate) fn names(&self, wanted: TopicState) -> Vec<String> {
+        let topics = self.lock();
+        let selected = topics.iter().filter(|(_, (_, state))| *state == wanted);
+        let mut names = Vec::from_iter(selected.map(|(name, _)| name.clone()));
+        names.sort_unstable();
+        names
+    }
+
+    /// A topic that was never described counts as existing.
+    pub(super) fn state(&self, topic: &str) -> TopicState {
+        self.lock()
+            .get(topic)
+            .map_or(TopicState::Exists, |(_, state)| *state)
+    }
+
+    pub(super) fn id(&self, topic: &str) -> Option<String> {
+        self.lock().get(topic)?.0.id.to_hex()
+    }
+
+    pub(super) fn partition_count(&self, topic: &str) -> Option<usize> {
+        Some(self.lock().get(topic)?.0.partitions)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Topics> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
