@@ -1,5 +1,6 @@
 //! The tree of commands, and their dispatch. Each command has a module with its arguments and its implementation.
 
+mod acknowledge;
 mod apply;
 mod backfill;
 mod backup;
@@ -41,6 +42,7 @@ mod worker;
 
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
 
+use self::acknowledge::AcknowledgeArgs;
 use self::apply::ApplyArgs;
 use self::backfill::BackfillArgs;
 use self::config::ConfigCommand;
@@ -132,6 +134,8 @@ pub(crate) enum Command {
     /// copy is equal, 1 if it differs, and 2 if the verification is inconclusive, is cancelled or fails. Ctrl-C cancels it.
     #[command(after_help = verify::EXAMPLES)]
     Verify(VerifyArgs),
+    /// Accepts a connector's known loss without repairing it (Towpath only)
+    Acknowledge(AcknowledgeArgs),
     /// Compares a connector's configuration with a file, or two of its revisions
     Diff(DiffArgs),
     /// Lists the configuration history of a connector (Towpath only)
@@ -359,6 +363,7 @@ async fn with_cluster(
         Command::Apply(args) => apply::run(session, &args).await,
         Command::Replicate(args) => Box::pin(replicate::run(session, &args)).await,
         Command::Verify(args) => Box::pin(verify::run(session, &args)).await,
+        Command::Acknowledge(args) => acknowledge::run(session, &args).await,
         Command::Diff(args) => diff::run(session, &args).await,
         Command::History(args) => history::list(session, &args).await,
         Command::Rollback(args) => history::roll_back(session, &args).await,

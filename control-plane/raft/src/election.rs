@@ -65,6 +65,9 @@ pub(crate) struct PreVoteAnswer {
     /// The node records the verification steps of command origins. Older versions omit this field.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) keeps_verifications: bool,
+    /// The node records known loss, backfill requests and behavior versions. Older versions omit this field.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) keeps_losses: bool,
 }
 
 /// Tracks when this node last heard from a leader, and which candidate it granted a pre-vote.
@@ -165,6 +168,7 @@ pub(crate) fn answer(raft: &Raft, timer: &ElectionTimer, asked: &PreVote) -> Pre
         keeps_runs: true,
         keeps_user_state: true,
         keeps_verifications: true,
+        keeps_losses: true,
     }
 }
 

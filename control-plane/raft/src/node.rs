@@ -417,6 +417,10 @@ impl ClusterStore for RaftStore {
         self.unsupported.keeps_runs()
     }
 
+    fn keeps_losses(&self) -> bool {
+        self.unsupported.keeps_losses()
+    }
+
     fn keeps_verifications(&self) -> bool {
         self.unsupported.keeps_verifications()
     }

@@ -5,8 +5,8 @@
 //! is assumed to support events, because during an upgrade it restarts with the new version. If it restarts with the
 //! old version, it only misses some events.
 //!
-//! The origin's `keeps_history` flag, its notices and its user state are handled in the same way. The steps of runs
-//! and verifications are not stripped: the leader starts none while a member lacks them.
+//! Later fields of the origin are handled in the same way. The steps of runs, verifications and known loss are not
+//! stripped: the leader starts none while a member lacks them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -32,6 +32,7 @@ pub(crate) struct Unsupported {
     runs: AtomicBool,
     user_state: AtomicBool,
     verifications: AtomicBool,
+    losses: AtomicBool,
 }
 
 impl Unsupported {
@@ -44,6 +45,10 @@ impl Unsupported {
         if self.user_state.load(Ordering::Relaxed) {
             origin.user_state = None;
         }
+        if !self.keeps_losses() {
+            origin.backfill = None;
+            origin.behavior_version = None;
+        }
         (!self.events.load(Ordering::Relaxed)).then(|| Box::new(origin))
     }
 
@@ -55,6 +60,10 @@ impl Unsupported {
         !self.verifications.load(Ordering::Relaxed)
     }
 
+    pub(crate) fn keeps_losses(&self) -> bool {
+        !self.losses.load(Ordering::Relaxed)
+    }
+
     /// Updates the flags from the members' responses. Returns whether any flag changed.
     fn note(&self, answers: &[(u64, Option<PreVoteAnswer>)]) -> bool {
         let events = !members::all_can(answers, |answer| answer.keeps_events);
@@ -62,14 +71,16 @@ impl Unsupported {
         let runs = !members::all_can(answers, |answer| answer.keeps_runs);
         let user_state = !members::all_can(answers, |answer| answer.keeps_user_state);
         let verifications = !members::all_can(answers, |answer| answer.keeps_verifications);
+        let losses = !members::all_can(answers, |answer| answer.keeps_losses);
         let before = (
             self.events.swap(events, Ordering::Relaxed),
             self.history.swap(history, Ordering::Relaxed),
             self.runs.swap(runs, Ordering::Relaxed),
             self.user_state.swap(user_state, Ordering::Relaxed),
             self.verifications.swap(verifications, Ordering::Relaxed),
+            self.losses.swap(losses, Ordering::Relaxed),
         );
-        before != (events, history, runs, user_state, verifications)
+        before != (events, history, runs, user_state, verifications, losses)
     }
 }
 
@@ -130,6 +141,20 @@ mod tests {
                 ..Origin::default()
             };
             assert_eq!(unsupported.strip(origin).unwrap().user_state, expected);
+        }
+    }
+
+    #[test]
+    fn behavior_version_is_not_logged_until_all_nodes_support_it() {
+        let unsupported = Unsupported::default();
+        for (more, expected) in [("", None), (r#","keeps_losses":true"#, Some(2))] {
+            let answer = format!(r#"{{"granted":false,"keeps_events":true{more}}}"#);
+            unsupported.note(&[(2, serde_json::from_str(&answer).unwrap())]);
+            let origin = Origin {
+                behavior_version: Some(2),
+                ..Origin::default()
+            };
+            assert_eq!(unsupported.strip(origin).unwrap().behavior_version, expected);
         }
     }
 

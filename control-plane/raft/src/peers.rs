@@ -127,6 +127,7 @@ impl Peer {
                 keeps_runs: false,
                 keeps_user_state: false,
                 keeps_verifications: false,
+                keeps_losses: false,
             }),
             answer => self.answer(answer).await,
         }

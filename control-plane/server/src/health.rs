@@ -19,12 +19,14 @@ use towpath_types::{ConnectorName, UnitId, WorkerId};
 use towpath_wire::v1;
 
 use self::differences::Unresolved;
-pub(crate) use self::observations::Observations;
 use self::observations::Observed;
+pub(crate) use self::observations::{MAX_TEXT_BYTES, Observations};
 pub(crate) use self::text::truncated;
 use self::verdict::{Evidence, UnitEvidence, verdict};
 pub(crate) use self::verdict::{UNAVAILABLE, UNRESOLVED_REFERENCE};
+use crate::clock::now_ms;
 use crate::conflicts::Conflict;
+use crate::losses::Pipelines;
 use crate::sessions::{Directory, LiveSession};
 
 /// The cluster as the leader knows it now. Create one for each request, so that listing many connectors stays linear.
@@ -34,6 +36,7 @@ pub(crate) struct Verdicts<'a> {
     without_kafka: WithoutKafka,
     conflicts: BTreeMap<ConnectorName, Vec<Conflict>>,
     unresolved: BTreeMap<&'a str, Vec<Unresolved<'a>>>,
+    pipelines: Pipelines<'a>,
     now: Instant,
 }
 
@@ -46,6 +49,7 @@ impl<'a> Verdicts<'a> {
             without_kafka: directory.without_kafka(),
             conflicts: directory.claims.conflicts(state),
             unresolved: differences::by_connector(state),
+            pipelines: Pipelines::new(state),
             now: Instant::now(),
         }
     }
@@ -73,6 +77,10 @@ impl<'a> Verdicts<'a> {
         let obstacle = || self.state.obstacle_given(connector, None, &self.without_kafka);
         let conflicts = self.conflicts.get(name).into_iter().flatten();
         let unresolved = self.unresolved.get(name.as_str()).into_iter().flatten();
+        let mut stored = self.pipelines.reasons((name, connector), &may_view);
+        stored.extend(unresolved.filter_map(|one| one.reason(&may_view)));
+        stored.extend(differences::unverified(self.state, name.as_str(), &may_view));
+        stored.extend(verdict::delayed_backfill(name, connector, now_ms()));
         Some(verdict(Evidence {
             name,
             connector,
@@ -83,7 +91,7 @@ impl<'a> Verdicts<'a> {
             conflicts: conflicts
                 .filter_map(|conflict| conflict.reason(&may_view))
                 .collect(),
-            differences: unresolved.filter_map(|one| one.reason(&may_view)).collect(),
+            stored,
             now: self.now,
         }))
     }

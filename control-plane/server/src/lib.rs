@@ -18,6 +18,7 @@ mod guard;
 mod health;
 mod hop;
 mod leader;
+mod losses;
 mod metrics;
 mod placement;
 mod program;

@@ -14,7 +14,9 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use towpath_raft::{ClusterStore, Reads as _, StoreError};
-use towpath_state::{ClusterState, Command, Origin, Verification, VerificationChange, VerificationCounts};
+use towpath_state::{
+    ClusterState, Command, LossChange, Origin, Verification, VerificationChange, VerificationCounts,
+};
 use towpath_types::{Chain, ConnectorName};
 use towpath_wire::v1;
 
@@ -98,7 +100,7 @@ impl VerificationController {
             return Ok(());
         }
         let changes = self.store.read(decide).await?;
-        propose(&*self.store, changes).await
+        propose(&*self.store, changes, Vec::new()).await
     }
 
     /// A follower outlives its verification in the state, because it must tell the worker to stop.
@@ -125,9 +127,14 @@ impl VerificationController {
     }
 }
 
-async fn propose(store: &dyn ClusterStore, verifications: Vec<VerificationChange>) -> Result<(), StoreError> {
+async fn propose(
+    store: &dyn ClusterStore,
+    verifications: Vec<VerificationChange>,
+    losses: Vec<LossChange>,
+) -> Result<(), StoreError> {
     let origin = Origin {
         verifications,
+        losses,
         ..automatic_origin()
     };
     store.propose_from(Command::no_op(), origin).await.map(drop)

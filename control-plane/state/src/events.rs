@@ -11,7 +11,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use towpath_types::{ConnectorName, Revision, TargetState, TaskNumber};
 
-use crate::{ClusterState, RunChange, VerificationChange};
+use crate::{ClusterState, LossChange, PendingBackfill, RunChange, VerificationChange};
 
 /// The maximum number of events kept per connector. The same limit applies to all worker events together.
 pub const MAX_EVENTS_PER_CONNECTOR: usize = 100;
@@ -26,8 +26,8 @@ const MAX_TASKS: usize = 100;
 /// The estimated size of an event without its strings.
 const EVENT_OVERHEAD_BYTES: usize = 200;
 
-/// Metadata stored next to a command in the Raft log: when it was proposed and by whom. It is used only for events, the
-/// configuration history, runs and verifications.
+/// Metadata stored next to a command in the Raft log: when it was proposed and by whom. It also carries the changes that
+/// an older node may ignore, because no command's outcome depends on them.
 ///
 /// Log entries without an origin produce no events. Older versions ignore it and keep no events.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,6 +60,15 @@ pub struct Origin {
     /// Changes to the verifications of sources, applied if the command is accepted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub verifications: Vec<VerificationChange>,
+    /// Changes to the known loss of connectors, applied if the command is accepted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub losses: Vec<LossChange>,
+    /// The request for which a `SetTargetState` stops its connector. Dropped while a node of an older version is a member.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backfill: Option<Arc<PendingBackfill>>,
+    /// The behavior version of a connector that a `PutConnector` creates. Dropped like `backfill`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub behavior_version: Option<u32>,
 }
 
 /// An event that the proposer describes, because it cannot be derived from the command. Its kind is a string, so adding

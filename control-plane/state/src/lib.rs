@@ -44,6 +44,7 @@ mod identity;
 mod index;
 mod kafka_offsets;
 mod loads;
+mod losses;
 mod model;
 mod offsets;
 mod outcome;
@@ -71,8 +72,10 @@ pub use history::{ConfigRevision, Submission};
 pub use identity::ClusterIdentity;
 pub use kafka_offsets::KafkaOffsets;
 pub use loads::{Loads, Pace, Usage};
+pub use losses::{Gap, GapScope, Loss, LossChange, LossStep, LossText, Losses, MAX_GAPS};
 pub use model::{
-    Connector, Holder, Leaving, LoggerLevel, LoggerSetting, Pin, Plugin, Task, Unit, UnitStatus, Worker,
+    Connector, Holder, Leaving, LoggerLevel, LoggerSetting, PendingBackfill, Pin, Plugin, Task, Unit,
+    UnitStatus, Worker,
 };
 pub use offsets::{JsonTextError, SourceOffset, SourceOffsets, SourcePartition};
 pub use outcome::{Applied, ApplyError, Detail, Outcome, Stale};

@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use towpath_types::{
-    ConnectorConfig, ConnectorKind, Epoch, Implementation, PluginKind, ProcessId, RateLimit, Revision,
-    SessionId, TargetState, UnitState, UnknownWord, WorkerId,
+    BEHAVIOR_VERSION, ConnectorConfig, ConnectorKind, Epoch, Implementation, PluginKind, ProcessId,
+    RateLimit, Revision, SessionId, TargetState, UnitState, UnknownWord, WorkerId,
 };
 
-use crate::Runs;
 use crate::history::History;
+use crate::{Caller, Losses, Runs};
 
 const JAVA_HOST: &str = "java.host";
 const CONNECTOR_VERSION: &str = "connector.plugin.version";
@@ -56,6 +56,28 @@ pub struct Connector {
     pub(crate) history: Option<Arc<History>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) runs: Option<Arc<Runs>>,
+    /// Set at creation. `None` for a connector of an earlier release, which has version 1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub behavior_version: Option<u32>,
+    #[serde(default, skip_serializing_if = "Losses::is_empty")]
+    pub losses: Losses,
+    /// Every change of `target` replaces it, so a new leader cannot undo a later pause, resume or stop.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backfill: Option<Arc<PendingBackfill>>,
+}
+
+/// A backfill request for which the connector is stopped. The leader stores it in the offset and restores `target`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PendingBackfill {
+    pub tables: Vec<String>,
+    pub condition: Option<String>,
+    pub cancel: bool,
+    /// The target state before the request.
+    pub target: TargetState,
+    /// The number of the run that the stop has cancelled.
+    pub run: Option<u64>,
+    pub by: Arc<Caller>,
+    pub requested_ms: u64,
 }
 
 impl Connector {
@@ -67,14 +89,19 @@ impl Connector {
         self.implementation == Some(Implementation::Java)
     }
 
-    /// Returns the configuration with `java.host` added if the connector runs in Java. `config` itself stays as
-    /// submitted, because tools that compare it with their own copy would otherwise resubmit it forever.
+    /// Returns the configuration with its behavior version, and with `java.host` if it runs in Java. `config` itself
+    /// stays as submitted, because tools that compare it with their own copy would otherwise resubmit it forever.
     ///
     /// Rate limits are removed, so that they never enter a task configuration. Workers get their shares separately.
     pub fn config_for_workers(&self) -> Arc<ConnectorConfig> {
         let mut config = Arc::clone(&self.config);
         if self.runs_in_java() && !config.contains_key(JAVA_HOST) {
             Arc::make_mut(&mut config).insert(JAVA_HOST, "shared");
+        }
+        if let Some(version) = self.behavior_version
+            && config.get(BEHAVIOR_VERSION).is_none()
+        {
+            Arc::make_mut(&mut config).insert(BEHAVIOR_VERSION, version.to_string());
         }
         for key in RateLimit::KEYS {
             if config.contains_key(key) {

@@ -18,6 +18,81 @@ pub struct Finding {
     pub fix: String,
     /// The configuration key that the finding is about.
     pub key: Option<String>,
+    /// The missing data that the cluster remembers.
+    pub gaps: Option<Gaps>,
+    /// See [`Self::being_repaired`].
+    pub is_being_repaired: bool,
+    /// See [`Self::needing_resync`].
+    pub needs_resync: bool,
+}
+
+/// Data that is known to be missing or wrong for one cause. The cluster stores each gap until it is repaired, a later
+/// verification finds the data equal, or an operator acknowledges it. The gaps of a notice are not stored.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Gaps {
+    /// A stable name, such as `reload`. The gaps of one cause share one reason in the verdict.
+    pub cause: &'static str,
+    /// What the plugin reports about the gaps.
+    pub state: GapState,
+    /// The gaps.
+    pub items: Vec<Gap>,
+}
+
+/// What a plugin reports about [`Gaps`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GapState {
+    /// See [`Finding::with_gaps`].
+    Detected,
+    /// See [`Finding::with_tracked_gaps`].
+    Tracked,
+    /// See [`Finding::repaired`].
+    Repaired,
+}
+
+/// One place that lacks data.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Gap {
+    /// Where the data is missing.
+    pub scope: GapScope,
+    /// Distinguishes this gap from an earlier one with the same cause and scope, for example by a log position. A gap
+    /// that was acknowledged or verified stays cleared until it is reported with another occurrence.
+    pub occurrence: String,
+}
+
+/// Where a [`Gap`] is.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum GapScope {
+    /// Anywhere in the connector's output.
+    Connector,
+    /// A source's table, by the name that a verification uses, such as `public.orders`.
+    Table(String),
+    /// The data of a topic that a sink reads, by its name in Kafka.
+    Topic(String),
+    /// The data of one partition of such a topic.
+    Partition(String, i32),
+}
+
+impl GapScope {
+    /// Returns the table or topic, which is empty for the whole connector, and the partition.
+    pub fn parts(&self) -> (&str, Option<i32>) {
+        match self {
+            Self::Connector => ("", None),
+            Self::Table(name) | Self::Topic(name) => (name, None),
+            Self::Partition(topic, partition) => (topic, Some(*partition)),
+        }
+    }
+}
+
+impl Gap {
+    /// Creates a gap.
+    pub fn new(scope: GapScope, occurrence: impl Into<String>) -> Self {
+        Self {
+            scope,
+            occurrence: occurrence.into(),
+        }
+    }
 }
 
 /// The kind of a [`Finding`].
@@ -36,6 +111,10 @@ pub enum FindingKind {
     Unavailable,
     /// A setting of the connector or of the external system does not do what the user expects.
     Setting,
+    /// Kafka no longer has records that the connector needs.
+    RecordsLost,
+    /// A background check could not run, so other findings may be missing.
+    CheckFailed,
 }
 
 /// How a [`Finding`] affects the verdict.
@@ -63,6 +142,9 @@ impl Finding {
             message: message.into(),
             fix: fix.into(),
             key: None,
+            gaps: None,
+            is_being_repaired: false,
+            needs_resync: false,
         }
     }
 
@@ -72,10 +154,59 @@ impl Finding {
         self
     }
 
+    /// Marks the finding as a loss that the cluster remembers, even after the plugin stops reporting it. This implies
+    /// [`Self::needing_resync`].
+    pub fn with_gaps(self, cause: &'static str, gaps: impl IntoIterator<Item = Gap>) -> Self {
+        self.with_gap_state(cause, GapState::Detected, gaps)
+            .needing_resync()
+    }
+
+    /// Like [`Self::with_gaps`], for a source task that keeps the gaps in its offset and reports them until they are
+    /// repaired. A gap is cleared when the task omits it after a successful poll, unless the task reports
+    /// [`FindingKind::Unavailable`].
+    pub fn with_tracked_gaps(self, cause: &'static str, gaps: impl IntoIterator<Item = Gap>) -> Self {
+        self.with_gap_state(cause, GapState::Tracked, gaps)
+    }
+
+    /// Marks gaps that a backfill cannot repair, because deletes may be missing. The verdict prints the commands that
+    /// repair the copy before the finding's own fix, and only a verification with the copy's sink clears them.
+    pub fn needing_resync(mut self) -> Self {
+        self.needs_resync = true;
+        self
+    }
+
+    /// Marks a problem that the task is repairing. The task's trace omits it, because clients take a trace for a stall.
+    pub fn being_repaired(mut self) -> Self {
+        self.is_being_repaired = true;
+        self
+    }
+
+    /// Reports that the gaps with this cause and these scopes are repaired, whatever their occurrences. It takes effect
+    /// once for each occurrence given here, and the verdict does not show it.
+    pub fn repaired(cause: &'static str, gaps: impl IntoIterator<Item = Gap>) -> Self {
+        let finding = Self::new(FindingKind::NeedsBackfill, Severity::Notice, "", "");
+        finding.with_gap_state(cause, GapState::Repaired, gaps)
+    }
+
+    fn with_gap_state(
+        mut self,
+        cause: &'static str,
+        state: GapState,
+        gaps: impl IntoIterator<Item = Gap>,
+    ) -> Self {
+        let items = Vec::from_iter(gaps);
+        self.gaps = Some(Gaps { cause, state, items });
+        self
+    }
+
     /// Whether the connector's output lacks data of its source. Such a finding fails a run that has caught up.
     pub fn means_missing_data(&self) -> bool {
-        use FindingKind::{IncompleteCopy, MissingInput, NeedsBackfill};
-        self.severity > Severity::Notice && matches!(self.kind, MissingInput | NeedsBackfill | IncompleteCopy)
+        use FindingKind::{IncompleteCopy, MissingInput, NeedsBackfill, RecordsLost};
+        self.severity > Severity::Notice
+            && matches!(
+                self.kind,
+                MissingInput | NeedsBackfill | IncompleteCopy | RecordsLost
+            )
     }
 }
 
@@ -98,6 +229,8 @@ impl FindingKind {
             Self::RetainedLog => "retained-log",
             Self::Unavailable => "unavailable",
             Self::Setting => "setting",
+            Self::RecordsLost => "records-lost",
+            Self::CheckFailed => "check-failed",
         }
     }
 }

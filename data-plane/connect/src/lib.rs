@@ -36,7 +36,7 @@ pub use connector::ConnectorContext;
 pub use converter::{Converter, ConverterRole, HeaderConverter, Lookup, RawHeader, SchemaAndValue};
 pub use data::{Decimal, Field, Map, Schema, SchemaBuilder, SchemaRef, Struct, Type, Value};
 pub use error::{ConnectorError, ErrorKind, Result};
-pub use finding::{Finding, FindingKind, Severity};
+pub use finding::{Finding, FindingKind, Gap, GapScope, GapState, Gaps, Severity};
 pub use offset::{OffsetMap, OffsetValue};
 pub use pattern::Pattern;
 pub use plugin::{KAFKA_CONNECT_VERSION, Plugin, PluginFactory, PluginKind};

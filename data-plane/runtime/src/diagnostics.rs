@@ -4,6 +4,8 @@
 
 mod catch_up;
 mod findings;
+mod gap_queue;
+mod gaps;
 mod progress;
 mod requests;
 mod runs;
@@ -29,6 +31,9 @@ pub use self::catch_up::RunGoal;
 pub(crate) use self::findings::FINDINGS_INTERVAL;
 use self::findings::Observed;
 pub use self::findings::{UnitFinding, UnitFindings};
+pub use self::gap_queue::{GapGroup, GapQueue, GapReport};
+pub(crate) use self::gaps::Listing;
+use self::gaps::QueuedGaps;
 use self::progress::Progress;
 pub(crate) use self::progress::{NO_PROGRESS_AFTER, NoProgress};
 use self::requests::TaskRequests;
@@ -54,6 +59,7 @@ pub struct Diagnostics {
     units: Mutex<HashMap<UnitId, Weak<UnitHistory>>>,
     connector_starts: Arc<Starts>,
     task_starts: Arc<Starts>,
+    gap_queue: Arc<GapQueue>,
 }
 
 /// A snapshot of the diagnostics of one connector instance or task.
@@ -164,6 +170,7 @@ pub struct UnitHistory {
     times: Mutex<StateTimes>,
     /// Start counters, shared by all connectors or by all tasks.
     starts: Arc<Starts>,
+    gap_queue: Arc<GapQueue>,
 }
 
 /// The time that the unit has spent in each state.
@@ -188,6 +195,7 @@ struct State {
     skips: Skips,
     progress: Progress,
     observed: Observed,
+    gaps: QueuedGaps,
     record_errors: VecDeque<RecordError>,
     record_error_count: u64,
 }
@@ -215,6 +223,10 @@ impl Diagnostics {
         history
             .map(|history| history.requested_tasks.send_replace(Some(tasks)))
             .is_some()
+    }
+
+    pub fn gap_queue(&self) -> &Arc<GapQueue> {
+        &self.gap_queue
     }
 
     /// Start counters for connector instances on this worker.
@@ -249,6 +261,7 @@ impl Diagnostics {
                 paused: Duration::ZERO,
                 is_starting: false,
             }),
+            gap_queue: Arc::clone(&self.gap_queue),
             starts: Arc::clone(match unit {
                 UnitId::Connector(_) => &self.connector_starts,
                 UnitId::Task(..) => &self.task_starts,

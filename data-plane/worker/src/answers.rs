@@ -140,7 +140,7 @@ impl Answering {
         match request.request {
             Some(Question::Validate(question)) => self.validate(question, deadline).await,
             Some(Question::CheckSettings(question)) => self.check_settings(question),
-            Some(Question::ReadClaims(question)) => self.read_claims(question),
+            Some(Question::ReadClaims(question)) => self.read_claims(question).await,
             Some(Question::GroupOffsets(question)) => {
                 let config = config_map(question.config.unwrap_or_default());
                 let answer = self.group_offsets(&question.connector, &config);

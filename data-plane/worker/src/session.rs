@@ -4,6 +4,7 @@
 mod assigned;
 mod departure;
 mod encode;
+mod gaps;
 mod health;
 mod lease;
 mod limits;
@@ -34,6 +35,7 @@ use crate::outbox::Outbox;
 use crate::reconcile::{Departure, Wanted};
 pub(crate) use assigned::Assigned;
 pub(crate) use encode::{config_map, json, kept_offsets, saved_topics, tenant};
+use gaps::GapReporter;
 pub(crate) use health::HealthReporter;
 use lease::Lease;
 pub(crate) use lease::Term;
@@ -281,14 +283,8 @@ impl Session {
             units = held.len(),
             "registered with the control plane"
         );
-        self.outputs.membership.registered(endpoint);
-        self.outputs.registered.send_replace(true);
-        self.outputs
-            .control_plane
-            .send_replace(open::for_users(&self.dialer, endpoint));
-        self.assigned = Assigned::default();
-        self.answers.forget();
-        self.health.begin_session(&registered);
+        self.mark_registered(endpoint);
+        let mut gaps = self.health.begin_session(&registered);
         let lease = Lease::new(Duration::from_millis(u64::from(registered.lease_ms)), first_sent);
         let mut stream = Stream::new(outgoing, lease, registered.takes_parts);
         stream.kafka_state(self.kafka_error.borrow_and_update().clone());
@@ -306,7 +302,7 @@ impl Session {
                     let message = message
                         .map_err(|status| SessionError::from_status(endpoint, status))?
                         .ok_or(SessionError::Closed)?;
-                    self.receive(&mut stream, message)?;
+                    self.receive(&mut stream, &mut gaps, message)?;
                 }
                 _tick = heartbeat.tick() => self.heartbeat(&mut stream),
                 room = stream.room(), if stream.has_messages() => {
@@ -314,7 +310,8 @@ impl Session {
                 }
                 // Announce the departure while the session keeps running, because stopping tasks still have to commit.
                 () = &mut announced, if !departure.noted.is_cancelled() => {}
-                () = self.outbox.news(), if stream.is_free() => self.take_news(&mut stream),
+                () = self.outbox.news(), if stream.is_free() => self.take_news(&mut stream, gaps.take()),
+                reports = gaps.next(), if stream.is_free() => stream.enqueue_each(reports),
                 answer = self.answers.next() => stream.enqueue(FromWorker::Answer(answer)),
                 report = self.limits.next(), if stream.is_free() => stream.enqueue(report),
                 reports = self.health.next(), if stream.is_free() => stream.enqueue_each(reports),
@@ -329,16 +326,28 @@ impl Session {
                 Ok(()) = self.plugins.changed(), if !stream.has_commit_in_flight() => return Ok(Ended::PluginsChanged),
                 // Treat the connection as dead if no heartbeat is acknowledged within one lease period.
                 () = stream.silent_for_too_long() => return Err(SessionError::Closed),
-                () = stop.cancelled() => return self.leave(stream, incoming).await,
+                () = stop.cancelled() => return self.leave(stream, gaps, incoming).await,
             }
         }
+    }
+
+    fn mark_registered(&mut self, endpoint: &str) {
+        self.outputs.membership.registered(endpoint);
+        self.outputs.registered.send_replace(true);
+        self.outputs
+            .control_plane
+            .send_replace(open::for_users(&self.dialer, endpoint));
+        self.assigned = Assigned::default();
+        self.answers.forget();
     }
 
     fn heartbeat(&self, stream: &mut Stream) {
         stream.heartbeat(self.identity.kafka_cluster_id.get().cloned().unwrap_or_default());
     }
 
-    fn take_news(&self, stream: &mut Stream) {
+    /// The gaps are sent first, so that they are stored before the offsets past them.
+    fn take_news(&self, stream: &mut Stream, gaps: Vec<FromWorker>) {
+        stream.enqueue_each(gaps);
         stream.enqueue_all(self.outbox.take(stream.has_commit_in_flight()));
     }
 
@@ -346,22 +355,29 @@ impl Session {
     async fn leave(
         &mut self,
         mut stream: Stream,
+        gaps: GapReporter,
         mut incoming: tonic::Streaming<v1::ControlMessage>,
     ) -> Result<Ended, SessionError> {
-        self.take_news(&mut stream);
+        self.take_news(&mut stream, gaps.finish());
         stream.send_last(FromWorker::Goodbye(v1::Goodbye {})).await?;
         // The control plane closes the stream once `Goodbye` is written. Ignore any other messages.
         while let Ok(Some(_late)) = incoming.message().await {}
         Ok(Ended::Left)
     }
 
-    fn receive(&mut self, stream: &mut Stream, message: v1::ControlMessage) -> Result<(), SessionError> {
+    fn receive(
+        &mut self,
+        stream: &mut Stream,
+        gaps: &mut GapReporter,
+        message: v1::ControlMessage,
+    ) -> Result<(), SessionError> {
         let Some(message) = message.message else {
             return Ok(());
         };
         match message {
             FromControlPlane::Registered(_) | FromControlPlane::Confirm(_) => {}
             FromControlPlane::RateShares(shares) => self.limits.apply(shares),
+            FromControlPlane::GapReportHandled(response) => gaps.handle(response)?,
             FromControlPlane::HeartbeatAck(ack) => {
                 self.outputs.membership.heartbeat_acknowledged();
                 if stream.heartbeat_answered(ack.sequence) {

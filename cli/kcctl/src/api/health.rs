@@ -1,16 +1,17 @@
-//! Reads health verdicts. Kafka Connect and older Towpath versions have none.
+//! Reads health verdicts, and acknowledges known loss. Kafka Connect and older Towpath versions have neither.
 
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
+use serde_json::json;
 use serde_json::value::RawValue;
-use towpath_rest::health::ConnectorHealth;
+use towpath_rest::health::{AcknowledgeLoss, ConnectorHealth, LossAcknowledged};
 use towpath_wire::v1;
 use towpath_wire::v1::verdicts_client::VerdictsClient;
 
 use super::ApiError;
 use super::cluster::Cluster;
-use super::grpc::{Client, MAX_ANSWER_BYTES, TracedChannel};
+use super::grpc::{Client, MAX_ANSWER_BYTES, TracedChannel, map_unsupported};
 use super::rest::{Rest, connector_path};
 
 /// Verdicts by connector name.
@@ -37,6 +38,31 @@ impl Cluster {
                 answer.map(|health| Some(health.into()))
             }
         })
+    }
+
+    /// Returns the number of losses that were cleared.
+    pub(crate) async fn acknowledge_loss(&self, name: &str, inputs: Vec<String>) -> Result<u64, ApiError> {
+        const WHAT: &str = "acknowledging a loss";
+        match self {
+            Self::Rest(rest) => {
+                let (path, body) = (
+                    connector_path(name, "/health/acknowledge"),
+                    json!(AcknowledgeLoss { inputs }),
+                );
+                let answer = rest.post::<LossAcknowledged>(&path, &body).await;
+                Ok(answer
+                    .map_err(|error| rest.map_unsupported(error, WHAT))?
+                    .acknowledged)
+            }
+            Self::Grpc(grpc) => {
+                let request = v1::AcknowledgeLossRequest {
+                    name: name.into(),
+                    inputs,
+                };
+                let answer = grpc.ask(VerdictsClient::acknowledge, request).await;
+                Ok(answer.map_err(|error| map_unsupported(error, WHAT))?.acknowledged)
+            }
+        }
     }
 
     /// Returns the verdicts of all connectors that the user may see, with one request.

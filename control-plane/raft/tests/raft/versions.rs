@@ -134,7 +134,7 @@ async fn events_are_recorded_only_if_all_nodes_support_them() {
     let group = Group::of_three(|_| {}).await;
     let leader = group.store(group.leader().await);
     assert_eq!(events_after(leader, "1").await, 1);
-    assert!(leader.keeps_runs() && leader.keeps_verifications());
+    assert!(leader.keeps_runs() && leader.keeps_verifications() && leader.keeps_losses());
     group.everywhere("orders", "1").await;
     for node in 1..=3 {
         assert_eq!(group.store(node).read_local(|state| state.events().len()), 1);
@@ -148,7 +148,7 @@ async fn events_are_recorded_only_if_all_nodes_support_them() {
     let mut kept = events_after(leader, "0").await;
     wait_until("the leader to notice it", async || {
         let before = std::mem::replace(&mut kept, events_after(leader, "x").await);
-        before == kept && !leader.keeps_runs() && !leader.keeps_verifications()
+        before == kept && !leader.keeps_runs() && !leader.keeps_verifications() && !leader.keeps_losses()
     })
     .await;
     group.stop().await;

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use tonic::{Request, Response};
-use towpath_rest::health::ConnectorHealth;
+use towpath_rest::health::{AcknowledgeLoss, ConnectorHealth, LossAcknowledged};
 use towpath_wire::v1;
 use towpath_wire::v1::verdicts_server::Verdicts;
 
@@ -12,7 +12,8 @@ use crate::app::App;
 use crate::error::ApiError;
 use crate::grpc::{GrpcApi, GrpcResult};
 use crate::guard::Need;
-use crate::guard::Role::Viewer;
+use crate::guard::Role::{Operator, Viewer};
+use crate::rest::query::bad_query;
 use crate::rest::reply;
 
 pub(super) fn operations() -> Vec<Operation> {
@@ -29,6 +30,22 @@ pub(super) fn operations() -> Vec<Operation> {
             )
             .error(404, NO_CONNECTOR),
         Operation::new("connector.list", Need::Anywhere(Viewer)).grpc("Verdicts/List"),
+        Operation::audited("connector.acknowledge", Need::Connector(Operator))
+            .grpc("Verdicts/Acknowledge")
+            .rest(
+                "POST /connectors/{name}/health/acknowledge",
+                "acknowledgeLoss",
+                acknowledge,
+            )
+            .summary("Accept a connector's known loss without repairing it")
+            .not_in_kafka_connect()
+            .body::<AcknowledgeLoss>()
+            .returns::<LossAcknowledged>(200, "The loss no longer affects the verdict or runs.")
+            .error(
+                400,
+                "The body is invalid, or names an input without a known loss.",
+            )
+            .error(404, NO_CONNECTOR),
     ]
 }
 
@@ -36,6 +53,17 @@ async fn get(call: Call) -> Answer {
     Ok(reply::ok(&ConnectorHealth::from(
         call.app.verdict(&call.name).await?,
     )))
+}
+
+async fn acknowledge(call: Call) -> Answer {
+    let request = if call.body.is_empty() {
+        AcknowledgeLoss::default()
+    } else {
+        serde_json::from_slice(&call.body)
+            .map_err(|error| bad_query(format!("The body is not an acknowledgement: {error}")))?
+    };
+    let acknowledged = call.app.acknowledge_loss(&call.name, &request.inputs).await?;
+    Ok(reply::ok(&LossAcknowledged { acknowledged }))
 }
 
 /// Returns the verdicts that the caller may view, for the routes that list connectors.
@@ -51,6 +79,16 @@ impl Verdicts for GrpcApi {
     async fn get(&self, request: Request<v1::GetVerdictRequest>) -> GrpcResult<v1::ConnectorHealth> {
         let app = self.app_for(&request)?;
         Ok(Response::new(app.verdict(&request.get_ref().name).await?))
+    }
+
+    async fn acknowledge(
+        &self,
+        request: Request<v1::AcknowledgeLossRequest>,
+    ) -> GrpcResult<v1::AcknowledgeLossResponse> {
+        let app = self.app_for(&request)?;
+        let v1::AcknowledgeLossRequest { name, inputs } = request.into_inner();
+        let acknowledged = app.acknowledge_loss(&name, &inputs).await?;
+        Ok(Response::new(v1::AcknowledgeLossResponse { acknowledged }))
     }
 
     async fn list(&self, request: Request<v1::ListVerdictsRequest>) -> GrpcResult<v1::ListVerdictsResponse> {

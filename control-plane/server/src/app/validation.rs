@@ -6,7 +6,9 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 use towpath_raft::Reads as _;
 use towpath_state::ClusterState;
-use towpath_types::{ConnectorConfig, ConnectorKind, ConnectorName, Implementation};
+use towpath_types::{
+    BEHAVIOR_VERSION, ConnectorConfig, ConnectorKind, ConnectorName, Implementation, LATEST_BEHAVIOR_VERSION,
+};
 use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
 use towpath_wire::v1::{ResourceClaim, ValidateConfig, ValidationAnswer};
@@ -125,6 +127,15 @@ impl App {
         Ok(answer)
     }
 
+    /// The behavior version that the connector has, or would be created with. `towpath standalone` creates the connectors
+    /// from its files on every start, so they get none: an upgrade must not change them.
+    pub(super) fn behavior_version(&self, name: &str) -> Option<u32> {
+        let store = &self.node.store;
+        let stored = store.read_local(|state| Some(state.connector(name)?.behavior_version));
+        let gets_latest = self.node.embedding.is_started() && store.keeps_losses();
+        stored.unwrap_or(gets_latest.then_some(LATEST_BEHAVIOR_VERSION))
+    }
+
     async fn validate_accepting(
         &self,
         name: &str,
@@ -140,8 +151,14 @@ impl App {
             .node
             .store
             .read_local(|state| kept_implementation(state, name, class, config));
+        let mut versioned = config.clone();
+        if let Some(version) = self.behavior_version(name)
+            && config.get(BEHAVIOR_VERSION).is_none()
+        {
+            versioned.insert(BEHAVIOR_VERSION, version.to_string());
+        }
         let request = Request::Validate(ValidateConfig {
-            config: Some(config.into()),
+            config: Some((&versioned).into()),
             implementation: kept.map(|kept| kept.to_string()).unwrap_or_default(),
             accepted_keys: accepted_keys.to_vec(),
         });

@@ -1,12 +1,17 @@
-//! The health verdicts that a caller may read. Viewers can read traces and warnings, so no reason is masked.
+//! The health verdicts that a caller may read, and acknowledgements of known loss. Viewers can read traces and
+//! warnings, so no reason is masked.
 
-use towpath_state::ClusterState;
+use std::collections::BTreeSet;
+
+use http::StatusCode;
+use towpath_state::{ClusterState, Command, Difference, KeyChange, LossChange, LossStep, Notice, Origin};
 use towpath_types::ConnectorName;
 use towpath_wire::v1;
 
-use super::App;
+use super::{App, unexpected};
 use crate::error::ApiError;
 use crate::health::Verdicts;
+use crate::losses::listed;
 
 impl App {
     pub(crate) async fn verdict(&self, name: &str) -> Result<v1::ConnectorHealth, ApiError> {
@@ -26,6 +31,74 @@ impl App {
             self.verdicts_of(state, visible)
         })
         .await
+    }
+
+    /// Clears the open gaps of these tables or topics, or of all if `inputs` is empty. Returns their number.
+    pub(crate) async fn acknowledge_loss(&self, name: &str, inputs: &[String]) -> Result<u64, ApiError> {
+        let found = self.read(|state| {
+            Some((
+                state.connector_info(name)?.name.clone(),
+                state.connector(name)?.losses.clone(),
+            ))
+        });
+        let (connector, losses) = found
+            .await?
+            .ok_or_else(|| ApiError::ConnectorNotFound(name.to_owned()))?;
+        let inputs = BTreeSet::from_iter(inputs);
+        // Cleared gaps count as known, so that a repeated request succeeds.
+        let known = BTreeSet::from_iter(
+            losses
+                .all()
+                .flat_map(|loss| loss.gaps.keys())
+                .map(|scope| &scope.name),
+        );
+        if let Some(unknown) = inputs.difference(&known).next() {
+            return Err(ApiError::Refused {
+                status: StatusCode::BAD_REQUEST,
+                message: format!(
+                    "\"{unknown}\" has no known loss in connector {name}: name a table or topic from its verdict, or \
+                     none to acknowledge all"
+                ),
+            });
+        }
+        let (mut ids, mut changes) = (BTreeSet::new(), Vec::new());
+        for loss in losses.all() {
+            let gaps = Vec::from_iter(
+                loss.open_gaps()
+                    .filter(|(scope, _)| inputs.is_empty() || inputs.contains(&scope.name)),
+            );
+            ids.extend(gaps.iter().map(|(_, gap)| gap.id));
+            changes.extend((!gaps.is_empty()).then(|| KeyChange {
+                key: loss.text.code.clone(),
+                before: Some(listed(gaps.iter().map(|(scope, _)| *scope))),
+                after: None,
+            }));
+        }
+        let count = ids.len() as u64;
+        if count == 0 {
+            return Ok(0);
+        }
+        let notice = |change: &KeyChange| {
+            let reason = format!("{}: {}", change.key, change.before.as_deref().unwrap_or_default());
+            Notice::for_connector("LOSS_ACKNOWLEDGED", &connector, reason)
+        };
+        let step = LossStep::Clear {
+            ids,
+            verification: None,
+        };
+        let origin = Origin {
+            notices: changes.iter().map(notice).collect(),
+            losses: vec![LossChange { connector, step }],
+            ..self.origin(None)
+        };
+        self.permit.note_difference(|| Difference {
+            changes,
+            ..Difference::default()
+        });
+        self.propose_from(Command::no_op(), origin)
+            .await?
+            .map_err(unexpected)?;
+        Ok(count)
     }
 
     fn verdicts_of<'a>(

@@ -9,6 +9,8 @@ use towpath_types::{
     UnitState, WorkerId,
 };
 
+use crate::losses::task_trace;
+
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct ConnectorView {
     pub(crate) name: ConnectorName,
@@ -77,6 +79,19 @@ impl StatusView {
             None => obstacle().and_then(|_| Self::never_run(state, name))?,
         };
         view.implementation = shown_implementation(state, name);
+        for (number, task) in &mut view.tasks {
+            if matches!(task.state, UnitState::Running | UnitState::Paused)
+                && let Some(loss) = task_trace(connector, *number)
+            {
+                let lines = task
+                    .trace
+                    .as_deref()
+                    .map(str::trim_end)
+                    .into_iter()
+                    .chain([loss.as_str()]);
+                task.trace = Some(Vec::from_iter(lines).join("\n").into());
+            }
+        }
         let is_idle = |status: &UnitStatus| status.state == UnitState::Unassigned;
         let is_waiting = is_idle(&view.connector)
             || view.tasks.len() < connector.tasks.len()

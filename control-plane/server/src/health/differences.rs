@@ -1,10 +1,14 @@
-//! The reason `copy-differs`, which the source and the sink of an unresolved verification have.
+//! The reasons that verifications cause: `copy-differs` for the source and the sink of an unresolved one, and
+//! `unverified` for a source whose scheduled one had no result.
 
 use std::collections::BTreeMap;
 
 use towpath_rest::shell_word;
-use towpath_state::{ClusterState, Verification};
+use towpath_state::{ClusterState, Verification, VerificationOutcome, VerificationRequest};
+use towpath_types::TargetState;
 use towpath_wire::v1::{HealthReason, Severity};
+
+use crate::verifications::{scheduled_request, settings_of};
 
 /// The most tables in a suggested command. With more, it names none and so compares all.
 const MAX_TABLES: usize = 10;
@@ -38,10 +42,17 @@ impl Unresolved<'_> {
         let counts = self.verification.result.as_ref()?.counts;
         let sink = self.verification.request.sink.as_deref();
         let (subject, fix) = if sink.into_iter().chain([self.source]).all(may_view) {
-            let (number, source, command) = (self.verification.number, self.source, self.command());
+            let (number, source) = (self.verification.number, self.source);
+            let command = command(source, &self.verification.request);
+            let repair = match counts.extra {
+                0 => "`--repair` to send their rows again".to_owned(),
+                extra => format!(
+                    "`--repair --delete-extra --max-deletes {extra}` to send their rows again and delete the extra ones"
+                ),
+            };
             (
                 format!("verification {number} of connector \"{source}\""),
-                format!("run `{command}` to list the keys, and add `--repair` to send their rows again"),
+                format!("run `{command}` to list the keys, and add {repair}"),
             )
         } else {
             let fix = "ask an operator of both the source and the sink to run `kcctl verify` again";
@@ -69,16 +80,82 @@ impl Unresolved<'_> {
             ..HealthReason::default()
         })
     }
+}
 
-    fn command(&self) -> String {
-        let request = &self.verification.request;
-        let mut words = vec![shell_word(self.source)];
-        if request.tables.len() <= MAX_TABLES {
-            words.extend(request.tables.iter().map(String::as_str).map(shell_word));
+/// Reports the last scheduled verification if it failed or was inconclusive, until another one has compared what the
+/// schedule names. Nothing can be verified while a connector is paused or stopped, so it is only a notice then.
+pub(super) fn unverified(
+    state: &ClusterState,
+    source: &str,
+    may_view: impl Fn(&str) -> bool,
+) -> Option<HealthReason> {
+    let recent = &state.verifications(source)?.recent;
+    let settings = settings_of(&state.connector(source)?.config).ok()?;
+    settings.schedule.as_ref()?;
+    let wanted = scheduled_request(settings);
+    let is_covered_by = |request: &VerificationRequest| {
+        let has_named =
+            !wanted.tables.is_empty() && wanted.tables.iter().all(|table| request.includes(table));
+        (wanted.sink.is_none() || wanted.sink == request.sink) && (request.tables.is_empty() || has_named)
+    };
+    let mut ended = recent.iter().filter_map(|one| Some((one, one.result.as_ref()?)));
+    let (last, result) = ended.rfind(|(one, result)| match result.outcome {
+        VerificationOutcome::Equal | VerificationOutcome::Different => {
+            one.by.is_none() || is_covered_by(&one.request)
         }
-        if let Some(sink) = &request.sink {
-            words.extend(["--sink".to_owned(), shell_word(sink)]);
+        VerificationOutcome::Inconclusive | VerificationOutcome::Failed => one.by.is_none(),
+        VerificationOutcome::Cancelled => false,
+    })?;
+    let outcome = match result.outcome {
+        VerificationOutcome::Inconclusive => "was inconclusive",
+        VerificationOutcome::Failed => "failed",
+        VerificationOutcome::Equal | VerificationOutcome::Different | VerificationOutcome::Cancelled => {
+            return None;
         }
-        format!("kcctl verify {}", words.join(" "))
+    };
+    let mut message = format!("scheduled verification {} {outcome}", last.number);
+    if let Some(cause) = result
+        .reason
+        .as_ref()
+        .filter(|_| last.request.sink.as_deref().is_none_or(&may_view))
+    {
+        message = format!("{message}: {cause}");
     }
+    let mut fix =
+        "fix the cause, or correct `verify.sink` or `verify.tables`; then wait for the next scheduled time"
+            .to_owned();
+    if wanted.sink.as_deref().is_none_or(&may_view) {
+        fix = format!("{fix}, or run `{}`", command(source, &wanted));
+    }
+    let mut ends = wanted
+        .sink
+        .as_deref()
+        .into_iter()
+        .chain([source])
+        .filter_map(|name| state.connector(name));
+    let is_running = ends.all(|connector| connector.user_state() == TargetState::Running);
+    let severity = if is_running {
+        Severity::Degraded
+    } else {
+        Severity::Notice
+    };
+    Some(HealthReason {
+        code: "unverified".to_owned(),
+        severity: severity.into(),
+        message,
+        fix,
+        since_ms: last.ended_ms.map(u64::cast_signed),
+        ..HealthReason::default()
+    })
+}
+
+fn command(source: &str, request: &VerificationRequest) -> String {
+    let mut words = vec![shell_word(source)];
+    if request.tables.len() <= MAX_TABLES {
+        words.extend(request.tables.iter().map(String::as_str).map(shell_word));
+    }
+    if let Some(sink) = &request.sink {
+        words.extend(["--sink".to_owned(), shell_word(sink)]);
+    }
+    format!("kcctl verify {}", words.join(" "))
 }

@@ -18,7 +18,7 @@ use crate::clock::now_ms;
 /// The most findings kept for a unit. The least severe are dropped.
 pub(super) const MAX_FINDINGS: usize = 20;
 /// The maximum length of a finding's message, and of its fix.
-pub(super) const MAX_TEXT_BYTES: usize = 2_048;
+pub(crate) const MAX_TEXT_BYTES: usize = 2_048;
 /// The maximum length of a finding's code, and of its key.
 const MAX_NAME_BYTES: usize = 256;
 /// How much longer than its previous attempt an automatically restarted unit must run to count as recovered.

@@ -205,7 +205,7 @@ impl Case {
             placement_error: self.placement_error.clone(),
             without_kafka: &self.without_kafka,
             conflicts: self.conflicts.clone(),
-            differences: Vec::new(),
+            stored: Vec::new(),
             now: self.now,
         })
     }

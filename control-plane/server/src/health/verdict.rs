@@ -33,6 +33,8 @@ const CODE_ORDER: [&str; 6] = [
 pub(super) const MAX_REASONS: usize = 50;
 /// How long a RUNNING connector instance may take to generate its tasks.
 const TASK_GENERATION_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a backfill request may keep its connector stopped.
+const BACKFILL_TIMEOUT_MS: u64 = 15_000;
 
 /// Everything that the verdict of one connector depends on.
 pub(super) struct Evidence<'a> {
@@ -45,8 +47,8 @@ pub(super) struct Evidence<'a> {
     pub(super) placement_error: Option<PlacementError>,
     pub(super) without_kafka: &'a WithoutKafka,
     pub(super) conflicts: Vec<HealthReason>,
-    /// What unresolved verifications have found.
-    pub(super) differences: Vec<HealthReason>,
+    /// The reasons for known loss, verifications and a delayed backfill request.
+    pub(super) stored: Vec<HealthReason>,
     pub(super) now: Instant,
 }
 
@@ -78,7 +80,7 @@ pub(super) fn verdict(evidence: Evidence<'_>) -> ConnectorHealth {
     }
     reasons.extend(evidence.last_run());
     reasons.extend(evidence.conflicts);
-    reasons.extend(evidence.differences);
+    reasons.extend(evidence.stored);
     promote_unresolved_references(&mut reasons);
     let reasons = sorted(merged(reasons));
     let verdict = match reasons.first().map(HealthReason::severity) {
@@ -248,6 +250,26 @@ impl Evidence<'_> {
             ..reason(RUN_FAILED, severity, message, fix)
         })
     }
+}
+
+pub(super) fn delayed_backfill(
+    name: &ConnectorName,
+    connector: &Connector,
+    now_ms: u64,
+) -> Option<HealthReason> {
+    let requested_ms = connector.backfill.as_ref()?.requested_ms;
+    (now_ms.saturating_sub(requested_ms) >= BACKFILL_TIMEOUT_MS).then(|| {
+        let fix = format!(
+            "wait until a worker can store the request, or abandon it with `kcctl resume connector {}`",
+            shell_word(name.as_str())
+        );
+        reason(
+            "no-progress",
+            Severity::Degraded,
+            "the connector is still stopped for a backfill request",
+            fix,
+        )
+    })
 }
 
 fn reason(

@@ -170,6 +170,10 @@ impl ClusterStore for MeteredStore {
         self.store.keeps_runs()
     }
 
+    fn keeps_losses(&self) -> bool {
+        self.store.keeps_losses()
+    }
+
     fn keeps_verifications(&self) -> bool {
         self.store.keeps_verifications()
     }

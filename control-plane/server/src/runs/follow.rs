@@ -17,6 +17,7 @@ use towpath_wire::v1::worker_request::Request;
 
 use super::decide::{Progress, has_settled, settings_of};
 use super::saved_offsets::{save, saved_offsets};
+use crate::losses::run_failure;
 use crate::sessions::{Directory, LiveSession};
 use crate::tenants::Tenant;
 
@@ -89,7 +90,12 @@ pub(super) async fn follow(
                 .check(&connector, run.number, &directory.sessions())
                 .await
             {
-                Ok(()) => (Some(RunOutcome::Succeeded), None),
+                // Read again, because a task may have stored or repaired a loss during the check.
+                Ok(()) => match store.read_local(|state| run_failure(&name, state.connector(name.as_str())?))
+                {
+                    None => (Some(RunOutcome::Succeeded), None),
+                    failure => (Some(RunOutcome::Failed), failure),
+                },
                 Err(Unfinished::Failed(reason)) => (Some(RunOutcome::Failed), Some(reason)),
                 Err(Unfinished::Waiting(reason)) => (None, Some(reason)),
             };

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use towpath_raft::{ClusterStore, StoreError};
-use towpath_state::{Applied, ApplyError, Command, Outcome};
+use towpath_state::{Applied, ApplyError, Command, Origin, Outcome};
 use towpath_types::Chain;
 
 use super::end::SessionEnd;
 use super::live::LiveSession;
-use crate::clock::automatic_origin;
+use crate::clock::{automatic_origin, now_ms};
 
 /// Delay between retries. Retries continue for as long as the session lasts.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
@@ -37,8 +37,17 @@ impl SessionLog<'_> {
     /// Proposes a command, with retries. Workers send each report only once, so none may be lost while the log is
     /// unavailable.
     pub(super) async fn write(&self, command: Command) -> Result<Written, SessionEnd> {
+        self.write_from(command, automatic_origin()).await
+    }
+
+    pub(super) async fn write_from(
+        &self,
+        command: Command,
+        mut origin: Origin,
+    ) -> Result<Written, SessionEnd> {
         loop {
-            match self.store.propose_from(command.clone(), automatic_origin()).await {
+            origin.at_ms = now_ms();
+            match self.store.propose_from(command.clone(), origin.clone()).await {
                 Ok(outcome) => return self.judge(outcome),
                 Err(error @ StoreError::TooLarge { bytes, limit }) => {
                     let worker = &self.session.reporter.worker;

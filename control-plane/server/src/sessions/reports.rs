@@ -1,4 +1,4 @@
-//! Writes a worker's reports (unit states, topics and offsets) to the log, sequentially and in the order received. Task
+//! Writes a worker's reports (unit states, topics, gaps and offsets) to the log, in the order received. Task
 //! configurations can be large, so [`super::task_sets`] handles them separately.
 
 use tokio::sync::mpsc;
@@ -7,6 +7,7 @@ use towpath_state::{
     Applied, Command, Detail, OffsetChange, OffsetCommit, RemovalReason, TaskTopics, UnitReport,
 };
 use towpath_types::Chain;
+use towpath_wire::convert::required_unit;
 use towpath_wire::parts::{PART_BYTES, parts};
 use towpath_wire::v1;
 use towpath_wire::v1::control_message::Message;
@@ -14,6 +15,7 @@ use towpath_wire::v1::control_message::Message;
 use super::end::SessionEnd;
 use super::log::{SessionLog, Written};
 use super::messages;
+use crate::losses::origins_for_report;
 
 /// Maximum reports per batch. Batching merges many small reports into one log entry.
 const MAX_AT_ONCE: usize = 256;
@@ -24,6 +26,7 @@ const FRAME_BYTES: usize = 200;
 pub(super) enum Report {
     Units(Vec<UnitReport>),
     Topics(v1::TopicsUsed),
+    Gaps(v1::GapReport),
     Commit(v1::OffsetCommit),
     Read(v1::OffsetRead),
     Goodbye,
@@ -55,6 +58,7 @@ async fn write_all(log: SessionLog<'_>, reports: impl Iterator<Item = Report>) -
             Report::Units(more) => gathered.units.extend(more),
             Report::Topics(topics) => gathered.topics.push(topics),
             Report::Read(read) => gathered.reads.push(read),
+            Report::Gaps(report) => store_gaps(log, report).await?,
             // Flush earlier reports first, to preserve order: the report that a unit has stopped must follow its last
             // offset commit.
             Report::Commit(commit) => {
@@ -96,6 +100,27 @@ async fn record_topics(log: SessionLog<'_>, used: Vec<v1::TopicsUsed>) -> Result
         let from = log.session.reporter.clone();
         log.write(Command::RecordTopics { from, topics }).await?;
     }
+    Ok(())
+}
+
+/// While a member would not record the gaps, the worker keeps them and reports them as ordinary findings (invariant 6).
+async fn store_gaps(log: SessionLog<'_>, mut report: v1::GapReport) -> Result<(), SessionEnd> {
+    let (unit, is_stored) = (report.unit.take(), log.store.keeps_losses());
+    if is_stored && let Ok(id) = required_unit(unit.clone()) {
+        let worker = &log.session.reporter.worker;
+        for origin in log
+            .store
+            .read_local(|state| origins_for_report(state, worker, &id, report))
+        {
+            log.write_from(Command::no_op(), origin).await?;
+        }
+    }
+    // The reports that follow must be written even if the worker has disconnected.
+    let _disconnected = send(
+        log,
+        Message::GapReportHandled(v1::GapReportHandled { unit, is_stored }),
+    )
+    .await;
     Ok(())
 }
 

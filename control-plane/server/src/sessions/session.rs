@@ -184,6 +184,7 @@ async fn serve(sessions: &Sessions, session: &LiveSession, inbound: Inbound) -> 
         heartbeat_interval_ms: millis(lease / HEARTBEATS_PER_LEASE),
         takes_parts: true,
         takes_health_reports: true,
+        takes_gap_reports: true,
     });
     if session.send(greeting).await.is_err() {
         return SessionEnd::Closed;
@@ -293,6 +294,7 @@ async fn hear(
             store.read_local(|state| session.observations.note_findings(state, worker, reports));
             return Ok(());
         }
+        Some(FromWorker::GapReport(report)) => Report::Gaps(report),
         Some(FromWorker::TopicsUsed(topics)) => Report::Topics(topics),
         Some(FromWorker::OffsetCommit(commit)) => Report::Commit(commit),
         Some(FromWorker::OffsetRead(read)) => Report::Read(read),

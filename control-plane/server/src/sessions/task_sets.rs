@@ -9,7 +9,7 @@ use futures::stream::FuturesUnordered;
 use tokio::sync::mpsc;
 use towpath_raft::Reads as _;
 use towpath_state::{Command, UnitReport};
-use towpath_types::{ConnectorConfig, ConnectorName, Epoch, UnitId, UnitState};
+use towpath_types::{BEHAVIOR_VERSION, ConnectorConfig, ConnectorName, Epoch, UnitId, UnitState};
 use towpath_wire::convert::required_unit;
 use towpath_wire::v1;
 
@@ -112,7 +112,9 @@ impl TaskSets {
 impl TaskSet {
     fn extend(&mut self, configs: Vec<v1::Config>) {
         self.count += configs.len();
-        for config in configs.into_iter().map(ConnectorConfig::from) {
+        for mut config in configs.into_iter().map(ConnectorConfig::from) {
+            // The REST API shows task configurations. Workers add the key when a task starts.
+            config.remove(BEHAVIOR_VERSION);
             self.bytes += text_bytes(&config);
             if self.is_too_large() {
                 self.configs = Vec::new();

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use towpath_raft::{ClusterStore, Reads as _};
 use towpath_state::{
-    ClusterState, Verification, VerificationChange, VerificationOutcome, VerificationRequest,
+    ClusterState, LossChange, Verification, VerificationChange, VerificationOutcome, VerificationRequest,
     VerificationResult, VerificationStep, VerifiedTables,
 };
 use towpath_types::{Chain, ConnectorName, RateLimit, WorkerId};
@@ -21,10 +21,11 @@ use towpath_wire::v1::worker_request::Request;
 use towpath_wire::{features, v1};
 
 use super::messages::{stored_counts, stored_tables, wire_request};
-use super::requirements::{able_workers, check_scheduled_sink};
+use super::requirements::{able_workers, check_scheduled_sink, check_sole_writer};
 use super::{Progress, RUNNING, propose};
 use crate::error::ApiError;
 use crate::health::truncated;
+use crate::losses::cleared_by_verification;
 use crate::sessions::{AskError, Directory, LiveSession};
 use crate::tenants::{Tenant, TenantSet};
 
@@ -60,6 +61,8 @@ pub(super) struct Follower {
     last_repair: u64,
     /// The outcome of that repair, until the worker has received it.
     repair_outcome: Option<v1::RepairOutcome>,
+    /// The known loss that the result clears, until it is logged with the end.
+    cleared: Vec<LossChange>,
 }
 
 /// A request to begin, with the workers to offer it to.
@@ -88,6 +91,7 @@ impl Follower {
             last_answer: Instant::now(),
             last_repair: 0,
             repair_outcome: None,
+            cleared: Vec::new(),
         }
     }
 
@@ -99,7 +103,7 @@ impl Follower {
     async fn follow(&mut self) {
         while let Some(verification) = self.in_progress() {
             let (step, interval) = match verification.worker.clone() {
-                Some(worker) => (self.poll(worker, &verification.request).await, POLL_INTERVAL),
+                Some(worker) => (self.poll(worker, &verification).await, POLL_INTERVAL),
                 None => (self.begin(&verification).await, BEGIN_INTERVAL),
             };
             let Some(step) = step else {
@@ -107,7 +111,8 @@ impl Follower {
                 continue;
             };
             let connector = self.source.clone();
-            if let Err(error) = propose(&*self.store, vec![VerificationChange { connector, step }]).await {
+            let changes = vec![VerificationChange { connector, step }];
+            if let Err(error) = propose(&*self.store, changes, std::mem::take(&mut self.cleared)).await {
                 let (connector, error) = (&self.source, Chain(&error));
                 tracing::warn!(%connector, %error, "could not store the state of a verification; retrying");
             }
@@ -220,7 +225,8 @@ impl Follower {
         })
     }
 
-    async fn poll(&mut self, worker: WorkerId, request: &VerificationRequest) -> Option<VerificationStep> {
+    async fn poll(&mut self, worker: WorkerId, verification: &Verification) -> Option<VerificationStep> {
+        let request = &*verification.request;
         self.busy_worker = Some(worker.clone());
         if self
             .store
@@ -249,7 +255,10 @@ impl Follower {
         };
         let result = answer.result.take()?;
         let counts = stored_counts(result.counts.unwrap_or_default());
-        let reason = result.reason.map(|reason| truncated(&reason, MAX_REASON_BYTES));
+        let reason = result
+            .reason
+            .as_ref()
+            .map(|reason| truncated(reason, MAX_REASON_BYTES));
         if result.state == RUNNING {
             self.progress.send_replace(Progress {
                 phase: reason,
@@ -274,6 +283,7 @@ impl Follower {
             reason
         };
         let tables = self.store.read_local(|state| {
+            self.cleared = cleared_by_verification(state, &self.source, verification, &result);
             stored_tables(&result.tables, request, state.verifications(self.source.as_str()))
         });
         let result = VerificationResult {
@@ -323,8 +333,16 @@ impl Follower {
         if !request.repair || (repair.deletes && !request.delete_extra) {
             return Err("the request does not allow this repair".to_owned());
         }
-        if self.in_progress().is_none() {
-            return Err("the verification has ended".to_owned());
+        let verification = self.in_progress().ok_or("the verification has ended")?;
+        if repair.deletes {
+            let source = self.source.as_str();
+            let progress = details(&self.directory, source, &verification).await;
+            let tables = progress
+                .ok_or("the worker did not name the table's topic and target; repair again")?
+                .tables;
+            let sink = request.sink.as_deref();
+            self.store
+                .read_local(|state| check_sole_writer(state, source, sink, &tables, &repair.table))?;
         }
         repair.connector = self.source.to_string();
         let worker = self.task_workers(self.source.as_str()).pop_first();

@@ -62,9 +62,11 @@ pub(super) fn stored_tables(
     };
     // A verification that ran to its end omits only the tables that the source no longer captures.
     let is_complete = tables.iter().any(is_compared);
+    // An entry such as `db.*` stands for tables that the source's user cannot see.
+    let hides_tables = tables.iter().any(|table| table.table.ends_with(".*"));
     let is_compared_again = |name: &&String| {
         let table = tables.iter().find(|table| table.table == **name);
-        is_complete && request.includes(name) && table.is_none_or(is_compared)
+        is_complete && request.includes(name) && table.map_or(!hides_tables, is_compared)
     };
     let unresolved = known.into_iter().flat_map(|known| &known.unresolved);
     let earlier = unresolved

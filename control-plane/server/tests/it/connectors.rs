@@ -321,3 +321,34 @@ async fn active_topics_reset_is_forwarded_to_workers() {
     assert_eq!(worker.forgotten(), ["c"]);
     cluster.stop().await;
 }
+
+#[tokio::test]
+async fn behavior_version_reaches_workers_but_not_the_api_and_a_users_value_takes_precedence() {
+    use towpath_raft::Reads as _;
+    let store = std::sync::Arc::new(towpath_raft::MemoryStore::default());
+    let cluster = Cluster::on(store.clone()).await;
+    let _worker = cluster.join("w").await;
+    cluster.create("c").await;
+    cluster.wait_until_running("c", 1).await;
+    let assigned = || {
+        store.read_local(|state| {
+            state
+                .desired_units(&towpath_types::WorkerId::new("w"))
+                .remove(1)
+                .config
+        })
+    };
+    assert_eq!(assigned().get("behavior.version"), Some("2"));
+    for path in ["/connectors/c/config", "/connectors/c/tasks"] {
+        assert!(!cluster.get(path).await.text.contains("behavior"), "{path}");
+    }
+    cluster
+        .send_json(
+            Method::PATCH,
+            "/connectors/c/config",
+            &json!({"behavior.version": "1"}),
+        )
+        .await;
+    assert_eq!(assigned().get("behavior.version"), Some("1"));
+    cluster.stop().await;
+}

@@ -72,11 +72,13 @@ pub(crate) fn validate(config: &ConnectorConfig) -> v1::ValidationAnswer {
         v1::ConnectorKind::Source
     };
     let class = config.get("connector.class").unwrap_or_default().to_owned();
+    let mut submitted = config.clone();
+    submitted.remove(towpath_types::BEHAVIOR_VERSION);
     let same = |line: &&Line| {
         let body = line.request_body.as_deref().unwrap_or_default();
         line.request.ends_with("/config/validate")
             && line.status == 200
-            && serde_json::from_str::<Value>(body).is_ok_and(|body| as_texts(&body) == *config)
+            && serde_json::from_str::<Value>(body).is_ok_and(|body| as_texts(&body) == submitted)
     };
     let (result, errors) = match RECORDED.iter().find(same) {
         Some(line) => (line.body.clone(), errors_of(&line.body)),
@@ -209,12 +211,12 @@ pub(crate) fn described() -> v1::UnitsDescribed {
 }
 
 /// Accepts every change, like a source that also stores offsets in Kafka. Rejects only a partition with the key
-/// `refused`.
+/// `refused`, and a backfill condition with `unknown_column`.
 pub(crate) fn change_offsets(question: v1::ChangeOffsets) -> v1::worker_answer::Answer {
     use v1::change_offsets::Change;
     use v1::worker_answer::Answer;
     let changes = match question.change.unwrap() {
-        Change::Alter(changes) => changes.changes,
+        Change::Alter(changes) | Change::Check(changes) => changes.changes,
         Change::Reset(_) => Vec::new(),
     };
     if changes
@@ -225,6 +227,13 @@ pub(crate) fn change_offsets(question: v1::ChangeOffsets) -> v1::worker_answer::
             status: 500,
             message: "the connector does not like it".to_owned(),
         });
+    }
+    if changes
+        .iter()
+        .any(|change| change.offset_json().contains("unknown_column"))
+    {
+        let message = "the column does not exist".to_owned();
+        return Answer::Error(v1::AnswerError { status: 400, message });
     }
     Answer::OffsetsChanged(v1::OffsetsChanged {
         changes,

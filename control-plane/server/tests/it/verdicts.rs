@@ -191,3 +191,68 @@ async fn verdict_with_an_older_worker_comes_from_its_states() {
     assert_eq!(health["reasons"][0]["code"], "unassigned");
     cluster.stop().await;
 }
+
+/// Reports that task 0 has not read these tables, and waits until that is stored.
+pub(crate) async fn report_gaps(worker: &ScriptedWorker, connector: &str, tables: &[&str]) {
+    let gap = |(id, table): (u64, &&str)| v1::ReportedGap {
+        name: (*table).to_owned(),
+        partition: None,
+        id,
+    };
+    let group = v1::GapGroup {
+        reason: Some(v1::HealthReason {
+            code: "needs-backfill".to_owned(),
+            message: "unread".to_owned(),
+            ..Default::default()
+        }),
+        gaps: (0..).zip(tables).map(gap).collect(),
+        ..Default::default()
+    };
+    let report = v1::GapReport {
+        unit: Some((&UnitId::task(&connector.parse().unwrap(), 0)).into()),
+        tracked: vec![group],
+        ..Default::default()
+    };
+    worker.say(FromWorker::GapReport(report)).await;
+    while !matches!(
+        worker.hear().await,
+        v1::control_message::Message::GapReportHandled(_)
+    ) {}
+}
+
+#[tokio::test]
+async fn known_loss_stays_in_the_verdict_and_the_status_until_it_is_acknowledged() {
+    const ACKNOWLEDGE: &str = "/connectors/c/health/acknowledge";
+    let cluster = Cluster::in_memory().await;
+    let worker = start_connector(&cluster, options()).await;
+    report_gaps(&worker, "c", &["a", "b"]).await;
+    cluster.send(Method::PUT, "/connectors/c/stop").await;
+    assert_eq!(cluster.get(HEALTH).await.body["verdict"], "degraded");
+    cluster.send(Method::PUT, "/connectors/c/resume").await;
+    let trace = async || cluster.wait_until_running("c", 1).await.body["tasks"][0]["trace"].clone();
+    assert_eq!(trace().await, "unread");
+
+    for body in [json!({"inputs": ["a", "typo"]}), json!({"tables": ["a"]})] {
+        assert_eq!(
+            cluster.send_json(Method::POST, ACKNOWLEDGE, &body).await.status,
+            400
+        );
+    }
+    let request = v1::AcknowledgeLossRequest {
+        name: "c".into(),
+        inputs: vec!["a".into()],
+    };
+    VerdictsClient::new(channel(&cluster).await)
+        .acknowledge(request)
+        .await
+        .unwrap();
+    assert_eq!(trace().await, "unread (affected now: b)");
+    assert_eq!(
+        cluster.send(Method::POST, ACKNOWLEDGE).await.body,
+        json!({"acknowledged": 1})
+    );
+    report_gaps(&worker, "c", &["a", "b"]).await;
+    assert_eq!(cluster.get(HEALTH).await.body["reasons"], json!([]));
+    assert_eq!(trace().await, Value::Null);
+    cluster.stop().await;
+}

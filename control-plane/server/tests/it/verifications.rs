@@ -360,3 +360,35 @@ async fn verification_requests_that_cannot_work_are_refused() {
     assert_eq!(cluster.get(LIST).await.body["verifications"], json!([]));
     cluster.stop().await;
 }
+
+#[tokio::test]
+async fn scheduled_verification_without_a_result_degrades_the_source_until_one_covers_it() {
+    let cluster = Cluster::in_memory().await;
+    let worker = with_connectors(&cluster).await;
+    let mut config = cdc_config();
+    (config["verify.schedule"], config["verify.sink"]) = (json!("* * * * * *"), json!("typo"));
+    configure(&cluster, "cdc", &config).await;
+    wait_for_state(&cluster, 0, "FAILED").await;
+    (config["verify.schedule"], config["verify.sink"]) = (json!("0 0 0 29 2 *"), json!("sink"));
+    configure(&cluster, "cdc", &config).await;
+    for body in [json!({}), json!({"sink": "sink"})] {
+        let health = cluster.get("/connectors/cdc/health").await;
+        assert_eq!(health.body["verdict"], "degraded");
+        assert!(
+            health.text.contains("`kcctl verify cdc --sink sink`"),
+            "{}",
+            health.text
+        );
+        start(&cluster, body).await;
+        respond(&worker, reports("RUNNING")).await;
+        respond(&worker, reports("EQUAL")).await;
+        cluster
+            .wait_for(LIST, |listed| !listed.text.contains("RUNNING"))
+            .await;
+    }
+    assert_eq!(
+        cluster.get("/connectors/cdc/health").await.body["reasons"],
+        json!([])
+    );
+    cluster.stop().await;
+}

@@ -11,7 +11,9 @@ use super::events::Happened;
 use super::units::request_restart;
 use super::{Effect, Handled};
 use crate::history::History;
-use crate::{ApplyError, ClusterState, Connector, Detail, Expect, Origin, RestartFilter, RestartScope, Unit};
+use crate::{
+    ApplyError, ClusterState, Connector, Detail, Expect, Losses, Origin, RestartFilter, RestartScope, Unit,
+};
 
 pub(super) struct Submitted<'a> {
     pub(super) config: &'a Arc<ConnectorConfig>,
@@ -65,6 +67,9 @@ impl ClusterState {
             implementation: submitted.implementation,
             history: History::after(Vec::new(), submitted.origin),
             runs: None,
+            behavior_version: submitted.origin.and_then(|origin| origin.behavior_version),
+            losses: Losses::default(),
+            backfill: None,
         };
         self.tables.connectors.insert(name.clone(), connector);
         Effect::LAYOUT.with(Detail::Created)
@@ -121,6 +126,7 @@ impl ClusterState {
         let (revision, _) = self.next();
         let connector = self.connector_mut(name)?;
         connector.recorded_user_state = origin.and_then(|origin| origin.user_state);
+        connector.backfill = origin.and_then(|origin| origin.backfill.clone());
         if connector.target == target {
             return Ok(Effect::NOTHING);
         }

@@ -237,6 +237,29 @@ fn verifications_match_golden_files_and_older_nodes_can_skip_them() {
 }
 
 #[test]
+fn losses_backfills_and_behavior_versions_match_golden_files_after_an_edit_and_a_restore() {
+    let (mut state, mut older) = (ClusterState::new(), ClusterState::new());
+    for line in include_str!("../golden/losses-commands-v1.jsonl").lines() {
+        let written: Written = serde_json::from_str(line).expect(line);
+        assert_eq!(serde_json::to_string(&written).unwrap(), line);
+        assert_eq!(
+            state.apply_from(&written.body, Some(&written.origin)),
+            older.apply(&written.body)
+        );
+    }
+    let restored = ClusterState::from_backup(&state.to_backup())
+        .unwrap()
+        .into_restored();
+    let snapshot = String::from_utf8(restored.encode()).unwrap();
+    assert!(
+        snapshot.contains(include_str!("../golden/losses-v1.txt").trim_end()),
+        "{snapshot}"
+    );
+    let config = older.connector("orders").unwrap().config_for_workers();
+    assert_eq!(config.get("behavior.version"), None);
+}
+
+#[test]
 fn user_state_matches_the_golden_file_and_older_nodes_can_skip_it() {
     let (mut state, mut older) = (ClusterState::new(), ClusterState::new());
     let mut recorded = Vec::new();

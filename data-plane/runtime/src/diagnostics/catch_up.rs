@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use towpath_connect::Finding;
 use towpath_connect::source::{SourceActivity, SourceTask};
 
+use super::GapQueue;
 use super::findings::missing_data;
 
 /// How often a sink commits in a run while records keep arriving. Each commit makes the sink flush.
@@ -53,7 +54,8 @@ struct Watch {
     checked_at: Instant,
     /// Whether the source task has reported the end of the run's data, and so is no longer polled.
     is_at_end: bool,
-    missing_input: Option<String>,
+    /// The findings of a source task when it caught up.
+    findings: Vec<Finding>,
 }
 
 impl Watch {
@@ -66,7 +68,7 @@ impl Watch {
             sink_commit_requested_at: Instant::now(),
             checked_at: Instant::now(),
             is_at_end: false,
-            missing_input: None,
+            findings: Vec::new(),
         }
     }
 
@@ -136,8 +138,8 @@ impl CatchUp {
         watch.map(|watch| watch.goal.run)
     }
 
-    pub(super) fn missing_input(&self) -> Option<String> {
-        self.lock().as_ref()?.missing_input.clone()
+    pub(super) fn missing_input(&self, queue: &GapQueue) -> Option<String> {
+        missing_data(self.lock().as_ref()?.findings.iter(), queue)
     }
 
     /// Returns whether a source task has reached the end of the run's data and must not be polled. Call this only when
@@ -152,7 +154,7 @@ impl CatchUp {
             && task.activity() == (SourceActivity::CaughtUp { run })
         {
             (watch.stage, watch.is_at_end) = (Stage::Committing, true);
-            watch.missing_input = missing_data(&task.findings());
+            watch.findings = task.findings();
         }
         watch.is_at_end
     }
@@ -189,7 +191,7 @@ impl CatchUp {
             _ => Stage::Active("waiting until it has had no records for `run.idle.ms`"),
         };
         let findings = (watch.stage == Stage::Committing).then(findings);
-        watch.missing_input = findings.as_deref().and_then(missing_data);
+        watch.findings = findings.unwrap_or_default();
     }
 
     /// Whether a source task has reached the end or has been idle for long enough, and must commit.

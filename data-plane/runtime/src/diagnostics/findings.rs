@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use towpath_config::validation::{Warning, WarningKind};
-use towpath_connect::{ConnectorError, Finding, FindingKind, Severity, TopicPartition};
-use towpath_kafka_api::LostRecords;
+use towpath_connect::{ConnectorError, Finding, FindingKind, Gap, GapScope, GapState, Severity};
+use towpath_kafka_api::{LossCause, LostRecords};
 use towpath_types::{Epoch, UnitId, UnitState};
 
+use super::gaps::{Listing, stored_gaps};
 use super::waits::UNAVAILABLE_AFTER;
-use super::{Diagnostics, UnitHistory};
+use super::{Diagnostics, GapQueue, UnitHistory};
 use crate::errors::trace;
 
 /// How often a task's loop asks its plugin and its consumer for their findings.
@@ -20,7 +21,7 @@ pub(crate) const FINDINGS_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a sink's topic must be missing before that is reported. It leaves a broker time to auto-create the topic, and
 /// a source that was created together with the sink time to write to it.
 const MISSING_AFTER: Duration = Duration::from_secs(7);
-const LOSS_FIX: &str = "copy the missing data again from its source, and increase the topic's `retention.ms` or `retention.bytes`";
+const RETENTION_FIX: &str = "increase the topic's `retention.ms` or `retention.bytes`";
 
 /// The current findings of a connector instance or task.
 #[derive(Clone, Debug)]
@@ -95,42 +96,9 @@ pub(super) struct Observed {
     missing_topics: Option<(Instant, Finding)>,
     /// An error that the unit retries without showing it in its status, and since when.
     retried_error: Option<(Instant, String)>,
-    loss: Option<Loss>,
-}
-
-/// The records that a sink has lost since it was assigned. Automatic restarts keep it, so that somebody sees it.
-#[derive(Debug)]
-struct Loss {
-    largest: LostRecords,
-    total_offsets: i64,
-    /// The end of each partition's last loss. A loss is found again at every rebalance until a later offset is committed.
-    counted_to: BTreeMap<TopicPartition, i64>,
-}
-
-impl Loss {
-    fn to_finding(&self) -> UnitFinding {
-        let LostRecords { partition, offsets } = &self.largest;
-        let place = format!("topic \"{}\", partition {}", partition.topic, partition.partition);
-        let (first, last) = (offsets.start, offsets.end - 1);
-        // A sink does not commit past the marker that ends a transaction, so a single offset is no proof of a loss.
-        let (severity, message) = if first == last {
-            let message = format!(
-                "Kafka deleted offset {first} of {place} before the task had read it. It held one record, or only a \
-                 transaction marker"
-            );
-            (Severity::Notice, message)
-        } else {
-            let message = format!(
-                "Kafka deleted up to {} records before the task had read them, including offsets {first} to {last} of \
-                 {place}",
-                self.total_offsets
-            );
-            (Severity::Degraded, message)
-        };
-        let fix =
-            format!("{LOSS_FIX}. To clear this, restart the task after it has delivered a later record");
-        UnitFinding::new("records-lost", severity, message, &fix)
-    }
+    /// The latest loss of each cause that the runtime has found, for notices and for a leader that stores no gaps.
+    /// Automatic restarts keep it.
+    losses: BTreeMap<&'static str, Finding>,
 }
 
 impl Observed {
@@ -142,22 +110,20 @@ impl Observed {
     }
 
     /// Describes the plugin's findings that a task's status shows.
-    pub(super) fn incomplete_copy(&self) -> Option<String> {
-        let missing = self.plugin.iter().filter(|finding| finding.means_missing_data());
-        lines(missing.filter(|finding| finding.kind != FindingKind::MissingInput))
+    pub(super) fn incomplete_copy(&self, queue: &GapQueue) -> Option<String> {
+        let shown = self
+            .plugin
+            .iter()
+            .filter(|finding| finding.kind != FindingKind::MissingInput && !finding.is_being_repaired);
+        missing_data(shown, queue)
     }
 
-    /// Describes what fails a run. A loss counts, because its finding ends with the run's tasks.
-    pub(super) fn missing_data(&self) -> Option<String> {
-        let loss = self.loss.as_ref().map(Loss::to_finding);
-        let loss = loss.filter(|loss| loss.severity > Severity::Notice);
-        let until =
-            "Runs fail until the partition gets a new record, or you alter or reset the sink's offsets";
-        let loss = loss.map(|loss| format!("{}: {LOSS_FIX}. {until}", loss.message));
-        loss.or_else(|| missing_data(&self.plugin))
+    /// Describes what fails a run.
+    pub(super) fn missing_data(&self, queue: &GapQueue) -> Option<String> {
+        missing_data(self.losses.values().chain(&self.plugin), queue)
     }
 
-    fn findings(&self, state: UnitState) -> Vec<UnitFinding> {
+    fn findings(&self, state: UnitState, queue: &GapQueue) -> Vec<UnitFinding> {
         let is_current = |finding: &&Finding| match state {
             UnitState::Running => true,
             // A paused task does not retry, so it would not notice that these two are fixed.
@@ -166,7 +132,12 @@ impl Observed {
             }
             UnitState::Stopped | UnitState::Failed | UnitState::Unassigned | UnitState::Restarting => false,
         };
-        let mut findings = Vec::from_iter(self.plugin.iter().filter(is_current).map(UnitFinding::from));
+        let current = self.plugin.iter().filter(is_current).chain(self.losses.values());
+        let mut findings = Vec::from_iter(
+            current
+                .filter(|finding| is_shown(finding, queue))
+                .map(UnitFinding::from),
+        );
         if state == UnitState::Running {
             if let Some((since, finding)) = &self.missing_topics
                 && since.elapsed() >= MISSING_AFTER
@@ -179,19 +150,28 @@ impl Observed {
                 findings.push(UnitFinding::unavailable(error.clone()));
             }
         }
-        findings.extend(self.loss.as_ref().map(Loss::to_finding));
         findings.extend_from_slice(&self.settings);
         findings
     }
 }
 
-/// Describes those findings that fail a run.
-pub(super) fn missing_data(findings: &[Finding]) -> Option<String> {
-    lines(findings.iter().filter(|finding| finding.means_missing_data()))
+/// Whether the worker shows a finding. The leader shows the gaps that it stores, because only it knows which are cleared.
+fn is_shown(finding: &Finding, queue: &GapQueue) -> bool {
+    let is_repair = finding
+        .gaps
+        .as_ref()
+        .is_some_and(|gaps| gaps.state == GapState::Repaired);
+    let is_stored = queue.is_supported() && stored_gaps(finding).is_some();
+    !is_repair && (!is_stored || finding.severity == Severity::Failing)
 }
 
-fn lines<'a>(findings: impl Iterator<Item = &'a Finding>) -> Option<String> {
-    let texts = findings.map(Finding::to_string);
+/// Describes those findings that fail a run.
+pub(super) fn missing_data<'a>(
+    findings: impl Iterator<Item = &'a Finding>,
+    queue: &GapQueue,
+) -> Option<String> {
+    let missing = findings.filter(|finding| finding.means_missing_data() && is_shown(finding, queue));
+    let texts = missing.map(Finding::to_string);
     texts.reduce(|first, second| format!("{first}\n{second}"))
 }
 
@@ -214,7 +194,12 @@ impl Diagnostics {
 
 impl UnitHistory {
     pub(crate) fn set_plugin_findings(&self, findings: Vec<Finding>) {
+        self.set_listed_findings(findings, Listing::Partial);
+    }
+
+    pub(crate) fn set_listed_findings(&self, findings: Vec<Finding>, listing: Listing) {
         let mut state = self.lock();
+        self.queue_plugin_gaps(&mut state.gaps, &findings, listing);
         if state.observed.plugin != findings {
             state.observed.plugin = findings;
             self.waits.notify_one();
@@ -241,21 +226,28 @@ impl UnitHistory {
     }
 
     pub(crate) fn record_loss(&self, lost: LostRecords) {
-        let count = |lost: &LostRecords| lost.offsets.end - lost.offsets.start;
-        let mut state = self.lock();
-        let loss = state.observed.loss.get_or_insert_with(|| Loss {
-            largest: lost.clone(),
-            total_offsets: 0,
-            counted_to: BTreeMap::new(),
-        });
-        let counted_to = loss.counted_to.insert(lost.partition.clone(), lost.offsets.end);
-        let new_from = counted_to
-            .unwrap_or(0)
-            .clamp(lost.offsets.start, lost.offsets.end);
-        loss.total_offsets = loss.total_offsets.saturating_add(lost.offsets.end - new_from);
-        if count(&lost) > count(&loss.largest) {
-            loss.largest = lost;
-        }
+        let (cause, severity, fix) = match lost.cause {
+            LossCause::Retention => ("retention", Severity::Degraded, RETENTION_FIX),
+            LossCause::RecordOrMarker => ("record-or-marker", Severity::Notice, RETENTION_FIX),
+            LossCause::TopicDeleted => ("topic-deleted", Severity::Degraded, ""),
+        };
+        let finding = Finding::new(FindingKind::RecordsLost, severity, lost.to_string(), fix);
+        let scope = GapScope::Partition(lost.partition.topic.to_string(), lost.partition.partition);
+        // The same loss is found at every assignment until a later offset is committed.
+        let occurrence = format!(
+            "{} {} {}",
+            lost.topic_id.unwrap_or_default(),
+            lost.offsets.start,
+            lost.offsets.end
+        );
+        self.record_gaps(finding.with_gaps(cause, [Gap::new(scope, occurrence)]));
+    }
+
+    /// Records a loss that the runtime has found.
+    pub(crate) fn record_gaps(&self, finding: Finding) {
+        self.queue_detected_gaps(&finding);
+        let cause = finding.gaps.as_ref().map_or("", |gaps| gaps.cause);
+        self.lock().observed.losses.insert(cause, finding);
     }
 
     fn findings(&self) -> Option<UnitFindings> {
@@ -280,7 +272,7 @@ impl UnitHistory {
                 .skips
                 .to_finding(&state.record_errors, unit_state, &spec.connector_config),
         );
-        findings.extend(state.observed.findings(unit_state));
+        findings.extend(state.observed.findings(unit_state, &self.gap_queue));
         Some(UnitFindings {
             unit: self.unit.clone(),
             epoch: spec.epoch,

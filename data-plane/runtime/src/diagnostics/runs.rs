@@ -55,22 +55,28 @@ impl UnitHistory {
         let skip_cause = last_skipped(&state.record_errors).map(skip_cause);
         // Only a source has an idle period.
         let is_source_task = self.unit.task_number().is_some() && !goal.idle.is_zero();
-        let missing_data = state.observed.missing_data().filter(|_| !is_source_task);
+        let missing_data = state
+            .observed
+            .missing_data(&self.gap_queue)
+            .filter(|_| !is_source_task);
         drop(state);
         let not_running = (unit_state != UnitState::Running).then(|| "starting".to_owned());
         // Checked before the counters are read, so that they are final if the task has caught up.
         let source_activity = self.catch_up.check(goal, self.meter.read.get());
+        // Checked last, because the leader judges the run by the gaps that it has stored.
+        let is_storing = self.gap_queue.is_waiting(&self.unit);
+        let storing = is_storing.then(|| "reporting whether data is missing".to_owned());
         Some(RunProgress {
             unit: self.unit.clone(),
             epoch: self.spec.get()?.epoch,
             failure: last_failure.clone().filter(|_| is_final),
-            obstacle: last_failure.or(wait).or(not_running).or(loss_check),
+            obstacle: last_failure.or(wait).or(not_running).or(loss_check).or(storing),
             source_activity,
             records_read: self.meter.read.get(),
             records_written: (self.meter.delivered.get()).saturating_sub(self.meter.skipped_after_put.get()),
             records_skipped: self.meter.skipped.get(),
             skip_cause,
-            missing_input: missing_data.or_else(|| self.catch_up.missing_input()),
+            missing_input: missing_data.or_else(|| self.catch_up.missing_input(&self.gap_queue)),
             commits: self.meter.commits.get(),
         })
     }

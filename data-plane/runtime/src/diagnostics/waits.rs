@@ -120,7 +120,7 @@ impl UnitHistory {
         let state = self.lock();
         let incomplete = || {
             self.unit.task_number()?;
-            Some(masked(&state.observed.incomplete_copy()?).into_owned())
+            Some(masked(&state.observed.incomplete_copy(&self.gap_queue)?).into_owned())
         };
         let wait = state.wait.as_ref().map(Wait::to_trace);
         wait.or_else(|| state.skips.streak_trace().map(str::to_owned))

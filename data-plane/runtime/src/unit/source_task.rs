@@ -261,6 +261,9 @@ impl SourceLoop {
 
     /// Returns whether the acknowledged offsets are durable.
     async fn commit(&mut self) -> bool {
+        self.polling.collect_findings(&self.context);
+        // If this times out, the session still sends the gaps before the offsets.
+        self.context.history.await_gaps_stored().await;
         let began = self.traces.as_ref().map(|_| now());
         let committed = self.committer.commit(&mut self.acknowledged.tracker).await;
         if let (Some(traces), Some(began), Some(_)) = (&mut self.traces, began, &committed) {

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use towpath_connect::Severity::{Degraded, Failing, Notice};
-use towpath_connect::{ConnectorError, Finding, FindingKind, Severity};
-use towpath_runtime::diagnostics::UnitFinding;
+use towpath_connect::{ConnectorError, Finding, FindingKind, Gap, GapScope, Severity};
+use towpath_runtime::diagnostics::{GapReport, UnitFinding};
 use towpath_types::{TargetState, UnitState};
 
 use crate::harness::Harness;
@@ -253,5 +253,95 @@ async fn stopped_connector_keeps_its_configuration_warnings_but_not_its_findings
     harness.script.with(|s| s.findings.clear());
     harness.start_source(&settings);
     becomes(&harness, &warnings[1..]).await;
+    harness.stop().await;
+}
+
+fn unread() -> Finding {
+    Finding::new(FindingKind::NeedsBackfill, Degraded, "unread", "")
+}
+
+fn tables(count: usize) -> impl Iterator<Item = Gap> {
+    (0..count).map(|number| Gap::new(GapScope::Table(format!("t{number}")), ""))
+}
+
+/// Acts as a leader that stores the unit's report, if there is one.
+fn store_gaps(harness: &Harness) -> Option<GapReport> {
+    let queue = harness.environment.diagnostics.gap_queue();
+    let (unit, report) = queue.take_due().pop()?;
+    queue.mark_handled(&unit, true);
+    Some(report)
+}
+
+#[tokio::test(start_paused = true)]
+async fn gap_outlasts_its_task_and_its_session_and_holds_back_commits_until_it_is_stored() {
+    let mut harness = Harness::new("gap");
+    let queue = harness.environment.diagnostics.gap_queue().clone();
+    let committed = |h: &Harness| h.kafka.committed("connect-gap", "in");
+    queue.begin_session(true);
+    harness.kafka.append("in", "a");
+    harness
+        .script
+        .with(|s| s.findings = vec![unread().with_gaps("lost", tables(1))]);
+    harness.start_sink();
+    stays(&harness, &[], MINUTE).await;
+    harness.stop().await;
+    assert_eq!((harness.taken().as_str(), committed(&harness)), ("a", None));
+    assert_eq!([queue.take_due().len(), queue.take_due().len()], [1, 0]);
+
+    queue.begin_session(true);
+    let report = store_gaps(&harness).unwrap();
+    let ids = Vec::from_iter(report.detected["lost"].gaps.values().copied());
+    assert_eq!(ids, [7_615_255_976_194_535_319], "stored IDs must not change");
+    harness.start_sink();
+    harness
+        .until("the second report", |h| store_gaps(h).is_some())
+        .await;
+    harness.until("the commit", |h| committed(h) == Some(1)).await;
+    harness.stop().await;
+    assert_eq!(store_gaps(&harness), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn gap_is_an_ordinary_finding_until_all_nodes_can_store_it() {
+    let mut harness = Harness::new("gap-upgrade");
+    let queue = harness.environment.diagnostics.gap_queue().clone();
+    harness
+        .script
+        .with(|s| s.findings = vec![unread().with_gaps("lost", tables(1))]);
+    harness.start_source(&[]);
+    becomes(&harness, &[("needs-backfill", Degraded)]).await;
+    queue.begin_session(true);
+    queue.mark_handled(&queue.take_due()[0].0, false);
+    harness.until("the trace", Harness::has_trace).await;
+    assert_eq!(store_gaps(&harness).unwrap().detected.len(), 1);
+    becomes(&harness, &[]).await;
+    harness.until("no trace", |h| !h.has_trace()).await;
+    harness.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn tracked_gaps_are_reported_in_batches_and_end_only_after_a_successful_poll() {
+    let mut harness = Harness::new("gap-tracked");
+    harness.environment.diagnostics.gap_queue().begin_session(true);
+    harness.start_source(&[]);
+    let mut reports = Vec::new();
+    for remaining in (1..=25).rev() {
+        harness
+            .script
+            .with(|s| s.findings = vec![unread().with_tracked_gaps("reload", tables(remaining))]);
+        stays(&harness, &[], Duration::from_secs(1)).await;
+        reports.extend(store_gaps(&harness));
+    }
+    assert_eq!(reports.len(), 3);
+    harness.script.with(|s| s.poll_errors = outage(100));
+    becomes(&harness, &[("unavailable", Failing)]).await;
+    harness.script.with(|s| s.findings.clear());
+    stays(&harness, &[("unavailable", Failing)], MINUTE).await;
+    assert_eq!(store_gaps(&harness), None);
+    harness.script.with(|s| s.poll_errors.clear());
+    let is_repaired = |report: GapReport| report.lists_all_tracked && report.tracked.is_empty();
+    harness
+        .until("the repair", |h| store_gaps(h).is_some_and(is_repaired))
+        .await;
     harness.stop().await;
 }

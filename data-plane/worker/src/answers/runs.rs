@@ -161,8 +161,8 @@ fn initial(reader: &dyn TopicReader, group: &SinkGroup) -> Result<v1::SinkBacklo
     })
 }
 
-/// Applies the committed offsets. Also returns the ranges that have not moved and may hold no record: a sink never
-/// commits past transaction markers or compacted offsets at the end of a partition.
+/// Applies the committed offsets. Also returns the ranges that have not moved and may hold no record: a sink may not
+/// commit past transaction markers or compacted offsets at the end of a partition.
 fn advance(
     mut backlog: Vec<v1::PartitionBacklog>,
     committed: &TopicPartitionOffsets,

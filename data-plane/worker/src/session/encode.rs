@@ -25,6 +25,7 @@ const MAX_OFFSET_BYTES: usize = 1024 * 1024;
 pub(super) const FRAME_BYTES: usize = 200;
 /// The features that this worker announces, from [`towpath_wire::features`].
 const FEATURES: &[&str] = &[
+    towpath_wire::features::CHECK_OFFSETS,
     towpath_wire::features::HEALTH,
     towpath_wire::features::PREVIEW,
     towpath_wire::features::RATE_LIMITS,

@@ -15,6 +15,7 @@ use towpath_wire::v1;
 use towpath_wire::v1::worker_message::Message as FromWorker;
 
 use super::encode::FRAME_BYTES;
+use super::gaps::GapReporter;
 
 const COLLECT_INTERVAL: Duration = Duration::from_secs(1);
 /// The minimum time between two reports of a unit that differ only in their texts, such as in a count or an offset.
@@ -72,9 +73,11 @@ impl HealthReporter {
         }
     }
 
-    pub(super) fn begin_session(&mut self, registered: &v1::Registered) {
+    /// Returns the session's reporter for the findings that the leader stores.
+    pub(super) fn begin_session(&mut self, registered: &v1::Registered) -> GapReporter {
         self.due_at = registered.takes_health_reports.then(Instant::now);
         self.units.values_mut().for_each(|unit| unit.sent_at = None);
+        GapReporter::new(Arc::clone(self.diagnostics.gap_queue()), registered)
     }
 
     /// Waits until the findings are due, and returns the messages for those that have changed. Cancel safe.
@@ -151,7 +154,7 @@ fn safe_text(text: &str) -> String {
     truncated(&masked(text)).to_owned()
 }
 
-fn truncated(text: &str) -> &str {
+pub(super) fn truncated(text: &str) -> &str {
     text.split_at(text.floor_char_boundary(MAX_TEXT_BYTES)).0
 }
 

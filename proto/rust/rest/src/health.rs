@@ -51,6 +51,20 @@ pub struct HealthReason {
     pub since_ms: Option<i64>,
 }
 
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct AcknowledgeLoss {
+    /// The tables of a source, or the topics of a sink. Empty means all.
+    #[serde(default)]
+    pub inputs: Vec<String>,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct LossAcknowledged {
+    /// The number of losses that were cleared, counted per cause and table or partition.
+    pub acknowledged: u64,
+}
+
 impl Verdict {
     pub fn as_str(self) -> &'static str {
         match self {

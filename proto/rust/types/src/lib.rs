@@ -17,7 +17,7 @@ mod version_range;
 mod versions;
 
 pub use chain::Chain;
-pub use config::ConnectorConfig;
+pub use config::{BEHAVIOR_VERSION, ConnectorConfig, LATEST_BEHAVIOR_VERSION};
 pub use ids::{Epoch, NodeId, ProcessId, Revision, SessionId, TaskNumber, UnitId, WorkerId};
 pub use labels::{LabelError, Labels, Requirement, Selector, SelectorError, parse_labels};
 pub use log_levels::{LogLevels, LogLevelsError};

@@ -11,3 +11,5 @@ pub const PREVIEW: &str = "preview";
 pub const HEALTH: &str = "health";
 /// The worker runs verifications, and its tasks commit and repair on request.
 pub const VERIFY: &str = "verify";
+/// The worker checks source offsets without changing them.
+pub const CHECK_OFFSETS: &str = "check-offsets";

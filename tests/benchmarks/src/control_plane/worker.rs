@@ -212,6 +212,7 @@ async fn follow(
                 | Inbound::HeartbeatAck(_)
                 | Inbound::OffsetsFound(_)
                 | Inbound::RateShares(_)
+                | Inbound::GapReportHandled(_)
                 | Inbound::AssignmentChange(_),
             )
             | None => continue,

@@ -8,6 +8,7 @@ mod databases;
 mod files_and_http;
 mod history;
 mod interfaces;
+mod known_loss;
 mod pipeline;
 mod rows;
 mod steps;

@@ -256,7 +256,8 @@ impl Process {
                     );
                 }
             }
-            Some(Inbound::AssignmentChange(_) | Inbound::RateShares(_)) | None => {}
+            Some(Inbound::AssignmentChange(_) | Inbound::RateShares(_) | Inbound::GapReportHandled(_))
+            | None => {}
         }
     }
 

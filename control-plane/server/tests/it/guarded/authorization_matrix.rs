@@ -34,7 +34,7 @@ const ALLOWED: [(&str, &str); 12] = [
         "operator editor admin orders",
         "GET:C/logs POST:C/restart POST:C/tasks/{task}/restart PUT:C/pause PUT:C/resume PUT:C/stop PUT:C/topics/reset \
          Connectors/Pause Connectors/Resume Connectors/Stop Connectors/Restart Connectors/RestartTask Monitoring/ReadLogs \
-         POST:C/runs Runs/Start \
+         POST:C/runs Runs/Start POST:C/health/acknowledge Verdicts/Acknowledge \
          POST:C/verifications POST:C/verifications/{number}/cancel Verifications/Start Verifications/Cancel \
          PUT:C/worker DELETE:C/worker PUT:C/tasks/{task}/worker DELETE:C/tasks/{task}/worker Placement/Move Placement/Unpin \
          GET:C/records GET:C/dead-letters GET:C/dead-letters/letter Records/Tap Records/ListDeadLetters Records/GetDeadLetter",

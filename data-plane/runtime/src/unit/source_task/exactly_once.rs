@@ -184,6 +184,7 @@ impl ExactlyOnceLoop {
         let must_wait =
             stop.is_cancelled() || (self.boundary.is_connector_defined() && self.transaction.is_open());
         if !must_wait && self.context.history.catch_up.is_source_commit_due() {
+            self.polling.collect_findings(&self.context);
             self.commit(stop).await?;
             self.context.history.catch_up.mark_committed();
         }
@@ -381,6 +382,7 @@ impl ExactlyOnceLoop {
         if self.transaction.is_abandoned() {
             return Ok(());
         }
+        self.context.history.await_gaps_stored().await;
         let began = self.traces.as_ref().map(|_| now());
         let durable = self
             .transaction
@@ -421,6 +423,7 @@ impl ExactlyOnceLoop {
 
     /// Commits or aborts the open transaction, and stops the task.
     async fn finish(&mut self, outcome: Result<(), Ended>) -> Result<(), Ended> {
+        self.polling.collect_findings(&self.context);
         let stop = self.context.stop.clone();
         let outcome = match outcome {
             // Abort, because the connector defines the boundaries and has not ended this transaction.

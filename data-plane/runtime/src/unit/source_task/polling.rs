@@ -9,7 +9,7 @@ use towpath_connect::{Result, SourceRecord, SourceTask};
 use towpath_plugin_catalog::stages::Stage;
 use tracing::warn;
 
-use crate::diagnostics::FINDINGS_INTERVAL;
+use crate::diagnostics::{FINDINGS_INTERVAL, Listing};
 use crate::errors::{Disposition, Retries, Tolerance, decide};
 use crate::meter::TaskMeter;
 use crate::tracker::Committable;
@@ -138,8 +138,20 @@ impl Polling {
         let now = Instant::now();
         if now >= self.findings_due_at {
             self.findings_due_at = now + FINDINGS_INTERVAL;
-            context.history.set_plugin_findings(self.task.findings());
+            self.collect_findings(context);
         }
+    }
+
+    pub(super) fn collect_findings(&self, context: &UnitContext) {
+        // A repair is not finished while some of its records may never be sent.
+        let listing = if !self.has_polled || self.has_unsent || context.stop.is_cancelled() {
+            Listing::Partial
+        } else if context.history.catch_up.is_source_commit_due() {
+            Listing::Final
+        } else {
+            Listing::Complete
+        };
+        context.history.set_listed_findings(self.task.findings(), listing);
     }
 
     /// Tracks the idle period of a run. Only consecutive empty polls of one task instance count.

@@ -4,7 +4,7 @@ use super::pipeline::Kind::{Datagen, FileSink, FileSource, HttpSink};
 use super::rows::Expected::{Degraded, Failing};
 use super::rows::{Breakage, Healthy, Table};
 use super::steps::Step::{
-    Arrives, ConfigureTopic, ExpireRecords, HasBacklog, Pause, Produce, Rename, Repeat, Respond,
+    Acknowledge, Arrives, ConfigureTopic, ExpireRecords, HasBacklog, Pause, Produce, Rename, Repeat, Respond,
     RespondAfter, Restart, Resume, Set, Shows, Stop, StopResponding, Unset, Write, WriteLarge, WriteLost,
     WriteMany,
 };
@@ -96,7 +96,7 @@ const BREAKAGES: &[Breakage] = &[
         set_up: FileSink.defaults(),
         fault: &[Pause, WriteLost, WriteLost, ExpireRecords, Resume, Write],
         expected: Degraded("records-lost", &["{topic}"]),
-        fix: &[Restart, Write],
+        fix: &[Acknowledge, Restart, Write],
     },
     Breakage {
         name: "retention overtakes a scheduled sink",
@@ -108,11 +108,10 @@ const BREAKAGES: &[Breakage] = &[
             WriteLost,
             ExpireRecords,
             Write,
-            // The next run succeeds and clears the verdict, so it must come after the fault was observed.
-            Set("run.schedule", "*/30 * * * * *"),
+            Set("run.schedule", "*/5 * * * * *"),
         ],
         expected: Failing("run-failed", &["Kafka deleted", "{topic}"]),
-        fix: &[Write],
+        fix: &[Acknowledge, Write],
     },
     Breakage {
         name: "scheduled run fails",

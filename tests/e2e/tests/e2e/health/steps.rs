@@ -42,6 +42,8 @@ pub(super) enum Step {
     Restart,
     /// Runs `kcctl backfill` for a table.
     Backfill(&'static str),
+    /// Runs the `kcctl acknowledge` command that the verdict prints.
+    Acknowledge,
 
     Sql(&'static str),
     /// Closes the connections to the external system, and refuses new ones.
@@ -110,6 +112,20 @@ impl Pipeline<'_> {
                     .await;
             }
             Step::Backfill(table) => drop(self.kcctl(&["backfill", &self.name, &self.expand(table)]).await),
+            Step::Acknowledge => {
+                let health = self
+                    .environment
+                    .cluster
+                    .rest
+                    .get(&format!("/connectors/{}/health", self.name))
+                    .await
+                    .to_string();
+                let command = health
+                    .split('`')
+                    .find(|text| text.starts_with("kcctl acknowledge"));
+                self.kcctl(&Vec::from_iter(command.expect(&health).split(' ').skip(1)))
+                    .await;
+            }
             Step::Sql(sql) => system.sql(&self.expand(sql)).await,
             Step::Disconnect => system.link().cut().await.unwrap(),
             Step::Reconnect => system.link().restore().await.unwrap(),

@@ -1,0 +1,70 @@
+//! Known loss on the leader. These pure functions decide what to store and to clear, and describe what is stored.
+
+mod advice;
+mod reports;
+#[cfg(test)]
+mod tests;
+mod verified;
+
+use towpath_state::{Connector, GapScope, Loss};
+use towpath_types::{ConnectorName, TaskNumber};
+
+pub(crate) use self::advice::Pipelines;
+pub(crate) use self::reports::origins_for_report;
+pub(crate) use self::verified::cleared_by_verification;
+
+/// The most tables or partitions that a text names.
+const MAX_NAMED: usize = 5;
+const RECORDS_LOST: &str = "records-lost";
+
+/// Returns why a run fails although it has caught up.
+pub(crate) fn run_failure(name: &ConnectorName, connector: &Connector) -> Option<String> {
+    let lines = Vec::from_iter(connector.losses.open().map(summary));
+    (!lines.is_empty()).then(|| {
+        let (lines, command) = (lines.join("\n"), advice::acknowledge_command(name));
+        format!("{lines}. Runs fail until the data is repaired, or you run {command}")
+    })
+}
+
+/// Returns the trace of a task that copies only a part. Records that Kafka has deleted are no fault of the task.
+pub(crate) fn task_trace(connector: &Connector, task: TaskNumber) -> Option<String> {
+    let is_shown = |loss: &&Loss| {
+        loss.text.code != RECORDS_LOST
+            && !loss.text.is_being_repaired
+            && loss.open_gaps().any(|(_, gap)| gap.task == Some(task))
+    };
+    let lines = Vec::from_iter(connector.losses.all().filter(is_shown).map(summary));
+    (!lines.is_empty()).then(|| lines.join("\n"))
+}
+
+pub(crate) fn listed<'a>(mut scopes: impl Iterator<Item = &'a GapScope>) -> String {
+    let named = Vec::from_iter(scopes.by_ref().take(MAX_NAMED).map(GapScope::to_string)).join(", ");
+    match scopes.count() {
+        0 => named,
+        more => format!("{named} and {more} more"),
+    }
+}
+
+fn summary(loss: &Loss) -> String {
+    match loss.text.fix.as_str() {
+        "" => message(loss),
+        fix => format!("{}: {fix}", message(loss)),
+    }
+}
+
+/// The reported message, with the open gaps unless it describes exactly those. A task describes all its tracked gaps,
+/// but of the others only the latest.
+fn message(loss: &Loss) -> String {
+    let message = &loss.text.message;
+    let is_exact = match loss.gaps.first_key_value() {
+        Some((scope, _)) if loss.gaps.len() == 1 => message.contains(&scope.name),
+        _ => loss.gaps.values().all(|gap| gap.is_tracked && !gap.is_cleared),
+    };
+    if is_exact {
+        return message.clone();
+    }
+    format!(
+        "{message} (affected now: {})",
+        listed(loss.open_gaps().map(|(scope, _)| scope))
+    )
+}

@@ -1,0 +1,178 @@
+//! The reasons for known loss in a verdict. A task knows only its own connector, so the leader adds the commands that
+//! name both ends of a copy.
+
+use std::collections::BTreeSet;
+use std::sync::OnceLock;
+
+use towpath_rest::shell_word;
+use towpath_state::{ClusterState, Connector, Loss};
+use towpath_types::debezium::native_connector;
+use towpath_types::{ConnectorKind, ConnectorName};
+use towpath_wire::v1::{HealthReason, Severity};
+
+/// The limit in an advised repair. With more extra keys, `kcctl verify` deletes none and prints the command that would.
+const MAX_DELETES: u32 = 10_000;
+/// The most sinks for which a fix has a command.
+const MAX_SINKS: usize = 5;
+
+type Named<'a> = (&'a ConnectorName, &'a Connector);
+
+/// Finds the other end of a connector's copy.
+pub(crate) struct Pipelines<'a> {
+    state: &'a ClusterState,
+    /// The native CDC sources. They are listed only if a loss needs them.
+    sources: OnceLock<Vec<Named<'a>>>,
+}
+
+impl<'a> Pipelines<'a> {
+    pub(crate) fn new(state: &'a ClusterState) -> Self {
+        Self {
+            state,
+            sources: OnceLock::new(),
+        }
+    }
+
+    /// Returns one reason for each cause. A fix names another connector only if `may_view` allows it.
+    pub(crate) fn reasons(
+        &self,
+        (name, connector): Named<'_>,
+        may_view: &dyn Fn(&str) -> bool,
+    ) -> Vec<HealthReason> {
+        let reason = |loss: &Loss| {
+            let gaps = || loss.open_gaps().map(|(_, gap)| gap);
+            let tasks = BTreeSet::from_iter(gaps().filter_map(|gap| Some(gap.task?.get())));
+            let exists = |task: &u32| (*task as usize) < connector.tasks.len();
+            HealthReason {
+                code: loss.text.code.clone(),
+                severity: Severity::Degraded.into(),
+                message: super::message(loss),
+                fix: self.fix((name, connector), loss, may_view),
+                key: loss.text.key.clone(),
+                tasks: tasks.into_iter().filter(exists).collect(),
+                since_ms: gaps().map(|gap| gap.since_ms.cast_signed()).min(),
+            }
+        };
+        connector.losses.open().map(reason).collect()
+    }
+
+    fn fix(&self, own: Named<'_>, loss: &Loss, may_view: &dyn Fn(&str) -> bool) -> String {
+        if !loss.text.needs_resync && loss.open_gaps().all(|(_, gap)| gap.is_tracked) {
+            return loss.text.fix.clone();
+        }
+        let acknowledge = acknowledge_command(own.0);
+        let reported = match loss.text.fix.as_str() {
+            "" => String::new(),
+            fix => format!(". Also: {fix}"),
+        };
+        match self.repair(own, loss, may_view) {
+            Some(repair) => format!("{repair}{reported}. To accept the loss instead, run {acknowledge}"),
+            None => format!(
+                "copy the missing data again from its source, including deletions, or accept the loss; then run \
+                 {acknowledge}{reported}"
+            ),
+        }
+    }
+
+    fn repair(
+        &self,
+        (name, connector): Named<'_>,
+        loss: &Loss,
+        may_view: &dyn Fn(&str) -> bool,
+    ) -> Option<String> {
+        if is_cdc_source(connector) {
+            let sinks = copy_sinks(self.state, connector).filter(|sink| may_view(sink.as_str()));
+            return Some(repair_commands(
+                (name, connector),
+                &Vec::from_iter(sinks.take(MAX_SINKS)),
+            ));
+        }
+        let (scope, _) = loss.open_gaps().next().filter(|_| is_copy_sink(connector))?;
+        let topic = Some(&scope.name).filter(|name| !name.is_empty());
+        let topic = topic.or_else(|| connector.topics.first())?;
+        let sources = self.sources.get_or_init(|| {
+            connectors(self.state)
+                .filter(|(_, connector)| is_cdc_source(connector))
+                .collect()
+        });
+        let writers = sources
+            .iter()
+            .filter(|(name, source)| writes_topic(source, topic) && may_view(name.as_str()));
+        // A source that was replaced may still exist, without tasks.
+        let source =
+            writers.min_by_key(|(_, source)| (source.tasks.is_empty(), !source.topics.contains(topic)))?;
+        Some(repair_commands(*source, &[name]))
+    }
+}
+
+/// A backfill is not enough, because it sends no deletes.
+fn repair_commands((name, source): Named<'_>, sinks: &[&ConnectorName]) -> String {
+    let name = shell_word(name.as_str());
+    let verify = |options: &str| {
+        let with_sink = |sink: &&ConnectorName| {
+            format!(
+                "`kcctl verify {name} --sink {}{options}`",
+                shell_word(sink.as_str())
+            )
+        };
+        match sinks {
+            [] => format!("`kcctl verify {name}{options}`"),
+            _ => Vec::from_iter(sinks.iter().map(with_sink)).join(" and "),
+        }
+    };
+    let repair = verify(&format!(" --repair --delete-extra --max-deletes {MAX_DELETES}"));
+    // Only with `auto.backfill` does a snapshot begin with truncate events.
+    let auto_backfill = source.config.get("auto.backfill").unwrap_or_default();
+    let otherwise = if auto_backfill.trim().eq_ignore_ascii_case("true") {
+        let is_postgres = source.class().contains("Postgres");
+        let truncate =
+            is_postgres.then(|| format!("`kcctl patch connector {name} --set snapshot.truncate=true`, "));
+        format!(
+            "empty and refill all tables of the copy: run `kcctl stop connector {name}`, {}`kcctl delete offsets {name}` \
+             and `kcctl resume connector {name}`, and after the snapshot {}",
+            truncate.unwrap_or_default(),
+            verify("")
+        )
+    } else {
+        "empty the copies of the tables that differ, backfill those tables, and repeat it".to_owned()
+    };
+    format!("run {repair}. If that does not end equal, {otherwise}")
+}
+
+pub(super) fn acknowledge_command(name: &ConnectorName) -> String {
+    format!("`kcctl acknowledge {}`", shell_word(name.as_str()))
+}
+
+/// Returns the sinks that read a source's topics, and whose targets a verification can compare.
+pub(super) fn copy_sinks<'a>(
+    state: &'a ClusterState,
+    source: &'a Connector,
+) -> impl Iterator<Item = &'a ConnectorName> {
+    let reads = move |sink: &Connector| sink.topics.iter().any(|topic| writes_topic(source, topic));
+    connectors(state)
+        .filter(move |(_, sink)| is_copy_sink(sink) && reads(sink))
+        .map(|(name, _)| name)
+}
+
+/// The prefix counts too, because active topics can be reset.
+pub(super) fn writes_topic(source: &Connector, topic: &str) -> bool {
+    let prefix = source.config.get("topic.prefix");
+    let rest = prefix.and_then(|prefix| topic.strip_prefix(prefix.trim()));
+    source.topics.contains(topic) || rest.is_some_and(|rest| rest.starts_with('.'))
+}
+
+fn is_cdc_source(connector: &Connector) -> bool {
+    !connector.runs_in_java() && native_connector(connector.class()).is_some()
+}
+
+fn is_copy_sink(connector: &Connector) -> bool {
+    let is_comparable = ["JdbcSink", "searchSink", "SearchSink"]
+        .iter()
+        .any(|part| connector.class().contains(part));
+    connector.kind == ConnectorKind::Sink && !connector.runs_in_java() && is_comparable
+}
+
+fn connectors(state: &ClusterState) -> impl Iterator<Item = Named<'_>> {
+    state
+        .list()
+        .filter_map(|name| Some((name, state.connector(name.as_str())?)))
+}

@@ -1,0 +1,124 @@
+//! Turns a worker's report into log entries. They hold only what has changed, so a repeated report writes nothing.
+
+use std::collections::BTreeSet;
+
+use towpath_state::{ClusterState, GapScope, LossChange, LossStep, LossText, Losses, Notice, Origin};
+use towpath_types::{TaskNumber, UnitId, WorkerId};
+use towpath_wire::parts::parts;
+use towpath_wire::v1;
+
+use crate::clock::automatic_origin;
+use crate::health::{MAX_TEXT_BYTES, truncated};
+
+/// The maximum length of a cause, code, key, table or topic.
+const MAX_NAME_BYTES: usize = 512;
+/// The approximate size of a gap in a log entry, without its name.
+const GAP_BYTES: usize = 50;
+
+/// Returns the origins to log, in order. The epoch is not checked, because a loss is real even if its task has ended.
+pub(crate) fn origins_for_report(
+    state: &ClusterState,
+    worker: &WorkerId,
+    unit: &UnitId,
+    mut report: v1::GapReport,
+) -> Vec<Origin> {
+    let (name, task) = (unit.connector_name(), unit.task_number());
+    let Some(connector) = state.connector(name.as_str()) else {
+        return Vec::new();
+    };
+    if state.owner_of(unit).is_some_and(|owner| owner != worker) {
+        // The task's new worker may already have sent a newer list.
+        (report.tracked, report.lists_all_tracked) = (Vec::new(), false);
+    }
+    let known = &connector.losses;
+    let detected = report.detected.iter().map(|group| (group, false));
+    let groups = detected.chain(report.tracked.iter().map(|group| (group, true)));
+    let mut steps =
+        Vec::from_iter(groups.flat_map(|(group, is_tracked)| openings(known, group, task, is_tracked)));
+    // Last, so that the connector is not healthy in between if a gap only changes its cause.
+    let ids = repaired(known, &report, task);
+    steps.extend((!ids.is_empty()).then_some(LossStep::Remove { ids }));
+    let origin = |step| {
+        let mut origin = automatic_origin();
+        if let LossStep::Open {
+            text,
+            is_tracked: false,
+            ..
+        } = &step
+        {
+            let notice = Notice::for_connector("LOSS_DETECTED", name, text.message.clone());
+            origin.notices.push(notice);
+        }
+        let connector = name.clone();
+        origin.losses.push(LossChange { connector, step });
+        origin
+    };
+    steps.into_iter().map(origin).collect()
+}
+
+fn openings(
+    known: &Losses,
+    group: &v1::GapGroup,
+    task: Option<TaskNumber>,
+    is_tracked: bool,
+) -> Vec<LossStep> {
+    let cause = truncated(&group.cause, MAX_NAME_BYTES);
+    let reason = group.reason.clone().unwrap_or_default();
+    let text = LossText {
+        code: truncated(&reason.code, MAX_NAME_BYTES),
+        message: truncated(&reason.message, MAX_TEXT_BYTES),
+        fix: truncated(&reason.fix, MAX_TEXT_BYTES),
+        key: reason.key.map(|key| truncated(&key, MAX_NAME_BYTES)),
+        is_being_repaired: group.is_being_repaired,
+        needs_resync: group.needs_resync,
+    };
+    let loss = known.get(&cause);
+    let gaps = group.gaps.iter().map(|gap| (scope(gap), gap.id));
+    let new = gaps.filter(|(scope, id)| {
+        loss.and_then(|loss| loss.gaps.get(scope))
+            .is_none_or(|gap| gap.id != *id)
+    });
+    let mut batches = parts(new, |(scope, _): &(GapScope, u64)| GAP_BYTES + scope.name.len());
+    if batches.is_empty() && is_tracked && loss.is_some_and(|loss| loss.text != text) {
+        batches.push(Vec::new());
+    }
+    let step = |gaps| LossStep::Open {
+        cause: cause.clone(),
+        text: text.clone(),
+        task,
+        is_tracked,
+        gaps,
+    };
+    batches.into_iter().map(step).collect()
+}
+
+fn repaired(known: &Losses, report: &v1::GapReport, task: Option<TaskNumber>) -> BTreeSet<u64> {
+    let mut ids = BTreeSet::new();
+    for group in &report.repaired {
+        let stored = |gap| Some(known.get(&group.cause)?.gaps.get(&scope(gap))?.id);
+        ids.extend(group.gaps.iter().filter_map(stored));
+    }
+    if report.lists_all_tracked {
+        let gaps = known.all().flat_map(|loss| loss.gaps.values());
+        ids.extend(
+            gaps.filter(|gap| gap.is_tracked && gap.task == task)
+                .map(|gap| gap.id),
+        );
+    }
+    for gap in report
+        .detected
+        .iter()
+        .chain(&report.tracked)
+        .flat_map(|group| &group.gaps)
+    {
+        ids.remove(&gap.id);
+    }
+    ids
+}
+
+fn scope(gap: &v1::ReportedGap) -> GapScope {
+    GapScope {
+        name: truncated(&gap.name, MAX_NAME_BYTES),
+        partition: gap.partition,
+    }
+}

@@ -1,0 +1,261 @@
+//! Tests of what opens and clears a gap, from the worker's report to the replicated state.
+
+use std::sync::Arc;
+
+use towpath_state::{
+    ClusterState, Command, Expect, MAX_GAPS, Origin, Verification, VerificationChange, VerificationRequest,
+    VerificationStep,
+};
+use towpath_types::{ConnectorKind, TargetState, UnitId, WorkerId};
+use towpath_wire::v1;
+
+use super::*;
+
+fn name(text: &str) -> ConnectorName {
+    text.parse().unwrap()
+}
+
+fn group(names: &[&str], occurrence: u64) -> Vec<v1::GapGroup> {
+    let gap = |name: &&str| v1::ReportedGap {
+        name: (*name).to_owned(),
+        partition: None,
+        id: name.bytes().fold(occurrence, |id, byte| {
+            id.wrapping_mul(257).wrapping_add(byte.into())
+        }),
+    };
+    vec![v1::GapGroup {
+        gaps: names.iter().map(gap).collect(),
+        ..v1::GapGroup::default()
+    }]
+}
+
+fn detected(names: &[&str], occurrence: u64) -> v1::GapReport {
+    v1::GapReport {
+        detected: group(names, occurrence),
+        ..v1::GapReport::default()
+    }
+}
+
+fn tracked(names: &[&str], lists_all_tracked: bool) -> v1::GapReport {
+    v1::GapReport {
+        tracked: group(names, 1),
+        lists_all_tracked,
+        ..v1::GapReport::default()
+    }
+}
+
+struct Cluster {
+    state: ClusterState,
+    now_ms: u64,
+}
+
+impl Cluster {
+    fn new() -> Self {
+        let mut cluster = Self {
+            state: ClusterState::new(),
+            now_ms: 100,
+        };
+        for (connector, class, kind) in [
+            ("source", "MySqlConnector", ConnectorKind::Source),
+            ("sink", "JdbcSinkConnector", ConnectorKind::Sink),
+        ] {
+            let put = Command::PutConnector {
+                name: name(connector),
+                config: Arc::new(
+                    [("connector.class", class), ("topic.prefix", "db")]
+                        .into_iter()
+                        .collect(),
+                ),
+                kind,
+                expect: Expect::Any,
+                initial_state: TargetState::Running,
+                implementation: None,
+            };
+            cluster.apply(&put, Origin::default());
+        }
+        cluster
+    }
+
+    fn apply(&mut self, command: &Command, origin: Origin) {
+        self.now_ms += 1;
+        let origin = Origin {
+            at_ms: self.now_ms,
+            ..origin
+        };
+        self.state.apply_from(command, Some(&origin)).unwrap();
+    }
+
+    /// Returns the number of log entries.
+    fn report(&mut self, connector: &str, report: v1::GapReport) -> usize {
+        let unit = UnitId::task(&name(connector), 0);
+        let origins = origins_for_report(&self.state, &WorkerId::new("w"), &unit, report);
+        for origin in &origins {
+            self.apply(&Command::no_op(), origin.clone());
+        }
+        origins.len()
+    }
+
+    fn open(&self, connector: &str) -> Vec<&str> {
+        let gaps = self.state.connector(connector).unwrap().losses.open_gaps();
+        gaps.map(|(scope, _)| scope.name.as_str()).collect()
+    }
+
+    fn reasons(&self, connector: &str, may_view: &dyn Fn(&str) -> bool) -> Vec<v1::HealthReason> {
+        Pipelines::new(&self.state).reasons(
+            (&name(connector), self.state.connector(connector).unwrap()),
+            may_view,
+        )
+    }
+
+    fn start_verification(&mut self, tables: &[&str], sink: Option<&str>) -> Verification {
+        let request = Arc::new(VerificationRequest {
+            tables: tables.iter().copied().map(str::to_owned).collect(),
+            sink: sink.map(str::to_owned),
+            ..VerificationRequest::default()
+        });
+        let (connector, id) = (name("source"), "1".to_owned());
+        let step = VerificationStep::Start { id, request };
+        let verifications = vec![VerificationChange { connector, step }];
+        self.apply(
+            &Command::no_op(),
+            Origin {
+                verifications,
+                ..Origin::default()
+            },
+        );
+        self.state.verifications("source").unwrap().recent[0].clone()
+    }
+
+    /// Each table is written as `TABLE TOPIC STATE`.
+    fn clear(&mut self, verification: &Verification, state: &str, tables: &[&str]) {
+        let table = |line: &&str| {
+            let [table, topic, state] = Vec::from_iter(line.split(' ').map(str::to_owned))
+                .try_into()
+                .unwrap();
+            v1::TableVerification {
+                table,
+                topic,
+                state,
+                ..Default::default()
+            }
+        };
+        let result = v1::VerificationResult {
+            state: state.to_owned(),
+            tables: tables.iter().map(table).collect(),
+            ..Default::default()
+        };
+        let losses = cleared_by_verification(&self.state, &name("source"), verification, &result);
+        self.apply(
+            &Command::no_op(),
+            Origin {
+                losses,
+                ..Origin::default()
+            },
+        );
+    }
+}
+
+#[test]
+fn gap_ends_when_its_task_reports_the_repair() {
+    let mut cluster = Cluster::new();
+    cluster.report("source", detected(&["lost"], 1));
+    cluster.report("source", tracked(&["a", "b"], true));
+    cluster.report("source", tracked(&[], false));
+    assert_eq!(cluster.open("source"), ["a", "b", "lost"]);
+    cluster.report("source", tracked(&["b"], true));
+    assert_eq!(cluster.open("source"), ["b", "lost"]);
+    let repaired = group(&["lost"], 2);
+    cluster.report(
+        "source",
+        v1::GapReport {
+            repaired,
+            ..tracked(&[], true)
+        },
+    );
+    assert!(cluster.state.connector("source").unwrap().losses.is_empty());
+}
+
+#[test]
+fn gaps_of_many_tables_share_a_write_and_a_reason_and_are_bounded() {
+    let mut cluster = Cluster::new();
+    let names = Vec::from_iter((0..MAX_GAPS + 10).map(|number| format!("public.table_{number}")));
+    let names = Vec::from_iter(names.iter().map(String::as_str));
+    assert_eq!(cluster.report("source", tracked(&names[..2_000], true)), 1);
+    assert_eq!(cluster.report("source", tracked(&names[..2_000], true)), 0);
+    assert_eq!(cluster.reasons("source", &|_| true).len(), 1);
+    cluster.report("source", tracked(&names, true));
+    assert_eq!(cluster.open("source").len(), MAX_GAPS + 1);
+    cluster.report("source", tracked(&[], true));
+    assert_eq!(cluster.open("source"), [""], "the merged gaps remain");
+}
+
+#[test]
+fn verification_clears_only_the_gaps_that_it_covers() {
+    let remaining = |named: &[&str], sink, state, tables: &[&str]| {
+        let mut cluster = Cluster::new();
+        cluster.report("source", detected(&["a", "dropped"], 1));
+        cluster.report("sink", detected(&["db.a", "db.dropped", "foreign"], 1));
+        let verification = cluster.start_verification(named, sink);
+        cluster.clear(&verification, state, tables);
+        [cluster.open("source"), cluster.open("sink")].concat().join(" ")
+    };
+    let (sink, equal) = (Some("sink"), ["a db.a EQUAL"]);
+    assert_eq!(remaining(&[], sink, "EQUAL", &equal), "foreign");
+    assert_eq!(remaining(&[], None, "EQUAL", &equal), "db.a db.dropped foreign");
+    assert_eq!(
+        remaining(&["a"], sink, "EQUAL", &equal),
+        "dropped db.dropped foreign"
+    );
+    assert_eq!(
+        remaining(&[], sink, "EQUAL", &["a db.a SKIPPED"]),
+        "a db.a foreign"
+    );
+    assert_eq!(
+        remaining(&[], sink, "FAILED", &equal),
+        "a dropped db.a db.dropped foreign"
+    );
+    let shared_topic = ["b db.a INCONCLUSIVE", "a db.a EQUAL"];
+    assert_eq!(
+        remaining(&[], sink, "INCONCLUSIVE", &shared_topic),
+        "dropped db.a db.dropped foreign"
+    );
+}
+
+#[test]
+fn verification_clears_no_later_gap_even_with_a_slower_clock() {
+    let mut cluster = Cluster::new();
+    cluster.report("source", detected(&["a", "b"], 1));
+    let verification = cluster.start_verification(&[], None);
+    cluster.now_ms = 0;
+    cluster.report("source", detected(&["b"], 2));
+    cluster.clear(&verification, "EQUAL", &[]);
+    cluster.report("source", detected(&["a"], 1));
+    assert_eq!(cluster.open("source"), ["b"]);
+    cluster.report("source", detected(&["a"], 2));
+    assert_eq!(cluster.open("source"), ["a", "b"]);
+}
+
+#[test]
+fn interrupted_verification_clears_nothing() {
+    let mut cluster = Cluster::new();
+    cluster.report("source", detected(&["a"], 1));
+    let verification = cluster.start_verification(&[], Some("sink"));
+    cluster.apply(
+        &Command::DeleteConnector { name: name("sink") },
+        Origin::default(),
+    );
+    cluster.clear(&verification, "EQUAL", &[]);
+    assert_eq!(cluster.open("source"), ["a"]);
+}
+
+#[test]
+fn fix_names_the_source_only_for_its_viewers() {
+    let mut cluster = Cluster::new();
+    cluster.report("sink", detected(&["db.a"], 1));
+    let names_source = |may_view| {
+        cluster.reasons("sink", &|_| may_view)[0]
+            .fix
+            .contains("verify source --sink sink")
+    };
+    assert_eq!([true, false].map(names_source), [true, false]);
+}

@@ -1,0 +1,71 @@
+//! Decides which gaps a verification clears: those that are older than it, and whose tables it has found equal.
+
+use std::collections::{BTreeSet, HashMap};
+
+use towpath_state::{ClusterState, GapScope, Loss, LossChange, LossStep, Verification};
+use towpath_types::ConnectorName;
+use towpath_wire::v1;
+
+use super::advice::{copy_sinks, writes_topic};
+
+const EQUAL: &str = "EQUAL";
+
+/// Returns the changes to log together with the verification's end.
+pub(crate) fn cleared_by_verification(
+    state: &ClusterState,
+    source_name: &ConnectorName,
+    verification: &Verification,
+    result: &v1::VerificationResult,
+) -> Vec<LossChange> {
+    let Some(source) = state
+        .connector(source_name.as_str())
+        .filter(|_| result.state != "FAILED")
+    else {
+        return Vec::new();
+    };
+    let request = &verification.request;
+    // This covers the gaps of the whole connector, and those of tables that the source no longer captures.
+    let is_all_equal = result.state == EQUAL && request.tables.is_empty();
+    let (mut tables, mut topics) = (HashMap::new(), HashMap::new());
+    for table in &result.tables {
+        tables.insert(table.table.as_str(), table.state == EQUAL);
+        if !table.topic.is_empty() {
+            *topics.entry(table.topic.as_str()).or_insert(true) &= table.state == EQUAL;
+        }
+    }
+    let change = |name: &str, is_covered: &dyn Fn(&GapScope, &Loss) -> bool| {
+        let mut ids = BTreeSet::new();
+        for loss in state.connector(name)?.losses.all() {
+            let older = loss
+                .open_gaps()
+                .filter(|(_, gap)| gap.since_ms < verification.started_ms);
+            ids.extend(
+                older
+                    .filter(|(scope, _)| is_covered(scope, loss))
+                    .map(|(_, gap)| gap.id),
+            );
+        }
+        let connector = state.connector_info(name)?.name.clone();
+        let verification = Some(verification.id.clone());
+        (!ids.is_empty()).then_some(LossChange {
+            connector,
+            step: LossStep::Clear { ids, verification },
+        })
+    };
+    // A row whose delete was missed stays in a copy even after it has expired from the topic.
+    let omits_copy = request.sink.is_none() && copy_sinks(state, source).next().is_some();
+    let of_source = change(source_name.as_str(), &|scope, loss| {
+        !(loss.text.needs_resync && omits_copy) && *tables.get(scope.name.as_str()).unwrap_or(&is_all_equal)
+    });
+    let of_sink = request.sink.as_deref().and_then(|sink| {
+        let read = &state.connector(sink)?.topics;
+        change(sink, &|scope, _| match topics.get(scope.name.as_str()) {
+            Some(is_equal) => *is_equal,
+            None if scope.name.is_empty() => {
+                is_all_equal && read.iter().all(|topic| writes_topic(source, topic))
+            }
+            None => is_all_equal && writes_topic(source, &scope.name),
+        })
+    });
+    of_source.into_iter().chain(of_sink).collect()
+}

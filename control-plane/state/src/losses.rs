@@ -1,0 +1,230 @@
+//! Known loss: the tables and partitions in which a connector's output lacks data. Like runs, its changes are logged as
+//! steps in a command's `Origin`, and no revision or outcome depends on them. It holds names, never keys or values.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use towpath_types::{ConnectorName, TaskNumber};
+
+use crate::{ClusterState, Origin, persisted};
+
+/// The most gaps of a connector. Further ones are merged into one gap that covers the whole connector.
+pub const MAX_GAPS: usize = 10_000;
+/// The most causes of a connector. Further ones are merged into [`OTHER_CAUSE`].
+const MAX_CAUSES: usize = 16;
+const OTHER_CAUSE: &str = "other";
+
+/// A connector's losses by cause. Each is in an `Arc` because the state is cloned for each snapshot.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Losses(BTreeMap<String, Arc<Loss>>);
+
+/// The gaps that have one cause.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Loss {
+    /// From the latest report.
+    pub text: LossText,
+    #[serde(with = "persisted::pairs")]
+    pub gaps: BTreeMap<GapScope, Gap>,
+}
+
+/// How a verdict describes a loss.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LossText {
+    pub code: String,
+    pub message: String,
+    pub fix: String,
+    pub key: Option<String>,
+    /// Whether the task repairs it without a user.
+    pub is_being_repaired: bool,
+    /// Whether deletes may be missing, which a backfill does not repair.
+    pub needs_resync: bool,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct GapScope {
+    /// A source's table or a sink's topic. Empty for the whole connector.
+    pub name: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub partition: Option<i32>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Gap {
+    /// Identifies the cause, the scope and the occurrence.
+    pub id: u64,
+    /// The task that reported it. `None` for the connector instance.
+    pub task: Option<TaskNumber>,
+    /// Whether the task reports it for as long as it exists.
+    pub is_tracked: bool,
+    /// When it was stored, and never before the start of a verification that was then in progress.
+    pub since_ms: u64,
+    /// Whether it was verified or acknowledged. It is kept, so that another report of it has no effect.
+    pub is_cleared: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LossChange {
+    pub connector: ConnectorName,
+    pub step: LossStep,
+}
+
+/// A change to [`Losses`]. Every step is idempotent, because a proposal whose outcome is unknown may be repeated.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum LossStep {
+    /// Replaces the text, and opens each gap unless its scope already has that ID.
+    Open {
+        cause: String,
+        text: LossText,
+        task: Option<TaskNumber>,
+        is_tracked: bool,
+        gaps: Vec<(GapScope, u64)>,
+    },
+    /// Forgets repaired gaps.
+    Remove { ids: BTreeSet<u64> },
+    Clear {
+        ids: BTreeSet<u64>,
+        /// The verification that ends in the same log entry. If it has been interrupted, the step has no effect.
+        verification: Option<String>,
+    },
+}
+
+impl fmt::Display for GapScope {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (self.name.as_str(), self.partition) {
+            ("", _) => f.write_str("the whole connector"),
+            (name, None) => f.write_str(name),
+            (name, Some(partition)) => write!(f, "{name} (partition {partition})"),
+        }
+    }
+}
+
+impl Loss {
+    pub fn open_gaps(&self) -> impl Iterator<Item = (&GapScope, &Gap)> {
+        self.gaps.iter().filter(|(_, gap)| !gap.is_cleared)
+    }
+}
+
+impl Losses {
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub fn get(&self, cause: &str) -> Option<&Loss> {
+        self.0.get(cause).map(Arc::as_ref)
+    }
+
+    /// Includes the losses whose gaps are all cleared.
+    pub fn all(&self) -> impl Iterator<Item = &Loss> {
+        self.0.values().map(Arc::as_ref)
+    }
+
+    /// Returns the losses that have an open gap.
+    pub fn open(&self) -> impl Iterator<Item = &Loss> {
+        self.all().filter(|loss| loss.open_gaps().next().is_some())
+    }
+
+    pub fn open_gaps(&self) -> impl Iterator<Item = (&GapScope, &Gap)> {
+        self.all().flat_map(Loss::open_gaps)
+    }
+
+    fn apply(&mut self, step: &LossStep, since_ms: u64) {
+        match step {
+            LossStep::Open {
+                cause,
+                text,
+                task,
+                is_tracked,
+                gaps,
+            } => {
+                let gap = |id| Gap {
+                    id,
+                    task: *task,
+                    is_tracked: *is_tracked,
+                    since_ms,
+                    is_cleared: false,
+                };
+                self.insert(cause, text, gaps.iter().map(|(scope, id)| (scope, gap(*id))));
+            }
+            LossStep::Remove { ids } => self.retain(|gap| !ids.contains(&gap.id)),
+            LossStep::Clear { ids, .. } => {
+                for gap in self
+                    .0
+                    .values_mut()
+                    .flat_map(|loss| Arc::make_mut(loss).gaps.values_mut())
+                {
+                    gap.is_cleared |= ids.contains(&gap.id);
+                }
+            }
+        }
+    }
+
+    fn insert<'a>(
+        &mut self,
+        cause: &str,
+        text: &LossText,
+        gaps: impl ExactSizeIterator<Item = (&'a GapScope, Gap)>,
+    ) {
+        if gaps.len() > self.room() {
+            self.retain(|gap| !gap.is_cleared);
+        }
+        let mut room = self.room();
+        let fits = self.0.len() < MAX_CAUSES || self.0.contains_key(cause);
+        let cause = if fits { cause } else { OTHER_CAUSE };
+        let loss = Arc::make_mut(self.0.entry(cause.to_owned()).or_default());
+        loss.text.clone_from(text);
+        for (scope, gap) in gaps {
+            let known = loss.gaps.get(scope).map(|known| known.id);
+            if !fits || (known.is_none() && room == 0) {
+                // The repair of one merged gap must not clear the others.
+                loss.gaps.insert(
+                    GapScope::default(),
+                    Gap {
+                        is_tracked: false,
+                        ..gap
+                    },
+                );
+            } else if known != Some(gap.id) {
+                room -= usize::from(known.is_none());
+                loss.gaps.insert(scope.clone(), gap);
+            }
+        }
+    }
+
+    fn room(&self) -> usize {
+        MAX_GAPS.saturating_sub(self.all().map(|loss| loss.gaps.len()).sum())
+    }
+
+    fn retain(&mut self, is_kept: impl Fn(&Gap) -> bool) {
+        self.0.retain(|_, loss| {
+            Arc::make_mut(loss).gaps.retain(|_, gap| is_kept(gap));
+            !loss.gaps.is_empty()
+        });
+    }
+}
+
+impl ClusterState {
+    /// Call this before the origin's verification steps are applied.
+    pub(crate) fn record_losses(&mut self, origin: &Origin) {
+        for LossChange { connector, step } in &origin.losses {
+            let running = || self.all_verifications().filter_map(|(_, own)| own.in_progress());
+            if let LossStep::Clear {
+                verification: Some(id),
+                ..
+            } = step
+                && !running().any(|verification| verification.id == *id)
+            {
+                continue;
+            }
+            // A verification may have been started by a leader whose clock is ahead.
+            let starts = running().map(|verification| verification.started_ms);
+            let since_ms = starts.fold(origin.at_ms, u64::max);
+            if let Some(connector) = self.tables.connectors.get_mut(connector) {
+                connector.losses.apply(step, since_ms);
+            }
+        }
+    }
+}

@@ -1,0 +1,157 @@
+//! The gaps that the control plane has not stored yet. The queue belongs to the worker, so a gap outlasts its task and
+//! the session with a leader.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::Notify;
+use tokio::time::Instant;
+use towpath_connect::{Finding, GapScope};
+use towpath_types::UnitId;
+
+/// The most gaps in one list of a report, so that it fits into a message. Beyond it, a cause covers the whole connector.
+pub(super) const MAX_REPORTED_GAPS: usize = 5_000;
+/// The most units with a queued report. Reports accumulate only while no leader stores them.
+const MAX_UNITS: usize = 10_000;
+/// How long after a detection a task waits for the control plane, which a sink otherwise does not need.
+const STORE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The gaps that have one cause.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GapGroup {
+    /// Without its gaps, and with its secrets masked.
+    pub finding: Finding,
+    /// The ID of each gap's occurrence.
+    pub gaps: BTreeMap<GapScope, u64>,
+}
+
+/// A unit's gaps by cause. `gaps.proto` describes the fields.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct GapReport {
+    pub repaired: BTreeMap<&'static str, GapGroup>,
+    pub detected: BTreeMap<&'static str, GapGroup>,
+    pub tracked: BTreeMap<&'static str, GapGroup>,
+    pub lists_all_tracked: bool,
+}
+
+#[derive(Debug, Default)]
+pub struct GapQueue {
+    /// A std mutex: never held across an await.
+    units: Mutex<HashMap<UnitId, Entry>>,
+    /// Whether the last known leader stores gaps. If not, they are ordinary findings, and no task waits for them.
+    is_supported: AtomicBool,
+    due: Notify,
+    handled: Notify,
+}
+
+#[derive(Debug, Default)]
+struct Entry {
+    report: GapReport,
+    is_in_flight: bool,
+    is_changed_since_sent: bool,
+    /// When the first gap was queued that a task might not find again.
+    detected_at: Option<Instant>,
+}
+
+impl GapQueue {
+    /// Makes all reports due, because those of an earlier session get no response.
+    pub fn begin_session(&self, is_supported: bool) {
+        self.is_supported.store(is_supported, Ordering::Release);
+        self.lock()
+            .values_mut()
+            .for_each(|entry| entry.is_in_flight = false);
+        self.due.notify_one();
+    }
+
+    /// Waits until a report may be due. Cancel safe.
+    pub async fn changed(&self) {
+        self.due.notified().await;
+    }
+
+    /// Returns the reports to send. Each stays queued until [`Self::mark_handled`] confirms it.
+    pub fn take_due(&self) -> Vec<(UnitId, GapReport)> {
+        let mut units = self.lock();
+        let due = units.iter_mut().filter(|(_, entry)| !entry.is_in_flight);
+        due.map(|(unit, entry)| {
+            (entry.is_in_flight, entry.is_changed_since_sent) = (true, false);
+            (unit.clone(), entry.report.clone())
+        })
+        .collect()
+    }
+
+    /// Records the leader's response to the unit's report.
+    pub fn mark_handled(&self, unit: &UnitId, is_stored: bool) {
+        self.is_supported.store(is_stored, Ordering::Release);
+        let mut units = self.lock();
+        if let Some(entry) = units.get_mut(unit) {
+            if is_stored && !entry.is_changed_since_sent {
+                units.remove(unit);
+            } else {
+                entry.is_in_flight = false;
+                self.due.notify_one();
+            }
+        }
+        self.handled.notify_waiters();
+    }
+
+    pub(super) fn is_supported(&self) -> bool {
+        self.is_supported.load(Ordering::Acquire)
+    }
+
+    pub(super) fn is_waiting(&self, unit: &UnitId) -> bool {
+        self.is_supported() && self.lock().contains_key(unit)
+    }
+
+    pub(super) fn update(&self, unit: &UnitId, change: impl FnOnce(&mut GapReport)) {
+        let mut units = self.lock();
+        if units.len() >= MAX_UNITS {
+            units.retain(|_, entry| entry.is_in_flight || entry.detected_at.is_some());
+        }
+        if units.len() >= MAX_UNITS && !units.contains_key(unit) {
+            tracing::error!("too many losses await the control plane, so this one is not stored");
+            return;
+        }
+        let entry = units.entry(unit.clone()).or_default();
+        change(&mut entry.report);
+        bound(&mut entry.report.detected);
+        bound(&mut entry.report.tracked);
+        entry.is_changed_since_sent = true;
+        if !entry.report.detected.is_empty() {
+            entry.detected_at.get_or_insert_with(Instant::now);
+        }
+        self.due.notify_one();
+    }
+
+    pub(super) async fn await_stored(&self, unit: &UnitId) -> bool {
+        loop {
+            let handled = self.handled.notified();
+            let detected_at = self.lock().get(unit).and_then(|entry| entry.detected_at);
+            let Some(detected_at) = detected_at.filter(|_| self.is_supported()) else {
+                return true;
+            };
+            if tokio::time::timeout_at(detected_at + STORE_TIMEOUT, handled)
+                .await
+                .is_err()
+            {
+                return false;
+            }
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, HashMap<UnitId, Entry>> {
+        self.units.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn bound(groups: &mut BTreeMap<&'static str, GapGroup>) {
+    let mut room = MAX_REPORTED_GAPS;
+    for group in groups.values_mut() {
+        if group.gaps.len() > room {
+            let id = group.gaps.values().copied().fold(0, u64::wrapping_add);
+            group.gaps = BTreeMap::from([(GapScope::Connector, id)]);
+        }
+        room = room.saturating_sub(group.gaps.len());
+    }
+}

@@ -1,0 +1,96 @@
+//! Sends the queued gaps of this worker's units to the leader. It belongs to one session.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+use towpath_connect::GapScope;
+use towpath_runtime::diagnostics::{GapGroup, GapQueue, GapReport};
+use towpath_types::UnitId;
+use towpath_wire::convert::{WireError, required_unit};
+use towpath_wire::v1;
+use towpath_wire::v1::worker_message::Message as FromWorker;
+
+use super::health::truncated;
+
+/// The minimum time between two batches of reports, so that the losses of many partitions share a Raft write.
+const BATCH_INTERVAL: Duration = Duration::from_millis(250);
+/// The delay before a leader that could not store a report is asked again.
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+
+pub(super) struct GapReporter {
+    queue: Arc<GapQueue>,
+    /// The earliest time for the next batch. `None` if the leader takes no reports.
+    ready_at: Option<Instant>,
+}
+
+impl GapReporter {
+    pub(super) fn new(queue: Arc<GapQueue>, registered: &v1::Registered) -> Self {
+        queue.begin_session(registered.takes_gap_reports);
+        let ready_at = registered.takes_gap_reports.then(Instant::now);
+        Self { queue, ready_at }
+    }
+
+    /// Waits until reports may be due, and returns them. Cancel safe.
+    pub(super) async fn next(&mut self) -> Vec<FromWorker> {
+        match self.ready_at {
+            Some(ready_at) if ready_at <= Instant::now() => {}
+            Some(ready_at) => tokio::time::sleep_until(ready_at).await,
+            None => std::future::pending().await,
+        }
+        self.queue.changed().await;
+        self.ready_at = Some(Instant::now() + BATCH_INTERVAL);
+        self.take()
+    }
+
+    pub(super) fn take(&self) -> Vec<FromWorker> {
+        let due = self.ready_at.map(|_| self.queue.take_due());
+        due.into_iter().flatten().map(encode).collect()
+    }
+
+    pub(super) fn handle(&mut self, response: v1::GapReportHandled) -> Result<(), WireError> {
+        self.queue
+            .mark_handled(&required_unit(response.unit)?, response.is_stored);
+        if !response.is_stored {
+            self.ready_at = Some(Instant::now() + RETRY_INTERVAL);
+        }
+        Ok(())
+    }
+
+    /// Returns all unconfirmed reports, because a stopping worker cannot wait for the responses to those in flight.
+    pub(super) fn finish(self) -> Vec<FromWorker> {
+        self.queue.begin_session(false);
+        self.take()
+    }
+}
+
+fn encode((unit, report): (UnitId, GapReport)) -> FromWorker {
+    FromWorker::GapReport(v1::GapReport {
+        unit: Some((&unit).into()),
+        repaired: report.repaired.into_iter().map(encode_group).collect(),
+        detected: report.detected.into_iter().map(encode_group).collect(),
+        tracked: report.tracked.into_iter().map(encode_group).collect(),
+        lists_all_tracked: report.lists_all_tracked,
+    })
+}
+
+fn encode_group((cause, GapGroup { finding, gaps }): (&str, GapGroup)) -> v1::GapGroup {
+    let gap = |(scope, id): (GapScope, u64)| {
+        let (name, partition) = scope.parts();
+        let name = truncated(name).to_owned();
+        v1::ReportedGap { name, partition, id }
+    };
+    v1::GapGroup {
+        cause: cause.to_owned(),
+        reason: Some(v1::HealthReason {
+            code: finding.kind.code().to_owned(),
+            message: truncated(&finding.message).to_owned(),
+            fix: truncated(&finding.fix).to_owned(),
+            key: finding.key,
+            ..v1::HealthReason::default()
+        }),
+        gaps: gaps.into_iter().map(gap).collect(),
+        is_being_repaired: finding.is_being_repaired,
+        needs_resync: finding.needs_resync,
+    }
+}
