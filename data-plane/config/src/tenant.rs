@@ -1,6 +1,6 @@
 //! A tenant's allowlists, as a worker enforces them. The control plane sends them with each unit and request.
 
-mod files;
+pub(crate) mod files;
 mod plugins;
 mod settings;
 
@@ -40,12 +40,12 @@ pub enum TopicAccess {
     Write,
 }
 
-/// A setting that the connector's tenant may not use.
+/// A setting that the connector may not use, usually because of its tenant.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("`{key}` is not allowed: {reason}")]
 pub struct Violation {
     pub key: String,
-    /// Names the tenant and the fix.
+    /// Names the rule and the fix.
     pub reason: String,
 }
 

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use indexmap::IndexMap;
+pub use towpath_types::BEHAVIOR_VERSION;
 
 /// The keys and values of a plugin's configuration, in the order they were submitted. Resolved values may contain
 /// secrets, so `Debug` prints only the keys.
@@ -20,6 +21,15 @@ impl ConfigMap {
     /// The value of a key; `None` when it is absent or null.
     pub fn get(&self, key: &str) -> Option<&str> {
         self.entries.get(key).and_then(Option::as_deref)
+    }
+
+    /// The behavior version in a connector's or task's configuration. A default that a release changes applies only from
+    /// that release's version on. It is 1 without [`BEHAVIOR_VERSION`], which the runtime adds for newer connectors.
+    pub fn behavior_version(&self) -> u32 {
+        let version = self.get(BEHAVIOR_VERSION);
+        version
+            .and_then(|version| version.trim().parse().ok())
+            .unwrap_or(1)
     }
 
     /// Whether the key is present, even if its value is null.

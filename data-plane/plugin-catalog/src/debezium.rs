@@ -53,6 +53,23 @@ pub fn follows_jar(plugin: &InstalledPlugin) -> bool {
     !plugin.is_hosted() && FOLLOW_JAR.contains(&plugin.class)
 }
 
+/// The other classes that release 688b69c ran from Debezium's JAR, and later ones run natively.
+const REPLACE_JAR: [&str; 3] = [
+    BINARY_DATA,
+    "io.debezium.connector.postgresql.transforms.DecodeLogicalDecodingMessageContent",
+    "io.debezium.transforms.partitions.PartitionRouting",
+];
+
+/// Returns the version of the installed JAR that release 688b69c would run in place of this native plugin.
+pub fn replaced_jar(plugins: &InstalledPlugins, plugin: &InstalledPlugin) -> Option<&'static str> {
+    if plugin.is_hosted() || !(FOLLOW_JAR.contains(&plugin.class) || REPLACE_JAR.contains(&plugin.class)) {
+        return None;
+    }
+    let mut listed = plugins.list(false).iter();
+    let jar = listed.rfind(|jar| jar.class == plugin.class && jar.is_hosted())?;
+    Some(jar.version)
+}
+
 /// Returns the version of a Debezium connector that runs in Java.
 pub fn jar_version(connector: &InstalledPlugin) -> Option<&'static str> {
     (is_debezium(connector) && connector.is_hosted()).then_some(connector.version)

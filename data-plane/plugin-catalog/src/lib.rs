@@ -4,6 +4,7 @@
 mod connector_instance;
 pub mod debezium;
 mod exception;
+pub mod folders;
 pub mod stages;
 pub mod versions;
 

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use towpath_connect::ConfigMap;
 use towpath_connect::error::Chain;
+pub use towpath_plugin_catalog::folders::MANIFEST;
 
 use crate::java;
 use crate::messages::HostedKind;
@@ -17,8 +18,6 @@ pub const PLUGIN_DIR: &str = "TOWPATH_PLUGIN_DIR";
 pub const SYSTEM_PLUGINS: &str = "/usr/local/share/towpath/plugins";
 /// The name prefix of a folder with an unfinished installation. Scans skip it, also in the Java host's `Plugins`.
 pub const STAGING_PREFIX: &str = ".towpath-install-";
-/// The file that makes a folder a plugin in a language other than Java.
-pub const MANIFEST: &str = "towpath-plugin.json";
 
 /// The parent of a user's own plugins and Java host, relative to the home directory.
 const USER_FOLDER: &str = ".local/share/towpath";

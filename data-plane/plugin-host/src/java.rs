@@ -153,6 +153,23 @@ fn java(file: &ConfigMap) -> PathBuf {
     }
 }
 
+/// Returns the folders in which the Java host is looked for, and those whose jars `CLASSPATH` names with a wildcard.
+pub(crate) fn library_folders(file: &ConfigMap) -> Vec<PathBuf> {
+    let configured = file
+        .get("java.host.path")
+        .map(|folder| PathBuf::from(folder.trim()));
+    let hosts = [
+        configured,
+        installation::user_host(),
+        installation::packaged_host(),
+    ];
+    let class_path = std::env::var_os("CLASSPATH").unwrap_or_default();
+    let wildcards = std::env::split_paths(&class_path).filter(|entry| entry.ends_with("*"));
+    let shared = wildcards.map(|entry| entry.parent().map(Path::to_owned));
+    let folders = hosts.into_iter().chain(shared).flatten();
+    folders.filter(|folder| !folder.as_os_str().is_empty()).collect()
+}
+
 /// Locates the Java host.
 ///
 /// # Errors

@@ -26,7 +26,11 @@ impl fmt::Debug for Config {
 impl From<&ConfigMap> for Config {
     fn from(config: &ConfigMap) -> Self {
         let owned = |(key, value): (&str, Option<&str>)| (key.to_owned(), value.map(str::to_owned));
-        Self(config.iter().map(owned).collect())
+        // The control plane adds this key, and a plugin may reject keys that it does not know.
+        let own = config
+            .iter()
+            .filter(|(key, _)| *key != towpath_types::BEHAVIOR_VERSION);
+        Self(own.map(owned).collect())
     }
 }
 

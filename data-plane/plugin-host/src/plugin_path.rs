@@ -7,6 +7,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use towpath_plugin_catalog::folders::{PluginFolders, is_archive, is_java};
+
 use crate::installation::{MANIFEST, is_staging};
 
 pub(crate) const PLUGIN_PATH: &str = "plugin.path";
@@ -43,10 +45,15 @@ struct Stamp {
 
 impl Contents {
     /// Scans the path, following symbolic links and entering each directory once. Unreadable entries are skipped.
-    pub(crate) fn scan(plugin_path: &str) -> Self {
+    /// Also returns the path's entries and the links below them, which may lead elsewhere.
+    pub(crate) fn scan(plugin_path: &str) -> (Self, PluginFolders) {
         let mut waiting: BTreeSet<PathBuf> = entries(plugin_path).map(PathBuf::from).collect();
         let (mut files, mut entered) = (BTreeMap::new(), BTreeSet::new());
+        let mut folders = Vec::from_iter(waiting.clone());
         while let Some(path) = waiting.pop_first() {
+            if path.is_symlink() {
+                folders.push(path.clone());
+            }
             let Ok(metadata) = path.metadata() else {
                 continue;
             };
@@ -68,7 +75,7 @@ impl Contents {
                 files.insert(path, stamp);
             }
         }
-        Self(files)
+        (Self(files), PluginFolders(folders))
     }
 
     pub(crate) fn has_java(&self) -> bool {
@@ -78,19 +85,6 @@ impl Contents {
     pub(crate) fn jars(&self) -> Vec<PathBuf> {
         self.0.keys().filter(|file| is_archive(file)).cloned().collect()
     }
-}
-
-fn is_java(file: &Path) -> bool {
-    is_archive(file) || has_extension(file, "class")
-}
-
-fn is_archive(file: &Path) -> bool {
-    has_extension(file, "jar") || has_extension(file, "zip")
-}
-
-fn has_extension(file: &Path, wanted: &str) -> bool {
-    file.extension()
-        .is_some_and(|extension| extension.eq_ignore_ascii_case(wanted))
 }
 
 #[cfg(test)]
@@ -123,8 +117,48 @@ mod tests {
         }
         let path = ["missing", "path", "single.jar"].map(|name| at(name).display().to_string());
         assert_eq!(
-            Contents::scan(&path.join(" ,, ")).jars(),
+            Contents::scan(&path.join(" ,, ")).0.jars(),
             ["path/a/b/c/d/e/deep.JAR", "path/link/linked.zip", "single.jar"].map(at)
         );
+    }
+
+    #[test]
+    fn plugin_folders_are_found_through_links_and_parent_components() {
+        let folder = tempfile::tempdir().unwrap();
+        let at = |name: &str| folder.path().join(name);
+        for name in ["plugins/python", "data", "linked"] {
+            create_dir_all(at(name)).unwrap();
+        }
+        write(at("plugins/python").join(MANIFEST), "").unwrap();
+        for (target, link) in [
+            ("../plugins/python", "data/inward"),
+            ("../plugins/new.jar", "data/dangling"),
+            ("loop", "data/loop"),
+            ("../linked", "plugins/outward"),
+            ("../data/blob", "plugins/linked.jar"),
+        ] {
+            symlink(target, at(link)).unwrap();
+        }
+        let (_, folders) = Contents::scan(&format!("{},{}", at("plugins").display(), at("absent").display()));
+        for (file, is_code) in [
+            ("plugins/out.txt", Some(false)),
+            ("plugins/a/b.JAR", Some(true)),
+            ("plugins/python/json.py", Some(true)),
+            ("absent/towpath-plugin.json", Some(true)),
+            ("data/missing/../../plugins/a.class", Some(true)),
+            ("data/inward/../a.jar", Some(true)),
+            ("data/dangling", Some(true)),
+            ("data/blob", Some(true)),
+            ("linked/a.jar", Some(true)),
+            ("plugins/../data/a.jar", None),
+            ("plugins-2/a.jar", None),
+            ("data/loop", None),
+        ] {
+            assert_eq!(
+                folders.locate(&at(file)).map(|found| found.is_code),
+                is_code,
+                "{file}"
+            );
+        }
     }
 }

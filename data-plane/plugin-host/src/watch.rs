@@ -37,8 +37,11 @@ struct Snapshot {
 }
 
 impl Snapshot {
+    /// Also publishes the folders that connectors must not write to.
     fn take(file: &ConfigMap) -> Self {
-        let contents = Contents::scan(&search_path(file));
+        let (contents, mut folders) = Contents::scan(&search_path(file));
+        folders.0.extend(java::library_folders(file));
+        folders.publish();
         Self {
             prerequisites: contents.has_java().then(|| Prerequisites::scan(file)),
             contents,

@@ -61,7 +61,7 @@ fn names_file(key: &str, value: &str) -> bool {
     FILE_NAMES.contains(&last) || FILE_SUFFIXES.iter().any(|suffix| key.ends_with(suffix))
 }
 
-fn strip_scheme<'a>(text: &'a str, scheme: &str) -> Option<&'a str> {
+pub(crate) fn strip_scheme<'a>(text: &'a str, scheme: &str) -> Option<&'a str> {
     let (start, rest) = text.split_at_checked(scheme.len())?;
     start.eq_ignore_ascii_case(scheme).then_some(rest)
 }

@@ -1,20 +1,24 @@
-//! Rejects a configuration that its tenant may not use, before any plugin code can connect or read a file for it.
+//! Rejects a configuration that its tenant may not use or that writes code, before any plugin can connect or open a
+//! file for it.
 
 use towpath_connect::ConfigMap;
 
 use super::report::Report;
 use super::{Context, Validation, framework};
+use crate::written_files;
 
 /// Returns a result with the common keys and every violation, or `None` if there is no violation.
 pub(super) fn rejection(context: &Context<'_>) -> Option<Validation> {
-    let tenant = context.options.tenant?;
     let Context {
         raw, config, plugin, ..
     } = *context;
     let empty = ConfigMap::new();
     let worker = context.options.worker.config.unwrap_or(&empty);
-    let mut violations = tenant.plugin_violations(raw, config, plugin, context.plugins);
-    violations.extend(tenant.setting_violations(config, plugin.kind(), worker));
+    let mut violations = written_files::violations(config, plugin.kind());
+    if let Some(tenant) = context.options.tenant {
+        violations.extend(tenant.plugin_violations(raw, config, plugin, context.plugins));
+        violations.extend(tenant.setting_violations(config, plugin.kind(), worker));
+    }
     if violations.is_empty() {
         return None;
     }

@@ -18,11 +18,13 @@ use towpath_plugin_catalog::{
     CONNECTOR_CLASS, CONNECTOR_VERSION, ConfigValueInfo, InstalledPlugin, InstalledPlugins, find_connector,
     versions,
 };
+use towpath_types::LATEST_BEHAVIOR_VERSION;
 
 use super::infos::{ConfigInfo, ConfigInfos};
 use super::secrets;
 use crate::secrets::references;
 use crate::worker_config::config_providers;
+use crate::written_files;
 
 pub(crate) const CONVERTERS: [(&str, PluginKind); 3] = [
     ("key.converter", PluginKind::Converter),
@@ -134,14 +136,8 @@ impl SettingsCheck<'_> {
         warnings.extend(clients::check(config, connector.kind(), self.worker));
         warnings.extend(runs::check(config, connector.kind(), connector.implementation));
         warnings.extend(mirror::check(config, connector.class, self.worker.config));
-        if let Some(worker) = self.worker.config {
-            let inherited = CONVERTERS
-                .into_iter()
-                .filter(|(key, _)| config.get(key).is_none());
-            let found =
-                inherited.flat_map(|converter| keys::check_converter(worker, converter, self.plugins));
-            warnings.extend(found.map(Warning::inherited));
-        }
+        warnings.extend(written_files::warnings(config, connector.kind()));
+        warnings.extend(self.inherited_converters());
         java_converters::suggest(&mut warnings, self);
         for warning in &mut warnings {
             let values = self.raw.get(&warning.key).zip(config.get(&warning.key));
@@ -159,6 +155,35 @@ impl SettingsCheck<'_> {
 
     fn config(&self) -> &ConfigMap {
         self.resolved.unwrap_or(self.raw)
+    }
+
+    /// Checks the worker's converters that the connector uses. A warning that is due to the connector's behavior version
+    /// is the connector's own.
+    fn inherited_converters(&self) -> Vec<Warning> {
+        let (config, Some(worker)) = (self.config(), self.worker.config) else {
+            return Vec::new();
+        };
+        let check = |version| -> Vec<Warning> {
+            let inherited = CONVERTERS
+                .into_iter()
+                .filter(|(key, _)| config.get(key).is_none());
+            inherited
+                .flat_map(|converter| keys::check_converter(worker, converter, self.plugins, version))
+                .collect()
+        };
+        let of_worker = check(LATEST_BEHAVIOR_VERSION);
+        let attribute = |mut warning: Warning| {
+            if of_worker.contains(&warning) {
+                return warning.inherited();
+            }
+            warning.message +=
+                " (this is the worker's converter; to change it, first copy its keys into the connector)";
+            warning
+        };
+        check(config.behavior_version())
+            .into_iter()
+            .map(attribute)
+            .collect()
     }
 
     /// Warns if a native connector runs in place of the requested version of the original.
@@ -212,7 +237,7 @@ pub fn pipeline_warnings(config: &ConfigMap, plugins: &InstalledPlugins) -> Vec<
 
 /// Warnings about the converters that a worker configuration names.
 pub(crate) fn converter_warnings(worker: &ConfigMap, plugins: &InstalledPlugins) -> Vec<Warning> {
-    let of_one = |converter| keys::check_converter(worker, converter, plugins);
+    let of_one = |converter| keys::check_converter(worker, converter, plugins, LATEST_BEHAVIOR_VERSION);
     CONVERTERS.into_iter().flat_map(of_one).collect()
 }
 

@@ -1,17 +1,23 @@
 //! Tests the warnings for Debezium's native transforms, and for the delegate of BinaryDataConverter.
 
 use serde_json::{Value, json};
-use towpath_config::validation::{SettingsCheck, WarningKind, WorkerContext};
+use towpath_config::validation::{SettingsCheck, Warning, WarningKind, WorkerContext};
 use towpath_connect::{ConfigDef, ConfigKey, PluginKind};
 use towpath_plugin_catalog::{InstalledPlugin, InstalledPlugins};
 
 use crate::fixture::{JSON, ROUTER, config, plugins, source_config};
 
 const ZONE: &str = "io.debezium.transforms.TimezoneConverter";
+const BINARY: &str = "io.debezium.converters.BinaryDataConverter";
 const DELEGATE: &str = "value.converter.delegate.converter.type";
 
 /// Returns the warnings of a file source with these keys, on a worker that has this version of Debezium's JAR.
 fn warnings(jar: &str, more: &Value) -> Vec<(String, WarningKind)> {
+    let found = warnings_on(&json!({}), jar, more).into_iter();
+    found.map(|warning| (warning.key, warning.kind)).collect()
+}
+
+fn warnings_on(worker: &Value, jar: &str, more: &Value) -> Vec<Warning> {
     let native = plugins();
     let like = |kind, class| native.find(kind, class).unwrap().constructor.clone();
     let transform = || like(PluginKind::Transformation, ROUTER);
@@ -21,21 +27,26 @@ fn warnings(jar: &str, more: &Value) -> Vec<(String, WarningKind)> {
         InstalledPlugin::new(ZONE, "1", ConfigDef::new, transform()),
         InstalledPlugin::new(ZONE, jar, ConfigDef::new, transform()).in_java(),
         InstalledPlugin::new("test.Binary", "1", delegating, like(PluginKind::Converter, JSON)),
+        InstalledPlugin::new(BINARY, "1", ConfigDef::new, like(PluginKind::Converter, JSON)),
+        InstalledPlugin::new(BINARY, jar, ConfigDef::new, like(PluginKind::Converter, JSON)).in_java(),
     ]);
+    let worker = config(worker);
     let config = config(&source_config(more));
     let check = SettingsCheck {
         raw: &config,
         resolved: Some(&config),
         plugins: &InstalledPlugins::of(all),
-        worker: WorkerContext::default(),
+        worker: WorkerContext {
+            config: Some(&worker),
+            ..WorkerContext::default()
+        },
     };
-    let found = check.warnings().into_iter();
-    found.map(|warning| (warning.key, warning.kind)).collect()
+    check.warnings()
 }
 
 #[test]
 fn native_transform_that_replaces_an_older_jar_gets_a_warning() {
-    let mut object = json!({"transforms": "t", "transforms.t.type": ZONE});
+    let mut object = json!({"transforms": "t", "transforms.t.type": ZONE, "behavior.version": "2"});
     assert_eq!(warnings("3.7.1.Final", &object), []);
     let expected = ("transforms.t.type".to_owned(), WarningKind::Advisory);
     assert_eq!(warnings("3.1.3.Final", &object), [expected]);
@@ -57,4 +68,28 @@ fn delegate_converter_has_its_class_and_keys_checked() {
         warnings("1", &object),
         [(DELEGATE.to_owned(), WarningKind::Blocking)]
     );
+}
+
+#[test]
+fn connector_that_may_have_run_the_jar_is_warned_until_either_advised_key_is_set() {
+    let (transform, converter) = (
+        json!({"transforms": "t", "transforms.t.type": ZONE}),
+        json!({"value.converter": BINARY}),
+    );
+    let none = json!({});
+    for (worker, own, advised) in [
+        (&none, &transform, &transform),
+        (&none, &converter, &converter),
+        (&converter, &none, &converter),
+    ] {
+        let [warning] = warnings_on(worker, "3.7.1.Final", own).try_into().unwrap();
+        assert_eq!(warning.kind, WarningKind::Advisory);
+        let settings = Vec::from_iter(warning.message.split('`').filter_map(|code| code.split_once('=')));
+        assert_eq!(settings.len(), 2, "{warning:?}");
+        for ((key, value), base) in settings.into_iter().zip([advised, own]) {
+            let mut settled = base.clone();
+            settled[key] = value.into();
+            assert_eq!(warnings_on(worker, "3.7.1.Final", &settled), [], "{key}");
+        }
+    }
 }

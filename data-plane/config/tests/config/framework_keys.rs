@@ -157,3 +157,14 @@ fn worker_selector_is_listed_and_validated_only_when_set() {
         assert_eq!(answer.count(), 1);
     }
 }
+
+#[test]
+fn behavior_version_is_listed_only_if_it_is_invalid() {
+    const KEY: &str = "behavior.version";
+    for known in ["1", "2"] {
+        assert_eq!(source(json!({KEY: known})).names(), source(json!({})).names());
+    }
+    for unknown in ["0", "3", "latest"] {
+        assert_eq!(source(json!({KEY: unknown})).errors(KEY).len(), 1, "{unknown}");
+    }
+}

@@ -27,3 +27,4 @@ mod validation_errors;
 mod warnings;
 mod worker_keys;
 mod worker_warnings;
+mod written_files;

@@ -5,8 +5,11 @@ use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 use towpath_backoff::Backoff;
+use towpath_config::tenant::reject;
+use towpath_config::written_files;
+use towpath_connect::config::BEHAVIOR_VERSION;
 use towpath_connect::error::Chain;
-use towpath_connect::{ConfigMap, ConnectorError, Result};
+use towpath_connect::{ConfigMap, ConnectorError, PluginKind, Result};
 use towpath_kafka_api::ClientOwner;
 use towpath_plugin_catalog::stages::PipelineOwner;
 use towpath_types::{TargetState, TaskNumber, UnitState};
@@ -29,7 +32,8 @@ pub(crate) struct TaskStart {
 }
 
 impl TaskStart {
-    /// Resolves the task's configurations. Fails if a config provider has no value for a reference.
+    /// Resolves the task's configurations. Fails if a config provider has no value for a reference, or if the task
+    /// would write code into a plugin folder.
     pub(super) fn new(context: &UnitContext) -> Result<Self> {
         let spec = &context.spec;
         let (secrets, environment) = (&context.secrets, &context.environment);
@@ -39,11 +43,23 @@ impl TaskStart {
             .ok_or_else(|| ConnectorError::bug("a task was assigned without its configuration"))?;
         let config = secrets.resolve(environment, &spec.connector_config)?;
         super::warnings::check_task(context, &config);
+        let mut task_config = secrets.resolve_task(environment, task_config)?;
+        // Stored task configurations lack this key, because the REST API shows them.
+        if let Some(version) = config.get(BEHAVIOR_VERSION) {
+            task_config.insert(BEHAVIOR_VERSION, version);
+        }
+        // Validation is not enough: links and referenced values change, and workers have different plugin folders.
+        let connector = environment.plugins.set.connector(&config);
+        // A task outlives the removal of its plugin. The rules for sinks include those for sources.
+        let kind = connector.map_or(PluginKind::Sink, |connector| connector.kind());
+        for config in [&config, &task_config] {
+            reject(&written_files::violations(config, kind))?;
+        }
         Ok(Self {
             connector: spec.unit.connector_name().as_str().into(),
             number: spec.unit.task_number().map_or(0, TaskNumber::get),
             config,
-            task_config: secrets.resolve_task(environment, task_config)?,
+            task_config,
         })
     }
 

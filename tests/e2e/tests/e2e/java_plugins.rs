@@ -328,6 +328,39 @@ async fn python_source_and_sink_resume_after_a_worker_kill() {
     until(&cluster, "every number in the sink's file", has_all).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn file_sink_cannot_write_a_manifest_into_a_plugin_folder() {
+    let services = Services::require(&[Service::Kafka]).await.unwrap();
+    let plugins = tempfile::tempdir().unwrap();
+    let lines = format!("plugin.path={}\n", plugins.path().display());
+    let cluster = Cluster::start_with_lines(services.kafka_bootstrap(), lines).await;
+    let (name, link) = (unique_name("plugin-writer"), cluster.file("link"));
+    let sink = connector("FileStreamSink", &link, ("topics", &name));
+    cluster.rest.create(&name, sink.clone()).await;
+    until(&cluster, "the sink's file", || async { link.exists() }).await;
+
+    let (manifest, draft) = (plugins.path().join("towpath-plugin.json"), cluster.file("draft"));
+    std::os::unix::fs::symlink(&manifest, &draft).unwrap();
+    std::fs::rename(draft, &link).unwrap();
+    probe::request(
+        &cluster,
+        Method::POST,
+        &format!("/connectors/{name}/tasks/0/restart"),
+    )
+    .await;
+    let has_failed = || async { cluster.rest.traces(&name).await.contains("in the plugin folder") };
+    until(&cluster, "the task's failure", has_failed).await;
+    let (status, body) = cluster
+        .rest
+        .call(Method::PUT, "/connectors/second/config", Some(&sink))
+        .await;
+    assert!(
+        status == 400 && body.to_string().contains("in the plugin folder"),
+        "{body}"
+    );
+    assert!(!manifest.exists());
+}
+
 /// Waits for a condition, and prints the cluster's logs on timeout.
 async fn until<F: Future<Output = bool>>(cluster: &Cluster, what: &str, look: impl FnMut() -> F) {
     if let Err(error) = wait_until(what, TIMEOUT, look).await {

@@ -27,9 +27,7 @@ pub(super) fn check(
         if !debezium::follows_jar(native) || config.get(&version_key).is_some() {
             return None;
         }
-        let mut listed = plugins.list(false).iter();
-        let jar = listed.rfind(|plugin| plugin.class == native.class && plugin.is_hosted())?;
-        let ((major, minor), version) = (DEFAULT_RELEASE, jar.version);
+        let ((major, minor), version) = (DEFAULT_RELEASE, debezium::replaced_jar(plugins, native)?);
         (release_of(version)? < DEFAULT_RELEASE).then(|| {
             let message = format!(
                 "the native transform behaves as the installed Debezium {version}, but as {major}.{minor} on a worker \
