@@ -25,6 +25,7 @@ mod preview;
 mod records;
 mod runs;
 mod shown;
+mod slots;
 mod status;
 mod tenants;
 mod validation;
@@ -129,11 +130,13 @@ impl Node {
         })
     }
 
-    /// Controls the connectors' runs and verifications, records the load history and loads claims, until the node stops.
-    pub(crate) async fn run(self: Arc<Self>) {
+    /// Controls the connectors' runs and verifications, resumes backfill requests with `own_permit`, records the load
+    /// history and loads claims, until the node stops.
+    pub(crate) async fn run(self: Arc<Self>, own_permit: Arc<Permit>) {
         tokio::select! {
             () = Arc::clone(&self.runs).run(self.stop.clone()) => {}
             () = self.verifications.run() => {}
+            () = self.resume_backfills(own_permit) => {}
             () = self.record_load_history() => {}
             () = keep_claims_loaded(&*self.store, &self.directory) => {}
         }

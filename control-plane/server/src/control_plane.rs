@@ -25,7 +25,7 @@ use crate::app::Node;
 use crate::config::{Config, check_election_timeout, checked_lease};
 use crate::embedding::Embedding;
 use crate::forward::Forward;
-use crate::guard::Guard;
+use crate::guard::{Guard, Permit};
 use crate::metrics::{MeteredStore, Metrics};
 use crate::scheduler::Scheduler;
 use crate::sessions::{NoProbe, TcpPorts, WorkerPorts};
@@ -106,7 +106,7 @@ impl ControlPlane {
         let api = grpc::GrpcApi::new(Arc::clone(&node), streams.clone(), stop.clone());
         let mut parts = JoinSet::new();
         parts.spawn(scheduler.run());
-        parts.spawn(Arc::clone(&node).run());
+        parts.spawn(Arc::clone(&node).run(Permit::for_node(ports.guard.audit())));
         let forward = Forward::new(Arc::clone(&store), security.dialer());
         let rest = || router::router(Arc::clone(&node), forward.clone());
         let (services, health) = grpc_services(api, sessions)?;
@@ -179,7 +179,7 @@ impl Running {
         if outcome.is_ok() {
             let backfills = tokio::time::timeout(self.drain_deadline, self.node.finish_backfills());
             if backfills.await.is_err() {
-                tracing::warn!("a backfill request is still in progress, so its connector may stay stopped");
+                tracing::warn!("a backfill request is still in progress, so the next leader must finish it");
             }
             // Transfer leadership while this node still serves requests, so that it can forward them to the new leader.
             self.store.hand_over().await;

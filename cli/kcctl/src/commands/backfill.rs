@@ -57,6 +57,9 @@ pub(super) async fn run(session: &Session<'_>, args: &BackfillArgs) -> Result<()
         condition: args.condition.clone(),
         cancel: args.cancel,
     };
+    if request.is_too_large() {
+        return Err(refusal(args, reasons::TOO_LARGE));
+    }
     let requested = cluster.backfill(name, &request).await;
     if requested.as_ref().is_err_and(is_outcome_unknown) {
         session.printer.warning(&format!(

@@ -19,13 +19,13 @@ pub(super) fn operations() -> Vec<Operation> {
             .summary("Request or cancel a backfill of a native CDC connector's tables")
             .description(
                 "The leader briefly stops the connector to add the request to its offset. It restores the connector's \
-                 state even if the client disconnects. If the leader fails meanwhile, the connector stays stopped. A run \
+                 state even if the client disconnects. If the leader fails meanwhile, the next one continues. A run \
                  in progress is cancelled, and a new one starts.",
             )
             .not_in_kafka_connect()
             .body::<BackfillRequest>()
             .returns::<BackfillAccepted>(202, "The request is stored. The task carries it out when it runs.")
-            .error(400, "The body is invalid, or the connector cannot backfill these tables.")
+            .error(400, "The body or condition is invalid, or the connector cannot backfill these tables.")
             .error(404, NO_CONNECTOR)
             .error(409, "Another request for the connector is in progress.")
             .error(503, NO_WORKER),

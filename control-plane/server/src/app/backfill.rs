@@ -1,21 +1,35 @@
 //! Requests a backfill: stops a CDC connector, adds a signal to its offset and restores its target state. The steps run
-//! in a task of the node, so a client that disconnects does not leave the connector stopped.
+//! in a task of the node, so a client that disconnects does not leave the connector stopped. The request is logged with
+//! the stop, so a new leader finishes it.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use http::StatusCode;
-use serde_json::Value;
+use serde_json::{Map, Value};
 use tokio_util::task::TaskTracker;
-use towpath_rest::backfill::{BackfillRequest, NATIVE_KEY, drops_slot_on_stop, reasons, retain_current};
-use towpath_state::RunStep;
-use towpath_types::{Chain, ConnectorConfig, ConnectorName, Implementation, TargetState};
-use towpath_wire::v1;
+use towpath_raft::Reads as _;
+use towpath_rest::backfill::{
+    BackfillRequest, NATIVE_KEY, SIGNALS, drops_slot_on_stop, reasons, retain_current,
+};
+use towpath_state::{Connector, Notice, Origin, PendingBackfill, RunStep};
+use towpath_types::{Chain, ConnectorConfig, ConnectorName, TargetState};
+use towpath_wire::v1::change_offsets::Change;
+use towpath_wire::v1::worker_answer::Answer;
+use towpath_wire::v1::worker_request::Request;
+use towpath_wire::{features, v1};
 use tracing::Instrument as _;
 
+use super::asking::error_from_answer;
 use super::{App, Node, OffsetRequest};
+use crate::clock::now_ms;
 use crate::error::ApiError;
+use crate::guard::Permit;
 use crate::runs::{Decision, TargetChange};
+
+/// How often the leader looks for stored requests that no task is working on.
+const RESUME_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The backfill requests in progress, at most one for each connector.
 #[derive(Debug, Default)]
@@ -56,15 +70,40 @@ impl Backfills {
     }
 }
 
-/// What a request restores after it has stopped a connector.
-struct PreviousState {
-    connector: ConnectorName,
-    target: TargetState,
-    /// The number of the run that the stop cancels.
-    run: Option<u64>,
-}
-
 impl Node {
+    /// Finishes the requests that were interrupted, usually by the previous leader's crash. Runs until it is dropped.
+    pub(super) async fn resume_backfills(self: &Arc<Self>, permit: Arc<Permit>) {
+        loop {
+            tokio::time::sleep(RESUME_INTERVAL).await;
+            if !self.store.metrics().borrow().is_leader() {
+                continue;
+            }
+            let pending: Vec<_> = self.store.read_local(|state| {
+                let pending = |name: &ConnectorName| {
+                    let request = state.connector(name.as_str())?.backfill.clone()?;
+                    Some((name.clone(), request))
+                };
+                state.list().filter_map(pending).collect()
+            });
+            for (name, request) in pending {
+                if self.backfills.register(name.as_str()).is_err() {
+                    continue;
+                }
+                let app = App {
+                    node: Arc::clone(self),
+                    caller: Arc::clone(&request.by),
+                    permit: Arc::clone(&permit),
+                };
+                self.backfills.tasks.spawn(async move {
+                    if let Err(error) = Box::pin(app.resume_backfill(name.as_str())).await {
+                        tracing::debug!(connector = %name, error = %Chain(&error), "could not finish a backfill request; retrying");
+                    }
+                    app.node.backfills.connectors().remove(name.as_str());
+                });
+            }
+        }
+    }
+
     /// Rejects new backfill requests, and waits until those in progress have restored their connectors' target states.
     /// They need the leadership and the worker sessions for that.
     pub(crate) async fn finish_backfills(&self) {
@@ -80,6 +119,9 @@ impl App {
         name: &str,
         request: BackfillRequest,
     ) -> Result<TargetState, ApiError> {
+        if request.is_too_large() {
+            return Err(rejection(name, reasons::TOO_LARGE));
+        }
         self.node.backfills.register(name)?;
         let (app, name) = (self.clone(), name.to_owned());
         let steps = async move {
@@ -96,35 +138,44 @@ impl App {
         name: &str,
         request: &BackfillRequest,
     ) -> Result<TargetState, ApiError> {
-        let found = self.read(|state| {
-            let connector = state.connector(name)?;
-            Some((Arc::clone(&connector.config), connector.implementation))
-        });
-        let (config, implementation) = found
-            .await?
-            .ok_or_else(|| ApiError::ConnectorNotFound(name.to_owned()))?;
-        if implementation == Some(Implementation::Java) || !self.has_native_cdc_class(&config).await? {
+        // Otherwise this request would take the stop of an interrupted one for the user's.
+        Box::pin(self.resume_backfill(name)).await?;
+        let (_, connector) = self.stored_connector(name).await?;
+        if connector.runs_in_java() || !self.has_native_cdc_class(&connector.config).await? {
             return Err(rejection(name, reasons::NOT_NATIVE));
         }
-        if drops_slot_on_stop(&config) {
+        if drops_slot_on_stop(&connector.config) {
             return Err(rejection(name, reasons::DROPS_SLOT));
         }
+        if connector.target != TargetState::Stopped && !request.cancel {
+            self.check_signal(name, &connector, request).await?;
+        }
         let exclusive = self.node.runs.target_changes.write().await;
-        let (previous, stop) = self.plan_stop(name).await?;
-        if previous.target == TargetState::Stopped {
+        let (known, connector) = self.stored_connector(name).await?;
+        if connector.target == TargetState::Stopped {
             drop(exclusive);
-            let stored = self.store_signal(name, &config, request).await;
-            return stored.map(|()| previous.target);
+            let stored = self.store_signal(name, &connector.config, request).await;
+            return stored.map(|()| TargetState::Stopped);
         }
         self.node.backfills.connectors().insert(name.to_owned(), false);
-        let stopped = self.propose_target(stop).await;
+        let pending = self.pending_backfill(&connector, request);
+        // `by_run` keeps the user's state of a connector with a schedule.
+        let stop = Decision {
+            connector: known,
+            target: Some(TargetChange::by_run(&connector, TargetState::Stopped)),
+            steps: Vec::new(),
+        };
+        let origin = Origin {
+            backfill: Some(Arc::clone(&pending)),
+            ..self.origin(None)
+        };
+        let stopped = self.propose_target(stop, origin).await;
         drop(exclusive);
         let stored = match stopped {
-            Ok(()) => self.store_signal(name, &config, request).await,
+            Ok(()) => self.store_signal(name, &connector.config, request).await,
             Err(error) => Err(error),
         };
-        let restored = self.start_unless_in_conflict(name, self.restore_target(previous));
-        let target = restored.await.map_err(|error| {
+        let target = Box::pin(self.restart_after(name, &pending, None)).await.map_err(|error| {
             tracing::error!(connector = name, error = %Chain(&error), "could not restart the connector after a backfill request");
             let outcome = if stored.is_ok() {
                 "was"
@@ -134,30 +185,62 @@ impl App {
             ApiError::Refused {
                 status: StatusCode::INTERNAL_SERVER_ERROR,
                 message: format!(
-                    "the request {outcome} stored, and connector {name} may still be stopped; resume or pause it: {error}"
+                    "the request {outcome} stored, and connector {name} may still be stopped; if it stays so, resume or pause it: {error}"
                 ),
             }
         })?;
         stored.map(|()| target)
     }
 
-    /// Returns the state to restore, and a stop that keeps the user's state of a connector with a schedule.
-    async fn plan_stop(&self, name: &str) -> Result<(PreviousState, Decision), ApiError> {
+    fn pending_backfill(&self, connector: &Connector, request: &BackfillRequest) -> Arc<PendingBackfill> {
+        let run = connector.run_in_progress().filter(|run| run.result.is_none());
+        Arc::new(PendingBackfill {
+            tables: request.tables.clone(),
+            condition: request.condition.clone(),
+            cancel: request.cancel,
+            target: connector.target,
+            run: run.map(|run| run.number),
+            by: Arc::clone(&self.caller),
+            requested_ms: now_ms(),
+        })
+    }
+
+    /// Finishes the connector's stored request, if it has one. After an error, the request remains.
+    async fn resume_backfill(&self, name: &str) -> Result<(), ApiError> {
+        let (known, connector) = self.stored_connector(name).await?;
+        let Some(pending) = &connector.backfill else {
+            return Ok(());
+        };
+        let request = BackfillRequest {
+            tables: pending.tables.clone(),
+            condition: pending.condition.clone(),
+            cancel: pending.cancel,
+        };
+        let failure = match self.store_signal(name, &connector.config, &request).await {
+            Ok(()) => None,
+            Err(ApiError::Refused { status, message }) if status != StatusCode::SERVICE_UNAVAILABLE => {
+                tracing::warn!(
+                    connector = name,
+                    error = message,
+                    "the connector rejected an interrupted backfill request"
+                );
+                // Viewers can read events, and the error may quote the condition.
+                let reason = "the connector rejected an interrupted request; repeat the request".to_owned();
+                Some(Notice::for_connector("BACKFILL_FAILED", &known, reason))
+            }
+            Err(error) => return Err(error),
+        };
+        Box::pin(self.restart_after(name, pending, failure))
+            .await
+            .map(drop)
+    }
+
+    async fn stored_connector(&self, name: &str) -> Result<(ConnectorName, Box<Connector>), ApiError> {
         let found = self.read(|state| {
-            let connector = state.connector(name)?;
-            let previous = PreviousState {
-                connector: state.connector_info(name)?.name.clone(),
-                target: connector.target,
-                run: (connector.run_in_progress())
-                    .filter(|run| run.result.is_none())
-                    .map(|run| run.number),
-            };
-            let stop = Decision {
-                connector: previous.connector.clone(),
-                target: Some(TargetChange::by_run(connector, TargetState::Stopped)),
-                steps: Vec::new(),
-            };
-            Some((previous, stop))
+            Some((
+                state.connector_info(name)?.name.clone(),
+                Box::new(state.connector(name)?.clone()),
+            ))
         });
         found
             .await?
@@ -172,13 +255,54 @@ impl App {
             .is_some_and(|keys| keys.iter().any(|key| key["name"] == NATIVE_KEY)))
     }
 
-    /// The connector checks the tables and the condition before the offset is stored.
+    /// Asks the connector whether it accepts the request, without stopping it. If it has not committed an offset yet, or
+    /// the workers are too old, only [`Self::store_signal`] checks that.
+    async fn check_signal(
+        &self,
+        name: &str,
+        connector: &Connector,
+        request: &BackfillRequest,
+    ) -> Result<(), ApiError> {
+        let mut workers = self.workers_with(connector.class()).await?;
+        workers.retain(|worker| worker.offer.supports(features::CHECK_OFFSETS));
+        let current = self.current_offset(name, &connector.config).await?;
+        let Some((partition, mut offset)) = current.filter(|_| !workers.is_empty()) else {
+            return Ok(());
+        };
+        // The task may have carried out these signals since its last commit.
+        offset.remove(SIGNALS);
+        let changes = vec![with_signal(name, (partition, offset), request)?];
+        let question = Request::ChangeOffsets(v1::ChangeOffsets {
+            connector: name.to_owned(),
+            config: Some((&*connector.config_for_workers()).into()),
+            change: Some(Change::Check(v1::OffsetChanges { changes })),
+            ..v1::ChangeOffsets::default()
+        });
+        let workers = self.chosen_first(workers, connector.selector());
+        match self.ask_first(&workers, &question).await? {
+            Answer::OffsetsChanged(_) => Ok(()),
+            other => Err(error_from_answer(other)),
+        }
+    }
+
+    /// The connector checks the tables and the condition before the offset is stored. Idempotent while it is stopped.
     async fn store_signal(
         &self,
         name: &str,
         config: &ConnectorConfig,
         request: &BackfillRequest,
     ) -> Result<(), ApiError> {
+        let current = self.current_offset(name, config).await?;
+        let current = current.ok_or_else(|| rejection(name, reasons::NO_OFFSET))?;
+        let change = OffsetRequest::Alter(vec![with_signal(name, current, request)?]);
+        self.change_offsets(name, change).await.map(drop)
+    }
+
+    async fn current_offset(
+        &self,
+        name: &str,
+        config: &ConnectorConfig,
+    ) -> Result<Option<CurrentOffset>, ApiError> {
         let mut offsets = Vec::new();
         for stored in self.offsets(name).await? {
             offsets.push((parse(&stored.partition_json)?, stored));
@@ -186,44 +310,81 @@ impl App {
         retain_current(&mut offsets, config, |(partition, _)| {
             partition["server"].as_str()
         });
-        let no_offset = || rejection(name, reasons::NO_OFFSET);
-        let (_, stored) = offsets.into_iter().next().ok_or_else(no_offset)?;
-        let mut offset = parse(stored.offset_json.as_deref().unwrap_or("null"))?;
-        request
-            .add_to(offset.as_object_mut().ok_or_else(no_offset)?)
-            .map_err(|reason| rejection(name, reason))?;
-        let changed = v1::Offset {
-            offset_json: Some(offset.to_string()),
-            ..stored
+        let Some((_, stored)) = offsets.into_iter().next() else {
+            return Ok(None);
         };
-        let change = self.change_offsets(name, OffsetRequest::Alter(vec![changed]));
-        change.await.map(drop)
+        Ok(match parse(stored.offset_json.as_deref().unwrap_or("null"))? {
+            Value::Object(offset) => Some((stored.partition_json, offset)),
+            _ => None,
+        })
     }
 
-    /// Returns the resulting target state. Changes nothing if a user or a schedule has set it in the meantime.
-    async fn restore_target(&self, previous: PreviousState) -> Result<TargetState, ApiError> {
-        let name = previous.connector.as_str();
+    /// Ends the request, and returns the resulting target state.
+    async fn restart_after(
+        &self,
+        name: &str,
+        pending: &PendingBackfill,
+        failure: Option<Notice>,
+    ) -> Result<TargetState, ApiError> {
+        let restore = self.restore_target(name, (pending.target, pending.run), failure);
+        let restored = self.start_unless_in_conflict(name, restore).await;
+        if let Err(error) = &restored
+            && error.status() == StatusCode::BAD_REQUEST
+        {
+            // Another connector has taken over its resources, so a later attempt must not start it either.
+            self.restore_target(name, (TargetState::Stopped, None), None)
+                .await?;
+        }
+        restored
+    }
+
+    /// Changes nothing if a user or a schedule has set the target state in the meantime.
+    async fn restore_target(
+        &self,
+        name: &str,
+        (target, cancelled_run): (TargetState, Option<u64>),
+        notice: Option<Notice>,
+    ) -> Result<TargetState, ApiError> {
         let _exclusive = self.node.runs.target_changes.write().await;
-        let found = self.read(|state| {
-            let connector = state.connector(name)?;
-            Some((connector.target, TargetChange::by_run(connector, previous.target)))
-        });
-        let Some((current, change)) = found.await? else {
-            return Ok(TargetState::Stopped);
+        let (known, connector) = match self.stored_connector(name).await {
+            Err(ApiError::ConnectorNotFound(_)) => return Ok(TargetState::Stopped),
+            found => found?,
         };
+        // The stored request cannot show this, because it is not logged while an older node is a member.
         let is_changed_by_user = self.node.backfills.connectors().get(name) == Some(&true);
-        if is_changed_by_user || current != TargetState::Stopped {
-            return Ok(current);
+        if is_changed_by_user || connector.target != TargetState::Stopped {
+            return Ok(connector.target);
         }
         // A new run replaces the cancelled one. Otherwise, a connector without a schedule would never stop again.
         let new_run = |number| vec![RunStep::End { number }, RunStep::Start { scheduled_ms: None }];
         let restore = Decision {
-            connector: previous.connector,
-            target: Some(change),
-            steps: previous.run.map(new_run).unwrap_or_default(),
+            connector: known,
+            target: Some(TargetChange::by_run(&connector, target)),
+            steps: cancelled_run.map(new_run).unwrap_or_default(),
         };
-        self.propose_target(restore).await.map(|()| previous.target)
+        let origin = Origin {
+            notices: Vec::from_iter(notice),
+            ..self.origin(None)
+        };
+        self.propose_target(restore, origin).await.map(|()| target)
     }
+}
+
+/// The JSON text of a source partition, and its offset.
+type CurrentOffset = (String, Map<String, Value>);
+
+fn with_signal(
+    name: &str,
+    (partition_json, mut offset): CurrentOffset,
+    request: &BackfillRequest,
+) -> Result<v1::Offset, ApiError> {
+    request
+        .add_to(&mut offset)
+        .map_err(|reason| rejection(name, reason))?;
+    Ok(v1::Offset {
+        partition_json,
+        offset_json: Some(Value::Object(offset).to_string()),
+    })
 }
 
 fn parse(json: &str) -> Result<Value, ApiError> {

@@ -1,7 +1,7 @@
 //! Pause, resume, stop, restart.
 
 use towpath_raft::Reads as _;
-use towpath_state::{ApplyError, ClusterState, Command, Detail, RestartFilter, RestartScope};
+use towpath_state::{ApplyError, ClusterState, Command, Detail, Origin, RestartFilter, RestartScope};
 use towpath_types::{ConnectorName, TargetState, TaskNumber};
 
 use super::{App, StatusView, unexpected};
@@ -48,18 +48,18 @@ impl App {
             target: Some(change),
             steps: Vec::new(),
         };
-        self.propose_target(decision).await
+        self.propose_target(decision, self.origin(None)).await
     }
 
     /// Changes a connector's target state. The caller holds `target_changes`.
-    pub(super) async fn propose_target(&self, decision: Decision) -> Result<(), ApiError> {
+    pub(super) async fn propose_target(&self, decision: Decision, origin: Origin) -> Result<(), ApiError> {
         let name = decision.connector.clone();
         let is_stop = (decision.target).is_some_and(|change| change.target == TargetState::Stopped);
         if is_stop {
             let (claims, store) = (&self.node.directory.claims, &self.node.store);
             store.read_local(|state| claims.note_running_conflicts(state));
         }
-        let (command, origin) = decision.into_command(self.origin(None));
+        let (command, origin) = decision.into_command(origin);
         match self.propose_from(command, origin).await? {
             Ok(_) if is_stop => self.revive_failed(name).await,
             Ok(_) => Ok(()),

@@ -1,6 +1,7 @@
 //! The authorization context of one request. It is attached to the request, so that operations can filter their results
 //! and add to the audit entry.
 
+use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use axum::response::Response;
@@ -12,7 +13,7 @@ use super::denial::Denial;
 use super::login::Logins;
 use super::origin::Origin;
 use super::roles::{Role, User};
-use super::rule::{Need, Probe, RequestedAction};
+use super::rule::{Need, Probe, RequestedAction, Rule};
 use crate::error::ApiError;
 use crate::hop::{ByLeader, NOT_LEADER_HEADER};
 
@@ -56,6 +57,24 @@ impl Permit {
             logins,
             notes: Mutex::default(),
         }
+    }
+
+    /// The permit with which a node continues a stored request, which the guard has already admitted and audited.
+    pub(crate) fn for_node(audit: Arc<Audit>) -> Arc<Self> {
+        let asked = RequestedAction {
+            rule: Rule::new("node", Need::Node),
+            is_grpc: false,
+            is_for_rest_port: false,
+            route: None,
+            target: None,
+        };
+        let origin = Origin {
+            address: Ipv4Addr::LOCALHOST.into(),
+            subject: None,
+            is_tls: false,
+            is_forwarded: false,
+        };
+        Arc::new(Self::new(asked, origin, audit, None))
     }
 
     pub(crate) fn user_name(&self) -> Option<&str> {

@@ -12,13 +12,19 @@ use crate::cluster::{Answer, Cluster, source_config};
 use crate::worker::{ScriptedWorker, WorkerOptions};
 use crate::workers::given_back;
 
-/// Starts a running connector `c` that has an offset, and whose class has the key of the native CDC connectors.
-async fn start(cluster: &Cluster) -> ScriptedWorker {
+/// Starts a worker whose classes have the key of the native CDC connectors.
+async fn join(cluster: &Cluster) -> ScriptedWorker {
     let mut options = WorkerOptions::named("worker-1:8083");
+    options.features = vec![towpath_wire::features::CHECK_OFFSETS.to_owned()];
     for plugin in &mut options.plugins {
         plugin.keys_json = json!([{"name": "debezium.version"}]).to_string();
     }
-    let worker = ScriptedWorker::start(cluster.grpc, options).await;
+    ScriptedWorker::start(cluster.grpc, options).await
+}
+
+/// Starts a running connector `c` that has an offset.
+async fn start(cluster: &Cluster) -> ScriptedWorker {
+    let worker = join(cluster).await;
     let connector = json!({"name": "c", "config": source_config(), "initial_state": "STOPPED"});
     cluster.send_json(Method::POST, "/connectors", &connector).await;
     let offsets = json!({"offsets": [{"partition": {"server": "db"}, "offset": {"lsn": 7}}]});
@@ -99,4 +105,54 @@ async fn backfill_restores_the_target_state_before_a_shutdown() {
     assert_eq!(answer.body, json!({"target_state": "RUNNING"}));
     let target = store.read_local(|state| state.connector("c").unwrap().target);
     assert_eq!(target, TargetState::Running);
+}
+
+#[tokio::test]
+async fn backfill_is_finished_by_the_next_leader_after_a_crash() {
+    let store = Arc::new(MemoryStore::default());
+    let cluster = Cluster::on(Arc::clone(&store) as _).await;
+    let worker = start(&cluster).await;
+    let _never_sent = hold_task(&worker);
+    tokio::select! {
+        answer = request(&cluster) => panic!("{answer:?}"),
+        () = wait_until_stopping(&cluster) => {}
+    }
+    let state = store.read_local(Clone::clone);
+    drop((cluster, worker));
+
+    let cluster = Cluster::on(Arc::new(MemoryStore::new(state))).await;
+    let _worker = join(&cluster).await;
+    cluster.wait_until_running("c", 1).await;
+    let offsets = cluster.get("/connectors/c/offsets").await.text;
+    assert_eq!(offsets.matches("public.t").count(), 1, "{offsets}");
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn backfill_with_a_bad_or_oversized_condition_is_rejected_without_a_stop() {
+    let cluster = Cluster::in_memory().await;
+    let _worker = start(&cluster).await;
+    for (condition, cause) in [
+        ("unknown_column".to_owned(), "does not exist"),
+        ("1".repeat(150_000), "256 KiB"),
+    ] {
+        let body = json!({"tables": ["public.a", "public.b"], "condition": condition});
+        let answer = cluster
+            .send_json(Method::POST, "/connectors/c/backfill", &body)
+            .await;
+        assert!(
+            answer.status == 400 && answer.message().contains(cause),
+            "{answer:?}"
+        );
+    }
+    let events = cluster.get("/connectors/c/events").await.body;
+    assert!(
+        events["events"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .all(|event| event["kind"] != "STOPPED"),
+        "{events}"
+    );
+    cluster.stop().await;
 }

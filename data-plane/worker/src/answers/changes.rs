@@ -1,10 +1,12 @@
-//! Alters or resets the offsets of a stopped connector.
+//! Alters or resets the offsets of a stopped connector, or checks those for a running source.
 
 use std::time::Duration;
 
 use serde_json::Value;
 use tokio::time::Instant;
 use towpath_connect::error::Chain;
+use towpath_connect::{ConfigMap, ConnectorError, ErrorKind};
+use towpath_plugin_catalog::ConnectorInstance;
 use towpath_runtime::alteration::{Alteration, Altered, Change, Entry, alter};
 use towpath_types::Epoch;
 use towpath_wire::v1;
@@ -25,6 +27,16 @@ impl Answering {
                 Err(cause) => return error(400, format!("Malformed JSON: {cause}")),
             },
             Some(Wanted::Reset(_)) => Change::Reset,
+            Some(Wanted::Check(offsets)) => {
+                return match tokio::time::timeout(timeout, self.check_offsets(&config, offsets)).await {
+                    Ok(Ok(())) => Answer::OffsetsChanged(v1::OffsetsChanged::default()),
+                    Ok(Err(cause)) if cause.kind() == ErrorKind::Config => {
+                        error(400, Chain(&cause).to_string())
+                    }
+                    Ok(Err(cause)) => error(500, Chain(&cause).to_string()),
+                    Err(_) => error(500, "Request timed out".to_owned()),
+                };
+            }
             None => return error(500, "the request does not say what to change".to_owned()),
         };
         let kept = match kept_offsets(question.kept, question.in_kafka) {
@@ -47,6 +59,22 @@ impl Answering {
                 error(u32::from(refused.status), refused.to_string())
             }
         }
+    }
+
+    /// The control plane asks this only of the native CDC connectors, whose `alter_offsets` changes nothing.
+    async fn check_offsets(&self, raw: &ConfigMap, offsets: v1::OffsetChanges) -> Result<(), ConnectorError> {
+        let config = self.environment.resolved(raw)?.config;
+        let plugin = self.environment.plugins.set.connector(&config)?;
+        let ConnectorInstance::Source(mut source) = ConnectorInstance::new(&plugin)? else {
+            return Err(ConnectorError::config(
+                "only the offsets of a source can be checked",
+            ));
+        };
+        let offsets = kept_offsets(offsets.changes, None)?.offsets.into_iter();
+        let changes = Vec::from_iter(offsets.map(|(partition, offset)| (Some(partition), Some(offset))));
+        let outcome = source.alter_offsets(&config, &changes).await;
+        source.stop().await;
+        outcome.map(drop)
     }
 }
 

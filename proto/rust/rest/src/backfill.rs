@@ -9,12 +9,15 @@ use towpath_types::ConnectorConfig;
 /// A key that only the native CDC connectors define.
 pub const NATIVE_KEY: &str = "debezium.version";
 /// The offset field with the signals that the task has yet to carry out, as the text of a JSON array.
-const SIGNALS: &str = "towpath_signals";
+pub const SIGNALS: &str = "towpath_signals";
+/// The most that a request may add to an offset, which is limited to 1 MiB and is attached to every record.
+const MAX_REQUEST_BYTES: usize = 256 * 1024;
 
 /// Why a connector cannot backfill. Each reason completes "connector NAME cannot backfill: ".
 pub mod reasons {
     pub const NOT_NATIVE: &str = "it is not a native CDC connector; if it is Debezium running in Java, send it an `execute-snapshot` signal";
     pub const DROPS_SLOT: &str = "stopping it drops its slot and loses changes, because `slot.drop.on.stop` is true; send it an `execute-snapshot` signal";
+    pub const TOO_LARGE: &str = "the table names, with the condition for each, exceed 256 KiB; shorten the condition, or name fewer tables";
     pub const NO_OFFSET: &str = "it has no offset yet; let it run first";
     pub const INVALID_SIGNALS: &str =
         "`towpath_signals` in its offset is invalid; remove it with `kcctl patch offsets`";
@@ -34,6 +37,13 @@ pub struct BackfillRequest {
 }
 
 impl BackfillRequest {
+    /// Whether the request would not fit into an offset, in which the task repeats the condition for each table.
+    pub fn is_too_large(&self) -> bool {
+        let condition = json!(self.condition).to_string().len();
+        let conditions = condition.saturating_mul(self.tables.len());
+        json!(self.tables).to_string().len().saturating_add(conditions) > MAX_REQUEST_BYTES
+    }
+
     /// Appends the request to the signals in `offset`.
     ///
     /// # Errors
