@@ -47,7 +47,7 @@ pub(super) fn deduplicated(names: &[String]) -> Vec<String> {
 }
 
 fn whole(pattern: &str) -> Result<Pattern, CommandError> {
-    Pattern::compile(pattern).map_err(|source| CommandError::Pattern {
+    Pattern::compile_lenient(pattern).map_err(|source| CommandError::Pattern {
         pattern: pattern.to_owned(),
         source,
     })
@@ -68,12 +68,13 @@ mod tests {
     }
 
     #[test]
-    fn name_patterns_have_java_syntax() {
+    fn name_patterns_have_java_syntax_or_else_the_former_one() {
         for (pattern, matching, other) in [
             (r"a\h1", "a 1", "ab1"),
             (r"\w", "e", "é"),
             (r"\d", "3", "٣"),
             (r"\Qa.b\E", "a.b", "a-b"),
+            ("(?P<my_name>a{,2})", "aa", "aaa"),
         ] {
             let compiled = whole(pattern).unwrap();
             assert!(compiled.is_full_match(matching), "{pattern}");

@@ -3,6 +3,7 @@
 
 mod class;
 mod escape;
+mod former;
 mod replacement;
 mod search;
 mod syntax;
@@ -10,6 +11,7 @@ mod translate;
 
 use std::fmt;
 
+pub use former::edits_for_former_meaning;
 pub use replacement::Replacement;
 pub use search::SearchPattern;
 
@@ -46,6 +48,17 @@ impl Pattern {
         Ok(Self {
             text: text.to_owned(),
             full,
+        })
+    }
+
+    /// Like [`Pattern::compile`], but reads a pattern that is invalid in Java in the syntax of Rust's `fancy-regex`.
+    ///
+    /// # Errors
+    /// If the pattern is valid in neither syntax.
+    pub fn compile_lenient(text: &str) -> Result<Self, PatternError> {
+        Ok(Self {
+            text: text.to_owned(),
+            full: former::build_lenient(text, r"\A(?:", r")\z", BACKTRACK_LIMIT)?,
         })
     }
 
@@ -102,10 +115,15 @@ fn build(
 ) -> Result<fancy_regex::Regex, PatternError> {
     let translated = translate::translate(text)
         .map_err(|problem| PatternError(syntax::located(&problem.text, text, problem.index)))?;
-    fancy_regex::RegexBuilder::new(&format!("{prefix}{translated}{suffix}"))
+    compile(&format!("{prefix}{}{suffix}", translated.text), backtrack_limit)
+        .map_err(|error| PatternError(syntax::java_message(text).unwrap_or(error)))
+}
+
+fn compile(text: &str, backtrack_limit: usize) -> Result<fancy_regex::Regex, String> {
+    fancy_regex::RegexBuilder::new(text)
         .backtrack_limit(backtrack_limit)
         .build()
-        .map_err(|error| PatternError(syntax::java_message(text).unwrap_or_else(|| root_cause(&error))))
+        .map_err(|error| root_cause(&error))
 }
 
 /// Returns the innermost message, because the regex engine wraps it in uninformative errors.

@@ -71,7 +71,11 @@ fn numbered(rest: &mut Rest<'_>, group_count: usize) -> Result<Piece, PatternErr
 
 /// Parses the name that follows `${`.
 fn named(rest: &mut Rest<'_>, pattern: &Regex, variables: &[&str]) -> Result<Piece, PatternError> {
-    let name: String = std::iter::from_fn(|| rest.next_if(char::is_ascii_alphanumeric)).collect();
+    // The group names of a leniently compiled pattern can have other characters, such as `_`.
+    let is_in_name = |c: &char| {
+        c.is_ascii_alphanumeric() || pattern.capture_names().flatten().any(|name| name.contains(*c))
+    };
+    let name: String = std::iter::from_fn(|| rest.next_if(is_in_name)).collect();
     if name.is_empty() {
         return Err(problem("named capturing group has 0 length name"));
     }

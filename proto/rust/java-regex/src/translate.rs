@@ -2,7 +2,9 @@
 //! only in Java), `\Q…\E` quoting, property names, and details of character classes. Constructs that the regex engine
 //! does not support are rejected.
 
-use super::{class, escape};
+use std::collections::BTreeSet;
+
+use super::{class, escape, former};
 
 /// A syntax error and the index of the character where it occurs.
 #[derive(Debug)]
@@ -11,7 +13,13 @@ pub(super) struct SyntaxError {
     pub(super) index: usize,
 }
 
-pub(super) fn translate(pattern: &str) -> Result<String, SyntaxError> {
+pub(super) struct Translation {
+    pub(super) text: String,
+    /// One of [`former`]'s edits for each construct that the engine would have read differently.
+    pub(super) edits: BTreeSet<&'static str>,
+}
+
+pub(super) fn translate(pattern: &str) -> Result<Translation, SyntaxError> {
     let mut source = Source::new(pattern);
     let mut out = String::with_capacity(pattern.len());
     let mut enclosing = Vec::new();
@@ -36,7 +44,10 @@ pub(super) fn translate(pattern: &str) -> Result<String, SyntaxError> {
             other => out.push(other),
         }
     }
-    Ok(out)
+    Ok(Translation {
+        text: out,
+        edits: source.edits,
+    })
 }
 
 /// A cursor over the characters of a pattern.
@@ -46,6 +57,7 @@ pub(super) struct Source {
     /// The names of the capture groups seen so far.
     names: Vec<String>,
     pub(super) flags: Flags,
+    pub(super) edits: BTreeSet<&'static str>,
 }
 
 /// The inline flags that affect the translation.
@@ -64,6 +76,7 @@ impl Source {
             at: 0,
             names: Vec::new(),
             flags: Flags::default(),
+            edits: BTreeSet::new(),
         }
     }
 
@@ -247,7 +260,10 @@ fn flags(source: &mut Source, out: &mut String) -> Result<(), SyntaxError> {
                 source.flags.comments = !kept.contains('-');
                 kept.push('x');
             }
-            Some('U') => source.flags.unicode_classes = !kept.contains('-'),
+            Some('U') => {
+                source.flags.unicode_classes = !kept.contains('-');
+                source.edits.insert(former::LAZY);
+            }
             Some('u' | 'd') => {}
             Some(c @ (')' | ':')) => break c,
             _ => return Err(source.problem("Unknown inline modifier")),
