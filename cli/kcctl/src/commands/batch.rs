@@ -108,9 +108,14 @@ impl<'a> Batch<'a> {
     }
 
     pub(super) async fn delete(&mut self, names: &[String]) {
-        let cluster = &self.session.cluster;
-        let results = stream::iter(names)
-            .map(|name| async move { (name, if_found(cluster.change(name, Change::Delete).await)) });
+        let session = self.session;
+        let results = stream::iter(names).map(|name| async move {
+            let result = if_found(session.cluster.change(name, Change::Delete).await);
+            if matches!(result, Ok(Some(()))) {
+                super::delete::warn_of_retained_slot(session, name).await;
+            }
+            (name, result)
+        });
         let mut results = std::pin::pin!(results.buffered(CONCURRENT_REQUESTS));
         while let Some((name, result)) = results.next().await {
             match result {

@@ -1,17 +1,20 @@
-//! `delete -f`: deletes the connectors that files define.
+//! `delete -f`: deletes the connectors that files define. Also reports what any deletion leaves behind.
 
 use std::path::PathBuf;
 
 use clap::Args;
 use serde_json::json;
+use towpath_rest::events::SLOT_RETAINED;
 
 use super::batch::Batch;
 use super::input::{self, StrimziArgs};
+use crate::api::EventQuery;
 use crate::args::OutputArgs;
 use crate::documents::DocumentError;
 use crate::failure::CommandError;
 use crate::output::Outcomes;
 use crate::session::Session;
+use crate::untrusted_text::sanitize_line;
 
 #[derive(Debug, Args)]
 pub(crate) struct DeleteFilesArgs {
@@ -50,4 +53,29 @@ pub(super) async fn run(session: &Session<'_>, args: &DeleteFilesArgs) -> Result
     let mut batch = Batch::new(session, format, names.len());
     batch.delete(&names).await;
     batch.finish()
+}
+
+/// Prints the cluster's warning about the replication slot of a connector that was just deleted. Errors are ignored,
+/// because the deletion has succeeded, and Kafka Connect has no events.
+pub(super) async fn warn_of_retained_slot(session: &Session<'_>, name: &str) {
+    let query = EventQuery {
+        connector: Some(name),
+        ..EventQuery::default()
+    };
+    let Ok(listed) = Box::pin(session.cluster.events(&query)).await else {
+        return;
+    };
+    let mut since_deletion = listed
+        .events
+        .into_iter()
+        .rev()
+        .take_while(|event| event.kind != "DELETED");
+    if let Some(advice) = since_deletion
+        .find(|event| event.kind == SLOT_RETAINED)
+        .and_then(|event| event.reason)
+    {
+        session
+            .printer
+            .warning(&sanitize_line(&format!("{name}: {advice}")));
+    }
 }

@@ -135,6 +135,9 @@ pub(super) async fn change(
     let names = selection::names(session, &selection).await?;
     one_by_one(session, &names, verb.word, output, async |name| {
         session.cluster.change(name, verb.change).await?;
+        if matches!(verb.change, Change::Delete) {
+            super::delete::warn_of_retained_slot(session, name).await;
+        }
         Ok((
             format!("{} connector {name}", verb.past),
             json!({"name": name, "action": verb.word}),

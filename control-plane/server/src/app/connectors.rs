@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use towpath_raft::Reads as _;
-use towpath_state::{ApplyError, Command, ConfigRevision, Connector, Detail, Expect, Origin};
+use towpath_rest::events::SLOT_RETAINED;
+use towpath_state::{ApplyError, Command, ConfigRevision, Connector, Detail, Expect, Notice, Origin};
 use towpath_types::{ConnectorConfig, ConnectorName, TargetState};
 use towpath_wire::v1;
 
 use super::events::{difference, signed, wire_caller};
+use super::slots::retained_slot;
 use super::validation::Validated;
 use super::{App, ConnectorView, Expansion, ListedConnector, TasksView, unexpected};
 use crate::error::ApiError;
@@ -132,8 +134,24 @@ impl App {
         let not_found = || ApiError::ConnectorNotFound(name.to_owned());
         let known = ConnectorName::new(name).map_err(|_| not_found())?;
         self.audit_change(name, &ConnectorConfig::new(), &BTreeMap::new());
-        match self.propose(Command::DeleteConnector { name: known }).await? {
-            Ok(_) => Ok(()),
+        let slot = self.read(|state| retained_slot(state, name)).await?;
+        let notice = slot
+            .clone()
+            .map(|advice| Notice::for_connector(SLOT_RETAINED, &known, advice));
+        let origin = Origin {
+            notices: Vec::from_iter(notice),
+            ..self.origin(None)
+        };
+        match self
+            .propose_from(Command::DeleteConnector { name: known }, origin)
+            .await?
+        {
+            Ok(_) => {
+                if let Some(advice) = slot {
+                    tracing::warn!(connector = name, "{advice}");
+                }
+                Ok(())
+            }
             Err(ApplyError::ConnectorNotFound { .. }) => Err(not_found()),
             Err(other) => Err(unexpected(other)),
         }
@@ -185,6 +203,7 @@ impl App {
         };
         let origin = Origin {
             keeps_history: true,
+            behavior_version: self.behavior_version(&name),
             user_state: initial.user_state,
             ..self.origin(difference)
         };

@@ -152,3 +152,30 @@ async fn sink_offset_reset_records_an_event() {
     );
     cluster.stop().await;
 }
+
+#[tokio::test]
+async fn deleted_source_reports_its_slot_unless_it_is_dropped_or_taken_over() {
+    let cluster = Cluster::in_memory().await;
+    let _worker =
+        crate::worker::ScriptedWorker::start(cluster.grpc, crate::verifications::options("w")).await;
+    let sources = [
+        ("old", "slot.name", "shared", None),
+        ("new", "slot.name", "shared", Some("shared")),
+        ("dropping", "slot.drop.on.stop", "true", None),
+        ("referring", "slot.name", "${env:SLOT}", Some("NAME")),
+    ];
+    for (name, key, value, _) in sources {
+        let mut config = crate::verifications::cdc_config();
+        config[key] = value.into();
+        cluster
+            .send_json(Method::PUT, &format!("/connectors/{name}/config"), &config)
+            .await;
+        cluster.wait_until_running(name, 1).await;
+    }
+    for (name, _, _, slot) in sources {
+        cluster.send(Method::DELETE, &format!("/connectors/{name}")).await;
+        let events = cluster.get(&format!("/connectors/{name}/events")).await.text;
+        assert_eq!(events.split('\'').nth(1), slot, "{events}");
+    }
+    cluster.stop().await;
+}

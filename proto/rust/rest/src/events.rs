@@ -6,6 +6,9 @@ use towpath_wire::v1;
 
 use crate::iso;
 
+/// The kind of the event that follows `DELETED` if the connector leaves a replication slot behind.
+pub const SLOT_RETAINED: &str = "SLOT_RETAINED";
+
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct EventList {
     pub events: Vec<Event>,
