@@ -1,15 +1,16 @@
 //! Determines the wire format that a configuration selects, and rejects the formats that only the Java converters write.
 //!
 //! Apicurio 2 and 3 have the same class names but different defaults. Each converter works only with its own version of
-//! the REST API, so the URL's path tells them apart. A URL without that path can be for either. It is rejected in a new
-//! connector, and a stored AvroConverter keeps Confluent's format, which it has always written.
+//! the REST API, so the URL's path tells them apart. A URL without that path can be for either. ExtJsonConverter
+//! rejects it in a new connector. AvroConverter warns, and writes Confluent's format as it always has.
 
+use towpath_connect::config::BEHAVIOR_VERSION;
 use towpath_connect::config_def::{ConfigWarning, UnsupportedKey};
 use towpath_connect::{ConfigDef, ConfigMap, ConnectorError, Result};
 use towpath_connector_kit::key::{DefineAll, flag, optional, text};
 use towpath_schema_registry::{ApicurioFormat, IdKind, IdSize};
 
-use super::{URL, VERSION_2_API};
+use super::{CONFLUENT_API, URL, VERSION_2_API};
 
 pub(super) const HEADERS: &str = "apicurio.registry.headers.enabled";
 pub(super) const USE_ID: &str = "apicurio.registry.use-id";
@@ -58,13 +59,17 @@ const JAVA_CLASS: &str = "the native converter cannot run this class";
 const HEADER_NAMES: &str = "the headers always have their default names";
 const FIXED_PATH: &str = "the API's path is always appended to the registry's address";
 
-/// A rejected key: its name, the explanation, and the values that are accepted because they are the default.
-type Rejected = (&'static str, &'static str, &'static [&'static str]);
+/// An unsupported key: its name, the explanation, and the values that are accepted because they are the default.
+type Unsupported = (&'static str, &'static str, &'static [&'static str]);
 
-const REJECTED_KEYS: [Rejected; 6] = [
+const REJECTED_KEYS: [Unsupported; 3] = [
     ("apicurio.registry.artifact.artifact-id", TOPIC_ARTIFACTS, &[]),
     ("apicurio.registry.artifact.version", TOPIC_ARTIFACTS, &[]),
     ("apicurio.registry.artifact.schema.location", TOPIC_ARTIFACTS, &[]),
+];
+
+/// Keys that ExtJsonConverter rejects. AvroConverter ignores them, as it always has.
+const REQUEST_KEYS: [Unsupported; 3] = [
     (
         "apicurio.registry.auto-register.if-exists",
         "a schema becomes a new version unless the artifact already has it",
@@ -78,7 +83,7 @@ const REJECTED_KEYS: [Rejected; 6] = [
     ("apicurio.registry.rest.client.auto-base-path", FIXED_PATH, &[]),
 ];
 
-const REJECTED_AVRO_KEYS: [Rejected; 7] = [
+const REJECTED_AVRO_KEYS: [Unsupported; 3] = [
     (
         "apicurio.registry.converter.serializer",
         JAVA_CLASS,
@@ -94,6 +99,10 @@ const REJECTED_AVRO_KEYS: [Rejected; 7] = [
         JAVA_CLASS,
         &["io.apicurio.registry.serde.avro.DefaultAvroDatumProvider"],
     ),
+];
+
+/// Keys that are rejected only if AvroConverter's format has headers.
+const HEADER_KEYS: [Unsupported; 3] = [
     (
         "apicurio.registry.headers.handler",
         JAVA_CLASS,
@@ -101,12 +110,13 @@ const REJECTED_AVRO_KEYS: [Rejected; 7] = [
     ),
     ("apicurio.registry.headers.key.*", HEADER_NAMES, &[]),
     ("apicurio.registry.headers.value.*", HEADER_NAMES, &[]),
-    (
-        "apicurio.registry.fallback.*",
-        "a message without a known schema ID is a bad record",
-        &[],
-    ),
 ];
+
+const FALLBACK_KEYS: Unsupported = (
+    "apicurio.registry.fallback.*",
+    "a message without a known schema ID is a bad record",
+    &[],
+);
 
 /// Confluent's mapping keys that Apicurio 2.6 and 3.0 do not have, each with its default.
 pub(super) const CONFLUENT_KEYS: [(&str, &str); 6] = [
@@ -189,21 +199,26 @@ pub(super) fn define_avro(def: ConfigDef) -> ConfigDef {
         RESOLVER,
         "the native converter looks up schemas itself, and may write other schema IDs than this class",
     );
+    let ignored = REQUEST_KEYS.iter().chain(&HEADER_KEYS).chain([&FALLBACK_KEYS]);
+    let def = ignored.fold(def, |def, &(key, advice, defaults)| {
+        def.unsupported(UnsupportedKey::ignored(key, advice).unless(defaults))
+    });
     reject(def, &REJECTED_AVRO_KEYS)
         .unsupported(resolver.unless(&[DEFAULT_RESOLVER]))
         .warn_with(unsupported_avro)
         .warn_with(rejected_in_new_connector)
+        .warn_with(doubtful_format)
         .warn_with(differences_from_java)
 }
 
 pub(super) fn define_json(def: ConfigDef) -> ConfigDef {
     reject(
-        define_artifact_keys(def),
+        reject(define_artifact_keys(def), &REQUEST_KEYS),
         &[(RESOLVER, JAVA_CLASS, &[DEFAULT_RESOLVER])],
     )
     .warn_with(|config| unsupported(config, &ARTIFACT_KEYS, ""))
     .warn_with(|config| match Release::from_config(config) {
-        Release::Ambiguous => vec![ambiguous_url("")],
+        Release::Ambiguous => vec![ConfigWarning::blocking(URL, ambiguous_url())],
         Release::Two | Release::Three | Release::Unknown => Vec::new(),
     })
 }
@@ -217,7 +232,7 @@ fn define_artifact_keys(def: ConfigDef) -> ConfigDef {
     reject(def.define_all(keys), &REJECTED_KEYS)
 }
 
-fn reject(def: ConfigDef, keys: &[Rejected]) -> ConfigDef {
+fn reject(def: ConfigDef, keys: &[Unsupported]) -> ConfigDef {
     keys.iter().fold(def, |def, &(key, advice, defaults)| {
         def.unsupported(UnsupportedKey::blocking(key, advice).unless(defaults))
     })
@@ -311,23 +326,37 @@ fn unsupported(config: &ConfigMap, keys: &[Supported], scope: &str) -> Vec<Confi
 
 /// Returns the rejections that do not stop a stored connector.
 fn rejected_in_new_connector(config: &ConfigMap) -> Vec<ConfigWarning> {
-    match Release::for_avro(config) {
-        Release::Two => unsupported(config, &AVRO_2_LOOKUP, " with Apicurio 2"),
-        Release::Ambiguous => vec![ambiguous_url(&format!(
-            ". A connector that already runs natively with this URL has Apicurio 3's format, which \
-             `{HEADERS}=false`, `{USE_ID}=contentId` and `{AS_CONFLUENT}=true` also select"
-        ))],
-        Release::Three | Release::Unknown => Vec::new(),
+    if Release::for_avro(config) != Release::Two {
+        return Vec::new();
     }
+    let mut found = unsupported(config, &AVRO_2_LOOKUP, " with Apicurio 2");
+    if avro_2(config).uses_headers {
+        found.extend(reject(ConfigDef::new(), &HEADER_KEYS).warnings(config));
+    }
+    found
 }
 
-/// `advice` ends the message.
-fn ambiguous_url(advice: &str) -> ConfigWarning {
-    let message = format!(
+/// Warns if the URL selects a format that the topic's other clients may not expect.
+fn doubtful_format(config: &ConfigMap) -> Vec<ConfigWarning> {
+    // Release 688b69c rejected these values, so a connector that has one never ran on it.
+    let names_format =
+        is(config, HEADERS, "true") || is(config, USE_ID, "globalId") || value(config, ID_HANDLER).is_some();
+    let message = match Release::for_avro(config) {
+        Release::Ambiguous => format!("{}. Until then, the format is Apicurio 3's", ambiguous_url()),
+        Release::Two if config.behavior_version() < 2 && !names_format => format!(
+            "this URL selects Apicurio 2's format, but Towpath 688b69c and earlier used Confluent's; change its path to \
+             `{CONFLUENT_API}` for Confluent's format, or set `{BEHAVIOR_VERSION}=2` in the connector to keep Apicurio 2's"
+        ),
+        Release::Two | Release::Three | Release::Unknown => return Vec::new(),
+    };
+    vec![ConfigWarning::new(URL, message)]
+}
+
+fn ambiguous_url() -> String {
+    format!(
         "this URL has no API path, so it may be for Apicurio 2 or 3, whose formats differ; end it with \
-         `{VERSION_2_API}` or `/apis/registry/v3`{advice}"
-    );
-    ConfigWarning::blocking(URL, message)
+         `{VERSION_2_API}` or `/apis/registry/v3`"
+    )
 }
 
 /// Warns about accepted settings with which the Java converter may write something else.
