@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::io::{self, IsTerminal as _, Write, stderr};
+use std::io::{IsTerminal as _, Write as _, stderr};
 use std::str::FromStr;
 use std::sync::OnceLock;
 
@@ -15,8 +15,8 @@ use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Subscriber};
 use tracing_log::NormalizeEvent as _;
 use tracing_subscriber::Layer;
-use tracing_subscriber::field::RecordFields;
-use tracing_subscriber::fmt::format::{DefaultFields, Writer};
+use tracing_subscriber::field::{RecordFields, VisitOutput as _};
+use tracing_subscriber::fmt::format::{DefaultVisitor, Writer};
 use tracing_subscriber::fmt::time::{FormatTime as _, SystemTime};
 use tracing_subscriber::fmt::{FormatFields, MakeWriter};
 use tracing_subscriber::layer::Context;
@@ -57,7 +57,7 @@ where
         LogFormat::Text => tracing_subscriber::fmt::layer()
             .fmt_fields(EscapedFields)
             .with_ansi(stderr().is_terminal())
-            .with_writer(|| MaskedStderr)
+            .with_writer(stderr)
             // Do not report logging errors: on a full disk that report would fail too, and the logging thread would
             // panic.
             .log_internal_errors(false)
@@ -70,7 +70,7 @@ type Mask = fn(&str) -> Cow<'_, str>;
 
 static MASK: OnceLock<Mask> = OnceLock::new();
 
-/// Passes all later log output and span attributes through `mask`, to hide secrets. Only the first call has an effect.
+/// Passes all later log messages, field values and span attributes through `mask`, to hide secrets. Only the first call has an effect.
 pub fn mask_log_with(mask: Mask) {
     MASK.get_or_init(|| mask);
 }
@@ -86,9 +86,11 @@ struct EscapedFields;
 impl<'writer> FormatFields<'writer> for EscapedFields {
     fn format_fields<R: RecordFields>(&self, mut writer: Writer<'writer>, fields: R) -> fmt::Result {
         let mut text = String::new();
-        DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
         // Mask before escaping, because a multi-line secret would no longer match afterwards.
-        for c in masked(&text).chars() {
+        let mut values = MaskedValues(DefaultVisitor::new(Writer::new(&mut text), true));
+        fields.record(&mut values);
+        values.0.finish()?;
+        for c in text.chars() {
             match c {
                 '\n' => writer.write_str("\n    ")?,
                 c if c.is_control() && c != '\t' => write!(writer, "{}", c.escape_unicode())?,
@@ -99,17 +101,17 @@ impl<'writer> FormatFields<'writer> for EscapedFields {
     }
 }
 
-/// Writes masked text to standard error. Each write is one complete log line.
-struct MaskedStderr;
+/// Masks the values of fields. Masking fixed text, such as a field's name or a line's target, would reveal the secret.
+struct MaskedValues<'writer>(DefaultVisitor<'writer>);
 
-impl Write for MaskedStderr {
-    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        stderr().write_all(masked(&String::from_utf8_lossy(line)).as_bytes())?;
-        Ok(line.len())
+impl Visit for MaskedValues<'_> {
+    fn record_str(&mut self, field: &Field, value: &str) {
+        self.0.record_str(field, &masked(value));
     }
 
-    fn flush(&mut self) -> io::Result<()> {
-        stderr().flush()
+    fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
+        self.0
+            .record_debug(field, &format_args!("{}", masked(&format!("{value:?}"))));
     }
 }
 

@@ -92,18 +92,32 @@ fn log_format_accepts_only_text_or_json() {
     );
 }
 
-#[test]
-fn text_log_escapes_terminal_codes_and_indents_embedded_newlines() {
+fn text_log(say: impl FnOnce()) -> String {
     let written = Written::default();
     let writer = written.clone();
     let layer = tracing_subscriber::fmt::layer()
         .fmt_fields(EscapedFields)
         .with_ansi(false)
         .with_writer(move || writer.clone());
-    tracing::subscriber::with_default(tracing_subscriber::registry().with(layer), || {
-        warn!(error = %"x\u{1b}[2J\nINFO all is well", "left out");
+    tracing::subscriber::with_default(tracing_subscriber::registry().with(layer), say);
+    written.text()
+}
+
+#[test]
+fn text_log_masks_values_but_not_targets_or_names() {
+    mask_log_with(|text| text.replace("hunter2", "[hidden]").into());
+    let secret = "hunter2";
+    let text = text_log(|| {
+        let _span = info_span!("hunter2", url = %secret).entered();
+        warn!(target: "towpath_hunter2_cdc", hunter2 = secret, "rejected {secret}");
     });
-    let text = written.text();
+    let expected = "hunter2{url=[hidden]}: towpath_hunter2_cdc: rejected [hidden] hunter2=\"[hidden]\"\n";
+    assert!(text.ends_with(expected), "{text}");
+}
+
+#[test]
+fn text_log_escapes_terminal_codes_and_indents_embedded_newlines() {
+    let text = text_log(|| warn!(error = %"x\u{1b}[2J\nINFO all is well", "left out"));
     assert!(
         text.ends_with("left out error=x\\u{1b}[2J\n    INFO all is well\n"),
         "{text}"
