@@ -171,13 +171,19 @@ impl<'c, 'a> Directed<'c, 'a> {
             )));
         }
         self.cursor.make_room(schema.fields().len())?;
+        let start = self.cursor.position();
         let mut fields = FieldsFound::new(schema);
         if !self.cursor.open(b'}', 0)? {
             loop {
                 match fields.next_member_field(self.cursor)? {
                     Some(index) => match self.plain_field(&schema.fields()[index].schema) {
                         Some(value) => fields.set_plain(index, value),
-                        None => fields.set(index, self.field(schema, index)?),
+                        None => match self.field(schema, index) {
+                            Ok(value) => fields.set(index, value),
+                            Err(error) => {
+                                return Err(self.earlier_error(start, &mut fields, index).unwrap_or(error));
+                            }
+                        },
                     },
                     None => self.cursor.skip()?,
                 }
@@ -196,6 +202,32 @@ impl<'c, 'a> Directed<'c, 'a> {
             SchemaRef::clone(schema),
             fields.values,
         )?))
+    }
+
+    /// Finds an error in the unread fields before field `failed` of the object at `start`. Kafka Connect reads fields
+    /// in the schema's order, and so reports that one.
+    #[cold]
+    fn earlier_error(&self, start: usize, fields: &mut FieldsFound<'_>, failed: usize) -> Option<ReadError> {
+        let (schema, mut cursor) = (fields.schema, self.cursor.at(start));
+        let mut positions = vec![None; schema.fields().len()];
+        let scanned = cursor.object(|cursor, name| {
+            if let Some(field) = schema.field(&name) {
+                positions[field.index] = Some(cursor.position());
+            }
+            cursor.skip()
+        });
+        scanned.ok()?;
+        fields.fill(failed);
+        (0..failed)
+            .filter(|&index| fields.is_missing(index))
+            .find_map(|index| {
+                cursor = cursor.at(positions[index].unwrap_or(start));
+                let mut reader = Directed::new(&mut cursor, self.replace_null_with_default);
+                match positions[index] {
+                    Some(_) => reader.field_or_null(schema, index).err(),
+                    None => reader.null(&schema.fields()[index].schema).err(),
+                }
+            })
     }
 
     /// The fast path for a field that has no logical type and whose value needs no conversion.

@@ -136,6 +136,21 @@ fn struct_fields_are_matched_by_name_in_any_order() {
     }
 }
 
+#[test]
+fn struct_with_two_invalid_fields_reports_the_first_in_schema_order() {
+    let fields = r#"[{"field":"a","type":"struct","fields":[]},{"field":"b","type":"struct","fields":[]}]"#;
+    for (payload, expected) in [
+        (r#"{"a":null,"b":1}"#, "Invalid null value"),
+        (r#"{"b":1}"#, "Invalid null value"),
+        (r#" { "b":1, "a": true}"#, "found BOOLEAN"),
+        (r#"{"b":1,"a":{}}"#, "found NUMBER"),
+    ] {
+        let text = format!(r#"{{"schema":{{"type":"struct","fields":{fields}}},"payload":{payload}}}"#);
+        let error = answer("", &text);
+        assert!(error.contains(expected), "{payload}: {error}");
+    }
+}
+
 /// A converter that has learned a layout uses the fast paths, and a new converter does not.
 #[test]
 fn a_learned_layout_does_not_change_results_or_errors() {
