@@ -46,7 +46,7 @@ pub(crate) fn complete(
 ) -> Result<Option<FromEnvironment>, ConnectorError> {
     let merged = merge(config, &variables());
     if let Some(merged) = &merged {
-        report(merged);
+        report(merged, role);
         let has_own_path = config.contains_key(PLUGIN_PATH);
         config.clone_from(&merged.config);
         if !has_own_path {
@@ -89,13 +89,21 @@ fn variables() -> Variables {
 }
 
 /// Logs names only, because values may be secrets.
-fn report(merged: &Merged) {
+fn report(merged: &Merged, role: Role) {
     info!(
         image = ?merged.image,
         keys = merged.from_variables.join(", "),
         defaults = merged.from_defaults.join(", "),
         "using worker settings from the environment"
     );
+    // Up to release 688b69c, a worker read only its file, so these variables may be leftovers.
+    if role == Role::Worker && !merged.has_defaults && !merged.from_variables.is_empty() {
+        warn!(
+            keys = merged.from_variables.join(", "),
+            "environment variables add keys to a complete worker configuration, which can change record formats; \
+             move these keys into the file, or unset their variables"
+        );
+    }
     if !merged.unneeded.is_empty() {
         let variables = merged.unneeded.join(", ");
         info!(

@@ -68,9 +68,14 @@ impl Container {
     }
 
     fn run(&self, program: &Path) -> Process {
+        self.run_with(program, None)
+    }
+
+    fn run_with(&self, program: &Path, file: Option<&Path>) -> Process {
         let programs = binary("towpath").unwrap();
         let mut command = Command::new(program);
         command
+            .args(file)
             .env_clear()
             .env(
                 "PATH",
@@ -316,6 +321,26 @@ async fn incomplete_variables_are_reported_by_the_image_and_the_worker() {
     let mut worker = container.run(&binary("towpath-worker").unwrap());
     assert_eq!(worker.wait(TIMEOUT).await.unwrap().code(), Some(2));
     assert!(worker.output().unwrap().contains("Usage: towpath-worker"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn worker_warns_about_keys_that_variables_add_to_its_file() {
+    const KEY: &str = "value.converter.schemas.enable";
+    for (moved, is_warned) in [(String::new(), true), (format!("{KEY}=false"), false)] {
+        let container = Container::new(
+            "CONNECT_BOOTSTRAP_SERVERS=kafka.invalid:1\nCONNECT_VALUE_CONVERTER_SCHEMAS_ENABLE=false",
+        );
+        let file = container.folder.path().join("worker.properties");
+        // The worker exits before it connects, because the file lacks required keys.
+        std::fs::write(&file, format!("bootstrap.servers=kafka.invalid:1\n{moved}")).unwrap();
+        let mut worker = container.run_with(&binary("towpath-worker").unwrap(), Some(&file));
+        worker.wait(TIMEOUT).await.unwrap();
+        let log = worker.output().unwrap();
+        let has_warning = log
+            .lines()
+            .any(|line| line.contains("WARN") && line.contains(KEY));
+        assert_eq!(has_warning, is_warned, "{log}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
