@@ -99,8 +99,13 @@ public final class OddSource extends SourceConnector {
             }
             SchemaAndValue odd = value(name);
             Map<String, ?> offset = Map.of("name", name.getBytes(StandardCharsets.UTF_8), "share", 0.1f);
-            return new SourceRecord(
-                    Map.of("odd", 1), offset, name.equals("no-topic") ? null : topic, 0, odd.schema(), odd.value());
+            Map<String, ?> partition = Map.of("odd", name.equals("other-partition") ? 2 : 1);
+            SourceRecord record = new SourceRecord(
+                    partition, offset, name.equals("no-topic") ? null : topic, 0, odd.schema(), odd.value());
+            if (name.equals("old-key")) {
+                record.headers().addString("__debezium.newkey", "new");
+            }
+            return record;
         }
 
         private SchemaAndValue value(String name) {

@@ -260,12 +260,26 @@ async fn a_source_runs_with_its_stages(cluster: &Cluster, name: &str) {
         &["a", "b"],
         json!({ "value.converter": PACKING, "java.host": "own" }),
     );
-    let values = "parcel,null,flaky,drop;map";
+    let values = "parcel,null,flaky,drop;map,old-key;other-partition";
     let topic = odd_source(cluster, name, values, tolerant(&letters, config)).await;
-    let wanted = ["packed own+a+b", "packed flaky+a+b", "packed {b=2, a=1}+a+b"];
+    let wanted = [
+        "packed own+a+b",
+        "packed flaky+a+b",
+        "packed {b=2, a=1}+a+b",
+        "packed old-key+a+b",
+        "packed other-partition+a+b",
+    ];
     expect_values(cluster, &topic, &wanted).await;
     let polled = r#"{"schema":{"type":"string","optional":false},"payload":"null"}"#;
     expect_values(cluster, &letters, &[polled]).await;
+
+    // A restart from the offset of a key change's delete would lose the new row.
+    let path = format!("/connectors/{topic}/offsets");
+    let has_both = || async { !cluster.rest.get(&path).await["offsets"][1].is_null() };
+    until(cluster, "the offsets of both source partitions", has_both).await;
+    let offsets = cluster.rest.get(&path).await.to_string();
+    // `map` in Base64.
+    assert!(offsets.contains(r#""bWFw""#), "{offsets}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
