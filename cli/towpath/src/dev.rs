@@ -104,6 +104,11 @@ pub(crate) async fn run(
     let chosen = args.worker.settings()?;
     let broker = Broker::start(chosen.get(worker::BOOTSTRAP_SERVERS), &[demo::TOPIC])?;
     let mut config = worker_config(broker.bootstrap_servers());
+    if broker.is_built_in() {
+        // The built-in broker takes almost the whole session timeout for each rebalance, such as after a new topic.
+        config.insert("consumer.session.timeout.ms", "6000");
+        config.insert("consumer.heartbeat.interval.ms", "1000");
+    }
     for key in worker::apply(&chosen, &mut config) {
         printer.error(&format!(
             "warning: `{key}` is ignored, because `towpath dev` runs alone on 127.0.0.1, without TLS or logins"
