@@ -8,7 +8,7 @@ use towpath_connect::{ConfigMap, ConnectorError, Pattern, Result, Topic};
 use towpath_kafka_api::{ClientOwner, KafkaClients, NewTopic};
 use tracing::{info, warn};
 
-use crate::unit::client_error;
+use crate::unit::{Environment, client_error};
 
 const PREFIX: &str = "topic.creation.";
 const GROUPS: &str = "topic.creation.groups";
@@ -37,8 +37,43 @@ struct Group {
     configs: ConfigMap,
 }
 
+/// Returns a message for each of the topics that the source's tasks would fail to create. Creates none.
+///
+/// # Errors
+/// If the settings are invalid, or the brokers cannot be asked.
+pub async fn refusals(environment: &Environment, config: &ConfigMap, topics: &[&str]) -> Result<Vec<String>> {
+    if !environment.settings.topic_creation || topics.is_empty() {
+        return Ok(Vec::new());
+    }
+    let Some(creation) = TopicCreation::from_config(config)? else {
+        return Ok(Vec::new());
+    };
+    let admin = ClientOwner {
+        connector: config.get("name").unwrap_or_default().into(),
+        task: 0,
+        overrides: config.with_prefix("admin.override."),
+    };
+    let new: Vec<_> = topics
+        .iter()
+        .filter_map(|topic| Some(creation.group_of(topic)?.new_topic(topic)))
+        .collect();
+    let refused = environment
+        .clients
+        .validate_topics(&admin, &new)
+        .await
+        .map_err(client_error)?;
+    let message = |(topic, reason): (String, String)| {
+        let settings = creation.group_of(&topic).map(Group::settings).unwrap_or_default();
+        let reason = reason.trim_end_matches('.');
+        format!(
+            "topic \"{topic}\" cannot be created: {reason}; create it yourself, or change its name or one of {settings}"
+        )
+    };
+    Ok(refused.into_iter().map(message).collect())
+}
+
 impl Group {
-    /// Lists what a request contains, because librdkafka's error code does not say which setting a broker rejects.
+    /// Lists what a request contains, because a broker's message does not name the connector's keys.
     fn settings(&self) -> String {
         let setting = |key: &str, value: &str| format!("`{PREFIX}{}.{key}={value}`", self.name);
         let mut all = vec![
@@ -48,6 +83,15 @@ impl Group {
         let configs = self.configs.iter();
         all.extend(configs.map(|(key, value)| setting(key, value.unwrap_or_default())));
         all.join(", ")
+    }
+
+    fn new_topic(&self, name: &str) -> NewTopic {
+        NewTopic {
+            name: name.to_owned(),
+            partitions: self.partitions,
+            replication_factor: self.replication_factor,
+            configs: self.configs.clone(),
+        }
     }
 
     fn matches(&self, topic: &str) -> bool {
@@ -102,27 +146,22 @@ impl TopicCreation {
         results.into_iter().collect()
     }
 
+    fn group_of(&self, topic: &str) -> Option<&Group> {
+        self.groups.iter().find(|group| group.matches(topic))
+    }
+
     async fn ensure_one(&self, topic: &Topic, clients: &dyn KafkaClients, admin: &ClientOwner) -> Result<()> {
         if self.known.contains(topic) {
             return Ok(());
         }
-        let Some(group) = self.groups.iter().find(|group| group.matches(topic)) else {
+        let Some(group) = self.group_of(topic) else {
             return Ok(());
         };
-        let new = NewTopic {
-            name: topic.to_string(),
-            partitions: group.partitions,
-            replication_factor: group.replication_factor,
-            configs: group.configs.clone(),
-        };
+        let new = group.new_topic(topic);
         let created = clients.create_topic(admin, &new).await.map_err(|error| {
             let cause = client_error(error);
-            let what = format!(
-                "Task failed to create new topic {topic}. Ensure that the task is authorized to create topics or that \
-                 the topic exists and restart the task. The request had {}",
-                group.settings()
-            );
-            ConnectorError::new(cause.kind(), what).with_source(cause)
+            let what = format!("{cause}. The request had {}", group.settings());
+            ConnectorError::new(cause.kind(), what)
         })?;
         if created {
             let (partitions, replicas) = (new.partitions, new.replication_factor);

@@ -1,5 +1,6 @@
 //! `replicate`: creates a CDC source and a sink that keep a copy of a database's tables.
 
+mod adapt;
 mod check;
 mod create;
 mod endpoint;

@@ -1,5 +1,6 @@
 //! `replicate`.
 
+mod adapt;
 mod wait;
 
 use serde_json::{Value, json};
@@ -89,7 +90,12 @@ impl Cluster {
     fn with_pipeline() -> Self {
         let mut first = Self::new();
         first.run(FROM, TO, &[]).succeeds(CREATED);
-        let [source, sink] = first.created();
+        first.with_created()
+    }
+
+    /// A cluster that has the connectors that were created in this one.
+    fn with_created(&self) -> Self {
+        let [source, sink] = self.created();
         let entry =
             |name, config| json!({"info": {"name": name, "config": config}, "target_state": "RUNNING"});
         let stored =
@@ -334,13 +340,12 @@ fn checks_list_all_problems_and_create_nothing() {
     );
     let parts = [
         "warning: the target's types cannot store NaN and infinite numbers (a.t).",
-        "error: nothing was created: the checks found 6 problem(s)",
+        "error: nothing was created: the checks found 5 problem(s)",
         "public.log has no key",
         "the slot is in use",
         "the tables a.t, b.t would all be copied to \"t\"",
         "password [hidden] is wrong",
         "\"old\" also writes to topics",
-        "\"old\" has the same `slot.name`",
     ];
     assert_reports(&output, 1, &parts);
     assert!(cluster.0.changes().is_empty());

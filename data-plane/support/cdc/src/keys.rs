@@ -3,6 +3,7 @@
 use towpath_connect::config_def::Validator;
 use towpath_connect::{ConfigDef, ConfigKey, UnsupportedKey};
 use towpath_connector_kit::key::{DefineAll, choice, flag, int, list, long, optional, secret, text};
+use towpath_types::debezium::topics;
 
 use crate::naming::strategy;
 use crate::signals::topic;
@@ -149,6 +150,8 @@ fn topic_names(default_strategy: &str) -> Vec<ConfigKey> {
         optional(strategy::KEY_REGEX).low()
             .doc("The regular expression for the table identifiers to rewrite. An identifier is the topic's name before `topic.regex` applies."),
         optional(strategy::KEY_REPLACEMENT).low().doc("The new value of an identifier that matches `topic.key.field.regex`."),
+        flag(topics::UNIQUE, false).low().doc("Whether a topic's name ends with a hash if it could otherwise collide with another table's."),
+        list(topics::NAMESPACES, "").low().doc("With `topic.naming.unique`, the schemas or databases with `_` whose topics need no hash."),
     ]
 }
 

@@ -8,12 +8,11 @@ use towpath_connect::Topic;
 use towpath_connect::pattern::PatternError;
 pub use towpath_connector_kit::schema_names::Adjustment;
 use towpath_connector_kit::{SettingError, Values};
+use towpath_types::debezium::topics::{self, NAMESPACES, UNIQUE};
 
 use self::strategy::{STRATEGY, Strategy};
 use crate::validation::{Findings, listed};
 use crate::{CommonSettings, TableId};
-
-const MAX_TOPIC_LENGTH: usize = 249;
 
 #[derive(Clone, Debug)]
 pub struct Naming {
@@ -21,6 +20,8 @@ pub struct Naming {
     pub prefix: String,
     delimiter: String,
     strategy: Strategy,
+    /// The value of [`NAMESPACES`], if [`UNIQUE`] is set.
+    unique: Option<Vec<String>>,
     pub heartbeat_topic: Topic,
     pub transaction_topic: Topic,
     pub schemas: Adjustment,
@@ -36,10 +37,23 @@ impl Naming {
             name => name.to_owned(),
         };
         let adjustment = |key| Adjustment::named(&values.word(key));
+        let (strategy, namespaces) = (Strategy::read(values, namespace)?, values.list(NAMESPACES));
+        let is_default =
+            strategy.has_namespace && !strategy.escapes && strategy.route.is_none() && delimiter == ".";
+        if values.flag(UNIQUE) && !is_default {
+            return Err(SettingError::new(
+                UNIQUE,
+                format!("needs the default `{STRATEGY}` and `topic.delimiter`; remove either setting"),
+            ));
+        }
+        if !values.flag(UNIQUE) && !namespaces.is_empty() {
+            return Err(SettingError::new(NAMESPACES, format!("needs `{UNIQUE}=true`")));
+        }
         Ok(Self {
             prefix: prefix.to_owned(),
             delimiter: delimiter.to_owned(),
-            strategy: Strategy::read(values, namespace)?,
+            strategy,
+            unique: values.flag(UNIQUE).then(|| namespaces.to_vec()),
             heartbeat_topic: heartbeat_topic.into(),
             transaction_topic: [prefix, part("topic.transaction")?].join(delimiter).into(),
             schemas: adjustment("schema.name.adjustment.mode"),
@@ -88,18 +102,21 @@ impl Naming {
 
     /// The topic before `topic.regex` applies. Each UTF-16 code unit that Kafka does not allow is replaced.
     fn own_topic(&self, id: &TableId) -> String {
+        if let Some(namespaces) = &self.unique {
+            return topics::unique_name(&self.prefix, [&id.namespace, &id.name], namespaces);
+        }
         let escapes = self.strategy.escapes;
         let mut topic = String::new();
         for unit in self.joined(id).encode_utf16() {
             match char::from_u32(u32::from(unit)) {
-                Some(kept) if is_valid_in_topic(kept) && kept != '_' => topic.push(kept),
+                Some(kept) if topics::is_valid(kept) && kept != '_' => topic.push(kept),
                 // Debezium prefixes `00` to codes of up to two digits, and does not pad longer ones.
                 _ if escapes && unit <= 0xff => topic.extend(["_u00".to_owned(), format!("{unit:x}")]),
                 _ if escapes => topic.extend(["_u".to_owned(), format!("{unit:x}")]),
                 _ => topic.push('_'),
             }
         }
-        topic.truncate(MAX_TOPIC_LENGTH);
+        topic.truncate(topics::MAX_LENGTH);
         topic
     }
 }
@@ -140,15 +157,11 @@ pub fn check_shared_topics<'a>(
 }
 
 pub(crate) fn check_topic_part<'t>(key: &str, text: &'t str) -> Result<&'t str, SettingError> {
-    if text.chars().all(is_valid_in_topic) {
+    if text.chars().all(topics::is_valid) {
         return Ok(text);
     }
     Err(SettingError::new(
         key,
         "may contain only ASCII letters, digits, `.`, `_` and `-`",
     ))
-}
-
-fn is_valid_in_topic(character: char) -> bool {
-    character.is_ascii_alphanumeric() || matches!(character, '.' | '_' | '-')
 }

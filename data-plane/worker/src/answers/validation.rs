@@ -1,5 +1,7 @@
 //! Validates a connector configuration, and computes the warnings for a stored one.
 
+mod topics;
+
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -9,6 +11,7 @@ use towpath_config::validation::{
 use towpath_connect::PluginKind;
 use towpath_connect::error::Chain;
 use towpath_types::Implementation;
+use towpath_types::debezium::topics::CHECK;
 use towpath_wire::v1;
 use towpath_wire::v1::worker_answer::Answer;
 
@@ -24,6 +27,7 @@ impl Answering {
         let began = Instant::now();
         let mut raw = config_map(question.config.unwrap_or_default());
         let sample_topics = raw.remove(SAMPLE_TOPICS);
+        let new_topics = raw.remove(CHECK);
         let resolved = match self.environment.resolved_unchecked(&raw) {
             Ok(resolved) => resolved,
             Err(cause) => return error(400, Chain(&cause).to_string()),
@@ -55,6 +59,17 @@ impl Answering {
                 .warnings
                 .extend(self.sample(request, remaining.min(SAMPLE_TIMEOUT)).await);
         }
+        if let Some(list) =
+            new_topics.filter(|_| validation.infos.error_count == 0 && validation.kind == PluginKind::Source)
+        {
+            let remaining = timeout.saturating_sub(began.elapsed()).min(SAMPLE_TIMEOUT);
+            validation
+                .warnings
+                .extend(topics::check(&self.environment, &resolved.config, &list, remaining).await);
+        }
+        let claims = self
+            .claims(&resolved.config, validation.infos.error_count == 0)
+            .await;
         Answer::Validated(v1::ValidationAnswer {
             config_infos_json: serde_json::to_string(&validation.infos).expect("the answer has a JSON form"),
             error_count: i32::try_from(validation.infos.error_count).unwrap_or(i32::MAX),
@@ -70,7 +85,7 @@ impl Answering {
                 .map_or("", Implementation::as_str)
                 .to_owned(),
             warnings: validation.warnings.into_iter().map(encode).collect(),
-            claims: Some(self.claims(&resolved.config)),
+            claims: Some(claims),
         })
     }
 

@@ -1,5 +1,7 @@
 //! Finds the connectors whose records depend on a Debezium release, so that a move from Kafka Connect can pin it.
 
+pub mod topics;
+
 use crate::ConnectorConfig;
 
 /// The key that selects the Debezium release that Towpath's native plugins follow.

@@ -1,5 +1,7 @@
 //! `kcctl replicate` on real servers, with the commands of the two tutorials.
 
+mod advice;
+
 use std::time::Duration;
 
 use serde_json::json;
@@ -131,7 +133,7 @@ async fn replicate_copies_a_postgres_database_and_can_start_over() {
         code == Some(1) && stderr.contains("already have records"),
         "{stderr}"
     );
-    for table in ["articles", "Gr__e__a.b_", "later"] {
+    for table in ["articles", "Gr__e__a.b__f7b5f5e5cc1b6fbb", "later"] {
         let topic = format!("{name}.public.{table}");
         services.topics().delete(&topic).await.unwrap();
         let end = || async { services.topics().end_offset(&topic).await.ok() };
@@ -154,7 +156,7 @@ async fn replicate_copies_a_mariadb_table_to_a_search_index_without_client_overr
     let news = News::create(&services, &name.replace('-', "_"), 3000).await;
     let server = services.mariadb();
     let (login, database) = (format!("{}:{}", server.user, server.password), &news.database);
-    let from = format!("mariadb://{login}@{}:{}/{database}", server.host, server.port);
+    let from = format!("mysql://{login}@{}:{}/{database}", server.host, server.port);
     let to = format!(
         "{}/{name}-",
         services.opensearch_url().replace("http", "opensearch")
@@ -176,6 +178,14 @@ async fn replicate_copies_a_mariadb_table_to_a_search_index_without_client_overr
     assert!(
         stderr.contains("do not allow `producer.override.compression.type`"),
         "{stderr}"
+    );
+    let config = cluster
+        .rest
+        .get(&format!("/connectors/{name}-source/config"))
+        .await;
+    assert_eq!(
+        config["connector.class"],
+        "io.debezium.connector.mariadb.MariaDbConnector"
     );
     let index = Index::new(&services, &format!("{name}-articles"));
     assert_eq!(index.count().await, 3000);

@@ -4,7 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use towpath_types::ConnectorConfig;
+use towpath_types::debezium::topics::{self, CHECK, CHECK_OVERRIDES, CHECK_REFUSED, UNIQUE};
 
+use super::adapt::TLS_MODE;
 use super::pipeline::{Connector, Pipeline};
 use super::tables::Table;
 use super::types;
@@ -16,13 +18,12 @@ use crate::untrusted_text::sanitize_line;
 /// PostgreSQL's validation recommends this key's own value if that slot exists.
 const SLOT: &str = "slot.name";
 
-/// The source's keys whose values no two connectors may share.
-const UNIQUE_KEYS: [&str; 4] = [
-    SLOT,
-    "publication.name",
-    "database.server.id",
-    "schema.history.internal.kafka.topic",
-];
+/// Part of MySQL's warning that the user cannot take a snapshot's locks.
+const CANNOT_LOCK: &str = "`snapshot.locking.mode=none`";
+/// Keeps the request small.
+const MAX_CHECKED_TOPICS: usize = 1_000;
+
+const BACKFILL: &str = "auto.backfill";
 
 /// The key of a sink's warnings that a target has data, belongs to another connector, or could not be checked.
 const RELOAD: &str = "change.events.reload";
@@ -81,7 +82,7 @@ pub(super) async fn run(
             _ => Severity::Error,
         },
     };
-    let tables = checker.check_source(pipeline).await?;
+    let tables = checker.check_source(pipeline, stored).await?;
     checker.check_sink(pipeline, &tables).await?;
     checker.check_other_sinks(pipeline, &tables, stored).await;
     checker.errors.extend(conflicts(pipeline, stored));
@@ -97,17 +98,42 @@ pub(super) async fn run(
 }
 
 impl Checker<'_> {
-    async fn check_source(&mut self, pipeline: &mut Pipeline) -> Result<Vec<Table>, CommandError> {
-        let config = pipeline.source.config.clone();
-        let Some(infos) = self
-            .validate(&mut pipeline.source, config, "auto.backfill")
-            .await?
-        else {
+    async fn check_source(
+        &mut self,
+        pipeline: &mut Pipeline,
+        stored: &StoredConnectors,
+    ) -> Result<Vec<Table>, CommandError> {
+        let Some(mut infos) = self.detect_source(pipeline).await? else {
             return Ok(Vec::new());
         };
-        self.check_slot(&pipeline.source.name, &infos);
         let tables = infos.recommended("table.include.list").iter();
         let tables: Vec<_> = tables.map(|name| Table::parse(name)).collect();
+        if self.is_new {
+            pipeline.adapt(&infos, &tables);
+        }
+        // A worker without this key cannot check topics either.
+        if infos.defaults().contains_key(UNIQUE) && !tables.is_empty() {
+            let mut config = pipeline.source.config.clone();
+            // A transform may rename the topics.
+            let count = if config.contains_key("transforms") {
+                0
+            } else {
+                MAX_CHECKED_TOPICS
+            };
+            let topics: Vec<_> = tables
+                .iter()
+                .take(count)
+                .map(|table| pipeline.topic_of(table))
+                .collect();
+            config.insert(CHECK, topics.join(","));
+            infos = self
+                .validate(&mut pipeline.source, config, BACKFILL)
+                .await?
+                .unwrap_or(infos);
+            self.keep_worker_settings(&mut pipeline.source, &mut infos, stored);
+        }
+        self.report(&pipeline.source.name, &infos);
+        self.check_slot(&pipeline.source.name, &infos);
         if tables.is_empty() && self.errors.is_empty() {
             self.errors.push(format!(
                 "{}: no table matches; check the database in `--from`, the user's privileges, and `--tables`, which has \
@@ -120,6 +146,67 @@ impl Checker<'_> {
             self.session.printer.warning(&sanitize_line(&warning));
         }
         Ok(tables)
+    }
+
+    /// Validates the source. A new one gets the class for its server, because `mysql://` is also used for MariaDB.
+    async fn detect_source(&mut self, pipeline: &mut Pipeline) -> Result<Option<ConfigInfos>, CommandError> {
+        let infos = self.validate_source(pipeline).await?;
+        let engine = infos.as_ref().and_then(|infos| pipeline.detected_engine(infos));
+        let Some(engine) = engine.filter(|_| self.is_new) else {
+            return Ok(infos);
+        };
+        if pipeline.switch_engine(engine) {
+            // Like `preferred`, use TLS if the server has it. Listed tables show that the connection works.
+            pipeline.source.config.insert(TLS_MODE, "trust");
+            let infos = self.validate_source(pipeline).await?;
+            if infos
+                .as_ref()
+                .is_none_or(|infos| !infos.recommended("table.include.list").is_empty())
+            {
+                return Ok(infos);
+            }
+            pipeline.source.config.remove(TLS_MODE);
+        }
+        self.validate_source(pipeline).await
+    }
+
+    async fn validate_source(
+        &mut self,
+        pipeline: &mut Pipeline,
+    ) -> Result<Option<ConfigInfos>, CommandError> {
+        let config = pipeline.source.config.clone();
+        self.validate(&mut pipeline.source, config, BACKFILL).await
+    }
+
+    /// Removes the default overrides that would replace a setting of the workers, unless the stored source has them.
+    fn keep_worker_settings(
+        &self,
+        source: &mut Connector,
+        infos: &mut ConfigInfos,
+        stored: &StoredConnectors,
+    ) {
+        for warning in infos
+            .warnings
+            .extract_if(.., |warning| warning.key == CHECK_OVERRIDES)
+        {
+            let key = warning.message.as_str();
+            let is_stored = stored
+                .get(&source.name)
+                .is_some_and(|stored| stored.config.contains_key(key));
+            if let Some(client) = source
+                .optional
+                .iter()
+                .find(|client| client.key == key && !is_stored)
+            {
+                source.config.remove(key);
+                self.session.printer.warning(&format!(
+                    "{}: the workers' `{}` applies; depending on its value, {}",
+                    source.name,
+                    key.replace(".override", ""),
+                    client.otherwise
+                ));
+            }
+        }
     }
 
     /// A new source would replay the old changes in an existing slot, and take them from any pipeline that still needs them.
@@ -172,7 +259,9 @@ impl Checker<'_> {
             config.insert("topics", targets.join(","));
             config.insert(format_key, "${topic}");
         }
-        self.validate(&mut pipeline.sink, config, RELOAD).await?;
+        if let Some(infos) = self.validate(&mut pipeline.sink, config, RELOAD).await? {
+            self.report(&pipeline.sink.name, &infos);
+        }
         Ok(())
     }
 
@@ -194,7 +283,9 @@ impl Checker<'_> {
             }
             // Topic tracking may be disabled. The sink's validation still finds a target that has data.
             let topics = self.session.cluster.topics(other).await.unwrap_or_default();
-            let target = |topic: &String| pipeline.target_of(&Table::parse(topic.split_once('.')?.1));
+            let target = |topic: &String| {
+                pipeline.target_of(&Table::parse(topics::without_hash(topic).split_once('.')?.1))
+            };
             let shared = topics
                 .iter()
                 .filter_map(target)
@@ -263,7 +354,6 @@ impl Checker<'_> {
                 ));
             }
         };
-        self.report(&name, &infos);
         Ok(Some(infos))
     }
 
@@ -289,8 +379,12 @@ impl Checker<'_> {
         }
         for warning in infos.warnings.iter().filter(|warning| is_shown(&warning.message)) {
             // A warning about the slot means that it is in use or invalidated.
-            let is_fatal = warning.kind == WarningKind::Blocking || warning.key == SLOT;
-            if is_fatal && self.is_new {
+            let is_fatal = warning.kind == WarningKind::Blocking
+                || warning.key == SLOT
+                || (warning.key == "database.user" && warning.message.contains(CANNOT_LOCK));
+            if warning.key == CHECK_REFUSED && self.is_new {
+                self.errors.push(format!("{name}: {}", warning.message));
+            } else if is_fatal && self.is_new {
                 self.errors.push(format!("{name}: {warning}"));
             } else if warning.key == RELOAD {
                 self.report_occupied(format!("{name}: {}", warning.message));
@@ -306,7 +400,7 @@ fn is_listable(name: &str) -> bool {
     !name.contains(',') && !name.contains("${") && name.trim() == name
 }
 
-/// Finds the connectors that already use the pipeline's topics, slot, publication or server ID.
+/// Finds the connectors that already use the pipeline's topics. Validation reports the other conflicts.
 fn conflicts(pipeline: &Pipeline, stored: &StoredConnectors) -> Vec<String> {
     let (source, mut errors) = (&pipeline.source, Vec::new());
     for (other, connector) in stored.iter().filter(|(name, _)| **name != source.name) {
@@ -317,14 +411,6 @@ fn conflicts(pipeline: &Pipeline, stored: &StoredConnectors) -> Vec<String> {
                 "connector \"{other}\" also writes to topics that start with \"{}.\"; choose another NAME",
                 pipeline.name
             ));
-        }
-        for key in UNIQUE_KEYS {
-            if value(key).is_some() && value(key) == source.config.get(key) {
-                errors.push(format!(
-                    "{}: connector \"{other}\" has the same `{key}`; set another with `--source-config {key}=VALUE`",
-                    source.name
-                ));
-            }
         }
     }
     errors

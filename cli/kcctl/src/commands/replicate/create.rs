@@ -179,7 +179,7 @@ async fn clear_source_offset(session: &Session<'_>, pipeline: &Pipeline) -> Resu
 }
 
 /// Kafka forgets a group's offsets when their topic is deleted, but the JDBC sink's offsets table does not, and the sink
-/// would skip as many records of the new topic.
+/// would report lost records, or without topic IDs skip as many records of the new topic.
 async fn clear_sink_offsets(session: &Session<'_>, pipeline: &Pipeline) -> Result<(), CommandError> {
     let name = &pipeline.sink.name;
     if pipeline

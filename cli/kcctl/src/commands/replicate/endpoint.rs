@@ -52,6 +52,14 @@ impl Engine {
         }
     }
 
+    pub(super) fn source_class(self) -> &'static str {
+        match self {
+            Self::MySql => "io.debezium.connector.mysql.MySqlConnector",
+            Self::MariaDb => "io.debezium.connector.mariadb.MariaDbConnector",
+            Self::Postgres | Self::Search { .. } => "io.debezium.connector.postgresql.PostgresConnector",
+        }
+    }
+
     pub(super) fn is_mysql(self) -> bool {
         matches!(self, Self::MySql | Self::MariaDb)
     }

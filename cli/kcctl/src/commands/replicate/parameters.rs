@@ -75,6 +75,19 @@ pub(super) fn names(engine: Engine) -> String {
     names.join(", ")
 }
 
+/// Returns a TLS mode in the words of the engine's connector, if it has that mode.
+pub(super) fn tls_mode_for(engine: Engine, written: &str) -> Option<&'static str> {
+    let is_written = |word: &str| word.eq_ignore_ascii_case(written);
+    let mut modes = TLS_MODES.into_iter();
+    let (mysql, mariadb) =
+        modes.find(|(mysql, mariadb)| is_written(mysql) || mariadb.is_some_and(is_written))?;
+    if engine == Engine::MySql {
+        Some(mysql)
+    } else {
+        mariadb
+    }
+}
+
 impl Endpoint {
     /// The connection settings of a CDC source.
     pub(super) fn source_settings(&self) -> Result<Settings, UrlError> {
@@ -147,11 +160,7 @@ impl Endpoint {
         let Some(written) = written.filter(|_| self.engine.is_mysql()) else {
             return Ok(None);
         };
-        let is_written = |word: &str| word.eq_ignore_ascii_case(written);
-        let mut modes = TLS_MODES.into_iter();
-        let mode = modes.find(|(mysql, mariadb)| is_written(mysql) || mariadb.is_some_and(is_written));
-        let is_mysql = self.engine == Engine::MySql;
-        let word = mode.and_then(|(mysql, mariadb)| if is_mysql { Some(mysql) } else { mariadb });
+        let word = tls_mode_for(self.engine, written);
         Ok(Some(word.ok_or(UrlError::TlsMode)?.to_owned()))
     }
 }

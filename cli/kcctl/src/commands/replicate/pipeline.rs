@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use towpath_types::ConnectorConfig;
+use towpath_types::debezium::topics;
 use towpath_types::secrets::{is_password_key, is_secret};
 
 use super::endpoint::{Endpoint, Engine};
 use super::tables::{Selection, Table};
 use super::{ReplicateArgs, references};
-use crate::api::StoredConnectors;
 use crate::failure::ReplicateError;
 use crate::untrusted_text::sanitize_line;
 
@@ -21,8 +21,6 @@ const SERVER_ID_BIT: u32 = 1 << 30;
 const MAX_RECORD_BYTES: &str = "8388608";
 const OFFSETS_TABLE: &str = "towpath_offsets";
 const JSON: &str = "org.apache.kafka.connect.json.JsonConverter";
-/// The source's keys whose values depend on the target when the pipeline is created, and must not change afterwards.
-const IDENTITY_KEYS: [&str; 3] = ["slot.name", "publication.name", "database.server.id"];
 
 type Settings = &'static [(&'static str, &'static str)];
 
@@ -183,18 +181,14 @@ impl Pipeline {
         })
     }
 
-    /// Takes the slot, the publication and the server ID from the existing source, unless the user has set them.
-    pub(super) fn keep_identity(&mut self, stored: &StoredConnectors) {
-        let source = &mut self.source;
-        for key in IDENTITY_KEYS {
-            let value = stored.get(&source.name).and_then(|stored| stored.config.get(key));
-            if let Some(value) = value
-                && source.config.contains_key(key)
-                && !source.custom.contains(key)
-            {
-                source.config.insert(key, value);
-            }
+    /// The topic to which the source writes the table, before any transform.
+    pub(super) fn topic_of(&self, table: &Table) -> String {
+        let value = |key| self.source.config.get(key).unwrap_or_default();
+        if !value(topics::UNIQUE).trim().eq_ignore_ascii_case("true") {
+            return topics::sanitize(&format!("{}.{table}", self.name));
         }
+        let namespaces: Vec<_> = value(topics::NAMESPACES).split(',').map(str::trim).collect();
+        topics::unique_name(&self.name, [&table.schema, &table.name], &namespaces)
     }
 
     /// Whether a sink with this configuration has the pipeline's target and name format.
@@ -221,7 +215,7 @@ impl Pipeline {
             Some(database) => (Some(table.schema.as_str()), database),
             None => (None, table.schema.as_str()),
         };
-        let topic = table.topic(&self.name);
+        let topic = self.topic_of(table);
         let mut pieces = format.split("${");
         let mut target = pieces.next()?.to_owned();
         for piece in pieces {
@@ -350,11 +344,7 @@ fn source(
     to: &Endpoint,
     tables: &Selection,
 ) -> Result<Connector, ReplicateError> {
-    let class = match from.engine {
-        Engine::MySql => "io.debezium.connector.mysql.MySqlConnector",
-        Engine::MariaDb => "io.debezium.connector.mariadb.MariaDbConnector",
-        Engine::Postgres | Engine::Search { .. } => "io.debezium.connector.postgresql.PostgresConnector",
-    };
+    let class = from.engine.source_class();
     let mut source = Connector::new(format!("{name}-source"), class, SOURCE_CLIENTS);
     source.add(from.source_settings().map_err(ReplicateError::From)?);
     source.add([

@@ -6,8 +6,6 @@ use towpath_java_regex::Pattern;
 
 use crate::failure::ReplicateError;
 
-/// Kafka's limit for a topic name.
-const MAX_TOPIC_LENGTH: usize = 249;
 const ANY_TEXT: &str = ".*";
 /// The temporary tables of gh-ost and pt-online-schema-change.
 const MIGRATION_TABLES: &str = r"[^.]*\._.+_(?:gho|ghc|ghk|del|new|old)";
@@ -41,14 +39,6 @@ impl Table {
             schema: schema.to_owned(),
             name: name.to_owned(),
         }
-    }
-
-    /// The topic to which a CDC source writes the table.
-    pub(super) fn topic(&self, prefix: &str) -> String {
-        let is_valid = |c: &char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
-        let valid = |unit| char::from_u32(u32::from(unit)).filter(is_valid).unwrap_or('_');
-        let name = format!("{prefix}.{self}");
-        name.encode_utf16().take(MAX_TOPIC_LENGTH).map(valid).collect()
     }
 }
 

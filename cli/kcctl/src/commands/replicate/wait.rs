@@ -333,7 +333,6 @@ impl<'a> Waiting<'a> {
     /// Adds up the offsets of each table. An empty table has no topic. Tables whose names give the same topic share an
     /// entry.
     fn by_table(&self, positions: &Positions) -> BTreeMap<String, i64> {
-        let prefix = &self.pipeline.name;
         let mut by_topic: BTreeMap<String, i64> = BTreeMap::new();
         for ((topic, _), offset) in positions {
             *by_topic.entry(topic.clone()).or_default() += offset;
@@ -341,7 +340,7 @@ impl<'a> Waiting<'a> {
         let mut names: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for table in self.tables.iter().flatten() {
             names
-                .entry(table.topic(prefix))
+                .entry(self.pipeline.topic_of(table))
                 .or_default()
                 .push(table.to_string());
         }

@@ -86,6 +86,14 @@ fn naming_errors_and_warnings_name_their_key() {
         ("", "topic.regex"),
         ("topic.regex=( topic.replacement=a", "topic.regex"),
         ("topic.regex=a", "topic.replacement"),
+        (
+            "topic.regex=a topic.replacement=b topic.naming.unique=true",
+            "topic.naming.unique",
+        ),
+        (
+            "topic.regex=a topic.replacement=b topic.naming.namespaces=a_b",
+            "topic.naming.namespaces",
+        ),
         ("topic.regex=(a) topic.replacement=$2", "topic.replacement"),
         (
             "topic.regex=a topic.replacement=b topic.key.field.regex=a",
