@@ -46,6 +46,15 @@ pub struct Deletion {
     pub events: Vec<ConnectRecord>,
 }
 
+/// A reason why a table can appear to differ although it was copied as configured.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Doubt {
+    /// The affected field of the table's events. `None` if whole rows are affected.
+    pub column: Option<String>,
+    /// The cause and the fix.
+    pub reason: String,
+}
+
 /// Reads the tables that a source connector captures.
 ///
 /// `scan`, `fetch` and `deletion` take only tables that were opened. The first two fail if the table's definition has
@@ -55,6 +64,27 @@ pub trait RowReader: Send {
     /// Lists the captured tables, as the connector's messages name them. Omits the connector's own tables, such as the
     /// signal table.
     async fn tables(&mut self) -> Result<Vec<String>>;
+
+    /// Lists what may be captured although [`Self::tables`] cannot see it, each with the reason and the fix. A name is
+    /// that of a table, or ends with `.*`.
+    async fn hidden_tables(&mut self) -> Result<Vec<(String, String)>> {
+        Ok(Vec::new())
+    }
+
+    /// The values that events have in place of an unchanged one, besides Debezium's default placeholders.
+    fn placeholders(&self) -> Vec<Value> {
+        Vec::new()
+    }
+
+    /// Whether snapshots and changes spell all text alike. Otherwise the formatting of JSON and timestamps is ignored.
+    fn has_exact_text(&self) -> bool {
+        false
+    }
+
+    /// The doubts that the calls so far have raised about a table.
+    fn doubts(&self, _table: &str) -> Vec<Doubt> {
+        Vec::new()
+    }
 
     /// Describes a table.
     ///
@@ -136,6 +166,9 @@ pub enum TargetChange {
 /// a target that does not exist as empty. After an error, the reader must still work for other targets.
 #[async_trait]
 pub trait TargetReader: Send {
+    /// Called first if the source [has exact text](RowReader::has_exact_text). Text must then keep its formatting.
+    fn compare_text_exactly(&mut self) {}
+
     /// Returns one change for each record, without applying it.
     ///
     /// # Errors
@@ -144,6 +177,11 @@ pub trait TargetReader: Send {
 
     /// Returns the columns that rows omit because their values cannot be compared, each with the reason.
     fn omitted_columns(&self, target: &str) -> Vec<(String, String)>;
+
+    /// Returns the columns for which `changes` has rounded a value without the user's consent, each with the fix.
+    fn rounded_columns(&self, _target: &str) -> Vec<(String, String)> {
+        Vec::new()
+    }
 
     /// Returns the next rows, about 8 MB at most, or none at the end. Each target is scanned once, and one at a time.
     /// The scan must end although rows are added, and must return each row that exists throughout exactly once.

@@ -1,5 +1,6 @@
 //! What all threads of a verification share: its request, its cancellation and its limits.
 
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use tokio_util::sync::CancellationToken;
@@ -9,6 +10,7 @@ use towpath_connect::error::Chain;
 use towpath_kafka_api::ClientError;
 use towpath_wire::v1;
 
+use crate::effect::Notation;
 use crate::host::{Host, Side};
 use crate::progress::Progress;
 
@@ -43,6 +45,8 @@ pub(crate) struct Context<'a> {
     pub(crate) lag_timeout: Duration,
     /// Also cancelled when one thread fails, so that the others end.
     pub(crate) stopping: CancellationToken,
+    /// Set when the source's reader is opened.
+    pub(crate) notation: OnceLock<Notation>,
 }
 
 impl<'a> Context<'a> {
@@ -58,7 +62,12 @@ impl<'a> Context<'a> {
             progress,
             lag_timeout: lag_timeout.unwrap_or(DEFAULT_LAG_TIMEOUT),
             stopping: progress.cancellation().child_token(),
+            notation: OnceLock::new(),
         }
+    }
+
+    pub(crate) fn notation(&self) -> &Notation {
+        self.notation.get().expect("the source's reader is opened first")
     }
 
     /// Awaits a call to a plugin's reader, in its connector's scope.

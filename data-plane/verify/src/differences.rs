@@ -6,11 +6,12 @@ use std::sync::Arc;
 
 use foldhash::HashMap;
 use towpath_connect::TopicPartition;
+use towpath_connect::verify::Doubt;
 use towpath_kafka_api::OffsetRanges;
 use towpath_wire::v1;
 
 use crate::context::{Outcome, Stop};
-use crate::digest::KeyDigest;
+use crate::digest::{KeyDigest, column_id};
 use crate::effect::{Effect, Key, View};
 use crate::host::Origin;
 use crate::join::{Confirmed, latest_records};
@@ -47,6 +48,24 @@ impl Difference {
             is_stage_known: true,
             is_repaired: false,
         }
+    }
+
+    /// A row that a repair's delete removes from the target although the source has it.
+    pub(crate) fn displaced(plan: &Plan, suspect: Suspect) -> Self {
+        Self {
+            mismatch: Mismatch::Missing,
+            ..Self::new(plan, View::Target, suspect)
+        }
+    }
+
+    fn is_explained_by(&self, doubts: &[Doubt]) -> bool {
+        let is_doubted = |column| {
+            doubts
+                .iter()
+                .any(|doubt| doubt.column.as_deref().map(column_id) == column)
+        };
+        is_doubted(None)
+            || matches!(&self.mismatch, Mismatch::Changed(columns) if columns.iter().all(|column| is_doubted(Some(*column))))
     }
 
     pub(crate) fn key(&self) -> Option<Key> {
@@ -96,7 +115,26 @@ pub(crate) fn attribute(
             ..Difference::new(plan, View::Target, suspect)
         });
     }
+    drop_doubtful(session, &mut differences);
     Ok(differences)
+}
+
+/// Turns the differences that may be false into gaps.
+fn drop_doubtful(session: &Session<'_>, differences: &mut Vec<Difference>) {
+    differences.retain(|difference| {
+        let table = difference.suspect.table;
+        let doubts = session.source.doubts(&session.plan.tables[&table].name);
+        if doubts.is_empty() || !difference.is_explained_by(&doubts) {
+            return true;
+        }
+        for Doubt { reason, .. } in doubts {
+            session
+                .context
+                .progress
+                .gap(table, &format!("rows that appear to differ, because {reason}"));
+        }
+        false
+    });
 }
 
 pub(crate) fn report(differences: &[Difference], plan: &Plan) -> Vec<(usize, v1::RowDifference)> {
@@ -151,7 +189,7 @@ fn drop_keys_of_other_tables(session: &mut Session<'_>, suspects: [&mut Suspects
             // The table's route is unknown, so it may lead to any place that is not named after its own table.
             Err(Stop::Reader(_)) => {
                 for table in session.plan.tables.values() {
-                    for (place, shared) in [Some(&table.topic), table.target.as_ref()]
+                    for (place, shared) in [Some(&table.place_in_topic), table.target.as_ref()]
                         .into_iter()
                         .zip(&mut shared)
                     {
@@ -212,7 +250,7 @@ fn identify_extra_records(
         .map(|_| TargetView::new(context, Origin::Topic));
     let mut sink = sink_view.transpose()?.zip(session.target.as_mut());
     for (partition, offsets) in wanted {
-        let tables = &session.plan.topics[&partition.topic].tables;
+        let tables = &session.plan.tables_by_topic[&partition.topic];
         for range in covering_ranges(&offsets) {
             session
                 .topics
@@ -221,15 +259,20 @@ fn identify_extra_records(
                         let Effect::Update(update) = topic_view.effect(record)? else {
                             continue;
                         };
+                        let Some(suspect) = suspects.get_mut(&update.digest) else {
+                            continue;
+                        };
                         if let Some((view, target)) = &mut sink {
                             let effects =
                                 context.isolate(tables, view.effects(target, [Ok(record)].into_iter()))?;
-                            let stored = effects.iter().flatten().find_map(Effect::update);
-                            links.extend(stored.map(|stored| (update.digest, stored.digest)));
+                            if let Some(stored) = effects.iter().flatten().find_map(Effect::update)
+                                && let Key::Target(key) = &stored.key
+                            {
+                                links.insert(update.digest, stored.digest);
+                                suspect.target_key.clone_from(key);
+                            }
                         }
-                        if let Some(suspect) = suspects.get_mut(&update.digest) {
-                            suspect.topic_key = Some((update.digest, update.key));
-                        }
+                        suspect.topic_key = Some((update.digest, update.key));
                     }
                     Ok(())
                 })?;

@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use serde_json::Value as Json;
 use towpath_connect::data::java_text;
-use towpath_connect::verify::{RowKey, TargetChange, TargetRow};
+use towpath_connect::verify::{RowKey, RowReader, TargetChange, TargetRow};
 use towpath_connect::{ConnectRecord, Value};
 use towpath_connector_kit::change_events::is_placeholder;
 use towpath_connector_kit::spelling::normalize;
+use towpath_types::debezium::topics;
 
 use crate::digest::{Digester, KeyDigest, Row, UNKNOWN, column_id};
 
@@ -24,6 +25,14 @@ pub(crate) enum View {
     Target,
 }
 
+/// How the source writes values.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Notation {
+    pub(crate) has_exact_text: bool,
+    /// The cells of the configured placeholders for unchanged values.
+    placeholders: Vec<u64>,
+}
+
 #[derive(Clone, Debug)]
 pub(crate) enum Key {
     Topic(Value),
@@ -33,7 +42,7 @@ pub(crate) enum Key {
 /// The new state of one key.
 #[derive(Clone, Debug)]
 pub(crate) struct Update {
-    /// The topic, table or index.
+    /// The table or index, or the result of [`place_in_topic`].
     pub(crate) place: Arc<str>,
     pub(crate) digest: KeyDigest,
     pub(crate) key: Key,
@@ -44,16 +53,39 @@ pub(crate) struct Update {
 #[derive(Clone, Debug)]
 pub(crate) enum Effect {
     Update(Update),
-    Truncate,
+    /// Empties this place.
+    Truncate(Arc<str>),
     Nothing,
     /// The record cannot be processed, for this reason.
     Invalid(String),
 }
 
+impl Notation {
+    pub(crate) fn from_reader(reader: &dyn RowReader) -> Self {
+        let (mut digester, placeholders) = (Digester::default(), reader.placeholders());
+        Self {
+            has_exact_text: reader.has_exact_text(),
+            placeholders: placeholders.iter().map(|value| digester.cell(value)).collect(),
+        }
+    }
+
+    fn cell(&self, logical_type: Option<&str>, value: &Value, digester: &mut Digester) -> u64 {
+        let cell = digester.cell(value);
+        if is_placeholder(value) || self.placeholders.contains(&cell) {
+            UNKNOWN
+        } else if self.has_exact_text && logical_type.is_none() {
+            cell
+        } else {
+            normalize(logical_type, value).map_or(cell, |value| digester.cell(&value))
+        }
+    }
+}
+
 impl Effect {
-    pub(crate) fn on_topic(record: &ConnectRecord, digester: &mut Digester) -> Self {
+    pub(crate) fn on_topic(record: &ConnectRecord, notation: &Notation, digester: &mut Digester) -> Self {
+        let place = place_in_topic(record);
         let row = match operation(&record.value) {
-            Some("t") => return Self::Truncate,
+            Some("t") => return Self::Truncate(place),
             Some("d") => None,
             _ => Some(row_value(&record.value)).filter(|row| !row.is_null()),
         };
@@ -62,10 +94,10 @@ impl Effect {
         }
         let row = row.filter(|row| !field(row, DELETED).is_some_and(is_true));
         Self::Update(Update {
-            place: Arc::clone(&record.topic),
-            digest: digester.topic_key(&record.topic, &record.key),
+            digest: digester.topic_key(&place, &record.key),
+            place,
             key: Key::Topic(record.key.clone()),
-            row: row.map(|row| digest_row(row, digester)),
+            row: row.map(|row| digest_row(row, notation, digester)),
         })
     }
 
@@ -78,7 +110,7 @@ impl Effect {
                 key: Key::Target(key),
                 row: None,
             }),
-            TargetChange::Truncate(_) => Self::Truncate,
+            TargetChange::Truncate(target) => Self::Truncate(target),
             TargetChange::Nothing => Self::Nothing,
             TargetChange::Reject(reason) => Self::Invalid(reason),
         }
@@ -87,7 +119,7 @@ impl Effect {
     pub(crate) fn update(&self) -> Option<&Update> {
         match self {
             Self::Update(update) => Some(update),
-            Self::Truncate | Self::Nothing | Self::Invalid(_) => None,
+            Self::Truncate(_) | Self::Nothing | Self::Invalid(_) => None,
         }
     }
 }
@@ -157,6 +189,24 @@ impl Key {
     }
 }
 
+/// Returns the record's topic. Tables can share a topic by accident, because its name has `_` for their invalid
+/// characters. Their keys and truncations are unrelated, so the events of each such table are a place of their own.
+fn place_in_topic(record: &ConnectRecord) -> Arc<str> {
+    let own = || {
+        let source = operation(&record.value).and(field(&record.value, "source"))?;
+        let part = |name| field(source, name)?.as_str();
+        let (namespace, table) = (part("schema").or_else(|| part("db"))?, part("table")?);
+        if namespace.chars().chain(table.chars()).all(topics::is_valid) {
+            return None;
+        }
+        let (topic, name) = (&record.topic, format!("{namespace}.{table}"));
+        topic
+            .ends_with(&topics::sanitize(&name))
+            .then(|| format!("{topic} ({name})"))
+    };
+    own().map_or_else(|| Arc::clone(&record.topic), Arc::from)
+}
+
 /// The row of a change event, or else the value itself.
 pub(crate) fn row_value(value: &Value) -> &Value {
     match operation(value) {
@@ -165,7 +215,7 @@ pub(crate) fn row_value(value: &Value) -> &Value {
     }
 }
 
-pub(crate) fn digest_row(row: &Value, digester: &mut Digester) -> Row {
+pub(crate) fn digest_row(row: &Value, notation: &Notation, digester: &mut Digester) -> Row {
     let mut cells = Vec::with_capacity(row.as_struct().map_or(0, |row| row.values().len()));
     let mut fields = row
         .as_struct()
@@ -173,12 +223,7 @@ pub(crate) fn digest_row(row: &Value, digester: &mut Digester) -> Row {
         .iter();
     for_each_column(row, |name, value| {
         let logical_type = fields.next().and_then(|field| field.schema.name());
-        let cell = if is_placeholder(value) {
-            UNKNOWN
-        } else {
-            digester.cell(normalize(logical_type, value).as_ref().unwrap_or(value))
-        };
-        cells.push((column_id(name), cell));
+        cells.push((column_id(name), notation.cell(logical_type, value, digester)));
     });
     Row(cells)
 }
@@ -215,4 +260,22 @@ fn field<'v>(value: &'v Value, name: &str) -> Option<&'v Value> {
 
 fn is_true(value: &Value) -> bool {
     *value == Value::Boolean(true) || value.as_str() == Some("true") || value.as_integer() == Some(1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_that_looks_like_json_keeps_its_formatting_if_the_source_is_exact() {
+        for has_exact_text in [false, true] {
+            let notation = Notation {
+                has_exact_text,
+                ..Notation::default()
+            };
+            let [spaced, compact] =
+                ["[1, 2]", "[1,2]"].map(|text| digest_row(&text.into(), &notation, &mut Digester::default()));
+            assert_eq!(spaced != compact, has_exact_text);
+        }
+    }
 }

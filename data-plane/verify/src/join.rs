@@ -17,70 +17,161 @@ use crate::spill::{BUCKETS, Spill};
 
 /// The approximate memory for the suspects that share the waits of one recheck.
 const MAX_SUSPECT_BYTES: usize = 32 << 20;
-/// After this many differences in one view, the remaining suspects are only counted.
-const MAX_DIFFERENCES: usize = 10_000;
+/// A batch ends with the recheck that brings it to this many differences.
+const BATCH_DIFFERENCES: usize = 10_000;
 
 /// The keys that differ in one view.
-#[derive(Default)]
 pub(crate) struct Confirmed {
     pub(crate) keys: Suspects,
-    /// Whether some suspects were not checked.
+    /// Whether later batches may have more keys.
     pub(crate) is_partial: bool,
 }
 
-pub(crate) fn topics(
-    session: &mut Session<'_>,
-    scans: &Scans,
-    start: &TopicPartitionOffsets,
-) -> Outcome<Confirmed> {
-    confirm(session, View::Topic, scans, start, |session, bucket| {
-        let (context, plan) = (session.context, &session.plan);
-        let mut latest = latest_records(&scans.history, bucket)?;
-        let mut suspects = Vec::new();
-        for expected in expected_rows(context, &scans.expected.in_topics, bucket, &mut latest)? {
-            let place = plan.place(View::Topic, expected.table);
-            let found = latest.remove(&expected.digest);
-            let sum = found
-                .as_ref()
-                .and_then(|found| found.row.as_ref())
-                .map(|row| place.actual_sum(row));
-            if found.is_none() && scans.history.expired.contains(&place.name) {
-                context
-                    .progress
-                    .update(expected.table, |table| table.counts.not_retained += 1);
-            } else if sum != Some(expected.sum) {
-                suspects.push(Suspect::in_topic(expected, found));
-            }
-        }
-        let extra = latest.into_values().filter(|record| {
-            record.row.is_some() && can_have_extra_keys(context, plan.place(View::Topic, record.table))
-        });
-        suspects.extend(extra.map(Suspect::only_in_topic));
-        Ok(suspects)
-    })
+/// The join of the source with one view.
+pub(crate) struct Join<'s> {
+    pub(crate) view: View,
+    scans: &'s Scans,
+    start: &'s TopicPartitionOffsets,
+    next_bucket: usize,
 }
 
-pub(crate) fn targets(
-    session: &mut Session<'_>,
-    scans: &Scans,
-    start: &TopicPartitionOffsets,
-) -> Outcome<Confirmed> {
-    confirm(session, View::Target, scans, start, |session, bucket| {
-        let (context, plan) = (session.context, &session.plan);
-        let mut stored = HashMap::default();
-        scans.targets.read(bucket, |input| {
-            let row = RowEntry::read(input);
-            stored.insert(row.digest, row);
-        })?;
-        let mut rows = expected_rows(context, &scans.expected.in_targets, bucket, &mut stored)?;
-        rows.retain(|expected| {
-            stored
-                .remove(&expected.digest)
-                .is_none_or(|row| row.sum != expected.sum)
-        });
-        let is_extra = |row: &RowEntry| can_have_extra_keys(context, plan.place(View::Target, row.table));
-        rows.extend(stored.into_values().filter(is_extra));
-        Ok(rows.into_iter().map(Suspect::in_target).collect())
+/// The keys of one bucket that do not match.
+#[derive(Default)]
+struct Unmatched {
+    suspects: Vec<Suspect>,
+    /// The table of each row whose records have expired.
+    not_retained: Vec<usize>,
+}
+
+impl<'s> Join<'s> {
+    pub(crate) fn new(view: View, scans: &'s Scans, start: &'s TopicPartitionOffsets) -> Self {
+        Self {
+            view,
+            scans,
+            start,
+            next_bucket: 0,
+        }
+    }
+
+    pub(crate) fn is_finished(&self) -> bool {
+        self.next_bucket == BUCKETS
+    }
+
+    pub(crate) fn next_batch(&mut self, session: &mut Session<'_>) -> Outcome<Confirmed> {
+        let (view, record_bytes) = (self.view, &self.scans.expected.record_bytes);
+        let (mut keys, mut pending, mut bytes) = (Suspects::default(), Suspects::default(), 0);
+        session.context.progress.begin("comparing");
+        while !self.is_finished() && keys.len() < BATCH_DIFFERENCES {
+            for suspect in self.advance(session)? {
+                bytes += Suspect::bytes(session.plan.place(view, suspect.table));
+                pending.insert(suspect.digest, suspect);
+            }
+            if bytes >= MAX_SUSPECT_BYTES || self.is_finished() {
+                Recheck { view, record_bytes }.confirm(session, &mut pending, self.start)?;
+                keys.extend(pending.drain());
+                bytes = 0;
+            }
+        }
+        Ok(Confirmed {
+            keys,
+            is_partial: !self.is_finished(),
+        })
+    }
+
+    /// The number of keys that later batches may find to be extra.
+    pub(crate) fn later_extra_keys(&self, session: &Session<'_>) -> Outcome<usize> {
+        let count = |bucket| {
+            let suspects = self.unmatched(session, bucket)?.suspects;
+            Ok(suspects
+                .iter()
+                .filter(|suspect| suspect.source_key.is_none())
+                .count())
+        };
+        (self.next_bucket..BUCKETS).map(count).sum()
+    }
+
+    /// Counts the remaining suspects as unchecked.
+    pub(crate) fn skip_rest(mut self, session: &Session<'_>) -> Outcome<()> {
+        let progress = session.context.progress;
+        while !self.is_finished() {
+            for suspect in self.advance(session)? {
+                progress.update(suspect.table, |table| table.counts.unchecked += 1);
+            }
+        }
+        Ok(())
+    }
+
+    fn advance(&mut self, session: &Session<'_>) -> Outcome<Vec<Suspect>> {
+        let (mut unmatched, progress) = (
+            self.unmatched(session, self.next_bucket)?,
+            session.context.progress,
+        );
+        self.next_bucket += 1;
+        for table in unmatched.not_retained {
+            progress.update(table, |table| table.counts.not_retained += 1);
+        }
+        unmatched
+            .suspects
+            .retain(|suspect| !progress.is_abandoned(suspect.table));
+        Ok(unmatched.suspects)
+    }
+
+    fn unmatched(&self, session: &Session<'_>, bucket: usize) -> Outcome<Unmatched> {
+        session.context.check_cancellation()?;
+        match self.view {
+            View::Topic => in_topics(session, self.scans, bucket),
+            View::Target => in_targets(session, self.scans, bucket),
+        }
+    }
+}
+
+fn in_topics(session: &Session<'_>, scans: &Scans, bucket: usize) -> Outcome<Unmatched> {
+    let (context, plan) = (session.context, &session.plan);
+    let mut latest = latest_records(&scans.history, bucket)?;
+    let mut unmatched = Unmatched::default();
+    for expected in expected_rows(context, &scans.expected.in_topics, bucket, &mut latest)? {
+        let place = plan.place(View::Topic, expected.table);
+        let found = latest.remove(&expected.digest);
+        let sum = found
+            .as_ref()
+            .and_then(|found| found.row.as_ref())
+            .map(|row| place.actual_sum(row));
+        if found.is_none()
+            && scans
+                .history
+                .expired
+                .contains(&plan.tables[&expected.table].topic)
+        {
+            unmatched.not_retained.push(expected.table);
+        } else if sum != Some(expected.sum) {
+            unmatched.suspects.push(Suspect::in_topic(expected, found));
+        }
+    }
+    let extra = latest.into_values().filter(|record| {
+        record.row.is_some() && can_have_extra_keys(context, plan.place(View::Topic, record.table))
+    });
+    unmatched.suspects.extend(extra.map(Suspect::only_in_topic));
+    Ok(unmatched)
+}
+
+fn in_targets(session: &Session<'_>, scans: &Scans, bucket: usize) -> Outcome<Unmatched> {
+    let (context, plan) = (session.context, &session.plan);
+    let mut stored = HashMap::default();
+    scans.targets.read(bucket, |input| {
+        let row = RowEntry::read(input);
+        stored.insert(row.digest, row);
+    })?;
+    let mut rows = expected_rows(context, &scans.expected.in_targets, bucket, &mut stored)?;
+    rows.retain(|expected| {
+        stored
+            .remove(&expected.digest)
+            .is_none_or(|row| row.sum != expected.sum)
+    });
+    let is_extra = |row: &RowEntry| can_have_extra_keys(context, plan.place(View::Target, row.table));
+    rows.extend(stored.into_values().filter(is_extra));
+    Ok(Unmatched {
+        suspects: rows.into_iter().map(Suspect::in_target).collect(),
+        not_retained: Vec::new(),
     })
 }
 
@@ -134,43 +225,4 @@ fn can_have_extra_keys(context: &Context<'_>, place: &Place) -> bool {
     let progress = context.progress;
     let is_known = |table: &usize| !progress.update(*table, |table| table.has_unknown_keys);
     place.applies_deletes && place.tables.iter().all(is_known)
-}
-
-fn confirm(
-    session: &mut Session<'_>,
-    view: View,
-    scans: &Scans,
-    start: &TopicPartitionOffsets,
-    suspects_in: impl Fn(&Session<'_>, usize) -> Outcome<Vec<Suspect>>,
-) -> Outcome<Confirmed> {
-    let (progress, record_bytes) = (session.context.progress, &scans.expected.record_bytes);
-    let recheck = Recheck { view, record_bytes };
-    let (mut confirmed, mut pending, mut bytes) = (Confirmed::default(), Suspects::default(), 0);
-    let count_unchecked =
-        |suspect: &Suspect| progress.update(suspect.table, |table| table.counts.unchecked += 1);
-    progress.begin("comparing");
-    for bucket in 0..BUCKETS {
-        session.context.check_cancellation()?;
-        for suspect in suspects_in(session, bucket)? {
-            if confirmed.keys.len() >= MAX_DIFFERENCES {
-                confirmed.is_partial = true;
-                count_unchecked(&suspect);
-            } else if !progress.is_abandoned(suspect.table) {
-                bytes += Suspect::bytes(session.plan.place(view, suspect.table));
-                pending.insert(suspect.digest, suspect);
-            }
-        }
-        if bytes >= MAX_SUSPECT_BYTES || bucket == BUCKETS - 1 {
-            recheck.confirm(session, &mut pending, start)?;
-            let room = MAX_DIFFERENCES.saturating_sub(confirmed.keys.len());
-            let mut found = pending.drain();
-            confirmed.keys.extend(found.by_ref().take(room));
-            for (_, suspect) in found {
-                confirmed.is_partial = true;
-                count_unchecked(&suspect);
-            }
-            bytes = 0;
-        }
-    }
-    Ok(confirmed)
 }

@@ -5,6 +5,8 @@
 //! 3. `join` finds the keys whose digests differ. Under load, most of these suspects were only changed during the scans.
 //! 4. `recheck` decides each suspect by log positions instead of clocks.
 //! 5. `differences` attributes the remaining keys to a stage, and `repair` sends their rows again.
+//!
+//! Steps 3 to 5 take the differences in batches, so that a repair of any size needs bounded memory.
 
 mod catch_up;
 mod context;
@@ -24,13 +26,17 @@ mod session;
 mod spill;
 mod topics;
 
+use std::collections::BTreeMap;
+
 use towpath_connect::error::Chain;
 use towpath_wire::v1;
 
 use self::context::{Context, Outcome, Stop};
 use self::effect::View;
 pub use self::host::{Decoder, Encoder, Host, Origin, Side};
+use self::join::Join;
 pub use self::progress::Progress;
+use self::repair::DeleteBudget;
 use self::session::Session;
 
 /// Runs a verification on the calling thread and two more, and blocks until it has ended.
@@ -42,7 +48,7 @@ pub fn run(
     let _runtime = host.runtime().enter();
     let context = Context::new(host, request, progress);
     let stop = match verify(&context) {
-        Ok(differences) => return progress.conclude(differences),
+        Ok(()) => return progress.conclude(),
         Err(stop) => stop,
     };
     let state = match stop {
@@ -53,21 +59,59 @@ pub fn run(
     progress.abort(state, Chain(&stop).to_string())
 }
 
-fn verify(context: &Context<'_>) -> Outcome<Vec<(usize, v1::RowDifference)>> {
-    context.progress.begin("examining the tables");
-    let mut session = Session::open(context)?;
+/// The names of tables, with their indexes in the progress.
+type Tables = BTreeMap<String, usize>;
+
+fn verify(context: &Context<'_>) -> Outcome<()> {
+    let mut budget = DeleteBudget::new(context.request);
+    let unconfirmed = compare(context, None, &mut budget)?;
+    if !unconfirmed.is_empty() {
+        compare(context, Some(&unconfirmed), &mut budget)?;
+    }
+    Ok(())
+}
+
+/// Compares the requested tables, or only those in `again`. Returns the tables that were abandoned during their repair,
+/// as happens when it makes the sink create a table or a column.
+fn compare(context: &Context<'_>, again: Option<&Tables>, budget: &mut DeleteBudget) -> Outcome<Tables> {
+    let progress = context.progress;
+    progress.begin("examining the tables");
+    let mut session = Session::open(context, again)?;
     let start = session.catch_up(View::Target)?;
     session.source.await_visibility()?;
 
-    context.progress.begin("reading the tables, topics and targets");
+    progress.begin("reading the tables, topics and targets");
     let scans = scan::run(&mut session, &start)?;
-    let in_topics = join::topics(&mut session, &scans, &start)?;
-    let in_targets = join::targets(&mut session, &scans, &start)?;
-    let mut differences = differences::attribute(&mut session, &scans, in_topics, in_targets)?;
-
-    session.check_definitions()?;
-    if context.request.repair {
-        repair::run(&mut session, &mut differences, &scans.expected.record_bytes)?;
+    let mut joins = [View::Topic, View::Target].map(|view| Join::new(view, &scans, &start));
+    let (mut unconfirmed, mut is_first) = (Tables::new(), true);
+    loop {
+        let in_topics = joins[0].next_batch(&mut session)?;
+        let in_targets = joins[1].next_batch(&mut session)?;
+        let mut differences = differences::attribute(&mut session, &scans, in_topics, in_targets)?;
+        session.check_definitions()?;
+        differences.retain(|difference| !progress.is_abandoned(difference.suspect.table));
+        if context.request.repair {
+            if std::mem::take(&mut is_first) {
+                budget.reserve(&session, &differences, &joins)?;
+            }
+            repair::run(
+                &mut session,
+                &mut differences,
+                budget,
+                &scans.expected.record_bytes,
+            )?;
+            let tables = differences.iter().map(|difference| difference.suspect.table);
+            for table in tables.filter(|table| progress.is_abandoned(*table)) {
+                unconfirmed.insert(session.plan.tables[&table].name.clone(), table);
+            }
+        }
+        progress.add_differences(differences::report(&differences, &session.plan));
+        if joins.iter().all(Join::is_finished) || !differences.iter().any(|one| one.is_repaired) {
+            break;
+        }
     }
-    Ok(differences::report(&differences, &session.plan))
+    for join in joins {
+        join.skip_rest(&session)?;
+    }
+    Ok(unconfirmed)
 }

@@ -10,11 +10,12 @@ use towpath_connect::SinkRecord;
 
 pub(crate) use self::probe::Prober;
 use self::probe::{Route, Routes};
+use crate::Tables;
 use crate::context::{Context, Outcome, Stop};
 use crate::digest::{ColumnId, NULL, Row, UNKNOWN};
 use crate::effect::View;
 
-/// A topic, or a sink's table or index.
+/// A topic, one table's events in a topic, or a sink's table or index.
 #[derive(Debug)]
 pub(crate) struct Place {
     pub(crate) name: Arc<str>,
@@ -78,6 +79,8 @@ impl Place {
 pub(crate) struct Table {
     pub(crate) name: String,
     pub(crate) topic: Arc<str>,
+    /// The table's key in [`Plan::topics`].
+    pub(crate) place_in_topic: Arc<str>,
     pub(crate) target: Option<Arc<str>>,
     pub(crate) has_masked_key: bool,
     /// The names of the columns in the source's events.
@@ -90,6 +93,7 @@ pub(crate) struct Table {
 pub(crate) struct Plan {
     /// The tables that are compared, by their index in the progress.
     pub(crate) tables: BTreeMap<usize, Table>,
+    pub(crate) tables_by_topic: BTreeMap<Arc<str>, Vec<usize>>,
     pub(crate) topics: BTreeMap<Arc<str>, Place>,
     pub(crate) targets: BTreeMap<Arc<str>, Place>,
     /// The captured tables that the request does not name, or that cannot be compared.
@@ -97,7 +101,11 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    pub(crate) fn new(context: &Context<'_>, prober: &mut Prober<'_, '_>) -> Outcome<Self> {
+    pub(crate) fn new(
+        context: &Context<'_>,
+        prober: &mut Prober<'_, '_>,
+        again: Option<&Tables>,
+    ) -> Outcome<Self> {
         let (captured, named) = (prober.source.tables()?, &context.request.tables);
         let known: BTreeSet<&String> = captured.iter().collect();
         if let Some(name) = named.iter().find(|name| !known.contains(name)) {
@@ -109,14 +117,29 @@ impl Plan {
         }
         let mut plan = Self::default();
         for name in captured {
-            if !named.is_empty() && !named.contains(&name) {
+            let index = match again {
+                Some(again) => again
+                    .get(&name)
+                    .copied()
+                    .inspect(|index| context.progress.restart(*index)),
+                None => {
+                    (named.is_empty() || named.contains(&name)).then(|| context.progress.add_table(&name))
+                }
+            };
+            let Some(index) = index else {
                 plan.others.push(name);
                 continue;
-            }
-            let index = context.progress.add_table(&name);
+            };
             match context.isolate(&[index], prober.probe(&name))? {
                 Some(routes) => plan.add(context, index, name, routes),
                 None => plan.others.push(name),
+            }
+        }
+        if named.is_empty() && again.is_none() {
+            for (name, reason) in prober.source.hidden_tables()? {
+                context
+                    .progress
+                    .abandon(context.progress.add_table(&name), reason);
             }
         }
         Ok(plan)
@@ -133,7 +156,7 @@ impl Plan {
     pub(crate) fn place(&self, view: View, table: usize) -> &Place {
         let table = &self.tables[&table];
         let name = match view {
-            View::Topic => &*table.topic,
+            View::Topic => &*table.place_in_topic,
             View::Target => table.target.as_deref().unwrap_or_default(),
         };
         &self.places(view)[name]
@@ -157,7 +180,8 @@ impl Plan {
         };
         let table = Table {
             name,
-            topic: add_route(&mut self.topics, index, topic),
+            topic: routes.topic_name,
+            place_in_topic: add_route(&mut self.topics, index, topic),
             target: routes
                 .target
                 .map(|route| add_route(&mut self.targets, index, route)),
@@ -169,6 +193,10 @@ impl Plan {
             shown.topic = table.topic.to_string();
             shown.target = table.target.as_deref().unwrap_or_default().to_owned();
         });
+        self.tables_by_topic
+            .entry(Arc::clone(&table.topic))
+            .or_default()
+            .push(index);
         self.tables.insert(index, table);
     }
 }

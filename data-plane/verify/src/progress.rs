@@ -22,6 +22,8 @@ pub struct Progress {
 struct Ledger {
     phase: String,
     tables: Vec<TableProgress>,
+    /// The differences to show, each with the index of its table.
+    differences: Vec<(usize, v1::RowDifference)>,
 }
 
 #[derive(Debug, Default)]
@@ -69,6 +71,19 @@ impl Progress {
         ledger.tables.len() - 1
     }
 
+    /// Forgets what was found about an abandoned table, which is compared again.
+    pub(crate) fn restart(&self, table: usize) {
+        let note = "it was repaired and then compared again, because the repair could not be confirmed by key; the counts \
+                    are those of the second comparison";
+        self.update(table, |table| {
+            *table = TableProgress {
+                name: std::mem::take(&mut table.name),
+                notes: vec![note.to_owned()],
+                ..TableProgress::default()
+            };
+        });
+    }
+
     pub(crate) fn update<T>(&self, table: usize, change: impl FnOnce(&mut TableProgress) -> T) -> T {
         change(&mut self.lock().tables[table])
     }
@@ -82,7 +97,9 @@ impl Progress {
     }
 
     pub(crate) fn abandon(&self, table: usize, reason: String) {
+        self.lock().differences.retain(|(own, _)| *own != table);
         self.update(table, |table| {
+            table.forget_differences();
             (table.is_abandoned, table.has_unknown_keys) = (true, true);
             add_remark(&mut table.gaps, &reason);
         });
@@ -93,14 +110,17 @@ impl Progress {
     }
 
     pub(crate) fn abort(&self, state: &str, reason: String) -> v1::VerificationResult {
-        self.lock().result(state, Some(reason), |_| "INCONCLUSIVE")
+        let mut ledger = self.lock();
+        // The control plane would take the counts of the batches so far for a complete repair.
+        ledger
+            .tables
+            .iter_mut()
+            .for_each(TableProgress::forget_differences);
+        ledger.result(state, Some(reason), |_| "INCONCLUSIVE")
     }
 
     /// Takes each difference with the index of its table.
-    pub(crate) fn conclude(
-        &self,
-        mut differences: Vec<(usize, v1::RowDifference)>,
-    ) -> v1::VerificationResult {
+    pub(crate) fn add_differences(&self, mut differences: Vec<(usize, v1::RowDifference)>) {
         let mut ledger = self.lock();
         differences.retain(|(table, _)| !ledger.tables[*table].is_abandoned);
         for (table, difference) in &differences {
@@ -112,6 +132,17 @@ impl Progress {
             } += 1;
             counts.repaired += u64::from(difference.is_repaired);
         }
+        differences.append(&mut ledger.differences);
+        // Shorter keys first, so that numbers are in their order.
+        differences
+            .sort_by_cached_key(|(table, row)| (row.is_repaired, *table, row.key.len(), row.key.clone()));
+        ledger
+            .differences
+            .extend(differences.into_iter().take(MAX_SHOWN_DIFFERENCES));
+    }
+
+    pub(crate) fn conclude(&self) -> v1::VerificationResult {
+        let mut ledger = self.lock();
         ledger.tables.iter_mut().for_each(TableProgress::explain_counts);
         let count = |state| {
             ledger
@@ -133,10 +164,7 @@ impl Progress {
                 ("INCONCLUSIVE", Some(reason))
             }
         };
-        // Shorter keys first, so that numbers are in their order.
-        differences
-            .sort_by_cached_key(|(table, row)| (row.is_repaired, *table, row.key.len(), row.key.clone()));
-        let shown = differences.into_iter().take(MAX_SHOWN_DIFFERENCES);
+        let shown = std::mem::take(&mut ledger.differences).into_iter();
         v1::VerificationResult {
             differences: shown.map(|(_, difference)| difference).collect(),
             ..ledger.result(state, reason, TableProgress::state)
@@ -189,6 +217,11 @@ impl Ledger {
 }
 
 impl TableProgress {
+    fn forget_differences(&mut self) {
+        let counts = &mut self.counts;
+        (counts.missing, counts.extra, counts.changed, counts.repaired) = (0, 0, 0, 0);
+    }
+
     fn explain_counts(&mut self) {
         let v1::VerificationCounts {
             not_retained,

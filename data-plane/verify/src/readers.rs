@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use towpath_connect::verify::{
-    Deletion, RowKey, RowReader, SourceRow, SourceTable, TargetChange, TargetReader, TargetRow,
+    Deletion, Doubt, RowKey, RowReader, SourceRow, SourceTable, TargetChange, TargetReader, TargetRow,
 };
 use towpath_connect::{OffsetMap, SinkRecord, Value};
 
 use crate::context::{Context, Outcome};
+use crate::effect::Notation;
 use crate::host::Side;
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -20,11 +21,20 @@ pub(crate) struct Source<'a> {
 impl<'a> Source<'a> {
     pub(crate) fn open(context: &'a Context<'a>) -> Outcome<Self> {
         let reader = context.host.row_reader()?;
+        context.notation.get_or_init(|| Notation::from_reader(&*reader));
         Ok(Self { context, reader })
     }
 
     pub(crate) fn tables(&mut self) -> Outcome<Vec<String>> {
         self.context.call(Side::Source, self.reader.tables())
+    }
+
+    pub(crate) fn hidden_tables(&mut self) -> Outcome<Vec<(String, String)>> {
+        self.context.call(Side::Source, self.reader.hidden_tables())
+    }
+
+    pub(crate) fn doubts(&self, table: &str) -> Vec<Doubt> {
+        self.reader.doubts(table)
     }
 
     pub(crate) fn describe(&mut self, table: &str) -> Outcome<SourceTable> {
@@ -74,7 +84,10 @@ pub(crate) struct Target<'a> {
 
 impl<'a> Target<'a> {
     pub(crate) fn open(context: &'a Context<'a>) -> Outcome<Option<Self>> {
-        let reader = context.host.target_reader()?;
+        let mut reader = context.host.target_reader()?;
+        if let Some(reader) = reader.as_mut().filter(|_| context.notation().has_exact_text) {
+            reader.compare_text_exactly();
+        }
         Ok(reader.map(|reader| Self { context, reader }))
     }
 
@@ -84,6 +97,10 @@ impl<'a> Target<'a> {
 
     pub(crate) fn omitted_columns(&self, target: &str) -> Vec<(String, String)> {
         self.reader.omitted_columns(target)
+    }
+
+    pub(crate) fn rounded_columns(&self, target: &str) -> Vec<(String, String)> {
+        self.reader.rounded_columns(target)
     }
 
     pub(crate) fn scan(&mut self, target: &str) -> Outcome<Vec<TargetRow>> {

@@ -99,7 +99,7 @@ impl Recheck<'_> {
     }
 
     /// Calls `read` with groups of keys whose rows fit in memory.
-    fn fetch<'a>(
+    pub(crate) fn fetch<'a>(
         &self,
         session: &mut Session<'a>,
         keys: BTreeMap<usize, Vec<RowKey>>,
@@ -209,7 +209,7 @@ fn read_events(
                 Some((sink, target)) => sink.effects(target, records.iter().map(Ok)),
                 None => records.iter().map(|record| topic_view.effect(record)).collect(),
             };
-            let tables = &plan.topics[&records[0].topic].tables;
+            let tables = &plan.tables_by_topic[&records[0].topic];
             let effects = context.isolate(tables, effects)?.unwrap_or_default();
             for (record, effect) in records.iter().zip(effects) {
                 match effect {
@@ -222,11 +222,16 @@ fn read_events(
                             );
                         }
                     }
-                    Effect::Truncate => {
+                    Effect::Truncate(place) => {
                         let reason = "the table was truncated during the verification; run it again";
-                        tables
-                            .iter()
-                            .for_each(|table| context.progress.abandon(*table, reason.to_owned()));
+                        for table in plan
+                            .places(view)
+                            .get(&place)
+                            .into_iter()
+                            .flat_map(|place| &place.tables)
+                        {
+                            context.progress.abandon(*table, reason.to_owned());
+                        }
                     }
                     Effect::Nothing | Effect::Invalid(_) => {}
                 }

@@ -8,7 +8,7 @@ use towpath_kafka_api::ConsumedRecord;
 
 use crate::context::{Context, Outcome};
 use crate::digest::{Digester, Row};
-use crate::effect::Effect;
+use crate::effect::{Effect, Notation};
 use crate::host::{Decoder, Encoder, Origin, Side};
 use crate::readers::Target;
 
@@ -18,6 +18,7 @@ pub(crate) type Staged<T> = Result<T, Effect>;
 /// Reads records as a consumer of the topic would.
 pub(crate) struct TopicView {
     decoder: Box<dyn Decoder>,
+    notation: Notation,
     digester: Digester,
 }
 
@@ -25,6 +26,7 @@ impl TopicView {
     pub(crate) fn new(context: &Context<'_>, origin: Origin) -> Outcome<Self> {
         Ok(Self {
             decoder: context.host.decoder(Side::Source, origin)?,
+            notation: context.notation().clone(),
             digester: Digester::default(),
         })
     }
@@ -36,7 +38,7 @@ impl TopicView {
     pub(crate) fn effect_of_decoded(&mut self, decoded: Staged<SinkRecord>) -> Effect {
         decoded.map_or_else(
             |effect| effect,
-            |read| Effect::on_topic(&read.record, &mut self.digester),
+            |read| Effect::on_topic(&read.record, &self.notation, &mut self.digester),
         )
     }
 

@@ -1,17 +1,21 @@
 //! Has the source task send the rows of differing keys again, and checks those keys until they agree. Writing to the
 //! target directly would race with the stream.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use towpath_connect::TopicPartitionOffsets;
 use towpath_connect::error::Chain;
 use towpath_connect::verify::{Repair, RowKey};
+use towpath_wire::v1;
 
 use crate::context::{Outcome, Stop};
 use crate::differences::Difference;
+use crate::digest::Digester;
 use crate::effect::{Effect, View};
-use crate::recheck::{Mismatch, Recheck, Suspects};
+use crate::join::Join;
+use crate::recheck::{Mismatch, Recheck, Suspect, Suspects};
+use crate::scan::entries::RowEntry;
 use crate::session::Session;
 
 const DEFAULT_MAX_DELETES: u32 = 100;
@@ -28,13 +32,59 @@ struct Job<'d> {
     key: RowKey,
 }
 
+/// Decides whether a comparison deletes all of its extra keys or none.
+pub(crate) struct DeleteBudget {
+    limit: usize,
+    reserved: usize,
+    refusal: Option<String>,
+}
+
+impl DeleteBudget {
+    pub(crate) fn new(request: &v1::StartVerificationRequest) -> Self {
+        let refusal = "extra keys were not deleted, because that was not requested";
+        Self {
+            limit: request.max_deletes.unwrap_or(DEFAULT_MAX_DELETES) as usize,
+            reserved: 0,
+            refusal: (!request.delete_extra).then(|| refusal.to_owned()),
+        }
+    }
+
+    /// Takes the first batch of differences, and the joins that have the others.
+    pub(crate) fn reserve(
+        &mut self,
+        session: &Session<'_>,
+        first: &[Difference],
+        joins: &[Join<'_>],
+    ) -> Outcome<()> {
+        if self.refusal.is_some() {
+            return Ok(());
+        }
+        let extra = || first.iter().filter(|one| one.mismatch == Mismatch::Extra);
+        let mut keys = extra().count();
+        // The later keys of the two views have not been matched yet, so each view is counted separately.
+        for join in joins {
+            let known = extra().filter(|one| one.view == join.view || one.in_target.is_some());
+            keys = keys.max(known.count() + join.later_extra_keys(session)?);
+        }
+        self.reserved += keys;
+        let (keys, limit) = (self.reserved, self.limit);
+        self.refusal = (keys > limit)
+            .then(|| format!("no extra key was deleted, because {keys} exceed the limit of {limit} deletes"));
+        Ok(())
+    }
+}
+
 /// A repair that fails leaves the differences unrepaired, so that they are still reported.
 pub(crate) fn run(
     session: &mut Session<'_>,
-    differences: &mut [Difference],
+    differences: &mut Vec<Difference>,
+    budget: &DeleteBudget,
     record_bytes: &BTreeMap<usize, usize>,
 ) -> Outcome<()> {
-    match repair(session, differences, record_bytes) {
+    let mut displaced = Vec::new();
+    let outcome = repair(session, differences, &mut displaced, budget, record_bytes);
+    differences.extend(displaced.into_iter().filter(|row| !row.is_repaired));
+    match outcome {
         Ok(()) => Ok(()),
         Err(Stop::Cancelled) => Err(Stop::Cancelled),
         Err(stop) => {
@@ -47,25 +97,71 @@ pub(crate) fn run(
     }
 }
 
+/// A case-insensitive target treats the extra key `a` and the source's `A` as one row, and their records may be in
+/// different partitions. So the deletes are applied first, and the rows that they displace are sent again.
 fn repair(
     session: &mut Session<'_>,
     differences: &mut [Difference],
+    displaced: &mut Vec<Difference>,
+    budget: &DeleteBudget,
     record_bytes: &BTreeMap<usize, usize>,
 ) -> Outcome<()> {
-    let jobs = choose(session, differences)?.into_iter();
+    let jobs = choose(session, differences, budget)?.into_iter();
     let (mut deletes, mut writes): (Vec<_>, Vec<_>) =
         jobs.partition(|job| job.difference.mismatch == Mismatch::Extra);
-    // A case-insensitive target treats the extra key `a` and the source's `A` as one row, and their records may be in
-    // different partitions. So the deletes are applied first, and then any row that the source finds for their keys is
-    // sent again.
+    *displaced = find_displaced(session, &deletes, record_bytes)?;
+    writes.extend(choose(session, displaced, budget)?);
     let start = session.topics.ends()?;
     send(session, &mut deletes, true);
-    let deleted = confirm(session, &mut deletes, start, record_bytes);
+    let mut applied = confirm(session, &mut deletes, start.clone(), record_bytes).map(|()| start);
+    if applied.is_ok() && !deletes.is_empty() {
+        applied = session.catch_up(View::Target);
+    }
+    // The topic's other consumers get any row that the source finds for a deleted key.
     send(session, &mut deletes, false);
-    deleted?;
-    let start = session.topics.ends()?;
     send(session, &mut writes, false);
-    confirm(session, &mut writes, start, record_bytes)
+    confirm(session, &mut writes, applied?, record_bytes)
+}
+
+/// Returns the rows that the target finds for the keys to delete, although they have other keys.
+fn find_displaced(
+    session: &mut Session<'_>,
+    deletes: &[Job<'_>],
+    record_bytes: &BTreeMap<usize, usize>,
+) -> Outcome<Vec<Difference>> {
+    let mut keys: BTreeMap<usize, Vec<RowKey>> = BTreeMap::new();
+    for Job {
+        difference, table, ..
+    } in deletes
+    {
+        let key = &difference.suspect.target_key;
+        if difference.view == View::Topic && difference.in_target.is_none() && !key.is_empty() {
+            keys.entry(*table).or_default().push(key.clone());
+        }
+    }
+    let (view, mut displaced) = (View::Target, Vec::new());
+    Recheck { view, record_bytes }.fetch(session, keys, |session, table, keys| {
+        let Some(target) = &mut session.target else {
+            return Ok(());
+        };
+        let (name, deleted) = (&session.plan.place(view, table).name, BTreeSet::from_iter(keys));
+        for row in target
+            .fetch(name, keys)?
+            .into_iter()
+            .filter(|row| !deleted.contains(&row.key))
+        {
+            let suspect = Suspect::in_target(RowEntry {
+                digest: Digester::default().target_key(name, &row.key),
+                sum: 0,
+                table,
+                source_key: RowKey::new(),
+                target_key: row.key,
+            });
+            displaced.push(Difference::displaced(&session.plan, suspect));
+        }
+        Ok(())
+    })?;
+    Ok(displaced)
 }
 
 /// Marks the differences as repaired whose keys come to agree after the offsets `start`.
@@ -130,29 +226,20 @@ fn confirm(
     Ok(())
 }
 
-fn choose<'d>(session: &mut Session<'_>, differences: &'d mut [Difference]) -> Outcome<Vec<Job<'d>>> {
-    let (request, progress) = (session.context.request, session.context.progress);
-    let limit = request.max_deletes.unwrap_or(DEFAULT_MAX_DELETES);
-    let extra_keys = differences
-        .iter()
-        .filter(|row| row.mismatch == Mismatch::Extra)
-        .count();
-    let refusal = if !request.delete_extra {
-        Some("extra keys were not deleted, because that was not requested".to_owned())
-    } else if extra_keys > limit as usize {
-        Some(format!(
-            "no extra key was deleted, because {extra_keys} exceed the limit of {limit} deletes"
-        ))
-    } else {
-        None
-    };
+fn choose<'d>(
+    session: &mut Session<'_>,
+    differences: &'d mut [Difference],
+    budget: &DeleteBudget,
+) -> Outcome<Vec<Job<'d>>> {
+    let progress = session.context.progress;
     let mut jobs = Vec::new();
     for difference in differences {
         let table = difference.suspect.table;
         if progress.is_abandoned(table) {
             continue;
         }
-        if let Some(refusal) = refusal
+        if let Some(refusal) = budget
+            .refusal
             .as_ref()
             .filter(|_| difference.mismatch == Mismatch::Extra)
         {
@@ -197,7 +284,10 @@ fn find_source_key(session: &mut Session<'_>, difference: &Difference) -> Outcom
             View::Target => session.predictor.on_target(session.target.as_mut(), &records),
         };
         let effects = session.context.isolate(&[table], effects)?.unwrap_or_default();
-        let last = effects.iter().filter_map(Effect::update).next_back();
+        let last = effects
+            .iter()
+            .filter_map(Effect::update)
+            .rfind(|update| update.place == place.name);
         if last.is_some_and(|update| update.digest == difference.suspect.digest) {
             return Ok(Some((table, deletion.key)));
         }
@@ -221,10 +311,9 @@ fn send(session: &Session<'_>, jobs: &mut Vec<Job<'_>>, deletes: bool) {
             });
             accepted.extend(jobs.iter().map(|_| outcome.is_ok()));
             if let Err(error) = outcome {
-                context.progress.note(
-                    table,
-                    &format!("the source did not accept a repair: {}", Chain(&error)),
-                );
+                context
+                    .progress
+                    .note(table, &format!("a repair was refused: {}", Chain(&error)));
             }
         }
     }

@@ -34,7 +34,7 @@ pub(crate) struct Scans {
 pub(crate) struct History {
     /// [`RecordEntry`]s.
     pub(crate) records: Spill,
-    /// The last truncate event of each topic, by its first table.
+    /// The last truncate event of each place, by its first table.
     pub(crate) truncations: BTreeMap<usize, Position>,
     /// The topics from which retention has removed records.
     pub(crate) expired: BTreeSet<Topic>,
@@ -90,38 +90,49 @@ fn read_topics(context: &Context<'_>, plan: &Plan, ends: &TopicPartitionOffsets)
     let (mut records, mut truncations) = (Spill::new(context)?, BTreeMap::new());
     let mut pacer = Pacer::new(context);
     topics.read(between(&topics.starts(ends)?, ends), |batch| {
-        for of_topic in batch.chunk_by(|one, next| one.topic == next.topic) {
-            let table = plan.topics[&of_topic[0].topic].tables[0];
-            for record in of_topic {
-                let position = Position {
-                    partition: record.partition,
-                    offset: record.offset,
-                    timestamp: record.timestamp.unwrap_or(0),
-                };
-                match view.effect(record)? {
-                    Effect::Update(Update { digest, row, .. }) => {
-                        let entry = RecordEntry {
-                            digest,
-                            table,
-                            position,
-                            row,
-                        };
-                        records.push(digest, |out| entry.write(out))?;
-                    }
-                    Effect::Truncate => {
-                        let last: &mut Position = truncations.entry(table).or_insert(position);
-                        if last.precedes(position) {
-                            *last = position;
-                        }
-                    }
-                    Effect::Nothing => {}
-                    // A row whose own record is unreadable shows as missing.
-                    Effect::Invalid(_) => context
-                        .progress
-                        .note(table, "the topic has records without a readable key"),
+        let mut counts: BTreeMap<usize, u64> = BTreeMap::new();
+        for record in batch {
+            let effect = view.effect(record)?;
+            let tables = match &effect {
+                Effect::Update(Update { place, .. }) | Effect::Truncate(place) => {
+                    plan.topics.get(place).map(|place| &place.tables)
                 }
+                Effect::Nothing | Effect::Invalid(_) => plan.tables_by_topic.get(&record.topic),
+            };
+            // The record may belong to a table that is not compared.
+            let Some(&table) = tables.and_then(|tables| tables.first()) else {
+                continue;
+            };
+            *counts.entry(table).or_default() += 1;
+            let position = Position {
+                partition: record.partition,
+                offset: record.offset,
+                timestamp: record.timestamp.unwrap_or(0),
+            };
+            match effect {
+                Effect::Update(Update { digest, row, .. }) => {
+                    let entry = RecordEntry {
+                        digest,
+                        table,
+                        position,
+                        row,
+                    };
+                    records.push(digest, |out| entry.write(out))?;
+                }
+                Effect::Truncate(_) => {
+                    let last: &mut Position = truncations.entry(table).or_insert(position);
+                    if last.precedes(position) {
+                        *last = position;
+                    }
+                }
+                Effect::Nothing => {}
+                // A row whose own record is unreadable shows as missing.
+                Effect::Invalid(_) => context
+                    .progress
+                    .note(table, "the topic has records without a readable key"),
             }
-            let count = of_topic.len() as u64;
+        }
+        for (table, count) in counts {
             context
                 .progress
                 .update(table, |table| table.counts.topic_records += count);

@@ -1,5 +1,6 @@
 //! The readers and the plan that the steps of a verification use in turn, on its main thread.
 
+use crate::Tables;
 use crate::context::{Context, Outcome};
 use crate::plan::{Plan, Prober};
 use crate::readers::{Source, Target};
@@ -17,7 +18,7 @@ pub(crate) struct Session<'a> {
 }
 
 impl<'a> Session<'a> {
-    pub(crate) fn open(context: &'a Context<'a>) -> Outcome<Self> {
+    pub(crate) fn open(context: &'a Context<'a>, again: Option<&Tables>) -> Outcome<Self> {
         let (mut source, mut target) = (Source::open(context)?, Target::open(context)?);
         let mut predictor = Predictor::new(context, target.is_some())?;
         let mut prober = Prober {
@@ -26,7 +27,7 @@ impl<'a> Session<'a> {
             target: target.as_mut(),
             predictor: &mut predictor,
         };
-        let plan = Plan::new(context, &mut prober)?;
+        let plan = Plan::new(context, &mut prober, again)?;
         Ok(Self {
             context,
             source,

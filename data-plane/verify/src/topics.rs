@@ -25,7 +25,7 @@ impl<'a> Topics<'a> {
         Ok(Self {
             context,
             reader: context.host.topic_reader()?,
-            names: Subscription::Topics(plan.topics.keys().map(ToString::to_string).collect()),
+            names: Subscription::Topics(plan.tables_by_topic.keys().map(ToString::to_string).collect()),
             known_ends: TopicPartitionOffsets::new(),
         })
     }

@@ -1,5 +1,7 @@
 //! What a verification requires of its request, its connectors and its worker.
 
+mod writers;
+
 use std::sync::Arc;
 
 use http::StatusCode;
@@ -10,6 +12,7 @@ use towpath_types::debezium::native_connector;
 use towpath_types::{ConnectorKind, TargetState};
 use towpath_wire::features;
 
+pub(super) use self::writers::check_sole_writer;
 use crate::error::ApiError;
 use crate::sessions::{Directory, LiveSession};
 use crate::tenants::TenantSet;

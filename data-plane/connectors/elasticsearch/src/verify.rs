@@ -38,6 +38,7 @@ pub(crate) struct Reader {
     targets: Targets,
     documents: document::Writer,
     routes_by_key: bool,
+    has_exact_text: bool,
     definitions: Definitions,
     scroll: Option<Scroll>,
 }
@@ -57,6 +58,7 @@ impl Reader {
             routes_by_key: settings.documents.routing == Routing::Key,
             documents: document::Writer::new(settings.documents),
             scroll: None,
+            has_exact_text: false,
         })
     }
 
@@ -74,6 +76,12 @@ impl Reader {
         self.documents.change(record, &target)
     }
 
+    fn normalize(&self, rows: &mut [TargetRow]) {
+        if !self.has_exact_text {
+            rows.iter_mut().for_each(cells::normalize);
+        }
+    }
+
     /// The entry of an `_mget` request.
     fn lookup(&self, index: &str, key: &RowKey) -> Result<Json> {
         let [id] = key.as_slice() else {
@@ -89,11 +97,19 @@ impl Reader {
 
 #[async_trait]
 impl TargetReader for Reader {
+    fn compare_text_exactly(&mut self) {
+        self.has_exact_text = true;
+    }
+
     async fn changes(&mut self, records: &[SinkRecord]) -> Result<Vec<TargetChange>> {
         self.definitions.forget_missing();
         let mut changes = Vec::with_capacity(records.len());
         for record in records {
-            changes.push(self.change(record).await?);
+            let mut change = self.change(record).await?;
+            if let TargetChange::Write(_, row) = &mut change {
+                self.normalize(std::slice::from_mut(row));
+            }
+            changes.push(change);
         }
         Ok(changes)
     }
@@ -112,10 +128,11 @@ impl TargetReader for Reader {
         let Some(scroll) = &mut self.scroll else {
             return Ok(Vec::new());
         };
-        let rows = scroll.next_page().await?;
+        let mut rows = scroll.next_page().await?;
         if rows.is_empty() {
             self.close().await;
         }
+        self.normalize(&mut rows);
         Ok(rows)
     }
 
@@ -133,6 +150,7 @@ impl TargetReader for Reader {
                 }
             }
         }
+        self.normalize(&mut rows);
         Ok(rows)
     }
 

@@ -1,6 +1,9 @@
 //! The queries with which `kcctl verify` reads the captured tables, on a connection of its own. The definitions come from
 //! the server, so it needs neither the schema history nor a server id.
 
+mod hidden;
+
+use std::collections::{BTreeSet, HashMap};
 use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +14,7 @@ use towpath_cdc::requests::{Chunk, ChunkRows, Cursor};
 use towpath_cdc::temporal::iso;
 use towpath_cdc::verify::{Session, Stamp, Variation, Variations, Wanted, check_streams, row_reader};
 use towpath_cdc::{Column, TableId};
-use towpath_connect::verify::RowReader;
+use towpath_connect::verify::{Doubt, RowReader};
 use towpath_connect::{ConfigMap, ConnectorError, OffsetMap, Result, Value};
 use towpath_mysql_ddl::Options;
 use towpath_mysql_wire::{Flavor, GtidSet, LogPosition, TextRow};
@@ -33,6 +36,10 @@ struct BinlogSession {
     options: Options,
     records: Records,
     tables: Vec<TableId>,
+    /// What the include lists name.
+    included: Vec<hidden::Included>,
+    /// The columns in which a scan has found a date of the year 0000.
+    year_zero_columns: HashMap<TableId, BTreeSet<String>>,
 }
 
 pub(crate) async fn open(class: Class, config: &ConfigMap) -> Result<Box<dyn RowReader>> {
@@ -50,6 +57,8 @@ pub(crate) async fn open(class: Class, config: &ConfigMap) -> Result<Box<dyn Row
         options,
         records,
         tables,
+        included: hidden::included(config),
+        year_zero_columns: HashMap::new(),
     };
     row_reader(session, settings.common.clone(), source)
 }
@@ -73,6 +82,16 @@ fn variation(column: &Column) -> Option<Variation> {
     Some(Variation::Spelled { read, streamed })
 }
 
+/// Returns the columns that have a date of the year 0000. Snapshots keep it, but changes take it for a zero date.
+fn year_zero_columns<'a>(columns: &'a [Column], rows: &'a [TextRow]) -> impl Iterator<Item = String> + 'a {
+    let is_affected = |text: &str| text.starts_with("0000-") && !text.contains("-00");
+    let affected = columns.iter().enumerate().filter(move |(index, column)| {
+        column.type_name.starts_with("DATE")
+            && rows.iter().any(|row| row.text(*index).is_some_and(is_affected))
+    });
+    affected.map(|(_, column)| column.name.clone())
+}
+
 #[async_trait]
 impl Session for BinlogSession {
     type Row = TextRow;
@@ -80,6 +99,29 @@ impl Session for BinlogSession {
 
     fn tables(&self) -> Vec<TableId> {
         self.tables.clone()
+    }
+
+    async fn hidden_tables(&mut self) -> Result<Vec<(String, String)>> {
+        hidden::find(&mut self.database, &self.included, &self.tables).await
+    }
+
+    /// MySQL's class takes MariaDB's `JSON` for text in snapshots, but not in changes.
+    fn has_exact_text(&self) -> bool {
+        let settings = &self.database.settings;
+        settings.common.modes.keeps_lossy_as_text
+            && settings.class.flavor() == self.database.connection.flavor()
+    }
+
+    fn doubts(&self, table: &Reader) -> Vec<Doubt> {
+        let doubt = |name: &String| Doubt {
+            column: Some(self.database.settings.common.naming.fields.adjust_field(name)),
+            reason: format!(
+                "the column {name} has dates in the year 0000, which changes turn into zero dates; correct them, or set \
+                 `lossy.type.handling.mode=string`"
+            ),
+        };
+        let columns = self.year_zero_columns.get(&table.captured.table.id);
+        columns.into_iter().flatten().map(doubt).collect()
     }
 
     async fn open(&mut self, id: &TableId) -> Result<Chunk<(Reader, Variations)>> {
@@ -97,7 +139,15 @@ impl Session for BinlogSession {
     }
 
     async fn scan(&mut self, table: &mut Reader, cursor: &mut Cursor) -> Result<Chunk<ChunkRows<TextRow>>> {
-        table.read(&mut self.database, &self.options, cursor).await
+        let chunk = table.read(&mut self.database, &self.options, cursor).await?;
+        if let Chunk::Rows(read) = &chunk
+            && !self.database.settings.common.modes.keeps_lossy_as_text
+        {
+            let table = &table.captured.table;
+            let known = self.year_zero_columns.entry(table.id.clone()).or_default();
+            known.extend(year_zero_columns(&table.columns, read.rows.as_slice()));
+        }
+        Ok(chunk)
     }
 
     async fn fetch(&mut self, table: &Reader, wanted: Wanted<'_>) -> Result<Chunk<Vec<TextRow>>> {

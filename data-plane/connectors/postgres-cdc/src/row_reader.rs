@@ -14,13 +14,13 @@ use towpath_cdc::verify::{
     Session, Stamp, Variation, Variations, Wanted, check_streams, incomparable, row_reader,
 };
 use towpath_cdc::{Marker, TableId};
-use towpath_connect::verify::RowReader;
+use towpath_connect::verify::{Doubt, RowReader};
 use towpath_connect::{ConfigMap, ConnectorError, OffsetMap, Result, Value};
 use towpath_postgres_types::ListedTable;
-use towpath_postgres_wire::{Connection, Lsn, Tuple, quote_literal};
+use towpath_postgres_wire::{Connection, Lsn, Tuple, quote_identifier, quote_literal};
 
 use crate::auto_backfill::Survey;
-use crate::database::{Database, joined};
+use crate::database::{Database, joined, parsed};
 use crate::on_demand::visibility::{Gate, may_split_record};
 use crate::on_demand::{Reader, is_locked};
 use crate::position::Position;
@@ -45,6 +45,8 @@ struct PostgresSession {
     /// Each with the reason why it cannot be compared, if any.
     tables: BTreeMap<TableId, (ListedTable, Option<String>)>,
     row_filters: HashMap<u32, String>,
+    /// By OID, the tables that may have had a commit which was streamed but not visible, each with the reason.
+    unsettled: HashMap<u32, String>,
 }
 
 pub(crate) async fn open(config: &ConfigMap) -> Result<Box<dyn RowReader>> {
@@ -65,6 +67,7 @@ pub(crate) async fn open(config: &ConfigMap) -> Result<Box<dyn RowReader>> {
         records,
         tables,
         row_filters,
+        unsettled: HashMap::new(),
     };
     row_reader(session, settings.common.clone(), source)
 }
@@ -98,6 +101,35 @@ impl PostgresSession {
         Ok(variations)
     }
 
+    /// Notes the tables that these transactions write, unless the server shows that they are still open. Without
+    /// `pg_read_all_stats`, it does not show what another user's session waits for.
+    async fn note_unsettled(&mut self, xids: &[u32]) -> Result<()> {
+        let sql = format!(
+            "WITH RECURSIVE written (oid, state) AS (SELECT l.relation, a.state \
+             FROM pg_catalog.pg_stat_activity a JOIN pg_catalog.pg_locks l ON l.pid = a.pid \
+             WHERE a.backend_xid::text = ANY ('{{{}}}') AND (a.wait_event = 'SyncRep' OR a.state IS NULL) \
+             AND l.mode IN ('RowExclusiveLock', 'AccessExclusiveLock') \
+             UNION SELECT i.inhparent, w.state FROM pg_catalog.pg_inherits i JOIN written w ON i.inhrelid = w.oid) \
+             SELECT oid, state, current_user FROM written",
+            joined(xids.iter().map(u32::to_string))
+        );
+        for row in self.database.connection.query(&sql).await? {
+            let reason = match row.text(1) {
+                Some(_) => {
+                    "queries did not see a logged commit; check the server's synchronous standbys".to_owned()
+                }
+                None => format!(
+                    "a transaction was either still open or waiting for a synchronous standby; verify again when it has \
+                     ended, or run `GRANT pg_read_all_stats TO {};` so that the two can be told apart",
+                    quote_identifier(row.text(2).unwrap_or_default())
+                ),
+            };
+            self.unsettled
+                .extend(parsed::<u32>(&row, 0).map(|oid| (oid, reason)));
+        }
+        Ok(())
+    }
+
     /// The end of the last complete record that has been flushed, if the slot's sender has read it and waits for more.
     async fn sent_end(&mut self) -> Result<Option<Lsn>> {
         let sql = format!(
@@ -118,6 +150,15 @@ impl Session for PostgresSession {
 
     fn tables(&self) -> Vec<TableId> {
         self.tables.keys().cloned().collect()
+    }
+
+    fn has_exact_text(&self) -> bool {
+        true
+    }
+
+    fn doubts(&self, table: &Reader) -> Vec<Doubt> {
+        let reason = self.unsettled.get(&table.oid).cloned();
+        Vec::from_iter(reason.map(|reason| Doubt { column: None, reason }))
     }
 
     async fn open(&mut self, id: &TableId) -> Result<Chunk<(Reader, Variations)>> {
@@ -180,16 +221,10 @@ impl Session for PostgresSession {
             }
             sleep(VISIBILITY_PAUSE).await;
         }
-        let sql = format!(
-            "SELECT FROM pg_catalog.pg_stat_activity WHERE wait_event = 'SyncRep' AND backend_xid::text = ANY ('{{{}}}')",
-            joined(gate.unseen.iter().map(u32::to_string))
-        );
-        if database.connection.query(&sql).await?.is_empty() {
-            return Ok(());
+        if has_standbys {
+            self.note_unsettled(&gate.unseen).await?;
         }
-        Err(ConnectorError::external(
-            "queries do not see commits that the server has logged; check its synchronous standbys",
-        ))
+        Ok(())
     }
 
     async fn position(&mut self) -> Result<OffsetMap> {

@@ -3,6 +3,7 @@
 
 mod examples;
 mod key_text;
+mod placeholders;
 mod reader;
 mod repairs;
 

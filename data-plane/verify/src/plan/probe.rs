@@ -32,6 +32,7 @@ pub(crate) struct Route {
 
 #[derive(Debug, Default)]
 pub(crate) struct Routes {
+    pub(super) topic_name: Arc<str>,
     pub(crate) topic: Option<Route>,
     pub(crate) target: Option<Route>,
     /// Why the pipeline does not copy the table, if it does not.
@@ -79,9 +80,15 @@ impl Prober<'_, '_> {
         let writes = self.predictor.on_topic(&examples.writes)?;
         let deletion = self.predictor.on_topic(&examples.deletion)?;
         let topic = routes.route(View::Topic, &writes, &deletion, names)?;
+        if let Some(record) = examples.writes.iter().flatten().next() {
+            routes.topic_name = Arc::clone(&record.topic);
+        }
         let sink = &self.context.request.sink;
-        if !sink.is_empty() && !self.context.host.sink_reads(&topic.place)? {
-            routes.not_copied = Some(format!("the sink {sink} does not read the topic {}", topic.place));
+        if !sink.is_empty() && !self.context.host.sink_reads(&routes.topic_name)? {
+            routes.not_copied = Some(format!(
+                "the sink {sink} does not read the topic {}",
+                routes.topic_name
+            ));
         } else if self.target.is_some() {
             self.probe_target(&examples, &mut routes)?;
         } else if !sink.is_empty() {
@@ -180,7 +187,10 @@ impl Routes {
                 "it has no field that depends only on the row; use a converter that keeps the fields",
             );
         }
-        let deleted = deletion.iter().filter_map(Effect::update).next_back();
+        let deleted = deletion
+            .iter()
+            .filter_map(Effect::update)
+            .rfind(|update| update.place == first.place);
         let route = Route {
             place: Arc::clone(&first.place),
             applies_deletes: deleted.is_some_and(|last| last.digest == first.digest && last.row.is_none()),

@@ -16,7 +16,7 @@ pub(crate) struct Suspect {
     pub(crate) source_key: Option<RowKey>,
     /// The key in the topic, once it is known.
     pub(crate) topic_key: Option<(KeyDigest, Key)>,
-    /// Empty in the view of the topics.
+    /// In the view of the topics, only an extra key has one.
     pub(crate) target_key: RowKey,
     /// The key's last record before the verification.
     pub(crate) position: Option<Position>,

@@ -7,7 +7,7 @@ use towpath_connect::verify::{RowKey, SourceRow};
 use super::alterations::Alterations;
 use super::entries::RowEntry;
 use crate::context::{Context, Outcome, Pacer, Stop};
-use crate::digest::Digester;
+use crate::digest::{Digester, column_id};
 use crate::effect::{Effect, Key, View, digest_row, row_value};
 use crate::plan::Plan;
 use crate::readers::{Source, Target};
@@ -90,6 +90,16 @@ impl<'s, 'a> SourceScan<'s, 'a> {
         for note in remarks.alterations.notes(&table.columns) {
             progress.note(index, &note);
         }
+        if let Some((target, name)) = self.target.as_ref().zip(table.target.as_ref()) {
+            for (column, fix) in target.rounded_columns(name) {
+                if self.plan.targets[name].columns.contains_key(&column_id(&column)) {
+                    progress.gap(
+                        index,
+                        &format!("the digits that the target's column {column} rounds off; {fix}"),
+                    );
+                }
+            }
+        }
         if let Some(reason) = remarks.first_rejection {
             let rows = remarks.rejected_rows;
             progress.gap(
@@ -109,7 +119,11 @@ impl<'s, 'a> SourceScan<'s, 'a> {
     ) -> Outcome<()> {
         let (mut originals, mut records, mut largest) = (Vec::new(), Vec::new(), 0_usize);
         for SourceRow { key, event } in rows {
-            let original = digest_row(row_value(&event.value), &mut self.digester);
+            let original = digest_row(
+                row_value(&event.value),
+                self.context.notation(),
+                &mut self.digester,
+            );
             let record = self.predictor.encode(event)?;
             let decoded = self.predictor.decode_for_topic(&record)?;
             let has_schema = decoded
@@ -152,7 +166,7 @@ impl<'s, 'a> SourceScan<'s, 'a> {
                 remarks.first_rejection.get_or_insert(reason);
                 return Ok(());
             }
-            Effect::Truncate | Effect::Nothing => return Ok(()),
+            Effect::Truncate(_) | Effect::Nothing => return Ok(()),
         };
         let place = self.plan.place(view, table);
         if update.place != place.name {

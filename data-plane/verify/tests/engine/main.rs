@@ -2,6 +2,8 @@
 //! and lets the connectors lag further. A seed fixes these choices, but not the interleaving of the three scans.
 #![cfg(test)]
 
+mod repairs;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -13,11 +15,10 @@ use rand::{Rng as _, SeedableRng as _};
 use tokio::runtime::{Builder, Handle, Runtime};
 use towpath_config::secrets::SecretScope;
 use towpath_connect::verify::{
-    Deletion, Repair, RowKey, RowReader, SourceRow, SourceTable, TargetChange, TargetReader, TargetRow,
+    Deletion, Doubt, Repair, RowKey, RowReader, SourceRow, SourceTable, TargetChange, TargetReader, TargetRow,
 };
 use towpath_connect::{ConnectRecord, ConnectorError, OffsetMap, Result, SinkRecord, TimestampType, Value};
 use towpath_connect::{TopicPartition, TopicPartitionOffsets};
-use towpath_connector_kit::change_events::UNCHANGED;
 use towpath_kafka_api::{ClientError, ConsumedRecord, Mark, OffsetRanges, OutgoingRecord, RawHeaders};
 use towpath_kafka_api::{Subscription, TopicReader};
 use towpath_verify::{Decoder, Encoder, Host, Origin, Progress, Side};
@@ -25,6 +26,8 @@ use towpath_wire::v1;
 
 /// The name of the table, the topic and the target.
 const NAME: &str = "items";
+/// A custom `unavailable.value.placeholder`.
+const UNCHANGED: &str = "unchanged";
 
 /// A count and a body. An update may omit the body, like a TOASTed value.
 type Row = (i64, Option<i64>);
@@ -55,6 +58,9 @@ struct World {
     has_loose_keys: bool,
     /// Whether the body has another value in the example of a change than in that of a snapshot.
     has_varying_body: bool,
+    /// Whether the target drops every write.
+    rejects_writes: bool,
+    doubts: Vec<Doubt>,
 }
 
 impl World {
@@ -87,7 +93,9 @@ impl World {
             self.emitted += 1;
         }
         for &change in self.topic.iter().skip(self.applied).take(to_target) {
-            apply(&mut self.target, change);
+            if !self.rejects_writes || change.1.is_none() {
+                apply(&mut self.target, change);
+            }
             if self.has_loose_keys && change.1.is_none() {
                 self.target.remove(&(change.0 - 100));
             }
@@ -135,8 +143,10 @@ impl Client {
 
     fn step(&self) -> MutexGuard<'_, World> {
         let mut world = self.world.lock().unwrap();
-        let writes = if world.is_idle { 0 } else { world.random(6) };
-        for _ in 0..writes {
+        if world.is_idle {
+            return world;
+        }
+        for _ in 0..world.random(6) {
             let ids = if world.random(10) < 6 { 4 } else { 40 };
             let id = world.random(ids);
             world.write(id.into());
@@ -149,10 +159,9 @@ impl Client {
     fn page(&mut self, rows: fn(&World) -> &Rows) -> Vec<(i64, Row)> {
         let page = Vec::from_iter(
             rows(&self.step())
-                .clone()
-                .split_off(&self.cursor)
-                .into_iter()
-                .take(7),
+                .range(self.cursor..)
+                .take(7)
+                .map(|(id, row)| (*id, *row)),
         );
         self.cursor = page.last().map_or(i64::MAX, |(id, _)| id + 1);
         page
@@ -179,10 +188,15 @@ impl Client {
     }
 
     fn verify(&self, repair: bool) -> v1::VerificationResult {
+        self.verify_with_limit(repair, None)
+    }
+
+    fn verify_with_limit(&self, repair: bool, max_deletes: Option<u32>) -> v1::VerificationResult {
         let request = v1::StartVerificationRequest {
             sink: "sink".to_owned(),
             repair,
             delete_extra: repair,
+            max_deletes,
             lag_timeout_ms: Some(20_000),
             ..Default::default()
         };
@@ -258,6 +272,12 @@ impl RowReader for Client {
     async fn tables(&mut self) -> Result<Vec<String>> {
         Ok(vec![NAME.to_owned()])
     }
+    fn placeholders(&self) -> Vec<Value> {
+        vec![UNCHANGED.into()]
+    }
+    fn doubts(&self, _: &str) -> Vec<Doubt> {
+        self.step().doubts.clone()
+    }
     async fn open(&mut self, _: &str) -> Result<SourceTable> {
         let bodies = [0, i64::from(self.step().has_varying_body)];
         Ok(SourceTable {
@@ -320,7 +340,11 @@ impl TargetReader for Client {
             .collect())
     }
     async fn fetch(&mut self, _: &str, keys: &[RowKey]) -> Result<Vec<TargetRow>> {
-        Ok(look_up(&self.step().target, keys).map(target_row).collect())
+        let (world, mut all) = (self.step(), keys.to_vec());
+        if world.has_loose_keys {
+            all.extend(keys.iter().map(|key| vec![(id_in(key) - 100).to_string()]));
+        }
+        Ok(look_up(&world.target, &all).map(target_row).collect())
     }
     async fn close(&mut self) {}
 }
@@ -533,4 +557,20 @@ fn a_source_column_that_cannot_be_compared_prevents_an_equal_result() {
     let result = Client::new(world).verify(false);
     assert_eq!(result.state, "INCONCLUSIVE");
     assert!(result.tables[0].gaps[0].contains("column body"), "{result:#?}");
+}
+
+#[test]
+fn a_difference_that_the_source_doubts_is_inconclusive() {
+    for (kind, column, state) in [
+        ("MISSING", None, "INCONCLUSIVE"),
+        ("MISSING", Some("body"), "DIFFERENT"),
+        ("CHANGED", Some("body"), "INCONCLUSIVE"),
+        ("CHANGED", Some("count"), "DIFFERENT"),
+    ] {
+        let mut world = World::new(1);
+        world.plant(50, kind, "SOURCE");
+        let (column, reason) = (column.map(str::to_owned), "it varies".to_owned());
+        (world.is_idle, world.doubts) = (true, vec![Doubt { column, reason }]);
+        assert_eq!(Client::new(world).verify(false).state, state, "{kind}");
+    }
 }

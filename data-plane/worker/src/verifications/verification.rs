@@ -112,6 +112,8 @@ impl Verification {
             let ended = result.tables.iter().filter(|table| table.state != "RUNNING");
             let tables = ended.map(|table| v1::TableVerification {
                 table: table.table.clone(),
+                topic: table.topic.clone(),
+                target: table.target.clone(),
                 state: table.state.clone(),
                 counts: table.counts,
                 ..v1::TableVerification::default()

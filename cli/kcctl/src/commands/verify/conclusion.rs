@@ -43,10 +43,6 @@ impl Conclusion {
                     "Different: {left} key(s) differ{unchecked}{repaired}; {step}"
                 ));
             }
-            "INCONCLUSIVE" if counts.unchecked > 0 => (
-                "is inconclusive".to_owned(),
-                backfill_step(request, result) + ", and then",
-            ),
             "INCONCLUSIVE" => (
                 "is inconclusive".to_owned(),
                 "when the cause is resolved,".to_owned(),
@@ -78,10 +74,9 @@ pub(super) fn differing_keys(counts: &VerificationCounts) -> u64 {
 
 fn next_step(request: &StartVerificationRequest, result: &VerificationResult) -> String {
     let counts = result.counts.unwrap_or_default();
-    if counts.unchecked > 0 {
-        return backfill_step(request, result);
-    }
-    let extra = u32::try_from(counts.extra).unwrap_or(u32::MAX);
+    // Any of the unchecked keys may be extra too.
+    let unchecked = if counts.extra > 0 { counts.unchecked } else { 0 };
+    let extra = u32::try_from(counts.extra.saturating_add(unchecked)).unwrap_or(u32::MAX);
     let is_over_limit = extra > request.max_deletes.unwrap_or(DEFAULT_MAX_DELETES);
     let repair = StartVerificationRequest {
         repair: true,
@@ -98,28 +93,16 @@ fn next_step(request: &StartVerificationRequest, result: &VerificationResult) ->
             .into_iter()
             .filter(|name| !name.is_empty());
         return format!(
-            "the repair did not fix them, so look for errors with `{}`",
+            "the repair did not fix them, so read the notes above, or look for errors with `{}`",
             command("describe connector", names)
         );
     }
     let deletes = match extra {
         0 => String::new(),
+        count if unchecked > 0 => format!(", which deletes up to {count} extra row(s)"),
         count => format!(", which deletes {count} extra row(s)"),
     };
     format!("to repair them, run `{}`{deletes}", command_line(&repair))
-}
-
-fn backfill_step(request: &StartVerificationRequest, result: &VerificationResult) -> String {
-    let tables = result
-        .tables
-        .iter()
-        .filter(|table| table.counts.is_some_and(|counts| counts.unchecked > 0));
-    let names = std::iter::once(&request.connector).chain(tables.map(|table| &table.table));
-    let placeholder = if result.tables.is_empty() { " TABLE..." } else { "" };
-    format!(
-        "to send all rows again, run `{}{placeholder}`",
-        command("backfill", names)
-    )
 }
 
 /// The sanitized command that makes this request.

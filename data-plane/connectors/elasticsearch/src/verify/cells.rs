@@ -1,5 +1,5 @@
 //! Parses the JSON of a document into cells, in the same way for a record and for a stored document. Numbers keep every
-//! digit, and values get the spelling that MySQL's snapshots and its binlog have in common.
+//! digit.
 
 use std::sync::Arc;
 
@@ -56,17 +56,36 @@ fn read(cursor: &mut Cursor<'_>, depth: usize) -> Result<Value, SyntaxError> {
             cursor.array(|cursor| read(cursor, depth + 1).map(|element| elements.push(element)))?;
             Ok(Value::Array(elements))
         }
-        Kind::String => cursor.string().map(|text| normalized(&text)),
+        Kind::String => cursor.string().map(Value::String),
         Kind::Number => cursor.number().map(exact),
         Kind::Boolean => cursor.boolean().map(Value::Boolean),
         Kind::Null | Kind::Missing => cursor.null().map(|()| Value::Null),
     }
 }
 
+/// Gives the strings the spelling that MySQL's snapshots and its binlog have in common.
+pub(super) fn normalize(row: &mut TargetRow) {
+    for (_, cell) in &mut row.cells {
+        *cell = cell.take().map(normalized);
+    }
+}
+
 /// With `change.events.unwrap`, a string may be part of a JSON column. Without it, it may be a whole one.
-fn normalized(text: &ByteString) -> Value {
-    let value = Value::String(text.slice_ref(spelling::json_string(text)));
-    spelling::normalize(None, &value).unwrap_or(value)
+fn normalized(value: Value) -> Value {
+    match value {
+        Value::String(text) => {
+            let value = Value::String(text.slice_ref(spelling::json_string(&text)));
+            spelling::normalize(None, &value).unwrap_or(value)
+        }
+        Value::Array(elements) => Value::Array(elements.into_iter().map(normalized).collect()),
+        Value::Map(members) => {
+            let members = members
+                .into_iter()
+                .map(|(name, member)| (name, normalized(member)));
+            Value::Map(Map::from_entries(members.collect()))
+        }
+        other => other,
+    }
 }
 
 /// A number whose exponent is out of range keeps its text.

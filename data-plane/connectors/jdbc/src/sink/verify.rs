@@ -35,9 +35,12 @@ use session::TargetSession;
 use table::ComparedTable;
 use values::Rounding;
 
+const ROUNDING_FIX: &str = "give the column a more precise type and repair the table, or accept that with `change.events.rounding=allow`";
+
 struct Reader<S: TargetSession> {
     settings: SinkSettings,
     link: Link<S>,
+    has_exact_text: bool,
     plans: Plans,
     /// The bindings of the targets in `plans`, by [`address`]. Each keeps its target alive, so no address is reused.
     bindings: HashMap<usize, Arc<Binding<S::Type>>>,
@@ -73,6 +76,10 @@ pub(crate) async fn open(settings: SinkSettings) -> Result<Box<dyn TargetReader>
 
 #[async_trait]
 impl<S: TargetSession> TargetReader for Reader<S> {
+    fn compare_text_exactly(&mut self) {
+        self.has_exact_text = true;
+    }
+
     async fn changes(&mut self, records: &[SinkRecord]) -> Result<Vec<TargetChange>> {
         let changes = self.map_records(records).await;
         self.finish(changes, "could not map records to the sink's tables")
@@ -82,6 +89,19 @@ impl<S: TargetSession> TargetReader for Reader<S> {
     fn omitted_columns(&self, target: &str) -> Vec<(String, String)> {
         let table = self.tables.get(target);
         table.map(|table| table.omitted.clone()).unwrap_or_default()
+    }
+
+    fn rounded_columns(&self, target: &str) -> Vec<(String, String)> {
+        let is_accepted = self.settings.events.rounding == super::rounding::Rounding::Allow;
+        let names = self
+            .tables
+            .get(target)
+            .filter(|_| !is_accepted)
+            .into_iter()
+            .flat_map(|table| &table.rounded);
+        names
+            .map(|name| (name.to_string(), ROUNDING_FIX.to_owned()))
+            .collect()
     }
 
     async fn scan(&mut self, target: &str) -> Result<Vec<TargetRow>> {
@@ -110,6 +130,7 @@ impl<S: TargetSession> Reader<S> {
         let reader: Box<dyn TargetReader> = Box::new(Self {
             settings,
             link,
+            has_exact_text: false,
             plans: Plans::default(),
             bindings: HashMap::default(),
             tables: HashMap::default(),
@@ -156,6 +177,11 @@ impl<S: TargetSession> Reader<S> {
         if expected.needs_casts() {
             let session = self.link.session(&self.settings).await?;
             expected.cast(session).await?;
+        }
+        for (table, column) in std::mem::take(&mut expected.rounded) {
+            if let Some(table) = self.tables.get_mut(&*table) {
+                table.rounded.insert(column);
+            }
         }
         Ok(expected.into_changes())
     }
@@ -204,6 +230,7 @@ impl<S: TargetSession> Reader<S> {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => entry.insert(ComparedTable::describe(session, id.clone()).await?),
         };
+        table.has_exact_text = self.has_exact_text;
         let (rows, keys) = (
             table.target(settings, &layout),
             table.target(settings, &layout.only_keys()),
@@ -222,7 +249,8 @@ impl<S: TargetSession> Reader<S> {
                 self.plans.forget();
                 self.bindings.clear();
             }
-            let rounding = if plan.has_source_rows(settings) {
+            let mut checks = rows.columns.iter().filter_map(|column| column.check.as_ref());
+            let rounding = if plan.has_source_rows(settings) && !checks.any(|check| check.may_round) {
                 Rounding::Exact
             } else {
                 Rounding::AsColumn

@@ -84,7 +84,9 @@ async fn assert_equal(reader: &mut dyn TargetReader, records: &[SinkRecord]) -> 
 }
 
 /// Writes each value to a column of its type, and asserts that the reader expects what the database has stored.
-async fn assert_conversions(db: &AnyDatabase, cases: Vec<(&str, Value)>) {
+/// Returns the types that it reports as rounding.
+async fn assert_conversions<'a>(db: &AnyDatabase, cases: Vec<(&'a str, Value)>) -> Vec<&'a str> {
+    let types: Vec<&str> = cases.iter().map(|(declared, _)| *declared).collect();
     let names: Vec<String> = (0..cases.len()).map(|index| format!("c{index}")).collect();
     let mut columns = vec!["id int PRIMARY KEY".to_owned()];
     let (mut fields, mut values) = (vec![("id", Schema::required(Type::Int32))], vec![Value::Int32(1)]);
@@ -108,6 +110,12 @@ async fn assert_conversions(db: &AnyDatabase, cases: Vec<(&str, Value)>) {
         .await
         .unwrap();
     assert_equal(reader.as_mut(), &records).await;
+    let rounded = BTreeMap::from_iter(reader.rounded_columns("t"));
+    names
+        .iter()
+        .zip(types)
+        .filter_map(|(name, declared)| rounded.contains_key(name).then_some(declared))
+        .collect()
 }
 
 #[tokio::test]
@@ -146,6 +154,8 @@ async fn target_reader_repeats_the_conversions_of_postgres() {
     db.run("CREATE TYPE mood AS ENUM ('ok')").await;
     let cases = vec![
         ("numeric(6,2)", decimal("-1.005")),
+        ("numeric(7,2)", decimal("1.500")),
+        ("numeric(5,1)", Value::Float64(1.25)),
         ("numeric", "NaN".into()),
         ("int", decimal("2.5")),
         ("real", Value::Float64(0.1)),
@@ -165,7 +175,16 @@ async fn target_reader_repeats_the_conversions_of_postgres() {
         ("money", decimal("1.5")),
         ("mood", "ok".into()),
     ];
-    assert_conversions(&db, cases).await;
+    assert_eq!(
+        assert_conversions(&db, cases).await,
+        [
+            "numeric(6,2)",
+            "numeric(5,1)",
+            "int",
+            "timestamp(0)",
+            "timestamptz(0)"
+        ]
+    );
 }
 
 #[tokio::test]
@@ -188,7 +207,8 @@ async fn target_reader_repeats_the_conversions_of_mysql() {
         ("time(1)", "-838:00:00.25".into()),
         ("json", r#"{"bb":1e2,"a":"é"}"#.into()),
     ];
-    assert_conversions(&AnyDatabase::MariaDb(MariaDb::create().await), cases).await;
+    let rounding = assert_conversions(&AnyDatabase::MariaDb(MariaDb::create().await), cases).await;
+    assert_eq!(rounding, ["decimal(6,2)", "datetime", "time(1)"]);
 }
 
 #[tokio::test]
@@ -280,7 +300,7 @@ async fn target_reader_ignores_trailing_zeros_in_the_text_of_a_timestamp() {
 }
 
 #[tokio::test]
-async fn target_reader_normalizes_untyped_json_except_in_keys() {
+async fn target_reader_normalizes_untyped_json_except_in_keys_and_for_exact_sources() {
     let mut source = SourceTable::new(["name", "doc"].map(|name| (name, Schema::required(Type::String))));
     source.key_length = 2;
     let event = |doc: &str| source.event("c", 1, &["[1, 2]".into(), doc.into()]);
@@ -292,6 +312,11 @@ async fn target_reader_normalizes_untyped_json_except_in_keys() {
         let stored = assert_equal(reader.as_mut(), &[event(r#"{"a b": 1}"#)]).await;
         assert_eq!(*stored.keys().next().unwrap(), ["1", "[1, 2]"]);
         assert_ne!(expected(reader.as_mut(), &[event(r#"{"ab": 1}"#)]).await, stored);
+
+        let mut exact = upsert_reader(&db).await;
+        exact.compare_text_exactly();
+        let stored = assert_equal(exact.as_mut(), &[event(r#"{"a b":  1}"#)]).await;
+        assert_ne!(expected(exact.as_mut(), &[event(r#"{"a b": 1}"#)]).await, stored);
     }
 }
 
@@ -341,4 +366,30 @@ async fn target_reader_refuses_a_copy_whose_rows_have_no_unique_key() {
         let error = reader.scan("t").await.unwrap_err();
         assert!(Chain(&error).to_string().contains("is null"), "{error:?}");
     }
+}
+
+#[tokio::test]
+async fn target_reader_reports_a_rounded_change_event_until_the_advised_setting_accepts_it() {
+    let db = AnyDatabase::Postgres(Postgres::create().await);
+    db.run("CREATE TABLE t (id int PRIMARY KEY, price numeric(6,2))")
+        .await;
+    let events = [
+        SourceTable::new([("price", logical::decimal(3).build().unwrap())]).event(
+            "c",
+            1,
+            &[decimal("1.005")],
+        ),
+    ];
+    start(&db, &[]).await.put(&events).await;
+    let mut reader = upsert_reader(&db).await;
+    assert_equal(reader.as_mut(), &events).await;
+    let (column, fix) = reader.rounded_columns("t").remove(0);
+    assert_eq!(column, "price");
+
+    let advised = fix.split('`').nth(1).unwrap().split_once('=').unwrap();
+    let mut reader = open(CONFLUENT, &db, &[&UPSERT[..], &[advised]].concat())
+        .await
+        .unwrap();
+    assert_equal(reader.as_mut(), &events).await;
+    assert_eq!(reader.rounded_columns("t"), []);
 }

@@ -117,3 +117,36 @@ async fn repair_follows_earlier_changes_and_deletes_a_key_that_differs_only_in_c
         task.stop().await;
     }
 }
+
+#[tokio::test]
+async fn reader_reports_hidden_tables_until_the_advised_grant_and_doubts_dates_in_year_zero() {
+    for flavor in flavors().await {
+        let sql = "CREATE TABLE t (id int PRIMARY KEY, early date, late date); CREATE TABLE u LIKE t; \
+                   INSERT INTO t VALUES (1, '0000-02-03', '2000-02-03'); CREATE USER @ IDENTIFIED BY 'p'; \
+                   GRANT REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO @; GRANT SELECT ON t TO @";
+        let mut database = Database::create(flavor, sql).await;
+        database.set(&[("database.user", "@"), ("database.password", "p")]);
+        for (list, table) in [("@.t,@.u", "u"), ("", "*")] {
+            database.set(&[("table.include.list", list)]);
+            let hidden = reader(&database).await.hidden_tables().await.unwrap();
+            let [(name, reason)] = &hidden[..] else {
+                panic!("{hidden:?}")
+            };
+            assert_eq!(*name, format!("{}.{table}", database.name));
+            let (grant, _) = reason.split_once("run `").unwrap().1.split_once(";`").unwrap();
+            database.connect().await.query(grant).await.unwrap();
+            let mut granted = reader(&database).await;
+            assert_eq!(granted.hidden_tables().await.unwrap(), []);
+            assert_eq!(granted.tables().await.unwrap().len(), 2);
+        }
+
+        let name = format!("{}.t", database.name);
+        for (mode, expected) in [("convert", &["early"][..]), ("string", &[])] {
+            database.set(&[("lossy.type.handling.mode", mode)]);
+            let mut reader = reader(&database).await;
+            scan_all(&mut *reader, &name).await;
+            let doubted = reader.doubts(&name).into_iter().filter_map(|doubt| doubt.column);
+            assert_eq!(Vec::from_iter(doubted), expected);
+        }
+    }
+}

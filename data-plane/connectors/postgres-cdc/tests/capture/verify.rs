@@ -4,6 +4,7 @@ use towpath_connect::Value;
 use towpath_connect::verify::{Repair, RowReader};
 use towpath_testkit::cdc::{assert_reads_as_snapshot, scan_all};
 
+use crate::ad_hoc_snapshots::{HELD, wait_for, with_missing_standby};
 use crate::support::{Database, connect, connector, lines, to_json};
 
 const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, v int NOT NULL)";
@@ -139,4 +140,30 @@ async fn repair_follows_earlier_changes_and_deletes_only_on_request() {
     ];
     assert_eq!(lines(&task.take(5).await), expected);
     task.stop().await;
+}
+
+#[tokio::test]
+async fn reader_doubts_the_tables_of_commits_that_may_wait_for_a_standby() {
+    let (mut database, mut held) = with_missing_standby().await;
+    let setup = "CREATE TABLE held (id int PRIMARY KEY); CREATE TABLE open (LIKE held INCLUDING ALL); \
+                 CREATE TABLE idle (LIKE held INCLUDING ALL); CREATE ROLE checker LOGIN REPLICATION PASSWORD 'p'; \
+                 GRANT SELECT ON ALL TABLES IN SCHEMA public TO checker";
+    database.sql(setup).await;
+    let mut open = connect(&database.config).await;
+    open.query("BEGIN; INSERT INTO open VALUES (1)").await.unwrap();
+    held.start_query("INSERT INTO held VALUES (1)").await.unwrap();
+    wait_for(&mut database, &format!("SELECT 1 {HELD}")).await;
+    database.set(&[("database.user", "checker"), ("database.password", "p")]);
+    let tables = ["public.held", "public.open", "public.idle"];
+    for expected in [[1, 1, 0], [1, 0, 0]] {
+        let mut reader = reader(&database).await;
+        for table in tables {
+            reader.open(table).await.unwrap();
+        }
+        reader.await_visibility().await.unwrap();
+        assert_eq!(tables.map(|table| reader.doubts(table).len()), expected);
+        for doubt in reader.doubts("public.open") {
+            database.sql(doubt.reason.split('`').nth(1).unwrap()).await;
+        }
+    }
 }

@@ -8,11 +8,12 @@ use std::vec::IntoIter;
 
 use async_trait::async_trait;
 use tokio::time::{Instant, sleep};
-use towpath_connect::verify::{Deletion, RowKey, RowReader, SourceRow, SourceTable};
+use towpath_connect::verify::{Deletion, Doubt, RowKey, RowReader, SourceRow, SourceTable};
 use towpath_connect::{ConnectorError, ErrorKind, OffsetMap, Result, Value};
 
 use super::examples::Examples;
 use super::key_text::{is_known_valid, key_text};
+use super::placeholders::placeholders;
 use super::{KeyedTable, MAX_QUERY_KEYS, Stamp, Variations, Wanted, altered, deleted_row, incomparable};
 use crate::requests::{Chunk, ChunkReader, ChunkRows, Cursor, Requests};
 use crate::snapshot::Progress;
@@ -35,6 +36,17 @@ pub trait Session: Send + Sized + 'static {
 
     /// The captured tables, without the signal tables.
     fn tables(&self) -> Vec<TableId>;
+
+    /// See [`RowReader::hidden_tables`].
+    async fn hidden_tables(&mut self) -> Result<Vec<(String, String)>> {
+        Ok(Vec::new())
+    }
+
+    /// See [`RowReader::has_exact_text`].
+    fn has_exact_text(&self) -> bool;
+
+    /// See [`RowReader::doubts`].
+    fn doubts(&self, table: &Self::Table) -> Vec<Doubt>;
 
     /// Describes one of [`Self::tables`].
     async fn open(&mut self, id: &TableId) -> Result<Chunk<(Self::Table, Variations)>>;
@@ -146,6 +158,25 @@ impl<S: Session> RowReader for CaptureReader<S> {
         let mut names: Vec<String> = self.ids.keys().cloned().collect();
         names.sort();
         Ok(names)
+    }
+
+    async fn hidden_tables(&mut self) -> Result<Vec<(String, String)>> {
+        self.session.as_mut().ok_or_else(closed)?.hidden_tables().await
+    }
+
+    fn placeholders(&self) -> Vec<Value> {
+        placeholders(&self.settings.modes)
+    }
+
+    fn has_exact_text(&self) -> bool {
+        self.session.as_ref().is_some_and(S::has_exact_text)
+    }
+
+    fn doubts(&self, name: &str) -> Vec<Doubt> {
+        let opened = self.session.as_ref().zip(self.opened.get(name));
+        opened
+            .map(|(session, table)| session.doubts(table))
+            .unwrap_or_default()
     }
 
     async fn open(&mut self, name: &str) -> Result<SourceTable> {

@@ -1,6 +1,7 @@
 //! Converts the cells of a batch of records to the rows that their tables should hold. Values without a local conversion
 //! are collected, and the database casts them together.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -18,6 +19,8 @@ use crate::sink::text;
 
 /// A value for each column of a target. `None` leaves the stored value unchanged, or has yet to be cast.
 type Row = Vec<Option<Value>>;
+/// Tables, each with a column that has rounded a value.
+type Rounded = BTreeSet<(Arc<str>, Arc<str>)>;
 
 /// How a field is compared.
 pub(super) enum Comparison<T> {
@@ -35,12 +38,14 @@ pub(super) struct Binding<T> {
     /// The indexes of the columns of the table's key. `None` if the records have another key.
     pub(super) key: Option<Vec<usize>>,
     pub(super) rounding: Rounding,
+    pub(super) has_exact_text: bool,
 }
 
 /// The changes of a batch.
 pub(super) struct Expected<T> {
     changes: Vec<TargetChange>,
     pending: Vec<Pending<T>>,
+    pub(super) rounded: Rounded,
 }
 
 /// The rows of one binding that wait for casts.
@@ -61,6 +66,7 @@ impl<T: ColumnType> Expected<T> {
         Self {
             changes: Vec::with_capacity(records),
             pending: Vec::new(),
+            rounded: Rounded::new(),
         }
     }
 
@@ -75,7 +81,7 @@ impl<T: ColumnType> Expected<T> {
         decision: &Decision<'_>,
         cells: &mut Vec<Cell>,
     ) -> Result<(), RejectionReason> {
-        let row = binding.convert(cells, &decision.unchanged)?;
+        let row = binding.convert(cells, &decision.unchanged, &mut self.rounded)?;
         if cells.iter().all(Cell::is_null) {
             self.push(binding.change(decision.action, row));
             return Ok(());
@@ -119,6 +125,17 @@ impl<T: ColumnType> Expected<T> {
                 let columns = binding.columns_to_cast(&part);
                 match session.cast(&part, &columns, binding.rounding).await {
                     Ok(results) if results.len() == rows.len() => {
+                        if binding.rounding == Rounding::AsColumn {
+                            let exact = session.cast(&part, &columns, Rounding::Exact).await?;
+                            for ((index, stored), exact) in rows.clone().zip(&results).zip(&exact) {
+                                for (at, (column, _)) in columns.iter().enumerate() {
+                                    if values::is_rounded(&step.row(index)[*column], &stored[at], &exact[at])
+                                    {
+                                        self.rounded.insert(binding.column_name(*column));
+                                    }
+                                }
+                            }
+                        }
                         for (index, values) in rows.zip(results) {
                             let mut row = std::mem::take(&mut pending.rows[index]);
                             for ((column, _), value) in columns.iter().zip(values) {
@@ -155,7 +172,12 @@ impl<T: ColumnType> Expected<T> {
 
 impl<T: ColumnType> Binding<T> {
     /// Converts the cells, and replaces them with null. Those that remain have to be cast.
-    fn convert(&self, cells: &mut [Cell], unchanged: &[usize]) -> Result<Row, RejectionReason> {
+    fn convert(
+        &self,
+        cells: &mut [Cell],
+        unchanged: &[usize],
+        rounded: &mut Rounded,
+    ) -> Result<Row, RejectionReason> {
         let mut row = Vec::with_capacity(cells.len());
         for (index, cell) in cells.iter_mut().enumerate() {
             let value = match &self.columns[index].1 {
@@ -164,11 +186,19 @@ impl<T: ColumnType> Binding<T> {
                 Comparison::Omitted => None,
                 Comparison::NoColumn => text::format_cell(cell).map(Value::string),
                 Comparison::As(column_type) => {
-                    self.check(&self.target.columns[index], cell)?;
+                    if !self.check(&self.target.columns[index], cell)? {
+                        rounded.insert(self.column_name(index));
+                    }
                     let Some(value) = column_type.convert(cell, self.rounding) else {
                         row.push(None);
                         continue;
                     };
+                    if self.rounding == Rounding::AsColumn
+                        && let Some(exact) = column_type.convert(cell, Rounding::Exact)
+                        && values::is_rounded(cell, &value, &exact)
+                    {
+                        rounded.insert(self.column_name(index));
+                    }
                     Some(value)
                 }
             };
@@ -178,12 +208,18 @@ impl<T: ColumnType> Binding<T> {
         Ok(row)
     }
 
-    /// Rejects a value of a change event for which the sink would have to widen the column.
-    fn check(&self, column: &TargetColumn, cell: &Cell) -> Result<(), RejectionReason> {
+    fn column_name(&self, index: usize) -> (Arc<str>, Arc<str>) {
+        (Arc::clone(&self.table), Arc::clone(&self.columns[index].0))
+    }
+
+    /// Rejects a value of a change event for which the sink would have to widen the column. Returns `false` if the sink
+    /// lets the column round it.
+    fn check(&self, column: &TargetColumn, cell: &Cell) -> Result<bool, RejectionReason> {
+        let failed = column.check.as_ref().filter(|check| !check.accepts(cell));
         if column.limit.as_ref().is_none_or(|limit| limit.accepts(cell))
-            && column.check.as_ref().is_none_or(|check| check.accepts(cell))
+            && failed.is_none_or(|check| check.rounds(cell))
         {
-            return Ok(());
+            return Ok(failed.is_none());
         }
         Err(format!(
             "has a value that column \"{}\" of table \"{}\" cannot store exactly as {}; give the column a wider type",
@@ -228,6 +264,7 @@ impl<T: ColumnType> Binding<T> {
         }
         for (index, value) in row.iter_mut().enumerate() {
             if let Some(value @ Value::String(_)) = value
+                && !self.has_exact_text
                 && !self.target.keys.contains(&index)
             {
                 values::normalize(value);

@@ -1,7 +1,7 @@
 //! A table that is being verified: which of its columns are compared, and the queries that read them. A scan pages by
 //! key, so that no lock or snapshot lasts longer than one page.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
 use towpath_connect::Value;
@@ -40,6 +40,9 @@ pub(super) struct ComparedTable<S: TargetSession> {
     names: Vec<Arc<str>>,
     types: Vec<S::Type>,
     pub(super) omitted: Vec<(String, String)>,
+    /// The columns that have rounded a value.
+    pub(super) rounded: BTreeSet<Arc<str>>,
+    pub(super) has_exact_text: bool,
     scan: Option<Scan>,
 }
 
@@ -65,6 +68,8 @@ impl<S: TargetSession> ComparedTable<S> {
             names: Vec::new(),
             types: Vec::new(),
             omitted: Vec::new(),
+            rounded: BTreeSet::new(),
+            has_exact_text: false,
             scan: None,
         })
     }
@@ -175,6 +180,7 @@ impl<S: TargetSession> ComparedTable<S> {
                 .collect(),
             key: self.key_in(target),
             rounding,
+            has_exact_text: self.has_exact_text,
         }
     }
 
@@ -319,8 +325,8 @@ impl<S: TargetSession> ComparedTable<S> {
     }
 
     fn row(&self, mut values: Vec<Value>) -> Option<TargetRow> {
-        for value in values.iter_mut().skip(self.key.len()) {
-            values::normalize(value);
+        if !self.has_exact_text {
+            values.iter_mut().skip(self.key.len()).for_each(values::normalize);
         }
         let key = values.iter().take(self.key.len()).map(values::key_text);
         let key = key.collect::<Option<RowKey>>()?;

@@ -10,6 +10,7 @@ use towpath_connect::{Decimal, Value};
 use towpath_connector_kit::spelling;
 use towpath_json::{Cursor, Kind, Number, SyntaxError};
 
+use crate::sink::cell::Cell;
 use crate::sink::text;
 
 /// No database stores a decimal with more digits after the point.
@@ -21,7 +22,7 @@ const MAX_JSON_DEPTH: usize = 128;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Rounding {
     AsColumn,
-    /// For the rows of change events, which the sink stores exactly or not at all.
+    /// For the rows of change events that the sink stores exactly or not at all.
     Exact,
 }
 
@@ -64,6 +65,17 @@ impl Rounding {
             Self::AsColumn => (digits..6).fold(1, |step, _| step * 10),
             Self::Exact => 1,
         }
+    }
+}
+
+/// Whether `stored` lacks digits of the cell. `exact` is the cell's conversion with [`Rounding::Exact`].
+pub(super) fn is_rounded(cell: &Cell, stored: &Value, exact: &Value) -> bool {
+    match (cell, stored) {
+        // A server's cast to an integer has no exact variant.
+        (Cell::Decimal(number), Value::Int64(_)) => digits(number).contains('.'),
+        (Cell::Float32(number), Value::Int64(_)) => number.fract() != 0.0,
+        (Cell::Float64(number), Value::Int64(_)) => number.fract() != 0.0,
+        _ => stored != exact && key_text(stored) != key_text(exact),
     }
 }
 

@@ -1,0 +1,351 @@
+//! Finds other writers of a verified table's topic or target, whose rows a repair would delete as extra.
+//!
+//! It reads only configurations and active topics, so that it also covers stopped and Java sinks, and needs no other
+//! connector's credentials. What it cannot evaluate, such as a reference or a custom router, may be any name.
+
+use std::collections::BTreeSet;
+
+use towpath_java_regex::Pattern;
+use towpath_state::{ClusterState, Connector};
+use towpath_types::debezium::topics::without_hash;
+use towpath_types::{ConnectorConfig, ConnectorKind, TargetState};
+use towpath_wire::v1::TableVerification;
+
+/// Stands for unknown text in a name.
+const ANY: &str = "*";
+/// The keys of the JDBC and search sinks that name a target, by precedence.
+const MAPPING_KEYS: [&str; 4] = [
+    "topics.to.tables.mapping",
+    "topic.to.external.resource.mapping",
+    "topic.to.existing.resource.mapping",
+    "topic.index.map",
+];
+const FORMAT_KEYS: [&str; 3] = [
+    "collection.name.format",
+    "table.name.format",
+    "change.events.index.format",
+];
+
+/// Where a sink writes.
+#[derive(Default)]
+struct Destination {
+    /// As `host:port`. Empty if the URL has a reference.
+    servers: BTreeSet<String>,
+    /// The PostgreSQL database.
+    database: String,
+    /// The schema or MySQL database of an unqualified table. `None` for a search engine.
+    container: Option<String>,
+}
+
+/// `tables` are those of the verification, and `name` is the one whose extra keys are to be deleted. The error names no
+/// other connector, because the caller may not be allowed to view it.
+pub(in crate::verifications) fn check_sole_writer(
+    state: &ClusterState,
+    source: &str,
+    sink: Option<&str>,
+    tables: &[TableVerification],
+    name: &str,
+) -> Result<(), String> {
+    let table = tables.iter().find(|table| table.table == name);
+    let (TableVerification { topic, target, .. }, own) = table
+        .zip(state.connector(source))
+        .ok_or("the table is not part of the verification")?;
+    let own_sink = sink
+        .and_then(|sink| state.connector(sink))
+        .filter(|_| !target.is_empty());
+    for other_name in state.list().filter(|other| other.as_str() != source) {
+        let Some(other) = state.connector(other_name.as_str()) else {
+            continue;
+        };
+        let is_own_sink = sink == Some(other_name.as_str());
+        let is_foreign = |read: &&str| {
+            let is_own = || own.topics.contains(*read) || tables.iter().any(|table| table.topic == *read);
+            read != topic && !(is_own_sink && is_own())
+        };
+        let writes_target = |sink: &Connector| {
+            topics_of(other)
+                .filter(is_foreign)
+                .any(|read| may_write(&other.config, read, &sink.config, target))
+        };
+        let shared = if other.kind == ConnectorKind::Source {
+            let is_shared = other.topics.contains(topic) && !is_predecessor(other, own);
+            is_shared.then(|| format!("topic \"{topic}\" also has the records of another source"))
+        } else {
+            let writer = if is_own_sink { "source" } else { "sink" };
+            own_sink
+                .is_some_and(writes_target)
+                .then(|| format!("\"{target}\" may also have the rows of another {writer}"))
+        };
+        if let Some(shared) = shared {
+            return Err(format!(
+                "{shared}, which count as extra, so none was deleted; delete the stale rows yourself, or remove that \
+                 connector if its rows are not needed"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Whether `own` has taken over from `other`, whose records are then from the same tables.
+fn is_predecessor(other: &Connector, own: &Connector) -> bool {
+    const KEY: &str = "topic.prefix";
+    other.target == TargetState::Stopped && value(&other.config, KEY) == value(&own.config, KEY)
+}
+
+fn topics_of(sink: &Connector) -> impl Iterator<Item = &str> {
+    list(&sink.config, "topics").chain(sink.topics.iter().map(String::as_str))
+}
+
+/// Whether the sink `other` may write the records of `topic` to the table or index `target` of the sink `own`.
+fn may_write(other: &ConnectorConfig, topic: &str, own: &ConnectorConfig, target: &str) -> bool {
+    let Some((there, here)) = Destination::from_config(other).zip(Destination::from_config(own)) else {
+        return false;
+    };
+    let is_known = !there.servers.is_empty() && !here.servers.is_empty();
+    if there.container.is_some() != here.container.is_some()
+        || (is_known && (there.servers.is_disjoint(&here.servers) || there.database != here.database))
+    {
+        return false;
+    }
+    let name = target_of(other, topic);
+    there
+        .qualify(&name)
+        .into_iter()
+        .zip(here.qualify(target))
+        .all(|(pattern, part)| part == ANY || may_equal(pattern, part))
+}
+
+impl Destination {
+    /// Returns `None` unless the sink writes to a database or a search engine.
+    fn from_config(config: &ConnectorConfig) -> Option<Self> {
+        let url = value(config, "connection.url")?;
+        let (address, query) = url.split_once('?').unwrap_or((url, ""));
+        let is_jdbc = class(config).contains("jdbc");
+        if address.contains("${") {
+            return Some(Self {
+                container: is_jdbc.then(|| ANY.to_owned()),
+                ..Self::default()
+            });
+        }
+        let (scheme, rest) = address.split_once("://").unwrap_or(("", address));
+        let (hosts, path) = rest
+            .split_once('/')
+            .filter(|_| is_jdbc && !scheme.is_empty())
+            .unwrap_or((rest, ""));
+        let (port, database, container) = if scheme.ends_with("postgresql") {
+            let schemas = query
+                .split('&')
+                .find_map(|pair| pair.strip_prefix("currentSchema="));
+            let schemas = schemas
+                .or(value(config, "connection.currentSchema"))
+                .unwrap_or("public");
+            (
+                5432,
+                path,
+                Some(if schemas.contains([',', '%', '$']) {
+                    ANY
+                } else {
+                    schemas
+                }),
+            )
+        } else if is_jdbc {
+            (3306, "", Some(path))
+        } else {
+            (if scheme == "https" { 443 } else { 80 }, "", None)
+        };
+        let server = |host: &str| {
+            let host = host
+                .trim()
+                .trim_end_matches('/')
+                .rsplit(['/', '@'])
+                .next()
+                .unwrap_or_default();
+            let host = host
+                .to_lowercase()
+                .replace("127.0.0.1", "localhost")
+                .replace("[::1]", "localhost");
+            if host.contains(':') && !host.ends_with(']') {
+                host
+            } else {
+                format!("{host}:{port}")
+            }
+        };
+        Some(Self {
+            servers: hosts.split(',').map(server).collect(),
+            database: database.to_owned(),
+            container: container.map(str::to_owned),
+        })
+    }
+
+    /// Returns the container and the table.
+    fn qualify<'a>(&'a self, name: &'a str) -> [&'a str; 2] {
+        let Some(default) = self.container.as_deref() else {
+            return ["", name];
+        };
+        let mut parts = name.rsplit('.');
+        let table = parts.next().unwrap_or_default();
+        [
+            parts
+                .next()
+                .unwrap_or(if name.starts_with(ANY) { ANY } else { default }),
+            table,
+        ]
+    }
+}
+
+/// The name of a topic's table or index, in which [`ANY`] stands for the unknown parts.
+fn target_of(config: &ConnectorConfig, topic: &str) -> String {
+    let mut routed = route(config, topic).unwrap_or_else(|| ANY.to_owned());
+    let mut mappings = MAPPING_KEYS
+        .iter()
+        .flat_map(|key| list(config, key))
+        .filter_map(|entry| entry.split_once(':'));
+    if let Some((_, name)) = mappings.find(|(from, _)| from.trim() == routed) {
+        return name.trim().to_owned();
+    }
+    if class(config).starts_with("io.debezium.") || value(config, "table.name.normalize") == Some("true") {
+        routed = routed.replace('.', "_");
+    }
+    // A CDC topic is `PREFIX.SCHEMA.TABLE`.
+    let (schema, table) = match Vec::from_iter(without_hash(topic).split('.'))[..] {
+        [.., _, schema, table] => (schema, table),
+        _ => (ANY, ANY),
+    };
+    let format = FORMAT_KEYS
+        .iter()
+        .find_map(|key| value(config, key))
+        .unwrap_or("${topic}")
+        .replace(['"', '`'], "");
+    let mut pieces = format.split("${");
+    let mut name = pieces.next().unwrap_or_default().to_owned();
+    for (placeholder, after) in pieces.filter_map(|piece| piece.split_once('}')) {
+        name += match placeholder {
+            "topic" => &routed,
+            "source.schema" => schema,
+            "source.table" => table,
+            _ => ANY,
+        };
+        name += after;
+    }
+    name
+}
+
+/// The topic after the sink's transforms, if their settings determine it.
+fn route(config: &ConnectorConfig, topic: &str) -> Option<String> {
+    list(config, "transforms").try_fold(topic.to_owned(), |topic, alias| {
+        let setting = |key: &str| value(config, &format!("transforms.{alias}.{key}"));
+        let class = setting("type")?;
+        if class.ends_with("RegexRouter") && setting("predicate").is_none() {
+            let pattern = Pattern::compile(setting("regex")?).ok()?;
+            return Some(
+                pattern
+                    .replace_full_match(&topic, setting("replacement")?)
+                    .ok()?
+                    .unwrap_or(topic),
+            );
+        }
+        let is_known = ["org.apache.kafka.", "io.debezium.", "io.confluent."]
+            .iter()
+            .any(|package| class.starts_with(package));
+        (is_known && !class.contains("Router") && !class.contains("Topic")).then_some(topic)
+    })
+}
+
+/// Ignores case and the characters that topics and sinks replace.
+fn may_equal(pattern: &str, name: &str) -> bool {
+    let fold = |text: &str| {
+        text.replace(|letter: char| !letter.is_ascii_alphanumeric(), "_")
+            .to_ascii_lowercase()
+    };
+    let name = fold(name);
+    match pattern.split_once(ANY).zip(pattern.rsplit_once(ANY)) {
+        Some(((start, _), (_, end))) => name.starts_with(&fold(start)) && name.ends_with(&fold(end)),
+        None => name == fold(pattern),
+    }
+}
+
+fn class(config: &ConnectorConfig) -> String {
+    value(config, "connector.class")
+        .unwrap_or_default()
+        .to_lowercase()
+}
+
+fn value<'a>(config: &'a ConnectorConfig, key: &str) -> Option<&'a str> {
+    config.get(key).map(str::trim).filter(|value| !value.is_empty())
+}
+
+fn list<'a>(config: &'a ConnectorConfig, key: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+    value(config, key)
+        .into_iter()
+        .flat_map(|list| list.split(','))
+        .map(str::trim)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn sink(settings: &str) -> ConnectorConfig {
+        let all =
+            format!("connector.class=JdbcSink connection.url=jdbc:postgresql://localhost/copy {settings}");
+        all.split(' ').filter_map(|pair| pair.split_once('=')).collect()
+    }
+
+    #[test]
+    fn table_is_shared_only_by_a_sink_that_may_have_its_database_and_name() {
+        let router = "transforms=r transforms.r.type=RegexRouter transforms.r.regex=eu-(.*) transforms.r.replacement=$1";
+        let copy = "table.name.format=${source.schema}.${source.table}";
+        for (settings, topic, is_shared) in [
+            ("", "orders", true),
+            ("", "users", false),
+            ("table.name.format=Orders", "users", true),
+            ("topics.to.tables.mapping=users:orders", "users", true),
+            (copy, "eu.public.orders", true),
+            (copy, "eu.sales.orders", false),
+            (router, "eu-orders", true),
+            (router, "eu-users", false),
+            ("transforms=r transforms.r.type=com.example.Own", "users", true),
+            (
+                "transforms=r transforms.r.type=com.example.Own table.name.format=eu_${topic}",
+                "users",
+                false,
+            ),
+            (
+                "connection.url=jdbc:postgresql://a,127.0.0.1:5432/copy?ssl=true",
+                "orders",
+                true,
+            ),
+            (
+                "connection.url=jdbc:postgresql://localhost/other",
+                "orders",
+                false,
+            ),
+            ("connection.url=jdbc:postgresql://other/copy", "orders", false),
+            (
+                "connection.url=jdbc:postgresql://localhost/copy?currentSchema=eu",
+                "orders",
+                false,
+            ),
+            ("connection.url=${env:URL}", "orders", true),
+            (
+                "connection.url=${env:URL} connector.class=ElasticsearchSink",
+                "orders",
+                false,
+            ),
+        ] {
+            assert_eq!(
+                may_write(&sink(settings), topic, &sink(""), "public.orders"),
+                is_shared,
+                "{settings} {topic}"
+            );
+        }
+    }
+
+    #[test]
+    fn index_is_shared_only_under_its_whole_name() {
+        let [one, both] = ["http://b:9200/", "http://a:9200,http://b:9200"]
+            .map(|url| sink(&format!("connector.class=ElasticsearchSink connection.url={url}")));
+        assert!(may_write(&both, "EU.public.orders", &one, "eu.public.orders"));
+        assert!(!may_write(&both, "us.public.orders", &one, "eu.public.orders"));
+    }
+}

@@ -1,0 +1,158 @@
+//! Finds the captured tables that the server may hide. It lists no table on which the user has no privilege, although the
+//! binlog has that table's changes. A database that only a pattern matches cannot be found if all its tables are hidden.
+
+use std::collections::BTreeSet;
+
+use towpath_cdc::TableId;
+use towpath_connect::{ConfigMap, Result};
+use towpath_mysql_wire::quote_identifier;
+
+use crate::database::Database;
+use crate::snapshot::tables::{is_table_missing, lock_definition, quoted};
+use crate::validation::is_denied;
+
+/// Stands for all tables of a database. A query for it is denied unless the user may read the whole database.
+const ANY_TABLE: &str = "*";
+
+/// An entry of an include list. `None` stands for a pattern.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Included {
+    database: Option<String>,
+    table: Option<String>,
+}
+
+pub(super) fn included(config: &ConfigMap) -> Vec<Included> {
+    let entries = |key| {
+        config
+            .get(key)
+            .unwrap_or_default()
+            .split(',')
+            .map(str::trim)
+            .filter(|entry| !entry.is_empty())
+    };
+    let mut included: Vec<_> = entries("table.include.list").map(parse).collect();
+    if included.is_empty() {
+        included.push(Included::default());
+        included.extend(entries("database.include.list").map(|entry| Included {
+            database: literal(entry),
+            table: None,
+        }));
+    }
+    included
+}
+
+fn parse(entry: &str) -> Included {
+    // `kcctl replicate` starts each entry with a lookahead for its exclusions.
+    let entry = entry.rsplit_once("$)").map_or(entry, |(_, rest)| rest);
+    let entry = entry.trim_start_matches('^').trim_end_matches('$');
+    let parts = [r"\.", "[.]", "."]
+        .into_iter()
+        .find_map(|dot| entry.split_once(dot));
+    match parts {
+        // In `shop.*`, the dot is part of a pattern that may also extend the database's name.
+        Some((database, table)) if !table.starts_with(['*', '+']) => Included {
+            database: literal(database),
+            table: literal(table),
+        },
+        Some(_) | None => Included::default(),
+    }
+}
+
+fn literal(expression: &str) -> Option<String> {
+    let is_plain = |character: char| character.is_alphanumeric() || matches!(character, '_' | '-');
+    (!expression.is_empty() && expression.chars().all(is_plain)).then(|| expression.to_owned())
+}
+
+/// The included names that `visible` does not account for. The include lists ignore case.
+fn candidates(included: &[Included], visible: &[TableId]) -> BTreeSet<TableId> {
+    let databases: BTreeSet<&String> = visible.iter().map(|id| &id.namespace).collect();
+    let known: BTreeSet<String> = visible.iter().map(|id| id.to_string().to_lowercase()).collect();
+    let mut found = BTreeSet::new();
+    for Included { database, table } in included {
+        let is_named = |name: &&String| database.as_ref().is_none_or(|own| own.eq_ignore_ascii_case(name));
+        let mut named: Vec<&String> = databases.iter().copied().filter(is_named).collect();
+        if named.is_empty() {
+            named.extend(database);
+        }
+        found.extend(named.into_iter().map(|namespace| TableId {
+            namespace: namespace.clone(),
+            name: table.as_deref().unwrap_or(ANY_TABLE).to_owned(),
+        }));
+    }
+    found.retain(|id| !known.contains(&id.to_string().to_lowercase()));
+    found
+}
+
+/// Returns each name that may be hidden, with the reason and the fix. The server checks the privilege before it looks
+/// for a table, so this needs no interpretation of grants and roles.
+pub(super) async fn find(
+    database: &mut Database,
+    included: &[Included],
+    visible: &[TableId],
+) -> Result<Vec<(String, String)>> {
+    let (settings, connection) = (&database.settings, &mut database.connection);
+    let account = connection
+        .query_value("SELECT CURRENT_USER()")
+        .await?
+        .unwrap_or_default();
+    let (user, host) = account.rsplit_once('@').unwrap_or((&account, "%"));
+    let [user, host] = [user, host].map(|part| part.replace('\'', "''"));
+    let mut hidden = Vec::new();
+    for id in candidates(included, visible) {
+        let (is_captured, object) = match id.name.as_str() {
+            ANY_TABLE => (
+                settings.captures_database(&id.namespace),
+                format!("{}.*", quote_identifier(&id.namespace)),
+            ),
+            _ => (
+                settings.captures(&id) && !settings.common.signals.is_table(&id),
+                quoted(&id),
+            ),
+        };
+        if !is_captured {
+            continue;
+        }
+        match connection.query(&lock_definition(&id)).await {
+            Err(error) if is_denied(&error) => {
+                let reason = format!(
+                    "the server hides any table that the user may not read; run `GRANT SELECT ON {object} TO \
+                     '{user}'@'{host}';`, or name the tables to verify"
+                );
+                hidden.push((id.to_string(), reason));
+            }
+            Err(error) if !is_table_missing(&error) => return Err(error.into()),
+            Ok(_) | Err(_) => {}
+        }
+    }
+    Ok(hidden)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hidden_candidates_are_unlisted_names_and_databases_with_a_table_pattern() {
+        let visible = [TableId {
+            namespace: "Shop".to_owned(),
+            name: "a".to_owned(),
+        }];
+        for (key, list, expected) in [
+            ("table", "shop.A", ""),
+            ("table", r"(?-i)(?!(?:.*\.old)$)Shop\.a", ""),
+            ("table", r"shop.a, ^shop\.b$, crm[.].*", "Shop.b crm.*"),
+            ("table", "sh.*", "Shop.*"),
+            ("table", "", "Shop.*"),
+            ("database", "shop,crm", "Shop.* crm.*"),
+        ] {
+            let mut config = ConfigMap::new();
+            config.insert(format!("{key}.include.list"), list);
+            let found = candidates(&included(&config), &visible);
+            assert_eq!(
+                Vec::from_iter(found.iter().map(TableId::to_string)).join(" "),
+                expected,
+                "{list}"
+            );
+        }
+    }
+}
