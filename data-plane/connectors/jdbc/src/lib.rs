@@ -28,6 +28,7 @@ mod statement;
 mod table;
 mod task;
 mod types;
+mod unread;
 mod url;
 mod validation;
 mod work;

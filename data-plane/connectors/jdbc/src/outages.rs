@@ -1,5 +1,5 @@
 //! Tracks which tables are temporarily unreadable, and why. The reader records outages, and `poll` reports them while
-//! they last. Also keeps the notices about open transactions.
+//! they last. Also keeps the notices about open transactions, and the findings about unread rows.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -25,6 +25,8 @@ struct State {
     errors: BTreeMap<String, (Instant, Arc<DbError>)>,
     /// What is wrong with the check for open transactions, by table or query.
     notices: BTreeMap<String, &'static str>,
+    /// The findings about rows that are not read, by table or query.
+    unread: BTreeMap<String, Vec<Finding>>,
 }
 
 impl Outages {
@@ -48,6 +50,10 @@ impl Outages {
             Some(notice) => notices.insert(source.to_owned(), notice),
             None => notices.remove(source),
         };
+    }
+
+    pub(crate) fn set_unread(&self, source: &str, findings: Vec<Finding>) {
+        self.lock().unread.insert(source.to_owned(), findings);
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -83,7 +89,8 @@ impl Outages {
             )
             .with_key("open.transactions.wait.ms")
         });
-        failing.into_iter().chain(notices).collect()
+        let unread = state.unread.values().flatten().take(MAX_NOTICES).cloned();
+        failing.into_iter().chain(unread).chain(notices).collect()
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

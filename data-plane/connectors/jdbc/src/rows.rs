@@ -87,6 +87,8 @@ pub(crate) struct RowSink {
     /// The timestamp of the latest row, even if that row could not be converted.
     newest: Option<Moment>,
     outages: Outages,
+    /// The number of rows so far, if they are only counted.
+    count: Option<usize>,
 }
 
 impl RowSink {
@@ -113,6 +115,7 @@ impl RowSink {
             delivered: None,
             newest: None,
             outages: Outages::default(),
+            count: None,
         }
     }
 
@@ -126,6 +129,16 @@ impl RowSink {
     pub(crate) fn with_outages(mut self, outages: &Outages) -> Self {
         self.outages = outages.clone();
         self
+    }
+
+    /// Counts the rows instead of converting and delivering them.
+    pub(crate) fn counting(mut self) -> Self {
+        self.count = Some(0);
+        self
+    }
+
+    pub(crate) fn has_counted_rows(&self) -> bool {
+        self.count.is_some_and(|count| count > 0)
     }
 
     /// Returns a new `RowSink` that holds no rows and has this one's settings, route, cursor and current position.
@@ -155,6 +168,9 @@ impl RowSink {
 
     /// Sets the result's columns. Call this before the first row.
     pub(crate) fn begin(&mut self, columns: &[Column]) -> Result<(), DbError> {
+        if self.count.is_some() {
+            return Ok(());
+        }
         self.warn_of_decimals(columns);
         let mapping = &self.settings.mapping;
         let fields = self.memory.fields(columns, mapping);
@@ -204,6 +220,10 @@ impl RowSink {
 
     /// Adds a row. If the batch is now full, it is returned and must be delivered before the next row.
     pub(crate) fn push(&mut self, row: &mut impl Row) -> Result<Option<Batch>, DbError> {
+        if let Some(count) = &mut self.count {
+            *count += 1;
+            return Ok(None);
+        }
         let timestamp = self.timestamp_of(row)?;
         self.newest = timestamp;
         let values = self.values_of(row)?;

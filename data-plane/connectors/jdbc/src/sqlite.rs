@@ -211,6 +211,10 @@ fn read_rows(
     let failed = |error| while_running(error, display_url);
     define_moments(db, *sink.temporal(), precision).map_err(failed)?;
     let mut prepared = db.prepare(&statement.sql).map_err(failed)?;
+    // `VACUUM INTO` would create a file anywhere, such as in a plugin folder.
+    if !prepared.readonly() {
+        return Err(failed(rusqlite::Error::InvalidQuery));
+    }
     let binds = statement.binds.iter().map(|bind| match bind {
         Bind::Integer(number) => RawValue::Integer(*number),
         Bind::Moment(moment) => RawValue::Integer(moment.micros()),

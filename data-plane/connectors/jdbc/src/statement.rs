@@ -8,6 +8,7 @@ use crate::offset::Position;
 use crate::rows::Cursor;
 use crate::settings::{InitialTimestamp, Settings};
 use crate::table::TableId;
+use crate::unread::Unread;
 
 /// A bind parameter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,6 +79,26 @@ pub(crate) fn without_rows(settings: &Settings, table: Option<&TableId>) -> Stat
         binds: Vec::new(),
         table: table.map(|table| table_name(settings, table)),
     }
+}
+
+/// Builds a statement that returns one of the unread rows, if there are any.
+pub(crate) fn first_unread(
+    settings: &Settings,
+    table: Option<&TableId>,
+    cursor: &Cursor,
+    unread: Unread,
+) -> Statement {
+    let (mut statement, names) = (without_rows(settings, table), Names::new(settings, cursor));
+    let condition = match unread {
+        Unread::WithoutTimestamp => "IS NULL".to_owned(),
+        Unread::After(moment) => format!("> {}", names.moment(&mut statement, moment)),
+    };
+    statement.sql = format!(
+        "{} WHERE {} {condition} LIMIT 1",
+        from(settings, table),
+        names.time
+    );
+    statement
 }
 
 fn from(settings: &Settings, table: Option<&TableId>) -> String {

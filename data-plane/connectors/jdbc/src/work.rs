@@ -23,6 +23,7 @@ use crate::session::Session;
 use crate::settings::{InitialTimestamp, Settings};
 use crate::statement::{self, Range};
 use crate::table::TableId;
+use crate::unread::{self, Unread};
 
 /// The timeout for fetching the database's time or a table's description.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(60);
@@ -40,6 +41,8 @@ pub(crate) struct Reading {
     fence: Fence,
     /// Whether the check for open transactions has failed and a warning was logged.
     is_blind: bool,
+    /// When a search last found no unread rows.
+    complete_at: Option<Instant>,
     /// When the next read is due; `None` before the first read.
     pub(crate) due: Option<Instant>,
     /// Whether the last read left rows unread, for example behind an open transaction.
@@ -60,6 +63,7 @@ impl Reading {
             cursor: None,
             fence: Fence::default(),
             is_blind: false,
+            complete_at: None,
             due: None,
             has_more: false,
             is_read_in_run: false,
@@ -191,7 +195,52 @@ impl Work {
             }
             (Err(error), _) => return Err(error),
         }
+        self.find_unread(session, index, &cursor).await?;
         Ok(again.or(continues.then_some(Duration::ZERO)))
+    }
+
+    /// Reports the rows that a timestamp mode does not read.
+    async fn find_unread(
+        &mut self,
+        session: &mut dyn Session,
+        index: usize,
+        cursor: &Cursor,
+    ) -> Result<(), DbError> {
+        let is_recent = self.readings[index]
+            .complete_at
+            .is_some_and(|at| at.elapsed() < unread::INTERVAL);
+        if cursor.timestamps.is_empty() || is_recent {
+            return Ok(());
+        }
+        let (settings, reading) = (&self.settings, &mut self.readings[index]);
+        let (table, route) = (reading.table.as_ref(), &reading.route);
+        // The read may have taken hours, so ask for the time again.
+        let columns = statement::without_rows(settings, table);
+        let now = session.now(&settings.temporal, &columns, &cursor.timestamps);
+        let now = within(&settings.connection, METADATA_TIMEOUT, now).await?;
+        let mut searches = vec![Unread::in_future(now)];
+        if table.is_none() || !settings.progress.validate_non_null {
+            searches.push(Unread::WithoutTimestamp);
+        }
+        let mut findings = Vec::new();
+        for unread in searches {
+            let statement = statement::first_unread(settings, table, cursor, unread);
+            let sink = RowSink::new(
+                settings,
+                route,
+                cursor.clone(),
+                reading.position,
+                self.out.clone(),
+            );
+            let (sink, result) = session.read(statement, sink.counting()).await;
+            result?;
+            if sink.has_counted_rows() {
+                findings.push(unread.finding(&route.source, &cursor.timestamps));
+            }
+        }
+        reading.complete_at = findings.is_empty().then(Instant::now);
+        self.outages.set_unread(&route.source, findings);
+        Ok(())
     }
 
     async fn cursor(&mut self, session: &mut dyn Session, index: usize) -> Result<Cursor, DbError> {

@@ -4,8 +4,8 @@ use chrono::{Offset, TimeZone};
 use towpath_connect::Value;
 use towpath_testkit::Services;
 
-use crate::databases::{MariaDb, Postgres, Sqlite, mysql_service};
-use crate::pipeline::{AIVEN, CONFLUENT, Pipeline, config, field, ids};
+use crate::databases::{AnyDatabase, MariaDb, Postgres, Sqlite, mysql_service};
+use crate::pipeline::{AIVEN, CONFLUENT, DEADLINE, Pipeline, config, field, ids};
 
 const TIMESTAMP: [(&str, &str); 2] = [("mode", "timestamp"), ("timestamp.column.name", "at")];
 
@@ -42,6 +42,41 @@ async fn timestamp_modes_read_pre_epoch_rows_and_skip_zero_dates() {
                 pipeline.stop().await;
             }
         }
+    }
+}
+
+#[tokio::test]
+async fn rows_with_a_null_or_future_timestamp_are_reported_until_they_are_corrected() {
+    for db in AnyDatabase::create_all().await {
+        let kind = if matches!(db, AnyDatabase::MariaDb(_)) {
+            "DATETIME"
+        } else {
+            "TIMESTAMP"
+        };
+        db.run(&format!(
+            "CREATE TABLE t (id INTEGER PRIMARY KEY, at {kind}); \
+             INSERT INTO t VALUES (1, '2024-01-01 00:00:00'), (2, NULL), (3, '2200-01-01 00:00:00')"
+        ))
+        .await;
+        let entries = [TIMESTAMP[0], TIMESTAMP[1], ("validate.non.null", "false")];
+        let mut pipeline = Pipeline::start(&config(&db.url(), &entries)).await;
+        for (id, expected) in [(1, &["future", "without"][..]), (2, &["future"]), (3, &[])] {
+            if id > 1 {
+                db.run(&format!("UPDATE t SET at = CURRENT_TIMESTAMP WHERE id = {id}"))
+                    .await;
+            }
+            assert_eq!(ids(&pipeline.take(1).await), [id]);
+            let reported = async {
+                while pipeline.tasks[0].findings().len() != expected.len() {
+                    assert!(pipeline.poll().await.unwrap().is_empty());
+                }
+            };
+            tokio::time::timeout(DEADLINE, reported).await.unwrap();
+            for (finding, word) in pipeline.tasks[0].findings().iter().zip(expected) {
+                assert!(finding.message.contains(word), "{finding}");
+            }
+        }
+        pipeline.stop().await;
     }
 }
 
