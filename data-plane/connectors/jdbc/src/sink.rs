@@ -2,6 +2,7 @@
 //! `layout` map a schema to columns; `tables` and `ddl` create missing tables and columns; `batch` groups rows; and
 //! `writer` writes them through each database's `Store`. For change events, `capacity` checks that values fit their
 //! columns, `evolution` alters columns and keys, and `source_types` keeps the column types of the source.
+//! `offsets` keeps positions in the database, and `locks` and `parking` keep a locked table from stopping the others.
 //! `debezium` adapts the sink to Debezium's class, and `verify` reads the tables back for `kcctl verify`.
 
 mod batch;
@@ -16,11 +17,15 @@ mod evolution;
 mod json;
 mod key_mark;
 mod layout;
+mod locks;
 mod naming;
+mod new_columns;
 mod offsets;
+mod parking;
 mod plan;
 mod reading;
 mod retries;
+mod rounding;
 pub(crate) mod settings;
 pub(crate) mod source_types;
 pub(crate) mod store;

@@ -10,6 +10,7 @@ use towpath_connect::{ConfigDef, ConfigMap, ParsedConfig};
 use crate::Flavour;
 use crate::error::DbError;
 use crate::keys;
+use crate::keys::choices::Isolation;
 use crate::session;
 use crate::settings;
 use crate::settings::checks::KeyError;
@@ -82,9 +83,11 @@ fn parse_valid_keys(
 }
 
 async fn check_database(parsed: &ParsedConfig, config: &ConfigMap, results: &mut [KeyResult]) {
-    let Some(connection) = settings::connection(parsed, config) else {
+    let Some(mut connection) = settings::connection(parsed, config) else {
         return;
     };
+    // The level is a session setting, which would stay on a pooler's connection.
+    connection.isolation = Isolation::Default;
     let query = settings::query(parsed);
     let conversation = async {
         let mut session = session::open(&connection)

@@ -7,8 +7,10 @@ pub mod schema_names;
 mod setting_error;
 pub mod slots;
 pub mod spelling;
+mod target_check;
 mod values;
 
 pub use setting_error::SettingError;
+pub use target_check::TargetCheck;
 pub use towpath_backoff::{Backoff, Jitter};
 pub use values::{ConnectorClass, Values};

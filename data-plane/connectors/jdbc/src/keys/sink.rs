@@ -35,6 +35,7 @@ pub(crate) const TRUNCATE_EVENTS: &str = "change.events.truncate";
 pub(crate) const SINGLE_SOURCE: &str = "change.events.single.source";
 pub(crate) const SOURCE_TYPES: &str = "change.events.source.types";
 pub(crate) const RELOAD: &str = "change.events.reload";
+pub(crate) const ROUNDING: &str = "change.events.rounding";
 
 pub(super) const MAX_RETRIES_DOC: &str = "How often a batch is retried after a missing table or column, a foreign key violation or a rejected \
      statement. An unavailable or busy database is retried indefinitely.";
@@ -124,7 +125,7 @@ pub(super) fn extensions() -> Vec<ConfigKey> {
     keys
 }
 
-fn change_events() -> [ConfigKey; 6] {
+fn change_events() -> [ConfigKey; 7] {
     [
         flag(UNWRAP_EVENTS, true)
             .low()
@@ -148,7 +149,7 @@ fn change_events() -> [ConfigKey; 6] {
             .titled(Width::Short, "One Source per Table")
             .doc(
                 "Declares that each table copies one source table through a topic with one partition. Truncations and \
-                 key changes need this where the sink cannot verify it, such as with several tasks.",
+                 key changes need this where the sink cannot verify it.",
             ),
         flag(SOURCE_TYPES, false)
             .titled(Width::Short, "Keep Source Types")
@@ -162,6 +163,11 @@ fn change_events() -> [ConfigKey; 6] {
                 "Declares that the source connector has `auto.backfill=true`. The sink then adds columns without defaults \
                  and, with `offsets.table`, empties a table if the source replays events with a key that its rows cannot take.",
             ),
+        choice(ROUNDING, &["auto", "allow", "reject"])
+            .low()
+            .titled(Width::Short, "Round Values")
+            .doc("Whether a column may round a change event's number or time. `allow` and `reject` decide for all columns; \
+                 `auto` allows and reports it in those that you defined."),
     ]
 }
 

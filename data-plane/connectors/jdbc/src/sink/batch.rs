@@ -38,6 +38,8 @@ pub(crate) struct Batch {
     pub(crate) refused: Vec<Refused>,
     /// The columns to widen, as indexes into their targets. Unless this is empty, the batch must not be written.
     pub(crate) narrow: Vec<(Arc<Target>, usize)>,
+    /// The columns that will round a value.
+    pub(crate) rounded: Vec<(Arc<Target>, usize)>,
 }
 
 impl Batch {
@@ -56,6 +58,7 @@ impl Batch {
             row: Vec::new(),
             reduced: HashMap::default(),
             narrow: Vec::new(),
+            rounded: Vec::new(),
         };
         let mut refused = Vec::new();
         for (index, record, plan) in records {
@@ -81,6 +84,7 @@ impl Batch {
             steps,
             refused,
             narrow: filling.narrow,
+            rounded: filling.rounded,
         }
     }
 }
@@ -99,6 +103,7 @@ struct Filling<'s> {
     /// Cached targets with some columns removed. Rows share a statement only if they share the same `Arc<Target>`.
     reduced: HashMap<(*const Target, Vec<usize>), Arc<Target>>,
     narrow: Vec<(Arc<Target>, usize)>,
+    rounded: Vec<(Arc<Target>, usize)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -150,7 +155,7 @@ impl Filling<'_> {
         Arc::clone(reduced.or_insert_with_key(|(_, columns)| Arc::new(target.without(columns))))
     }
 
-    /// Rejects the row if the database would change one of its values, unless that column can be widened.
+    /// Rejects the row if the database would change one of its values, unless that column can be widened or may round.
     fn check_values(&mut self, target: &Arc<Target>) -> Result<(), RejectionReason> {
         for (index, (column, cell)) in target.columns.iter().zip(&self.row).enumerate() {
             let evolves = self.settings.events.evolves;
@@ -165,13 +170,17 @@ impl Filling<'_> {
                     can_widen
                 }
             };
-            if !can_widen {
-                return Err(does_not_fit(target, column, self.settings));
-            }
+            let columns = if can_widen {
+                &mut self.narrow
+            } else if column.check.as_ref().is_some_and(|check| check.rounds(cell)) {
+                &mut self.rounded
+            } else {
+                return Err(does_not_fit(target, column, cell, self.settings));
+            };
             let is_listed =
                 |(other, listed): &(Arc<Target>, usize)| Arc::ptr_eq(other, target) && *listed == index;
-            if !self.narrow.iter().any(is_listed) {
-                self.narrow.push((Arc::clone(target), index));
+            if !columns.iter().any(is_listed) {
+                columns.push((Arc::clone(target), index));
             }
         }
         Ok(())
@@ -314,13 +323,21 @@ fn unchanged_in_event(target: &Target, place: Place<'_>, plan: &Plan) -> Result<
     }
 }
 
-fn does_not_fit(target: &Target, column: &TargetColumn, settings: &SinkSettings) -> RejectionReason {
+fn does_not_fit(
+    target: &Target,
+    column: &TargetColumn,
+    cell: &Cell,
+    settings: &SinkSettings,
+) -> RejectionReason {
     let wider = column.check.as_ref().and_then(|check| check.wider.as_ref());
     let wider = wider.and_then(|kind| Ddl::new(settings).sql_type(&column.name, kind, None).ok());
-    let advice = match wider.or_else(|| Some(column.limit.as_ref()?.wider.clone())) {
+    let mut advice = match wider.or_else(|| Some(column.limit.as_ref()?.wider.clone())) {
         Some(wider) => format!("change its type to {wider}, or set `change.events.evolve` to `true`"),
         None => "give the column a wider type".to_owned(),
     };
+    if column.check.as_ref().is_some_and(|check| check.could_round(cell)) {
+        advice.push_str(". To round such values, set `change.events.rounding=allow`");
+    }
     format!(
         "has a value that column \"{}\" of table \"{}\" cannot store exactly as {}; {advice}",
         column.name, target.table, column.declared

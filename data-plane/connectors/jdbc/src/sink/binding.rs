@@ -4,6 +4,7 @@ use super::capacity::Check;
 use super::cell::Kind;
 use super::layout::Field;
 use super::reading::{FieldType, Reading};
+use super::rounding;
 use super::settings::SinkSettings;
 use super::source_types::limits::Limit;
 use super::source_types::{self, values};
@@ -30,6 +31,9 @@ pub(crate) fn bind(settings: &SinkSettings, wanted: Wanted<'_>, number: usize, f
             };
             if layout.is_event {
                 adapt_to_events(settings.database(), facts, &mut target, layout.is_key(index));
+            }
+            if let Some(check) = &mut target.check {
+                check.may_round = rounding::is_allowed(settings, check, layout.is_key(index));
             }
             if let Some(copied) = field.copied.as_ref().filter(|_| !facts.is_view()) {
                 target.limit = Limit::new(column, copied, &target.field_type.kind).map(Box::new);

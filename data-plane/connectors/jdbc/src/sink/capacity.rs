@@ -52,6 +52,8 @@ pub(crate) struct Check {
     /// Whether the field's type differs from the column's in more than size. Such a column is altered even if the
     /// values fit, because a later conversion would change them: a `real` 0.1 becomes 0.10000000149011612.
     pub(crate) is_other_type: bool,
+    /// Whether `change.events.rounding` lets this column round.
+    pub(crate) may_round: bool,
 }
 
 impl Check {
@@ -62,6 +64,7 @@ impl Check {
         Some(Self {
             wider: capacity.wider(kind, database),
             is_other_type: capacity.is_other_type(kind, database),
+            may_round: false,
             capacity,
             database,
         })
@@ -69,6 +72,32 @@ impl Check {
 
     pub(crate) fn accepts(&self, cell: &Cell) -> bool {
         self.capacity.holds(cell, self.database)
+    }
+
+    /// Whether a value that the column cannot store exactly is written anyway. The database rejects an overflow.
+    pub(crate) fn rounds(&self, cell: &Cell) -> bool {
+        self.may_round && self.could_round(cell)
+    }
+
+    pub(crate) fn could_round(&self, cell: &Cell) -> bool {
+        self.capacity.can_round(cell)
+    }
+
+    /// Whether the column has a precision that `auto.create` never chooses for a Connect type.
+    pub(crate) fn has_custom_precision(&self) -> bool {
+        let capacity = match &self.capacity {
+            Capacity::Array(element) => element.as_ref(),
+            other => other,
+        };
+        match (self.database, capacity) {
+            (Database::MySql, Capacity::Decimal(Some((MYSQL_PRECISION, _))) | Capacity::Timestamp(3)) => {
+                false
+            }
+            (_, Capacity::Time(digits) | Capacity::Timestamp(digits) | Capacity::Instant(digits)) => {
+                *digits < MICROS
+            }
+            (_, other) => matches!(other, Capacity::Decimal(Some(_)) | Capacity::Rounded(..)),
+        }
     }
 }
 
@@ -304,6 +333,22 @@ impl Capacity {
             }
             (Self::Uuid | Self::Array(_), _) => false,
             (Self::Date | Self::Time(_) | Self::Timestamp(_) | Self::Instant(_), _) => self.holds_time(cell),
+        }
+    }
+
+    /// Whether the value is a number for a numeric column, or a time for a temporal one.
+    fn can_round(&self, cell: &Cell) -> bool {
+        match (self, cell) {
+            (Self::Array(element), Cell::Array(cells)) => {
+                cells.iter().all(|cell| cell.is_null() || element.can_round(cell))
+            }
+            (Self::Time(_), Cell::Time(_))
+            | (Self::Date | Self::Timestamp(_) | Self::Instant(_), Cell::Moment(..)) => true,
+            (Self::Date | Self::Time(_) | Self::Timestamp(_) | Self::Instant(_), Cell::Text(text)) => {
+                text.starts_with(|c: char| c.is_ascii_digit())
+            }
+            (Self::Integer(_), Cell::Integer(_)) => false,
+            _ => (self.is_number() || matches!(self, Self::Rounded(..))) && digits_of(cell).is_some(),
         }
     }
 

@@ -10,6 +10,7 @@ use super::cell::Kind;
 use super::ddl::Ddl;
 use super::key_mark;
 use super::layout::{Field, Layout};
+use super::locks::LockWait;
 use super::settings::{InsertMode, SinkSettings};
 use super::store::{Fallback, Store, TableColumn, TableFacts, UniqueKey};
 use super::writer::{self, Pass};
@@ -19,14 +20,6 @@ use crate::table::TableId;
 
 /// The name of the MySQL user lock that tasks hold while they alter a table.
 const MYSQL_LOCK: &str = "'towpath.jdbc.sink.alter'";
-
-/// How long to wait for the other users of a table. Their new queries queue behind the waiting lock.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum LockWait {
-    Unlimited,
-    /// For an alteration that can be postponed. A timeout is [`DbError::Busy`], and may leave a transaction open.
-    Short,
-}
 
 /// A change to a table. It is translated to SQL only once the table is locked, because another task may have made it or
 /// a wider one in the meantime.
@@ -226,48 +219,35 @@ impl Lock {
     }
 }
 
+/// Locks the table for an alteration, whose statements then wait only briefly for other sessions.
 pub(crate) async fn lock(
     store: &mut dyn Store,
     settings: &SinkSettings,
     table: &TableId,
 ) -> Result<Lock, DbError> {
-    lock_with(store, settings, table, LockWait::Unlimited).await
-}
-
-pub(crate) async fn lock_with(
-    store: &mut dyn Store,
-    settings: &SinkSettings,
-    table: &TableId,
-    wait: LockWait,
-) -> Result<Lock, DbError> {
-    let database = settings.database();
+    let (database, limit) = (settings.database(), LockWait::Alteration.sql(settings));
     if database == Database::Postgres {
         // The conversion of existing values uses the transaction's time zone.
-        writer::begin(store, database, settings.clocks.zone, Pass::Optimistic).await?;
-        if wait == LockWait::Short {
-            store.run("SET LOCAL lock_timeout = '250ms'").await?;
-        }
-        store
-            .run(&format!("LOCK TABLE {}", table.quoted(database)))
-            .await?;
+        writer::begin_with(store, database, settings.clocks.zone, Pass::Optimistic, &limit).await?;
         // After a failed statement, `COMMIT` rolls back.
-        return Ok(Lock {
+        let lock = Lock {
             unlock: "COMMIT".to_owned(),
-        });
+        };
+        return match store.run(&format!("LOCK TABLE {}", table.quoted(database))).await {
+            Ok(()) => Ok(lock),
+            Err(error) => lock.release(store, Err(error)).await,
+        };
+    }
+    if !limit.is_empty() {
+        store.run(&limit).await?;
     }
     let answer = store.read(&format!("SELECT GET_LOCK({MYSQL_LOCK}, 10)")).await?;
     if answer.concat() != ["1"] {
         return Err(DbError::Busy("another task is altering a table".into()));
     }
-    let mut unlock = format!("DO RELEASE_LOCK({MYSQL_LOCK})");
-    if wait == LockWait::Short {
-        // `ALTER TABLE` waits for the metadata lock. One second is MySQL's shortest timeout.
-        store
-            .run("SET @towpath_lock_wait = @@SESSION.lock_wait_timeout; SET SESSION lock_wait_timeout = 1")
-            .await?;
-        unlock.push_str("; SET SESSION lock_wait_timeout = @towpath_lock_wait");
-    }
-    Ok(Lock { unlock })
+    Ok(Lock {
+        unlock: format!("DO RELEASE_LOCK({MYSQL_LOCK})"),
+    })
 }
 
 fn explain(error: &DbError, table: &TableId, alteration: Alteration<'_>, sql: &str) -> DbError {

@@ -1,153 +1,203 @@
 //! Stores offsets in the database, in the same transaction as the rows, for exactly-once delivery. Each partition's
 //! offset row is locked while its records are written, so a zombie task cannot write them again.
+//!
+//! The database decides where the task continues, also after a failover or restore has undone some of its commits.
 
-use std::collections::HashMap;
-use std::fmt::Write as _;
+mod position;
+mod table;
 
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use towpath_connect::{ConfigMap, ConnectorError, Result, SinkRecord, TopicPartition, TopicPartitionOffsets};
+use std::collections::{BTreeSet, HashMap};
 
-use super::naming;
+use towpath_connect::{
+    ConfigMap, Finding, Result, SinkRecord, SinkTaskContext, TopicPartition, TopicPartitionOffsets,
+};
+use towpath_connector_kit::change_events::TopicGaps;
+
 use super::settings::SinkSettings;
 use super::store::{self, Store};
+use super::tables;
 use crate::database::Database;
 use crate::error::DbError;
+use crate::table::TableId;
+use position::{Position, Stored};
+use table::{OffsetsTable, Row, Rows, UNWRITTEN};
 
-/// The characters to percent-encode in names, so that the names are safe in SQL literals.
-const PLAIN: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
-/// The offset of a partition for which nothing has been written yet.
-const UNWRITTEN: i64 = -1;
+/// The most tables that are watched for one partition, so that their names fit into a MySQL `TEXT`.
+const MAX_TABLES: usize = 100;
 
-/// One connector's view of the offsets table.
+/// The next offset of each partition.
+pub(crate) type NextOffsets = HashMap<TopicPartition, i64>;
+
+/// One task's view of the offsets table.
 #[derive(Debug)]
 pub(crate) struct Offsets {
     database: Database,
-    /// The quoted table name.
-    table: String,
-    connector: String,
-    /// The next offset of each partition, as last seen by this task.
-    positions: HashMap<TopicPartition, i64>,
+    /// `change.events.reload`.
+    is_exact_copy: bool,
+    context: SinkTaskContext,
+    table: OffsetsTable,
+    positions: HashMap<TopicPartition, Position>,
+    dropped_tables: TopicGaps,
+}
+
+/// What the database holds.
+#[derive(Debug, Default)]
+pub(crate) struct Survey {
+    rows: Rows,
+    /// The tables that the rows name, but that do not exist.
+    dropped: BTreeSet<TableId>,
 }
 
 impl Offsets {
     /// Returns `None` if `offsets.table` is not set.
-    pub(crate) fn new(settings: &SinkSettings, connector: &str) -> Result<Option<Self>> {
-        let Some(name) = &settings.offsets_table else {
-            return Ok(None);
-        };
-        let database = settings.database();
-        let current = settings.connection.url.name.as_deref();
-        let table = naming::parse(name, database, current)
-            .map_err(|problem| ConnectorError::config(format!("`offsets.table`: {problem}")))?;
-        Ok(Some(Self {
-            database,
-            table: table.quoted(database),
-            connector: utf8_percent_encode(connector, PLAIN).to_string(),
-            positions: HashMap::new(),
-        }))
-    }
-
-    fn name(&self, column: &str) -> String {
-        self.database.quoted(column)
-    }
-
-    fn condition(&self, partition: &TopicPartition) -> String {
-        format!(
-            "{}='{}' AND {}='{}' AND {}={}",
-            self.name("connector"),
-            self.connector,
-            self.name("topic"),
-            utf8_percent_encode(&partition.topic, PLAIN),
-            self.name("partition"),
-            partition.partition
+    pub(crate) fn new(settings: &SinkSettings, context: &SinkTaskContext) -> Result<Option<Self>> {
+        Ok(
+            OffsetsTable::new(settings, context.connector())?.map(|table| Self {
+                database: settings.database(),
+                is_exact_copy: settings.events.reloads,
+                context: context.clone(),
+                table,
+                positions: HashMap::new(),
+                dropped_tables: TopicGaps::default(),
+            }),
         )
     }
 
-    async fn create(&self, store: &mut dyn Store) -> Result<(), DbError> {
-        let text = match self.database {
-            Database::Sqlite => "TEXT",
-            Database::MySql => "VARCHAR(255) CHARACTER SET ascii COLLATE ascii_bin",
-            Database::Postgres => "TEXT",
-        };
-        let [connector, topic, partition, next] =
-            ["connector", "topic", "partition", "next_offset"].map(|column| self.name(column));
-        let sql = format!(
-            "CREATE TABLE IF NOT EXISTS {} ({connector} {text} NOT NULL, {topic} {text} NOT NULL, {partition} INTEGER NOT NULL, \
-             {next} BIGINT NOT NULL, PRIMARY KEY ({connector}, {topic}, {partition}))",
-            self.table
-        );
-        match store.run(&sql).await {
-            // `IF NOT EXISTS` can still fail when tasks race. If the table really is missing, the next statement
-            // reports it.
-            Err(DbError::Row(_) | DbError::Statement(_)) | Ok(()) => Ok(()),
-            Err(error) => Err(error),
-        }
-    }
-
-    /// Ensures that each partition has a row, and returns the stored offsets to resume from.
+    /// Ensures that each partition has a row with its topic's ID, and seeks to the stored offsets. `committed` has the
+    /// offsets of the consumer group.
     pub(crate) async fn open(
         &mut self,
         store: &mut dyn Store,
         partitions: &[TopicPartition],
-    ) -> Result<TopicPartitionOffsets, DbError> {
-        self.create(store).await?;
-        store.run(&self.add_rows(partitions.iter())).await?;
-        let stored = self.read(store, partitions, "").await?;
-        self.positions
-            .extend(stored.iter().map(|(partition, next)| (partition.clone(), *next)));
-        Ok(stored
-            .into_iter()
-            .filter(|(_, next)| *next != UNWRITTEN)
-            .collect())
-    }
-
-    /// Builds the statement that inserts the missing rows for these partitions.
-    fn add_rows<'p>(&self, partitions: impl Iterator<Item = &'p TopicPartition>) -> String {
-        let (insert, end) = match self.database {
-            Database::MySql => ("INSERT IGNORE", ""),
-            Database::Postgres => ("INSERT", " ON CONFLICT DO NOTHING"),
-            Database::Sqlite => ("INSERT OR IGNORE", ""),
-        };
-        let columns = ["connector", "topic", "partition", "next_offset"].map(|column| self.name(column));
-        let mut begin = format!("{insert} INTO {} ({}) VALUES ", self.table, columns.join(","));
-        for (index, partition) in partitions.enumerate() {
-            let comma = if index == 0 { "" } else { "," };
-            let topic = utf8_percent_encode(&partition.topic, PLAIN);
-            let (connector, number) = (&self.connector, partition.partition);
-            // Writing to a `String` cannot fail.
-            write!(begin, "{comma}('{connector}','{topic}',{number},{UNWRITTEN})").ok();
-        }
-        begin + end
-    }
-
-    async fn read(
-        &self,
-        store: &mut dyn Store,
-        partitions: &[TopicPartition],
-        end: &str,
-    ) -> Result<HashMap<TopicPartition, i64>, DbError> {
-        let mut found = HashMap::new();
+        committed: &TopicPartitionOffsets,
+    ) -> Result<(), DbError> {
+        self.table.prepare(store).await?;
+        let (rows, mut completed) = (self.table.read_all(store).await?, Rows::new());
         for partition in partitions {
-            let sql = format!(
-                "SELECT {} FROM {} WHERE {}{end}",
-                self.name("next_offset"),
-                self.table,
-                self.condition(partition)
+            let row = rows.get(partition);
+            let mut position = Position {
+                topic_id: self.context.topic_id(&partition.topic),
+                tables: row.map(|row| row.tables.clone()).unwrap_or_default(),
+                ..Position::default()
+            };
+            position.expected = position.stored(row);
+            let (has_id, mut topic_id) = (
+                row.is_some_and(|row| row.topic_id.is_some()),
+                position.topic_id.clone(),
             );
-            let rows = store.read(&sql).await?;
-            let next = rows.first().and_then(|row| row.first()?.parse().ok());
-            found.insert(partition.clone(), next.unwrap_or(UNWRITTEN));
+            match (
+                position.expected,
+                committed.get(partition).filter(|offset| **offset > 0),
+            ) {
+                (Stored::Nothing, None) => {}
+                // `offsets.table` may have been added to a running connector, whose rows a replay would duplicate. The
+                // row stays without an ID, so that the next assignment decides the same.
+                (Stored::Nothing, Some(offset)) if !self.is_exact_copy || (row.is_some() && !has_id) => {
+                    tracing::warn!(
+                        topic = %partition.topic, partition = partition.partition, offset,
+                        "the offsets table has no offset, so the task continues at the consumer group's; if the target \
+                         was restored, reset the connector's offsets"
+                    );
+                    topic_id = None;
+                }
+                (Stored::DeletedTopic(_), Some(offset)) => {
+                    seek(&self.context, partition, &position);
+                    // The group has read the new topic, so the target was restored. The next check reports that loss.
+                    position.expected = Stored::UpTo(*offset);
+                }
+                _ => seek(&self.context, partition, &position),
+            }
+            if row.is_none() || (!has_id && topic_id.is_some()) {
+                let (next, tables) = (row.map_or(UNWRITTEN, |row| row.next), position.tables.clone());
+                completed.insert(
+                    partition.clone(),
+                    Row {
+                        next,
+                        topic_id,
+                        tables,
+                    },
+                );
+            }
+            self.positions.insert(partition.clone(), position);
         }
-        Ok(found)
+        self.table.write_if_unchanged(store, &completed).await
+    }
+
+    pub(crate) fn close(&mut self, partitions: &[TopicPartition]) {
+        for partition in partitions {
+            self.positions.remove(partition);
+        }
+    }
+
+    pub(crate) fn has_partitions(&self) -> bool {
+        !self.positions.is_empty()
+    }
+
+    /// Creates the table again if a restore has removed it.
+    pub(crate) async fn prepare(&mut self, store: &mut dyn Store) -> Result<(), DbError> {
+        self.table.prepare(store).await
+    }
+
+    /// Only reads, because it also runs while the connector is paused, for example during a restore.
+    pub(crate) async fn survey(&mut self, store: &mut dyn Store) -> Result<Survey, DbError> {
+        if !self.table.inspect(store).await? {
+            return Ok(Survey::default());
+        }
+        let mut rows = self.table.read_all(store).await?;
+        rows.retain(|partition, _| self.positions.contains_key(partition));
+        let named = rows.values().flat_map(|row| &row.tables).cloned().collect();
+        let dropped = tables::find_absent(store, self.database, named).await?;
+        Ok(Survey { rows, dropped })
+    }
+
+    /// Whether [`Self::adopt`] would seek or find a newly dropped table.
+    pub(crate) fn differs_from(&self, survey: &Survey) -> bool {
+        self.positions.iter().any(|(partition, position)| {
+            position.needs_seek(position.stored(survey.rows.get(partition)))
+                || !position.tables.is_disjoint(&survey.dropped)
+        })
+    }
+
+    /// Continues from what the database holds, and returns the partitions in which that needs a seek.
+    pub(crate) fn adopt(&mut self, survey: &Survey) -> Vec<TopicPartition> {
+        let mut moved = Vec::new();
+        for (partition, position) in &mut self.positions {
+            let (topic, row) = (&partition.topic, survey.rows.get(partition));
+            position.tables = row.map(|row| &row.tables - &survey.dropped).unwrap_or_default();
+            if let Some(row) = row
+                && let Some(table) = row.tables.intersection(&survey.dropped).next()
+            {
+                let description = format!(
+                    "table \"{table}\" was dropped or renamed in the target, so its earlier rows are missing"
+                );
+                // Every partition of the topic gives the same occurrence, which changes with the next write.
+                let rows = survey.rows.iter().filter(|(other, _)| other.topic == *topic);
+                let written: i64 = rows.map(|(_, row)| row.next).sum();
+                self.dropped_tables
+                    .add(topic, description, format!("{table}@{written}"));
+            }
+            let stored = position.stored(row);
+            if position.needs_seek(stored) {
+                tracing::warn!(
+                    %topic, partition = partition.partition, expected = ?position.expected, ?stored,
+                    "the target's offset has changed, as after a failover or restore; continuing from there"
+                );
+                (position.expected, position.is_rewound) = (stored, true);
+                seek(&self.context, partition, position);
+                moved.push(partition.clone());
+            }
+        }
+        moved
     }
 
     /// Locks the offset rows of the records' partitions. Returns the stored offsets that are ahead of this task's,
-    /// because another task wrote them or because the acknowledgement of this task's own commit was lost.
+    /// because another task wrote them or because the acknowledgement of this task's own commit was lost. Returns `None`
+    /// if the task has to seek before it writes.
     pub(crate) async fn lock(
         &self,
         store: &mut dyn Store,
         records: &[SinkRecord],
-    ) -> Result<HashMap<TopicPartition, i64>, DbError> {
+    ) -> Result<Option<NextOffsets>, DbError> {
         let lock = match self.database {
             // SQLite already locks the whole file.
             Database::Sqlite => "",
@@ -161,8 +211,9 @@ impl Offsets {
         &self,
         store: &mut dyn Store,
         records: &[SinkRecord],
-    ) -> Result<HashMap<TopicPartition, i64>, DbError> {
-        self.read_advanced(store, records, "").await
+    ) -> Result<NextOffsets, DbError> {
+        let advanced = self.read_advanced(store, records, "").await?;
+        advanced.ok_or_else(|| DbError::Busy("the target has lost commits".into()))
     }
 
     async fn read_advanced(
@@ -170,96 +221,118 @@ impl Offsets {
         store: &mut dyn Store,
         records: &[SinkRecord],
         lock: &str,
-    ) -> Result<HashMap<TopicPartition, i64>, DbError> {
-        let mut partitions: Vec<TopicPartition> = Vec::new();
-        for record in records {
-            if !partitions.last().is_some_and(|last| is_of(record, last)) {
-                partitions.push(TopicPartition {
-                    topic: record.original_topic().clone(),
-                    partition: record.original_partition(),
-                });
+    ) -> Result<Option<NextOffsets>, DbError> {
+        // All tasks lock in the same order.
+        let partitions: BTreeSet<_> = runs(records).map(|run| partition_of(&run[0])).collect();
+        let (mut advanced, unopened) = (NextOffsets::new(), Position::default());
+        for partition in partitions {
+            let position = self.positions.get(&partition).unwrap_or(&unopened);
+            let stored = position.stored(self.table.read(store, &partition, lock).await?.as_ref());
+            if position.needs_seek(stored) {
+                return Ok(None);
+            }
+            // An unchanged offset must not skip records: without topic IDs, they may be from a recreated topic.
+            if let Stored::UpTo(next) = stored
+                && stored != position.expected
+            {
+                advanced.insert(partition, next);
             }
         }
-        partitions.sort();
-        partitions.dedup();
-        let mut stored = self.read(store, &partitions, lock).await?;
-        // Keep only offsets that have advanced. An unchanged one must not skip records, because the topic may have been
-        // recreated and restarted at offset 0.
-        stored.retain(|partition, next| *next > self.positions.get(partition).copied().unwrap_or(UNWRITTEN));
-        Ok(stored)
+        Ok(Some(advanced))
     }
 
-    pub(crate) async fn store(
-        &self,
+    /// Adds a table to the row of the record's partition, at the next commit.
+    pub(crate) fn watch(&mut self, record: &SinkRecord, table: &TableId) {
+        let tables = &mut self.positions.entry(partition_of(record)).or_default().tables;
+        if tables.len() < MAX_TABLES && !tables.contains(table) {
+            tables.insert(table.clone());
+        }
+    }
+
+    /// Stores the offsets after `records`, and commits the transaction. `advanced` is the result of [`Self::lock`].
+    pub(crate) async fn commit(
+        &mut self,
         store: &mut dyn Store,
-        next: &HashMap<TopicPartition, i64>,
+        records: &[SinkRecord],
+        advanced: &NextOffsets,
     ) -> Result<(), DbError> {
-        let name = self.name("next_offset");
-        let statements = next.iter().map(|(partition, next)| {
-            format!(
-                "UPDATE {} SET {name}={next} WHERE {}",
-                self.table,
-                self.condition(partition)
-            )
-        });
-        // A row may have been deleted since the partition was assigned.
-        let rows = (!next.is_empty()).then(|| self.add_rows(next.keys()));
-        let statements: Vec<String> = rows.into_iter().chain(statements).collect();
-        store.run(&statements.join(";")).await
+        let (own, mut rows) = (ends(records, &NextOffsets::new()), Rows::new());
+        for (partition, end) in &own {
+            let position = self.positions.entry(partition.clone()).or_default();
+            let row = Row {
+                next: *advanced.get(partition).map_or(end, |other| other.max(end)),
+                topic_id: position.topic_id.clone(),
+                tables: position.tables.clone(),
+            };
+            rows.insert(partition.clone(), row);
+        }
+        self.table.write(store, &rows).await?;
+        store.run("COMMIT").await?;
+        for (partition, end) in own {
+            let position = self.positions.entry(partition.clone()).or_default();
+            if position.expected == Stored::Nothing && !position.is_rewound {
+                let first = records.iter().find(|record| partition_of(record) == partition);
+                position.first = first.map_or(0, SinkRecord::original_offset);
+            }
+            // A stored offset beyond this batch stays ahead, so the next batches skip their written records too.
+            (position.expected, position.is_rewound) = (Stored::UpTo(end), false);
+        }
+        Ok(())
     }
 
-    async fn delete_all(&self, store: &mut dyn Store) -> Result<(), DbError> {
-        let (table, name, connector) = (&self.table, self.name("connector"), &self.connector);
-        store
-            .run(&format!("DELETE FROM {table} WHERE {name}='{connector}'"))
-            .await
-    }
-
-    /// Records the offsets after the transaction has committed.
-    pub(crate) fn committed(&mut self, next: HashMap<TopicPartition, i64>) {
-        self.positions.extend(next);
+    pub(crate) fn findings(&self) -> impl Iterator<Item = Finding> {
+        self.dropped_tables
+            .finding("dropped-table", "")
+            .into_iter()
+            .chain(self.table.finding())
     }
 }
 
-fn is_of(record: &SinkRecord, partition: &TopicPartition) -> bool {
-    record.original_partition() == partition.partition && *record.original_topic() == partition.topic
+fn seek(context: &SinkTaskContext, partition: &TopicPartition, position: &Position) {
+    let at = |offset| TopicPartitionOffsets::from([(partition.clone(), offset)]);
+    match position.expected {
+        Stored::Nothing => context.seek(&at(position.first)),
+        Stored::DeletedTopic(next) => context.seek_recreated(&at(next)),
+        Stored::UpTo(next) => context.seek(&at(next)),
+    }
+}
+
+pub(crate) fn partition_of(record: &SinkRecord) -> TopicPartition {
+    TopicPartition {
+        topic: record.original_topic().clone(),
+        partition: record.original_partition(),
+    }
+}
+
+/// Splits records into non-empty runs of one partition.
+pub(crate) fn runs(records: &[SinkRecord]) -> impl Iterator<Item = &[SinkRecord]> {
+    records.chunk_by(|one, other| {
+        one.original_partition() == other.original_partition()
+            && one.original_topic() == other.original_topic()
+    })
 }
 
 /// Whether the record was already written, according to the result of [`Offsets::lock`].
-pub(crate) fn is_written(written: &HashMap<TopicPartition, i64>, record: &SinkRecord) -> bool {
-    if written.is_empty() {
-        return false;
-    }
-    let next = written.get(&TopicPartition {
-        topic: record.original_topic().clone(),
-        partition: record.original_partition(),
-    });
-    next.is_some_and(|next| record.original_offset() < *next)
+pub(crate) fn is_written(written: &NextOffsets, record: &SinkRecord) -> bool {
+    !written.is_empty()
+        && written
+            .get(&partition_of(record))
+            .is_some_and(|next| record.original_offset() < *next)
 }
 
 /// Returns the offset after the last record of each partition.
-pub(crate) fn ends(
-    records: &[SinkRecord],
-    written: &HashMap<TopicPartition, i64>,
-) -> HashMap<TopicPartition, i64> {
+pub(crate) fn ends(records: &[SinkRecord], written: &NextOffsets) -> NextOffsets {
     let mut ends = written.clone();
-    for run in records.chunk_by(|one, other| {
-        one.original_partition() == other.original_partition()
-            && one.original_topic() == other.original_topic()
-    }) {
-        let Some(last) = run.last() else { continue };
-        let partition = TopicPartition {
-            topic: last.original_topic().clone(),
-            partition: last.original_partition(),
-        };
+    for last in runs(records).filter_map(<[SinkRecord]>::last) {
         let next = last.original_offset() + 1;
-        let end = ends.entry(partition).or_insert(next);
+        let end = ends.entry(partition_of(last)).or_insert(next);
         *end = next.max(*end);
     }
     ends
 }
 
-/// Applies a user's change of the consumer group offsets to the offsets table.
+/// Applies a user's change of the consumer group offsets to the offsets table. The new offsets refer to the current
+/// topics, whatever their IDs.
 ///
 /// A reset lists the partitions for which the group has offsets, so it looks like any other removal unless that list is
 /// empty. An empty list deletes all of the connector's rows, including those of deleted topics.
@@ -268,22 +341,26 @@ pub(crate) async fn alter(
     config: &ConfigMap,
     offsets: &[(TopicPartition, Option<i64>)],
 ) -> Result<()> {
-    let connector = config.get("name").unwrap_or_default();
-    let Some(table) = Offsets::new(settings, connector)? else {
+    let Some(mut table) = OffsetsTable::new(settings, config.get("name").unwrap_or_default())? else {
         return Ok(());
     };
+    let mut rows = Rows::new();
+    for (partition, offset) in offsets {
+        let row = Row {
+            next: offset.unwrap_or(UNWRITTEN),
+            topic_id: None,
+            tables: BTreeSet::new(),
+        };
+        rows.insert(partition.clone(), row);
+    }
     let attempt = "could not change the offsets in the table that `offsets.table` names";
     let altered = async {
         let mut store = store::open(settings).await?;
-        table.create(store.as_mut()).await?;
-        let next = offsets
-            .iter()
-            .map(|(partition, offset)| (partition.clone(), offset.unwrap_or(UNWRITTEN)))
-            .collect();
-        let stored = if offsets.is_empty() {
+        table.prepare(store.as_mut()).await?;
+        let stored = if rows.is_empty() {
             table.delete_all(store.as_mut()).await
         } else {
-            table.store(store.as_mut(), &next).await
+            table.write(store.as_mut(), &rows).await
         };
         store.close().await;
         stored

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use foldhash::HashMap;
 use towpath_connect::{ConnectRecord, Schema, SchemaRef, SinkRecord, Topic};
-use towpath_connector_kit::change_events::{self, MERGED_TABLE_FIELD, SourceTable, Sources};
+use towpath_connector_kit::change_events::{self, MERGED_TABLE_FIELD, SourceTable, Sources, TopicGaps};
 
 use super::evolution::KeyMatch;
 use super::layout::{Layout, Shapes};
@@ -13,7 +13,7 @@ use super::source_types::retyping::Retyping;
 use super::source_types::{Arrival, SourceTypes};
 use super::store::{Store, Target};
 use super::tables::{self, Tables, Wanted};
-use super::{change, debezium, key_mark, naming};
+use super::{change, debezium, key_mark, naming, new_columns};
 use crate::database::Database;
 use crate::error::DbError;
 use crate::sqlite::dates::DateClass;
@@ -95,6 +95,8 @@ pub(crate) struct Plans {
     /// Unlike the plans, this is never cleared.
     pub(crate) sources: Sources<TableId>,
     pub(crate) types: SourceTypes,
+    /// The added columns whose values in earlier rows are unknown.
+    pub(crate) new_columns: TopicGaps,
     /// The most recently used entry of each topic is its last, since consecutive records usually share a schema.
     entries: HashMap<Topic, Vec<Entry>>,
     /// An upper bound on the number of entries.
@@ -126,29 +128,24 @@ impl Plans {
         Some(Arc::clone(&entries[last].plan))
     }
 
-    /// Returns the plan for a record, preparing its table on the first use of a schema. The inner `Err` rejects only
-    /// this record. Problems with the whole schema are the outer `Err`, so that `errors.tolerance` cannot skip a whole
-    /// topic.
-    pub(crate) async fn for_record(
+    /// Plans a record that [`Self::look_up`] does not know, and prepares its table. An error concerns the whole schema, so
+    /// it is no [`RejectionReason`], with which `errors.tolerance` could skip a whole topic.
+    pub(crate) async fn add(
         &mut self,
         record: &SinkRecord,
         store: &mut dyn Store,
         tables: &mut Tables,
         settings: &SinkSettings,
-    ) -> Result<Result<Arc<Plan>, RejectionReason>, DbError> {
-        if let Some(known) = self.look_up(&record.record, settings) {
-            return Ok(known);
-        }
-        // Boxed, so that the state of this rare path does not enlarge the future of every record.
-        let plan = Arc::new(Box::pin(self.make(record, store, tables, settings)).await?);
+    ) -> Result<Arc<Plan>, DbError> {
+        let plan = Arc::new(self.make(record, store, tables, settings).await?);
         if plan.is_event && tables.has_column(&plan.table, MERGED_TABLE_FIELD) {
             self.sources.mark_merged(&plan.table);
         }
         self.insert(record, settings, &plan);
-        Ok(Ok(plan))
+        Ok(plan)
     }
 
-    /// Like [`Self::for_record`], but returns `None` if the record needs a new plan.
+    /// Returns the record's plan or the reason to reject it, or `None` if it needs a new plan.
     pub(crate) fn look_up(
         &mut self,
         record: &ConnectRecord,
@@ -226,6 +223,11 @@ impl Plans {
         } else {
             None
         };
+        // Note the gap first: after an error, the next attempt may find the columns already there.
+        if let Some(gap) = new_columns::describe_gap(store, settings, record, &table, &layout).await? {
+            self.new_columns
+                .add(sink_record.original_topic(), gap, sink_record.original_offset());
+        }
         let (mut rows, mut keys) = (None, None);
         if !matches!(
             precondition,

@@ -3,13 +3,14 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use towpath_connect::{ConfigMap, ParsedConfig, Result};
+use towpath_connect::{ConfigMap, ParsedConfig, Result, Severity};
 use towpath_connector_kit::change_events::Routing;
 use towpath_java_time::moment::Calendar;
 use towpath_java_time::zone::{UTC, Zone};
 
 use super::debezium::{self, columns::Columns};
 use super::reading::{Clocks, Unit};
+use super::rounding::Rounding;
 use crate::Flavour;
 use crate::database::Database;
 use crate::keys::choices::Choice;
@@ -105,6 +106,9 @@ pub(crate) struct Events {
     pub(crate) keeps_source_types: bool,
     /// Whether the user declares that a backfill follows every change of a key or type.
     pub(crate) reloads: bool,
+    pub(crate) rounding: Rounding,
+    /// How [`Rounding::Auto`] reports a rounded value.
+    pub(crate) rounding_severity: Severity,
 }
 
 #[derive(Clone, Debug)]
@@ -158,6 +162,12 @@ impl SinkSettings {
                 has_single_source: parsed.boolean(keys::SINGLE_SOURCE),
                 keeps_source_types: parsed.boolean(keys::SOURCE_TYPES),
                 reloads: parsed.boolean(keys::RELOAD),
+                rounding: Rounding::read(&parsed, keys::ROUNDING),
+                rounding_severity: if config.behavior_version() >= 2 {
+                    Severity::Degraded
+                } else {
+                    Severity::Notice
+                },
             },
             has_several_tasks: config.get("tasks.max").is_some_and(|count| count.trim() != "1"),
             max_retries: u32::try_from(parsed.long(keys::MAX_RETRIES)).unwrap_or_default(),

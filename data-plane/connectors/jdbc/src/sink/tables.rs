@@ -10,6 +10,7 @@ use super::ddl::Ddl;
 use super::evolution::{self, Alteration, KeyMatch};
 use super::key_mark;
 use super::layout::{Field, Layout};
+use super::locks::{self, LockWait};
 use super::naming::COLUMN_ADVICE;
 use super::settings::SinkSettings;
 use super::store::{Fallback, Store, TableFacts, Target};
@@ -124,6 +125,46 @@ pub(crate) async fn has_rows(
 ) -> Result<bool, DbError> {
     let sql = format!("SELECT 1 FROM {} LIMIT 1", table.quoted(database));
     Ok(!store.read(&sql).await?.is_empty())
+}
+
+/// Returns those of the tables that do not exist. One query per schema rules out most of them, without waiting for their locks.
+pub(crate) async fn find_absent(
+    store: &mut dyn Store,
+    database: Database,
+    tables: BTreeSet<TableId>,
+) -> Result<BTreeSet<TableId>, DbError> {
+    let containers: BTreeSet<Option<&str>> = tables.iter().map(|table| table.container.as_deref()).collect();
+    let mut unlisted = tables.clone();
+    for container in containers {
+        let schema = container.map(|name| database.literal(name));
+        let own = tables
+            .iter()
+            .filter(|table| table.container.as_deref() == container);
+        let sql = match database {
+            Database::Postgres => format!(
+                "SELECT name FROM unnest(ARRAY[{}]) name WHERE to_regclass(concat_ws('.', quote_ident({}), quote_ident(name))) IS NOT NULL",
+                Vec::from_iter(own.map(|table| database.literal(&table.name))).join(","),
+                schema.as_deref().unwrap_or("NULL")
+            ),
+            Database::MySql => format!(
+                "SELECT table_name FROM information_schema.tables WHERE table_schema = {}",
+                schema.as_deref().unwrap_or("DATABASE()")
+            ),
+            Database::Sqlite => "SELECT name FROM sqlite_master".to_owned(),
+        };
+        for name in store.read(&sql).await?.concat() {
+            let container = container.map(str::to_owned);
+            unlisted.remove(&TableId { container, name });
+        }
+    }
+    let mut absent = BTreeSet::new();
+    for table in unlisted {
+        // The database may ignore the case of names.
+        if store.describe(&table).await?.is_none() {
+            absent.insert(table);
+        }
+    }
+    Ok(absent)
 }
 
 /// Compares the records' key with the keys of their table. A table that is missing or has no known keys matches.
@@ -352,7 +393,7 @@ async fn add_columns(
         });
         let statements = ddl.add(table, &added.collect::<Vec<_>>())?;
         for sql in statements {
-            match store.run(&sql).await {
+            match store.run(&(LockWait::Alteration.sql(settings) + &sql)).await {
                 Ok(()) => {
                     let columns = names(&fields);
                     tracing::info!(%table, columns, "columns added");
@@ -360,7 +401,9 @@ async fn add_columns(
                         advise_backfill(table, &facts, layout);
                     }
                 }
-                Err(error) if error.remedy() == Remedy::Reconnect => return Err(error),
+                Err(error) if error.remedy() == Remedy::Reconnect || locks::is_timeout(&error) => {
+                    return Err(error);
+                }
                 Err(error) => {
                     tracing::debug!(%table, error = %Chain(&error), "columns were not added; looking at the table again");
                     last_error = Some(error);
@@ -407,7 +450,7 @@ fn check_addition(
 }
 
 /// Whether the schema does not tell the value of a new column in existing rows.
-fn lacks_initial_value(field: &Field) -> bool {
+pub(crate) fn lacks_initial_value(field: &Field) -> bool {
     field.has_unknown_default || (!field.is_optional && field.default.is_none())
 }
 
@@ -423,12 +466,12 @@ fn advise_backfill(table: &TableId, facts: &TableFacts, layout: &Layout) {
     }
 }
 
-fn names(fields: &[&Field]) -> String {
+pub(crate) fn names(fields: &[&Field]) -> String {
     let names: Vec<String> = fields.iter().map(|field| format!("\"{}\"", field.name)).collect();
     names.join(", ")
 }
 
-fn missing<'l>(facts: &TableFacts, layout: &'l Layout) -> Vec<&'l Field> {
+pub(crate) fn missing<'l>(facts: &TableFacts, layout: &'l Layout) -> Vec<&'l Field> {
     let fields = layout.fields.iter();
     fields
         .filter(|field| layout.column(facts, &field.name).is_none())

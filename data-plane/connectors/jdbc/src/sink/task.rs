@@ -1,37 +1,30 @@
 //! The sink task. Each `put` is one transaction, which is committed before `put` returns. Only a change of a table's
-//! key or column types splits a batch into several.
+//! key or column types splits a batch into several, and only the records of a locked table stay for a later `put`.
 
+mod positions;
 mod restoring;
+mod writing;
 
+use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
-use std::sync::Arc;
-use std::time::Duration;
 
 use async_trait::async_trait;
 use towpath_connect::{
-    ConfigMap, ConnectorError, Result, SinkRecord, SinkTask, SinkTaskContext, Topic, TopicPartition,
+    ConfigMap, ConnectorError, Finding, Result, SinkRecord, SinkTask, SinkTaskContext, Topic, TopicPartition,
     TopicPartitionOffsets,
 };
-use towpath_connector_kit::change_events::{self, Operation};
+use towpath_connector_kit::TargetCheck;
 
-use super::batch::{Batch, Order, Refused};
-use super::evolution::{self, Alteration, LockWait};
 use super::offsets::{self, Offsets};
-use super::plan::{Plan, Plans, Precondition, RejectionReason};
+use super::parking::Parking;
+use super::plan::Plans;
 use super::retries::Retries;
+use super::rounding::RoundedColumns;
 use super::settings::{SinkClass, SinkSettings};
-use super::store::{self, Coupling, Store, Target, WriteError};
-use super::tables::{self, Tables};
-use super::writer::{self, BatchError, Pass};
-
+use super::store::{self, Store, WriteError};
+use super::tables::Tables;
+use super::writer::BatchError;
 use crate::error::{DbError, Remedy};
-use crate::table::TableId;
-
-/// How many times a batch may be retried immediately because one of its tables was altered.
-const MAX_REWRITES: usize = 3;
-
-/// The plan of each record of a batch.
-type Planned = [Result<Arc<Plan>, RejectionReason>];
 
 /// Writes records to tables.
 pub(crate) struct JdbcSinkTask {
@@ -47,6 +40,15 @@ struct Started {
     tables: Tables,
     plans: Plans,
     offsets: Option<Offsets>,
+    /// Whether the positions were compared with the database during this attempt at a batch.
+    are_positions_confirmed: bool,
+    check: TargetCheck,
+    /// Whether the last periodic check found a difference that the task has not acted on.
+    does_target_differ: bool,
+    parking: Parking,
+    rounded: RoundedColumns,
+    /// Whether the last `put` returned an error.
+    is_waiting: bool,
     /// The records of this batch that were already reported as errors, so that a retry skips them.
     reported: HashSet<(Topic, i32, i64)>,
     /// How many entries of `reported` date from earlier calls to `put`. Their dead letters are already in Kafka.
@@ -56,22 +58,6 @@ struct Started {
     retries: Retries,
     /// Whether a connection has ever succeeded, which shows that the database exists.
     has_connected: bool,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct Attempt {
-    pass: Pass,
-    /// Whether `max.retries` allows another retry.
-    can_retry: bool,
-}
-
-#[derive(Debug)]
-enum Outcome {
-    Committed,
-    /// A table has changed since the plan was made. The transaction is still open.
-    Outdated,
-    /// These columns of the targets have to be widened first. The transaction is still open.
-    TooNarrow(Vec<(Arc<Target>, usize)>),
 }
 
 impl JdbcSinkTask {
@@ -94,7 +80,13 @@ impl SinkTask for JdbcSinkTask {
             context.use_own_offsets();
         }
         self.started = Some(Started {
-            offsets: Offsets::new(&settings, context.connector())?,
+            offsets: Offsets::new(&settings, &context)?,
+            are_positions_confirmed: false,
+            check: TargetCheck::default(),
+            does_target_differ: false,
+            parking: Parking::new(context.clone()),
+            rounded: RoundedColumns::default(),
+            is_waiting: false,
             settings,
             context,
             store: None,
@@ -117,35 +109,40 @@ impl SinkTask for JdbcSinkTask {
 
     async fn put(&mut self, records: &[SinkRecord]) -> Result<()> {
         let task = self.started()?;
-        if records.is_empty() {
-            task.restore_types().await;
-            return Ok(());
-        }
-        task.reported_earlier = task.reported.len();
-        // An idle connection may have been closed, so reconnect once before treating the error as an outage.
-        let was_connected = task.store.is_some();
-        let can_retry = task.retries.are_left(&task.settings);
-        let mut written = task.write(records, can_retry).await;
-        // Do not write again after a rejection: the record is in `reported`, so it would be skipped even if not
-        // tolerated.
-        if was_connected && task.store.is_none() && !matches!(written, Err(BatchError::Refused(_))) {
-            written = task.write(records, can_retry).await;
-        }
-        match written {
-            Ok(()) => {
-                task.context.mark_written(records.iter().map(SinkRecord::place));
-                task.retries = Retries::default();
-                task.reported.clear();
-                task.committed_parts.clear();
-                task.restore_types().await;
-                Ok(())
-            }
-            Err(failure) => Err(task.classify(failure, can_retry)),
-        }
+        let accepted = task.accept(records).await;
+        task.is_waiting = accepted.is_err();
+        accepted?;
+        task.check_target().await;
+        task.restore_types().await;
+        Ok(())
     }
 
     async fn pre_commit(&mut self, delivered: &TopicPartitionOffsets) -> Result<TopicPartitionOffsets> {
-        Ok(delivered.clone())
+        Ok(self.started()?.parking.committable(delivered))
+    }
+
+    fn findings(&self) -> Vec<Finding> {
+        let Some(task) = &self.started else {
+            return Vec::new();
+        };
+        let mut findings = Vec::from_iter(task.offsets.iter().flat_map(Offsets::findings));
+        let prevention = "Set `auto.backfill=true` in the source and `change.events.reload=true` in the sink to prevent this";
+        findings.extend(task.plans.new_columns.finding("new-columns", prevention));
+        findings.extend(task.rounded.findings(task.settings.events.rounding_severity));
+        // These would replace the runtime's finding for the error of `put`.
+        if !task.is_waiting {
+            findings.extend(task.parking.findings().chain(task.check.finding()));
+        }
+        findings
+    }
+
+    async fn close(&mut self, partitions: &[TopicPartition]) {
+        if let Some(task) = &mut self.started {
+            task.discard(partitions);
+            if let Some(offsets) = &mut task.offsets {
+                offsets.close(partitions);
+            }
+        }
     }
 
     async fn stop(&mut self) {
@@ -156,376 +153,83 @@ impl SinkTask for JdbcSinkTask {
 }
 
 impl Started {
-    /// Seeks to the offsets stored in the database, if `offsets.table` is set.
-    async fn find_positions(&mut self, partitions: &[TopicPartition]) -> Result<()> {
-        let Some(offsets) = &mut self.offsets else {
-            return Ok(());
-        };
-        let mut attempts = 0..2;
-        let found = loop {
-            let mut store = match self.store.take() {
-                Some(store) => store,
-                None => {
-                    attempts.next();
-                    let opened = store::open(&self.settings).await;
-                    self.has_connected |= opened.is_ok();
-                    let attempt = "could not load the stored offsets";
-                    match opened {
-                        Ok(store) => store,
-                        // A host that has never resolved may be a typo, so do not retry.
-                        Err(error @ DbError::NotFound { .. }) if !self.has_connected => {
-                            return Err(ConnectorError::external(attempt).with_source(error));
-                        }
-                        Err(error) => return Err(error.during(attempt)),
-                    }
-                }
-            };
-            match offsets.open(store.as_mut(), partitions).await {
-                Ok(found) => {
-                    self.store = Some(store);
-                    break found;
-                }
-                // The connection may have been closed while idle.
-                Err(error) if error.remedy() == Remedy::Reconnect && attempts.next().is_some() => {}
-                Err(error) => return Err(error.during("could not read the table that `offsets.table` names")),
-            }
-        };
-        if !found.is_empty() {
-            self.context.seek(&found);
+    /// Takes the connection, or opens one.
+    async fn connect(&mut self) -> Result<Box<dyn Store>, DbError> {
+        if let Some(store) = self.store.take() {
+            return Ok(store);
         }
-        Ok(())
-    }
-
-    /// Writes all records or none. A lost connection is discarded.
-    async fn write(&mut self, records: &[SinkRecord], can_retry: bool) -> Result<(), BatchError> {
-        let mut store = match self.store.take() {
-            Some(store) => store,
-            None => {
-                let opened = store::open(&self.settings).await;
-                self.has_connected |= opened.is_ok();
-                opened?
-            }
-        };
-        let mut written = self.write_by(store.as_mut(), records, can_retry).await;
-        let db_error = written.as_ref().err().and_then(BatchError::db_error);
-        if db_error.is_some_and(|error| error.remedy() == Remedy::Reconnect) {
-            store.close().await;
-            return written;
-        }
-        if written.is_err()
-            && let Err(error) = store.run("ROLLBACK").await
-            && error.remedy() == Remedy::Reconnect
-        {
-            if matches!(written, Err(BatchError::Db(_))) {
-                written = Err(error.into());
-            }
-            store.close().await;
-            return written;
-        }
-        self.store = Some(store);
-        written
-    }
-
-    async fn write_by(
-        &mut self,
-        store: &mut dyn Store,
-        records: &[SinkRecord],
-        can_retry: bool,
-    ) -> Result<(), BatchError> {
-        let is_committed = |record: &&SinkRecord| offsets::is_written(&self.committed_parts, record);
-        let mut rest = &records[records.iter().take_while(is_committed).count()..];
-        while !rest.is_empty() {
-            let count = self.write_part(store, rest, can_retry).await?;
-            if count < rest.len() {
-                self.committed_parts = offsets::ends(&rest[..count], &self.committed_parts);
-            }
-            rest = &rest[count..];
-        }
-        Ok(())
-    }
-
-    /// Writes the records up to the next key or type change in one transaction, and returns their number.
-    async fn write_part(
-        &mut self,
-        store: &mut dyn Store,
-        records: &[SinkRecord],
-        can_retry: bool,
-    ) -> Result<usize, BatchError> {
-        let (mut pass, mut rewrites) = (Pass::Optimistic, 0);
-        loop {
-            let plans = self.plan(store, records).await?;
-            let attempt = Attempt { pass, can_retry };
-            let mut narrow = Vec::new();
-            match self
-                .transact(store, &records[..plans.len()], &plans, attempt)
-                .await
-            {
-                Ok(Outcome::Committed) => {
-                    let written = records.iter().zip(&plans);
-                    let written =
-                        written.filter_map(|(record, plan)| Some((record, &plan.as_ref().ok()?.table)));
-                    self.plans.types.restorations.note_reads(written);
-                    return Ok(plans.len());
-                }
-                Ok(Outcome::TooNarrow(columns)) if rewrites < MAX_REWRITES => {
-                    (narrow, rewrites) = (columns, rewrites + 1);
-                }
-                Ok(Outcome::Outdated) if rewrites < MAX_REWRITES => rewrites += 1,
-                Ok(Outcome::Outdated | Outcome::TooNarrow(_)) => {
-                    self.forget_tables();
-                    return Err(DbError::Busy("a table of the batch keeps being altered".into()).into());
-                }
-                Err(failure) => match (failure.db_error(), pass.next()) {
-                    (Some(DbError::Row(error)), Some(next)) if !(error.is_retriable && can_retry) => {
-                        pass = next;
-                    }
-                    _ => return Err(failure),
-                },
-            }
-            store.run("ROLLBACK").await?;
-            // Refresh after a rejected row too, so that no record is rejected because of an outdated column type.
-            self.forget_tables();
-            for (target, index) in narrow {
-                let column = &target.columns[index];
-                if let Some(limit) = &column.limit {
-                    let history = &mut self.plans.types.history;
-                    limit
-                        .retype
-                        .apply(store, &self.settings, &target.table, history)
-                        .await?;
-                    continue;
-                }
-                let alteration = Alteration::Widen {
-                    column: &column.name,
-                    kind: &column.field_type.kind,
-                    keys: target.is_key(index).then_some(target.keys.len()),
-                };
-                evolution::alter(store, &self.settings, &target.table, alteration).await?;
-            }
-        }
+        let store = store::open(&self.settings).await?;
+        self.has_connected = true;
+        // This may be another server, or a restored database.
+        self.forget_tables();
+        Ok(store)
     }
 
     fn forget_tables(&mut self) {
         self.tables.forget();
         self.plans.forget();
+        self.are_positions_confirmed = false;
     }
 
-    /// Plans the records up to the next key or type change, which has to wait until the earlier records are committed.
-    async fn plan(
-        &mut self,
-        store: &mut dyn Store,
-        records: &[SinkRecord],
-    ) -> Result<Vec<Result<Arc<Plan>, RejectionReason>>, BatchError> {
-        let mut plans = Vec::with_capacity(records.len());
-        while let Some(record) = records.get(plans.len()) {
-            let plan = self
-                .plans
-                .for_record(record, store, &mut self.tables, &self.settings)
-                .await?;
-            if let Ok(plan) = &plan
-                && let Some(precondition) = &plan.precondition
-            {
-                self.verify(record, plan, precondition)?;
-                if matches!(precondition, Precondition::NewKey(_) | Precondition::NewTypes(_)) {
-                    if !plans.is_empty() {
-                        break;
+    /// Forgets the unfinished work of partitions whose records Kafka will deliver again.
+    fn discard(&mut self, partitions: &[TopicPartition]) {
+        self.parking.discard(partitions);
+        self.committed_parts
+            .retain(|partition, _| !partitions.contains(partition));
+    }
+
+    /// Writes the records, or holds those whose table is locked.
+    async fn accept(&mut self, records: &[SinkRecord]) -> Result<()> {
+        self.reported_earlier = self.reported.len();
+        self.parking.release_next();
+        // An idle connection may have been closed, so reconnect once before treating the error as an outage.
+        let mut may_reconnect = self.store.is_some();
+        loop {
+            let pending = self.pending(records);
+            if pending.is_empty() {
+                break;
+            }
+            // A held record may be the parent row that a foreign key misses.
+            let can_retry = self.retries.are_left(&self.settings) || self.parking.is_blocking();
+            match self.write(&pending, can_retry).await {
+                Ok(()) => break,
+                Err(BatchError::Locked { table, topics }) => {
+                    for topic in topics {
+                        self.parking.park(topic, &table);
                     }
-                    let follow = self.follow(store, record, &plan.table, precondition, LockWait::Unlimited);
-                    let written = Box::pin(follow).await?;
-                    // `transact` skips these records, so they need no targets.
-                    let skipped = records
-                        .iter()
-                        .take_while(|record| offsets::is_written(&written, record));
-                    plans.extend(skipped.map(|_| Ok(Arc::default())));
-                    continue;
                 }
-            }
-            plans.push(plan);
-            if self.tables.take_changed() {
-                // Discard the plans, which were made before the table changed.
-                self.plans.forget();
-                plans.clear();
+                Err(BatchError::Db(_)) if may_reconnect && self.store.is_none() => may_reconnect = false,
+                Err(BatchError::Db(failed)) => return Err(self.classify(failed, can_retry)),
+                // Do not write again: a rejected record is in `reported`, so it would be skipped even if not tolerated.
+                Err(BatchError::Refused(error)) => return Err(error),
             }
         }
-        Ok(plans)
-    }
-
-    /// Alters a table to follow the key or the types of the next event, unless another task has written that event.
-    /// Returns the stored offsets that are ahead of this task's.
-    async fn follow(
-        &mut self,
-        store: &mut dyn Store,
-        record: &SinkRecord,
-        table: &TableId,
-        change: &Precondition,
-        wait: LockWait,
-    ) -> Result<HashMap<TopicPartition, i64>, DbError> {
-        self.forget_tables();
-        let (settings, history) = (&self.settings, &mut self.plans.types.history);
-        if let Precondition::NewKey(layout) = change {
-            tables::prepare_key(store, settings, table, layout).await?;
-        }
-        let lock = evolution::lock_with(store, settings, table, wait).await?;
-        let followed = async {
-            let written = match &self.offsets {
-                Some(offsets) => offsets.peek(store, std::slice::from_ref(record)).await?,
-                None => HashMap::new(),
-            };
-            match change {
-                _ if offsets::is_written(&written, record) => {}
-                Precondition::NewKey(layout) => tables::replace_key(store, settings, table, layout).await?,
-                Precondition::NewTypes(retyping) => retyping.apply(store, settings, table, history).await?,
-                Precondition::Truncation | Precondition::PartialKey(_) => {}
-            }
-            Ok::<_, DbError>(written)
-        };
-        let followed = followed.await;
-        lock.release(store, followed).await
-    }
-
-    /// Fails the task if a change event could damage other rows. As a bad record, it could be skipped, and its
-    /// tombstone would still be applied.
-    fn verify(&self, record: &SinkRecord, plan: &Plan, precondition: &Precondition) -> Result<(), DbError> {
-        let (settings, table) = (&self.settings, &plan.table);
-        let (event, fix) = match precondition {
-            Precondition::Truncation if !settings.events.truncates => {
-                tracing::warn!(%table, "truncate event skipped, so the table keeps rows that its source has lost");
-                return Ok(());
-            }
-            Precondition::Truncation if !settings.rejects_removals() => (
-                "truncate event",
-                "To continue without it, set `change.events.truncate` to `false`, and once the sink has caught up, \
-                 empty the table and backfill it",
-            ),
-            Precondition::NewKey(_) => (
-                "key change",
-                "Otherwise copy the table again from a new snapshot, through a new topic",
-            ),
-            Precondition::PartialKey(message)
-                if settings.deletes
-                    && change_events::from_record(&record.record, true).operation == Operation::Delete =>
-            {
-                return Err(DbError::Setting(message.clone()));
-            }
-            Precondition::Truncation | Precondition::PartialKey(_) | Precondition::NewTypes(_) => {
-                return Ok(());
-            }
-        };
-        self.plans
-            .sources
-            .verify(record, table, settings.routing())
-            .map_err(|reason| {
-                DbError::Setting(format!(
-                    "the {event} at offset {} cannot be applied to table \"{table}\": {reason}. {fix}",
-                    record.original_offset()
-                ))
-            })
-    }
-
-    async fn transact(
-        &mut self,
-        store: &mut dyn Store,
-        records: &[SinkRecord],
-        plans: &Planned,
-        attempt: Attempt,
-    ) -> Result<Outcome, BatchError> {
-        let targets = distinct_targets(plans);
-        let coupling = targets.iter().map(|target| target.coupling).max();
-        let can_roll_back = coupling != Some(Coupling::NoRollback);
-        let is_optimistic = attempt.pass == Pass::Optimistic && can_roll_back;
-        let order = if is_optimistic && coupling == Some(Coupling::Independent) {
-            Order::OfTables
-        } else {
-            Order::OfRecords
-        };
-        let (database, zone) = (self.settings.database(), self.settings.clocks.zone);
-        writer::begin(store, database, zone, attempt.pass).await?;
-        if !can_roll_back && !self.tables.are_current(store, &targets).await? {
-            return Ok(Outcome::Outdated);
-        }
-        let before = match &self.offsets {
-            Some(offsets) => offsets.lock(store, records).await?,
-            None => Default::default(),
-        };
-        let due = records.iter().enumerate().zip(plans);
-        let due = due.filter(|((_, record), _)| {
-            !offsets::is_written(&before, record) && !self.reported.contains(&place(record))
+        self.context
+            .mark_written(self.parking.writable(records).map(SinkRecord::place));
+        self.parking.accept(records, |record| {
+            offsets::is_written(&self.committed_parts, record)
+                || self.reported.contains(&writing::place(record))
         });
-        let batch = Batch::new(
-            due.map(|((index, record), plan)| (index, record, plan)),
-            &self.settings,
-            order,
-        );
-        if !batch.narrow.is_empty() {
-            return Ok(Outcome::TooNarrow(batch.narrow));
-        }
-        // A record must not be rejected because of a column that has been widened since.
-        if !batch.refused.is_empty() && !self.tables.are_current(store, &targets).await? {
-            return Ok(Outcome::Outdated);
-        }
-        let Self {
-            context,
-            reported,
-            settings,
-            ..
-        } = self;
-        let mut refuse = |refused: Refused| {
-            refuse(
-                context,
-                reported,
-                &records[refused.record],
-                &settings.reword(&refused.problem),
-            )
-        };
-        for refused in batch.refused {
-            refuse(refused).map_err(BatchError::Refused)?;
-        }
-        if is_optimistic {
-            writer::write(store, batch.steps, self.settings.batch_rows).await?;
-        } else {
-            // Do not retry without rollback, because each retry would duplicate the rows already written.
-            let can_retry = attempt.can_retry && can_roll_back;
-            writer::write_isolating(store, batch.steps, can_retry, refuse).await?;
-        }
-        // Check after writing, when the writes' locks block DDL. An earlier check could race with DDL.
-        if can_roll_back && !self.tables.are_current(store, &targets).await? {
-            return Ok(Outcome::Outdated);
-        }
-        self.commit(store, records, &before).await?;
-        Ok(Outcome::Committed)
-    }
-
-    /// Stores the offsets, if `offsets.table` is set, and commits. `before` is the result of [`Offsets::lock`].
-    async fn commit(
-        &mut self,
-        store: &mut dyn Store,
-        records: &[SinkRecord],
-        before: &HashMap<TopicPartition, i64>,
-    ) -> Result<(), BatchError> {
-        let Some(offsets) = &mut self.offsets else {
-            return Ok(store.run("COMMIT").await?);
-        };
-        // Defer the commit until new dead letters are in Kafka. A restart resumes at the stored offset, so a crash
-        // after the commit would lose them.
-        if self.context.keeps_reports() && self.reported.len() > self.reported_earlier {
-            self.context.timeout(Duration::ZERO);
-            return Err(BatchError::Refused(ConnectorError::retriable(
-                "the batch is written once its refused records have been reported",
-            )));
-        }
-        let ends = offsets::ends(records, before);
-        offsets.store(store, &ends).await?;
-        store.run("COMMIT").await?;
-        offsets.committed(ends);
+        self.retries = Retries::default();
+        self.reported.clear();
+        self.committed_parts.clear();
         Ok(())
     }
 
+    /// The records for the next attempt at a batch.
+    fn pending<'r>(&self, records: &'r [SinkRecord]) -> Cow<'r, [SinkRecord]> {
+        if self.parking.is_empty() && self.committed_parts.is_empty() {
+            return Cow::Borrowed(records);
+        }
+        let writable = self.parking.writable(records);
+        writable
+            .filter(|record| !offsets::is_written(&self.committed_parts, record))
+            .cloned()
+            .collect()
+    }
+
     /// Decides whether the runtime retries the batch or fails the task.
-    fn classify(&mut self, failure: BatchError, can_retry: bool) -> ConnectorError {
-        let WriteError { table, error } = match failure {
-            BatchError::Refused(error) => return error,
-            BatchError::Db(failed) => failed,
-        };
+    fn classify(&mut self, WriteError { table, error }: WriteError, can_retry: bool) -> ConnectorError {
         let error = match error {
             DbError::Missing(message) => DbError::Missing(self.settings.reword(&message)),
             DbError::Setting(message) => DbError::Setting(self.settings.reword(&message)),
@@ -559,39 +263,4 @@ impl Started {
         }
         error.during(&attempt)
     }
-}
-
-/// Returns the targets of a batch's distinct plans. The result may contain duplicates.
-fn distinct_targets(plans: &Planned) -> Vec<&Target> {
-    let mut distinct: Vec<&Arc<Plan>> = Vec::new();
-    let mut seen = foldhash::HashSet::default();
-    for plan in plans.iter().flatten() {
-        if seen.insert(Arc::as_ptr(plan)) {
-            distinct.push(plan);
-        }
-    }
-    let targets = distinct.into_iter().flat_map(|plan| [&plan.rows, &plan.keys]);
-    targets.filter_map(Option::as_deref).collect()
-}
-
-fn place(record: &SinkRecord) -> (Topic, i32, i64) {
-    (
-        record.original_topic().clone(),
-        record.original_partition(),
-        record.original_offset(),
-    )
-}
-
-/// Reports a rejected record, at most once even if its batch is retried.
-fn refuse(
-    context: &SinkTaskContext,
-    reported: &mut HashSet<(Topic, i32, i64)>,
-    record: &SinkRecord,
-    problem: &str,
-) -> Result<()> {
-    if !reported.insert(place(record)) {
-        return Ok(());
-    }
-    let error = ConnectorError::data(format!("the record {problem}"));
-    context.report_or_fail(&record.reference(), error)
 }

@@ -1,22 +1,29 @@
 //! Writes the steps of a batch. If a row is rejected, the batch is written again and each step is bisected to isolate
 //! the rejected rows, so that all other rows can be written.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-use towpath_connect::ConnectorError;
+use towpath_connect::{ConnectorError, Topic};
 use towpath_java_time::zone::Zone;
 
 use super::batch::Refused;
 use super::store::{Action, Coupling, Part, Step, Store, WriteError};
 use crate::database::Database;
 use crate::error::{DbError, RowError};
+use crate::table::TableId;
 
 /// The reason that a write was aborted.
 #[derive(Debug)]
 pub(crate) enum BatchError {
     Db(WriteError),
-    /// A record was rejected, and either errors are not tolerated or its dead letter has to be written first.
+    /// Another session has locked the table that these topics of the batch are written to.
+    Locked {
+        table: TableId,
+        topics: BTreeSet<Topic>,
+    },
+    /// The runtime has to act first: it fails the task for a rejected record, writes a dead letter, seeks, or waits for Kafka.
     Refused(ConnectorError),
 }
 
@@ -36,7 +43,7 @@ impl BatchError {
     pub(crate) fn db_error(&self) -> Option<&DbError> {
         match self {
             Self::Db(failed) => Some(&failed.error),
-            Self::Refused(_) => None,
+            Self::Locked { .. } | Self::Refused(_) => None,
         }
     }
 }
@@ -69,10 +76,21 @@ pub(crate) async fn begin(
     zone: Zone,
     pass: Pass,
 ) -> Result<(), DbError> {
+    begin_with(store, database, zone, pass, "").await
+}
+
+/// Like [`begin`], and sends the statements of `LockWait::sql` in the same request.
+pub(crate) async fn begin_with(
+    store: &mut dyn Store,
+    database: Database,
+    zone: Zone,
+    pass: Pass,
+    lock_limit: &str,
+) -> Result<(), DbError> {
     match database {
         // Take the write lock now. Upgrading a read lock later would fail instead of waiting.
         Database::Sqlite => return store.run("BEGIN IMMEDIATE").await,
-        Database::MySql => return store.run("BEGIN").await,
+        Database::MySql => return store.run(&format!("{lock_limit}BEGIN")).await,
         Database::Postgres => {}
     }
     // Casts and defaults use the session's zone. `SET LOCAL` also works through a pooler.
@@ -81,7 +99,7 @@ pub(crate) async fn begin(
         Zone::Fixed(seconds) => format!("INTERVAL '{seconds} seconds'"),
         Zone::Named(zone) => format!("'{}'", zone.name()),
     };
-    let mut sql = format!("BEGIN; SET LOCAL TIME ZONE {zone}");
+    let mut sql = format!("BEGIN; {lock_limit}SET LOCAL TIME ZONE {zone}");
     if pass == Pass::IsolatingDeferred {
         sql.push_str("; SET CONSTRAINTS ALL IMMEDIATE");
     }

@@ -204,6 +204,14 @@ impl Postgres {
         Self::open_on(server, &name).await
     }
 
+    pub(crate) async fn as_user(&self, user: &str) -> Self {
+        let server = Database {
+            user: user.to_owned(),
+            ..self.server.clone()
+        };
+        Self::open_on(server, &self.name).await
+    }
+
     /// Connects to an existing database.
     pub(crate) async fn open_on(server: Database, name: &str) -> Self {
         let (client, connection) = connect(&server, name).await;
@@ -311,6 +319,25 @@ impl AnyDatabase {
         self.try_run(sql)
             .await
             .unwrap_or_else(|error| panic!("{sql}: {error:?}"));
+    }
+
+    /// Runs a statement in a separate session, whose transaction lasts until the result is dropped.
+    pub(crate) async fn begin(&self, statement: &str) -> Box<dyn std::any::Any> {
+        let sql = format!("BEGIN; {statement}");
+        match self {
+            Self::Postgres(db) => {
+                let session = db.writer().await;
+                session.0.batch_execute(&sql).await.unwrap();
+                Box::new(session)
+            }
+            Self::MariaDb(db) => {
+                let opts = db.writer().await.opts().clone();
+                let mut session = Conn::new(opts).await.unwrap();
+                session.query_drop(sql).await.unwrap();
+                Box::new(session)
+            }
+            Self::Sqlite(_) => panic!("SQLite has no table locks"),
+        }
     }
 
     /// The first column of each row.

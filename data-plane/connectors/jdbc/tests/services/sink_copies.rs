@@ -438,7 +438,7 @@ async fn source_types_setting_without_effect_is_logged_once() {
 }
 
 /// Returns the errors and the warnings for a copy into the tables with these names.
-async fn validate(url: &str, topics: &str) -> (Vec<String>, Vec<String>) {
+pub(crate) async fn validate(url: &str, topics: &str) -> (Vec<String>, Vec<String>) {
     let entries = [
         ("connection.url", url),
         ("topics", topics),

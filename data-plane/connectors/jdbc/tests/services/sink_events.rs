@@ -1,10 +1,13 @@
 //! Tests that change events are applied exactly or refused.
 
+use std::sync::Arc;
+
 use towpath_connect::data::logical;
-use towpath_connect::{Map, Schema, SchemaBuilder, TopicPartition, Type, Value};
+use towpath_connect::{Map, Schema, SchemaBuilder, Severity, TopicPartition, Type, Value};
 
 use crate::databases::{AnyDatabase, MariaDb, Postgres};
 use crate::events::{EVOLVE, SourceTable, assert_fails, decimal, rows, semantic, servers, start};
+use crate::kafka::{KAFKA, Kafka};
 
 const UNCHANGED: &str = "__debezium_unavailable_value";
 const SINGLE_SOURCE: (&str, &str) = ("change.events.single.source", "true");
@@ -43,6 +46,83 @@ async fn value_that_would_be_narrowed_is_refused_until_its_column_is_widened() {
             ["1 5.00 1970-01-01", "2 19.99 1970-01-01"]
         );
     }
+}
+
+#[tokio::test]
+async fn column_that_the_user_defined_rounds_with_a_finding() {
+    let source = SourceTable::new([
+        ("price", logical::decimal(3).build().unwrap()),
+        (
+            "at",
+            semantic(Type::Int64, "time.MicroTimestamp").build().unwrap(),
+        ),
+    ]);
+    let event = |id| [source.event("c", id, &[decimal("1.234"), Value::Int64(864_000_123_456)])];
+    for db in servers().await {
+        db.run("CREATE TABLE t (id int PRIMARY KEY, price decimal(5,2), at timestamp(3) NULL)")
+            .await;
+        let mut strict = start(&db, &[("change.events.rounding", "reject")]).await;
+        assert_fails(&mut strict, &event(1), &["`change.events.rounding=allow`"]).await;
+        for (version, severity) in [("1", Severity::Notice), ("2", Severity::Degraded)] {
+            let version = ("behavior.version", version);
+            let mut sink = start(&db, &[version]).await;
+            sink.put(&event(1)).await;
+            let findings = sink.task.findings();
+            assert_eq!(
+                Vec::from_iter(findings.iter().map(|finding| finding.severity)),
+                [severity; 2]
+            );
+
+            let advised = findings[0]
+                .fix
+                .split('`')
+                .nth(1)
+                .unwrap()
+                .split_once('=')
+                .unwrap();
+            let mut sink = start(&db, &[version, advised]).await;
+            sink.put(&event(2)).await;
+            assert_eq!(sink.task.findings(), []);
+        }
+        assert_eq!(
+            rows(&db, "id, price, right(concat(at), 6)").await,
+            ["1 1.23 00.123", "2 1.23 00.123"]
+        );
+    }
+}
+
+#[tokio::test]
+async fn truncation_with_several_tasks_depends_on_what_the_others_can_read() {
+    let db = AnyDatabase::Postgres(Postgres::create().await);
+    let source = SourceTable::new([]);
+    let task = async |topics: &'static [&'static str], partitions| {
+        let sink = start(&db, &[("tasks.max", "2")]).await;
+        sink.context.set_consumer_group(Arc::new(Kafka {
+            topics,
+            partitions,
+            ..KAFKA
+        }));
+        sink
+    };
+    let events = [
+        source.event("c", 1, &[]),
+        source.truncation(),
+        source.event("c", 2, &[]),
+    ];
+    assert_fails(
+        &mut task(&["shop.public.t"], 2).await,
+        &events,
+        &["several partitions"],
+    )
+    .await;
+    assert_fails(
+        &mut task(&["shop.public.t", "shop.archive.t"], 1).await,
+        &events,
+        &["are merged"],
+    )
+    .await;
+    task(&["shop.public.t"], 1).await.put(&events).await;
+    assert_eq!(rows(&db, "id").await, ["2"]);
 }
 
 #[tokio::test]

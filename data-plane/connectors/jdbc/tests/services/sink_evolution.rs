@@ -1,7 +1,7 @@
 //! Tests that tables follow the schema of change events.
 
 use towpath_connect::data::logical;
-use towpath_connect::{Schema, SchemaBuilder, SchemaRef, Type, Value};
+use towpath_connect::{FindingKind, Schema, SchemaBuilder, SchemaRef, Type, Value};
 
 use crate::databases::{AnyDatabase, MariaDb, Postgres, Sqlite};
 use crate::events::{EVOLVE, SourceTable, assert_fails, decimal, rows, semantic, servers, start};
@@ -158,7 +158,7 @@ async fn mysql_float_with_a_scale_is_widened_instead_of_rounding() {
         .await;
     let source = SourceTable::new(["f", "d"].map(|name| (name, Schema::required(Type::Float64))));
     let event = |id, double| [source.event("c", id, &[f64::from(19.99_f32), double].map(Value::Float64))];
-    let mut sink = start(&db, &[]).await;
+    let mut sink = start(&db, &[("change.events.rounding", "reject")]).await;
     sink.put(&event(1, 2.5)).await;
     assert_fails(&mut sink, &event(2, 0.125), &["\"d\"", "DOUBLE"]).await;
     start(&db, &[EVOLVE]).await.put(&event(2, 0.125)).await;
@@ -342,4 +342,31 @@ async fn sqlite_error_for_a_new_required_column_does_not_recommend_an_unsupporte
     let source = SourceTable::new([("must", Schema::required(Type::Int32))]);
     let events = [source.event("c", 2, &[Value::Int32(1)])];
     assert_fails(&mut sink, &events, &["existing rows; add the columns by hand"]).await;
+}
+
+#[tokio::test]
+async fn added_serial_column_is_a_gap_but_a_constant_default_is_not() {
+    let db = AnyDatabase::Postgres(Postgres::create().await);
+    let mut sink = start(&db, &[]).await;
+    sink.put(&[SourceTable::new([]).event("r", 1, &[])]).await;
+    let event = |name, default, op, id, value| {
+        let schema = with_default(SchemaBuilder::new(Type::Int32), Value::Int32(default));
+        [SourceTable::new([(name, schema)]).event(op, id, &[Value::Int32(value)])]
+    };
+    sink.put(&event("views", 0, "c", 2, 0)).await;
+    sink.put(&event("level", 5, "u", 2, 6)).await;
+    assert_eq!(sink.task.findings(), []);
+
+    sink.put(&event("number", 0, "u", 2, 2)).await;
+    let finding = sink.task.findings().remove(0);
+    assert_eq!(finding.kind, FindingKind::NeedsBackfill);
+    assert!(
+        finding.gaps.is_some() && finding.message.contains("\"number\""),
+        "{finding}"
+    );
+
+    // A repair corrects the row, and does not reopen the gap.
+    sink.put(&event("number", 0, "r", 1, 1)).await;
+    assert_eq!(rows(&db, "id, number").await, ["1 1", "2 2"]);
+    assert_eq!(sink.task.findings(), [finding]);
 }

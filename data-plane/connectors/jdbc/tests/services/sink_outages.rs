@@ -1,6 +1,5 @@
-//! Tests the sink with unavailable or busy databases, and with `offsets.table`.
+//! Tests the sink with unavailable databases, and with `offsets.table`.
 
-use mysql_async::prelude::Queryable;
 use towpath_connect::{ErrorKind, TopicPartition, TopicPartitionOffsets, Value};
 use towpath_testkit::{Service, Services};
 
@@ -38,32 +37,6 @@ async fn sink_reconnects_after_a_database_restart_and_retries_in_an_outage() {
     sink.put(&records).await;
     let db = Postgres::open_on(services.postgres(), &database).await;
     assert_eq!(db.text("SELECT count(*)::text FROM t").await.unwrap(), "30");
-    sink.stop().await;
-}
-
-#[tokio::test]
-async fn lock_wait_timeout_is_retriable() {
-    let db = MariaDb::create().await;
-    let url = db.url_with("&sessionVariables=innodb_lock_wait_timeout=1");
-    let mut sink = Sink::start(&url, &UPSERT).await;
-    let records = sink.rows("t", &names(), &rows(3));
-    sink.put(&records).await;
-    let mut writer = db.writer().await;
-    writer
-        .query_drop("BEGIN; UPDATE t SET name = 'theirs' WHERE id = 1")
-        .await
-        .unwrap();
-    let records = sink.rows("t", &names(), &[name(0, "ours"), name(1, "ours")]);
-    let error = sink.put_once(&records).await.unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::Retriable, "{error}");
-    assert!(error.to_string().contains("table \"t\""), "{error}");
-    writer.query_drop("COMMIT").await.unwrap();
-    sink.put(&records).await;
-    assert_eq!(
-        db.number("SELECT COUNT(*) FROM t WHERE name = 'ours'").await,
-        Some(2)
-    );
-    assert_eq!(sink.reported(), []);
     sink.stop().await;
 }
 
@@ -143,7 +116,8 @@ async fn zombie_task_writes_no_duplicates() {
     let mut new = Sink::start(&db.url(), &entries).await;
     new.task.open(&[partition()]).await.unwrap();
     new.put(&records[4..8]).await;
-    old.put(&records[4..10]).await;
+    old.put(&records[4..6]).await;
+    old.put(&records[6..10]).await;
     new.put(&records[8..]).await;
     let count = "SELECT count(*)::text || ' ' || count(DISTINCT id) FROM t";
     assert_eq!(db.text(count).await.unwrap(), "10 10");

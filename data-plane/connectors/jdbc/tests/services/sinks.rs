@@ -1,6 +1,7 @@
 //! Runs a sink task as the runtime would, and builds test records.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::time::Instant;
 use towpath_connect::data::logical;
@@ -84,6 +85,22 @@ impl Sink {
                 error.kind() == ErrorKind::Retriable && Instant::now() < end,
                 "{text}"
             );
+        }
+    }
+
+    /// Calls `put` without records, as the runtime does when idle, until `look` finds something.
+    pub(crate) async fn idle_until<T>(&mut self, look: impl Fn(&Self) -> Option<T>) -> T {
+        let (end, mut polls) = (
+            Instant::now() + DEADLINE,
+            tokio::time::interval(Duration::from_millis(100)),
+        );
+        loop {
+            polls.tick().await;
+            self.put(&[]).await;
+            if let Some(found) = look(self) {
+                return found;
+            }
+            assert!(Instant::now() < end, "findings: {:?}", self.task.findings());
         }
     }
 

@@ -1,5 +1,7 @@
 //! Tests the errors from `validate` and `start` for configurations that the database rejects.
 
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
 use towpath_connect::config_def::KeyResult;
 use towpath_connect::error::Chain;
 use towpath_connect::{ConfigMap, ErrorKind};
@@ -191,4 +193,54 @@ async fn alter_offsets_rejects_a_malformed_partition() {
     let error = connector.alter_offsets(&config, &wrong).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Config);
     connector.stop().await;
+}
+
+/// Forwards one connection, and returns what the client sent.
+async fn record_requests(listener: &TcpListener, server: &str) -> String {
+    let (mut client, _) = listener.accept().await.unwrap();
+    let mut upstream = TcpStream::connect(server).await.unwrap();
+    let ((mut requests, mut to_client), (mut responses, mut to_server)) = (client.split(), upstream.split());
+    let mut sent = Vec::new();
+    let forward = async {
+        while let Ok(count @ 1..) = requests.read_buf(&mut sent).await {
+            to_server.write_all(&sent[sent.len() - count..]).await.unwrap();
+        }
+    };
+    tokio::select! {
+        () = forward => {}
+        _closed = tokio::io::copy(&mut responses, &mut to_client) => {}
+    }
+    String::from_utf8_lossy(&sent).into_owned()
+}
+
+/// A pooler would pass such a setting on to its next client.
+#[tokio::test]
+async fn validation_changes_no_postgres_session_setting() {
+    let db = Postgres::create().await;
+    db.run("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let server = format!("{}:{}", db.server.host, db.server.port);
+    let url = db
+        .url_with("&sslmode=disable")
+        .replace(&server, &listener.local_addr().unwrap().to_string());
+    let source = config(
+        &url,
+        &[
+            ("query", "SELECT 1"),
+            ("transaction.isolation.mode", "SERIALIZABLE"),
+        ],
+    );
+    let (errors, by_source) = tokio::join!(messages(&source), record_requests(&listener, &server));
+    assert_eq!(errors, []);
+    let (found, by_sink) = tokio::join!(
+        crate::sink_copies::validate(&url, "t"),
+        record_requests(&listener, &server)
+    );
+    assert_eq!(found, (vec![], vec![]));
+    for sent in [by_source, by_sink] {
+        assert!(
+            sent.contains("SELECT 1") && !sent.replace("SET LOCAL ", "").contains("SET "),
+            "{sent}"
+        );
+    }
 }

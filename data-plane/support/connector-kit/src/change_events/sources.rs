@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::Hash;
 
-use towpath_connect::{SinkRecord, Topic, TopicPartition};
+use towpath_connect::{ConnectorError, SinkRecord, SinkTaskContext, Topic, TopicPartition};
 
 use super::{ENVELOPE, SourceTable};
 
@@ -26,8 +26,10 @@ pub struct Routing {
 /// What a task has learned about the origin of its records. `T` identifies a target.
 #[derive(Debug)]
 pub struct Sources<T> {
-    /// The highest partition that was ever assigned, for each topic.
+    /// The highest partition that is known of each topic.
     last_partitions: BTreeMap<Topic, i32>,
+    /// The topics for which Kafka has reported what the other tasks can read.
+    confirmed: HashSet<Topic>,
     /// The name of the first envelope schema seen for each target.
     envelopes: HashMap<T, String>,
     merged: HashSet<T>,
@@ -37,6 +39,7 @@ impl<T> Default for Sources<T> {
     fn default() -> Self {
         Self {
             last_partitions: BTreeMap::new(),
+            confirmed: HashSet::new(),
             envelopes: HashMap::new(),
             merged: HashSet::new(),
         }
@@ -49,6 +52,36 @@ impl<T: Clone + Eq + Hash> Sources<T> {
             let last = self.last_partitions.entry(topic.clone()).or_default();
             *last = (*partition).max(*last);
         }
+    }
+
+    /// Learns what a single task knows from its assignment: the connector's topics, and the partitions of the record's.
+    /// Call it before [`Self::verify`] decides about a truncation or a new key.
+    ///
+    /// # Errors
+    /// `Retriable` if Kafka does not respond.
+    pub async fn ask_kafka(
+        &mut self,
+        context: &SinkTaskContext,
+        record: &SinkRecord,
+        routing: Routing,
+    ) -> Result<(), ConnectorError> {
+        if !routing.has_several_tasks || routing.has_single_source {
+            return Ok(());
+        }
+        let topic = record.original_topic();
+        let (Some(count), Some(topics)) = (
+            context.partition_count(topic).await?,
+            context.subscribed_topics().await?,
+        ) else {
+            return Ok(());
+        };
+        for other in topics {
+            self.last_partitions.entry(other).or_default();
+        }
+        self.last_partitions
+            .insert(topic.clone(), i32::try_from(count).unwrap_or(i32::MAX) - 1);
+        self.confirmed.insert(topic.clone());
+        Ok(())
     }
 
     /// Notes that the target receives events with this envelope name, which Debezium derives from the source table.
@@ -82,7 +115,7 @@ impl<T: Clone + Eq + Hash> Sources<T> {
         }
         let doubt = if routing.has_single_source {
             return Ok(());
-        } else if routing.has_several_tasks {
+        } else if routing.has_several_tasks && !self.confirmed.contains(topic) {
             format!("other tasks may read other partitions for this {noun}")
         } else if !self.has_own_target(record, routing) {
             format!("the topic and {noun} names do not rule out that several source tables are merged")

@@ -5,7 +5,6 @@ use towpath_connect::error::Chain;
 
 use super::Started;
 use crate::error::Remedy;
-use crate::sink::evolution::LockWait;
 use crate::sink::plan::Precondition;
 
 impl Started {
@@ -15,8 +14,7 @@ impl Started {
             && let Some(mut store) = self.store.take()
         {
             let (began, change) = (Instant::now(), Precondition::NewTypes(retyping));
-            let followed =
-                Box::pin(self.follow(store.as_mut(), &record, &table, &change, LockWait::Short)).await;
+            let followed = Box::pin(self.follow(store.as_mut(), &record, &table, &change)).await;
             let was_interrupted = followed
                 .as_ref()
                 .is_err_and(|error| error.remedy() != Remedy::Fail);

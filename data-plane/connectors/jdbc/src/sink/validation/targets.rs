@@ -103,7 +103,8 @@ impl Checker<'_> {
         }
     }
 
-    /// Returns the statements that give the user the missing privileges.
+    /// Returns the statements that give the user the missing privileges. Only an owner may alter a table, but a new
+    /// owner would lock out the present one, unless that is a superuser or has the user's role.
     async fn postgres_grants(&mut self, table: &TableId, is_copy: bool) -> Result<Vec<String>, DbError> {
         let literal = |text: &str| Database::Postgres.literal(text);
         let name = literal(&table.quoted(Database::Postgres));
@@ -120,8 +121,12 @@ impl Checker<'_> {
              CASE WHEN NOT (has_table_privilege(c.oid, 'SELECT') AND has_table_privilege(c.oid, 'INSERT') \
              AND has_table_privilege(c.oid, 'UPDATE') AND has_table_privilege(c.oid, 'DELETE')) \
              THEN format('GRANT SELECT, INSERT, UPDATE, DELETE ON %s TO %I', c.oid::regclass, current_user) END, \
-             CASE WHEN {is_copy} AND NOT pg_has_role(c.relowner, 'USAGE') \
-             THEN format('ALTER TABLE %s OWNER TO %I', c.oid::regclass, current_user) END]) FROM (SELECT) one \
+             CASE WHEN NOT {is_copy} OR c.oid IS NULL OR pg_has_role(c.relowner, 'USAGE') THEN NULL \
+             WHEN pg_has_role(c.relowner, current_user, 'USAGE') \
+             THEN format('ALTER TABLE %s OWNER TO %I', c.oid::regclass, current_user) \
+             ELSE concat((SELECT format('ALTER ROLE %I INHERIT; ', rolname) FROM pg_catalog.pg_roles \
+             WHERE rolname = current_user AND NOT rolinherit), \
+             format('GRANT %s TO %I', c.relowner::regrole, current_user)) END]) FROM (SELECT) one \
              LEFT JOIN pg_catalog.pg_class c ON c.oid = to_regclass({name}) \
              LEFT JOIN pg_catalog.pg_namespace n ON n.nspname = {schema}"
         );
@@ -164,6 +169,8 @@ impl Checker<'_> {
                     let database = Database::MySql.quoted(database.map_or("", String::as_str));
                     let user = self.store.read("SELECT CURRENT_USER()").await?.concat().concat();
                     let (user, host) = user.rsplit_once('@').unwrap_or((&user, "%"));
+                    let [user, host] =
+                        [user, host].map(|name| name.replace('\\', "\\\\").replace('\'', "''"));
                     return Ok(vec![format!(
                         "GRANT SELECT, INSERT, UPDATE, DELETE, CREATE, ALTER ON {database}.* TO '{user}'@'{host}'"
                     )]);

@@ -1,0 +1,295 @@
+//! The statements for the table that `offsets.table` names. Earlier releases create and write it without the
+//! [`CHECK_COLUMNS`], so those are optional.
+
+use std::collections::{BTreeSet, HashMap};
+use std::time::Duration;
+
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use tokio::time::Instant;
+use towpath_connect::error::Chain;
+use towpath_connect::{ConnectorError, Finding, FindingKind, Severity, TopicPartition};
+
+use crate::database::Database;
+use crate::error::{DbError, Remedy};
+use crate::keys::sink::OFFSETS_TABLE;
+use crate::sink::locks::LockWait;
+use crate::sink::naming;
+use crate::sink::settings::SinkSettings;
+use crate::sink::store::Store;
+use crate::table::{self, TableId};
+
+/// The characters to percent-encode in names, so that the names are safe in SQL literals.
+const PLAIN: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
+/// The offset of a partition for which nothing has been written yet.
+pub(super) const UNWRITTEN: i64 = -1;
+/// The columns for [`Row::topic_id`] and [`Row::tables`].
+const CHECK_COLUMNS: [&str; 2] = ["topic_id", "target_tables"];
+/// The pause after a failed attempt to add the [`CHECK_COLUMNS`].
+const ALTER_INTERVAL: Duration = Duration::from_secs(60);
+
+#[derive(Clone, Debug)]
+pub(super) struct Row {
+    pub(super) next: i64,
+    /// Stored as `ID@OFFSET`, and ignored once the offset differs: an earlier release or a manual update changes only
+    /// the offset, possibly to one in a newer topic.
+    pub(super) topic_id: Option<String>,
+    /// The tables that the partition's change events have been written to.
+    pub(super) tables: BTreeSet<TableId>,
+}
+
+pub(super) type Rows = HashMap<TopicPartition, Row>;
+
+/// One connector's rows.
+#[derive(Debug)]
+pub(super) struct OffsetsTable {
+    database: Database,
+    id: TableId,
+    /// The quoted table name.
+    name: String,
+    connector: String,
+    lock_limit: String,
+    /// The [`CHECK_COLUMNS`] that the table lacked when it was last inspected.
+    missing_columns: Vec<&'static str>,
+    alter_failed_at: Option<Instant>,
+}
+
+impl OffsetsTable {
+    /// Returns `None` if `offsets.table` is not set.
+    pub(super) fn new(settings: &SinkSettings, connector: &str) -> Result<Option<Self>, ConnectorError> {
+        let Some(name) = &settings.offsets_table else {
+            return Ok(None);
+        };
+        let database = settings.database();
+        let id = naming::parse(name, database, settings.connection.url.name.as_deref())
+            .map_err(|problem| ConnectorError::config(format!("`offsets.table`: {problem}")))?;
+        Ok(Some(Self {
+            database,
+            name: id.quoted(database),
+            id,
+            connector: utf8_percent_encode(connector, PLAIN).to_string(),
+            lock_limit: LockWait::Alteration.sql(settings),
+            missing_columns: CHECK_COLUMNS.to_vec(),
+            alter_failed_at: None,
+        }))
+    }
+
+    /// Reads the table's definition, and returns whether the table exists.
+    pub(super) async fn inspect(&mut self, store: &mut dyn Store) -> Result<bool, DbError> {
+        let Some(facts) = store.describe(&self.id).await? else {
+            return Ok(false);
+        };
+        self.missing_columns = CHECK_COLUMNS.to_vec();
+        self.missing_columns.retain(|name| facts.column(name).is_none());
+        Ok(true)
+    }
+
+    /// Creates the table, and tries to add its missing columns. No transaction may be open.
+    pub(super) async fn prepare(&mut self, store: &mut dyn Store) -> Result<(), DbError> {
+        if !self.inspect(store).await? {
+            match store.run(&self.creation()).await {
+                // `IF NOT EXISTS` can still fail when tasks race. If the table really is missing, the next statement
+                // reports it.
+                Err(DbError::Row(_) | DbError::Statement(_)) | Ok(()) => {}
+                Err(error) => return Err(error),
+            }
+            self.inspect(store).await?;
+        }
+        if self.missing_columns.is_empty()
+            || self
+                .alter_failed_at
+                .is_some_and(|at| at.elapsed() < ALTER_INTERVAL)
+        {
+            return Ok(());
+        }
+        match store
+            .run(&format!("{}{}", self.lock_limit, self.alteration()))
+            .await
+        {
+            Ok(()) => tracing::info!(table = %self.id, "columns added to the offsets table"),
+            Err(error) if error.remedy() == Remedy::Reconnect => return Err(error),
+            Err(error) => {
+                tracing::info!(table = %self.id, error = %Chain(&error), "no columns were added to the offsets table");
+                self.alter_failed_at = Some(Instant::now());
+            }
+        }
+        self.inspect(store).await.map(drop)
+    }
+
+    fn creation(&self) -> String {
+        let text = match self.database {
+            Database::MySql => "VARCHAR(255) CHARACTER SET ascii COLLATE ascii_bin",
+            Database::Postgres | Database::Sqlite => "TEXT",
+        };
+        let partition = self.database.quoted("partition");
+        format!(
+            "CREATE TABLE IF NOT EXISTS {} (connector {text} NOT NULL, topic {text} NOT NULL, {partition} INTEGER NOT NULL, \
+             next_offset BIGINT NOT NULL, {}, PRIMARY KEY (connector, topic, {partition}))",
+            self.name,
+            CHECK_COLUMNS.map(|column| self.definition(column)).join(", ")
+        )
+    }
+
+    fn definition(&self, column: &str) -> String {
+        match self.database {
+            Database::MySql => format!("{column} TEXT CHARACTER SET utf8mb4"),
+            Database::Postgres | Database::Sqlite => format!("{column} TEXT"),
+        }
+    }
+
+    /// SQLite adds only one column per statement.
+    fn alteration(&self) -> String {
+        let add = |column: &&str| format!("ALTER TABLE {} ADD {}", self.name, self.definition(column));
+        Vec::from_iter(self.missing_columns.iter().map(add)).join("; ")
+    }
+
+    pub(super) fn finding(&self) -> Option<Finding> {
+        self.alter_failed_at
+            .filter(|_| !self.missing_columns.is_empty())?;
+        let message = format!(
+            "table \"{}\" lacks columns that the sink could not add, so it notices neither a recreated topic nor a dropped table",
+            self.id
+        );
+        let fix = format!(
+            "run `{}` as the table's owner, and restart the task",
+            self.alteration()
+        );
+        Some(Finding::new(FindingKind::Setting, Severity::Notice, message, fix).with_key(OFFSETS_TABLE))
+    }
+
+    fn condition(&self, partition: &TopicPartition) -> String {
+        format!(
+            "connector='{}' AND topic='{}' AND {}={}",
+            self.connector,
+            utf8_percent_encode(&partition.topic, PLAIN),
+            self.database.quoted("partition"),
+            partition.partition
+        )
+    }
+
+    pub(super) async fn read_all(&self, store: &mut dyn Store) -> Result<Rows, DbError> {
+        self.select(store, &format!("connector='{}'", self.connector))
+            .await
+    }
+
+    /// `suffix` follows the query's condition.
+    pub(super) async fn read(
+        &self,
+        store: &mut dyn Store,
+        partition: &TopicPartition,
+        suffix: &str,
+    ) -> Result<Option<Row>, DbError> {
+        let rows = self.select(store, &(self.condition(partition) + suffix)).await?;
+        Ok(rows.into_values().next())
+    }
+
+    async fn select(&self, store: &mut dyn Store, condition: &str) -> Result<Rows, DbError> {
+        let [id, tables] = if self.missing_columns.is_empty() {
+            CHECK_COLUMNS
+        } else {
+            ["''"; 2]
+        };
+        let (name, partition) = (&self.name, self.database.quoted("partition"));
+        let sql =
+            format!("SELECT topic, {partition}, next_offset, {id}, {tables} FROM {name} WHERE {condition}");
+        let rows = store.read(&sql).await?;
+        Ok(rows.iter().filter_map(|cells| self.parse(cells)).collect())
+    }
+
+    fn parse(&self, cells: &[String]) -> Option<(TopicPartition, Row)> {
+        let [topic, partition, next, id, tables] = cells else {
+            return None;
+        };
+        let partition = TopicPartition {
+            topic: percent_decode_str(topic).decode_utf8_lossy().into(),
+            partition: partition.parse().ok()?,
+        };
+        let row = Row {
+            next: next.parse().ok()?,
+            topic_id: id.strip_suffix(&format!("@{next}")).map(str::to_owned),
+            tables: table::parse_list(tables, self.database)
+                .into_iter()
+                .flatten()
+                .collect(),
+        };
+        Some((partition, row))
+    }
+
+    /// Writes the rows. They may have been deleted since their partitions were assigned.
+    pub(super) async fn write(&self, store: &mut dyn Store, rows: &Rows) -> Result<(), DbError> {
+        self.upsert(store, rows, |_| String::new()).await
+    }
+
+    /// Like [`Self::write`], but skips a row whose offset another task has changed since it was read.
+    pub(super) async fn write_if_unchanged(&self, store: &mut dyn Store, rows: &Rows) -> Result<(), DbError> {
+        self.upsert(store, rows, |row| format!(" AND next_offset={}", row.next))
+            .await
+    }
+
+    async fn upsert(
+        &self,
+        store: &mut dyn Store,
+        rows: &Rows,
+        guard: fn(&Row) -> String,
+    ) -> Result<(), DbError> {
+        if rows.is_empty() {
+            return Ok(());
+        }
+        let mut statements = vec![self.insertion(rows)];
+        for (partition, row) in rows {
+            let (values, condition) = (self.assignments(row), self.condition(partition));
+            statements.push(format!(
+                "UPDATE {} SET {values} WHERE {condition}{}",
+                self.name,
+                guard(row)
+            ));
+        }
+        store.run(&statements.join(";")).await
+    }
+
+    fn insertion(&self, rows: &Rows) -> String {
+        let (insert, end) = match self.database {
+            Database::MySql => ("INSERT IGNORE", ""),
+            Database::Postgres => ("INSERT", " ON CONFLICT DO NOTHING"),
+            Database::Sqlite => ("INSERT OR IGNORE", ""),
+        };
+        let values = rows.keys().map(|TopicPartition { topic, partition }| {
+            let topic = utf8_percent_encode(topic, PLAIN);
+            format!("('{}','{topic}',{partition},{UNWRITTEN})", self.connector)
+        });
+        format!(
+            "{insert} INTO {} (connector,topic,{},next_offset) VALUES {}{end}",
+            self.name,
+            self.database.quoted("partition"),
+            Vec::from_iter(values).join(",")
+        )
+    }
+
+    fn assignments(
+        &self,
+        Row {
+            next,
+            topic_id,
+            tables,
+        }: &Row,
+    ) -> String {
+        if !self.missing_columns.is_empty() {
+            return format!("next_offset={next}");
+        }
+        let id = topic_id
+            .as_ref()
+            .map(|id| format!("{id}@{next}"))
+            .unwrap_or_default();
+        let tables = table::join(&Vec::from_iter(tables.iter().cloned()), self.database);
+        let [id, tables] = [id, tables].map(|text| self.database.literal(&text));
+        format!("next_offset={next}, topic_id={id}, target_tables={tables}")
+    }
+
+    pub(super) async fn delete_all(&self, store: &mut dyn Store) -> Result<(), DbError> {
+        store
+            .run(&format!(
+                "DELETE FROM {} WHERE connector='{}'",
+                self.name, self.connector
+            ))
+            .await
+    }
+}

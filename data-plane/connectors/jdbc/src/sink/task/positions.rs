@@ -1,0 +1,118 @@
+//! Keeps the consumer at the offsets in `offsets.table`: at an assignment, before a table is prepared, and periodically.
+
+use std::time::Duration;
+
+use towpath_connect::{ConnectorError, Result, TopicPartition, TopicPartitionOffsets};
+
+use super::Started;
+use crate::error::{DbError, Remedy};
+use crate::sink::offsets::Offsets;
+use crate::sink::source_types::SourceTypes;
+use crate::sink::store::Store;
+use crate::sink::writer::BatchError;
+
+impl Started {
+    /// Seeks to the offsets stored in the database, if `offsets.table` is set.
+    pub(super) async fn find_positions(&mut self, partitions: &[TopicPartition]) -> Result<()> {
+        if self.offsets.is_none() {
+            return Ok(());
+        }
+        let committed = match self.context.consumer_group() {
+            Some(group) => group.committed(partitions).await?,
+            None => TopicPartitionOffsets::new(),
+        };
+        loop {
+            let (was_connected, attempt) = (self.store.is_some(), "could not load the stored offsets");
+            let mut store = match self.connect().await {
+                Ok(store) => store,
+                // A host that has never resolved may be a typo, so do not retry.
+                Err(error @ DbError::NotFound { .. }) if !self.has_connected => {
+                    return Err(ConnectorError::external(attempt).with_source(error));
+                }
+                Err(error) => return Err(error.during(attempt)),
+            };
+            let offsets = self.offsets.as_mut().expect("`offsets.table` is set");
+            match offsets.open(store.as_mut(), partitions, &committed).await {
+                Ok(()) => {
+                    self.store = Some(store);
+                    return Ok(());
+                }
+                // The connection may have been closed while idle.
+                Err(error) if error.remedy() == Remedy::Reconnect && was_connected => {}
+                Err(error) => return Err(error.during("could not read the table that `offsets.table` names")),
+            }
+        }
+    }
+
+    /// Compares all partitions with the database, before DDL can hide a dropped table or alter a restored one. A new
+    /// connection has no plans, so this also precedes its first write. No transaction may be open.
+    ///
+    /// # Errors
+    /// `Retriable` after a seek. The runtime then delivers the batch again, without the records of those partitions.
+    pub(super) async fn confirm_positions(&mut self, store: &mut dyn Store) -> Result<(), BatchError> {
+        let Some(offsets) = self.offsets.as_mut().filter(|_| !self.are_positions_confirmed) else {
+            return Ok(());
+        };
+        offsets.prepare(store).await?;
+        let survey = offsets.survey(store).await?;
+        let moved = offsets.adopt(&survey);
+        self.check.record(Ok::<(), DbError>(()));
+        if moved.is_empty() {
+            self.are_positions_confirmed = true;
+            return Ok(());
+        }
+        self.start_over(&moved);
+        self.context.timeout(Duration::ZERO);
+        let message = "the target has lost commits, so their records are read again";
+        Err(BatchError::Refused(ConnectorError::retriable(message)))
+    }
+
+    /// Finds what the database has lost of partitions that have no new records. An error does not fail the task.
+    pub(super) async fn check_target(&mut self) {
+        if !self.check.is_due() {
+            return;
+        }
+        let was_connected = self.store.is_some();
+        let mut outcome = self.compare_target().await;
+        if was_connected
+            && outcome
+                .as_ref()
+                .is_err_and(|error| error.remedy() == Remedy::Reconnect)
+        {
+            outcome = self.compare_target().await;
+        }
+        self.check.record(outcome);
+    }
+
+    async fn compare_target(&mut self) -> Result<(), DbError> {
+        if !self.offsets.as_ref().is_some_and(Offsets::has_partitions) {
+            return Ok(());
+        }
+        let mut store = self.connect().await?;
+        let offsets = self.offsets.as_mut().expect("`offsets.table` is set");
+        let survey = match offsets.survey(store.as_mut()).await {
+            Ok(survey) => survey,
+            Err(error) => {
+                store.close().await;
+                return Err(error);
+            }
+        };
+        self.store = Some(store);
+        // Act on the second sighting, so that a short restore or a table swap can finish first.
+        let did_differ = std::mem::replace(&mut self.does_target_differ, offsets.differs_from(&survey));
+        if did_differ && std::mem::take(&mut self.does_target_differ) {
+            let moved = offsets.adopt(&survey);
+            self.start_over(&moved);
+        }
+        Ok(())
+    }
+
+    /// Forgets what the task knew about the target, which may have earlier table definitions now.
+    fn start_over(&mut self, moved: &[TopicPartition]) {
+        self.discard(moved);
+        self.forget_tables();
+        if !moved.is_empty() {
+            self.plans.types = SourceTypes::default();
+        }
+    }
+}

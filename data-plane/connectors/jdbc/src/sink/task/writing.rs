@@ -1,0 +1,502 @@
+//! Plans a batch, alters its tables, and writes it in one transaction for each key or type change.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use towpath_connect::{ConnectorError, Result, SinkRecord, SinkTaskContext, Topic};
+use towpath_connector_kit::change_events::{self, Operation};
+
+use super::Started;
+use crate::error::{DbError, Remedy};
+use crate::sink::batch::{Batch, Order, Refused};
+use crate::sink::evolution::{self, Alteration};
+use crate::sink::locks::{self, LockWait};
+use crate::sink::offsets::{self, NextOffsets, Offsets};
+use crate::sink::plan::{self, Plan, Precondition, RejectionReason};
+use crate::sink::settings::InsertMode;
+use crate::sink::store::{Coupling, Store, Target, WriteError};
+use crate::sink::tables;
+use crate::sink::writer::{self, BatchError, Pass};
+use crate::table::TableId;
+
+/// How many times a batch may be retried immediately because one of its tables was altered.
+const MAX_REWRITES: usize = 3;
+
+/// The plan of each record of a batch.
+type Planned = [Result<Arc<Plan>, RejectionReason>];
+
+#[derive(Clone, Copy, Debug)]
+struct Attempt {
+    pass: Pass,
+    /// Whether `max.retries` allows another retry.
+    can_retry: bool,
+}
+
+#[derive(Debug)]
+enum Outcome {
+    Committed,
+    /// A table or a stored offset has changed since the plan was made. The transaction is still open.
+    Outdated,
+    /// These columns of the targets have to be widened first. The transaction is still open.
+    TooNarrow(Vec<(Arc<Target>, usize)>),
+}
+
+impl Started {
+    /// Writes all records or none. A lost connection is discarded.
+    pub(super) async fn write(&mut self, records: &[SinkRecord], can_retry: bool) -> Result<(), BatchError> {
+        let mut store = self.connect().await?;
+        self.are_positions_confirmed = false;
+        let mut written = self.write_by(store.as_mut(), records, can_retry).await;
+        let db_error = written.as_ref().err().and_then(BatchError::db_error);
+        if db_error.is_some_and(|error| error.remedy() == Remedy::Reconnect) {
+            store.close().await;
+            return written;
+        }
+        if written.is_err()
+            && let Err(error) = store.run("ROLLBACK").await
+            && error.remedy() == Remedy::Reconnect
+        {
+            if matches!(written, Err(BatchError::Db(_))) {
+                written = Err(error.into());
+            }
+            store.close().await;
+            return written;
+        }
+        self.store = Some(store);
+        written
+    }
+
+    async fn write_by(
+        &mut self,
+        store: &mut dyn Store,
+        records: &[SinkRecord],
+        can_retry: bool,
+    ) -> Result<(), BatchError> {
+        let mut rest = records;
+        while !rest.is_empty() {
+            let count = self.write_part(store, rest, can_retry).await?;
+            if count < rest.len() {
+                self.committed_parts = offsets::ends(&rest[..count], &self.committed_parts);
+            }
+            rest = &rest[count..];
+        }
+        Ok(())
+    }
+
+    /// Writes the records up to the next key or type change in one transaction, and returns their number.
+    async fn write_part(
+        &mut self,
+        store: &mut dyn Store,
+        records: &[SinkRecord],
+        can_retry: bool,
+    ) -> Result<usize, BatchError> {
+        let (mut pass, mut rewrites) = (Pass::Optimistic, 0);
+        loop {
+            let plans = self.plan(store, records).await?;
+            let attempt = Attempt { pass, can_retry };
+            let mut narrow = Vec::new();
+            match self
+                .transact(store, &records[..plans.len()], &plans, attempt)
+                .await
+            {
+                Ok(Outcome::Committed) => {
+                    let written = records.iter().zip(&plans);
+                    let written =
+                        written.filter_map(|(record, plan)| Some((record, &plan.as_ref().ok()?.table)));
+                    self.plans.types.restorations.note_reads(written);
+                    return Ok(plans.len());
+                }
+                Ok(Outcome::TooNarrow(columns)) if rewrites < MAX_REWRITES => {
+                    (narrow, rewrites) = (columns, rewrites + 1);
+                }
+                Ok(Outcome::Outdated) if rewrites < MAX_REWRITES => rewrites += 1,
+                Ok(Outcome::Outdated | Outcome::TooNarrow(_)) => {
+                    self.forget_tables();
+                    return Err(DbError::Busy("a table of the batch keeps being altered".into()).into());
+                }
+                Err(failure) => match (failure.db_error(), pass.next()) {
+                    (Some(DbError::Row(error)), Some(next)) if !(error.is_retriable && can_retry) => {
+                        pass = next;
+                    }
+                    // A MySQL request can have the statements of several tables. The next pass sends them separately.
+                    (Some(error), Some(next @ Pass::Isolating))
+                        if locks::is_timeout(error)
+                            && matches!(failure, BatchError::Db(WriteError { table: None, .. })) =>
+                    {
+                        pass = next;
+                    }
+                    _ => return Err(with_locked_topics(failure, records, &plans)),
+                },
+            }
+            store.run("ROLLBACK").await?;
+            // Refresh after a rejected row too, so that no record is rejected because of an outdated column type.
+            self.forget_tables();
+            self.confirm_positions(store).await?;
+            for (target, index) in narrow {
+                if let Err(error) = self.widen(store, &target, index).await {
+                    let table = locks::is_timeout(&error).then(|| target.table.clone());
+                    return Err(with_locked_topics(
+                        WriteError { table, error }.into(),
+                        records,
+                        &plans,
+                    ));
+                }
+            }
+        }
+    }
+
+    async fn widen(&mut self, store: &mut dyn Store, target: &Target, index: usize) -> Result<(), DbError> {
+        let column = &target.columns[index];
+        if let Some(limit) = &column.limit {
+            let history = &mut self.plans.types.history;
+            return limit
+                .retype
+                .apply(store, &self.settings, &target.table, history)
+                .await;
+        }
+        let alteration = Alteration::Widen {
+            column: &column.name,
+            kind: &column.field_type.kind,
+            keys: target.is_key(index).then_some(target.keys.len()),
+        };
+        evolution::alter(store, &self.settings, &target.table, alteration).await
+    }
+
+    /// Plans the first record of a schema, and prepares its table.
+    async fn add_plan(
+        &mut self,
+        store: &mut dyn Store,
+        record: &SinkRecord,
+    ) -> Result<Arc<Plan>, BatchError> {
+        self.confirm_positions(store).await?;
+        match self
+            .plans
+            .add(record, store, &mut self.tables, &self.settings)
+            .await
+        {
+            Err(error) if locks::is_timeout(&error) => Err(locked(
+                record,
+                &plan::table_of(&record.record, store, &self.settings).await?,
+            )),
+            added => Ok(added?),
+        }
+    }
+
+    /// Plans the records up to the next key or type change, which has to wait until the earlier records are committed.
+    async fn plan(
+        &mut self,
+        store: &mut dyn Store,
+        records: &[SinkRecord],
+    ) -> Result<Vec<Result<Arc<Plan>, RejectionReason>>, BatchError> {
+        let mut plans = Vec::with_capacity(records.len());
+        while let Some(record) = records.get(plans.len()) {
+            let plan = match self.plans.look_up(&record.record, &self.settings) {
+                Some(known) => known,
+                // Boxed, so that the state of this rare path does not enlarge the future of every record.
+                None => Ok(Box::pin(self.add_plan(store, record)).await?),
+            };
+            if let Ok(plan) = &plan
+                && let Some(precondition) = &plan.precondition
+            {
+                self.verify(record, plan, precondition).await?;
+                if matches!(precondition, Precondition::NewKey(_) | Precondition::NewTypes(_)) {
+                    if !plans.is_empty() {
+                        break;
+                    }
+                    let written = match Box::pin(self.follow(store, record, &plan.table, precondition)).await
+                    {
+                        Err(error) if locks::is_timeout(&error) => return Err(locked(record, &plan.table)),
+                        followed => followed?,
+                    };
+                    // `transact` skips these records, so they need no targets.
+                    let skipped = records
+                        .iter()
+                        .take_while(|record| offsets::is_written(&written, record));
+                    plans.extend(skipped.map(|_| Ok(Arc::default())));
+                    continue;
+                }
+            }
+            plans.push(plan);
+            if self.tables.take_changed() {
+                // Discard the plans, which were made before the table changed.
+                self.plans.forget();
+                plans.clear();
+            }
+        }
+        Ok(plans)
+    }
+
+    /// Alters a table to follow the key or the types of the next event, unless another task has written that event.
+    /// Returns the stored offsets that are ahead of this task's.
+    pub(super) async fn follow(
+        &mut self,
+        store: &mut dyn Store,
+        record: &SinkRecord,
+        table: &TableId,
+        change: &Precondition,
+    ) -> Result<NextOffsets, DbError> {
+        self.forget_tables();
+        let (settings, history) = (&self.settings, &mut self.plans.types.history);
+        if let Precondition::NewKey(layout) = change {
+            tables::prepare_key(store, settings, table, layout).await?;
+        }
+        let lock = evolution::lock(store, settings, table).await?;
+        let followed = async {
+            let written = match &self.offsets {
+                Some(offsets) => offsets.peek(store, std::slice::from_ref(record)).await?,
+                None => HashMap::new(),
+            };
+            match change {
+                _ if offsets::is_written(&written, record) => {}
+                Precondition::NewKey(layout) => tables::replace_key(store, settings, table, layout).await?,
+                Precondition::NewTypes(retyping) => retyping.apply(store, settings, table, history).await?,
+                Precondition::Truncation | Precondition::PartialKey(_) => {}
+            }
+            Ok::<_, DbError>(written)
+        };
+        let followed = followed.await;
+        lock.release(store, followed).await
+    }
+
+    /// Fails the task if a change event could damage other rows. As a bad record, it could be skipped, and its
+    /// tombstone would still be applied.
+    async fn verify(
+        &mut self,
+        record: &SinkRecord,
+        plan: &Plan,
+        precondition: &Precondition,
+    ) -> Result<(), BatchError> {
+        let (settings, table) = (&self.settings, &plan.table);
+        let (event, fix) = match precondition {
+            Precondition::Truncation if !settings.events.truncates => {
+                tracing::warn!(%table, "truncate event skipped, so the table keeps rows that its source has lost");
+                return Ok(());
+            }
+            Precondition::Truncation if !settings.rejects_removals() => (
+                "truncate event",
+                "To continue without it, set `change.events.truncate` to `false`, and once the sink has caught up, \
+                 empty the table and backfill it",
+            ),
+            Precondition::NewKey(_) => (
+                "key change",
+                "Otherwise copy the table again from a new snapshot, through a new topic",
+            ),
+            Precondition::PartialKey(message)
+                if settings.deletes
+                    && change_events::from_record(&record.record, true).operation == Operation::Delete =>
+            {
+                return Err(DbError::Setting(message.clone()).into());
+            }
+            Precondition::Truncation | Precondition::PartialKey(_) | Precondition::NewTypes(_) => {
+                return Ok(());
+            }
+        };
+        let (sources, routing) = (&mut self.plans.sources, settings.routing());
+        let asked = sources.ask_kafka(&self.context, record, routing).await;
+        asked.map_err(BatchError::Refused)?;
+        sources.verify(record, table, routing).map_err(|reason| {
+            let offset = record.original_offset();
+            DbError::Setting(format!(
+                "table \"{table}\" cannot take the {event} at offset {offset}: {reason}. {fix}"
+            ))
+            .into()
+        })
+    }
+
+    async fn begin(
+        &mut self,
+        store: &mut dyn Store,
+        pass: Pass,
+        coupling: Option<Coupling>,
+    ) -> Result<(), DbError> {
+        let wait = if coupling == Some(Coupling::NoRollback) {
+            LockWait::WriteWithoutRollback
+        } else {
+            LockWait::Write
+        };
+        let settings = &self.settings;
+        writer::begin_with(
+            store,
+            settings.database(),
+            settings.clocks.zone,
+            pass,
+            &wait.sql(settings),
+        )
+        .await
+    }
+
+    async fn transact(
+        &mut self,
+        store: &mut dyn Store,
+        records: &[SinkRecord],
+        plans: &Planned,
+        attempt: Attempt,
+    ) -> Result<Outcome, BatchError> {
+        let targets = distinct_targets(plans);
+        let coupling = targets.iter().map(|target| target.coupling).max();
+        let can_roll_back = coupling != Some(Coupling::NoRollback);
+        let is_optimistic = attempt.pass == Pass::Optimistic && can_roll_back;
+        let order = if is_optimistic && coupling == Some(Coupling::Independent) {
+            Order::OfTables
+        } else {
+            Order::OfRecords
+        };
+        self.begin(store, attempt.pass, coupling).await?;
+        if !can_roll_back && !self.tables.are_current(store, &targets).await? {
+            return Ok(Outcome::Outdated);
+        }
+        let before = match &self.offsets {
+            Some(offsets) => offsets.lock(store, records).await?,
+            None => Some(NextOffsets::new()),
+        };
+        let Some(before) = before else {
+            return Ok(Outcome::Outdated);
+        };
+        let due = records.iter().enumerate().zip(plans);
+        let due = due.filter(|((_, record), _)| {
+            !offsets::is_written(&before, record) && !self.reported.contains(&place(record))
+        });
+        let batch = Batch::new(
+            due.map(|((index, record), plan)| (index, record, plan)),
+            &self.settings,
+            order,
+        );
+        if !batch.narrow.is_empty() {
+            return Ok(Outcome::TooNarrow(batch.narrow));
+        }
+        // A record must not be rejected because of a column that has been widened since.
+        if !batch.refused.is_empty() && !self.tables.are_current(store, &targets).await? {
+            return Ok(Outcome::Outdated);
+        }
+        let mut refuse = |refused: Refused| {
+            let problem = self.settings.reword(&refused.problem);
+            refuse(
+                &self.context,
+                &mut self.reported,
+                &records[refused.record],
+                &problem,
+            )
+        };
+        for refused in batch.refused {
+            refuse(refused).map_err(BatchError::Refused)?;
+        }
+        if is_optimistic {
+            writer::write(store, batch.steps, self.settings.batch_rows).await?;
+        } else {
+            // Do not retry without rollback, because each retry would duplicate the rows already written.
+            let can_retry = attempt.can_retry && can_roll_back;
+            writer::write_isolating(store, batch.steps, can_retry, refuse).await?;
+        }
+        // Check after writing, when the writes' locks block DDL. An earlier check could race with DDL.
+        if can_roll_back && !self.tables.are_current(store, &targets).await? {
+            return Ok(Outcome::Outdated);
+        }
+        self.commit(store, records, plans, &before).await?;
+        for (target, index) in batch.rounded {
+            self.rounded.add(&self.settings, &target, index);
+        }
+        Ok(Outcome::Committed)
+    }
+
+    /// Stores the offsets, if `offsets.table` is set, and commits. `before` is the result of [`Offsets::lock`].
+    async fn commit(
+        &mut self,
+        store: &mut dyn Store,
+        records: &[SinkRecord],
+        plans: &Planned,
+        before: &NextOffsets,
+    ) -> Result<(), BatchError> {
+        let Some(offsets) = &mut self.offsets else {
+            return Ok(store.run("COMMIT").await?);
+        };
+        // Defer the commit until new dead letters are in Kafka. A restart resumes at the stored offset, so a crash
+        // after the commit would lose them.
+        if self.context.keeps_reports() && self.reported.len() > self.reported_earlier {
+            self.context.timeout(Duration::ZERO);
+            return Err(BatchError::Refused(ConnectorError::retriable(
+                "the batch is written once its refused records have been reported",
+            )));
+        }
+        // Other sinks append records to tables that their users may drop on purpose, for example after a month.
+        if self.settings.mode == InsertMode::Upsert {
+            watch_copies(offsets, records, plans);
+        }
+        Ok(offsets.commit(store, records, before).await?)
+    }
+}
+
+fn watch_copies(offsets: &mut Offsets, records: &[SinkRecord], plans: &Planned) {
+    let mut plans = plans.iter();
+    for run in offsets::runs(records) {
+        let mut previous = None;
+        for plan in plans.by_ref().take(run.len()).flatten() {
+            let is_repeated = previous
+                .replace(plan)
+                .is_some_and(|other| Arc::ptr_eq(other, plan));
+            if !is_repeated && plan.is_event && plan.rows.is_some() {
+                offsets.watch(&run[0], &plan.table);
+            }
+        }
+    }
+}
+
+fn locked(record: &SinkRecord, table: &TableId) -> BatchError {
+    BatchError::Locked {
+        table: table.clone(),
+        topics: [record.original_topic().clone()].into(),
+    }
+}
+
+/// Turns a lock timeout on a known table into [`BatchError::Locked`].
+fn with_locked_topics(failure: BatchError, records: &[SinkRecord], plans: &Planned) -> BatchError {
+    match failure {
+        BatchError::Db(WriteError {
+            table: Some(table),
+            error,
+        }) if locks::is_timeout(&error) => {
+            let planned = records.iter().zip(plans);
+            let waiting = planned.filter(|(_, plan)| plan.as_ref().is_ok_and(|plan| plan.table == table));
+            let topics: BTreeSet<Topic> = waiting
+                .map(|(record, _)| record.original_topic().clone())
+                .collect();
+            BatchError::Locked { table, topics }
+        }
+        other => other,
+    }
+}
+
+/// Returns the targets of a batch's distinct plans. The result may contain duplicates.
+fn distinct_targets(plans: &Planned) -> Vec<&Target> {
+    let mut distinct: Vec<&Arc<Plan>> = Vec::new();
+    let mut seen = foldhash::HashSet::default();
+    for plan in plans.iter().flatten() {
+        if seen.insert(Arc::as_ptr(plan)) {
+            distinct.push(plan);
+        }
+    }
+    let targets = distinct.into_iter().flat_map(|plan| [&plan.rows, &plan.keys]);
+    targets.filter_map(Option::as_deref).collect()
+}
+
+pub(super) fn place(record: &SinkRecord) -> (Topic, i32, i64) {
+    (
+        record.original_topic().clone(),
+        record.original_partition(),
+        record.original_offset(),
+    )
+}
+
+/// Reports a rejected record, at most once even if its batch is retried.
+fn refuse(
+    context: &SinkTaskContext,
+    reported: &mut HashSet<(Topic, i32, i64)>,
+    record: &SinkRecord,
+    problem: &str,
+) -> Result<()> {
+    if !reported.insert(place(record)) {
+        return Ok(());
+    }
+    let error = ConnectorError::data(format!("the record {problem}"));
+    context.report_or_fail(&record.reference(), error)
+}
