@@ -4,6 +4,7 @@
 //! Redelivered events are applied again, in order, so an index converges from any earlier offset. Document versions
 //! therefore count writes, not offsets: they only keep a slow request from overwriting a later one.
 
+mod aliases;
 mod api;
 mod array_text;
 mod form;
@@ -17,6 +18,7 @@ pub(crate) mod preview;
 mod row;
 pub(crate) mod targets;
 mod temporal;
+mod watch;
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
@@ -24,7 +26,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use towpath_connect::{ConnectorError, Result, SinkRecord, Struct, TopicPartition, Value};
+use towpath_connect::{
+    ConnectorError, Finding, Result, SinkRecord, SinkTaskContext, Struct, TopicPartition, Value,
+};
+use towpath_connector_kit::TargetCheck;
 use towpath_connector_kit::change_events::{self, Operation as RowOperation};
 use towpath_json::Text;
 use tracing::warn;
@@ -43,6 +48,8 @@ use crate::writer::Writer;
 const MAX_LOOKUPS: usize = 100;
 /// How long `put` waits for earlier writes before it returns a retriable error, so that the task can be stopped.
 const FLUSH_WAIT: Duration = Duration::from_secs(2);
+/// How long the periodic check of the indexes may delay a batch.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 /// A fix in the source does not change the events that are already in the topic.
 const RECOVERY_ADVICE: &str = "Then move this connector's offset for the topic past the events from before that fix, and backfill the table";
 
@@ -60,6 +67,7 @@ pub(crate) struct Events {
     api: Api,
     layouts: Layouts,
     indexes: Indexes,
+    pub(crate) check: TargetCheck,
     hasher: RandomState,
     /// The last accepted offsets of a batch that the runtime will redeliver after a retriable error.
     accepted: HashMap<TopicPartition, i64>,
@@ -143,13 +151,14 @@ struct Run<'r> {
 }
 
 impl Events {
-    pub(crate) fn new(settings: EventSettings, admin: Admin, connector: &str) -> Self {
+    pub(crate) fn new(settings: EventSettings, admin: Admin, context: &SinkTaskContext) -> Self {
         let api = Api::new(admin);
         Self {
             truncates: settings.truncates,
-            indexes: Indexes::new(api.clone(), &settings, connector),
+            indexes: Indexes::new(api.clone(), &settings, context),
             api,
             layouts: Layouts::new(settings.index_format),
+            check: TargetCheck::default(),
             hasher: RandomState::new(),
             accepted: HashMap::new(),
         }
@@ -164,6 +173,24 @@ impl Events {
             self.accepted.remove(partition);
             self.layouts.remove(partition);
         }
+        self.indexes.watch.close(partitions);
+    }
+
+    /// Checks the indexes if that is due. An error does not fail the task.
+    pub(crate) async fn check_indexes(&mut self) {
+        if self.check.is_due() {
+            let outcome = tokio::time::timeout(CHECK_TIMEOUT, self.indexes.check()).await;
+            let late = |_| {
+                Err(ConnectorError::retriable(
+                    "the search engine did not respond in time",
+                ))
+            };
+            self.check.record(outcome.unwrap_or_else(late));
+        }
+    }
+
+    pub(crate) fn lost_indexes(&self) -> Option<Finding> {
+        self.indexes.watch.finding()
     }
 
     /// # Errors

@@ -92,7 +92,7 @@ impl SinkTask for ElasticsearchSinkTask {
         let client = Arc::new(Client::new(&settings.connection)?);
         let policy = Policy::new(&settings, context.clone());
         let admin = Admin::new(Arc::clone(&client), &settings.connection);
-        let events = |events| Events::new(events, admin.clone(), context.connector());
+        let events = |events| Events::new(events, admin.clone(), &context);
         self.started = Some(Started {
             events: settings.events.map(events),
             context,
@@ -122,6 +122,9 @@ impl SinkTask for ElasticsearchSinkTask {
         let task = self.started()?;
         task.writer.check()?;
         task.report_conflicts(records.is_empty())?;
+        if let Some(events) = &mut task.events {
+            events.check_indexes().await;
+        }
         if records.is_empty() {
             task.full_since = None;
             return task.report_stall();
@@ -160,8 +163,18 @@ impl SinkTask for ElasticsearchSinkTask {
     }
 
     fn findings(&self) -> Vec<Finding> {
-        let finding = |task: &Started| task.writer.stalls().finding().or_else(|| task.backpressure());
-        Vec::from_iter(self.started.as_ref().and_then(finding))
+        let Some(task) = &self.started else {
+            return Vec::new();
+        };
+        let events = task.events.as_ref();
+        let delay = task.writer.stalls().finding().or_else(|| task.backpressure());
+        // While records are being retried, this would replace the runtime's finding for the error of `put`.
+        let is_idle = task.last_records_at.elapsed() >= IDLE;
+        let delay = delay.or_else(|| events.filter(|_| is_idle)?.check.finding());
+        delay
+            .into_iter()
+            .chain(events.and_then(Events::lost_indexes))
+            .collect()
     }
 
     async fn close(&mut self, partitions: &[TopicPartition]) {

@@ -73,7 +73,7 @@ pub(super) fn define(def: ConfigDef) -> ConfigDef {
             .doc("Whether a truncate event empties its index. `false` skips the event with a warning."),
         flag(SINGLE_SOURCE, false).low().doc(
             "Declares that each index copies one source table through a topic with one partition. Truncations and \
-             reloads need this where the sink cannot verify it, such as with several tasks.",
+             reloads need this where the sink cannot verify it.",
         ),
         flag(RELOAD, false).low().doc(
             "Declares that the source has `auto.backfill`, so the sink may empty or recreate an index that cannot \

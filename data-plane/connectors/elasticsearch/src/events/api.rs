@@ -13,8 +13,8 @@ use towpath_connect::{ConnectorError, Result};
 use towpath_json::Text;
 use tracing::info;
 
-use super::index::Index;
-use crate::admin::Admin;
+use super::index::{Index, identity};
+use crate::admin::{Admin, encoded};
 use crate::bulk::Action;
 use crate::client::{Body, HttpResponse};
 use crate::reason::EngineError;
@@ -69,7 +69,7 @@ struct Deletion {
 
 #[derive(Clone, Debug)]
 pub(super) struct Api {
-    admin: Admin,
+    pub(super) admin: Admin,
 }
 
 impl Api {
@@ -82,6 +82,15 @@ impl Api {
         response
             .map(|response| Index::from_response(name, &response))
             .transpose()
+    }
+
+    /// Returns the identities of those indexes that exist, or none if the request is rejected.
+    pub(super) async fn identities(&self, names: &[&str]) -> Result<Vec<String>> {
+        let names = Vec::from_iter(names.iter().copied().map(encoded)).join(",");
+        let path = format!("/{names}/_settings/index.uuid,index.history.uuid?ignore_unavailable=true");
+        let answer = self.admin.ask(&Method::GET, &path, None).await?;
+        let found: Object<String, Json> = parsed(&answer, "reading", &names).unwrap_or_default();
+        Ok(found.values().map(identity).collect())
     }
 
     /// Reads an index that existed a moment ago.

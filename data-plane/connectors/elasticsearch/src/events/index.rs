@@ -82,6 +82,8 @@ impl Position {
 pub(super) struct Index {
     /// The name in requests, which may be an alias.
     pub(super) name: Arc<str>,
+    /// See [`identity`].
+    pub(super) identity: String,
     pub(super) meta: Meta,
     pub(super) aliases: Object<String, Json>,
     /// The other members of `_meta`, which an update would otherwise remove.
@@ -110,6 +112,14 @@ pub(super) enum Conflict<'l> {
 pub(super) struct Update {
     pub(super) meta: Meta,
     pub(super) properties: Object<String, Json>,
+}
+
+/// Returns text that changes when the index is recreated, or restored from a snapshot.
+pub(super) fn identity(definition: &Json) -> String {
+    let settings = &definition["settings"]["index"];
+    [&settings["uuid"], &settings["history"]["uuid"]]
+        .map(|id| id.as_str().unwrap_or_default())
+        .concat()
 }
 
 impl Index {
@@ -146,6 +156,7 @@ impl Index {
         })?;
         Ok(Self {
             name: Arc::clone(name),
+            identity: identity(definition),
             meta: meta.unwrap_or_default(),
             aliases: object(&definition["aliases"]),
             other_meta,

@@ -6,15 +6,16 @@ use std::sync::Arc;
 
 use serde_json::{Map as Object, Value as Json};
 use tokio::time::Instant;
-use towpath_connect::{ConnectorError, Result, SinkRecord, TopicPartition};
+use towpath_connect::{ConnectorError, Result, SinkRecord, SinkTaskContext, TopicPartition};
 use towpath_connector_kit::change_events::{Routing, Sources};
 use tracing::info;
 
 use super::api::Api;
-use super::flush;
 use super::index::{Conflict, Index, Position};
 use super::kind::Kind;
 use super::layout::{Column, Layout};
+use super::watch::Watch;
+use super::{aliases, flush, partition_of};
 use crate::config::events::{EventSettings, INDEX_FORMAT, RELOAD, TRUNCATE};
 use crate::writer::Writer;
 
@@ -26,6 +27,8 @@ const WRITES_PER_EPOCH: i64 = 1 << (COUNTER_BITS - 1);
 const MS_PER_VERSION: u128 = 10;
 /// The most versions that one pause skips. The write after a long pause overwrites this many manual edits.
 const MAX_VERSION_STEP: u8 = 100;
+/// How many indexes one request checks. Their names have to fit into a request line of 4 kB.
+const INDEXES_PER_CHECK: usize = 15;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Admission {
@@ -48,6 +51,9 @@ struct Known {
 pub(super) struct Indexes {
     api: Api,
     connector: String,
+    context: SinkTaskContext,
+    /// Has indexes only with `change.events.reload`. Other sinks' indexes may be deleted on purpose.
+    pub(super) watch: Watch,
     /// When this task was last known to own its partitions.
     assigned_at_ms: i64,
     reloads: bool,
@@ -59,10 +65,12 @@ pub(super) struct Indexes {
 }
 
 impl Indexes {
-    pub(super) fn new(api: Api, settings: &EventSettings, connector: &str) -> Self {
+    pub(super) fn new(api: Api, settings: &EventSettings, context: &SinkTaskContext) -> Self {
         Self {
             api,
-            connector: connector.to_owned(),
+            connector: context.connector().to_owned(),
+            context: context.clone(),
+            watch: Watch::default(),
             assigned_at_ms: towpath_clock::now_ms(),
             reloads: settings.reloads,
             routing: settings.routing,
@@ -77,6 +85,27 @@ impl Indexes {
         self.assigned_at_ms = towpath_clock::now_ms();
         // The previous owner of a partition may have changed its index, or written in a later epoch.
         self.known.clear();
+        self.watch.open(partitions);
+    }
+
+    /// Looks for watched indexes that were deleted or replaced. Cancel-safe.
+    pub(super) async fn check(&mut self) -> Result<()> {
+        for expected in self.watch.expected().chunks(INDEXES_PER_CHECK) {
+            let names: Vec<&str> = expected.iter().map(|(name, _)| &**name).collect();
+            let found = self.api.identities(&names).await?;
+            for (name, identity) in expected {
+                if !found.contains(identity) {
+                    self.read(name).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn start_watching(&mut self, index: &Index, record: &SinkRecord) {
+        if self.reloads {
+            self.watch.add(index, partition_of(record));
+        }
     }
 
     /// Returns `None` if the event needs [`Self::follow`].
@@ -167,6 +196,7 @@ impl Indexes {
                 }
             };
         };
+        self.start_watching(&index, record);
         let known = Known {
             index,
             writes,
@@ -187,6 +217,10 @@ impl Indexes {
         add_source(&mut self.sources, layout);
         flush(writer).await?;
         let (name, position) = (&layout.index, Position::from_record(record));
+        self.sources
+            .ask_kafka(&self.context, record, self.routing)
+            .await?;
+        self.watch.remove(name);
         let mut index = self.read(name).await?;
         if let Some(index) = &mut index {
             let update = index.plan(&self.connector, layout, position);
@@ -195,20 +229,23 @@ impl Indexes {
         }
         self.verify(record, name, index.as_ref()).map_err(|reason| {
             ConnectorError::config(format!(
-                "the truncate event cannot be applied to index \"{name}\": {reason}. To continue without it, set \
+                "index \"{name}\" cannot take the truncate event: {reason}. To continue without it, set \
                  `{TRUNCATE}` to `false`, and once the sink has caught up, empty the index and backfill the table"
             ))
         })?;
-        match index {
-            Some(index) => self.empty(index, position, Some(position)).await.map(drop),
-            None if self.successors.contains_key(name) => self.create(name).await.map(drop),
-            None => Ok(()),
-        }
+        let index = match index {
+            Some(index) => self.empty(index, position, Some(position)).await?,
+            None if self.successors.contains_key(name) => self.create(name).await?,
+            None => return Ok(()),
+        };
+        self.start_watching(&index, record);
+        Ok(())
     }
 
     /// Reads the index again, because another task may have changed it.
     async fn read(&mut self, name: &Arc<str>) -> Result<Option<Index>> {
         let mut index = self.api.read(name).await?;
+        self.watch.observe(name, index.as_ref());
         if let (Some(known), Some(index)) = (self.known.remove(name), &mut index) {
             index.meta.epoch = index.meta.epoch.max(known.index.meta.epoch);
         }
@@ -217,9 +254,16 @@ impl Indexes {
 
     /// Creates the index without fields, so that those of index templates take precedence.
     async fn create(&mut self, name: &Arc<str>) -> Result<Index> {
-        let new = Index::new(name, &self.connector);
-        self.api.create(self.successors.get(name).unwrap_or(&new)).await?;
+        let mut index = Index::new(name, &self.connector);
+        match self.successors.get(name) {
+            Some(successor) => index.clone_from(successor),
+            None => index.aliases = aliases::load(&self.api.admin, name).await?,
+        }
+        self.api.create(&index).await?;
         self.successors.remove(name);
+        if !index.aliases.is_empty() {
+            aliases::discard(&self.api.admin, name).await?;
+        }
         self.api.existing(name).await
     }
 
@@ -246,6 +290,10 @@ impl Indexes {
         self.check_ownership(&index)?;
         index.meta.assigned_at_ms = self.assigned_at_ms;
         let name = Arc::clone(&index.name);
+        if !index.aliases.is_empty() {
+            aliases::save(&self.api.admin, &index).await?;
+        }
+        self.watch.remove(&name);
         self.successors.insert(Arc::clone(&name), index.successor());
         self.api.delete(&name).await?;
         self.create(&name).await
@@ -269,7 +317,7 @@ impl Indexes {
         truncation: Option<Position>,
     ) -> Result<Index> {
         let truncation = truncation.or(index.meta.truncation);
-        // A crash between deleting and creating an index would lose its aliases.
+        // Searches through an alias would fail between the deletion and the creation.
         if index.is_created_by_sink() && index.aliases.is_empty() {
             index.meta.truncation = truncation;
             return self.recreate(index).await;
@@ -296,6 +344,9 @@ impl Indexes {
         writer: &Writer,
     ) -> Result<Index> {
         flush(writer).await?;
+        self.sources
+            .ask_kafka(&self.context, record, self.routing)
+            .await?;
         let name = &layout.index;
         let reason = match self.verify(record, name, Some(&index)) {
             Err(reason) => reason,
@@ -324,6 +375,9 @@ impl Indexes {
         mapped_for: Kind,
     ) -> Result<()> {
         let name = &index.name;
+        self.sources
+            .ask_kafka(&self.context, record, self.routing)
+            .await?;
         let is_forgotten = index.meta.forgotten.contains(&*column.name);
         let reason = match self.verify(record, name, Some(index)) {
             _ if !index.is_created_by_sink() => "the sink did not create it".to_owned(),

@@ -1,5 +1,7 @@
 //! Tests for the names and mappings of indexes, and for changed types and keys.
 
+use std::time::Duration;
+
 use serde_json::json;
 use towpath_connect::{Schema, Type, Value};
 
@@ -7,7 +9,7 @@ use super::{
     RELOAD, SINGLE_SOURCE, Table, apply, assert_fails, config, create_index, debezium, decimal, definition,
     documents, integer, log, matches, number, text,
 };
-use crate::harness::{CONFLUENT, Search, connector, on_both_engines};
+use crate::harness::{CONFLUENT, DEADLINE, Search, Sink, connector, on_both_engines};
 
 on_both_engines![
     widened_columns_keep_their_index,
@@ -21,6 +23,8 @@ on_both_engines![
     key_in_another_column_order_keeps_its_documents,
     renamed_table_gets_its_index_only_after_that_is_deleted,
     validation_warns_about_existing_indexes,
+    aliases_survive_a_task_that_ends_during_a_type_change,
+    index_that_another_client_replaces_is_a_gap,
 ];
 
 async fn widened_columns_keep_their_index(search: Search) {
@@ -97,6 +101,13 @@ async fn changed_type_never_recreates_an_index_that_the_user_created(search: Sea
     )
     .await;
     assert_eq!(search.ids().await, ["1"]);
+
+    search
+        .request("DELETE", &format!("/{}", search.index), None)
+        .await;
+    let backfill = Table::with_value(&search, text()).write(1, "late".into());
+    apply(&search, &[RELOAD], &log(0, changed.into_iter().chain([backfill]))).await;
+    assert_eq!(search.ids().await, ["1", "2"]);
 }
 
 async fn column_from_before_a_snapshot_does_not_recreate_the_index(search: Search) {
@@ -384,4 +395,67 @@ async fn validation_warns_about_existing_indexes(search: Search) {
             |text: &String| text.starts_with(key) && text.contains(index) && text.contains(part);
         assert!(warnings.iter().any(is_expected), "{part}: {warnings:?}");
     }
+}
+
+async fn aliases_survive_a_task_that_ends_during_a_type_change(search: Search) {
+    let events = [
+        Table::with_value(&search, integer()).write(1, Value::Int32(1)),
+        Table::with_value(&search, text()).write(1, "a".into()),
+    ];
+    let (events, index) = (log(0, events), &search.index);
+    apply(&search, &[RELOAD], &events[..1]).await;
+    let filter = json!({ "filter": { "match_all": {} } });
+    search
+        .request("PUT", &format!("/{index}/_alias/{index}-alias"), Some(filter))
+        .await;
+    let aliases = definition(&search).await["aliases"].clone();
+    assert_eq!(aliases.as_object().unwrap().len(), 1);
+
+    // Under a data stream's template, the index is deleted but cannot be created.
+    let (path, template) = (
+        format!("/_index_template/{index}"),
+        json!({ "index_patterns": [index], "data_stream": {} }),
+    );
+    search.request("PUT", &path, Some(template)).await;
+    assert_fails(&search, &[RELOAD], &events[1..], &["creating"]).await;
+    assert!(definition(&search).await.is_null());
+    search.request("DELETE", &path, None).await;
+
+    apply(&search, &[RELOAD], &events[1..]).await;
+    assert_eq!(definition(&search).await["aliases"], aliases);
+    assert_eq!(search.get(&format!("/{index}.*")).await, json!({}));
+}
+
+async fn index_that_another_client_replaces_is_a_gap(search: Search) {
+    let table = Table::with_value(&search, text());
+    let write = |id| table.write(id, Value::Null);
+    let events = log(0, [write(1), table.truncation(), write(2), write(2)]);
+    let mut sink = Sink::start(&config(&search, &[RELOAD])).await;
+    sink.put(&events[..3]).await.unwrap();
+    sink.finish().await.unwrap();
+    assert_eq!(sink.task.findings(), []);
+
+    search
+        .request("DELETE", &format!("/{}", search.index), None)
+        .await;
+    create_index(&search, json!({})).await;
+    let mut polls = tokio::time::interval(Duration::from_millis(100));
+    let reported = async {
+        while sink.task.findings().is_empty() {
+            polls.tick().await;
+            sink.put(&[]).await.unwrap();
+        }
+    };
+    tokio::time::timeout(DEADLINE, reported).await.unwrap();
+    let finding = sink.task.findings().remove(0);
+    assert!(
+        finding.gaps.is_some() && finding.message.contains(&search.index),
+        "{finding}"
+    );
+
+    // A repair refills the index, and does not reopen the gap.
+    sink.put(&events[3..]).await.unwrap();
+    sink.finish().await.unwrap();
+    assert_eq!(search.ids().await, ["2"]);
+    assert_eq!(sink.task.findings(), [finding]);
 }
