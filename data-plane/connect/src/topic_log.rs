@@ -60,6 +60,14 @@ pub trait TopicInbox: Send + Sync {
     /// Without a position, reading starts at the group's committed offset, or else follows `auto.offset.reset`.
     async fn read(&mut self, position: Option<i64>) -> Result<Option<InboxBatch>>;
 
+    /// The ID of the topic that the last read's position belongs to, if the brokers report one. Store it with the position.
+    fn topic_id(&self) -> Option<String> {
+        None
+    }
+
+    /// Sets the ID that was stored with a position. If the topic has another one, reading starts at its beginning.
+    fn restore_topic_id(&mut self, _id: String) {}
+
     /// Commits the offset of the next record to the consumer group.
     async fn commit(&mut self, position: i64) -> Result<()>;
 }

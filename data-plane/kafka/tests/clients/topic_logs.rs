@@ -7,7 +7,7 @@ use towpath_connect::topic_log::{TopicLog, TopicLogSettings, TopicLogs};
 use towpath_connect::{ConnectorError, ErrorKind, Result};
 use towpath_runtime::topic_logs::TaskTopicLogs;
 
-use crate::support::{clients, create_with, kafka, map, unique};
+use crate::support::{clients, create, create_with, delete, kafka, map, numbered, topic, unique, write};
 
 /// Opens a log on a worker whose own settings would make every client fail.
 async fn open(bootstrap: &str, topic: &str, consumer: &[(&str, &str)]) -> Result<Box<dyn TopicLog>> {
@@ -106,4 +106,26 @@ async fn an_invalid_setting_and_a_compacted_topic_are_permanent_errors() {
     let error = log.append(vec!["a".into()]).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::External);
     assert!(error.message().contains("`cleanup.policy=delete`"), "{error}");
+}
+
+#[tokio::test]
+async fn inbox_reads_a_recreated_topic_from_its_start_also_after_a_restart() {
+    let kafka = kafka().await;
+    let topic = topic(&kafka, "inbox", 1).await;
+    write(&kafka, &numbered(&topic, 0..2)).await;
+    let logs = TaskTopicLogs::new(Arc::new(clients(&kafka, &[])), "logs".into(), 0);
+    let settings = map(&[("bootstrap.servers", &kafka), ("group.id", &topic)]);
+    let mut running = logs.open_inbox(&topic, &settings).await.unwrap();
+    assert!(running.read(Some(2)).await.unwrap().unwrap().records.is_empty());
+    let mut restarted = logs.open_inbox(&topic, &settings).await.unwrap();
+    restarted.restore_topic_id(running.topic_id().unwrap());
+
+    delete(&kafka, &topic).await;
+    create(&kafka, &topic, 1).await;
+    write(&kafka, &numbered(&topic, 0..3)).await;
+
+    for mut inbox in [running, restarted] {
+        assert_eq!(inbox.read(Some(2)).await.unwrap().unwrap().records.len(), 3);
+        assert!(inbox.read(Some(3)).await.unwrap().unwrap().records.is_empty());
+    }
 }

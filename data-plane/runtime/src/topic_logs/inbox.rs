@@ -72,6 +72,8 @@ pub(super) struct KafkaInbox {
     reader: Option<ReaderThread>,
     /// Whether the last successful read found the topic. `None` before the first one.
     topic_existed: Option<bool>,
+    /// The ID of the topic that the caller's position belongs to.
+    topic_id: Option<String>,
 }
 
 impl KafkaInbox {
@@ -89,6 +91,7 @@ impl KafkaInbox {
             },
             reader: None,
             topic_existed: None,
+            topic_id: None,
         };
         let reader = inbox.new_reader().await;
         inbox.reader = Some(reader.map_err(|error| inbox.error("read", error))?);
@@ -162,15 +165,25 @@ impl KafkaInbox {
 
     async fn try_read(&mut self, position: Option<i64>) -> Result<Option<InboxBatch>, ClientError> {
         let kept = self.reader.take();
-        let reader = match kept.filter(|reader| reader.started_at.elapsed() < READER_LIFETIME) {
+        let mut reader = match kept.filter(|reader| reader.started_at.elapsed() < READER_LIFETIME) {
             Some(reader) => reader,
             None => self.new_reader().await?,
         };
-        let Some(range) = self.range(&reader).await? else {
+        let Some(mut range) = self.range(&reader).await? else {
             (self.reader, self.topic_existed) = (Some(reader), Some(false));
             return Ok(None);
         };
+        let topic = Arc::clone(&self.partition.topic);
+        let id = reader.run(move |reader| reader.topic_id(&topic)).await?;
+        let is_recreated = id.is_some() && self.topic_id.is_some() && id != self.topic_id;
+        if is_recreated {
+            tracing::warn!(topic = %self.partition.topic, "the topic was recreated; reading it from its start");
+            // The reader and the range may be those of the deleted topic.
+            reader = self.new_reader().await?;
+            range = self.range(&reader).await?.unwrap_or(0..0);
+        }
         let mut next = match position {
+            _ if is_recreated => range.start,
             Some(position) => position,
             None => self.initial_position(&range).await?,
         };
@@ -180,16 +193,21 @@ impl KafkaInbox {
             next = range.start;
         }
         self.topic_existed = Some(true);
-        if next == range.end {
+        let batch = if next == range.end {
             self.reader = Some(reader);
-            return Ok(Some(InboxBatch {
+            InboxBatch {
                 next,
                 ..InboxBatch::default()
-            }));
-        }
-        let partition = self.partition.clone();
-        let fetching = reader.run(move |reader| fetch(reader, &partition, next..range.end));
-        fetching.await.map(Some)
+            }
+        } else {
+            let partition = self.partition.clone();
+            reader
+                .run(move |reader| fetch(reader, &partition, next..range.end))
+                .await?
+        };
+        // Only a successful read gives the caller a position in this topic.
+        self.topic_id = id.or(self.topic_id.take());
+        Ok(Some(batch))
     }
 }
 
@@ -243,6 +261,14 @@ impl TopicInbox for KafkaInbox {
             Ok(Err(cause)) => Err(self.error("read", cause)),
             Ok(Ok(true)) | Err(_) => Err(self.error("read", error)),
         }
+    }
+
+    fn topic_id(&self) -> Option<String> {
+        self.topic_id.clone()
+    }
+
+    fn restore_topic_id(&mut self, id: String) {
+        self.topic_id = Some(id);
     }
 
     async fn commit(&mut self, position: i64) -> Result<()> {

@@ -123,7 +123,11 @@ pub(crate) async fn verify_kafka_signals(services: &Services, mut ledger: impl S
                 .as_str()
                 .map(|text| serde_json::from_str::<Value>(text).unwrap());
             let is_pending = |key: &&str| !offset[*key].is_null();
-            stored.as_ref() == Some(&position) && !PENDING_REQUESTS.iter().any(is_pending)
+            let is_reached = |stored: Value| {
+                stored["topic_id"].is_string()
+                    && ["topic", "offset"].iter().all(|key| stored[key] == position[key])
+            };
+            stored.is_some_and(is_reached) && !PENDING_REQUESTS.iter().any(is_pending)
         }
     };
     topics.create(&signals, 1, "delete").await.unwrap();

@@ -110,6 +110,8 @@ pub(crate) fn warnings(config: &ConfigMap) -> Vec<ConfigWarning> {
 pub(crate) struct TopicPosition {
     pub(crate) topic: String,
     pub(crate) offset: i64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    topic_id: Option<String>,
 }
 
 /// The outcome of a read.
@@ -148,15 +150,18 @@ impl SignalTopic {
         stored: Option<TopicPosition>,
     ) -> Result<Self> {
         let inbox = logs.open_inbox(&settings.topic, &settings.consumer).await;
+        let mut inbox = inbox.map_err(|error| ConnectorError::new(error.kind(), describe(&error)))?;
+        let stored = stored.filter(|stored| stored.topic == settings.topic);
+        if let Some(id) = stored.as_ref().and_then(|stored| stored.topic_id.clone()) {
+            inbox.restore_topic_id(id);
+        }
         let (sender, deliveries) = mpsc::channel(1);
         let (durable, durable_receiver) = watch::channel(None);
         let (status_sender, status) = watch::channel(Status::default());
         let reader = Reader {
-            inbox: inbox.map_err(|error| ConnectorError::new(error.kind(), describe(&error)))?,
+            inbox,
             settings: settings.clone(),
-            position: stored
-                .filter(|stored| stored.topic == settings.topic)
-                .map(|stored| stored.offset),
+            position: stored.map(|stored| stored.offset),
             deliveries: sender,
             durable: durable_receiver,
             status: status_sender,
@@ -303,6 +308,7 @@ impl Reader {
             position: Some(TopicPosition {
                 topic: topic.clone(),
                 offset: next,
+                topic_id: self.inbox.topic_id(),
             }),
             has_more,
         }
