@@ -7,8 +7,8 @@ from dataclasses import dataclass
 Command = list[str]
 # Quoted text, or the end of an alternative.
 TOKEN = re.compile(r"(?P<set>\b[Ss]et )?`(?P<quoted>[^`]*)`|\. |[,;] or ")
-# Acknowledging a loss does not repair it, and the others only show information.
-NOT_REPAIRS = ("acknowledge", "describe", "get", "logs")
+# Acknowledging a loss does not repair it, and other commands only show information.
+REPAIRS = ("backfill", "delete", "patch", "reset", "restart", "resume", "stop", "verify")
 
 
 @dataclass(frozen=True)
@@ -28,8 +28,10 @@ class Reason:
             quoted = token["quoted"]
             if quoted is None:
                 found.append([])
-            elif quoted.startswith("kcctl ") and quoted.split()[1] not in NOT_REPAIRS:
+            elif quoted.startswith("kcctl ") and quoted.split()[1] in REPAIRS:
                 found[-1].append(shlex.split(quoted)[1:])
+            elif quoted.startswith("--") and found[-1]:
+                found[-1][-1] += shlex.split(quoted)
             elif token["set"] and "=" in quoted:
                 found[-1].append(["patch", "connector", self.connector, "--set", quoted])
         return [commands for commands in found if commands]

@@ -21,7 +21,7 @@ from .waiting import Unchanged, wait_until
 MAX_SILENT_SECONDS = 15
 # A fix is applied once nothing has changed for this long, because many reasons clear automatically.
 ADVICE_SECONDS = 3
-# The time that a fix gets before the next one is tried.
+# The time that a fix gets before the next one is tried, unless it ends with a verification, which waits.
 FIX_SECONDS = 12
 TABLE_FILTER = "table.include.list"
 
@@ -173,7 +173,8 @@ class RecoveryTrial(Trial):
                 if not (activity := self.activity(self.pipeline.status(), ends)):
                     return
                 details.append(activity)
-            if idle_seconds >= (FIX_SECONDS if self._tried else ADVICE_SECONDS) and self._respond(reasons):
+            is_fixing = self._tried and self._tried[-1][-1][0] != "verify"
+            if idle_seconds >= (FIX_SECONDS if is_fixing else ADVICE_SECONDS) and self._respond(reasons):
                 state = Unchanged()
             elif idle_seconds > deadline or time.monotonic() - started > 6 * deadline:
                 raise VerdictError(Verdict(Outcome.STOPPED if reasons else Outcome.UNSTABLE, details))
