@@ -2,7 +2,7 @@
 
 use towpath_raft::Reads as _;
 use towpath_state::{ApplyError, ClusterState, Command, Detail, Origin, RestartFilter, RestartScope};
-use towpath_types::{ConnectorName, TargetState, TaskNumber};
+use towpath_types::{ConnectorName, TargetState, TaskNumber, UnitState};
 
 use super::{App, StatusView, unexpected};
 use crate::error::ApiError;
@@ -59,19 +59,24 @@ impl App {
             let (claims, store) = (&self.node.directory.claims, &self.node.store);
             store.read_local(|state| claims.note_running_conflicts(state));
         }
+        let is_stop_unconfirmed = self
+            .node
+            .store
+            .read_local(|state| is_stop_unconfirmed(state, &name));
         let (command, origin) = decision.into_command(origin);
         match self.propose_from(command, origin).await? {
-            Ok(_) if is_stop => self.revive_failed(name).await,
+            // A failed instance reports nothing, so it must restart to reach STOPPED.
+            Ok(_) if is_stop => self.restart_instance(name, RestartFilter::OnlyFailed).await,
+            // The stop has removed the tasks. An instance that never learns of it would not generate them again.
+            Ok(_) if is_stop_unconfirmed => self.restart_instance(name, RestartFilter::All).await,
             Ok(_) => Ok(()),
             Err(ApplyError::ConnectorNotFound { .. }) => Err(ApiError::UnknownConnector(name.into())),
             Err(other) => Err(unexpected(other)),
         }
     }
 
-    /// Restarts the connector instance if it has FAILED. A failed instance reports nothing, so it must restart to reach
-    /// STOPPED.
-    async fn revive_failed(&self, name: ConnectorName) -> Result<(), ApiError> {
-        let (scope, filter) = (RestartScope::Connector, RestartFilter::OnlyFailed);
+    async fn restart_instance(&self, name: ConnectorName, filter: RestartFilter) -> Result<(), ApiError> {
+        let scope = RestartScope::Connector;
         let command = Command::RestartUnits { name, scope, filter };
         // No origin: the user did not request a restart, so no event is recorded.
         let outcome = self.node.store.propose(command).await?;
@@ -144,6 +149,13 @@ impl App {
             Err(other) => Err(unexpected(other)),
         }
     }
+}
+
+fn is_stop_unconfirmed(state: &ClusterState, name: &ConnectorName) -> bool {
+    state.connector(name.as_str()).is_some_and(|connector| {
+        let reported = connector.unit.status.as_ref().map(|status| status.state);
+        connector.target == TargetState::Stopped && reported == Some(UnitState::Running)
+    })
 }
 
 fn known(state: &ClusterState, name: &str) -> Result<ConnectorName, ApiError> {

@@ -352,3 +352,14 @@ async fn behavior_version_reaches_workers_but_not_the_api_and_a_users_value_take
     assert_eq!(assigned().get("behavior.version"), Some("1"));
     cluster.stop().await;
 }
+
+#[tokio::test]
+async fn connector_has_tasks_again_after_a_stop_and_an_immediate_resume() {
+    let (cluster, _worker) = Cluster::with_worker().await;
+    cluster.create("c").await;
+    cluster.wait_until_running("c", 1).await;
+    cluster.send(Method::PUT, "/connectors/c/stop").await;
+    cluster.send(Method::PUT, "/connectors/c/resume").await;
+    cluster.wait_until_running("c", 1).await;
+    cluster.stop().await;
+}
