@@ -191,7 +191,7 @@ impl Restores {
         let recreated = self.recreated.finding(
             "unlogged-change",
             "they were recreated or altered without being logged, as by a restore with `SQL_LOG_BIN=0`",
-            "Let a restore finish first, and create future dumps with `--set-gtid-purged=OFF`",
+            "repair only after the restore has finished, and create future dumps with `--set-gtid-purged=OFF`",
         );
         let unchecked = self.has_too_many_tables.then(|| {
             let message = format!(

@@ -46,7 +46,9 @@ impl Capture<Ledger> {
         let path = format!("/connectors/{}/health", self.ledger.name);
         let fix = || async {
             let health = self.cluster.rest.get(&path).await;
-            let is_wanted = |reason: &&Value| reason["message"].to_string().contains(words);
+            let is_wanted = |reason: &&Value| {
+                reason["code"] == "incomplete-copy" && reason["message"].to_string().contains(words)
+            };
             let reason = health["reasons"].as_array().unwrap().iter().find(is_wanted);
             reason.map(|reason| reason["fix"].to_string()).ok_or(health)
         };

@@ -200,6 +200,7 @@ async fn background_check_that_cannot_connect_is_reported_until_it_can() {
     let mut database = Database::create(Flavor::MariaDb, &sql).await;
     database.set(&[("database.user", "@")]);
     let mut task = database.start_streaming().await;
+    task.until_idle().await;
     for (limit, is_reported) in [(-1, true), (0, false)] {
         database
             .sql(&format!("ALTER USER @ WITH MAX_USER_CONNECTIONS {limit}"))
