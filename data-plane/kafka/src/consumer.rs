@@ -480,6 +480,14 @@ impl GroupConsumer for TaskConsumer {
         self.store_offsets(to_rdkafka_offsets(offsets)).await
     }
 
+    fn note_sink_commits(&mut self, offsets: &TopicPartitionOffsets) {
+        for (partition, offset) in to_rdkafka_offsets(offsets) {
+            if let Some(progress) = self.progress.get_mut(&partition) {
+                progress.confirm(offset);
+            }
+        }
+    }
+
     fn commits_before_markers(&self) -> TopicPartitionOffsets {
         to_runtime_offsets(self.find_commits_before_markers())
     }
@@ -555,6 +563,7 @@ impl GroupConsumer for TaskConsumer {
 
     async fn close(&mut self) {
         let end = Instant::now() + CLOSE_TIMEOUT;
+        self.reset_recreated_on_close().await;
         let Some(mut consumer) = self.consumer.take() else {
             return;
         };

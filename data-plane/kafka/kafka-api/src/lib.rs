@@ -252,6 +252,9 @@ pub trait GroupConsumer: Send {
     /// `Retriable` when the commit may be retried.
     async fn commit(&mut self, offsets: &TopicPartitionOffsets) -> Result<(), ClientError>;
 
+    /// Notes offsets that the sink has committed itself, so that the records before them never count as lost.
+    fn note_sink_commits(&mut self, _offsets: &TopicPartitionOffsets) {}
+
     /// Returns the committed offsets that should be committed again, because transaction markers have followed them.
     fn commits_before_markers(&self) -> TopicPartitionOffsets {
         TopicPartitionOffsets::new()

@@ -19,6 +19,8 @@ use super::identities::TopicState;
 
 /// How long a task waits for partitions of a recreated topic before it restarts.
 const REASSIGNMENT_WAIT: Duration = Duration::from_secs(10);
+/// How long a closing consumer looks for recreated topics.
+const LAST_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl TaskConsumer {
     /// Starts to find out why librdkafka has reset offsets, if it has.
@@ -138,6 +140,23 @@ impl TaskConsumer {
             .filter(is_recreated)
             .map(|own| (own.clone(), 0))
             .collect()
+    }
+
+    /// Looks for recreated topics once more, because older workers and Kafka's tools ignore the commit metadata. If this
+    /// fails, the next task still finds an old offset by its metadata.
+    pub(super) async fn reset_recreated_on_close(&mut self) {
+        if self.own.is_empty() || self.connection.connection_failure().is_some() {
+            return;
+        }
+        let reset = async {
+            self.identify(&self.own.clone()).await?;
+            let beginnings = self.recreated_beginnings();
+            for (partition, _) in &beginnings {
+                self.report_deletion(partition);
+            }
+            self.reset_offsets(&beginnings).await
+        };
+        let _best_effort = tokio::time::timeout(LAST_CHECK_TIMEOUT, reset).await;
     }
 
     /// Restarts the task if topics were recreated. It first revokes all partitions, so that the sink flushes the records

@@ -78,7 +78,7 @@ impl TaskConsumer {
     }
 
     /// Learns the current IDs of these partitions' topics, before any of their records is fetched.
-    async fn identify(&mut self, partitions: &[TopicPartition]) -> Result<(), ClientError> {
+    pub(super) async fn identify(&mut self, partitions: &[TopicPartition]) -> Result<(), ClientError> {
         let names = BTreeSet::from_iter(partitions.iter().map(|partition| partition.topic.to_string()));
         let mut names = Vec::from_iter(names);
         for _ in 0..DESCRIBE_ATTEMPTS {

@@ -223,7 +223,9 @@ async fn peek_before(error: RDKafkaRespErr) -> (MockBroker, Box<dyn GroupConsume
     });
     assert_eq!(numbers(&read(reader.as_mut(), 2).await), [0, 1]);
     reader.limit_batches(BatchLimit::UNLIMITED);
-    broker.cluster().request_errors(RDKafkaApiKey::Fetch, &[error]);
+    broker
+        .cluster()
+        .request_errors(RDKafkaApiKey::Fetch, &[error; 10]);
     // Nothing shows that the next fetch has failed. If it is late, the test only covers less.
     tokio::time::sleep(Duration::from_secs(2)).await;
 

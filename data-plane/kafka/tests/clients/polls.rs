@@ -65,7 +65,7 @@ async fn prefetched_records_stay_within_the_memory_share_and_are_freed_on_pause(
     let (topic, clients) = (topic(&kafka, "limited", 1).await, clients(&kafka, &[]));
     let mut records = numbered(&topic, 0..5000);
     for record in &mut records {
-        record.key = Some(Bytes::from_static(&[b'k'; 1000]));
+        record.value = Some(Bytes::from(format!("{:01000}", record.token)));
     }
     let mut producer = clients
         .producer(&owner("limited", &[("batch.size", "16384")]))

@@ -29,8 +29,15 @@ async fn poll(consumer: &mut dyn GroupConsumer) -> Result<ConsumerEvent, ClientE
     Ok(event)
 }
 
-/// Recreates a topic under a consumer, which commits an old offset and closes. The next one must read the whole new topic.
-async fn recreate_under_a_consumer(polls_until_restart: bool) {
+#[derive(Clone, Copy, PartialEq)]
+enum Ending {
+    Restart,
+    Stop,
+    Crash,
+}
+
+/// Recreates a topic under a consumer, which commits an old offset and ends. The next one must read the whole new topic.
+async fn recreate_under_a_consumer(ending: Ending) {
     let kafka = kafka().await;
     let topic = topic(&kafka, "recreated", 1).await;
     write(&kafka, &numbered(&topic, 0..100)).await;
@@ -54,7 +61,7 @@ async fn recreate_under_a_consumer(polls_until_restart: bool) {
             }
         }
     };
-    if polls_until_restart {
+    if ending == Ending::Restart {
         let error = tokio::time::timeout(DEADLINE, failed).await.unwrap();
         assert!(
             matches!(&error, ClientError::RestartTask(reason) if reason.contains(&*topic)),
@@ -64,7 +71,12 @@ async fn recreate_under_a_consumer(polls_until_restart: bool) {
     } else {
         drop(failed);
     }
-    reader.close().await;
+    if ending != Ending::Crash {
+        reader.close().await;
+    }
+    drop(reader);
+    let left = clients.group_offsets(&owner, &subscription).await.unwrap()[&partitions[0]];
+    assert_eq!(left, if ending == Ending::Crash { 100 } else { 0 });
 
     let mut reader = clients.consumer(&owner, &subscription).await.unwrap();
     assigned(reader.as_mut(), &[&topic]).await;
@@ -79,19 +91,24 @@ async fn recreate_under_a_consumer(polls_until_restart: bool) {
     // Unless a task has seen the deletion, it is unknown where the old topic ended.
     assert_eq!(
         reader.take_lost_records().len(),
-        usize::from(!polls_until_restart)
+        usize::from(ending == Ending::Crash)
     );
     reader.close().await;
 }
 
 #[tokio::test]
 async fn sink_restarts_at_the_beginning_of_a_recreated_topic() {
-    recreate_under_a_consumer(true).await;
+    recreate_under_a_consumer(Ending::Restart).await;
 }
 
 #[tokio::test]
 async fn sink_ignores_an_offset_that_was_committed_for_a_deleted_topic() {
-    recreate_under_a_consumer(false).await;
+    recreate_under_a_consumer(Ending::Crash).await;
+}
+
+#[tokio::test]
+async fn sink_that_stops_right_after_a_recreation_leaves_no_old_offset() {
+    recreate_under_a_consumer(Ending::Stop).await;
 }
 
 #[tokio::test]
@@ -225,7 +242,8 @@ async fn paused_sink_reports_the_unconfirmed_records_of_a_recreated_topic() {
         .unwrap();
     let partitions = assigned(reader.as_mut(), &[&topic]).await;
     reader.pause(&partitions).unwrap();
-    reader.commit(&[(partitions[0].clone(), 4)].into()).await.unwrap();
+    reader.commit(&[(partitions[0].clone(), 2)].into()).await.unwrap();
+    reader.note_sink_commits(&[(partitions[0].clone(), 4)].into());
 
     delete(&kafka, &topic).await;
     create(&kafka, &topic, 1).await;

@@ -437,7 +437,10 @@ impl SinkLoop {
         }
         self.take_reported().await?;
         let offsets = match written {
-            Ok(written) => self.confirm_written(&delivered, written),
+            Ok(written) => {
+                self.consumer.follow_sink_commits(&written).await;
+                self.confirm_written(&delivered, written)
+            }
             Err(error) => {
                 warn!(error = %Chain(&error), "the sink failed to flush before a commit; rewinding to the last committed offsets");
                 return self.rewind().await;
@@ -561,6 +564,7 @@ impl SinkLoop {
         self.collect_gaps();
         self.task.stop(&partitions).await;
         self.consumer.close().await;
+        self.collect_losses();
         info!(
             consumed = meter.read.get(),
             put = meter.delivered.get(),

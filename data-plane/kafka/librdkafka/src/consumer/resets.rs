@@ -22,6 +22,8 @@ impl BatchConsumer {
             self.position_before(partition, at),
         ) {
             (Some(NativePosition::Paused), Some(position)) => self.repeat_reset(partition, position),
+            // A second reset at a lower offset leaves the position as stale as it was.
+            (Some(NativePosition::Reset(_)), None) => {}
             (Some(NativePosition::Reliable | NativePosition::Reset(_)), Some(_)) => {
                 self.positions.set_native(partition, NativePosition::Reset(at));
             }

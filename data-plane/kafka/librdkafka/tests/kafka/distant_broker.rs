@@ -225,8 +225,8 @@ async fn pause_before_the_first_record_does_not_undo_an_offset_reset() {
     let mut reader = consumer(&setup.broker.bootstrap_servers(), &unique("reset"));
     join(&mut reader, &[&setup.topic]).await;
     read(&mut reader, 5, 100).await;
-    // As if the log had been truncated, and had grown back by the next fetch.
-    let truncated = [RDKafkaRespErr::RD_KAFKA_RESP_ERR_OFFSET_OUT_OF_RANGE];
+    // As if the log had been truncated, and had grown back. librdkafka ignores an error in its first fetch at the end.
+    let truncated = [RDKafkaRespErr::RD_KAFKA_RESP_ERR_OFFSET_OUT_OF_RANGE; 2];
     setup
         .broker
         .cluster()

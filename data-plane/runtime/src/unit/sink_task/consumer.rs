@@ -15,6 +15,9 @@ use crate::limits::TaskMemory;
 use crate::unit::client_error;
 use crate::unit::connection::Connection;
 
+/// The timeout for reading the offsets that a sink has committed itself. The next commit tries again.
+const SINK_COMMITS_TIMEOUT: Duration = Duration::from_secs(1);
+
 pub(super) struct Consumer {
     client: Box<dyn GroupConsumer>,
     pub(super) assignment: Assignment,
@@ -181,6 +184,21 @@ impl Consumer {
         partitions: &[TopicPartition],
     ) -> Result<TopicPartitionOffsets, ClientError> {
         self.client.committed(partitions).await
+    }
+
+    /// Reads the group's offsets of the partitions that `pre_commit` has omitted from `written`. Some sinks, such as
+    /// Iceberg's, commit those themselves.
+    pub(super) async fn follow_sink_commits(&mut self, written: &TopicPartitionOffsets) {
+        let omitted = self
+            .assignment
+            .delivered(|partition| !written.contains_key(partition));
+        let omitted = Vec::from_iter(omitted.into_keys());
+        let Some(group) = self.group().filter(|_| !omitted.is_empty() && !self.is_blocked()) else {
+            return;
+        };
+        if let Ok(Ok(offsets)) = tokio::time::timeout(SINK_COMMITS_TIMEOUT, group.committed(&omitted)).await {
+            self.client.note_sink_commits(&offsets);
+        }
     }
 
     pub(super) fn commits_before_markers(&self) -> TopicPartitionOffsets {
