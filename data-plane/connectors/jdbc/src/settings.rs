@@ -5,7 +5,7 @@ pub(crate) mod columns;
 
 use std::time::Duration;
 
-use towpath_connect::{ConfigMap, ConnectorError, ParsedConfig, Password, Result};
+use towpath_connect::{ConfigMap, ConnectorError, ParsedConfig, Password, Result, Severity};
 use towpath_java_time::moment::{Calendar, Moment};
 use towpath_java_time::zone::{UTC, Zone};
 
@@ -71,6 +71,8 @@ pub(crate) struct Progress {
     /// The maximum time to hold back rows while open transactions may add earlier ones.
     pub(crate) transaction_wait: Duration,
     pub(crate) validate_non_null: bool,
+    /// The severity of the findings about rows that a timestamp mode does not read.
+    pub(crate) unread_severity: Severity,
     /// In `timestamp` mode, whether the offset advances to a timestamp only after all its rows were read.
     pub(crate) conservative: bool,
 }
@@ -281,6 +283,11 @@ fn progress(flavour: Flavour, parsed: &ParsedConfig, config: &ConfigMap) -> Prog
         delay: parsed.duration_ms(keys::DELAY),
         transaction_wait: parsed.duration_ms(keys::OPEN_TRANSACTIONS_WAIT),
         validate_non_null: parsed.boolean(keys::VALIDATE_NON_NULL),
+        unread_severity: if config.behavior_version() >= 2 || parsed.boolean(keys::VALIDATE_NON_NULL) {
+            Severity::Degraded
+        } else {
+            Severity::Notice
+        },
         conservative: flavour == Flavour::Confluent,
     }
 }

@@ -212,8 +212,10 @@ fn read_rows(
     define_moments(db, *sink.temporal(), precision).map_err(failed)?;
     let mut prepared = db.prepare(&statement.sql).map_err(failed)?;
     // `VACUUM INTO` would create a file anywhere, such as in a plugin folder.
-    if !prepared.readonly() {
-        return Err(failed(rusqlite::Error::InvalidQuery));
+    if prepared.column_count() == 0 {
+        return Err(DbError::Setting(
+            "`query` has no result columns; use a statement that returns rows, such as SELECT".to_owned(),
+        ));
     }
     let binds = statement.binds.iter().map(|bind| match bind {
         Bind::Integer(number) => RawValue::Integer(*number),

@@ -2,11 +2,17 @@
 
 use std::time::Duration;
 
+use towpath_connect::error::Chain;
 use towpath_connect::{Finding, FindingKind, Severity};
 use towpath_java_time::moment::Moment;
 
+use crate::error::DbError;
+use crate::settings::Settings;
+
 /// The pause between searches that find nothing. Without an index, each scans the table.
-pub(crate) const INTERVAL: Duration = Duration::from_secs(60);
+const INTERVAL: Duration = Duration::from_secs(60);
+/// With a finding, the pause is at most this many poll intervals, so that a correction clears it sooner.
+const POLLS_PER_SEARCH: u32 = 20;
 /// More than the clock skew of an application server, and less than the difference between any two time zones.
 const FUTURE_MARGIN_SECONDS: i64 = 600;
 
@@ -22,7 +28,7 @@ impl Unread {
     }
 
     /// The kind is `Setting`, so that a run does not fail for rows that a later run may read.
-    pub(crate) fn finding(self, source: &str, columns: &[String]) -> Finding {
+    pub(crate) fn finding(self, source: &str, columns: &[String], severity: Severity) -> Finding {
         let columns = columns.join("\", \"");
         let (message, fix) = match self {
             Self::WithoutTimestamp => (
@@ -37,6 +43,37 @@ impl Unread {
                  exclude them with a `query`",
             ),
         };
-        Finding::new(FindingKind::Setting, Severity::Degraded, message, fix)
+        Finding::new(FindingKind::Setting, severity, message, fix)
     }
+}
+
+/// The pause after a search with this result.
+pub(crate) fn pause(settings: &Settings, findings: &[Finding]) -> Duration {
+    if findings.is_empty() {
+        return INTERVAL;
+    }
+    settings
+        .limits
+        .poll_interval
+        .saturating_mul(POLLS_PER_SEARCH)
+        .min(INTERVAL)
+}
+
+pub(crate) fn failure(settings: &Settings, source: &str, error: DbError) -> Finding {
+    let is_masked = settings.query.as_ref().is_some_and(|query| query.is_masked);
+    let error = if is_masked {
+        error.without_statement()
+    } else {
+        error
+    };
+    let message = format!(
+        "{source} cannot be checked for rows with a NULL or future timestamp: {}",
+        Chain(&error)
+    );
+    Finding::new(
+        FindingKind::Setting,
+        settings.progress.unread_severity,
+        message,
+        "",
+    )
 }

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use tokio::sync::mpsc;
 use tokio::time::Instant;
-use towpath_connect::OffsetMap;
 use towpath_connect::error::Chain;
+use towpath_connect::{Finding, OffsetMap};
 use towpath_java_time::moment::Moment;
 
 use crate::cursor;
@@ -41,8 +41,8 @@ pub(crate) struct Reading {
     fence: Fence,
     /// Whether the check for open transactions has failed and a warning was logged.
     is_blind: bool,
-    /// When a search last found no unread rows.
-    complete_at: Option<Instant>,
+    /// When the next search for unread rows is due; `None` before the first.
+    search_due: Option<Instant>,
     /// When the next read is due; `None` before the first read.
     pub(crate) due: Option<Instant>,
     /// Whether the last read left rows unread, for example behind an open transaction.
@@ -63,7 +63,7 @@ impl Reading {
             cursor: None,
             fence: Fence::default(),
             is_blind: false,
-            complete_at: None,
+            search_due: None,
             due: None,
             has_more: false,
             is_read_in_run: false,
@@ -195,24 +195,34 @@ impl Work {
             }
             (Err(error), _) => return Err(error),
         }
-        self.find_unread(session, index, &cursor).await?;
+        self.report_unread(session, index, &cursor).await;
         Ok(again.or(continues.then_some(Duration::ZERO)))
     }
 
-    /// Reports the rows that a timestamp mode does not read.
+    /// Reports the rows that a timestamp mode does not read. An error is a finding, because the read has succeeded. The
+    /// next turn checks the connection.
+    async fn report_unread(&mut self, session: &mut dyn Session, index: usize, cursor: &Cursor) {
+        let is_recent = self.readings[index]
+            .search_due
+            .is_some_and(|due| Instant::now() < due);
+        if cursor.timestamps.is_empty() || is_recent {
+            return;
+        }
+        let found = self.find_unread(session, index, cursor).await;
+        let (settings, reading) = (&self.settings, &mut self.readings[index]);
+        let source = &reading.route.source;
+        let findings = found.unwrap_or_else(|error| vec![unread::failure(settings, source, error)]);
+        reading.search_due = Some(Instant::now() + unread::pause(settings, &findings));
+        self.outages.set_unread(source, findings);
+    }
+
     async fn find_unread(
-        &mut self,
+        &self,
         session: &mut dyn Session,
         index: usize,
         cursor: &Cursor,
-    ) -> Result<(), DbError> {
-        let is_recent = self.readings[index]
-            .complete_at
-            .is_some_and(|at| at.elapsed() < unread::INTERVAL);
-        if cursor.timestamps.is_empty() || is_recent {
-            return Ok(());
-        }
-        let (settings, reading) = (&self.settings, &mut self.readings[index]);
+    ) -> Result<Vec<Finding>, DbError> {
+        let (settings, reading) = (&self.settings, &self.readings[index]);
         let (table, route) = (reading.table.as_ref(), &reading.route);
         // The read may have taken hours, so ask for the time again.
         let columns = statement::without_rows(settings, table);
@@ -235,12 +245,14 @@ impl Work {
             let (sink, result) = session.read(statement, sink.counting()).await;
             result?;
             if sink.has_counted_rows() {
-                findings.push(unread.finding(&route.source, &cursor.timestamps));
+                findings.push(unread.finding(
+                    &route.source,
+                    &cursor.timestamps,
+                    settings.progress.unread_severity,
+                ));
             }
         }
-        reading.complete_at = findings.is_empty().then(Instant::now);
-        self.outages.set_unread(&route.source, findings);
-        Ok(())
+        Ok(findings)
     }
 
     async fn cursor(&mut self, session: &mut dyn Session, index: usize) -> Result<Cursor, DbError> {

@@ -93,7 +93,8 @@ pub(super) fn read(config: &ConfigMap, parsed: &ParsedConfig) -> Option<EventSet
             noun: "index",
             has_single_source: parsed.boolean(SINGLE_SOURCE),
             has_several_tasks: config.get("tasks.max").is_some_and(|count| count.trim() != "1"),
-            has_target_per_topic: index_format.contains(TOPIC_PLACEHOLDER),
+            has_target_per_topic: index_format.contains(TOPIC_PLACEHOLDER)
+                && !Routing::may_merge_in_other_tasks(config),
         },
     })
 }

@@ -1,8 +1,10 @@
 //! Limits how long the sink's statements wait for the locks of other sessions.
 
 use super::settings::SinkSettings;
+use super::store::Store;
 use crate::database::Database;
 use crate::error::DbError;
+use crate::table::TableId;
 
 const POSTGRES_LOCK_NOT_AVAILABLE: &str = "55P03";
 const MYSQL_LOCK_WAIT_TIMEOUT: u16 = 1205;
@@ -55,4 +57,30 @@ pub(crate) fn is_timeout(error: &DbError) -> bool {
     let mysql = cause.downcast_ref::<mysql_async::ServerError>();
     postgres.is_some_and(|state| state.code() == POSTGRES_LOCK_NOT_AVAILABLE)
         || mysql.is_some_and(|error| error.code == MYSQL_LOCK_WAIT_TIMEOUT)
+}
+
+/// Whether an enforced foreign key leads to or from the table. Unlike [`Store::describe`], this needs no lock on it.
+pub(crate) async fn has_foreign_keys(
+    store: &mut dyn Store,
+    database: Database,
+    table: &TableId,
+) -> Result<bool, DbError> {
+    let sql = if database == Database::Postgres {
+        format!(
+            "SELECT 1 FROM pg_catalog.pg_constraint WHERE contype = 'f' AND to_regclass({}) IN (conrelid, confrelid) \
+             AND current_setting('session_replication_role') <> 'replica'",
+            database.literal(&table.quoted(database))
+        )
+    } else {
+        let schema = table.container.as_deref().map(|name| database.literal(name));
+        let (schema, name) = (
+            schema.as_deref().unwrap_or("DATABASE()"),
+            database.literal(&table.name),
+        );
+        format!(
+            "SELECT 1 FROM information_schema.key_column_usage WHERE @@foreign_key_checks AND referenced_table_name IS NOT NULL \
+             AND (table_schema = {schema} AND table_name = {name} OR referenced_table_schema = {schema} AND referenced_table_name = {name})"
+        )
+    };
+    Ok(!store.read(&sql).await?.is_empty())
 }

@@ -1,7 +1,7 @@
 //! Finds the new columns of change events whose values in existing rows the events do not tell.
 
-use towpath_connect::{ConnectRecord, Value};
-use towpath_connector_kit::change_events;
+use towpath_connect::{ConnectRecord, Finding, Severity, SinkRecord, Value};
+use towpath_connector_kit::change_events::{self, TopicGaps};
 
 use super::layout::{Field, Layout, Origin};
 use super::settings::SinkSettings;
@@ -10,29 +10,68 @@ use super::tables;
 use crate::error::DbError;
 use crate::table::TableId;
 
-/// Describes what the table's rows will lack once it has the record's columns. Call it before they are added.
-pub(crate) async fn describe_gap(
-    store: &mut dyn Store,
-    settings: &SinkSettings,
-    record: &ConnectRecord,
-    table: &TableId,
-    layout: &Layout,
-) -> Result<Option<String>, DbError> {
-    if !layout.is_event || settings.events.reloads || !(settings.evolves || settings.events.evolves) {
-        return Ok(None);
+const PREVENTION: &str =
+    "Set `auto.backfill=true` in the source and `change.events.reload=true` in the sink to prevent this";
+
+#[derive(Debug, Default)]
+pub(crate) struct NewColumns {
+    gaps: TopicGaps,
+    /// Nullable columns whose default may be computed. They are no `serial`, which is always `NOT NULL`.
+    doubts: TopicGaps,
+}
+
+impl NewColumns {
+    /// Notes what the table's rows will lack once it has the record's columns. Call it before they are added.
+    pub(crate) async fn note(
+        &mut self,
+        store: &mut dyn Store,
+        settings: &SinkSettings,
+        record: &SinkRecord,
+        table: &TableId,
+        layout: &Layout,
+    ) -> Result<(), DbError> {
+        if !layout.is_event || settings.events.reloads || !(settings.evolves || settings.events.evolves) {
+            return Ok(());
+        }
+        let Some(facts) = store.describe(table).await? else {
+            return Ok(());
+        };
+        let mut added = tables::missing(&facts, layout);
+        added.retain(|field| tables::lacks_initial_value(field) || may_be_computed(field, &record.record));
+        if added.is_empty() || !tables::has_rows(store, settings.database(), table).await? {
+            return Ok(());
+        }
+        let (topic, offset, names) = (
+            record.original_topic(),
+            record.original_offset(),
+            tables::names(&added),
+        );
+        if added
+            .iter()
+            .all(|field| field.is_optional && !tables::lacks_initial_value(field))
+        {
+            let description = format!(
+                "table \"{table}\" has zero or empty text for the new columns {names} in its earlier rows"
+            );
+            self.doubts.add(topic, description, offset);
+        } else {
+            let description = format!(
+                "table \"{table}\" may have wrong values for the new columns {names} in its earlier rows, because change events do not tell them"
+            );
+            self.gaps.add(topic, description, offset);
+        }
+        Ok(())
     }
-    let Some(facts) = store.describe(table).await? else {
-        return Ok(None);
-    };
-    let mut added = tables::missing(&facts, layout);
-    added.retain(|field| tables::lacks_initial_value(field) || may_be_computed(field, record));
-    if added.is_empty() || !tables::has_rows(store, settings.database(), table).await? {
-        return Ok(None);
+
+    pub(crate) fn findings(&self) -> impl Iterator<Item = Finding> {
+        let fix = "backfill the table if their default in the source is not a constant";
+        let doubt = self.doubts.finding("new-columns", fix);
+        let notice = doubt.map(|doubt| Finding::new(doubt.kind, Severity::Notice, doubt.message, fix));
+        self.gaps
+            .finding("new-columns", PREVENTION)
+            .into_iter()
+            .chain(notice)
     }
-    Ok(Some(format!(
-        "table \"{table}\" may have wrong values for the new columns {} in its earlier rows, because change events do not tell them",
-        tables::names(&added)
-    )))
 }
 
 /// PostgreSQL's events state a default such as `nextval(…)` as zero or empty text, exactly like that constant. A row

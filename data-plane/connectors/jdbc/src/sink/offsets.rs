@@ -81,7 +81,7 @@ impl Offsets {
                 ..Position::default()
             };
             position.expected = position.stored(row);
-            let (has_id, mut topic_id) = (
+            let (mut has_id, mut topic_id) = (
                 row.is_some_and(|row| row.topic_id.is_some()),
                 position.topic_id.clone(),
             );
@@ -91,14 +91,25 @@ impl Offsets {
             ) {
                 (Stored::Nothing, None) => {}
                 // `offsets.table` may have been added to a running connector, whose rows a replay would duplicate. The
-                // row stays without an ID, so that the next assignment decides the same.
-                (Stored::Nothing, Some(offset)) if !self.is_exact_copy || (row.is_some() && !has_id) => {
+                // row stays without an ID, so that the next assignment decides the same. A row with an ID predates
+                // the group's offset, so the target has lost the records since.
+                (Stored::Nothing, Some(offset)) if !has_id && (!self.is_exact_copy || row.is_some()) => {
                     tracing::warn!(
                         topic = %partition.topic, partition = partition.partition, offset,
                         "the offsets table has no offset, so the task continues at the consumer group's; if the target \
                          was restored, reset the connector's offsets"
                     );
                     topic_id = None;
+                }
+                // A recreated topic has no offset in the group, so this is a mirror with the same offsets. An exact
+                // copy tolerates a replay, so it does not risk that a restored offset is equal by chance.
+                (Stored::DeletedTopic(next), Some(offset)) if next == *offset && !self.is_exact_copy => {
+                    tracing::warn!(
+                        topic = %partition.topic, partition = partition.partition, offset,
+                        "the topic has another ID, but the consumer group has the stored offset; continuing there, as in a mirror"
+                    );
+                    (position.expected, has_id) = (Stored::UpTo(next), false);
+                    seek(&self.context, partition, &position);
                 }
                 (Stored::DeletedTopic(_), Some(offset)) => {
                     seek(&self.context, partition, &position);
@@ -120,7 +131,7 @@ impl Offsets {
             }
             self.positions.insert(partition.clone(), position);
         }
-        self.table.write_if_unchanged(store, &completed).await
+        self.table.write_if_unchanged(store, &completed, &rows).await
     }
 
     pub(crate) fn close(&mut self, partitions: &[TopicPartition]) {
@@ -183,6 +194,7 @@ impl Offsets {
                     "the target's offset has changed, as after a failover or restore; continuing from there"
                 );
                 (position.expected, position.is_rewound) = (stored, true);
+                position.processed = 0;
                 seek(&self.context, partition, position);
                 moved.push(partition.clone());
             }
@@ -270,12 +282,71 @@ impl Offsets {
         store.run("COMMIT").await?;
         for (partition, end) in own {
             let position = self.positions.entry(partition.clone()).or_default();
-            if position.expected == Stored::Nothing && !position.is_rewound {
+            if position.is_unwritten() {
                 let first = records.iter().find(|record| partition_of(record) == partition);
                 position.first = first.map_or(0, SinkRecord::original_offset);
             }
             // A stored offset beyond this batch stays ahead, so the next batches skip their written records too.
             (position.expected, position.is_rewound) = (Stored::UpTo(end), false);
+        }
+        Ok(())
+    }
+
+    /// Notes the offsets before which every record was written, filtered or rejected.
+    pub(crate) fn note_processed(&mut self, offsets: &TopicPartitionOffsets) {
+        for (partition, offset) in offsets {
+            if let Some(position) = self.positions.get_mut(partition) {
+                position.processed = *offset;
+            }
+        }
+    }
+
+    /// The processed offsets of the partitions whose last records never reached the task, as after a filter.
+    pub(crate) fn skipped(&self) -> TopicPartitionOffsets {
+        let ahead = self
+            .positions
+            .iter()
+            .filter(|(_, position)| position.processed > position.resume_at(position.expected));
+        ahead
+            .map(|(partition, position)| (partition.clone(), position.processed))
+            .collect()
+    }
+
+    /// Stores offsets from [`Self::skipped`], so that the expiry of those records does not look like a loss. Their dead
+    /// letters must be in Kafka. The row of a restored target stays as it is.
+    pub(crate) async fn store_skipped(
+        &mut self,
+        store: &mut dyn Store,
+        skipped: &TopicPartitionOffsets,
+    ) -> Result<(), DbError> {
+        if skipped.is_empty() {
+            return Ok(());
+        }
+        let (rows, mut advanced) = (self.table.read_all(store).await?, Rows::new());
+        for (partition, &next) in skipped {
+            let (Some(position), Some(row)) = (self.positions.get(partition), rows.get(partition)) else {
+                continue;
+            };
+            let stored = position.stored(Some(row));
+            if !position.needs_seek(stored) && position.resume_at(stored) < next {
+                let (topic_id, tables) = (position.topic_id.clone(), position.tables.clone());
+                advanced.insert(
+                    partition.clone(),
+                    Row {
+                        next,
+                        topic_id,
+                        tables,
+                    },
+                );
+            }
+        }
+        self.table.write_if_unchanged(store, &advanced, &rows).await?;
+        for (partition, row) in advanced {
+            let position = self.positions.entry(partition).or_default();
+            if position.is_unwritten() {
+                position.first = row.next;
+            }
+            (position.expected, position.is_rewound) = (Stored::UpTo(row.next), false);
         }
         Ok(())
     }

@@ -14,7 +14,7 @@ use super::offsets::partition_of;
 use crate::table::TableId;
 
 /// The pauses between attempts, in which the table's readers and the other tables run undisturbed.
-const FIRST_PAUSE: Duration = Duration::from_secs(2);
+pub(crate) const FIRST_PAUSE: Duration = Duration::from_secs(2);
 const MAX_PAUSE: Duration = Duration::from_secs(8);
 /// The most topics that have a finding.
 const MAX_FINDINGS: usize = 5;

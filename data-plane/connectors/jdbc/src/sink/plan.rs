@@ -4,16 +4,17 @@ use std::sync::Arc;
 
 use foldhash::HashMap;
 use towpath_connect::{ConnectRecord, Schema, SchemaRef, SinkRecord, Topic};
-use towpath_connector_kit::change_events::{self, MERGED_TABLE_FIELD, SourceTable, Sources, TopicGaps};
+use towpath_connector_kit::change_events::{self, MERGED_TABLE_FIELD, SourceTable, Sources};
 
 use super::evolution::KeyMatch;
 use super::layout::{Layout, Shapes};
+use super::new_columns::NewColumns;
 use super::settings::{InsertMode, KeyMode, SinkSettings};
 use super::source_types::retyping::Retyping;
 use super::source_types::{Arrival, SourceTypes};
 use super::store::{Store, Target};
 use super::tables::{self, Tables, Wanted};
-use super::{change, debezium, key_mark, naming, new_columns};
+use super::{change, debezium, key_mark, naming};
 use crate::database::Database;
 use crate::error::DbError;
 use crate::sqlite::dates::DateClass;
@@ -96,7 +97,7 @@ pub(crate) struct Plans {
     pub(crate) sources: Sources<TableId>,
     pub(crate) types: SourceTypes,
     /// The added columns whose values in earlier rows are unknown.
-    pub(crate) new_columns: TopicGaps,
+    pub(crate) new_columns: NewColumns,
     /// The most recently used entry of each topic is its last, since consecutive records usually share a schema.
     entries: HashMap<Topic, Vec<Entry>>,
     /// An upper bound on the number of entries.
@@ -224,10 +225,9 @@ impl Plans {
             None
         };
         // Note the gap first: after an error, the next attempt may find the columns already there.
-        if let Some(gap) = new_columns::describe_gap(store, settings, record, &table, &layout).await? {
-            self.new_columns
-                .add(sink_record.original_topic(), gap, sink_record.original_offset());
-        }
+        self.new_columns
+            .note(store, settings, sink_record, &table, &layout)
+            .await?;
         let (mut rows, mut keys) = (None, None);
         if !matches!(
             precondition,

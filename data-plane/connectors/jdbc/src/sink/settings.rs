@@ -126,6 +126,7 @@ pub(crate) struct SinkSettings {
     pub(crate) evolves: bool,
     pub(crate) events: Events,
     pub(crate) has_several_tasks: bool,
+    pub(crate) may_merge_in_other_tasks: bool,
     pub(crate) max_retries: u32,
     pub(crate) retry_backoff: Duration,
     /// The table that stores offsets in the same transaction as the rows.
@@ -170,6 +171,7 @@ impl SinkSettings {
                 },
             },
             has_several_tasks: config.get("tasks.max").is_some_and(|count| count.trim() != "1"),
+            may_merge_in_other_tasks: Routing::may_merge_in_other_tasks(config),
             max_retries: u32::try_from(parsed.long(keys::MAX_RETRIES)).unwrap_or_default(),
             retry_backoff: parsed.duration_ms(keys::RETRY_BACKOFF),
             offsets_table: offsets_table.map(str::to_owned),
@@ -204,7 +206,7 @@ impl SinkSettings {
             noun: "table",
             has_single_source: self.events.has_single_source,
             has_several_tasks: self.has_several_tasks,
-            has_target_per_topic: self.names.has_table_per_topic(),
+            has_target_per_topic: self.names.has_table_per_topic() && !self.may_merge_in_other_tasks,
         }
     }
 }

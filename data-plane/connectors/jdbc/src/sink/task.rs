@@ -15,8 +15,9 @@ use towpath_connect::{
 };
 use towpath_connector_kit::TargetCheck;
 
+use super::locks;
 use super::offsets::{self, Offsets};
-use super::parking::Parking;
+use super::parking::{self, Parking};
 use super::plan::Plans;
 use super::retries::Retries;
 use super::rounding::RoundedColumns;
@@ -25,6 +26,7 @@ use super::store::{self, Store, WriteError};
 use super::tables::Tables;
 use super::writer::BatchError;
 use crate::error::{DbError, Remedy};
+use crate::table::TableId;
 
 /// Writes records to tables.
 pub(crate) struct JdbcSinkTask {
@@ -118,7 +120,12 @@ impl SinkTask for JdbcSinkTask {
     }
 
     async fn pre_commit(&mut self, delivered: &TopicPartitionOffsets) -> Result<TopicPartitionOffsets> {
-        Ok(self.started()?.parking.committable(delivered))
+        let task = self.started()?;
+        let committable = task.parking.committable(delivered);
+        if let Some(offsets) = &mut task.offsets {
+            offsets.note_processed(&committable);
+        }
+        Ok(committable)
     }
 
     fn findings(&self) -> Vec<Finding> {
@@ -126,8 +133,7 @@ impl SinkTask for JdbcSinkTask {
             return Vec::new();
         };
         let mut findings = Vec::from_iter(task.offsets.iter().flat_map(Offsets::findings));
-        let prevention = "Set `auto.backfill=true` in the source and `change.events.reload=true` in the sink to prevent this";
-        findings.extend(task.plans.new_columns.finding("new-columns", prevention));
+        findings.extend(task.plans.new_columns.findings());
         findings.extend(task.rounded.findings(task.settings.events.rounding_severity));
         // These would replace the runtime's finding for the error of `put`.
         if !task.is_waiting {
@@ -138,6 +144,7 @@ impl SinkTask for JdbcSinkTask {
 
     async fn close(&mut self, partitions: &[TopicPartition]) {
         if let Some(task) = &mut self.started {
+            task.store_skipped_at_close().await;
             task.discard(partitions);
             if let Some(offsets) = &mut task.offsets {
                 offsets.close(partitions);
@@ -194,8 +201,14 @@ impl Started {
             match self.write(&pending, can_retry).await {
                 Ok(()) => break,
                 Err(BatchError::Locked { table, topics }) => {
-                    for topic in topics {
-                        self.parking.park(topic, &table);
+                    if self.can_be_overtaken(&table).await {
+                        for topic in topics {
+                            self.parking.park(topic, &table);
+                        }
+                    } else {
+                        // A retriable error would pause the partitions, whose records then arrive in another order.
+                        tracing::warn!(%table, "table is locked by another session; all topics wait, to keep the order for foreign keys");
+                        tokio::time::sleep(parking::FIRST_PAUSE).await;
                     }
                 }
                 Err(BatchError::Db(_)) if may_reconnect && self.store.is_none() => may_reconnect = false,
@@ -214,6 +227,15 @@ impl Started {
         self.reported.clear();
         self.committed_parts.clear();
         Ok(())
+    }
+
+    /// Whether other tables may be written while this one is locked. If that is unknown, the next write finds the error.
+    async fn can_be_overtaken(&mut self, table: &TableId) -> bool {
+        let Some(store) = &mut self.store else {
+            return false;
+        };
+        let found = locks::has_foreign_keys(store.as_mut(), self.settings.database(), table).await;
+        matches!(found, Ok(false))
     }
 
     /// The records for the next attempt at a batch.

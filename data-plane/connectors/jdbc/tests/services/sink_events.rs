@@ -121,6 +121,20 @@ async fn truncation_with_several_tasks_depends_on_what_the_others_can_read() {
         &["are merged"],
     )
     .await;
+    // Another task may route the second topic to the same table.
+    let entries = [
+        ("tasks.max", "2"),
+        ("table.name.format", "${topic}"),
+        ("transforms", "route"),
+    ];
+    let mut routing = start(&db, &entries).await;
+    routing.context.set_consumer_group(Arc::new(Kafka {
+        topics: &["shop.public.t", "shop.public.t_eu"],
+        ..KAFKA
+    }));
+    let mut routed = source.truncation();
+    routed.record.topic = "t".into();
+    assert_fails(&mut routing, &[routed], &["are merged"]).await;
     task(&["shop.public.t"], 1).await.put(&events).await;
     assert_eq!(rows(&db, "id").await, ["2"]);
 }

@@ -1,7 +1,7 @@
 //! Tests that tables follow the schema of change events.
 
 use towpath_connect::data::logical;
-use towpath_connect::{FindingKind, Schema, SchemaBuilder, SchemaRef, Type, Value};
+use towpath_connect::{FindingKind, Schema, SchemaBuilder, SchemaRef, Severity, Type, Value};
 
 use crate::databases::{AnyDatabase, MariaDb, Postgres, Sqlite};
 use crate::events::{EVOLVE, SourceTable, assert_fails, decimal, rows, semantic, servers, start};
@@ -369,4 +369,20 @@ async fn added_serial_column_is_a_gap_but_a_constant_default_is_not() {
     sink.put(&event("number", 0, "r", 1, 1)).await;
     assert_eq!(rows(&db, "id, number").await, ["1 1", "2 2"]);
     assert_eq!(sink.task.findings(), [finding]);
+}
+
+#[tokio::test]
+async fn added_nullable_column_with_a_default_of_zero_is_no_gap() {
+    let db = AnyDatabase::Postgres(Postgres::create().await);
+    let mut sink = start(&db, &[]).await;
+    sink.put(&[SourceTable::new([]).event("r", 1, &[])]).await;
+    let schema = with_default(SchemaBuilder::new(Type::Int32).optional(), Value::Int32(0));
+    sink.put(&[SourceTable::new([("c", schema)]).event("c", 2, &[Value::Int32(5)])])
+        .await;
+    assert_eq!(rows(&db, "id, c").await, ["1 0", "2 5"]);
+    let finding = sink.task.findings().remove(0);
+    assert!(
+        finding.severity == Severity::Notice && finding.gaps.is_none(),
+        "{finding}"
+    );
 }

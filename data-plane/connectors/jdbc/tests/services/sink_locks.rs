@@ -6,6 +6,7 @@ use towpath_connect::{SchemaBuilder, SinkRecord, TopicPartitionOffsets, Type};
 use crate::databases::AnyDatabase;
 use crate::events::{EXACT, SourceTable, rows, servers, start, typed};
 use crate::kafka::first_partition;
+use crate::sinks::{Sink, UPSERT, name, names};
 
 fn table(columns: &[(&'static str, &str)]) -> SourceTable {
     let column =
@@ -68,4 +69,65 @@ async fn locked_table_waits_while_its_readers_and_other_tables_continue() {
         }
     }
     join_all(cases).await;
+}
+
+/// Starts a sink whose URL limits lock waits to one second, and returns it with the SQL expression for that limit.
+async fn with_url_timeout(db: &AnyDatabase) -> (Sink, &'static str) {
+    let (property, limit) = if matches!(db, AnyDatabase::Postgres(_)) {
+        ("options=-c%20lock_timeout=1s", "current_setting('lock_timeout')")
+    } else {
+        (
+            "sessionVariables=innodb_lock_wait_timeout=1",
+            "concat(@@innodb_lock_wait_timeout, 's')",
+        )
+    };
+    let entries = [&UPSERT[..], &[("max.retries", "0")]].concat();
+    (
+        Sink::start(&format!("{}&{property}", db.url()), &entries).await,
+        limit,
+    )
+}
+
+#[tokio::test]
+async fn upsert_of_a_locked_row_is_retried_after_the_timeout_in_the_url() {
+    join_all(servers().await.map(|db| async move {
+        let (mut sink, limit) = with_url_timeout(&db).await;
+        db.run(&format!(
+            "CREATE TABLE t (id int PRIMARY KEY, name text, waits varchar(9) DEFAULT ({limit})); INSERT INTO t VALUES (1, 'a', '-')"
+        )).await;
+        let transaction = db.begin("UPDATE t SET name = 'theirs' WHERE id = 1").await;
+        let records = sink.rows("t", &names(), &[name(0, "ours"), name(1, "ours")]);
+        sink.put_once(&records).await.unwrap();
+        assert_eq!(rows(&db, "id, name").await, ["1 a"]);
+
+        drop(transaction);
+        sink.idle_until(|sink| sink.context.take_requests().resume.pop()).await;
+        assert_eq!(rows(&db, "id, name, waits").await, ["0 ours 1s", "1 ours -"]);
+        assert_eq!(sink.reported(), []);
+    })).await;
+}
+
+#[tokio::test]
+async fn locked_parent_table_is_not_overtaken_by_its_children() {
+    join_all(servers().await.map(|db| async move {
+        db.run(
+            "CREATE TABLE parent (id int PRIMARY KEY, name text); INSERT INTO parent VALUES (1, 'a'); \
+             CREATE TABLE t (id int PRIMARY KEY, name text, FOREIGN KEY (id) REFERENCES parent (id))",
+        )
+        .await;
+        let (mut sink, _) = with_url_timeout(&db).await;
+        let transaction = db.begin("SELECT * FROM parent FOR UPDATE").await;
+        let parents = sink.rows("parent", &names(), &[name(1, "b"), name(2, "c")]);
+        let children = sink.rows("t", &names(), &[name(2, "d")]);
+        let mut put = Box::pin(sink.put_once(&parents[..1]));
+        let early = tokio::time::timeout(std::time::Duration::from_secs(4), &mut put).await;
+        assert!(early.is_err(), "the batch ended while its row was locked");
+        drop(transaction);
+        put.await.unwrap();
+
+        assert!(sink.context.take_requests().pause.is_empty());
+        sink.put_once(&[&parents[1..], &children].concat()).await.unwrap();
+        assert_eq!(rows(&db, "id, name").await, ["2 d"]);
+    }))
+    .await;
 }

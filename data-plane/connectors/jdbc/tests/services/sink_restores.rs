@@ -1,7 +1,7 @@
 //! Tests `offsets.table` with restored targets, recreated topics, dropped tables and the table of earlier releases.
 
 use futures::future::join_all;
-use towpath_connect::{ErrorKind, FindingKind, GapScope, Severity};
+use towpath_connect::{ErrorKind, FindingKind, GapScope, Severity, TopicPartitionOffsets};
 
 use crate::databases::{AnyDatabase, Postgres};
 use crate::events::{EXACT, SourceTable, rows, servers, start};
@@ -169,4 +169,72 @@ async fn idle_sink_reports_a_target_that_it_cannot_check() {
     db.run("GRANT SELECT ON offsets TO app").await;
     sink.idle_until(|sink| sink.task.findings().is_empty().then_some(()))
         .await;
+}
+
+async fn open(db: &Postgres, topic_id: &'static str, committed: Option<i64>) -> Sink {
+    Kafka {
+        topic_id,
+        committed,
+        ..KAFKA
+    }
+    .assign(Sink::start(&db.url(), &OFFSETS).await)
+    .await
+}
+
+#[tokio::test]
+async fn backup_from_before_the_first_record_replays_the_partition() {
+    let db = Postgres::create().await;
+    open(&db, "a1", None).await.stop().await;
+    assert_eq!(seeks(&open(&db, "a1", Some(9)).await), [0]);
+}
+
+#[tokio::test]
+async fn mirrored_topic_continues_if_the_group_agrees_or_the_topic_id_is_cleared() {
+    let db = Postgres::create().await;
+    db.run(EARLIER_TABLE).await;
+    open(&db, "a1", Some(7)).await.stop().await;
+    assert_eq!(seeks(&open(&db, "b2", Some(9)).await), [0]);
+
+    let mut sink = open(&db, "b2", Some(7)).await;
+    assert_eq!(seeks(&sink), [7]);
+    assert!(sink.context.take_recreated().is_empty());
+    sink.next = 7;
+    let records = sink.rows("t", &names(), &[name(0, "a")]);
+    sink.put_once(&records).await.unwrap();
+
+    db.run("UPDATE offsets SET topic_id = NULL").await;
+    assert_eq!(seeks(&open(&db, "c3", None).await), [8]);
+}
+
+#[tokio::test]
+async fn stored_offset_passes_filtered_records_unless_the_target_was_restored() {
+    let db = Postgres::create().await;
+    db.run(EARLIER_TABLE).await;
+    let at = |offset| TopicPartitionOffsets::from([(first_partition("t"), offset)]);
+    let stored = async || db.text("SELECT next_offset::text FROM offsets").await.unwrap();
+    let mut sink = open(&db, "a1", Some(7)).await;
+    sink.task.pre_commit(&at(9)).await.unwrap();
+    assert_eq!(stored().await, "7", "dead letters may still be in flight");
+    let advanced = async {
+        let mut polls = tokio::time::interval(std::time::Duration::from_millis(100));
+        while stored().await != "9" {
+            polls.tick().await;
+            sink.put(&[]).await;
+        }
+    };
+    tokio::time::timeout(crate::pipeline::DEADLINE, advanced)
+        .await
+        .unwrap();
+
+    for (delivered, committed, is_restored, expected) in
+        [(12, 9, false, "9"), (12, 12, false, "12"), (15, 15, true, "3")]
+    {
+        let mut sink = open(&db, "a1", Some(committed)).await;
+        if is_restored {
+            db.run("UPDATE offsets SET next_offset = 3").await;
+        }
+        sink.task.pre_commit(&at(delivered)).await.unwrap();
+        sink.task.close(&[first_partition("t")]).await;
+        assert_eq!(stored().await, expected);
+    }
 }

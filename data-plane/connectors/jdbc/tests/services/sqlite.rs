@@ -296,3 +296,27 @@ async fn thousands_of_tasks_share_few_connections() {
     }
     pipeline.stop().await;
 }
+
+#[tokio::test]
+async fn query_neither_creates_a_file_nor_changes_rows() {
+    let (db, folder) = (Sqlite::create(), tempfile::tempdir().unwrap());
+    db.run("CREATE TABLE t (id INTEGER); INSERT INTO t VALUES (1)");
+    let copy = folder.path().join("copy.db");
+    let vacuum = format!("VACUUM INTO '{}'", copy.display());
+    let vacuum = config(&db.url(), &[("query", vacuum.as_str())]);
+    let refused = Pipeline::start_connector(CONFLUENT, &vacuum, &Arc::default()).await;
+    assert!(refused.is_err_and(|error| error.to_string().contains("must begin with")));
+    for (query, expected) in [
+        ("WITH x AS (SELECT 1) DELETE FROM t", "no result columns"),
+        (
+            "WITH x AS (SELECT 1) DELETE FROM t RETURNING id",
+            "readonly database",
+        ),
+    ] {
+        let mut pipeline = Pipeline::start(&config(&db.url(), &[("query", query)])).await;
+        let error = towpath_connect::error::Chain(&pipeline.failure().await).to_string();
+        assert!(error.contains(expected), "{error}");
+        pipeline.stop().await;
+    }
+    assert!(!copy.exists());
+}

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::Hash;
 
-use towpath_connect::{ConnectorError, SinkRecord, SinkTaskContext, Topic, TopicPartition};
+use towpath_connect::{ConfigMap, ConnectorError, SinkRecord, SinkTaskContext, Topic, TopicPartition};
 
 use super::{ENVELOPE, SourceTable};
 
@@ -21,6 +21,16 @@ pub struct Routing {
     pub has_several_tasks: bool,
     /// Whether topics with different names always have different targets.
     pub has_target_per_topic: bool,
+}
+
+impl Routing {
+    /// Whether a transform may route another topic to a task's target in another task, where the first cannot see it.
+    pub fn may_merge_in_other_tasks(config: &ConfigMap) -> bool {
+        config.get("tasks.max").is_some_and(|count| count.trim() != "1")
+            && config
+                .get("transforms")
+                .is_some_and(|names| !names.trim().is_empty())
+    }
 }
 
 /// What a task has learned about the origin of its records. `T` identifies a target.

@@ -23,6 +23,8 @@ pub(super) struct Position {
     pub(super) expected: Stored,
     /// The offset of the first record that the target received, or 0 if this task did not write that one.
     pub(super) first: i64,
+    /// The offset of the last `pre_commit`, or 0 after a seek.
+    pub(super) processed: i64,
     /// Whether the task has moved back and has written nothing since.
     pub(super) is_rewound: bool,
     /// The tables of [`Row::tables`] that existed at the last check.
@@ -38,6 +40,20 @@ impl Position {
             (Some(stored), Some(current)) if stored != current => Stored::DeletedTopic(row.next.max(0)),
             _ if row.next == UNWRITTEN => Stored::Nothing,
             _ => Stored::UpTo(row.next),
+        }
+    }
+
+    /// Whether the target has never had a record of the partition, as far as the task knows.
+    pub(super) fn is_unwritten(&self) -> bool {
+        self.expected == Stored::Nothing && !self.is_rewound
+    }
+
+    /// The offset in the current topic that follows what is `stored`.
+    pub(super) fn resume_at(&self, stored: Stored) -> i64 {
+        match stored {
+            Stored::Nothing => self.first,
+            Stored::DeletedTopic(_) => 0,
+            Stored::UpTo(next) => next,
         }
     }
 

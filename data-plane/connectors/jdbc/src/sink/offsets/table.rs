@@ -216,31 +216,33 @@ impl OffsetsTable {
 
     /// Writes the rows. They may have been deleted since their partitions were assigned.
     pub(super) async fn write(&self, store: &mut dyn Store, rows: &Rows) -> Result<(), DbError> {
-        self.upsert(store, rows, |_| String::new()).await
+        self.upsert(store, rows, None).await
     }
 
-    /// Like [`Self::write`], but skips a row whose offset another task has changed since it was read.
-    pub(super) async fn write_if_unchanged(&self, store: &mut dyn Store, rows: &Rows) -> Result<(), DbError> {
-        self.upsert(store, rows, |row| format!(" AND next_offset={}", row.next))
-            .await
-    }
-
-    async fn upsert(
+    /// Like [`Self::write`], but skips a row whose offset another task has changed since it was `read`.
+    pub(super) async fn write_if_unchanged(
         &self,
         store: &mut dyn Store,
         rows: &Rows,
-        guard: fn(&Row) -> String,
+        read: &Rows,
     ) -> Result<(), DbError> {
+        self.upsert(store, rows, Some(read)).await
+    }
+
+    async fn upsert(&self, store: &mut dyn Store, rows: &Rows, read: Option<&Rows>) -> Result<(), DbError> {
         if rows.is_empty() {
             return Ok(());
         }
         let mut statements = vec![self.insertion(rows)];
         for (partition, row) in rows {
             let (values, condition) = (self.assignments(row), self.condition(partition));
+            let earlier = read.map(|read| read.get(partition).map_or(UNWRITTEN, |row| row.next));
             statements.push(format!(
                 "UPDATE {} SET {values} WHERE {condition}{}",
                 self.name,
-                guard(row)
+                earlier
+                    .map(|next| format!(" AND next_offset={next}"))
+                    .unwrap_or_default()
             ));
         }
         store.run(&statements.join(";")).await

@@ -11,6 +11,9 @@ use crate::sink::source_types::SourceTypes;
 use crate::sink::store::Store;
 use crate::sink::writer::BatchError;
 
+/// How long the offsets of skipped records may delay a rebalance or a stop.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
+
 impl Started {
     /// Seeks to the offsets stored in the database, if `offsets.table` is set.
     pub(super) async fn find_positions(&mut self, partitions: &[TopicPartition]) -> Result<()> {
@@ -90,8 +93,16 @@ impl Started {
         }
         let mut store = self.connect().await?;
         let offsets = self.offsets.as_mut().expect("`offsets.table` is set");
-        let survey = match offsets.survey(store.as_mut()).await {
-            Ok(survey) => survey,
+        let surveyed = async {
+            let survey = offsets.survey(store.as_mut()).await?;
+            let differs = offsets.differs_from(&survey);
+            if !differs {
+                offsets.store_skipped(store.as_mut(), &offsets.skipped()).await?;
+            }
+            Ok::<_, DbError>((survey, differs))
+        };
+        let (survey, differs) = match surveyed.await {
+            Ok(found) => found,
             Err(error) => {
                 store.close().await;
                 return Err(error);
@@ -99,12 +110,43 @@ impl Started {
         };
         self.store = Some(store);
         // Act on the second sighting, so that a short restore or a table swap can finish first.
-        let did_differ = std::mem::replace(&mut self.does_target_differ, offsets.differs_from(&survey));
+        let did_differ = std::mem::replace(&mut self.does_target_differ, differs);
         if did_differ && std::mem::take(&mut self.does_target_differ) {
             let moved = offsets.adopt(&survey);
             self.start_over(&moved);
         }
         Ok(())
+    }
+
+    /// After a failure, the next task reads the skipped records again.
+    pub(super) async fn store_skipped_at_close(&mut self) {
+        let mut skipped = self.offsets.as_ref().map(Offsets::skipped).unwrap_or_default();
+        if skipped.is_empty() {
+            return;
+        }
+        let stored = async {
+            // Outside of `put`, only the group's commit shows that the dead letters are in Kafka.
+            if self.context.keeps_reports() {
+                let partitions = Vec::from_iter(skipped.keys().cloned());
+                let committed = self.context.consumer_group()?.committed(&partitions).await.ok()?;
+                skipped.retain(|partition, next| {
+                    committed.get(partition).is_some_and(|offset| *offset >= *next)
+                });
+            }
+            let mut store = self.connect().await.ok()?;
+            self.offsets
+                .as_mut()?
+                .store_skipped(store.as_mut(), &skipped)
+                .await
+                .ok()?;
+            self.store = Some(store);
+            Some(())
+        };
+        if !matches!(tokio::time::timeout(CLOSE_TIMEOUT, stored).await, Ok(Some(()))) {
+            tracing::info!(
+                "the offsets of skipped records were not stored, so the records will be read again"
+            );
+        }
     }
 
     /// Forgets what the task knew about the target, which may have earlier table definitions now.
