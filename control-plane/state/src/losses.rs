@@ -8,7 +8,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use towpath_types::{ConnectorName, TaskNumber};
 
-use crate::{ClusterState, Origin, persisted};
+use crate::{ClusterState, Command, Connector, Origin, persisted};
 
 /// The most gaps of a connector. Further ones are merged into one gap that covers the whole connector.
 pub const MAX_GAPS: usize = 10_000;
@@ -176,7 +176,12 @@ impl Losses {
         let cause = if fits { cause } else { OTHER_CAUSE };
         let loss = Arc::make_mut(self.0.entry(cause.to_owned()).or_default());
         loss.text.clone_from(text);
-        for (scope, gap) in gaps {
+        for (scope, mut gap) in gaps {
+            // The task's repair of this occurrence would not cover an earlier one that it no longer tracks.
+            gap.is_tracked &= loss
+                .gaps
+                .get(scope)
+                .is_none_or(|known| known.is_tracked || known.is_cleared);
             let known = loss.gaps.get(scope).map(|known| known.id);
             if !fits || (known.is_none() && room == 0) {
                 // The repair of one merged gap must not clear the others.
@@ -206,9 +211,31 @@ impl Losses {
     }
 }
 
+impl Connector {
+    /// Whether this CDC source can empty a table's copies before it sends the rows again.
+    pub fn reloads_tables(&self) -> bool {
+        let value = self.config.get("auto.backfill");
+        value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+    }
+}
+
 impl ClusterState {
     /// Call this before the origin's verification steps are applied.
-    pub(crate) fn record_losses(&mut self, origin: &Origin) {
+    pub(crate) fn record_losses(&mut self, command: &Command, origin: &Origin) {
+        // The task may forget its gaps now, although it cannot remove deleted rows from a copy.
+        if let Command::PutConnector { name, .. } | Command::ResetOffsets { connector: name, .. } = command
+            && let Some(connector) = self.tables.connectors.get_mut(name)
+            && !connector.reloads_tables()
+        {
+            let losses = connector
+                .losses
+                .0
+                .values_mut()
+                .filter(|loss| loss.text.needs_resync);
+            for gap in losses.flat_map(|loss| Arc::make_mut(loss).gaps.values_mut()) {
+                gap.is_tracked = false;
+            }
+        }
         for LossChange { connector, step } in &origin.losses {
             let running = || self.all_verifications().filter_map(|(_, own)| own.in_progress());
             if let LossStep::Clear {

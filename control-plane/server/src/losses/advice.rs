@@ -120,22 +120,22 @@ fn repair_commands((name, source): Named<'_>, sinks: &[&ConnectorName]) -> Strin
         }
     };
     let repair = verify(&format!(" --repair --delete-extra --max-deletes {MAX_DELETES}"));
-    // Only with `auto.backfill` does a snapshot begin with truncate events.
-    let auto_backfill = source.config.get("auto.backfill").unwrap_or_default();
-    let otherwise = if auto_backfill.trim().eq_ignore_ascii_case("true") {
+    let otherwise = if source.reloads_tables() {
         let is_postgres = source.class().contains("Postgres");
         let truncate =
             is_postgres.then(|| format!("`kcctl patch connector {name} --set snapshot.truncate=true`, "));
         format!(
-            "empty and refill all tables of the copy: run `kcctl stop connector {name}`, {}`kcctl delete offsets {name}` \
-             and `kcctl resume connector {name}`, and after the snapshot {}",
+            "empty and refill them in every sink of this source: run `kcctl stop connector {name}`, \
+             {}`kcctl delete offsets {name}` and `kcctl resume connector {name}`, and after the snapshot {}",
             truncate.unwrap_or_default(),
             verify("")
         )
     } else {
         "empty the copies of the tables that differ, backfill those tables, and repeat it".to_owned()
     };
-    format!("run {repair}. If that does not end equal, {otherwise}")
+    format!(
+        "run {repair}. If that does not end equal, and only if nothing else writes to the target tables, {otherwise}"
+    )
 }
 
 pub(super) fn acknowledge_command(name: &ConnectorName) -> String {

@@ -58,6 +58,7 @@ impl Cluster {
         for (connector, class, kind) in [
             ("source", "MySqlConnector", ConnectorKind::Source),
             ("sink", "JdbcSinkConnector", ConnectorKind::Sink),
+            ("other", "JdbcSinkConnector", ConnectorKind::Sink),
         ] {
             let put = Command::PutConnector {
                 name: name(connector),
@@ -258,4 +259,48 @@ fn fix_names_the_source_only_for_its_viewers() {
             .contains("verify source --sink sink")
     };
     assert_eq!([true, false].map(names_source), [true, false]);
+}
+
+fn missed_deletes(table: &str) -> v1::GapReport {
+    let mut report = tracked(&[table], true);
+    report.tracked[0].needs_resync = true;
+    report
+}
+
+#[test]
+fn missed_deletes_outlast_an_offset_reset_that_empties_no_copy() {
+    let mut cluster = Cluster::new();
+    cluster.report("source", missed_deletes("a"));
+    let stop = Command::SetTargetState {
+        name: name("source"),
+        target: TargetState::Stopped,
+    };
+    let reset = Command::ResetOffsets {
+        connector: name("source"),
+        in_kafka: Vec::new(),
+    };
+    for command in [stop, reset] {
+        cluster.apply(&command, Origin::default());
+    }
+    cluster.report("source", tracked(&[], true));
+    assert_eq!(cluster.open("source"), ["a"]);
+}
+
+#[test]
+fn missed_deletes_remain_for_each_copy_that_was_not_compared() {
+    for (table, sink, of_source, of_other) in [
+        ("a", None, 1, ""),
+        ("a", Some("sink"), 0, "db.a"),
+        ("", Some("sink"), 0, "db.a db.b"),
+    ] {
+        let mut cluster = Cluster::new();
+        let mut snapshot: serde_json::Value = serde_json::from_slice(&cluster.state.encode()).unwrap();
+        snapshot["body"]["connectors"]["other"]["topics"] = serde_json::json!(["db.a", "db.b", "foreign"]);
+        cluster.state = ClusterState::decode(snapshot.to_string().as_bytes()).unwrap();
+        cluster.report("source", missed_deletes(table));
+        let verification = cluster.start_verification(&[], sink);
+        cluster.clear(&verification, "EQUAL", &["a db.a EQUAL", "b db.b SKIPPED"]);
+        assert_eq!(cluster.open("source").len(), of_source);
+        assert_eq!(cluster.open("other").join(" "), of_other);
+    }
 }

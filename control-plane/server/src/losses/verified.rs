@@ -1,8 +1,8 @@
 //! Decides which gaps a verification clears: those that are older than it, and whose tables it has found equal.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use towpath_state::{ClusterState, GapScope, Loss, LossChange, LossStep, Verification};
+use towpath_state::{ClusterState, Connector, GapScope, Loss, LossChange, LossStep, LossText, Verification};
 use towpath_types::ConnectorName;
 use towpath_wire::v1;
 
@@ -67,5 +67,65 @@ pub(crate) fn cleared_by_verification(
             None => is_all_equal && writes_topic(source, &scope.name),
         })
     });
-    of_source.into_iter().chain(of_sink).collect()
+    let mut changes = Vec::new();
+    if let Some(LossStep::Clear { ids, .. }) = of_source.as_ref().map(|change| &change.step) {
+        let others = copy_sinks(state, source).filter(|sink| Some(sink.as_str()) != request.sink.as_deref());
+        changes.extend(others.filter_map(|sink| unverified_copy(state, source, sink, ids, result)));
+    }
+    changes.extend(of_source.into_iter().chain(of_sink));
+    changes
+}
+
+/// Passes a source's `cleared` gaps on to a sink that was not compared, because its copy may still have deleted rows.
+fn unverified_copy(
+    state: &ClusterState,
+    source: &Connector,
+    sink: &ConnectorName,
+    cleared: &BTreeSet<u64>,
+    result: &v1::VerificationResult,
+) -> Option<LossChange> {
+    let gaps = source
+        .losses
+        .all()
+        .filter(|loss| loss.text.needs_resync)
+        .flat_map(Loss::open_gaps);
+    let ids: HashMap<&str, u64> = gaps
+        .filter(|(_, gap)| cleared.contains(&gap.id))
+        .map(|(scope, gap)| (scope.name.as_str(), gap.id))
+        .collect();
+    let by_topic: BTreeMap<&str, u64> = result
+        .tables
+        .iter()
+        .filter_map(|table| Some((table.topic.as_str(), *ids.get(table.table.as_str())?)))
+        .collect();
+    let mut gaps = Vec::new();
+    for (index, topic) in (0_u64..).zip(&state.connector(sink.as_str())?.topics) {
+        let of_all = ids.get("").filter(|_| writes_topic(source, topic));
+        if let Some(id) = by_topic.get(topic.as_str()).or(of_all) {
+            let name = topic.clone();
+            gaps.push((
+                GapScope {
+                    name,
+                    partition: None,
+                },
+                id.wrapping_add(index),
+            ));
+        }
+    }
+    (!gaps.is_empty()).then(|| LossChange {
+        connector: sink.clone(),
+        step: LossStep::Open {
+            cause: "source-loss".to_owned(),
+            text: LossText {
+                code: "incomplete-copy".to_owned(),
+                message: "the source has missed changes, and only another copy has been verified since"
+                    .to_owned(),
+                needs_resync: true,
+                ..LossText::default()
+            },
+            task: None,
+            is_tracked: false,
+            gaps,
+        },
+    })
 }

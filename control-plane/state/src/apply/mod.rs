@@ -84,7 +84,7 @@ impl ClusterState {
             self.record_events(command, &effect, origin);
             self.record_runs(command, origin);
             self.record_saved_offsets(command, origin);
-            self.record_losses(origin);
+            self.record_losses(command, origin);
             self.record_verifications(command, origin);
         }
         let (next, _) = self.next();
