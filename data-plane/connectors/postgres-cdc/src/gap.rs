@@ -64,8 +64,8 @@ impl Gap {
             (true, _) => reset,
             (false, Some(_)) => format!("set `{TRUNCATE_KEY}=true` and {reset}"),
             (false, None) => format!(
-                "{reset}. Either way, copies keep the rows that were deleted meanwhile, unless you first set \
-                 `{TRUNCATE_KEY}=true` and `skipped.operations=none`, which empties the copies"
+                "set `{TRUNCATE_KEY}=true` and `skipped.operations=none` and {reset}. Only the latter empties copies first, \
+                 which removes the rows that were deleted meanwhile"
             ),
         };
         let message = |check| {

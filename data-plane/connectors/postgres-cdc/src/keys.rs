@@ -161,7 +161,7 @@ fn content() -> Vec<ConfigKey> {
             .doc("With `shared`, a snapshot locks its tables against schema changes."),
         ConfigKey::boolean(crate::settings::TRUNCATE_KEY).default_null().low().doc(
             "Whether an initial snapshot begins with a truncate event for each table, unless the task has just created the \
-             publication. By default, only for a source of `kcctl replicate`.",
+             publication. By default, only for a source of `kcctl replicate` with behavior version 2.",
         ),
     ]
 }

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use towpath_connect::{ConfigMap, Finding, FindingKind, OffsetMap, OffsetValue, Severity};
 
 use crate::filter::{Patterns, Selection};
-use crate::requests::{Requests, UNREAD, table_gap};
+use crate::requests::{Requests, UNREAD};
 use crate::snapshot::{Progress, select_tables};
 use crate::validation::{MAX_LISTED, ServerFindings, listed};
 use crate::{CommonSettings, CommonState, SnapshotWhen, TableId};
@@ -192,7 +192,7 @@ impl FilterHistory {
         );
         let finding = |fix: &str| {
             Finding::new(FindingKind::NeedsBackfill, Severity::Degraded, &message, fix)
-                .with_tracked_gaps("unread", names.iter().map(|name| table_gap(name, "")))
+                .with_tracked_gaps("unread", names.iter().map(|name| requests.unread_gap(name)))
         };
         let being_read = requests.tables_being_read();
         let unrequested = names.iter().filter(|name| !being_read.contains(name));

@@ -17,7 +17,6 @@ use tokio::time::Instant;
 use towpath_connect::{ConnectorError, Finding, OffsetMap, OffsetValue, Result};
 
 pub use self::chunk::{Chunk, ChunkBuffer, ChunkReader, ChunkRows, null_in_key, too_many_ties};
-pub(crate) use self::gaps::table_gap;
 pub use self::incremental::Unreadable;
 use crate::auto_backfill::{BackfillCounts, Extent, Withheld};
 use crate::java_key::{self, JavaType};
@@ -40,6 +39,7 @@ const BLOCKING: &str = "towpath_blocking_snapshots";
 const WITHHELD: &str = "towpath_withheld_tables";
 /// The tables whose existing rows no snapshot has read. [`crate::FilterHistory`] restores this field.
 pub(crate) const UNREAD: &str = "towpath_unread_tables";
+const MISSED_AT: &str = "towpath_unread_times";
 const REPEATED_SNAPSHOT: &str = "towpath_repeated_snapshot";
 /// `kcctl backfill` appends to this field.
 const SIGNALS: &str = "towpath_signals";
@@ -66,6 +66,8 @@ pub struct Requests {
     pub(crate) backfills: BackfillCounts,
     /// See [`Self::add_unread`].
     pub(crate) unread: BTreeSet<String>,
+    /// See [`Self::add_missed`].
+    missed_at: BTreeMap<String, i64>,
     /// See [`Self::mark_snapshot_repeated`].
     is_snapshot_repeated: bool,
     /// See [`Self::report_lost_changes`].
@@ -240,6 +242,7 @@ impl Requests {
             correlation_id: text(offset, CORRELATION_ID).map(str::to_owned),
             blocking: parsed(offset, BLOCKING)?.unwrap_or_default(),
             withheld: Withheld::new(parsed(offset, WITHHELD)?.unwrap_or_default()),
+            missed_at: parsed(offset, MISSED_AT)?.unwrap_or_default(),
             is_snapshot_repeated: offset.get(REPEATED_SNAPSHOT).is_some(),
             ..Self::default()
         };
@@ -409,6 +412,12 @@ impl Requests {
             self.is_snapshot_repeated
                 .then_some((REPEATED_SNAPSHOT, OffsetValue::Boolean(true))),
         );
+        let times = self
+            .unread
+            .iter()
+            .filter_map(|name| self.missed_at.get_key_value(name));
+        let times = BTreeMap::from_iter(times);
+        fields.extend((!times.is_empty()).then(|| (MISSED_AT, json(&times))));
         self.fields = fields;
         let bytes = self.fields.iter().map(|(_, value)| match value {
             OffsetValue::String(text) => text.len() + text.matches('"').count(),

@@ -213,7 +213,7 @@ async fn conflicting_copy_of_a_connector_is_rejected_also_after_a_leader_change(
     let mut copy = ledger.source.clone();
     merge(
         &mut copy,
-        json!({ "topic.prefix": "copy", "table.include.list": "public.t,public.other" }),
+        json!({ "topic.prefix": "copy", "table.include.list": "public.t,public.later" }),
     );
     // Another spelling of 127.0.0.1, which only the server's identity reveals.
     let mut alias = copy.clone();

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use towpath_cdc::requests::Requests;
-use towpath_connect::{ConnectorError, Finding, OffsetMap, OffsetValue, Result};
+use towpath_connect::{
+    ConnectorError, Finding, FindingKind, Gap, GapScope, OffsetMap, OffsetValue, Result, Severity,
+};
 use towpath_postgres_types::{ListedTable, tables_with_two_keys};
 use towpath_postgres_wire::{Relation, quote_literal};
 use tracing::info;
@@ -147,6 +149,18 @@ impl Baseline {
     pub(crate) fn awaits_reload(&self, table: TableKey) -> bool {
         let print = self.tables.get(&table);
         print.is_none_or(|print| print.evidence.reaction == Reaction::Reload)
+    }
+
+    /// Reports the reloads that no check has queued yet, which takes until the stream has caught up. Only that check
+    /// knows the tables' names.
+    pub(crate) fn reload_finding(&self) -> Option<Finding> {
+        let mut prints = self.tables.values();
+        prints.any(|print| print.evidence.reaction == Reaction::Reload).then(|| {
+            let message = "some copies are incomplete until the task has caught up with the log and reloaded their tables";
+            Finding::new(FindingKind::NeedsBackfill, Severity::Degraded, message, "keep the connector running")
+                .with_tracked_gaps("unchecked-reload", [Gap::new(GapScope::Connector, "")])
+                .being_repaired()
+        })
     }
 
     /// Compares the definition that a change has with the fingerprint. `key` names the columns of its record key.

@@ -159,6 +159,7 @@ impl Capture {
                 baseline.stored_bytes() + common.requests.stored_bytes(),
             ));
             findings.extend(baseline.inheritance.clone());
+            findings.extend(baseline.reload_finding());
         }
         findings
     }
@@ -266,7 +267,7 @@ impl Capture {
             if let Ok(other) = Database::open(&self.settings).await {
                 unread = without_empty_tables(other, unread).await;
             }
-            self.records.common.requests.add_unread(&unread);
+            self.records.common.requests.add_missed(&unread);
         }
         Ok(())
     }

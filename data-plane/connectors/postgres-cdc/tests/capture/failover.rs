@@ -21,7 +21,6 @@ async fn a_standby_that_is_promoted_under_load_continues_without_a_gap() {
     );
     let mut database = Database::at(services, primary, "CREATE TABLE t (id serial PRIMARY KEY, v int)").await;
     database.set(&[("slot.failover", "true"), ("max.batch.size", "7")]);
-    enable_failover_as_advised(&mut database).await;
     let mut task = database.start(None).await;
     let mut records = database.catch_up(&mut task).await;
     let mut writer = connect(&database.config).await;
@@ -66,19 +65,14 @@ async fn a_standby_that_is_promoted_under_load_continues_without_a_gap() {
         [records.len().to_string()]
     );
     task.stop().await;
+    enable_failover_as_advised(&mut database).await;
 }
 
-/// Starts from a slot without failover, on a primary that does not wait for its standby.
+/// Starts from a slot without failover, on the promoted server, which does not wait for its own standby.
 async fn enable_failover_as_advised(database: &mut Database) {
-    let standby_slot = database.sql("SHOW synchronized_standby_slots").await.remove(0);
+    database.drop_slot().await;
     database
-        .sql("ALTER SYSTEM SET synchronized_standby_slots = ''")
-        .await;
-    // Until a restart, the server's command line takes precedence.
-    database.services.restart(Service::PostgresPrimary).await.unwrap();
-    database.reconnect().await;
-    database
-        .sql("CREATE PUBLICATION dbz_publication FOR TABLE t")
+        .sql("SELECT pg_create_physical_replication_slot('next_standby')")
         .await;
     let create = format!(
         "SELECT pg_create_logical_replication_slot('{}', 'pgoutput')",
@@ -88,7 +82,7 @@ async fn enable_failover_as_advised(database: &mut Database) {
 
     let found = wait_for_advice(database, 2)
         .await
-        .replace("STANDBY_SLOT", &standby_slot);
+        .replace("STANDBY_SLOT", "next_standby");
     let settings = Settings::from_config(&database.config).unwrap();
     let mut replication = Connection::open_replication(&settings).await.unwrap();
     // Like `psql`, this sends one statement at a time.

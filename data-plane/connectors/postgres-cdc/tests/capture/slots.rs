@@ -96,6 +96,18 @@ async fn a_lost_or_recreated_slot_fails_the_task_unless_a_new_snapshot_is_allowe
             .contains("copies keep the rows that were deleted")
     );
     task.stop().await;
+
+    let (_, reset) = error.message().rsplit_once(", or ").unwrap();
+    database.set(&Vec::from_iter(
+        reset.split('`').filter_map(|code| code.split_once('=')),
+    ));
+    let mut task = database.start(None).await;
+    assert_eq!(
+        lines(&database.catch_up(&mut task).await),
+        ["other t null", "t t null", r#"t r {"id":1,"v":0}"#]
+    );
+    assert_eq!(task.missing_data(), None);
+    task.stop().await;
     database.drop_slot().await;
 }
 

@@ -183,3 +183,19 @@ fn reload_is_a_gap_across_restarts_until_the_table_is_refilled() {
     restored.finish_table("SUCCEEDED", &mut Notifier::new(&settings("")).unwrap());
     assert_eq!(restored.findings(), []);
 }
+
+#[test]
+fn unread_table_gets_another_occurrence_from_a_new_loss_but_not_from_a_restart() {
+    let tables = [crate::TableId {
+        namespace: "a".to_owned(),
+        name: "t".to_owned(),
+    }];
+    let (mut requests, mut offset) = (Requests::default(), OffsetMap::new());
+    requests.add_missed(&tables);
+    requests.store_fields(&mut offset);
+    let mut restored = Requests::from_offset(&offset).unwrap();
+    restored.add_unread(&tables);
+    assert_eq!(restored.unread_gap("a.t"), requests.unread_gap("a.t"));
+    restored.add_missed(&tables);
+    assert_ne!(restored.unread_gap("a.t"), requests.unread_gap("a.t"));
+}

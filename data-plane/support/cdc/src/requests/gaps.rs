@@ -5,14 +5,34 @@ use std::collections::BTreeMap;
 use towpath_connect::{Finding, FindingKind, Gap, GapScope, Severity};
 
 use super::Requests;
+use crate::TableId;
 use crate::auto_backfill::{Extent, incomplete_copy};
 use crate::validation::listed;
 
-pub(crate) fn table_gap(table: &str, occurrence: &str) -> Gap {
+fn table_gap(table: &str, occurrence: &str) -> Gap {
     Gap::new(GapScope::Table(table.to_owned()), occurrence)
 }
 
 impl Requests {
+    /// Like [`Self::add_unread`], for a new loss. A table stays unread after its gap was acknowledged or verified, so
+    /// another loss needs another occurrence.
+    pub fn add_missed(&mut self, tables: &[TableId]) {
+        self.missed_at.retain(|name, _| self.unread.contains(name));
+        let now = towpath_clock::now_ms();
+        for table in tables {
+            let time = self.missed_at.entry(table.to_string()).or_default();
+            *time = now.max(time.saturating_add(1));
+        }
+        self.add_unread(tables);
+    }
+
+    pub(crate) fn unread_gap(&self, table: &str) -> Gap {
+        table_gap(
+            table,
+            &self.missed_at.get(table).map(i64::to_string).unwrap_or_default(),
+        )
+    }
+
     /// Notes that copies may have earlier records, so that they are wrong until the initial snapshot is complete.
     pub fn mark_snapshot_repeated(&mut self) {
         self.is_snapshot_repeated = true;

@@ -211,7 +211,7 @@ impl ServerFindings {
             is_missed(id) && !self.lacks_table(&id.to_string()) && !requests.was_read_since(id, *since)
         });
         if !late.is_empty() {
-            requests.add_unread(&FilterHistory::reportable(late.into_keys().collect(), settings));
+            requests.add_missed(&FilterHistory::reportable(late.into_keys().collect(), settings));
         }
     }
 

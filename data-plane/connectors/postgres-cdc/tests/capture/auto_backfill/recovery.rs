@@ -1,8 +1,10 @@
 //! Follows the advice for a lost slot and for withheld tables, and compares the copy afterwards.
 
+use tokio::time::Instant;
+
 use super::cases::{PARTITIONED, PLAIN};
 use super::{Pipeline, problem};
-use crate::support::printed_sql;
+use crate::support::{DEADLINE, printed_sql};
 
 #[tokio::test]
 async fn lost_slot_leaves_no_deleted_row_by_either_advised_way() {
@@ -24,35 +26,41 @@ async fn lost_slot_leaves_no_deleted_row_by_either_advised_way() {
         ));
         let offset = offset.filter(|_| !advice.contains("`kcctl reset offsets cdc`"));
 
-        // The copy is reported as incomplete across a restart within the snapshot.
+        // The offset remembers that the copy is incomplete, and the task reports that until it is equal.
         let mut interrupted = database.start(offset).await;
-        pipeline.fold(&interrupted.take(3).await);
+        pipeline.fold(&interrupted.take(1).await);
         assert!(problem(&interrupted).unwrap().contains("incomplete"), "{advice}");
         let offset = interrupted.offset.clone();
         interrupted.stop().await;
-        task = pipeline.start(offset).await;
+        task = pipeline.database.start(offset).await;
+        let deadline = Instant::now() + DEADLINE;
+        while let Some(report) = task.missing_data() {
+            assert!(Instant::now() < deadline, "{report}");
+            pipeline.fold(&task.poll().await.unwrap());
+        }
         for table in ["public.t", "public.mark"] {
             assert_eq!(pipeline.difference(table).await, None, "{advice}");
         }
-        assert_eq!(task.missing_data(), None, "{advice}");
     }
     task.stop().await;
 }
 
 #[tokio::test]
-async fn snapshot_truncates_by_default_only_if_a_replicate_pipeline_repeats_it() {
+async fn snapshot_truncates_by_default_only_if_a_new_replicate_pipeline_repeats_it() {
     let mut pipeline = Pipeline::create(PLAIN).await;
     let own = pipeline.database.name.clone();
     let generated = format!("towpath_{own}_0123abcd");
-    for (slot, partitions, truncations) in [
-        (&generated, "1", 0),
-        (&generated, "1", 1),
-        (&generated, "6", 0),
-        (&own, "1", 0),
+    for (slot, partitions, version, truncations) in [
+        (&generated, "1", "2", 0),
+        (&generated, "1", "2", 1),
+        (&generated, "1", "1", 0),
+        (&generated, "6", "2", 0),
+        (&own, "1", "2", 0),
     ] {
         pipeline.database.name.clone_from(slot);
         pipeline.database.set(&[
             ("slot.name", slot),
+            ("behavior.version", version),
             ("topic.creation.default.partitions", partitions),
         ]);
         pipeline.reset_counts();
@@ -60,7 +68,7 @@ async fn snapshot_truncates_by_default_only_if_a_replicate_pipeline_repeats_it()
         pipeline.database.drop_slot().await;
         assert_eq!(
             pipeline.replicas["db.public.t"].truncations, truncations,
-            "{slot}, {partitions}"
+            "{slot}, {partitions}, {version}"
         );
     }
 }
