@@ -19,8 +19,12 @@ use crate::scan::entries::RowEntry;
 use crate::session::Session;
 
 const DEFAULT_MAX_DELETES: u32 = 100;
-const KEYS_PER_REQUEST: usize = 500;
-/// The repair ends when no further key has agreed for this long, and for [`IDLE_ROUNDS`] rounds.
+/// Each request waits for a poll of the leader and of the source task, so requests are large.
+const KEYS_PER_REQUEST: usize = 5_000;
+const KEY_BYTES_PER_REQUEST: usize = 1 << 20;
+/// A restart of the source task discards its repairs, and the first record for a deleted topic can cause one.
+const ATTEMPTS: usize = 2;
+/// An attempt ends when no further key has agreed for this long, and for [`IDLE_ROUNDS`] rounds.
 const IDLE_TIME: Duration = Duration::from_secs(10);
 const IDLE_ROUNDS: u32 = 3;
 const ROUND_PAUSE: Duration = Duration::from_millis(200);
@@ -111,16 +115,42 @@ fn repair(
         jobs.partition(|job| job.difference.mismatch == Mismatch::Extra);
     *displaced = find_displaced(session, &deletes, record_bytes)?;
     writes.extend(choose(session, displaced, budget)?);
-    let start = session.topics.ends()?;
-    send(session, &mut deletes, true);
-    let mut applied = confirm(session, &mut deletes, start.clone(), record_bytes).map(|()| start);
-    if applied.is_ok() && !deletes.is_empty() {
-        applied = session.catch_up(View::Target);
+    let mut deleted = apply(session, &mut deletes, true, record_bytes);
+    if deleted.is_ok() && !deletes.is_empty() {
+        deleted = session.catch_up(View::Target).map(drop);
     }
     // The topic's other consumers get any row that the source finds for a deleted key.
     send(session, &mut deletes, false);
-    send(session, &mut writes, false);
-    confirm(session, &mut writes, applied?, record_bytes)
+    if deleted.is_err() {
+        send(session, &mut writes, false);
+        return deleted;
+    }
+    apply(session, &mut writes, false, record_bytes)
+}
+
+/// Sends the jobs and confirms them. Keeps only those that the source task has accepted.
+fn apply(
+    session: &mut Session<'_>,
+    jobs: &mut Vec<Job<'_>>,
+    deletes: bool,
+    record_bytes: &BTreeMap<usize, usize>,
+) -> Outcome<()> {
+    for _ in 0..ATTEMPTS {
+        let start = session.topics.ends()?;
+        let mut left: Vec<_> = jobs.extract_if(.., |job| !job.difference.is_repaired).collect();
+        send(session, &mut left, deletes);
+        let confirmed = confirm(session, &mut left, start, record_bytes);
+        jobs.append(&mut left);
+        confirmed?;
+        if jobs.iter().all(|job| job.difference.is_repaired) {
+            return Ok(());
+        }
+    }
+    for job in jobs.iter().filter(|job| !job.difference.is_repaired) {
+        let note = "some keys still differ after their repair; check the connectors' logs and dead letters";
+        session.context.progress.note(job.table, note);
+    }
+    Ok(())
 }
 
 /// Returns the rows that the target finds for the keys to delete, although they have other keys.
@@ -206,10 +236,7 @@ fn confirm(
             (left, progressed, idle_rounds) = (now_left, Instant::now(), 0);
         }
     }
-    for Job {
-        difference, table, ..
-    } in jobs
-    {
+    for Job { difference, .. } in jobs {
         let mut digests = difference
             .in_target
             .iter()
@@ -217,11 +244,6 @@ fn confirm(
             .map(|suspect| suspect.digest);
         difference.is_repaired =
             !digests.any(|digest| views.iter().any(|(_, left, _)| left.contains_key(&digest)));
-        if !difference.is_repaired {
-            let note =
-                "some keys still differ after their repair; check the connectors' logs and dead letters";
-            session.context.progress.note(*table, note);
-        }
     }
     Ok(())
 }
@@ -303,7 +325,11 @@ fn send(session: &Session<'_>, jobs: &mut Vec<Job<'_>>, deletes: bool) {
     let mut accepted = Vec::new();
     for jobs in jobs.chunk_by(|one, next| one.table == next.table) {
         let table = jobs[0].table;
-        for jobs in jobs.chunks(KEYS_PER_REQUEST) {
+        let longest = jobs
+            .iter()
+            .map(|job| job.key.iter().map(String::len).sum::<usize>())
+            .fold(1, usize::max);
+        for jobs in jobs.chunks((KEY_BYTES_PER_REQUEST / longest).clamp(1, KEYS_PER_REQUEST)) {
             let outcome = context.host.repair(Repair {
                 table: session.plan.tables[&table].name.clone(),
                 keys: jobs.iter().map(|job| job.key.clone()).collect(),

@@ -116,6 +116,11 @@ fn verify_suggests_the_step_that_removes_the_remaining_differences() {
         (&repair, json!({"missing": 2}), "`kcctl describe connector a b`"),
         (
             &plain,
+            json!({"missing": 2, "unchecked": 9}),
+            "`kcctl verify a --sink b --repair`",
+        ),
+        (
+            &plain,
             json!({"extra": 2, "unchecked": 900}),
             "--repair --delete-extra --max-deletes 902`",
         ),

@@ -60,6 +60,8 @@ struct World {
     has_varying_body: bool,
     /// Whether the target drops every write.
     rejects_writes: bool,
+    /// Whether the source task accepts the next repair, and then restarts.
+    loses_repair: bool,
     doubts: Vec<Doubt>,
 }
 
@@ -255,6 +257,9 @@ impl Host for Client {
     }
     fn repair(&self, repair: Repair) -> Result<()> {
         let world = &mut *self.step();
+        if std::mem::take(&mut world.loses_repair) {
+            return Ok(());
+        }
         let changes = repair
             .keys
             .iter()

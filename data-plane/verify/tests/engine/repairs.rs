@@ -1,4 +1,4 @@
-//! Repairs that go beyond the keys of one batch of differences.
+//! Repairs that take more than sending each differing key once.
 
 use super::{Client, World};
 
@@ -41,4 +41,12 @@ fn a_row_that_the_delete_of_its_namesake_removes_is_restored_or_reported() {
         assert_eq!(client.verify(true).state, state);
         assert_eq!(client.step().target.contains_key(&50), !rejects_writes);
     }
+}
+
+#[test]
+fn a_repair_that_a_task_restart_discards_is_sent_again() {
+    let mut world = World::new(1);
+    world.plant(50, "EXTRA", "SINK");
+    (world.is_idle, world.loses_repair) = (true, true);
+    assert_eq!(Client::new(world).verify(true).state, "EQUAL");
 }

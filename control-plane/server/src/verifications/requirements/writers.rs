@@ -1,7 +1,8 @@
 //! Finds other writers of a verified table's topic or target, whose rows a repair would delete as extra.
 //!
 //! It reads only configurations and active topics, so that it also covers stopped and Java sinks, and needs no other
-//! connector's credentials. What it cannot evaluate, such as a reference or a custom router, may be any name.
+//! connector's credentials. What it cannot evaluate, such as a custom router, may give any name. Different host names and
+//! references count as different servers, or unrelated sinks would block each other's repairs.
 
 use std::collections::BTreeSet;
 
@@ -29,7 +30,7 @@ const FORMAT_KEYS: [&str; 3] = [
 /// Where a sink writes.
 #[derive(Default)]
 struct Destination {
-    /// As `host:port`. Empty if the URL has a reference.
+    /// As `host:port`, or the whole address if it has a reference.
     servers: BTreeSet<String>,
     /// The PostgreSQL database.
     database: String,
@@ -88,8 +89,17 @@ pub(in crate::verifications) fn check_sole_writer(
 
 /// Whether `own` has taken over from `other`, whose records are then from the same tables.
 fn is_predecessor(other: &Connector, own: &Connector) -> bool {
-    const KEY: &str = "topic.prefix";
-    other.target == TargetState::Stopped && value(&other.config, KEY) == value(&own.config, KEY)
+    let keys = [
+        "topic.prefix",
+        "database.hostname",
+        "database.port",
+        "database.dbname",
+    ];
+    other.target == TargetState::Stopped
+        && value(&other.config, "run.schedule").is_none()
+        && keys
+            .iter()
+            .all(|key| value(&other.config, key) == value(&own.config, key))
 }
 
 fn topics_of(sink: &Connector) -> impl Iterator<Item = &str> {
@@ -101,10 +111,7 @@ fn may_write(other: &ConnectorConfig, topic: &str, own: &ConnectorConfig, target
     let Some((there, here)) = Destination::from_config(other).zip(Destination::from_config(own)) else {
         return false;
     };
-    let is_known = !there.servers.is_empty() && !here.servers.is_empty();
-    if there.container.is_some() != here.container.is_some()
-        || (is_known && (there.servers.is_disjoint(&here.servers) || there.database != here.database))
-    {
+    if there.servers.is_disjoint(&here.servers) || there.database != here.database {
         return false;
     }
     let name = target_of(other, topic);
@@ -123,6 +130,7 @@ impl Destination {
         let is_jdbc = class(config).contains("jdbc");
         if address.contains("${") {
             return Some(Self {
+                servers: BTreeSet::from([address.to_owned()]),
                 container: is_jdbc.then(|| ANY.to_owned()),
                 ..Self::default()
             });
@@ -326,12 +334,6 @@ mod tests {
                 "orders",
                 false,
             ),
-            ("connection.url=${env:URL}", "orders", true),
-            (
-                "connection.url=${env:URL} connector.class=ElasticsearchSink",
-                "orders",
-                false,
-            ),
         ] {
             assert_eq!(
                 may_write(&sink(settings), topic, &sink(""), "public.orders"),
@@ -339,6 +341,13 @@ mod tests {
                 "{settings} {topic}"
             );
         }
+    }
+
+    #[test]
+    fn url_references_name_one_database_only_if_they_are_equal() {
+        let [a, b] = ["connection.url=${env:A}", "connection.url=${env:B}"].map(sink);
+        assert!(may_write(&a, "orders", &a, "public.orders"));
+        assert!(!may_write(&b, "orders", &a, "public.orders"));
     }
 
     #[test]

@@ -30,7 +30,10 @@ pub(super) fn included(config: &ConfigMap) -> Vec<Included> {
             .map(str::trim)
             .filter(|entry| !entry.is_empty())
     };
-    let mut included: Vec<_> = entries("table.include.list").map(parse).collect();
+    let mut included: Vec<_> = entries("table.include.list")
+        .flat_map(alternatives)
+        .map(|entry| parse(&entry))
+        .collect();
     if included.is_empty() {
         included.push(Included::default());
         included.extend(entries("database.include.list").map(|entry| Included {
@@ -41,9 +44,24 @@ pub(super) fn included(config: &ConfigMap) -> Vec<Included> {
     included
 }
 
-fn parse(entry: &str) -> Included {
+/// Expands `a|b`, or one group such as `shop.(a|b)`, so that a list of names is not taken for a pattern.
+fn alternatives(entry: &str) -> Vec<String> {
     // `kcctl replicate` starts each entry with a lookahead for its exclusions.
     let entry = entry.rsplit_once("$)").map_or(entry, |(_, rest)| rest);
+    let (start, choices, end) = match Vec::from_iter(entry.split(['(', ')']))[..] {
+        [choices] => ("", choices, ""),
+        [start, choices, end] if !choices.starts_with('?') || choices.starts_with("?:") => {
+            (start, choices.trim_start_matches("?:"), end)
+        }
+        _ => return vec![entry.to_owned()],
+    };
+    choices
+        .split('|')
+        .map(|choice| [start, choice, end].concat())
+        .collect()
+}
+
+fn parse(entry: &str) -> Included {
     let entry = entry.trim_start_matches('^').trim_end_matches('$');
     let parts = [r"\.", "[.]", "."]
         .into_iter()
@@ -141,6 +159,7 @@ mod tests {
             ("table", "shop.A", ""),
             ("table", r"(?-i)(?!(?:.*\.old)$)Shop\.a", ""),
             ("table", r"shop.a, ^shop\.b$, crm[.].*", "Shop.b crm.*"),
+            ("table", r"shop\.(a|b),shop.a|shop.c", "Shop.b Shop.c"),
             ("table", "sh.*", "Shop.*"),
             ("table", "", "Shop.*"),
             ("database", "shop,crm", "Shop.* crm.*"),
