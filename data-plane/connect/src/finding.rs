@@ -115,6 +115,8 @@ pub enum FindingKind {
     RecordsLost,
     /// A background check could not run, so other findings may be missing.
     CheckFailed,
+    /// The external system is available, but some records wait, for example for a lock.
+    NoProgress,
 }
 
 /// How a [`Finding`] affects the verdict.
@@ -231,6 +233,7 @@ impl FindingKind {
             Self::Setting => "setting",
             Self::RecordsLost => "records-lost",
             Self::CheckFailed => "check-failed",
+            Self::NoProgress => "no-progress",
         }
     }
 }

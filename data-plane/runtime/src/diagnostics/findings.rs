@@ -126,10 +126,11 @@ impl Observed {
     fn findings(&self, state: UnitState, queue: &GapQueue) -> Vec<UnitFinding> {
         let is_current = |finding: &&Finding| match state {
             UnitState::Running => true,
-            // A paused task does not retry, so it would not notice that these two are fixed.
-            UnitState::Paused => {
-                !matches!(finding.kind, FindingKind::Unavailable | FindingKind::MissingInput)
-            }
+            // A paused task does not retry, so it would not notice that these are fixed.
+            UnitState::Paused => !matches!(
+                finding.kind,
+                FindingKind::Unavailable | FindingKind::MissingInput | FindingKind::NoProgress
+            ),
             UnitState::Stopped | UnitState::Failed | UnitState::Unassigned | UnitState::Restarting => false,
         };
         let current = self.plugin.iter().filter(is_current).chain(self.losses.values());

@@ -143,7 +143,7 @@ impl Parking {
                 "table \"{table}\" is locked by another session, so the records of topic \"{topic}\" wait"
             );
             let fix = "end the transactions that use the table, even if they only read it; the task retries";
-            Finding::new(FindingKind::Unavailable, Severity::Degraded, message, fix)
+            Finding::new(FindingKind::NoProgress, Severity::Degraded, message, fix)
         })
     }
 }

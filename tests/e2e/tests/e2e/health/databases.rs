@@ -194,7 +194,7 @@ const BREAKAGES: &[Breakage] = &[
         set_up: JdbcSink.defaults(),
         // A stronger lock would get a transaction ID, and block the creation of the other rows' slots.
         fault: &[Sql("BEGIN; LOCK orders IN SHARE MODE"), Write],
-        expected: Degraded("no-progress", &["{topic}", "lock"]),
+        expected: Degraded("no-progress", &["{topic}", "lock", "table"]),
         fix: &[Sql("COMMIT")],
     },
 ];
