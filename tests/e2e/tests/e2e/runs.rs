@@ -80,8 +80,8 @@ async fn a_sink_catches_up_with_a_topic_that_ends_with_a_transaction_marker() {
     assert_eq!(records_written(&cluster, &from).await, 3);
     assert_eq!(offset(rest, &from).await["position"], 14);
     assert_eq!(records_written(&cluster, &to).await, 3);
-    assert_eq!(offset(rest, &to).await["kafka_offset"], 3);
-    assert_eq!(records_written(&cluster, &to).await, 0, "only the marker is left");
+    assert_eq!(offset(rest, &to).await["kafka_offset"], 4, "past the marker");
+    assert_eq!(records_written(&cluster, &to).await, 0);
     assert_eq!(std::fs::read_to_string(&output).unwrap(), "one\ntwo\nthree\n");
 
     let as_json =

@@ -113,12 +113,13 @@ async fn table_picker_escapes_names_and_keeps_hand_written_patterns() {
     browser.assert_no_faults().await;
 }
 
-/// Disconnects while the connector is stopped. The check of the request waits at a gate, because PostgreSQL evaluates an
-/// immutable function when it plans the query.
+/// Disconnects while the connector is stopped. Each check of the request waits at a gate, because PostgreSQL evaluates an
+/// immutable function when it plans the query. The gate holds the ID of the process that may pass, or 0 for all.
 async fn abandon_a_backfill_request(cluster: &Cluster, ledger: &Ledger) {
-    let gate = "CREATE SEQUENCE gate; GRANT SELECT ON gate TO app; \
+    let gate = "CREATE SEQUENCE gate MINVALUE -1; GRANT SELECT ON gate TO app; \
         CREATE FUNCTION pass() RETURNS bool IMMUTABLE LANGUAGE plpgsql AS $$ BEGIN \
-        WHILE NOT (SELECT is_called FROM public.gate) LOOP PERFORM pg_sleep(0.05); END LOOP; RETURN true; END $$";
+        WHILE (SELECT last_value FROM public.gate) NOT IN (0, pg_backend_pid()) \
+        LOOP PERFORM pg_sleep(0.05); END LOOP; RETURN true; END $$";
     ledger.sql(gate).await;
     let body = json!({"tables": ["public.t"], "condition": "public.pass()"});
     let is_stopped = || async {
@@ -128,11 +129,18 @@ async fn abandon_a_backfill_request(cluster: &Cluster, ledger: &Ledger) {
             .await
             .filter(|(state, _)| state == "STOPPED")
     };
+    let pass_first_check = "DO $$ BEGIN LOOP \
+        PERFORM setval('gate', pid) FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'PgSleep'; \
+        EXIT WHEN FOUND; PERFORM pg_sleep(0.05), pg_stat_clear_snapshot(); END LOOP; END $$";
+    let stop = async {
+        ledger.sql(pass_first_check).await;
+        wait_until("the connector to stop", TIMEOUT, is_stopped).await
+    };
     tokio::select! {
         answer = cluster.rest.call(Method::POST, "/connectors/cdc/backfill", Some(&body)) => panic!("{answer:?}"),
-        stopped = wait_until("the connector to stop", TIMEOUT, is_stopped) => drop(stopped.unwrap()),
+        stopped = stop => drop(stopped.unwrap()),
     }
-    ledger.sql("SELECT nextval('gate')").await;
+    ledger.sql("SELECT setval('gate', 0)").await;
     cluster.rest.wait_running("cdc", 1).await;
 }
 
