@@ -101,7 +101,7 @@ async fn the_stream_cannot_be_read_past_an_unknown_message() {
     let unknown = message(b'd', &[b"w", &[0; 24][..], b"?"].concat());
     let keepalive = message(b'd', &[b"k", &[0; 17][..]].concat());
     let stream = [message(b'W', &[0; 3]), unknown, keepalive].concat();
-    with_server(&[LOGGED_IN, READY, &stream], async |settings| {
+    with_server(&[LOGGED_IN, READY, READY, &stream], async |settings| {
         let connection = Connection::open_replication(&settings).await.unwrap();
         let (mut reader, _writer) = connection.start_replication("START_REPLICATION").await.unwrap();
         for _ in 0..2 {
