@@ -276,7 +276,7 @@ impl<'a> Waiting<'a> {
         if behind().any(|(partition, end)| done(partition) + 1 < *end) {
             return Ok(false);
         }
-        // A sink never commits the transaction marker that ends the partition of an exactly-once source.
+        // An older worker never commits the transaction marker that ends the partition of an exactly-once source.
         for (partition, _) in behind() {
             let newest = topics::after_newest(self.session, sink, &partition.0).await?;
             if newest.get(partition).is_none_or(|next| *next > done(partition)) {
