@@ -43,11 +43,15 @@ impl App {
         tokio::time::timeout(LOAD_TIMEOUT, load)
             .await
             .unwrap_or_else(|_| {
-                if !has_unknown_claims(&*self.node.store, &self.node.directory) { return Ok(()); }
-Err(ApiError::Refused {
-status: StatusCode::SERVICE_UNAVAILABLE,
-message: "Conflicts with other connectors cannot be checked, because the workers are busy; try again".to_owned(),
-})
+                if !has_unknown_claims(&*self.node.store, &self.node.directory) {
+                    return Ok(());
+                }
+                let message = "Conflicts with other connectors cannot be checked, because the workers are \
+                               busy; try again";
+                Err(ApiError::Refused {
+                    status: StatusCode::SERVICE_UNAVAILABLE,
+                    message: message.to_owned(),
+                })
             })
     }
 

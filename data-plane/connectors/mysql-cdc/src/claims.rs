@@ -1,27 +1,54 @@
 //! The resources that the connector cannot share with others: its server ID and its schema history topic.
 
-use towpath_cdc::claims::{database_servers, reads_log, value};
+use towpath_cdc::claims::{database_servers, needs_identity, reads_log, value};
 use towpath_connect::{Claim, ConfigMap};
+use towpath_mysql_wire::{Connection, Settings};
 
 use crate::keys::DEFAULT_PORT;
 
 const SERVER_ID: &str = "database.server.id";
+/// Identifies a server process, and needs no privilege. MariaDB has no `server_uuid`, and MySQL's clones can share one.
+/// `uuid_short` begins with the start time in seconds, and `uuid` ends with bits that each process chooses at random.
+const IDENTITY: &str =
+    "SELECT concat_ws(' ', hex(@@hostname), @@port, uuid_short() >> 24, right(uuid(), 17))";
 
 pub(crate) fn claims(config: &ConfigMap) -> Vec<Claim> {
-    let mut claims = Vec::new();
-    let id = value(config, SERVER_ID).and_then(|id| id.parse::<u32>().ok());
-    if let Some(id) = id.filter(|_| reads_log(config)) {
-        claims.extend(database_servers(config, DEFAULT_PORT).into_iter().map(|server| {
-            Claim::exclusive(
-                "server ID",
-                vec![server, id.to_string()],
-                SERVER_ID,
-                "the server disconnects one connector whenever the other connects",
-            )
-        }));
-    }
+    let servers = database_servers(config, DEFAULT_PORT).into_iter();
+    let mut claims = Vec::from_iter(servers.filter_map(|server| server_id(config, server)));
     claims.extend(towpath_mysql_history::claims(config));
     claims
+}
+
+/// The claim of the server ID for the server's identity instead of its address.
+pub(crate) async fn probe(mut config: ConfigMap) -> Vec<Claim> {
+    if !needs_identity(&config) {
+        return Vec::new();
+    }
+    // These statements can write, and the probe is repeated.
+    config.remove("database.initial.statements");
+    let server = identify(&config).await;
+    Vec::from_iter(server.and_then(|server| server_id(&config, server)))
+}
+
+async fn identify(config: &ConfigMap) -> Option<String> {
+    let settings = Settings::from_config(config).ok()?;
+    let mut connection = Connection::open(&settings).await.ok()?;
+    let identity = connection.query_value(IDENTITY).await;
+    connection.close().await;
+    identity.ok().flatten()
+}
+
+fn server_id(config: &ConfigMap, server: String) -> Option<Claim> {
+    let id: u32 = value(config, SERVER_ID)
+        .filter(|_| reads_log(config))?
+        .parse()
+        .ok()?;
+    Some(Claim::exclusive(
+        "server ID",
+        vec![server, id.to_string()],
+        SERVER_ID,
+        "the server disconnects one connector whenever the other connects",
+    ))
 }
 
 #[cfg(test)]

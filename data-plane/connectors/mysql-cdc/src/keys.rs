@@ -50,6 +50,7 @@ impl ConnectorClass for Class {
             .pass_through("database.")
             .pass_through("driver.")
             .claim_with(crate::claims::claims)
+            .probe_claims_with(|config| Box::pin(crate::claims::probe(config)))
             .warn_with(crate::validation::property_warnings)
             .warn_with(|config| debezium1::ignored_filters(config, "database"));
         unsupported(self)

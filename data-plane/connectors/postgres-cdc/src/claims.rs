@@ -1,6 +1,6 @@
 //! The resources that the connector cannot share with others: its replication slot, and a publication that it manages.
 
-use towpath_cdc::claims::{database_servers, is_set_to, reads_log, value};
+use towpath_cdc::claims::{database_servers, is_set_to, needs_identity, reads_log, value};
 use towpath_connect::{Claim, ConfigMap};
 use towpath_postgres_wire::{Connection, Settings};
 
@@ -33,8 +33,7 @@ pub(crate) fn claims(config: &ConfigMap) -> Vec<Claim> {
 
 /// The same claims for the server's identity instead of its address.
 pub(crate) async fn probe(config: ConfigMap) -> Vec<Claim> {
-    // With a selector, the address can mean another server on this worker than where the connector runs.
-    if !reads_log(&config) || value(&config, "worker.selector").is_some() {
+    if !needs_identity(&config) {
         return Vec::new();
     }
     let server = identify(&config).await;
@@ -81,11 +80,11 @@ fn slot(config: &ConfigMap, server: &str) -> Claim {
 fn publication(config: &ConfigMap, server: &str) -> Claim {
     let database = value(config, "database.dbname").unwrap_or_default();
     let name = value(config, PUBLICATION).unwrap_or(DEFAULT_PUBLICATION);
-    let claim = Claim::exclusive(
-        "publication",
-        vec![server.to_owned(), database.to_owned(), name.to_owned()],
-        PUBLICATION,
-        "a connector with `publication.autocreate.mode=filtered` publishes only its own tables, so the other misses changes",).with_parts(published_tables(config));
+    let identity = vec![server.to_owned(), database.to_owned(), name.to_owned()];
+    let consequence = "a connector with `publication.autocreate.mode=filtered` publishes only its own tables, so \
+                       the other misses changes";
+    let claim = Claim::exclusive("publication", identity, PUBLICATION, consequence)
+        .with_parts(published_tables(config));
     if is_set_to(config, "publication.autocreate.mode", "filtered") {
         claim
     } else {

@@ -26,6 +26,12 @@ pub fn reads_log(config: &ConfigMap) -> bool {
     !is_set_to(config, "snapshot.mode", "initial_only")
 }
 
+/// Whether the server is worth asking for its identity. With a selector, the address can mean another server on this
+/// worker than where the connector runs.
+pub fn needs_identity(config: &ConfigMap) -> bool {
+    reads_log(config) && value(config, "worker.selector").is_none()
+}
+
 /// Returns each server in `database.hostname` as a normalized `host:port`. As in a JDBC URL, `database.port` belongs
 /// to the last host of a list. `localhost` is another server for each `worker.selector`.
 pub fn database_servers(config: &ConfigMap, default_port: u16) -> Vec<String> {

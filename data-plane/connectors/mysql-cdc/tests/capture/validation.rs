@@ -503,3 +503,25 @@ async fn shared_key_and_its_advice(flavor: Flavor) {
 async fn key_that_rows_can_share_is_rejected_for_a_new_copy_and_reported_for_a_stored_one() {
     futures::future::join_all(flavors().await.into_iter().map(shared_key_and_its_advice)).await;
 }
+
+#[tokio::test]
+async fn probed_claim_is_equal_for_host_aliases_and_differs_between_servers() {
+    let mut known = Vec::new();
+    for flavor in flavors().await {
+        let mut database = Database::create(flavor, TABLE).await;
+        let probe = (plugin(flavor).config_def)().claim_probe().unwrap();
+        database.set(&[("database.server.id", "7")]);
+        let claims = probe(database.config.clone()).await;
+        assert!(claims.len() == 1 && !known.contains(&claims), "{claims:?}");
+        database.set(&[
+            ("database.hostname", "localhost"),
+            ("database.user", "app"),
+            ("database.initial.statements", "INSERT INTO @.t VALUES (1, 0)"),
+        ]);
+        assert_eq!(probe(database.config.clone()).await, claims);
+        assert_eq!(database.sql("SELECT count(*) FROM t").await, ["0"]);
+        database.set(&[("database.server.id", "8")]);
+        assert_ne!(probe(database.config.clone()).await, claims);
+        known.push(claims);
+    }
+}
