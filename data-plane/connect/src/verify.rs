@@ -66,8 +66,13 @@ pub trait RowReader: Send {
     async fn tables(&mut self) -> Result<Vec<String>>;
 
     /// Lists what may be captured although [`Self::tables`] cannot see it, each with the reason and the fix. A name is
-    /// that of a table, or ends with `.*`.
-    async fn hidden_tables(&mut self) -> Result<Vec<(String, String)>> {
+    /// that of a table, or ends with `.*` if such tables are merely possible. Kafka's topics and the source's offset can
+    /// show that they exist.
+    async fn hidden_tables(
+        &mut self,
+        _topics: &[String],
+        _offset: Option<&OffsetMap>,
+    ) -> Result<Vec<(String, String)>> {
         Ok(Vec::new())
     }
 

@@ -101,8 +101,19 @@ impl Session for BinlogSession {
         self.tables.clone()
     }
 
-    async fn hidden_tables(&mut self) -> Result<Vec<(String, String)>> {
-        hidden::find(&mut self.database, &self.included, &self.tables).await
+    async fn hidden_tables(
+        &mut self,
+        topics: &[String],
+        offset: Option<&OffsetMap>,
+    ) -> Result<Vec<(String, String)>> {
+        let mut candidates = hidden::candidates(&self.included, &self.tables);
+        candidates.extend(hidden::seen_by_task(
+            &self.database.settings.common.naming,
+            &self.tables,
+            topics,
+            offset,
+        ));
+        hidden::find(&mut self.database, candidates).await
     }
 
     /// MySQL's class takes MariaDB's `JSON` for text in snapshots, but not in changes.

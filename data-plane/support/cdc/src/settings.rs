@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use towpath_connector_kit::{SettingError, Values};
+use towpath_types::debezium::PREVIOUS_POSITION;
 
 use crate::filter::{Filters, Patterns};
 use crate::masks::Rules;
@@ -32,6 +33,8 @@ pub struct CommonSettings {
     pub on_event_failure: FailureMode,
     pub signals: SignalSettings,
     pub reselect: Option<Reselect>,
+    /// Set if the topics have earlier records: the position before an offset reset, or empty after another connector.
+    pub previous_position: Option<towpath_connect::OffsetMap>,
     pub(crate) notifications: NotificationSettings,
     /// The value of `guardrail.collections.max`, and whether exceeding it fails the task.
     table_limit: (usize, bool),
@@ -110,6 +113,10 @@ impl CommonSettings {
             on_event_failure: FailureMode::read(values, "event.processing.failure.handling.mode"),
             signals: SignalSettings::read(values)?,
             reselect: Reselect::read(values)?,
+            previous_position: values
+                .given
+                .get(PREVIOUS_POSITION)
+                .and_then(|json| serde_json::from_str(json).ok()),
             notifications: NotificationSettings::read(values)?,
             table_limit: (
                 usize::try_from(values.long("guardrail.collections.max")).unwrap_or_default(),

@@ -6,6 +6,9 @@ use crate::ConnectorConfig;
 
 /// The key that selects the Debezium release that Towpath's native plugins follow.
 pub const DEBEZIUM_VERSION: &str = "debezium.version";
+/// The key that the control plane adds for a native CDC task whose topics have earlier records. Its value is the log
+/// position of the offset that was reset, as a JSON object, which is empty if another connector wrote the records.
+pub const PREVIOUS_POSITION: &str = "towpath.previous.position";
 const PACKAGE: &str = "io.debezium.";
 /// The Debezium connectors that Towpath has natively.
 const NATIVE_CONNECTORS: [&str; 3] = [

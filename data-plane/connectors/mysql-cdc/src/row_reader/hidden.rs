@@ -4,7 +4,9 @@
 use std::collections::BTreeSet;
 
 use towpath_cdc::TableId;
-use towpath_connect::{ConfigMap, Result};
+use towpath_cdc::naming::Naming;
+use towpath_cdc::requests::Requests;
+use towpath_connect::{ConfigMap, OffsetMap, Result};
 use towpath_mysql_wire::quote_identifier;
 
 use crate::database::Database;
@@ -82,7 +84,7 @@ fn literal(expression: &str) -> Option<String> {
 }
 
 /// The included names that `visible` does not account for. The include lists ignore case.
-fn candidates(included: &[Included], visible: &[TableId]) -> BTreeSet<TableId> {
+pub(super) fn candidates(included: &[Included], visible: &[TableId]) -> BTreeSet<TableId> {
     let databases: BTreeSet<&String> = visible.iter().map(|id| &id.namespace).collect();
     let known: BTreeSet<String> = visible.iter().map(|id| id.to_string().to_lowercase()).collect();
     let mut found = BTreeSet::new();
@@ -92,21 +94,54 @@ fn candidates(included: &[Included], visible: &[TableId]) -> BTreeSet<TableId> {
         if named.is_empty() {
             named.extend(database);
         }
+        // A pattern for the database does not say that each one has the table.
+        let table = table.as_deref().filter(|_| database.is_some());
         found.extend(named.into_iter().map(|namespace| TableId {
             namespace: namespace.clone(),
-            name: table.as_deref().unwrap_or(ANY_TABLE).to_owned(),
+            name: table.unwrap_or(ANY_TABLE).to_owned(),
         }));
     }
     found.retain(|id| !known.contains(&id.to_string().to_lowercase()));
     found
 }
 
+/// The tables that `visible` lacks, although they have a topic or the task withholds their changes.
+pub(super) fn seen_by_task(
+    naming: &Naming,
+    visible: &[TableId],
+    topics: &[String],
+    offset: Option<&OffsetMap>,
+) -> Vec<TableId> {
+    let parse = |name: &str| {
+        let (namespace, name) = name.split_once('.')?;
+        Some(TableId {
+            namespace: namespace.to_owned(),
+            name: name.to_owned(),
+        })
+    };
+    let start = format!("{}.", naming.prefix);
+    let written = topics
+        .iter()
+        .filter_map(|topic| parse(topic.strip_prefix(&start)?));
+    // Another dot more likely marks a derived topic, such as a DLQ, than a table's name.
+    let mut tables = Vec::from_iter(written.filter(|id| !id.name.contains('.')));
+    let known = BTreeSet::from_iter(visible.iter().map(|id| naming.topic(id)));
+    tables.retain(|id| !known.contains(&format!("{start}{id}")));
+    let withheld = offset.map(Requests::withheld_in).unwrap_or_default();
+    tables.extend(
+        withheld
+            .iter()
+            .filter_map(|name| parse(name))
+            .filter(|id| !visible.contains(id)),
+    );
+    tables
+}
+
 /// Returns each name that may be hidden, with the reason and the fix. The server checks the privilege before it looks
 /// for a table, so this needs no interpretation of grants and roles.
 pub(super) async fn find(
     database: &mut Database,
-    included: &[Included],
-    visible: &[TableId],
+    candidates: BTreeSet<TableId>,
 ) -> Result<Vec<(String, String)>> {
     let (settings, connection) = (&database.settings, &mut database.connection);
     let account = connection
@@ -116,7 +151,7 @@ pub(super) async fn find(
     let (user, host) = account.rsplit_once('@').unwrap_or((&account, "%"));
     let [user, host] = [user, host].map(|part| part.replace('\'', "''"));
     let mut hidden = Vec::new();
-    for id in candidates(included, visible) {
+    for id in candidates {
         let (is_captured, object) = match id.name.as_str() {
             ANY_TABLE => (
                 settings.captures_database(&id.namespace),
@@ -133,8 +168,9 @@ pub(super) async fn find(
         match connection.query(&lock_definition(&id)).await {
             Err(error) if is_denied(&error) => {
                 let reason = format!(
-                    "the server hides any table that the user may not read; run `GRANT SELECT ON {object} TO \
-                     '{user}'@'{host}';`, or name the tables to verify"
+                    "tables of {} that the user may not read are hidden, and are not compared; run `GRANT SELECT ON {object} \
+                     TO '{user}'@'{host}';`, or list only the others in `table.include.list`",
+                    id.namespace
                 );
                 hidden.push((id.to_string(), reason));
             }
@@ -160,6 +196,7 @@ mod tests {
             ("table", r"(?-i)(?!(?:.*\.old)$)Shop\.a", ""),
             ("table", r"shop.a, ^shop\.b$, crm[.].*", "Shop.b crm.*"),
             ("table", r"shop\.(a|b),shop.a|shop.c", "Shop.b Shop.c"),
+            ("table", r"sh.*\.b", "Shop.*"),
             ("table", "sh.*", "Shop.*"),
             ("table", "", "Shop.*"),
             ("database", "shop,crm", "Shop.* crm.*"),

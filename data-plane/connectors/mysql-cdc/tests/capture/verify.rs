@@ -126,9 +126,22 @@ async fn reader_reports_hidden_tables_until_the_advised_grant_and_doubts_dates_i
                    GRANT REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO @; GRANT SELECT ON t TO @";
         let mut database = Database::create(flavor, sql).await;
         database.set(&[("database.user", "@"), ("database.password", "p")]);
+        let own = |table: &str| format!("{}.{table}", database.name);
+        let topics = ["t", "u", "t.dlq"].map(|table| format!("db.{}", own(table)));
+        let withheld = serde_json::json!({ own("w"): {} }).to_string();
+        let offset = towpath_connect::OffsetMap::new().with("towpath_withheld_tables", withheld.as_str());
+        let seen = reader(&database)
+            .await
+            .hidden_tables(&topics, Some(&offset))
+            .await
+            .unwrap();
+        assert_eq!(
+            Vec::from_iter(seen.into_iter().map(|(name, _)| name)),
+            ["*", "u", "w"].map(own)
+        );
         for (list, table) in [("@.t,@.u", "u"), ("", "*")] {
             database.set(&[("table.include.list", list)]);
-            let hidden = reader(&database).await.hidden_tables().await.unwrap();
+            let hidden = reader(&database).await.hidden_tables(&[], None).await.unwrap();
             let [(name, reason)] = &hidden[..] else {
                 panic!("{hidden:?}")
             };
@@ -136,7 +149,7 @@ async fn reader_reports_hidden_tables_until_the_advised_grant_and_doubts_dates_i
             let (grant, _) = reason.split_once("run `").unwrap().1.split_once(";`").unwrap();
             database.connect().await.query(grant).await.unwrap();
             let mut granted = reader(&database).await;
-            assert_eq!(granted.hidden_tables().await.unwrap(), []);
+            assert_eq!(granted.hidden_tables(&topics, None).await.unwrap(), []);
             assert_eq!(granted.tables().await.unwrap().len(), 2);
         }
 
@@ -148,5 +161,27 @@ async fn reader_reports_hidden_tables_until_the_advised_grant_and_doubts_dates_i
             let doubted = reader.doubts(&name).into_iter().filter_map(|doubt| doubt.column);
             assert_eq!(Vec::from_iter(doubted), expected);
         }
+    }
+}
+
+#[tokio::test]
+async fn example_row_of_an_empty_table_has_no_zero_date() {
+    let sql = "CREATE TABLE t (id int PRIMARY KEY, a date, b datetime, c timestamp NULL)";
+    let mut database = Database::create(towpath_mysql_wire::Flavor::MariaDb, sql).await;
+    database.set(&[("lossy.type.handling.mode", "string")]);
+    let table = reader(&database)
+        .await
+        .open(&format!("{}.t", database.name))
+        .await
+        .unwrap();
+    let row = crate::support::to_json(&table.writes[0].value)["after"].take();
+    for column in ["a", "b", "c"] {
+        assert_eq!(
+            database
+                .sql(&format!("SELECT to_days({}) > 0", row[column]))
+                .await,
+            ["1"],
+            "{row}"
+        );
     }
 }

@@ -167,3 +167,20 @@ async fn reader_doubts_the_tables_of_commits_that_may_wait_for_a_standby() {
         }
     }
 }
+
+#[tokio::test]
+async fn example_row_of_an_empty_table_has_values_that_its_types_accept() {
+    let types =
+        "timetz inet cidr macaddr macaddr8 point line lseg box path polygon circle pg_lsn float8[] tsrange";
+    let columns = types
+        .split(' ')
+        .enumerate()
+        .map(|(index, name)| format!("c{index} {name} NOT NULL"));
+    let columns = Vec::from_iter(columns).join(", ");
+    let mut database = Database::create(&format!("CREATE TABLE t (id int PRIMARY KEY, {columns})")).await;
+    database.set(&[("lossy.type.handling.mode", "string")]);
+    let table = reader(&database).await.open("public.t").await.unwrap();
+    let row = to_json(&table.writes[0].value)["after"].take();
+    let insert = format!("INSERT INTO t SELECT * FROM json_populate_record(NULL::t, '{row}') RETURNING 1");
+    assert_eq!(database.sql(&insert).await, ["1"]);
+}

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use towpath_connect::{Finding, FindingKind, Gap, GapScope, Severity};
+use towpath_connect::{Finding, FindingKind, Gap, GapScope, OffsetMap, Severity};
 
-use super::Requests;
-use crate::TableId;
+use super::{Requests, WITHHELD, parsed};
 use crate::auto_backfill::{Extent, incomplete_copy};
 use crate::validation::listed;
+use crate::{CommonSettings, Operation, SnapshotWhen, TableId};
 
 fn table_gap(table: &str, occurrence: &str) -> Gap {
     Gap::new(GapScope::Table(table.to_owned()), occurrence)
@@ -39,12 +39,54 @@ impl Requests {
         self.refresh();
     }
 
+    /// See [`Self::mark_snapshot_repeated`].
+    pub fn is_snapshot_repeated(&self) -> bool {
+        self.is_snapshot_repeated
+    }
+
+    /// The names of the withheld tables in a stored offset.
+    pub fn withheld_in(offset: &OffsetMap) -> Vec<String> {
+        let tables = parsed::<BTreeMap<String, serde::de::IgnoredAny>>(offset, WITHHELD);
+        Vec::from_iter(tables.ok().flatten().unwrap_or_default().into_keys())
+    }
+
+    /// Reports that a task without an offset does not continue where the earlier records of its topics end, and sends no
+    /// truncate events. Settings that never deliver the missed changes give no report.
+    pub fn report_discontinuity(&mut self, settings: &CommonSettings) {
+        let missed = match settings.snapshot.mode.when {
+            SnapshotWhen::Never => "changes",
+            SnapshotWhen::Initially if !settings.skipped_operations.contains(&Operation::Delete) => "deletes",
+            SnapshotWhen::Initially | SnapshotWhen::Always => return,
+        };
+        let message = if settings
+            .previous_position
+            .as_ref()
+            .is_some_and(|position| !position.is_empty())
+        {
+            format!(
+                "the topics and copies can lack {missed} from before the connector started over, because its offsets were reset"
+            )
+        } else {
+            format!(
+                "the topics lack the {missed} since an earlier connector with this `topic.prefix` stopped, because this \
+                 one started without its offset"
+            )
+        };
+        let gap = Gap::new(GapScope::Connector, towpath_clock::now_ms().to_string());
+        self.lost_changes = Some(incomplete_copy(message, "").with_gaps("handover", [gap]));
+    }
+
     /// Reports that the task has skipped the log after `position`, and that no truncate events make up for that.
     pub fn report_lost_changes(&mut self, position: String) {
         let message = format!(
             "the server no longer had the changes after {position}, so copies keep the rows that were deleted until the \
              task started over"
         );
+        self.report_loss_after(position, message);
+    }
+
+    /// Like [`Self::report_lost_changes`], with another message.
+    pub fn report_loss_after(&mut self, position: String, message: String) {
         let finding = incomplete_copy(message, "");
         self.lost_changes =
             Some(finding.with_gaps("lost-changes", [Gap::new(GapScope::Connector, position)]));

@@ -150,6 +150,10 @@ impl<S: Session> Examples<'_, S> {
 /// A value that is not null, and that a sink can store in a column of the same type.
 fn invent<R>(table: &impl KeyedTable<R>, index: usize) -> Value {
     let (schema, zero) = (table.table().columns[index].schema.as_deref(), table.zero(index));
+    let is_plain_text = zero.as_str().is_some() && schema.is_some_and(|schema| schema.name().is_none());
+    if let Some(text) = example_text(&table.table().columns[index].type_name).filter(|_| is_plain_text) {
+        return Value::from(text);
+    }
     let Some(schema) = schema.filter(|_| zero.as_str() == Some("")) else {
         return zero;
     };
@@ -160,4 +164,25 @@ fn invent<R>(table: &impl KeyedTable<R>, index: usize) -> Value {
         // A number as text, or else encoded binary data.
         _ => table.value(index, Some("0")).unwrap_or(zero),
     }
+}
+
+/// A valid value of a type that events have as the server's text, unless `0` is one.
+fn example_text(type_name: &str) -> Option<&'static str> {
+    Some(match type_name.to_ascii_lowercase().as_str() {
+        "date" => "2001-02-03",
+        "datetime" | "timestamp" => "2001-02-03 04:05:06",
+        "timetz" => "04:05:06+00",
+        "inet" | "inet4" => "192.0.2.1",
+        "inet6" => "2001:db8::1",
+        "cidr" => "192.0.2.0/24",
+        "macaddr" | "macaddr8" => "02:00:00:00:00:01",
+        "point" => "(0,0)",
+        "line" | "lseg" | "box" | "path" | "polygon" => "((1,1),(0,0))",
+        "circle" => "<(0,0),1>",
+        "pg_lsn" => "0/0",
+        // PostgreSQL's array types start with an underscore.
+        name if name.starts_with('_') || name.ends_with("multirange") => "{}",
+        name if name.ends_with("range") => "empty",
+        _ => return None,
+    })
 }

@@ -38,7 +38,11 @@ pub trait Session: Send + Sized + 'static {
     fn tables(&self) -> Vec<TableId>;
 
     /// See [`RowReader::hidden_tables`].
-    async fn hidden_tables(&mut self) -> Result<Vec<(String, String)>> {
+    async fn hidden_tables(
+        &mut self,
+        _topics: &[String],
+        _offset: Option<&OffsetMap>,
+    ) -> Result<Vec<(String, String)>> {
         Ok(Vec::new())
     }
 
@@ -160,8 +164,16 @@ impl<S: Session> RowReader for CaptureReader<S> {
         Ok(names)
     }
 
-    async fn hidden_tables(&mut self) -> Result<Vec<(String, String)>> {
-        self.session.as_mut().ok_or_else(closed)?.hidden_tables().await
+    async fn hidden_tables(
+        &mut self,
+        topics: &[String],
+        offset: Option<&OffsetMap>,
+    ) -> Result<Vec<(String, String)>> {
+        self.session
+            .as_mut()
+            .ok_or_else(closed)?
+            .hidden_tables(topics, offset)
+            .await
     }
 
     fn placeholders(&self) -> Vec<Value> {
