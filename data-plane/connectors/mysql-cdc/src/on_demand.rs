@@ -9,7 +9,6 @@ mod backfills;
 mod chunks;
 mod repairs;
 
-use std::error::Error;
 use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +17,7 @@ use tokio::time::Instant;
 use towpath_cdc::auto_backfill::Extent;
 use towpath_cdc::requests::{Chunk, Unreadable};
 use towpath_cdc::{Batch, Change, CommonState, Marker, TableId};
-use towpath_connect::{ConnectorError, ErrorKind, Result};
+use towpath_connect::{ErrorKind, Result};
 use towpath_mysql_history::Schemas;
 use tracing::warn;
 
@@ -388,11 +387,7 @@ impl OnDemand {
         let (position, common) = (records.own_offset(), &mut records.common);
         let is_done = match common.emit_chunk(reader, chunk, &source, position, batch) {
             Err(error) if error.kind() == ErrorKind::Data && common.requests.current_extent().is_some() => {
-                // The cause names the column and the fix.
-                let reason = error
-                    .source()
-                    .map_or_else(|| error.to_string(), ToString::to_string);
-                self.skip_table(ConnectorError::data(reason).into(), common)?;
+                self.skip_table(error.into(), common)?;
                 return Ok(true);
             }
             outcome => outcome?,

@@ -110,6 +110,7 @@ impl Running for PostgresTask {
                 .finding(&self.capture.common().requests, &self.server),
         );
         findings.extend(self.backlog.finding(self.capture.is_in_snapshot()));
+        findings.extend(self.backlog.standby_finding());
         findings.extend(self.server.current());
         findings
     }

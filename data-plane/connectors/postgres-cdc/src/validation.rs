@@ -270,9 +270,9 @@ async fn check_connected(
     Ok(())
 }
 
-/// The quoted names of the first tables, for use in SQL.
+/// The quoted names of all tables, for use in SQL.
 fn sql_list(tables: &[&Table]) -> String {
-    joined(tables.iter().take(MAX_LISTED).map(|table| table.quoted.clone()))
+    joined(tables.iter().map(|table| table.quoted.clone()))
 }
 
 /// The names of the first tables, and how many others there are.

@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 
+use towpath_connect::error::Chain;
 use towpath_connect::{ConnectorError, ErrorKind, Result, Value};
 use towpath_connector_kit::Values;
 
@@ -55,9 +56,8 @@ impl FailureMode {
     #[cold]
     pub fn tolerate(self, error: ConnectorError, place: &str) -> Result<()> {
         if error.kind() != ErrorKind::Data || self == Self::Fail {
-            return Err(
-                ConnectorError::new(error.kind(), format!("failed to process {place}")).with_source(error),
-            );
+            let message = format!("{} (while processing {place})", Chain(&error));
+            return Err(ConnectorError::new(error.kind(), message));
         }
         if self == Self::Warn {
             tracing::warn!(%error, "skipped {place}");

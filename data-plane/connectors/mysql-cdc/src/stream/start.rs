@@ -13,7 +13,7 @@ pub(crate) struct Gap(pub(crate) String);
 impl Gap {
     pub(crate) fn into_error(self, position: &Position, settings: &Settings) -> ConnectorError {
         ConnectorError::external(format!(
-            "the server cannot send the changes after the stored position {position}: {}. Unless another server has them, {}",
+            "the server cannot send the changes after the stored position {position}: {}. Unless another server has these changes, {}",
             self.0,
             snapshot_advice(settings)
         ))

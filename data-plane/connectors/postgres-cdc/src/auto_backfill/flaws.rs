@@ -12,8 +12,17 @@ impl Survey {
             .key_flaw()
             .or_else(|| self.identity_flaw(table))
             .or_else(|| self.layout_flaw(table, settings))
-            .or_else(|| table.privilege_flaw(&self.role, settings))
-            .or_else(|| self.publication_flaw(table, settings))
+            .or_else(|| {
+                // A new table of another owner has both.
+                let flaws = [
+                    table.privilege_flaw(&self.role, settings),
+                    self.publication_flaw(table, settings),
+                ];
+                flaws
+                    .into_iter()
+                    .flatten()
+                    .reduce(|first, second| format!("{first}. Also, {second}"))
+            })
     }
 
     /// Describes a table whose topic does not follow the rows that the connector's role can read.

@@ -30,10 +30,17 @@ const LONG_TRANSACTION: Duration = Duration::from_secs(60);
 /// several times the default `offset.flush.interval.ms`.
 const MAX_TIME_BEHIND: Duration = Duration::from_secs(300);
 
+/// For a slot `s`, the missing or inactive standby slots for which the server holds back its changes.
+const ABSENT_STANDBYS: &str = "SELECT pg_catalog.string_agg(name, ', ') FROM pg_catalog.regexp_split_to_table( \
+    pg_catalog.lower(pg_catalog.current_setting('synchronized_standby_slots', true)), '[^a-z0-9_]+') name \
+    WHERE name <> '' AND pg_catalog.to_jsonb(s) ->> 'failover' = 'true' AND NOT pg_catalog.pg_is_in_recovery() \
+    AND NOT EXISTS (SELECT FROM pg_catalog.pg_replication_slots p WHERE p.slot_name::text = name AND p.active)";
+
 /// Measures until it is dropped.
 pub(super) struct Backlog {
     settings: Arc<Settings>,
     retention: watch::Sender<Retention>,
+    absent_standbys: watch::Receiver<Option<String>>,
     read_at: Instant,
     _watcher: JoinSet<()>,
 }
@@ -112,6 +119,7 @@ impl Backlog {
         findings: ServerFindings,
     ) -> Self {
         let retention = watch::Sender::new(Retention::default());
+        let (standbys, absent_standbys) = watch::channel(None);
         let mut watcher = JoinSet::new();
         if settings.common.snapshot.mode.streams {
             let schedule = CheckSchedule::new(findings);
@@ -120,13 +128,14 @@ impl Backlog {
                 config,
                 metrics,
                 schedule,
-                retention.clone(),
+                (retention.clone(), standbys),
             );
             watcher.spawn(measurements.in_current_span());
         }
         Self {
             settings,
             retention,
+            absent_standbys,
             read_at: Instant::now(),
             _watcher: watcher,
         }
@@ -139,6 +148,21 @@ impl Backlog {
             self.retention.send_modify(|state| state.lowest_lag = None);
         }
         self.read_at = now;
+    }
+
+    pub(super) fn standby_finding(&self) -> Option<Finding> {
+        let names = self.absent_standbys.borrow().clone()?;
+        let message = format!(
+            "the server holds back new changes, because no standby is connected to these slots: {names}"
+        );
+        let fix = "start the standby, or remove its slot from the server's `synchronized_standby_slots` and reload the \
+                   configuration, after which a failover to that standby can need a new snapshot";
+        Some(Finding::new(
+            FindingKind::NoProgress,
+            Severity::Degraded,
+            message,
+            fix,
+        ))
     }
 
     /// A slot cannot advance during a snapshot, so that is reported only if the server may invalidate the slot.
@@ -176,7 +200,7 @@ async fn measure(
     config: ConfigMap,
     metrics: Arc<Metrics>,
     mut schedule: CheckSchedule,
-    retention: watch::Sender<Retention>,
+    (retention, absent_standbys): (watch::Sender<Retention>, watch::Sender<Option<String>>),
 ) {
     let mut connection = None;
     loop {
@@ -190,6 +214,7 @@ async fn measure(
             Err(_elapsed) => (None, Some("the query for the slot timed out".to_owned())),
         };
         schedule.note_connection(error);
+        absent_standbys.send_replace(slot.as_ref().and_then(|row| parsed(row, 5)));
         let position = |index| parsed::<Lsn>(slot.as_ref()?, index);
         let bytes_after = |index| Some(position(0)?.0.saturating_sub(position(index)?.0));
         metrics.set_backlog(bytes_after(1), bytes_after(2));
@@ -231,12 +256,12 @@ async fn run_checks(
 }
 
 /// Returns the end of the log, the slot's confirmed and restart positions, its `safe_wal_size`, which PostgreSQL 12
-/// lacks, and the oldest open write transaction. The connection is kept only on success.
+/// lacks, the oldest open write transaction, and the absent standbys. The connection is kept only on success.
 async fn read_slot(kept: &mut Option<Connection>, settings: &Settings) -> Result<Option<Tuple>, Error> {
     let mut connection = take_or_open(kept, settings).await?;
     let sql = format!(
         "{} SELECT {WAL_END}, confirmed_flush_lsn, restart_lsn, pg_catalog.to_jsonb(s) ->> 'safe_wal_size', \
-         (SELECT min(x) FROM pg_catalog.txid_snapshot_xip(pg_catalog.txid_current_snapshot()) x) \
+         (SELECT min(x) FROM pg_catalog.txid_snapshot_xip(pg_catalog.txid_current_snapshot()) x), ({ABSENT_STANDBYS}) \
          FROM pg_catalog.pg_replication_slots s WHERE slot_name = {}",
         validation::session_tag(settings),
         quote_literal(&settings.slot.name)

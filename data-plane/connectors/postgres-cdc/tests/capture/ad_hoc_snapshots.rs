@@ -466,6 +466,16 @@ async fn unchanged_large_values_are_reselected() {
     database.sql("UPDATE t SET v = 2; DELETE FROM t").await;
     let (_, error) = task.until_error().await;
     assert!(error.message().contains("no longer exists"), "{error}");
+    let offset = task.offset.clone();
+    task.stop().await;
+    let (key, value) = error
+        .message()
+        .split('`')
+        .find_map(|code| code.split_once('='))
+        .unwrap();
+    database.set(&[(&format!("post.processors.again.{key}"), value)]);
+    let mut task = database.start(offset).await;
+    assert_eq!(to_json(&task.take(1).await[0].record.value)["after"]["v"], 2);
     task.stop().await;
     database.drop_slot().await;
 }

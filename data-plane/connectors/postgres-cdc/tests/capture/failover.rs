@@ -66,6 +66,26 @@ async fn a_standby_that_is_promoted_under_load_continues_without_a_gap() {
     );
     task.stop().await;
     enable_failover_as_advised(&mut database).await;
+    absent_standby_is_reported_until_it_is_removed(&mut database).await;
+}
+
+async fn absent_standby_is_reported_until_it_is_removed(database: &mut Database) {
+    let is_reported = |found: &[towpath_connect::Finding]| {
+        found
+            .iter()
+            .any(|one| one.message.ends_with("slots: next_standby"))
+    };
+    database.set(&[("snapshot.mode", "no_data")]);
+    let mut task = database.start(None).await;
+    database.sql("INSERT INTO t (v) VALUES (0)").await;
+    task.until_findings(is_reported).await;
+    database
+        .sql("ALTER SYSTEM SET synchronized_standby_slots = ''")
+        .await;
+    database.sql("SELECT pg_reload_conf()").await;
+    assert_eq!(database.catch_up(&mut task).await.len(), 1);
+    task.until_findings(|found| !is_reported(found)).await;
+    task.stop().await;
 }
 
 /// Starts from a slot without failover, on the promoted server, which does not wait for its own standby.

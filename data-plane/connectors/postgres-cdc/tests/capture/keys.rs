@@ -2,7 +2,7 @@
 
 use towpath_connect::{OffsetMap, SourceRecord};
 
-use crate::support::{Database, assert_permanent, lines, warnings};
+use crate::support::{Database, assert_permanent, lines, printed_sql, to_json, warnings};
 
 const MODE: &str = "unreliable.key.handling.mode";
 const KEY_COLUMNS: &str = "message.key.columns";
@@ -78,7 +78,37 @@ async fn unchanged_toast_value_does_not_become_a_key() {
     )
     .await;
     database.set(&[(KEY_COLUMNS, "public.t:url")]);
-    fail(&mut database, "UPDATE t SET v = 1", "lacks the key column `url`").await;
+    let (_, offset) = fail(&mut database, "UPDATE t SET v = 1", "lacks the key column `url`").await;
+    let reselect = "io.debezium.processors.reselect.ReselectColumnsPostProcessor";
+    database.set(&[("post.processors.r.type", reselect)]);
+    let fixed = resume(&mut database, &offset, ("post.processors", "r")).await;
+    assert_eq!(to_json(&fixed[0].record.key)["url"], "x".repeat(3000));
+}
+
+#[tokio::test]
+async fn advice_for_an_unlogged_key_gets_past_the_delete_and_keeps_later_ones() {
+    let table = "CREATE TABLE t (id int PRIMARY KEY, code int NOT NULL); INSERT INTO t VALUES (1, 4), (2, 5)";
+    let mut database = Database::create(table).await;
+    database.set(&[(KEY_COLUMNS, "public.t:code")]);
+    let (_, offset) = fail(
+        &mut database,
+        "DELETE FROM t WHERE id = 1",
+        "add `d` to `skipped.operations`",
+    )
+    .await;
+    let (_, error) = database.start(offset.clone()).await.until_error().await;
+    let advice = towpath_connect::error::Chain(&error).to_string();
+    database.sql(printed_sql(&advice)[0]).await;
+    database.sql("DELETE FROM t; INSERT INTO t VALUES (3, 6)").await;
+    assert_eq!(warnings(&database.config).await, "");
+    let expected = [r#"t d {"code":5}"#, r#"t c {"id":3,"code":6}"#];
+    assert_eq!(
+        lines(&resume(&mut database, &offset, ("skipped.operations", "d")).await),
+        expected[1..]
+    );
+    database.config.remove("skipped.operations");
+    let setting = advice.split('`').find_map(|code| code.split_once('=')).unwrap();
+    assert_eq!(lines(&resume(&mut database, &offset, setting).await), expected);
 }
 
 #[tokio::test]

@@ -6,7 +6,7 @@ use tokio::time::Instant;
 use towpath_connect::{ErrorKind, OffsetMap};
 use towpath_testkit::{Service, Services};
 
-use crate::support::{DEADLINE, Database, assert_permanent, resume_position};
+use crate::support::{DEADLINE, Database, assert_permanent, resume_position, warnings};
 
 const TABLE: &str = "CREATE TABLE t (id serial PRIMARY KEY, v int)";
 
@@ -128,7 +128,28 @@ async fn server_crash_is_not_taken_for_a_restore() {
     records.extend(database.catch_up(&mut task).await);
     assert_eq!(records.len(), 200);
     database.assert_folds_to_table(&records).await;
+    let offset = task.offset.clone();
     task.stop().await;
+    invalidated_slot_is_replaced_as_advised(database, offset).await;
+}
+
+async fn invalidated_slot_is_replaced_as_advised(mut database: Database, offset: Option<OffsetMap>) {
+    database.sql("ALTER SYSTEM SET max_slot_wal_keep_size = 0").await;
+    database.sql("SELECT pg_reload_conf()").await;
+    let deadline = Instant::now() + DEADLINE;
+    while database.slot("wal_status").await != "lost" {
+        assert!(Instant::now() < deadline, "the slot was not invalidated");
+        insert(&mut database, 1).await;
+        database.sql("SELECT pg_switch_wal()").await;
+        database.sql("CHECKPOINT").await;
+    }
+    let advice = warnings(&database.config).await;
+    database.set(&[advice.split('`').find_map(|code| code.split_once('=')).unwrap()]);
+    let mut task = database.start(offset).await;
+    let records = database.catch_up(&mut task).await;
+    database.assert_folds_to_table(&records).await;
+    task.stop().await;
+    assert_eq!(warnings(&database.config).await, "");
 }
 
 #[tokio::test]

@@ -230,3 +230,27 @@ async fn masks_without_an_effect_are_named_until_their_advice_is_followed() {
     assert_eq!(crate::support::to_json(&records[0].record.key), json!({"id": 1}));
     task.stop().await;
 }
+
+#[tokio::test]
+async fn column_of_an_unknown_type_is_captured_with_the_advised_setting() {
+    let table = "CREATE TYPE pair AS (a int, b int); CREATE TABLE t (id int PRIMARY KEY, v pair)";
+    let mut database = Database::create(table).await;
+    let mut task = database.start(None).await;
+    let is_omitted = |found: &[towpath_connect::Finding]| {
+        has_finding(
+            found,
+            FindingKind::Setting,
+            Severity::Notice,
+            "omit them: public.t.v",
+        )
+    };
+    let advice = format!("{:?}", task.until_findings(is_omitted).await);
+    let offset = task.offset.clone();
+    task.stop().await;
+    database.set(&[advice.split('`').find_map(|code| code.split_once('=')).unwrap()]);
+    let mut task = database.start(offset).await;
+    database.sql("INSERT INTO t VALUES (2, '(0,2)')").await;
+    let records = database.catch_up(&mut task).await;
+    assert_eq!(lines(&records).last().unwrap(), r#"t c {"id":2,"v":"(0,2)"}"#);
+    task.stop().await;
+}
