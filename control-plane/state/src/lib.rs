@@ -46,11 +46,13 @@ mod kafka_offsets;
 mod loads;
 mod losses;
 mod model;
+mod notes;
 mod offsets;
 mod outcome;
 mod parts;
 mod persisted;
 mod plan;
+mod predecessors;
 mod query;
 mod runs;
 mod saved_offsets;
@@ -77,6 +79,7 @@ pub use model::{
     Connector, Holder, Leaving, LoggerLevel, LoggerSetting, PendingBackfill, Pin, Plugin, Task, Unit,
     UnitStatus, Worker,
 };
+pub use notes::Notes;
 pub use offsets::{JsonTextError, SourceOffset, SourceOffsets, SourcePartition};
 pub use outcome::{Applied, ApplyError, Detail, Outcome, Stale};
 pub use parts::{Collected, CommandPart};

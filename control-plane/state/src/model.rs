@@ -11,7 +11,8 @@ use towpath_types::{
 };
 
 use crate::history::History;
-use crate::{Caller, Losses, Runs};
+use crate::predecessors::Predecessor;
+use crate::{Caller, Losses, Notes, Runs};
 
 const JAVA_HOST: &str = "java.host";
 const CONNECTOR_VERSION: &str = "connector.plugin.version";
@@ -61,9 +62,14 @@ pub struct Connector {
     pub behavior_version: Option<u32>,
     #[serde(default, skip_serializing_if = "Losses::is_empty")]
     pub losses: Losses,
+    #[serde(default, skip_serializing_if = "Notes::is_empty")]
+    pub notes: Notes,
     /// Every change of `target` replaces it, so a new leader cannot undo a later pause, resume or stop.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backfill: Option<Arc<PendingBackfill>>,
+    /// No command's outcome may depend on it, because older nodes do not keep it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) predecessor: Option<Arc<Predecessor>>,
 }
 
 /// A backfill request for which the connector is stopped. The leader stores it in the offset and restores `target`.

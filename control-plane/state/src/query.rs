@@ -259,7 +259,7 @@ impl ClusterState {
             config,
             config_revision: connector.config_revision,
             target: connector.target,
-            task_config: task.map(|task| task.config.clone()),
+            task_config: task.map(|task| connector.task_config_for_workers(task)),
             fence: fence.filter(|_| task.is_some()),
             task_count: task.map_or_else(|| connector.autoscaled_tasks(), |_| None),
         }

@@ -12,7 +12,8 @@ use super::units::request_restart;
 use super::{Effect, Handled};
 use crate::history::History;
 use crate::{
-    ApplyError, ClusterState, Connector, Detail, Expect, Losses, Origin, RestartFilter, RestartScope, Unit,
+    ApplyError, ClusterState, Connector, Detail, Expect, Losses, Notes, Origin, RestartFilter, RestartScope,
+    Unit,
 };
 
 pub(super) struct Submitted<'a> {
@@ -69,7 +70,9 @@ impl ClusterState {
             runs: None,
             behavior_version: submitted.origin.and_then(|origin| origin.behavior_version),
             losses: Losses::default(),
+            notes: Notes::default(),
             backfill: None,
+            predecessor: None,
         };
         self.tables.connectors.insert(name.clone(), connector);
         Effect::LAYOUT.with(Detail::Created)

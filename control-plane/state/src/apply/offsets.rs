@@ -30,6 +30,11 @@ impl ClusterState {
         in_kafka: &[String],
     ) -> Handled {
         self.check_offsets_can_change(name)?;
+        self.note_removed_offset(name, &|own| {
+            changes
+                .iter()
+                .any(|change| change.partition == *own && change.offset.is_none())
+        });
         // Use this command's epoch, which is higher than that of every earlier run and lower than that of every later
         // one.
         let (_, epoch) = self.next();
@@ -39,6 +44,7 @@ impl ClusterState {
 
     pub(super) fn reset_offsets(&mut self, name: &ConnectorName, in_kafka: &[String]) -> Handled {
         self.check_offsets_can_change(name)?;
+        self.note_removed_offset(name, &|_| true);
         let kept = self.tables.offsets.remove(name).unwrap_or_default();
         let noted = if in_kafka.is_empty() {
             let (_, epoch) = self.next();

@@ -41,6 +41,7 @@ impl ClusterState {
         if !must_republish(connector, configs) {
             return Ok(Effect::NOTHING.with(Detail::TasksUnchanged));
         }
+        self.note_replaced_source(name);
         self.replace_tasks(name, configs);
         Ok(Effect::LAYOUT.with(Detail::TasksReplaced))
     }

@@ -17,6 +17,7 @@ mod kafka_offsets;
 mod native_or_java;
 mod offsets;
 mod placement;
+mod predecessors;
 mod restarts;
 mod scale;
 mod selectors;

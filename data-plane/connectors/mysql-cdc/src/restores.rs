@@ -37,7 +37,9 @@ pub(crate) struct Restores {
     /// The hashed names in the statements that `baseline` may not cover, with the time at which the stream read them.
     logged: BTreeMap<u64, Instant>,
     /// Each table has its creation time.
-    recreated: StaleTables,
+    pub(crate) recreated: StaleTables,
+    /// Whether the definitions of `recreated` have to be compared with the server's.
+    pub(crate) has_unchecked_definitions: bool,
     /// The listings that wait for the stream: the oldest, which even a lagging stream reaches, and the newest.
     waiting: Vec<Listing>,
     has_too_many_tables: bool,
@@ -67,6 +69,7 @@ impl Restores {
             recreated: StaleTables::from_offset(offset, RECREATED)?,
             ..Self::default()
         };
+        restores.has_unchecked_definitions = !restores.recreated.is_empty();
         let parse = |text: &str| serde_json::from_str::<(i64, i64, Vec<u64>)>(text).ok();
         if let Some((server_id, seconds, logged)) = stored::parse(offset, FIELD, parse)? {
             restores.baseline = Some(ServerTime { server_id, seconds });
@@ -120,6 +123,11 @@ impl Restores {
         self.waiting.push(listing);
     }
 
+    /// The `server_id` of the server that was last checked.
+    pub(crate) fn server_id(&self) -> Option<i64> {
+        self.baseline.map(|time| time.server_id)
+    }
+
     pub(crate) fn is_waiting(&self) -> bool {
         !self.waiting.is_empty()
     }
@@ -171,6 +179,7 @@ impl Restores {
             let names = BTreeSet::from_iter(tables.iter().map(|(id, _)| id.to_string()));
             self.recreated.retain(|name, _| names.contains(name));
         }
+        self.has_unchecked_definitions |= !found.is_empty();
         self.recreated.extend(found);
         match self.baseline_for(listing) {
             None => self.baseline = Some(listing.time),

@@ -42,6 +42,10 @@ impl StaleTables {
         self.times.is_empty()
     }
 
+    pub(crate) fn may_contain(&self, name: &str) -> bool {
+        self.times.contains_key(name) || self.times.contains_key(OTHERS)
+    }
+
     pub(crate) fn latest(&self) -> i64 {
         self.times.values().copied().max().unwrap_or_default()
     }

@@ -72,6 +72,7 @@ impl Running for BinlogTask {
         let outcome = self.capture.read(batch, deadline).await;
         self.is_checked = self.backlog.has_checked();
         self.capture.check_restores(self.backlog.take_listing()).await;
+        self.capture.adopt_restored_definitions().await;
         self.capture.forget_new_tables(&mut self.filters);
         if self.server.has_changed_tables()
             && let Some(end) = self.backlog.listed_at()

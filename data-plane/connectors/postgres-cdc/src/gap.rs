@@ -49,6 +49,29 @@ impl Gap {
         Ok(check_slot(slot, position, &database.settings))
     }
 
+    /// Whether a task without an offset can have missed changes since the earlier records of its topics. It streams from
+    /// an existing slot's position, so it misses none if that slot is intact.
+    pub(crate) async fn follows_previous_position(
+        database: &mut Database,
+        server: &Server,
+        slot: Option<&Slot>,
+    ) -> bool {
+        let settings = &database.settings;
+        let previous = settings.common.previous_position.as_ref();
+        let Some(previous) = previous.filter(|_| !settings.slot.is_dropped_on_stop) else {
+            return false;
+        };
+        let Ok(position) = Position::from_offset(previous) else {
+            return slot.is_none_or(|slot| slot.restart.is_none());
+        };
+        // The reset has discarded the pending reloads, and the fingerprints that reveal unlogged changes.
+        if settings.common.auto_backfill.is_some() {
+            return true;
+        }
+        // A standby may never reach the position, and that must not block a connector that has been reset.
+        !matches!(Self::find(database, server, slot, &position).await, Ok(None))
+    }
+
     pub(crate) fn reason(&self) -> &str {
         let (Self::Mismatch(reason) | Self::Ahead(reason) | Self::Rewound(reason) | Self::Stored(reason)) =
             self;
@@ -63,9 +86,9 @@ impl Gap {
         let alternative = match (settings.truncates_copies, settings.common.auto_backfill) {
             (true, _) => reset,
             (false, Some(_)) => format!("set `{TRUNCATE_KEY}=true` and {reset}"),
+            // Truncate events would fail on a compacted topic, and in the sinks of a partitioned one.
             (false, None) => format!(
-                "set `{TRUNCATE_KEY}=true` and `skipped.operations=none` and {reset}. Only the latter empties copies first, \
-                 which removes the rows that were deleted meanwhile"
+                "{reset}. The snapshot misses the deletes, and the verdict then shows how to repair them"
             ),
         };
         let message = |check| {

@@ -160,8 +160,9 @@ fn content() -> Vec<ConfigKey> {
             .low()
             .doc("With `shared`, a snapshot locks its tables against schema changes."),
         ConfigKey::boolean(crate::settings::TRUNCATE_KEY).default_null().low().doc(
-            "Whether an initial snapshot begins with a truncate event for each table, unless the task has just created the \
-             publication. By default, only for a source of `kcctl replicate` with behavior version 2.",
+            "Whether an initial snapshot begins with a truncate event for each table, except a first one that creates \
+             the publication. Needs uncompacted topics with one partition. By default, only when a source of \
+             `kcctl replicate` with behavior version 2 starts over.",
         ),
     ]
 }

@@ -25,6 +25,8 @@ pub(crate) struct Settings {
     pub(crate) locks_tables: bool,
     /// `snapshot.truncate`.
     pub(crate) truncates_copies: bool,
+    /// Whether the user has set that key. Its default applies only to a snapshot that is known to follow earlier records.
+    pub(crate) is_truncation_explicit: bool,
     pub(crate) status_interval: Duration,
     pub(crate) replication_timeout: Duration,
     /// Zero if `source.xmin` is not filled in.
@@ -134,6 +136,7 @@ impl Settings {
                 }
             },
             truncates_copies: truncates_copies(values, &common)?,
+            is_truncation_explicit: values.untrimmed(TRUNCATE_KEY).is_some(),
             status_interval: values.duration_ms("status.update.interval.ms"),
             replication_timeout: values.duration_ms("replication.timeout.ms"),
             xmin_interval: values.duration_ms("xmin.fetch.interval.ms"),
@@ -190,8 +193,8 @@ fn read_common(values: &Values<'_, Postgres>) -> Result<CommonSettings, SettingE
     Ok(common)
 }
 
-/// A task without an offset cannot tell a reset from a first start, where a truncation could empty a preloaded or shared
-/// target. The default is therefore true only with the slot name and settings of `kcctl replicate`, which owns its target.
+/// A truncation could empty a preloaded or shared target. The default is therefore true only with the slot name and
+/// settings of `kcctl replicate`, which owns its target.
 fn truncates_copies(values: &Values<'_, Postgres>, common: &CommonSettings) -> Result<bool, SettingError> {
     if values.untrimmed(TRUNCATE_KEY).is_some() {
         let truncates = values.flag(TRUNCATE_KEY);

@@ -151,3 +151,34 @@ async fn printed_repair_clears_each_cascade_and_an_unlogged_restore() {
     }
     capture.follow_fix("without being logged").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replacement_with_a_new_history_is_repaired_with_grants_on_single_tables() {
+    let services = Services::require(&[Service::Kafka]).await.unwrap();
+    let mut ledger = Ledger::create(&services, "binlog_handover").await;
+    let name = ledger.name.clone();
+    let setup = "CREATE TABLE c1 (id int PRIMARY KEY); CREATE TABLE c2 LIKE c1; INSERT INTO c1 VALUES (1), (2); \
+                 INSERT INTO c2 VALUES (1); REVOKE SELECT ON *.* FROM cdc; GRANT SELECT ON c1 TO cdc; \
+                 GRANT SELECT ON c2 TO cdc";
+    for sql in setup.split("; ") {
+        ledger.sql(sql).await;
+    }
+    ledger.source["table.include.list"] = json!(format!("{name}.c[0-9]"));
+    ledger.source["key.converter"] = ledger.source["value.converter"].clone();
+    let mut capture = Capture::start(&services, ledger, false, String::new()).await;
+    capture.wait_for_streaming().await;
+    capture.put("stop", None).await;
+    // Reading the offsets waits until the task has stopped.
+    capture.wait_for_streaming().await;
+    capture.ledger.sql("DELETE FROM c1 WHERE id = 1").await;
+
+    capture.ledger.name = format!("{name}_new");
+    let history = json!({ "schema.history.internal.kafka.topic": format!("{name}-new-history") });
+    capture.configure(history).await;
+    capture.wait_for_streaming().await;
+    capture.follow_fix("an earlier connector").await;
+
+    capture.ledger.sql("REVOKE SELECT ON c2 FROM cdc").await;
+    let (code, stdout, stderr) = capture.cluster.kcctl(&["verify", &capture.ledger.name]).await;
+    assert!(code == Some(2) && stdout.contains(".c2"), "{stdout}{stderr}");
+}

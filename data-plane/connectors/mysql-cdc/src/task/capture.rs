@@ -17,7 +17,7 @@ use towpath_cdc::validation::ServerFindings;
 use towpath_cdc::{Batch, CommonState, FilterHistory, Metrics, SnapshotWhen, TableId};
 use towpath_connect::source::SourceActivity;
 use towpath_connect::{ConnectorError, ErrorKind, Finding, OffsetMap, Result, SourceTaskContext};
-use towpath_mysql_ddl::Known;
+use towpath_mysql_ddl::{Known, TableDef};
 use towpath_mysql_history::{Renames, SchemaChange, Schemas, Scope};
 use towpath_mysql_wire::{Connection, LogPosition, ORIGINAL_TIME_ZONE, Start};
 use tracing::warn;
@@ -56,8 +56,8 @@ pub(super) struct Capture {
     /// The tables whose rows arrived although neither the snapshot nor the stream had defined them.
     undefined: BTreeSet<TableId>,
     has_rebuilt_history: bool,
-    /// Set if the connector replaces another, and has missed changes in between.
-    handover: Option<Finding>,
+    /// The server's definitions of restored tables, with the end of the binlog after they were read.
+    restored: Option<(Vec<Arc<TableDef>>, LogPosition)>,
     recovery: Recovery,
     phase: Phase,
 }
@@ -151,7 +151,7 @@ impl Capture {
             definitions: VecDeque::new(),
             truncations: Vec::new(),
             undefined: BTreeSet::new(),
-            handover: None,
+            restored: None,
             recovery: Recovery::new(&settings, stored),
             phase: Phase::Disconnected,
             settings,
@@ -185,7 +185,9 @@ impl Capture {
                 SourceActivity::Busy("taking a snapshot")
             }
             Phase::Streaming(..)
-                if self.recovery.is_busy(&self.records) || self.records.restores.is_waiting() =>
+                if self.recovery.is_busy(&self.records)
+                    || self.records.restores.is_waiting()
+                    || self.restored.is_some() =>
             {
                 SourceActivity::Busy("checking the tables")
             }
@@ -201,7 +203,6 @@ impl Capture {
         findings.extend(self.recovery.finding.clone());
         findings.extend(self.tables.finding());
         findings.extend(self.missed_transactions());
-        findings.extend(self.handover.clone());
         findings
     }
 
@@ -318,6 +319,9 @@ impl Capture {
             Ok(stream) => stream,
             Err(gap) => return Ok(Err(gap)),
         };
+        if matches!(start, Start::File { .. }) {
+            self.check_server(database).await?;
+        }
         if self.pending.is_some() {
             // The server has accepted the position. It allows only one reader for each server id.
             stream.close().await;

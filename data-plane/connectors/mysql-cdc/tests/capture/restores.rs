@@ -84,3 +84,63 @@ async fn replacement_without_the_offset_reports_the_missed_deletes_unless_it_tru
         task.stop().await;
     }
 }
+
+#[tokio::test]
+async fn start_after_a_reset_or_with_a_new_history_reports_the_missed_deletes() {
+    let mut database = Database::create(Flavor::MariaDb, TABLE).await;
+    for (previous, skipped, words) in [
+        ("{}", "t", Some("an earlier connector")),
+        (r#"{"pos":4}"#, "t", Some("offsets were reset")),
+        ("{}", "d", None),
+    ] {
+        database.history.delete();
+        database.set(&[
+            ("towpath.previous.position", previous),
+            ("skipped.operations", skipped),
+        ]);
+        let task = database.start_streaming().await;
+        let report = task.missing_data();
+        assert_eq!(report.is_some(), words.is_some(), "{report:?}");
+        assert!(report.unwrap_or_default().contains(words.unwrap_or_default()));
+        let task = database.restart(task, &[]).await;
+        assert_eq!(task.missing_data(), None);
+        task.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn file_position_from_another_server_is_a_gap() {
+    let mut database = Database::create(Flavor::MariaDb, TABLE).await;
+    // This class uses no GTIDs on MariaDB.
+    database.flavor = Flavor::MySql;
+    let own = database.start_streaming().await.offset.unwrap();
+    let foreign = own.clone().with("towpath_creation_times", "[99,0,[]]");
+    for (offset, count) in [(own, 0), (foreign, 1)] {
+        let task = database.start(Some(offset)).await;
+        assert_eq!(gaps(&task.findings(), "lost-changes").len(), count);
+        task.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn restore_with_other_columns_or_labels_replaces_the_definition() {
+    let tables = "CREATE TABLE t (v int, id int PRIMARY KEY); CREATE TABLE e (v enum('a', 'b', 'c'))";
+    let mut database = Database::create(Flavor::MariaDb, tables).await;
+    let offset = database.start_streaming().await.offset;
+    let labels = "SET sql_log_bin = 0; DROP TABLE e; CREATE TABLE e (v enum('a', 'c'))";
+    database
+        .sql(&format!("{NEXT_SECOND}; {labels}; {}", restore("t")))
+        .await;
+    let mut task = database.start(offset).await;
+    task.until_idle().await;
+    for id in [1, 2] {
+        let sql = format!("INSERT INTO t VALUES ({id}, 9); INSERT INTO e VALUES ('c')");
+        let expected = [
+            format!(r#"t c {{"id":{id},"v":9}}"#),
+            r#"e c {"v":"c"}"#.to_owned(),
+        ];
+        assert_eq!(database.changes(&mut task, &sql).await, expected);
+        task = database.restart(task, &[]).await;
+    }
+    task.stop().await;
+}

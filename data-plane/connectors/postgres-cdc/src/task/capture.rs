@@ -36,7 +36,7 @@ pub(super) struct Capture {
     has_position: bool,
     /// The progress of the snapshot, unless that is complete or not wanted.
     snapshot: Option<Progress>,
-    /// Whether this task has created the publication, so that no copy can have rows from before its snapshot.
+    /// Whether the snapshot counts as the first, so that it leaves the rows that copies already have.
     is_first_capture: bool,
     /// The position of the newest offset that is durably stored.
     durable: Option<Lsn>,
@@ -101,10 +101,13 @@ impl Capture {
             .as_ref()
             .map(|_| settings.common.snapshot.delay)
             .unwrap_or_default();
+        let is_first_capture = !settings.is_truncation_explicit
+            && settings.common.previous_position.is_none()
+            && !records.common.requests.is_snapshot_repeated();
         let mut capture = Self {
             records,
             connector: context.connector().to_owned(),
-            is_first_capture: false,
+            is_first_capture,
             has_position: position.is_some(),
             snapshot,
             // The stored offset may not have reached the offsets topic yet, so only a commit advances the slot.
@@ -258,7 +261,7 @@ impl Capture {
     /// Remembers the tables that it publishes after the snapshot, because the stream lacks their earlier rows.
     async fn prepare_publication(&mut self, database: &mut Database) -> Result<()> {
         let Prepared::Existing(added) = publication::prepare(database, self.has_position).await? else {
-            self.is_first_capture = !self.has_position;
+            self.is_first_capture |= !self.has_position && self.settings.common.previous_position.is_none();
             return Ok(());
         };
         let mut unread = FilterHistory::reportable(added, &self.settings.common);
@@ -319,6 +322,13 @@ impl Capture {
             if !is_expected {
                 self.report_gap();
             }
+        } else if !(settings.truncates_copies && self.snapshot.is_some())
+            && Box::pin(Gap::follows_previous_position(database, &server, found.as_ref())).await
+        {
+            self.records
+                .common
+                .requests
+                .report_discontinuity(&settings.common);
         }
         self.records.position.server = Some(server.id());
         // An earlier attempt may have emitted rows without storing an offset, so none of the slot's changes is skipped.

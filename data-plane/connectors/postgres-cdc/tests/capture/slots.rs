@@ -4,7 +4,9 @@ use tokio::time::Instant;
 use towpath_connect::ErrorKind;
 use towpath_postgres_wire::Lsn;
 
-use crate::support::{DEADLINE, Database, Task, connect, connector, lines, offset_after, resume_position};
+use crate::support::{
+    DEADLINE, Database, Task, connect, connector, lines, offset_after, printed_sql, resume_position,
+};
 
 const TABLES: &str = "CREATE TABLE t (id int PRIMARY KEY, v int); CREATE TABLE other (id int PRIMARY KEY)";
 
@@ -97,10 +99,8 @@ async fn a_lost_or_recreated_slot_fails_the_task_unless_a_new_snapshot_is_allowe
     );
     task.stop().await;
 
-    let (_, reset) = error.message().rsplit_once(", or ").unwrap();
-    database.set(&Vec::from_iter(
-        reset.split('`').filter_map(|code| code.split_once('=')),
-    ));
+    assert!(!error.message().contains("snapshot.truncate"), "{error}");
+    database.set(&[("snapshot.truncate", "true"), ("skipped.operations", "none")]);
     let mut task = database.start(None).await;
     assert_eq!(
         lines(&database.catch_up(&mut task).await),
@@ -148,7 +148,8 @@ async fn slot_older_than_its_publication_fails_the_task_with_a_hint() {
         assert!(error.message().contains("set another `slot.name`"), "{error}");
     }
     assert_eq!(database.confirmed().await, confirmed);
-    database.drop_slot().await;
+    let error = database.try_start(None).await.unwrap_err();
+    database.sql(printed_sql(error.message())[0]).await;
     let mut task = database.start(None).await;
     database.sql("INSERT INTO t VALUES (2, 0)").await;
     assert_eq!(
@@ -210,4 +211,39 @@ async fn table_that_is_dropped_while_the_publication_is_created_gives_a_retriabl
     );
     assert_eq!(started.unwrap_err().kind(), ErrorKind::Retriable);
     database.start(None).await.stop().await;
+}
+
+#[tokio::test]
+async fn start_without_an_offset_reports_missed_deletes_unless_the_slot_is_intact() {
+    let mut database = Database::create(&format!("{TABLES}; INSERT INTO t VALUES (1, 0), (2, 0)")).await;
+    let mut task = database.start(None).await;
+    let earlier = database.catch_up(&mut task).await;
+    let reset = serde_json::json!(task.offset).to_string();
+    task.stop().await;
+    database.sql("DELETE FROM t WHERE id = 1").await;
+    for (previous, drops_slot, words) in [
+        (&*reset, false, None),
+        ("{}", false, None),
+        (&*reset, true, Some("offsets were reset")),
+        // The slot exists again, as after a crash before the first commit.
+        (&*reset, false, Some("offsets were reset")),
+        ("{}", true, Some("an earlier connector")),
+    ] {
+        if drops_slot {
+            database.drop_slot().await;
+        }
+        database.set(&[("towpath.previous.position", previous)]);
+        let mut task = database.start(None).await;
+        let records = database.catch_up(&mut task).await;
+        if let Some(words) = words {
+            assert!(task.missing_data().unwrap().contains(words));
+            assert_eq!(lines(&records), [r#"t r {"id":2,"v":0}"#]);
+        } else {
+            assert_eq!(task.missing_data(), None);
+            database
+                .assert_folds_to_table(&[earlier.clone(), records].concat())
+                .await;
+        }
+        task.stop().await;
+    }
 }

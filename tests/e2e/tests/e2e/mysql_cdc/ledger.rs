@@ -83,8 +83,7 @@ impl Ledger {
         let config = ConfigMap::from_iter([
             ("database.hostname", server.host.as_str()),
             ("database.port", &port),
-            ("database.user", &server.user),
-            ("database.password", &server.password),
+            ("database.user", "root"),
         ]);
         let settings = Settings::from_config(&config).unwrap();
         let ledger = Self {

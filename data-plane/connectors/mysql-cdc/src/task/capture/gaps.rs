@@ -7,11 +7,14 @@ use towpath_cdc::SnapshotWhen;
 use towpath_cdc::auto_backfill::incomplete_copy;
 use towpath_cdc::snapshot::Progress;
 use towpath_cdc::validation::limit_start_checks;
-use towpath_connect::{Finding, Gap, GapScope};
-use towpath_mysql_history::Writers;
+use towpath_connect::{Finding, Result};
+use towpath_mysql_ddl::{Known, TableDef};
+use towpath_mysql_history::{Writers, read_tables};
 use tracing::warn;
 
 use super::{Capture, Pending, Phase};
+use crate::database::Database;
+use crate::on_demand::connect;
 use crate::restores::Listing;
 use crate::stream::start::{snapshot_advice, unread};
 
@@ -29,7 +32,8 @@ impl Capture {
         (self.snapshot, self.pending, self.is_in_snapshot) = (snapshot, Some(Pending::Snapshot), true);
     }
 
-    /// Call this when the task starts without an offset. The schema history shows whether the topics have earlier records.
+    /// Call this when the task starts without an offset. The control plane knows of earlier records from this cluster,
+    /// and the schema history shows those from others.
     pub(super) async fn check_predecessor(&mut self) {
         let mode = self.settings.common.snapshot.mode;
         if !mode.streams || mode.when == SnapshotWhen::Always {
@@ -44,25 +48,39 @@ impl Capture {
             }
         })
         .await;
-        if writers != Writers::None && self.snapshot.is_some() {
+        let has_previous = self.settings.common.previous_position.is_some();
+        if (has_previous || writers != Writers::None) && self.snapshot.is_some() {
             self.records.common.requests.mark_snapshot_repeated();
         }
         let truncates = self.recovery.is_enabled() && self.snapshot.is_some();
         let is_replacement =
             writers == Writers::Other || (writers == Writers::Unnamed && self.settings.behavior_version >= 2);
-        if is_replacement && !truncates {
-            let missed = if self.snapshot.is_some() {
-                "deletes"
-            } else {
-                "changes"
-            };
-            let message = format!(
-                "the topics lack the {missed} since an earlier connector with this `topic.prefix` stopped, because this \
-                 one started without its offset"
-            );
-            let gap = Gap::new(GapScope::Connector, self.records.position.to_string());
-            self.handover = Some(incomplete_copy(message, "").with_gaps("handover", [gap]));
+        if (has_previous || is_replacement) && !truncates {
+            self.records
+                .common
+                .requests
+                .report_discontinuity(&self.settings.common);
         }
+    }
+
+    /// Call this when a stream starts at a file position. Another `server_id` does not fail the task, because the server
+    /// may have kept its binlog, or the user may have translated the position.
+    pub(super) async fn check_server(&mut self, database: &mut Database) -> Result<()> {
+        let current = database.variable("server_id").await?;
+        if let Some(known) = self
+            .records
+            .restores
+            .server_id()
+            .filter(|id| id.to_string() != current)
+        {
+            let position = self.records.position.to_string();
+            let message = format!(
+                "changes can be missing or wrong, because the server's `server_id` has changed from {known} to {current}, \
+                 and without GTIDs the position {position} is valid only on the original server"
+            );
+            self.records.common.requests.report_loss_after(position, message);
+        }
+        Ok(())
     }
 
     /// Compares the server's latest listings with what the stream has read.
@@ -80,10 +98,72 @@ impl Capture {
         let recovers = self.settings.common.snapshot.mode.recovers;
         let must_reconnect = restores.missed.take_if(|_| recovers).is_some();
         self.records.restores = restores;
+        // After an error, the next listing causes another attempt.
+        if self.records.restores.has_unchecked_definitions
+            && !self.records.restores.is_waiting()
+            && let Err(error) = Box::pin(self.read_restored_definitions()).await
+        {
+            warn!(%error, "cannot check the definitions of the restored tables");
+        }
         if must_reconnect {
             // The next connection finds the position unavailable, and starts over.
             mem::replace(&mut self.phase, Phase::Disconnected).close().await;
         }
+    }
+
+    async fn read_restored_definitions(&mut self) -> Result<()> {
+        let defined = self
+            .schemas
+            .catalog()
+            .tables()
+            .filter_map(|(_, known)| match known {
+                Known::Table(table) => Some(table.id.clone()),
+                Known::Unknown(_) => None,
+            });
+        let recreated = &self.records.restores.recreated;
+        let ids = Vec::from_iter(
+            defined.filter(|id| recreated.may_contain(&id.to_string()) && self.settings.captures(id)),
+        );
+        let mut database = connect(&self.settings).await?;
+        let shown = read_tables(&mut database.connection, self.schemas.options(), &ids).await?;
+        self.restored = Some((shown, database.log_end().await?));
+        self.records.restores.has_unchecked_definitions = false;
+        database.connection.close().await;
+        Ok(())
+    }
+
+    /// A restore can reorder columns or labels, which the binlog's rows do not reveal. The comparison waits for the
+    /// stream, because logged statements can explain a difference.
+    pub(in crate::task) async fn adopt_restored_definitions(&mut self) {
+        let Phase::Streaming(stream, _) = &self.phase else {
+            return;
+        };
+        let Some((mut shown, _)) = self
+            .restored
+            .take_if(|(_, end)| stream.has_read(end, &self.records))
+        else {
+            return;
+        };
+        let layout = |table: &TableDef| {
+            Vec::from_iter(
+                table
+                    .columns
+                    .iter()
+                    .map(|column| (column.name.to_lowercase(), column.labels())),
+            )
+        };
+        shown.retain(|live| matches!(self.schemas.get(&live.id), Some(Known::Table(known)) if layout(known) != layout(live)));
+        if shown.is_empty() {
+            return;
+        }
+        for table in &shown {
+            self.schemas
+                .distrust(table.id.clone(), "it was restored with another definition");
+        }
+        self.pending = Some(Pending::Adopt(
+            shown.iter().map(|table| table.id.clone()).collect(),
+        ));
+        mem::replace(&mut self.phase, Phase::Disconnected).close().await;
     }
 
     pub(super) fn missed_transactions(&self) -> Option<Finding> {

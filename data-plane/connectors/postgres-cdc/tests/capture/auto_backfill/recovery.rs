@@ -50,21 +50,29 @@ async fn snapshot_truncates_by_default_only_if_a_new_replicate_pipeline_repeats_
     let mut pipeline = Pipeline::create(PLAIN).await;
     let own = pipeline.database.name.clone();
     let generated = format!("towpath_{own}_0123abcd");
-    for (slot, partitions, version, truncations) in [
-        (&generated, "1", "2", 0),
-        (&generated, "1", "2", 1),
-        (&generated, "1", "1", 0),
-        (&generated, "6", "2", 0),
-        (&own, "1", "2", 0),
+    let reset = r#"{"lsn":1}"#;
+    // From the second case on, the publication exists.
+    for (slot, partitions, version, previous, truncations) in [
+        (&generated, "1", "2", reset, 1),
+        (&generated, "1", "2", "", 0),
+        (&generated, "1", "1", reset, 0),
+        (&generated, "6", "2", reset, 0),
+        (&own, "1", "2", reset, 0),
     ] {
         pipeline.database.name.clone_from(slot);
         pipeline.database.set(&[
             ("slot.name", slot),
             ("behavior.version", version),
+            ("towpath.previous.position", previous),
             ("topic.creation.default.partitions", partitions),
         ]);
         pipeline.reset_counts();
-        pipeline.start(None).await.stop().await;
+        let task = pipeline.start(None).await;
+        assert_eq!(
+            task.missing_data().is_some(),
+            previous == reset && truncations == 0
+        );
+        task.stop().await;
         pipeline.database.drop_slot().await;
         assert_eq!(
             pipeline.replicas["db.public.t"].truncations, truncations,
