@@ -52,6 +52,8 @@ pub(crate) enum ApiError {
          change)"
     )]
     ConcurrentChange,
+    #[error("another backfill request for connector {0} is in progress; try again")]
+    BackfillInProgress(String),
     #[error(
         "Connector name configuration ({configured}) doesn't match connector name in the URL ({requested})"
     )]
@@ -163,7 +165,9 @@ impl ApiError {
             | Self::UnknownLogger(_)
             | Self::InvalidLogLevel(_)
             | Self::WorkerNotFound(_) => StatusCode::NOT_FOUND,
-            Self::AlreadyExists(_) | Self::ConcurrentChange => StatusCode::CONFLICT,
+            Self::AlreadyExists(_) | Self::ConcurrentChange | Self::BackfillInProgress(_) => {
+                StatusCode::CONFLICT
+            }
             Self::NameMismatch { .. }
             | Self::NoConnectorType { .. }
             | Self::TypeMismatch { .. }
@@ -194,7 +198,7 @@ impl ApiError {
     pub(crate) fn code(&self) -> tonic::Code {
         match self {
             Self::TimedOut => tonic::Code::DeadlineExceeded,
-            Self::ConcurrentChange => tonic::Code::Aborted,
+            Self::ConcurrentChange | Self::BackfillInProgress(_) => tonic::Code::Aborted,
             Self::NotStopped(_) => tonic::Code::FailedPrecondition,
             other => code_of(other.status()),
         }

@@ -14,6 +14,8 @@ use crate::target::Target;
 
 /// A response that lists thousands of connectors exceeds gRPC's default message size limit.
 pub(super) const MAX_ANSWER_BYTES: usize = 256 << 20;
+/// Part of the denial with which a server answers a method that it lacks, unless the caller is an admin.
+const UNKNOWN_ACTION: &str = "`unknown` needs the role";
 
 /// The generated client of a gRPC service.
 pub(super) trait Client {
@@ -102,6 +104,11 @@ impl Grpc {
         {
             return ApiError::Unauthorized;
         }
+        let is_unknown = status.code() == Code::PermissionDenied && status.message().contains(UNKNOWN_ACTION);
+        if is_unknown || status.code() == Code::Unimplemented {
+            let what = status.message().to_owned();
+            return ApiError::NoSuchMethod { url, what };
+        }
         let code = match status.code() {
             Code::InvalidArgument | Code::FailedPrecondition | Code::OutOfRange => 400,
             Code::Unauthenticated => 401,
@@ -109,12 +116,6 @@ impl Grpc {
             Code::NotFound => 404,
             Code::AlreadyExists | Code::Aborted => 409,
             Code::Unavailable | Code::ResourceExhausted => 503,
-            Code::Unimplemented => {
-                return ApiError::NoSuchMethod {
-                    url,
-                    what: status.message().to_owned(),
-                };
-            }
             _ => 500,
         };
         ApiError::refused(code, status.message())

@@ -89,8 +89,7 @@ async fn list(rest: &Rest) -> Result<Vec<ConnectorHealth>, ApiError> {
     Ok(expanded.into_values().filter_map(|entry| entry.health).collect())
 }
 
-/// A proxy in front of Kafka Connect may forbid the paths that it does not know, and an older Towpath forbids unknown
-/// methods unless the caller is an admin.
+/// A proxy in front of Kafka Connect may forbid the paths that it does not know.
 fn default_if_unsupported<T: Default>(answer: Result<T, ApiError>) -> Result<T, ApiError> {
     match answer {
         Err(ApiError::NoSuchMethod { .. }) => Ok(T::default()),

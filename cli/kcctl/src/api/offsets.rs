@@ -8,10 +8,10 @@ use towpath_types::TargetState;
 use towpath_wire::v1;
 use towpath_wire::v1::connectors_client::ConnectorsClient;
 
-use super::ApiError;
 use super::cluster::Cluster;
 use super::model::Offsets;
 use super::rest::connector_path;
+use super::{ApiError, if_found};
 
 #[derive(Deserialize)]
 struct Message {
@@ -59,19 +59,31 @@ impl Cluster {
         }
     }
 
-    /// Has the server store a backfill request, and returns the connector's target state. Returns `None` over gRPC, and
-    /// if the server lacks the route.
+    /// Has the server store a backfill request, and returns the connector's target state. Returns `None` if the
+    /// server is too old for that.
     pub(crate) async fn backfill(
         &self,
         name: &str,
         request: &BackfillRequest,
     ) -> Result<Option<TargetState>, ApiError> {
-        let Self::Rest(rest) = self else { return Ok(None) };
-        let (path, body) = (connector_path(name, "/backfill"), json!(request));
-        match rest.post::<BackfillAccepted>(&path, &body).await {
-            Ok(accepted) => Ok(Some(accepted.target_state)),
-            Err(error) if error.is_not_found() => Ok(None),
-            Err(error) => Err(error),
+        match self {
+            Self::Rest(rest) => {
+                let (path, body) = (connector_path(name, "/backfill"), json!(request));
+                let accepted = if_found(rest.post::<BackfillAccepted>(&path, &body).await)?;
+                Ok(accepted.map(|accepted| accepted.target_state))
+            }
+            Self::Grpc(grpc) => {
+                let request = v1::BackfillRequest {
+                    name: name.to_owned(),
+                    tables: request.tables.clone(),
+                    condition: request.condition.clone(),
+                    cancel: request.cancel,
+                };
+                match grpc.ask(ConnectorsClient::backfill, request).await {
+                    Err(ApiError::NoSuchMethod { .. }) => Ok(None),
+                    answer => Ok(Some(answer?.target_state().into())),
+                }
+            }
         }
     }
 

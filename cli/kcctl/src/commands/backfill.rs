@@ -73,6 +73,12 @@ pub(super) async fn run(session: &Session<'_>, args: &BackfillArgs) -> Result<()
         None => signal_while_stopped(session, args, &config, &request).await?,
     };
     report(session, args, is_running);
+    if !args.cancel && status.tasks.iter().any(|task| task.status.state == "FAILED") {
+        session.printer.warning(&format!(
+            "the task had failed, and the backfill waits until the cause is fixed; see `kcctl describe connector {}`",
+            shell_word(name)
+        ));
+    }
     Ok(())
 }
 

@@ -1,7 +1,10 @@
 //! `backfill`.
 
 use serde_json::{Value, json};
+use tonic::Status;
+use towpath_wire::v1::TargetState;
 
+use crate::grpc_server::GrpcServer;
 use crate::kcctl::Kcctl;
 use crate::rest_server::RestServer;
 
@@ -31,7 +34,8 @@ fn server_with(
     get("/connectors?expand=info&expand=target_state", listed);
     // The status never shows the target state, as if no worker had been running the connector.
     for state in ["UNASSIGNED", "STOPPED"] {
-        let status = json!({"name": "a", "connector": {"state": state}, "implementation": implementation});
+        let tasks = Vec::from_iter((state != "STOPPED").then(|| json!({"id": 0, "state": "FAILED"})));
+        let status = json!({"name": "a", "connector": {"state": state}, "tasks": tasks, "implementation": implementation});
         get("/connectors/a/status", status);
     }
     let offset = json!({"partition": {"server": "db"}, "offset": {"lsn": 7}});
@@ -88,12 +92,41 @@ fn backfill_is_one_request_to_a_server_that_has_the_route() {
         output.code == 0 && output.stdout.contains("starts when the connector is resumed"),
         "{output:?}"
     );
+    assert!(output.stderr.contains("the task had failed"), "{output:?}");
     assert_eq!(server.changes(), [ROUTE]);
     let body: Value = serde_json::from_str(&server.asked().last().unwrap().body).unwrap();
     assert_eq!(
         body,
         json!({"tables": ["public.t"], "condition": "id > 5", "cancel": false})
     );
+}
+
+#[test]
+fn backfill_over_grpc_is_one_request_unless_the_server_lacks_the_method() {
+    let denied = |action| {
+        Err(Status::permission_denied(format!(
+            "`{action}` needs the role admin"
+        )))
+    };
+    for (answer, falls_back) in [
+        (Ok(TargetState::Paused), false),
+        (denied("connector.backfill"), false),
+        (denied("unknown"), true),
+        (Err(Status::unimplemented("")), true),
+    ] {
+        let server = GrpcServer::start();
+        server.answer_backfill(answer.clone());
+        let command = ["backfill", "src", "public.t", "--where", "id > 5"];
+        let output = Kcctl::at(&server.url()).run(&command);
+        let mut expected = vec![r#"backfill src ["public.t"] Some("id > 5")"#];
+        // The first of kcctl's own steps reads the target state.
+        expected.extend(falls_back.then_some("list"));
+        assert_eq!(server.asked(), expected, "{output:?}");
+        assert_eq!(
+            output.stdout.contains("when the connector is resumed"),
+            answer.is_ok()
+        );
+    }
 }
 
 #[test]

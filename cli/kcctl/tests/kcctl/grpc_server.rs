@@ -44,6 +44,8 @@ struct State {
     authorization: Option<String>,
     /// How many more changes to reject with a conflict error.
     refusals: usize,
+    /// The response to `backfill`. If set, every plugin looks like a native CDC connector.
+    backfill: Option<Result<v1::TargetState, Status>>,
 }
 
 impl GrpcServer {
@@ -97,6 +99,10 @@ impl GrpcServer {
 
     pub(crate) fn authorization(&self) -> Option<String> {
         self.fake.state.lock().unwrap().authorization.clone()
+    }
+
+    pub(crate) fn answer_backfill(&self, answer: Result<v1::TargetState, Status>) {
+        self.fake.state.lock().unwrap().backfill = Some(answer);
     }
 
     pub(crate) fn refuse(&self, changes: usize) {
@@ -448,6 +454,18 @@ impl Connectors for Fake {
         Ok(Response::new(v1::ResetOffsetsResponse { message }))
     }
 
+    async fn backfill(&self, request: Request<v1::BackfillRequest>) -> Answer<v1::BackfillResponse> {
+        let v1::BackfillRequest {
+            name,
+            tables,
+            condition,
+            ..
+        } = request.get_ref();
+        self.note(&format!("backfill {name} {tables:?} {condition:?}"), &request);
+        let target_state = self.state.lock().unwrap().backfill.clone().unwrap()?.into();
+        Ok(Response::new(v1::BackfillResponse { target_state }))
+    }
+
     type WatchStream = tokio_stream::Empty<Result<v1::ConnectorEvent, Status>>;
 
     async fn watch(&self, _request: Request<v1::WatchRequest>) -> Answer<Self::WatchStream> {
@@ -475,6 +493,12 @@ impl Plugins for Fake {
         request: Request<v1::DescribePluginRequest>,
     ) -> Answer<v1::DescribePluginResponse> {
         match request.get_ref().name.as_str() {
+            _ if self.state.lock().unwrap().backfill.is_some() => {
+                Ok(Response::new(v1::DescribePluginResponse {
+                    keys_json: r#"[{"name": "debezium.version"}]"#.to_owned(),
+                    keys: Vec::new(),
+                }))
+            }
             "FileStreamSource" => Ok(Response::new(v1::DescribePluginResponse {
                 keys_json: recorded(Recorded::FileSourceKeys).2.to_string(),
                 keys: Vec::new(),

@@ -15,6 +15,7 @@ use crate::rest::reply;
 pub(super) fn operations() -> Vec<Operation> {
     vec![
         Operation::audited("connector.backfill", Need::Connector(Editor))
+            .grpc("Connectors/Backfill")
             .rest("POST /connectors/{name}/backfill", "backfillConnector", backfill)
             .summary("Request or cancel a backfill of a native CDC connector's tables")
             .description(
@@ -48,20 +49,12 @@ async fn backfill(call: Call) -> Answer {
 
 fn parse(body: &[u8]) -> Result<BackfillRequest, ApiError> {
     // Do not use serde's message, which may quote the condition.
-    let request: BackfillRequest = serde_json::from_slice(body).map_err(|error| {
+    serde_json::from_slice(body).map_err(|error| {
         bad_query(format!(
             "The body is invalid at line {}, column {}: it takes only `tables` (a list of strings), `condition` (a \
              string) and `cancel` (a boolean)",
             error.line(),
             error.column()
         ))
-    })?;
-    let message = if request.cancel && request.condition.is_some() {
-        "`condition` cannot be combined with `cancel`: remove one of them"
-    } else if !request.cancel && request.tables.is_empty() {
-        "`tables` is empty: name at least one captured table, such as `public.orders`"
-    } else {
-        return Ok(request);
-    };
-    Err(bad_query(message.to_owned()))
+    })
 }

@@ -5,6 +5,7 @@ mod watch;
 
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
+use towpath_rest::backfill::BackfillRequest;
 use towpath_types::TargetState;
 use towpath_wire::v1;
 use towpath_wire::v1::connectors_server::Connectors;
@@ -222,6 +223,28 @@ impl Connectors for GrpcApi {
         let name = request.into_inner().name;
         let message = app.change_offsets(&name, OffsetRequest::Reset).await?;
         Ok(Response::new(v1::ResetOffsetsResponse { message }))
+    }
+
+    async fn backfill(&self, request: Request<v1::BackfillRequest>) -> GrpcResult<v1::BackfillResponse> {
+        let app = self.app_for(&request)?;
+        let v1::BackfillRequest {
+            name,
+            tables,
+            condition,
+            cancel,
+        } = request.into_inner();
+        let target = app
+            .backfill(
+                &name,
+                BackfillRequest {
+                    tables,
+                    condition,
+                    cancel,
+                },
+            )
+            .await?;
+        let target_state = v1::TargetState::from(target).into();
+        Ok(Response::new(v1::BackfillResponse { target_state }))
     }
 
     type WatchStream = ReceiverStream<Result<v1::ConnectorEvent, Status>>;

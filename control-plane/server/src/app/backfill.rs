@@ -51,18 +51,18 @@ impl Backfills {
 
     fn register(&self, name: &str) -> Result<(), ApiError> {
         let mut connectors = self.connectors();
-        let (status, message) = if self.tasks.is_closed() {
-            let message = "this node of the control plane is shutting down; try again";
-            (StatusCode::SERVICE_UNAVAILABLE, message.to_owned())
-        } else if connectors.contains_key(name) {
+        if self.tasks.is_closed() {
+            return Err(ApiError::Refused {
+                status: StatusCode::SERVICE_UNAVAILABLE,
+                message: "this node of the control plane is shutting down; try again".to_owned(),
+            });
+        }
+        if connectors.contains_key(name) {
             // A second request would take the stop of the first for the user's, and could overwrite its signal.
-            let message = format!("another backfill request for connector {name} is in progress; try again");
-            (StatusCode::CONFLICT, message)
-        } else {
-            connectors.insert(name.to_owned(), false);
-            return Ok(());
-        };
-        Err(ApiError::Refused { status, message })
+            return Err(ApiError::BackfillInProgress(name.to_owned()));
+        }
+        connectors.insert(name.to_owned(), false);
+        Ok(())
     }
 
     fn connectors(&self) -> MutexGuard<'_, BTreeMap<String, bool>> {
@@ -119,9 +119,7 @@ impl App {
         name: &str,
         request: BackfillRequest,
     ) -> Result<TargetState, ApiError> {
-        if request.is_too_large() {
-            return Err(rejection(name, reasons::TOO_LARGE));
-        }
+        validate(name, &request)?;
         self.node.backfills.register(name)?;
         let (app, name) = (self.clone(), name.to_owned());
         let steps = async move {
@@ -368,6 +366,22 @@ impl App {
         };
         self.propose_target(restore, origin).await.map(|()| target)
     }
+}
+
+fn validate(name: &str, request: &BackfillRequest) -> Result<(), ApiError> {
+    let message = if request.cancel && request.condition.is_some() {
+        "`condition` cannot be combined with `cancel`: remove one of them"
+    } else if !request.cancel && request.tables.is_empty() {
+        "`tables` is empty: name at least one captured table, such as `public.orders`"
+    } else if request.is_too_large() {
+        return Err(rejection(name, reasons::TOO_LARGE));
+    } else {
+        return Ok(());
+    };
+    Err(ApiError::Refused {
+        status: StatusCode::BAD_REQUEST,
+        message: message.to_owned(),
+    })
 }
 
 /// The JSON text of a source partition, and its offset.

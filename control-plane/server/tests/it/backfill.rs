@@ -4,11 +4,15 @@ use std::sync::Arc;
 
 use reqwest::Method;
 use serde_json::json;
-use towpath_raft::{MemoryStore, Reads as _};
+use towpath_raft::{ClusterStore as _, MemoryStore, Reads as _};
+use towpath_state::Command;
 use towpath_types::{TargetState, UnitId};
+use towpath_wire::v1;
+use towpath_wire::v1::connectors_client::ConnectorsClient;
 use towpath_wire::v1::worker_message::Message as FromWorker;
 
 use crate::cluster::{Answer, Cluster, source_config};
+use crate::grpc::channel;
 use crate::worker::{ScriptedWorker, WorkerOptions};
 use crate::workers::given_back;
 
@@ -113,10 +117,20 @@ async fn backfill_is_finished_by_the_next_leader_after_a_crash() {
     let cluster = Cluster::on(Arc::clone(&store) as _).await;
     let worker = start(&cluster).await;
     let _never_sent = hold_task(&worker);
+    let mut client = ConnectorsClient::new(channel(&cluster).await);
+    let request = v1::BackfillRequest {
+        name: "c".to_owned(),
+        tables: vec!["public.t".to_owned()],
+        ..Default::default()
+    };
     tokio::select! {
-        answer = request(&cluster) => panic!("{answer:?}"),
+        answer = client.backfill(request.clone()) => panic!("{answer:?}"),
         () = wait_until_stopping(&cluster) => {}
     }
+    assert_eq!(
+        client.backfill(request).await.unwrap_err().code(),
+        tonic::Code::Aborted
+    );
     let state = store.read_local(Clone::clone);
     drop((cluster, worker));
 
@@ -154,5 +168,35 @@ async fn backfill_with_a_bad_or_oversized_condition_is_rejected_without_a_stop()
             .all(|event| event["kind"] != "STOPPED"),
         "{events}"
     );
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn backfill_without_a_worker_is_reported_until_the_advised_resume_abandons_it() {
+    let store = Arc::new(MemoryStore::default());
+    let cluster = Cluster::on(Arc::clone(&store) as _).await;
+    let mut worker = start(&cluster).await;
+    worker.say(FromWorker::Goodbye(v1::Goodbye {})).await;
+    worker.ended().await;
+    let stop = Command::SetTargetState {
+        name: "c".parse().unwrap(),
+        target: TargetState::Stopped,
+    };
+    let backfill =
+        json!({"tables": ["public.t"], "cancel": false, "target": "RUNNING", "by": {}, "requested_ms": 1});
+    let origin = serde_json::from_value(json!({"at_ms": 1, "backfill": backfill})).unwrap();
+    store.propose_from(stop, origin).await.unwrap().unwrap();
+
+    let health = cluster.get("/connectors/c/health").await.text;
+    assert!(health.contains("`kcctl resume connector c`"), "{health}");
+    cluster.send(Method::PUT, "/connectors/c/resume").await;
+    let _worker = join(&cluster).await;
+    cluster.wait_until_running("c", 1).await;
+    assert_eq!(
+        cluster.get("/connectors/c/health").await.body["reasons"],
+        json!([])
+    );
+    let offsets = cluster.get("/connectors/c/offsets").await.body;
+    assert_eq!(offsets["offsets"][0]["offset"], json!({"lsn": 7}));
     cluster.stop().await;
 }

@@ -1,5 +1,5 @@
 //! A backfill request, and the signal that carries it to a CDC connector in its offset. The server stores the signal.
-//! kcctl does so itself over gRPC, and for a server that lacks the route.
+//! kcctl does so itself only for an older server.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -47,7 +47,7 @@ const ALLOWED: [(&str, &str); 12] = [
         "editor admin orders",
         "POST:/connectors DELETE:C PUT:C/config PATCH:C/config PATCH:C/offsets DELETE:C/offsets Connectors/Create \
          Connectors/PutConfig Connectors/PatchConfig Connectors/Delete Connectors/AlterOffsets Connectors/ResetOffsets \
-         GET:C/history History/List POST:C/dead-letters/replay Records/Replay POST:C/backfill",
+         GET:C/history History/List POST:C/dead-letters/replay Records/Replay POST:C/backfill Connectors/Backfill",
     ),
     (
         "editor admin orders billing",
