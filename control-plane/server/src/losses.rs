@@ -63,8 +63,9 @@ fn message(loss: &Loss) -> String {
     if is_exact {
         return message.clone();
     }
-    format!(
-        "{message} (affected now: {})",
-        listed(loss.open_gaps().map(|(scope, _)| scope))
-    )
+    let open = listed(loss.open_gaps().map(|(scope, _)| scope));
+    if loss.gaps.values().any(|gap| gap.is_cleared) {
+        return format!("{open}: not repaired yet (the last report may name a cleared loss: {message})");
+    }
+    format!("{message} (affected now: {open})")
 }

@@ -6,7 +6,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use towpath_types::{ConnectorName, TaskNumber};
+use towpath_types::{ConnectorKind, ConnectorName, TaskNumber};
 
 use crate::{ClusterState, Command, Connector, Origin, persisted};
 
@@ -15,11 +15,21 @@ pub const MAX_GAPS: usize = 10_000;
 /// The most causes of a connector. Further ones are merged into [`OTHER_CAUSE`].
 const MAX_CAUSES: usize = 16;
 const OTHER_CAUSE: &str = "other";
+/// The most deleted connectors whose losses are kept.
+const MAX_DELETED: usize = 100;
 
 /// A connector's losses by cause. Each is in an `Arc` because the state is cloned for each snapshot.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Losses(BTreeMap<String, Arc<Loss>>);
+
+/// The losses of a deleted connector. A new one of that name inherits them, because it continues from the same offsets.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct DeletedLosses {
+    name: ConnectorName,
+    kind: ConnectorKind,
+    losses: Losses,
+}
 
 /// The gaps that have one cause.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,7 +81,8 @@ pub struct LossChange {
     pub step: LossStep,
 }
 
-/// A change to [`Losses`]. Every step is idempotent, because a proposal whose outcome is unknown may be repeated.
+/// A change to [`Losses`] or [`crate::Notes`]. Every step is idempotent, because a proposal whose outcome is unknown may be
+/// repeated.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LossStep {
@@ -84,11 +95,18 @@ pub enum LossStep {
         gaps: Vec<(GapScope, u64)>,
     },
     /// Forgets repaired gaps.
-    Remove { ids: BTreeSet<u64> },
+    Remove {
+        ids: BTreeSet<u64>,
+    },
     Clear {
         ids: BTreeSet<u64>,
         /// The verification that ends in the same log entry. If it has been interrupted, the step has no effect.
         verification: Option<String>,
+    },
+    /// Keys and values. An empty value removes the note.
+    SetNotes(Vec<(String, String)>),
+    RemoveNotes {
+        prefix: String,
     },
 }
 
@@ -129,37 +147,6 @@ impl Losses {
 
     pub fn open_gaps(&self) -> impl Iterator<Item = (&GapScope, &Gap)> {
         self.all().flat_map(Loss::open_gaps)
-    }
-
-    fn apply(&mut self, step: &LossStep, since_ms: u64) {
-        match step {
-            LossStep::Open {
-                cause,
-                text,
-                task,
-                is_tracked,
-                gaps,
-            } => {
-                let gap = |id| Gap {
-                    id,
-                    task: *task,
-                    is_tracked: *is_tracked,
-                    since_ms,
-                    is_cleared: false,
-                };
-                self.insert(cause, text, gaps.iter().map(|(scope, id)| (scope, gap(*id))));
-            }
-            LossStep::Remove { ids } => self.retain(|gap| !ids.contains(&gap.id)),
-            LossStep::Clear { ids, .. } => {
-                for gap in self
-                    .0
-                    .values_mut()
-                    .flat_map(|loss| Arc::make_mut(loss).gaps.values_mut())
-                {
-                    gap.is_cleared |= ids.contains(&gap.id);
-                }
-            }
-        }
     }
 
     fn insert<'a>(
@@ -217,11 +204,80 @@ impl Connector {
         let value = self.config.get("auto.backfill");
         value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
     }
+
+    fn apply_loss_step(&mut self, step: &LossStep, since_ms: u64) {
+        match step {
+            LossStep::Open {
+                cause,
+                text,
+                task,
+                is_tracked,
+                gaps,
+            } => {
+                let gap = |id| Gap {
+                    id,
+                    task: *task,
+                    is_tracked: *is_tracked,
+                    since_ms,
+                    is_cleared: false,
+                };
+                self.losses
+                    .insert(cause, text, gaps.iter().map(|(scope, id)| (scope, gap(*id))));
+            }
+            LossStep::Remove { ids } => self.losses.retain(|gap| !ids.contains(&gap.id)),
+            LossStep::Clear { ids, .. } => {
+                for gap in self
+                    .losses
+                    .0
+                    .values_mut()
+                    .flat_map(|loss| Arc::make_mut(loss).gaps.values_mut())
+                {
+                    gap.is_cleared |= ids.contains(&gap.id);
+                }
+            }
+            LossStep::SetNotes(changes) => self.notes.update(changes),
+            LossStep::RemoveNotes { prefix } => self.notes.remove_prefixed(prefix),
+        }
+    }
 }
 
 impl ClusterState {
+    /// Call this before the connector is deleted.
+    pub(crate) fn retain_losses(&mut self, name: &ConnectorName) {
+        let (connectors, deleted) = (&self.tables.connectors, &mut self.tables.deleted_losses);
+        if let Some(connector) = connectors
+            .get(name)
+            .filter(|connector| connector.losses.open().next().is_some())
+        {
+            if deleted.len() == MAX_DELETED {
+                deleted.remove(0);
+            }
+            deleted.push(DeletedLosses {
+                name: name.clone(),
+                kind: connector.kind,
+                losses: connector.losses.clone(),
+            });
+        }
+    }
+
+    fn inherit_losses(&mut self, name: &ConnectorName) {
+        let deleted = self
+            .tables
+            .deleted_losses
+            .extract_if(.., |deleted| deleted.name == *name)
+            .last();
+        if let (Some(deleted), Some(connector)) = (deleted, self.tables.connectors.get_mut(name))
+            && deleted.kind == connector.kind
+        {
+            connector.losses = deleted.losses;
+        }
+    }
+
     /// Call this before the origin's verification steps are applied.
     pub(crate) fn record_losses(&mut self, command: &Command, origin: &Origin) {
+        if let Command::PutConnector { name, .. } = command {
+            self.inherit_losses(name);
+        }
         // The task may forget its gaps now, although it cannot remove deleted rows from a copy.
         if let Command::PutConnector { name, .. } | Command::ResetOffsets { connector: name, .. } = command
             && let Some(connector) = self.tables.connectors.get_mut(name)
@@ -250,7 +306,7 @@ impl ClusterState {
             let starts = running().map(|verification| verification.started_ms);
             let since_ms = starts.fold(origin.at_ms, u64::max);
             if let Some(connector) = self.tables.connectors.get_mut(connector) {
-                connector.losses.apply(step, since_ms);
+                connector.apply_loss_step(step, since_ms);
             }
         }
     }

@@ -8,6 +8,7 @@ use towpath_types::{ConnectorName, Epoch, ProcessId, Revision, UnitId, WorkerId}
 
 use crate::events::Events;
 use crate::index::Index;
+use crate::losses::DeletedLosses;
 use crate::parts::Unfinished;
 use crate::persisted::{self, DecodeError};
 use crate::{
@@ -53,6 +54,9 @@ pub(crate) struct Tables {
     /// By source connector.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) verifications: BTreeMap<ConnectorName, Arc<Verifications>>,
+    /// Oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) deleted_losses: Vec<DeletedLosses>,
 }
 
 impl Tables {

@@ -6,6 +6,8 @@ mod catch_up;
 mod findings;
 mod gap_queue;
 mod gaps;
+mod late_writes;
+mod notes;
 mod progress;
 mod requests;
 mod runs;
@@ -196,6 +198,8 @@ struct State {
     progress: Progress,
     observed: Observed,
     gaps: QueuedGaps,
+    /// The end of the last lease that has expired, after which another worker may run the unit.
+    lease_end: Option<Instant>,
     record_errors: VecDeque<RecordError>,
     record_error_count: u64,
 }

@@ -50,7 +50,10 @@ struct State {
 
 impl State {
     fn ask(&mut self, connector: &str, answer: ReadAnswer) {
-        self.reads.entry(connector.to_owned()).or_default().push(answer);
+        let waiting = self.reads.entry(connector.to_owned()).or_default();
+        // Reads time out and are repeated while there is no session.
+        waiting.retain(|answer| !answer.is_closed());
+        waiting.push(answer);
     }
 }
 

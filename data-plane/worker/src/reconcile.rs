@@ -319,6 +319,11 @@ impl Reconciler {
 
     fn on_lease_lost(&mut self) {
         self.lease_is_lost = true;
+        if let Some(term) = *self.lease.borrow() {
+            self.environment
+                .diagnostics
+                .mark_lease_lost(term.until + term.grace);
+        }
         let what = match self.policy {
             LeaseLost::Stop | LeaseLost::Continue if self.environment.exactly_once().is_some() => {
                 "all tasks continue, because Kafka fences duplicates"

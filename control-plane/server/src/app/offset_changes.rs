@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 use tokio::time::Instant;
-use towpath_state::{ApplyError, ClusterState, Command, SaveOffsets, SavedOffsets};
+use towpath_state::{ApplyError, ClusterState, Command, LossChange, LossStep, SaveOffsets, SavedOffsets};
 use towpath_types::{Chain, ConnectorKind, ConnectorName};
 use towpath_wire::v1;
 use towpath_wire::v1::change_offsets::Change;
@@ -23,6 +23,9 @@ use crate::sessions::{kafka_offsets_of, offset_change, offsets_of};
 
 /// How long to wait for stopping tasks. Most stop quickly, and a worker aborts a hung task sooner than this.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
+/// The prefix of a sink's notes about its target, which it refills after a reset. Its topics' IDs stay, because a replay
+/// cannot bring back the records of a deleted topic.
+const TARGET_NOTES: &str = "target/";
 
 /// The requested offset change.
 #[derive(Debug)]
@@ -41,6 +44,7 @@ pub(super) struct Stopped {
     question: v1::ChangeOffsets,
     /// A sink's offsets after its last run.
     saved: SavedOffsets,
+    has_notes: bool,
 }
 
 impl App {
@@ -79,7 +83,10 @@ impl App {
         match stopped.kind {
             ConnectorKind::Source => self.keep(stopped.name, is_reset, answer).await?,
             ConnectorKind::Sink | ConnectorKind::Unknown => {
-                self.note_change(stopped.name.clone(), &stopped.saved, unchanged)
+                let step = (is_reset && stopped.has_notes).then(|| LossStep::RemoveNotes {
+                    prefix: TARGET_NOTES.to_owned(),
+                });
+                self.note_change(stopped.name.clone(), &stopped.saved, unchanged, step)
                     .await?;
                 if !is_reset {
                     self.node.runs.save_altered_offsets(&stopped.name).await;
@@ -91,14 +98,21 @@ impl App {
 
     /// Records the event for a sink's offset change, since sink offsets are not stored in the control plane. Proposes
     /// an empty `AlterOffsets` instead of a reset, to preserve any offsets left by an earlier source with the same
-    /// name. The command also replaces the `saved` offsets with the `unchanged` ones, so it must not fail if there are any.
+    /// name. The command also replaces the `saved` offsets with the `unchanged` ones, and carries `step`, so it must not
+    /// fail if there is either.
     async fn note_change(
         &self,
         connector: ConnectorName,
         saved: &SavedOffsets,
         mut unchanged: SavedOffsets,
+        step: Option<LossStep>,
     ) -> Result<(), ApiError> {
         let mut origin = self.origin(None);
+        let is_only_event = saved.topics.is_empty() && step.is_none();
+        origin.losses.extend(step.map(|step| LossChange {
+            connector: connector.clone(),
+            step,
+        }));
         if !unchanged.topics.is_empty() {
             unchanged.as_of_ms = origin.at_ms;
             origin.save_offsets = Some(SaveOffsets {
@@ -116,7 +130,7 @@ impl App {
             Err(error) => Err(error),
         };
         match noted {
-            Err(error) if saved.topics.is_empty() => {
+            Err(error) if is_only_event => {
                 tracing::warn!(error = %Chain(&error), "could not record the event for an offset change");
                 Ok(())
             }
@@ -200,6 +214,7 @@ fn stopped(state: &ClusterState, name: &ConnectorName) -> Result<Stopped, ApplyE
             .to_owned(),
         question,
         saved: usable_copy(connector).cloned().unwrap_or_default(),
+        has_notes: !connector.notes.is_empty(),
     })
 }
 

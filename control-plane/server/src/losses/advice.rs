@@ -160,7 +160,7 @@ pub(super) fn writes_topic(source: &Connector, topic: &str) -> bool {
     source.topics.contains(topic) || rest.is_some_and(|rest| rest.starts_with('.'))
 }
 
-fn is_cdc_source(connector: &Connector) -> bool {
+pub(super) fn is_cdc_source(connector: &Connector) -> bool {
     !connector.runs_in_java() && native_connector(connector.class()).is_some()
 }
 

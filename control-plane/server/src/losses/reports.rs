@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use towpath_state::{ClusterState, GapScope, LossChange, LossStep, LossText, Losses, Notice, Origin};
+use towpath_state::{ClusterState, GapScope, LossChange, LossStep, LossText, Losses, Notes, Notice, Origin};
 use towpath_types::{TaskNumber, UnitId, WorkerId};
 use towpath_wire::parts::parts;
 use towpath_wire::v1;
 
+use super::advice::is_cdc_source;
 use crate::clock::automatic_origin;
 use crate::health::{MAX_TEXT_BYTES, truncated};
 
@@ -14,6 +15,8 @@ use crate::health::{MAX_TEXT_BYTES, truncated};
 const MAX_NAME_BYTES: usize = 512;
 /// The approximate size of a gap in a log entry, without its name.
 const GAP_BYTES: usize = 50;
+/// The maximum size of a note's key and value. A larger value removes the note.
+const MAX_NOTE_BYTES: usize = 4096;
 
 /// Returns the origins to log, in order. The epoch is not checked, because a loss is real even if its task has ended.
 pub(crate) fn origins_for_report(
@@ -26,9 +29,25 @@ pub(crate) fn origins_for_report(
     let Some(connector) = state.connector(name.as_str()) else {
         return Vec::new();
     };
-    if state.owner_of(unit).is_some_and(|owner| owner != worker) {
-        // The task's new worker may already have sent a newer list.
+    let leaving = || {
+        state
+            .leaving()
+            .find(|(id, _)| *id == unit)
+            .map(|(_, owner)| owner)
+    };
+    if state
+        .owner_of(unit)
+        .or_else(leaving)
+        .is_some_and(|owner| owner != worker)
+    {
+        // The task's new worker may already have sent newer lists.
         (report.tracked, report.lists_all_tracked) = (Vec::new(), false);
+        report.notes.clear();
+        // Other sources promise only at-least-once delivery, and no verification could clear their gap.
+        let epoch = report.late_writer_epoch.filter(|_| is_cdc_source(connector));
+        report
+            .detected
+            .extend(epoch.map(|epoch| late_writes(worker, epoch)));
     }
     let known = &connector.losses;
     let detected = report.detected.iter().map(|group| (group, false));
@@ -38,6 +57,8 @@ pub(crate) fn origins_for_report(
     // Last, so that the connector is not healthy in between if a gap only changes its cause.
     let ids = repaired(known, &report, task);
     steps.extend((!ids.is_empty()).then_some(LossStep::Remove { ids }));
+    // After the gaps, so that a crash in between leaves the note from which a task detects them again.
+    steps.extend(changed_notes(&connector.notes, report.notes));
     let origin = |step| {
         let mut origin = automatic_origin();
         if let LossStep::Open {
@@ -54,6 +75,38 @@ pub(crate) fn origins_for_report(
         origin
     };
     steps.into_iter().map(origin).collect()
+}
+
+/// Kafka does not fence a source without exactly-once, and nothing shows in which order it appended the two runs' records.
+fn late_writes(worker: &WorkerId, epoch: u64) -> v1::GapGroup {
+    v1::GapGroup {
+        cause: "late-writes".to_owned(),
+        reason: Some(v1::HealthReason {
+            code: "incomplete-copy".to_owned(),
+            message: format!(
+                "worker \"{worker}\" still had records in flight when it lost its lease and another worker took over \
+                 the task, so older changes may have overwritten newer ones"
+            ),
+            ..v1::HealthReason::default()
+        }),
+        gaps: vec![v1::ReportedGap {
+            id: epoch,
+            ..v1::ReportedGap::default()
+        }],
+        is_being_repaired: false,
+        needs_resync: true,
+    }
+}
+
+fn changed_notes(known: &Notes, reported: Vec<v1::Note>) -> Vec<LossStep> {
+    let changes = reported.into_iter().filter_map(|v1::Note { key, mut value }| {
+        if key.len() + value.len() > MAX_NOTE_BYTES {
+            value.clear();
+        }
+        (known.get(&key) != value).then_some((key, value))
+    });
+    let batches = parts(changes, |(key, value): &(String, String)| key.len() + value.len());
+    batches.into_iter().map(LossStep::SetNotes).collect()
 }
 
 fn openings(

@@ -96,6 +96,18 @@ impl Cluster {
         origins.len()
     }
 
+    /// Gives the connector one task on this worker.
+    fn assign(&mut self, connector: &str, worker: &str) {
+        let mut snapshot: serde_json::Value = serde_json::from_slice(&self.state.encode()).unwrap();
+        let holder = serde_json::json!({"worker": worker, "session": "s", "fence": 1});
+        let tasks = serde_json::json!([{"config": {}, "unit": {"epoch": 1, "holder": holder}}]);
+        snapshot["body"]["connectors"][connector]["tasks"] = tasks;
+        snapshot["body"]["workers"][worker] = serde_json::json!({
+            "session": "s", "address": worker, "version": "", "labels": {}, "plugins": [], "draining": false,
+        });
+        self.state = ClusterState::decode(snapshot.to_string().as_bytes()).unwrap();
+    }
+
     fn open(&self, connector: &str) -> Vec<&str> {
         let gaps = self.state.connector(connector).unwrap().losses.open_gaps();
         gaps.map(|(scope, _)| scope.name.as_str()).collect()
@@ -259,6 +271,47 @@ fn fix_names_the_source_only_for_its_viewers() {
             .contains("verify source --sink sink")
     };
     assert_eq!([true, false].map(names_source), [true, false]);
+}
+
+#[test]
+fn late_writes_are_a_gap_only_if_another_worker_has_the_task() {
+    for (connector, owner, is_gap) in [
+        ("source", "w", false),
+        ("source", "next", true),
+        ("other", "next", false),
+    ] {
+        let mut cluster = Cluster::new();
+        cluster.assign(connector, owner);
+        let late_writer_epoch = Some(7);
+        cluster.report(
+            connector,
+            v1::GapReport {
+                late_writer_epoch,
+                ..Default::default()
+            },
+        );
+        assert_eq!(cluster.open(connector).len(), usize::from(is_gap));
+        let verification = cluster.start_verification(&[], Some("sink"));
+        cluster.clear(&verification, "EQUAL", &["a db.a EQUAL"]);
+        assert!(cluster.open(connector).is_empty());
+    }
+}
+
+#[test]
+fn note_is_logged_only_if_it_has_changed_and_its_task_has_not_moved() {
+    let note = |value: &str| v1::GapReport {
+        notes: vec![v1::Note {
+            key: "k".to_owned(),
+            value: value.to_owned(),
+        }],
+        ..Default::default()
+    };
+    let mut cluster = Cluster::new();
+    let entries = ["1", "1", &"x".repeat(5000), "", "2"].map(|value| cluster.report("sink", note(value)));
+    assert_eq!(entries, [1, 0, 1, 0, 1]);
+    cluster.assign("sink", "next");
+    cluster.report("sink", note("outdated"));
+    assert_eq!(cluster.state.connector("sink").unwrap().notes.get("k"), "2");
 }
 
 fn missed_deletes(table: &str) -> v1::GapReport {

@@ -4,7 +4,7 @@
 use tokio::sync::mpsc;
 use towpath_raft::{Reads as _, StoreError};
 use towpath_state::{
-    Applied, Command, Detail, OffsetChange, OffsetCommit, RemovalReason, TaskTopics, UnitReport,
+    Applied, ClusterState, Command, Detail, OffsetChange, OffsetCommit, RemovalReason, TaskTopics, UnitReport,
 };
 use towpath_types::Chain;
 use towpath_wire::convert::required_unit;
@@ -46,6 +46,8 @@ pub(super) async fn write(log: SessionLog<'_>, mut reports: mpsc::Receiver<Repor
 /// Reports that can be batched, because their relative order does not matter.
 #[derive(Default)]
 struct Gathered {
+    /// At most one for each unit.
+    gaps: Vec<v1::GapReport>,
     units: Vec<UnitReport>,
     topics: Vec<v1::TopicsUsed>,
     reads: Vec<v1::OffsetRead>,
@@ -58,7 +60,12 @@ async fn write_all(log: SessionLog<'_>, reports: impl Iterator<Item = Report>) -
             Report::Units(more) => gathered.units.extend(more),
             Report::Topics(topics) => gathered.topics.push(topics),
             Report::Read(read) => gathered.reads.push(read),
-            Report::Gaps(report) => store_gaps(log, report).await?,
+            Report::Gaps(report) => {
+                if gathered.gaps.iter().any(|earlier| earlier.unit == report.unit) {
+                    write_gathered(log, std::mem::take(&mut gathered)).await?;
+                }
+                gathered.gaps.push(report);
+            }
             // Flush earlier reports first, to preserve order: the report that a unit has stopped must follow its last
             // offset commit.
             Report::Commit(commit) => {
@@ -75,6 +82,8 @@ async fn write_all(log: SessionLog<'_>, reports: impl Iterator<Item = Report>) -
 }
 
 async fn write_gathered(log: SessionLog<'_>, gathered: Gathered) -> Result<(), SessionEnd> {
+    // Concurrently, so that the notes of many starting or stopping sinks share a disk write.
+    futures::future::try_join_all(gathered.gaps.into_iter().map(|report| store_gaps(log, report))).await?;
     let bytes_of = |report: &UnitReport| FRAME_BYTES + report.trace.as_ref().map_or(0, String::len);
     for reports in parts(gathered.units, bytes_of) {
         let from = log.session.reporter.clone();
@@ -217,6 +226,8 @@ async fn answer_reads(log: SessionLog<'_>, reads: Vec<v1::OffsetRead>) -> Result
                 offsets: messages::offsets_of(state, &connector),
                 error: None,
                 in_kafka: messages::kafka_offsets_of(state, &connector),
+                notes: notes_of(state, &connector),
+                stores_notes: log.store.keeps_losses(),
             }),
             Some(error) => v1::OffsetsFound {
                 request_id,
@@ -227,6 +238,19 @@ async fn answer_reads(log: SessionLog<'_>, reads: Vec<v1::OffsetRead>) -> Result
         send(log, Message::OffsetsFound(found)).await?;
     }
     Ok(())
+}
+
+fn notes_of(state: &ClusterState, connector: &str) -> Vec<v1::Note> {
+    let notes = state
+        .connector(connector)
+        .into_iter()
+        .flat_map(|connector| connector.notes.iter());
+    notes
+        .map(|(key, value)| v1::Note {
+            key: key.clone(),
+            value: value.clone(),
+        })
+        .collect()
 }
 
 async fn remove_worker(log: SessionLog<'_>) -> SessionEnd {

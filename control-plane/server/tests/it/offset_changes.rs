@@ -10,6 +10,7 @@ use towpath_state::{Command, Origin};
 use towpath_types::UnitId;
 use towpath_wire::v1;
 use towpath_wire::v1::connectors_client::ConnectorsClient;
+use towpath_wire::v1::control_message::Message as ToWorker;
 use towpath_wire::v1::worker_message::Message as FromWorker;
 
 use crate::cluster::{Answer, Cluster};
@@ -231,5 +232,40 @@ async fn saved_offsets_lose_only_the_partitions_that_a_request_names() {
 
     assert_eq!(cluster.send(Method::DELETE, OFFSETS).await.status.as_u16(), 200);
     assert_eq!(saved(), json!([]));
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn offset_reset_removes_only_a_sinks_notes_about_its_target() {
+    let (cluster, worker) = Cluster::with_worker().await;
+    let config = json!({"connector.class": "FileStreamSink", "topics": "a"});
+    let sink = json!({"name": "c", "config": config, "initial_state": "STOPPED"});
+    cluster.send_json(Method::POST, "/connectors", &sink).await;
+    let notes = ["target/a/0", "topic/a/0"].map(|key| v1::Note {
+        key: key.to_owned(),
+        value: "id".to_owned(),
+    });
+    let report = v1::GapReport {
+        unit: Some((&UnitId::task(&"c".parse().unwrap(), 0)).into()),
+        notes: notes.to_vec(),
+        ..Default::default()
+    };
+    worker.say(FromWorker::GapReport(report)).await;
+    let read = async || {
+        let request = v1::OffsetRead {
+            request_id: 1,
+            connector: "c".to_owned(),
+        };
+        worker.say(FromWorker::OffsetRead(request)).await;
+        loop {
+            if let ToWorker::OffsetsFound(found) = worker.hear().await {
+                assert!(found.stores_notes);
+                return found.notes;
+            }
+        }
+    };
+    assert_eq!(read().await, notes);
+    assert_eq!(cluster.send(Method::DELETE, OFFSETS).await.status, 200);
+    assert_eq!(read().await, notes[1..]);
     cluster.stop().await;
 }

@@ -228,7 +228,8 @@ async fn known_loss_stays_in_the_verdict_and_the_status_until_it_is_acknowledged
     report_gaps(&worker, "c", &["a", "b"]).await;
     cluster.send(Method::PUT, "/connectors/c/stop").await;
     assert_eq!(cluster.get(HEALTH).await.body["verdict"], "degraded");
-    cluster.send(Method::PUT, "/connectors/c/resume").await;
+    cluster.send(Method::DELETE, "/connectors/c").await;
+    cluster.create("c").await;
     let trace = async || cluster.wait_until_running("c", 1).await.body["tasks"][0]["trace"].clone();
     assert_eq!(trace().await, "unread");
 
@@ -246,7 +247,10 @@ async fn known_loss_stays_in_the_verdict_and_the_status_until_it_is_acknowledged
         .acknowledge(request)
         .await
         .unwrap();
-    assert_eq!(trace().await, "unread (affected now: b)");
+    assert_eq!(
+        trace().await,
+        "b: not repaired yet (the last report may name a cleared loss: unread)"
+    );
     assert_eq!(
         cluster.send(Method::POST, ACKNOWLEDGE).await.body,
         json!({"acknowledged": 1})

@@ -10,12 +10,13 @@ use crate::{ClusterState, Command, Detail, Event, EventKind, Notice, Origin, Rem
 /// The maximum length of a failure reason. The status has the full trace.
 const MAX_REASON_BYTES: usize = 300;
 
-/// Generic messages in which Kafka Connect wraps the actual cause.
-const WRAPPERS: [&str; 4] = [
+/// The endings of generic messages in which Kafka Connect or a worker wraps the actual cause.
+const WRAPPERS: [&str; 5] = [
     "Exiting WorkerSinkTask due to unrecoverable exception.",
     "Tolerance exceeded in error handler",
     "Unrecoverable exception from producer send callback",
     "Unrecoverable exception trying to send",
+    "but not because of that record",
 ];
 
 const UNKNOWN_DIFFERENCE: &str = "somebody else changed it at the same time, so the difference is not known";

@@ -79,6 +79,9 @@ impl ClusterState {
     /// Like [`apply`](Self::apply), but also records events if `origin` is given. Revisions and outcomes do not depend
     /// on `origin`.
     pub fn apply_from(&mut self, command: &Command, origin: Option<&Origin>) -> Outcome {
+        if let Command::DeleteConnector { name } = command {
+            self.retain_losses(name);
+        }
         let effect = self.handle(command, origin)?;
         if let Some(origin) = origin {
             self.record_events(command, &effect, origin);

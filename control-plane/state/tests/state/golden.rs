@@ -257,6 +257,15 @@ fn losses_backfills_and_behavior_versions_match_golden_files_after_an_edit_and_a
     );
     let config = older.connector("orders").unwrap().config_for_workers();
     assert_eq!(config.get("behavior.version"), None);
+
+    state
+        .apply(&Command::DeleteConnector {
+            name: "orders".parse().unwrap(),
+        })
+        .unwrap();
+    let snapshot = String::from_utf8(state.encode()).unwrap();
+    let deleted = r#""deleted_losses":[{"name":"orders","kind":"source","losses":{"retention":"#;
+    assert!(snapshot.contains(deleted), "{snapshot}");
 }
 
 #[test]

@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use towpath_config::validation::{Warning, WarningKind};
-use towpath_connect::{ConnectorError, Finding, FindingKind, Gap, GapScope, GapState, Severity};
-use towpath_kafka_api::{LossCause, LostRecords};
+use towpath_connect::{ConnectorError, Finding, FindingKind, GapState, Severity};
 use towpath_types::{Epoch, UnitId, UnitState};
 
 use super::gaps::{Listing, stored_gaps};
@@ -21,7 +20,6 @@ pub(crate) const FINDINGS_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a sink's topic must be missing before that is reported. It leaves a broker time to auto-create the topic, and
 /// a source that was created together with the sink time to write to it.
 const MISSING_AFTER: Duration = Duration::from_secs(7);
-const RETENTION_FIX: &str = "increase the topic's `retention.ms` or `retention.bytes`";
 
 /// The current findings of a connector instance or task.
 #[derive(Clone, Debug)]
@@ -224,24 +222,6 @@ impl UnitHistory {
 
     pub(crate) fn clear_retried_error(&self) {
         self.lock().observed.retried_error = None;
-    }
-
-    pub(crate) fn record_loss(&self, lost: LostRecords) {
-        let (cause, severity, fix) = match lost.cause {
-            LossCause::Retention => ("retention", Severity::Degraded, RETENTION_FIX),
-            LossCause::RecordOrMarker => ("record-or-marker", Severity::Notice, RETENTION_FIX),
-            LossCause::TopicDeleted => ("topic-deleted", Severity::Degraded, ""),
-        };
-        let finding = Finding::new(FindingKind::RecordsLost, severity, lost.to_string(), fix);
-        let scope = GapScope::Partition(lost.partition.topic.to_string(), lost.partition.partition);
-        // The same loss is found at every assignment until a later offset is committed.
-        let occurrence = format!(
-            "{} {} {}",
-            lost.topic_id.unwrap_or_default(),
-            lost.offsets.start,
-            lost.offsets.end
-        );
-        self.record_gaps(finding.with_gaps(cause, [Gap::new(scope, occurrence)]));
     }
 
     /// Records a loss that the runtime has found.

@@ -9,14 +9,14 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use towpath_connect::{Finding, GapScope};
-use towpath_types::UnitId;
+use towpath_types::{ConnectorName, Epoch, UnitId};
 
 /// The most gaps in one list of a report, so that it fits into a message. Beyond it, a cause covers the whole connector.
 pub(super) const MAX_REPORTED_GAPS: usize = 5_000;
 /// The most units with a queued report. Reports accumulate only while no leader stores them.
 const MAX_UNITS: usize = 10_000;
-/// How long after a detection a task waits for the control plane, which a sink otherwise does not need.
-const STORE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a task waits for the control plane, which a sink otherwise does not need.
+pub(super) const STORE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The gaps that have one cause.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,6 +34,8 @@ pub struct GapReport {
     pub detected: BTreeMap<&'static str, GapGroup>,
     pub tracked: BTreeMap<&'static str, GapGroup>,
     pub lists_all_tracked: bool,
+    pub notes: BTreeMap<String, String>,
+    pub late_writer_epoch: Option<Epoch>,
 }
 
 #[derive(Debug, Default)]
@@ -49,7 +51,8 @@ pub struct GapQueue {
 #[derive(Debug, Default)]
 struct Entry {
     report: GapReport,
-    is_in_flight: bool,
+    /// The number of sent reports without a response.
+    in_flight: usize,
     is_changed_since_sent: bool,
     /// When the first gap was queued that a task might not find again.
     detected_at: Option<Instant>,
@@ -59,9 +62,7 @@ impl GapQueue {
     /// Makes all reports due, because those of an earlier session get no response.
     pub fn begin_session(&self, is_supported: bool) {
         self.is_supported.store(is_supported, Ordering::Release);
-        self.lock()
-            .values_mut()
-            .for_each(|entry| entry.is_in_flight = false);
+        self.lock().values_mut().for_each(|entry| entry.in_flight = 0);
         self.due.notify_one();
     }
 
@@ -70,12 +71,16 @@ impl GapQueue {
         self.due.notified().await;
     }
 
-    /// Returns the reports to send. Each stays queued until [`Self::mark_handled`] confirms it.
+    /// Returns the reports to send. Each stays queued until [`Self::mark_handled`] confirms it. A change does not
+    /// wait for the previous response, because it must precede the unit's next commit and the report of its end.
     pub fn take_due(&self) -> Vec<(UnitId, GapReport)> {
         let mut units = self.lock();
-        let due = units.iter_mut().filter(|(_, entry)| !entry.is_in_flight);
+        let due = units
+            .iter_mut()
+            .filter(|(_, entry)| entry.in_flight == 0 || entry.is_changed_since_sent);
         due.map(|(unit, entry)| {
-            (entry.is_in_flight, entry.is_changed_since_sent) = (true, false);
+            entry.in_flight += 1;
+            entry.is_changed_since_sent = false;
             (unit.clone(), entry.report.clone())
         })
         .collect()
@@ -86,10 +91,10 @@ impl GapQueue {
         self.is_supported.store(is_stored, Ordering::Release);
         let mut units = self.lock();
         if let Some(entry) = units.get_mut(unit) {
-            if is_stored && !entry.is_changed_since_sent {
+            entry.in_flight = entry.in_flight.saturating_sub(1);
+            if is_stored && entry.in_flight == 0 && !entry.is_changed_since_sent {
                 units.remove(unit);
             } else {
-                entry.is_in_flight = false;
                 self.due.notify_one();
             }
         }
@@ -104,10 +109,19 @@ impl GapQueue {
         self.is_supported() && self.lock().contains_key(unit)
     }
 
+    /// Returns the unconfirmed changes of a connector's notes.
+    pub(super) fn notes(&self, connector: &ConnectorName) -> BTreeMap<String, String> {
+        let units = self.lock();
+        let own = units
+            .iter()
+            .filter(|(unit, _)| unit.connector_name() == connector);
+        own.flat_map(|(_, entry)| entry.report.notes.clone()).collect()
+    }
+
     pub(super) fn update(&self, unit: &UnitId, change: impl FnOnce(&mut GapReport)) {
         let mut units = self.lock();
         if units.len() >= MAX_UNITS {
-            units.retain(|_, entry| entry.is_in_flight || entry.detected_at.is_some());
+            units.retain(|_, entry| entry.in_flight > 0 || entry.detected_at.is_some());
         }
         if units.len() >= MAX_UNITS && !units.contains_key(unit) {
             tracing::error!("too many losses await the control plane, so this one is not stored");
@@ -153,5 +167,25 @@ fn bound(groups: &mut BTreeMap<&'static str, GapGroup>) {
             group.gaps = BTreeMap::from([(GapScope::Connector, id)]);
         }
         room = room.saturating_sub(group.gaps.len());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn changed_report_is_sent_at_once_and_needs_its_own_confirmation() {
+        let (queue, unit) = (GapQueue::default(), UnitId::task(&"c".parse().unwrap(), 0));
+        for value in ["1", "2"] {
+            queue.update(&unit, |report| {
+                report.notes.extend([("k".to_owned(), value.to_owned())]);
+            });
+            assert_eq!(queue.take_due()[0].1.notes["k"], value);
+        }
+        for is_waiting in [true, false] {
+            queue.mark_handled(&unit, true);
+            assert_eq!((queue.is_waiting(&unit), queue.take_due().len()), (is_waiting, 0));
+        }
     }
 }

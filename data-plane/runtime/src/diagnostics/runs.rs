@@ -41,7 +41,7 @@ impl UnitHistory {
         // Read before the findings, which have the loss once this check has ended.
         let is_checking_losses = self.catch_up.is_checking_losses();
         let loss_check =
-            is_checking_losses.then(|| "checking whether Kafka deleted unread records".to_owned());
+            is_checking_losses.then(|| "checking for lost records, or reading them again".to_owned());
         // Locked first, so that a failure or restart in between cannot make a temporary failure look final.
         let state = self.lock();
         let (unit_state, is_starting) = {

@@ -345,3 +345,28 @@ async fn tracked_gaps_are_reported_in_batches_and_end_only_after_a_successful_po
         .await;
     harness.stop().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn source_is_a_late_writer_only_with_records_in_flight_after_its_lease() {
+    for (name, loses_lease, is_held_before, is_held_after, is_late) in [
+        ("late-idle", true, false, false, false),
+        ("late-outage", false, true, true, false),
+        ("late-acknowledged", true, true, false, true),
+        ("late-unacknowledged", true, true, true, true),
+    ] {
+        let mut harness = Harness::new(name);
+        let diagnostics = harness.environment.diagnostics.clone();
+        diagnostics.gap_queue().begin_session(true);
+        harness.kafka.hold_acks(is_held_before);
+        harness.script.with(|s| s.numbers = 5);
+        harness.start_source(&[]);
+        stays(&harness, &[], Duration::from_secs(3)).await;
+        if loses_lease {
+            diagnostics.mark_lease_lost(tokio::time::Instant::now());
+        }
+        harness.kafka.hold_acks(is_held_after);
+        harness.stop().await;
+        let epoch = store_gaps(&harness).and_then(|report| report.late_writer_epoch);
+        assert_eq!(epoch.is_some(), is_late, "{name}");
+    }
+}

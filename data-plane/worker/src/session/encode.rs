@@ -187,7 +187,11 @@ pub(super) fn offsets_found(answer: v1::OffsetsFound) -> towpath_connect::Result
     if let Some(error) = answer.error {
         return Err(ConnectorError::retriable(error));
     }
-    kept_offsets(answer.offsets, answer.in_kafka)
+    let notes = answer.notes.into_iter().map(|note| (note.key, note.value));
+    Ok(KeptOffsets {
+        notes: answer.stores_notes.then(|| notes.collect()),
+        ..kept_offsets(answer.offsets, answer.in_kafka)?
+    })
 }
 
 /// Decodes the offsets that the control plane stores. The null partition is skipped, because no task can request it.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use towpath_connect::GapScope;
 use towpath_runtime::diagnostics::{GapGroup, GapQueue, GapReport};
-use towpath_types::UnitId;
+use towpath_types::{Epoch, UnitId};
 use towpath_wire::convert::{WireError, required_unit};
 use towpath_wire::v1;
 use towpath_wire::v1::worker_message::Message as FromWorker;
@@ -71,6 +71,12 @@ fn encode((unit, report): (UnitId, GapReport)) -> FromWorker {
         detected: report.detected.into_iter().map(encode_group).collect(),
         tracked: report.tracked.into_iter().map(encode_group).collect(),
         lists_all_tracked: report.lists_all_tracked,
+        notes: report
+            .notes
+            .into_iter()
+            .map(|(key, value)| v1::Note { key, value })
+            .collect(),
+        late_writer_epoch: report.late_writer_epoch.map(Epoch::get),
     })
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
+use towpath_rest::health::Verdict;
 use towpath_types::TargetState;
 use towpath_types::secrets::HIDDEN;
 
@@ -139,6 +140,7 @@ async fn start<'a>(
     clear_source_offset(session, pipeline).await?;
     clear_sink_offsets(session, pipeline).await?;
     for connector in [&pipeline.sink, &pipeline.source] {
+        clear_losses(session, &connector.name).await?;
         session.cluster.change(&connector.name, Change::Resume).await?;
     }
     Ok(())
@@ -204,6 +206,18 @@ async fn clear_sink_offsets(session: &Session<'_>, pipeline: &Pipeline) -> Resul
         // The group has no offsets, so the pipeline does not need the ACL to delete it.
         Err(ApiError::Refused { message, .. }) if message.starts_with(GROUP_NOT_DELETED) => Ok(()),
         result => Ok(result.map(drop)?),
+    }
+}
+
+/// A connector inherits the known loss of a deleted one, but this pipeline starts with empty topics and targets.
+async fn clear_losses(session: &Session<'_>, name: &str) -> Result<(), ApiError> {
+    let health = session.cluster.verdict(name).await?;
+    if health.is_none_or(|health| health.verdict == Verdict::Healthy) {
+        return Ok(());
+    }
+    match session.cluster.acknowledge_loss(name, Vec::new()).await {
+        Ok(_) | Err(ApiError::NeedsTowpath { .. }) => Ok(()),
+        Err(error) => Err(error),
     }
 }
 

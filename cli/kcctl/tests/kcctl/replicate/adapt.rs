@@ -100,3 +100,17 @@ fn advised_name_format_separates_tables_of_one_name() {
         .succeeds(CREATED);
     assert_eq!(cluster.bodies(&validation_of(SEARCH))[1]["topics"], "a_t,b_t");
 }
+
+#[test]
+fn loss_of_an_earlier_pipeline_is_acknowledged_before_the_start() {
+    let acknowledge = "POST /connectors/shop-sink/health/acknowledge";
+    let health = json!({"name": "shop-sink", "verdict": "degraded", "reasons": [], "is_partial": false});
+    let mut cluster = Cluster::new();
+    cluster.answer("GET /connectors/shop-sink/health", 200, &health);
+    cluster.answer(acknowledge, 200, &json!({"acknowledged": 1}));
+    cluster.run(FROM, TO, &[]).succeeds(CREATED);
+    assert_eq!(
+        cluster.0.changes()[3..5],
+        [acknowledge, "PUT /connectors/shop-sink/resume"]
+    );
+}
