@@ -22,8 +22,8 @@ use towpath_librdkafka::{
 };
 
 pub(crate) use self::probe::Probe;
-use self::shared::KafkaAdmin;
 pub(crate) use self::shared::SharedAdmins;
+use self::shared::{Deletion, KafkaAdmin};
 use crate::config::{Settings, Translated};
 use crate::errors::{client_error, is_permanent, is_unrecoverable, kafka_error};
 
@@ -198,12 +198,20 @@ impl Admin {
     /// Deletes a consumer group and its offsets. Returns `false` if the group does not exist.
     pub async fn delete_group(&self, group: &str) -> Result<bool, ClientError> {
         let what = format!("group \"{group}\" could not be deleted");
-        let client = self.client().map_err(|error| kafka_error(&what, &error))?;
+        let client = self
+            .clients
+            .for_deletion(&self.settings, Deletion::Group)
+            .map_err(|error| kafka_error(&what, &error))?;
         let (groups, options) = ([group], self.options());
         let deleted = client.delete_groups(&groups, &options);
         let deleted = deleted.map_err(|error| kafka_error(&what, &error));
         match answered(&client, &what, deleted).await?.into_iter().next() {
             Some(Err((_, ErrorCode::GroupIdNotFound))) => Ok(false),
+            Some(Err((_, code @ ErrorCode::UnsupportedFeature))) => {
+                self.clients
+                    .mark_unsupported(&self.settings, Deletion::Group, Arc::clone(&client));
+                Err(client_error(what, code))
+            }
             Some(Err((_, code @ ErrorCode::NonEmptyGroup))) => {
                 Err(ClientError::GroupInUse(format!("{what}: {code}")))
             }
@@ -244,7 +252,21 @@ impl Admin {
                     changed = change(GroupOffsets::Set(&kept));
                 }
                 if changed.is_ok() && !removed.is_empty() {
-                    changed = change(GroupOffsets::Delete(&removed));
+                    let own = admin.clients.for_deletion(&admin.settings, Deletion::Offsets)?;
+                    changed = change_group_offsets(
+                        own.inner(),
+                        &group,
+                        GroupOffsets::Delete(&removed),
+                        admin.timeout,
+                    );
+                    if changed
+                        .as_ref()
+                        .is_err_and(|error| error.code == ErrorCode::UnsupportedFeature)
+                    {
+                        admin
+                            .clients
+                            .mark_unsupported(&admin.settings, Deletion::Offsets, own);
+                    }
                 }
                 Ok(changed)
             });

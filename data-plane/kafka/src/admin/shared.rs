@@ -1,16 +1,16 @@
 //! Shares an admin client between operations that have the same settings. Managed brokers limit the rate of new
 //! connections, and an idle client keeps threads running, so a client is closed shortly after its last use.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::ops::Deref;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use rdkafka::admin::AdminClient;
-use rdkafka::error::KafkaResult;
+use rdkafka::error::{KafkaError, KafkaResult};
 use tokio::task::JoinSet;
 use towpath_librdkafka::{
-    Authenticated, ConnectionError, DropOnThread, LoggingContext, take_connection_error,
+    Authenticated, ConnectionError, DropOnThread, ErrorCode, LoggingContext, take_connection_error,
 };
 
 use crate::config::Settings;
@@ -57,9 +57,20 @@ impl Deref for KafkaAdmin {
     }
 }
 
+/// A request to a group's coordinator that some brokers lack. If so, librdkafka releases its main queue once too often
+/// (in `rd_kafka_coord_req_fsm`), and aborts the process when that client is destroyed.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum Deletion {
+    Group,
+    Offsets,
+}
+
 /// The clients that were used recently.
 #[derive(Default)]
-pub(crate) struct SharedAdmins(Mutex<HashMap<Settings, Entry>>);
+pub(crate) struct SharedAdmins {
+    entries: Mutex<HashMap<Settings, Entry>>,
+    unsupported: Mutex<HashSet<(Settings, Deletion)>>,
+}
 
 struct Entry {
     client: Arc<KafkaAdmin>,
@@ -91,7 +102,29 @@ impl SharedAdmins {
         Ok(client)
     }
 
+    /// Returns an unshared client, unless the brokers are known to lack the request.
+    pub(super) fn for_deletion(
+        &self,
+        settings: &Settings,
+        deletion: Deletion,
+    ) -> KafkaResult<Arc<KafkaAdmin>> {
+        if self.unsupported().contains(&(settings.clone(), deletion)) {
+            return Err(KafkaError::Global(ErrorCode::UnsupportedFeature));
+        }
+        KafkaAdmin::new(settings)
+    }
+
+    /// Leaks the client that has tried an unsupported request. No other will try it, which bounds the leak.
+    pub(super) fn mark_unsupported(&self, settings: &Settings, deletion: Deletion, client: Arc<KafkaAdmin>) {
+        self.unsupported().insert((settings.clone(), deletion));
+        std::mem::forget(client);
+    }
+
+    fn unsupported(&self) -> MutexGuard<'_, HashSet<(Settings, Deletion)>> {
+        self.unsupported.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn entries(&self) -> MutexGuard<'_, HashMap<Settings, Entry>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

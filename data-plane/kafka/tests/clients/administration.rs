@@ -9,7 +9,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use towpath_connect::{ConfigMap, TopicPartition, TopicPartitionOffsets};
 use towpath_kafka::MockBroker;
-use towpath_kafka_api::{ClientError, KafkaClients, Mark, NewTopic, ReadAs};
+use towpath_kafka_api::{ClientError, KafkaClients, Mark, NewTopic, ReadAs, SinkGroup};
 
 use crate::support::{assigned, clients, consumer, kafka, map, owner, topic, topics, unique};
 
@@ -219,4 +219,31 @@ async fn consecutive_operations_share_one_admin_client() {
     }
     // A client expires if the machine stalls for seconds.
     assert!(connections.len() < OPERATIONS / 3, "{}", connections.len());
+}
+
+#[tokio::test]
+async fn deletion_that_the_broker_lacks_fails_without_aborting_the_process() {
+    let broker = MockBroker::start().unwrap();
+    let clients = clients(&broker.bootstrap_servers(), &[]);
+    let group = SinkGroup {
+        consumer: owner("unsupported", &[]),
+        admin_overrides: ConfigMap::new(),
+    };
+    let removal = [(
+        TopicPartition {
+            topic: "t".into(),
+            partition: 0,
+        },
+        None,
+    )];
+    // Each attempt that reached librdkafka would release one reference too many.
+    for _ in 0..20 {
+        for outcome in [
+            clients.delete_group(&group).await,
+            clients.alter_group_offsets(&group, &removal).await,
+        ] {
+            let error = outcome.unwrap_err().to_string();
+            assert!(error.contains("UnsupportedFeature"), "{error}");
+        }
+    }
 }
