@@ -37,21 +37,25 @@ impl RecordFailure<'_> {
             ))
             .with_source(Interruption(Chain(self.error).to_string()));
         }
-        let advice = match self.error.kind() {
-            // These errors are not caused by the record, so they are never tolerated.
-            ErrorKind::Config => ". Correct that, and restart the task".to_owned(),
-            ErrorKind::Bug => String::new(),
-            ErrorKind::Data | ErrorKind::External | ErrorKind::Retriable => self.bad_record_advice(),
+        let (kind, cause) = (self.error.kind(), self.prefix() + &self.cause());
+        let place = format!("{self} ({} in {})", self.stage.name(), self.class);
+        let error = match kind {
+            // The trace ends with the cause. Verdicts recognize the line before it by its last words, and skip it.
+            ErrorKind::Config => ConnectorError::new(
+                kind,
+                format!("the task stopped at {place}, but not because of that record"),
+            )
+            .with_source(ConnectorError::new(
+                kind,
+                format!("{cause}. Correct that, and restart the task"),
+            )),
+            ErrorKind::Bug => ConnectorError::new(kind, format!("{cause}. It failed for {place}")),
+            ErrorKind::Data | ErrorKind::External | ErrorKind::Retriable => ConnectorError::new(
+                kind,
+                format!("{cause}{}. It failed for {place}", self.bad_record_advice()),
+            ),
         };
-        let what = format!(
-            "{}{}{advice}. It failed for {self} ({} in {})",
-            self.prefix(),
-            self.cause(),
-            self.stage.name(),
-            self.class
-        );
-        ConnectorError::external("Tolerance exceeded in error handler")
-            .with_source(ConnectorError::new(self.error.kind(), what))
+        ConnectorError::external("Tolerance exceeded in error handler").with_source(error)
     }
 
     /// The start of every message. The position comes last, because a source offset can be longer than a verdict.
