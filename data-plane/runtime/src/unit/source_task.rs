@@ -164,6 +164,9 @@ impl Drop for SourceLoop {
         self.sending
             .settle(|delivery| acknowledged.take(delivery, outcomes));
         self.committer.retain(&mut acknowledged.tracker);
+        if let Some(at) = self.sending.last_write() {
+            self.context.history.check_last_write(at);
+        }
     }
 }
 

@@ -32,6 +32,8 @@ pub(super) struct Sending<P: ?Sized> {
     in_flight: usize,
     /// A buffer for delivery reports, reused between calls.
     deliveries: Vec<Delivery>,
+    /// When the last delivery report was taken.
+    last_delivery: Option<Instant>,
     history: Arc<UnitHistory>,
     connection: Connection,
     /// `None` if the worker has no memory budget.
@@ -56,6 +58,7 @@ impl<P: RecordProducer + ?Sized> Sending<P> {
             producer,
             in_flight: 0,
             deliveries: Vec::new(),
+            last_delivery: None,
             history: Arc::clone(&context.history),
             memory: context.join_memory_budget(),
             record_bytes: RECORD_OVERHEAD_BYTES,
@@ -207,9 +210,17 @@ impl<P: RecordProducer + ?Sized> Sending<P> {
         Ok(0)
     }
 
+    /// Returns the last time at which records were in flight.
+    pub(super) fn last_write(&self) -> Option<Instant> {
+        (self.in_flight > 0).then(Instant::now).or(self.last_delivery)
+    }
+
     /// Passes the available delivery reports to `delivered`.
     pub(super) fn settle(&mut self, delivered: impl FnMut(Delivery)) {
         self.producer.drain_deliveries(&mut self.deliveries);
+        if !self.deliveries.is_empty() {
+            self.last_delivery = Some(Instant::now());
+        }
         self.in_flight = self.in_flight.saturating_sub(self.deliveries.len());
         if let Some(memory) = &self.memory {
             memory.set_buffered(self.in_flight * self.record_bytes);
