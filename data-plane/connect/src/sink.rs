@@ -1,5 +1,7 @@
 //! Sink connectors and sink tasks.
 
+mod topic_id;
+
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -7,6 +9,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
+pub use self::topic_id::TopicChange;
 use crate::config::ConfigMap;
 use crate::config_def::{ConfigWarning, KeyResult};
 use crate::connector::ConnectorContext;
@@ -202,6 +205,13 @@ pub struct SinkRequests {
     pub timeout: Option<Duration>,
 }
 
+#[derive(Debug, Default)]
+struct TargetNotes {
+    all: BTreeMap<TopicPartition, String>,
+    /// The changes that the runtime has not taken yet.
+    changed: BTreeMap<TopicPartition, String>,
+}
+
 /// The context passed to a sink task's `start`. The runtime applies requests made through it before the next poll.
 #[derive(Clone, Debug)]
 pub struct SinkTaskContext {
@@ -211,6 +221,9 @@ pub struct SinkTaskContext {
     requests: Arc<Mutex<SinkRequests>>,
     /// The pending arguments of [`SinkTaskContext::seek_recreated`].
     recreated: Arc<Mutex<TopicPartitionOffsets>>,
+    target_notes: Arc<Mutex<TargetNotes>>,
+    /// Whether [`SinkTaskContext::keep_copy`] was called.
+    keeps_copy: Arc<OnceLock<()>>,
     outbox: Outbox,
     keeps_reports: bool,
     /// Whether [`SinkTaskContext::use_own_offsets`] was called. The flag is shared by all clones.
@@ -228,6 +241,8 @@ impl SinkTaskContext {
             task,
             requests: Arc::default(),
             recreated: Arc::default(),
+            target_notes: Arc::default(),
+            keeps_copy: Arc::default(),
             outbox: Outbox::default(),
             keeps_reports: false,
             own_offsets: Arc::default(),
@@ -288,7 +303,8 @@ impl SinkTaskContext {
         self.group.get().map(|group| &**group)
     }
 
-    /// The ID of an assigned topic, as 32 hexadecimal digits. Store it with any offset that is kept outside Kafka.
+    /// The ID of an assigned topic, as `TOPIC_ID/CLUSTER_ID`. Store it with any offset that is kept outside Kafka, and
+    /// compare it with [`TopicChange::between`].
     ///
     /// It is known from `open` on, without a request, and never changes: the runtime restarts the task if the topic is
     /// recreated. `None` if the brokers report no IDs, as before Kafka 2.8.
@@ -397,6 +413,53 @@ impl SinkTaskContext {
     /// Takes the offsets that were passed to [`SinkTaskContext::seek_recreated`]. Called by the runtime.
     pub fn take_recreated(&self) -> TopicPartitionOffsets {
         std::mem::take(&mut self.recreated.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Declares that the target is a copy, which needs every record. The runtime then reports a possible loss, such as
+    /// a recreated topic, as a gap instead of a notice. Call it in `start`.
+    pub fn keep_copy(&self) {
+        self.keeps_copy.get_or_init(|| ());
+    }
+
+    /// Whether [`SinkTaskContext::keep_copy`] was called.
+    pub fn keeps_copy(&self) -> bool {
+        self.keeps_copy.get().is_some()
+    }
+
+    /// Returns the last note that any task has set for this partition. It is known from `open` on, unless the control
+    /// plane is unavailable or too old.
+    pub fn target_note(&self, partition: &TopicPartition) -> Option<String> {
+        let notes = self.target_notes.lock().unwrap_or_else(PoisonError::into_inner);
+        notes.all.get(partition).cloned()
+    }
+
+    /// Leaves up to 2 kB about an assigned partition's target for later tasks. The control plane stores each change
+    /// shortly after the task's current gaps, so change it rarely, and include no secret. An offset reset deletes it.
+    pub fn set_target_note(&self, partition: &TopicPartition, note: String) {
+        let mut notes = self.target_notes.lock().unwrap_or_else(PoisonError::into_inner);
+        if notes.all.get(partition) != Some(&note) {
+            notes.all.insert(partition.clone(), note.clone());
+            notes.changed.insert(partition.clone(), note);
+        }
+    }
+
+    /// Replaces a partition's note with the stored one. Called by the runtime.
+    pub fn restore_target_note(&self, partition: &TopicPartition, note: Option<String>) {
+        let mut notes = self.target_notes.lock().unwrap_or_else(PoisonError::into_inner);
+        notes.changed.remove(partition);
+        notes.all.remove(partition);
+        notes.all.extend(note.map(|note| (partition.clone(), note)));
+    }
+
+    /// Takes the notes that have changed. Called by the runtime.
+    pub fn take_target_notes(&self) -> BTreeMap<TopicPartition, String> {
+        std::mem::take(
+            &mut self
+                .target_notes
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .changed,
+        )
     }
 
     /// Limits the next wait for records, or the next backoff before a batch is redelivered, to `timeout`. Applies only

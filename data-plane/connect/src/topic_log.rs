@@ -65,7 +65,7 @@ pub trait TopicInbox: Send + Sync {
         None
     }
 
-    /// Sets the ID that was stored with a position. If the topic has another one, reading starts at its beginning.
+    /// Sets the ID that was stored with a position. If the topic was recreated since, reading starts at its beginning.
     fn restore_topic_id(&mut self, _id: String) {}
 
     /// Commits the offset of the next record to the consumer group.

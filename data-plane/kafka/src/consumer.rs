@@ -9,6 +9,7 @@ mod losses;
 mod offsets;
 mod paused;
 mod peeked;
+mod positions;
 mod progress;
 mod stall;
 
@@ -23,8 +24,8 @@ use towpath_connect::error::Chain;
 use towpath_connect::sink::ConsumerGroup;
 use towpath_connect::{Finding, TopicPartition, TopicPartitionOffsets};
 use towpath_kafka_api::{
-    BatchLimit, ClientError, ClientIdentity, ConnectionFailure, ConsumedRecord, ConsumerEvent, GroupConsumer,
-    LostRecords, Subscription,
+    AssignedTopic, BatchLimit, ClientError, ClientIdentity, ConnectionFailure, ConsumedRecord, ConsumerEvent,
+    GroupConsumer, LostRecords, SinkPosition, Subscription,
 };
 use towpath_librdkafka::{
     BatchConsumer, ConsumerError, ErrorCode, GroupError, GroupEvent, ReadLimits,
@@ -35,6 +36,7 @@ use self::convert::{
     record, to_rdkafka_offsets, to_rdkafka_partitions, to_runtime_offsets, to_runtime_partitions,
 };
 use self::group::TaskGroup;
+use self::identities::TopicState;
 use self::losses::Losses;
 use self::paused::Paused;
 use self::peeked::Peeked;
@@ -204,6 +206,7 @@ impl TaskConsumer {
                     ConsumerEvent::Assigned(to_runtime_partitions(partitions))
                 }
                 GroupEvent::Revoked { partitions, lost } => {
+                    self.note_fetched_ends()?;
                     self.own.retain(|own| !partitions.contains(own));
                     self.paused.remove(&partitions);
                     self.peeked.discard(|partition| partitions.contains(partition));
@@ -223,26 +226,6 @@ impl TaskConsumer {
             }));
         }
         Ok(None)
-    }
-
-    /// For each assigned partition that is missing from `start`, adds the offset of the first record newer than
-    /// `duration`.
-    async fn begin_ago(
-        &mut self,
-        duration: Duration,
-        start: &mut Vec<(KafkaPartition, i64)>,
-    ) -> Result<(), ClientError> {
-        let is_new = |own: &&KafkaPartition| !start.iter().any(|(known, _)| known == *own);
-        let new: Vec<_> = self.own.iter().filter(is_new).cloned().collect();
-        if new.is_empty() {
-            return Ok(());
-        }
-        let ago = i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
-        let since = towpath_clock::now_ms().saturating_sub(ago).max(0);
-        let timeout = self.local.api_timeout.min(COMMITTED_TIMEOUT);
-        let found = self.consumer()?.offsets_since(&new, since, timeout).await;
-        start.extend(found.map_err(|error| self.cause_of(error))?);
-        Ok(())
     }
 
     /// Waits until there is something to poll. Returns `true` if the deadline was reached first.
@@ -426,17 +409,7 @@ impl GroupConsumer for TaskConsumer {
     }
 
     async fn complete_assignment(&mut self, start: &TopicPartitionOffsets) -> Result<(), ClientError> {
-        let mut start = to_rdkafka_offsets(start);
-        if let Some(duration) = self.local.reset_by {
-            self.begin_ago(duration, &mut start).await?;
-        }
-        for (partition, offset) in &mut start {
-            if let Some(progress) = self.progress.get_mut(partition) {
-                *offset = progress.start_at(*offset);
-            }
-        }
-        let taken = self.consumer()?.take_over(&start);
-        taken.map_err(|error| self.cause_of(error))
+        self.start_reading(to_rdkafka_offsets(start)).await
     }
 
     async fn complete_revocation(&mut self) -> Result<(), ClientError> {
@@ -484,12 +457,40 @@ impl GroupConsumer for TaskConsumer {
         for (partition, offset) in to_rdkafka_offsets(offsets) {
             if let Some(progress) = self.progress.get_mut(&partition) {
                 progress.confirm(offset);
+                progress.committed.take_if(|committed| committed.end != offset);
             }
         }
     }
 
-    fn commits_before_markers(&self) -> TopicPartitionOffsets {
-        to_runtime_offsets(self.find_commits_before_markers())
+    fn outdated_commits(&self) -> Vec<TopicPartition> {
+        to_runtime_partitions(self.find_outdated_commits())
+    }
+
+    fn assigned_topic(&self, topic: &str) -> Option<AssignedTopic> {
+        let identities = &self.watched.identities;
+        let (id, partitions) = (
+            identities.qualified_id(topic)?,
+            identities.partition_count(topic)?,
+        );
+        (identities.state(topic) == TopicState::Exists).then_some(AssignedTopic { id, partitions })
+    }
+
+    async fn final_positions(&mut self) -> Vec<(TopicPartition, SinkPosition)> {
+        let (partitions, positions): (Vec<_>, Vec<_>) = self.find_final_positions().await.into_iter().unzip();
+        to_runtime_partitions(partitions)
+            .into_iter()
+            .zip(positions)
+            .collect()
+    }
+
+    fn restore_position(&mut self, partition: &TopicPartition, position: &SinkPosition) {
+        let (topic, partition) = (Arc::clone(&partition.topic), partition.partition);
+        if let Some(progress) = self.progress.get_mut(&KafkaPartition { topic, partition }) {
+            progress
+                .committed
+                .get_or_insert(position.records_end..position.next);
+            progress.restored = Some(position.next);
+        }
     }
 
     async fn committed(
@@ -550,7 +551,7 @@ impl GroupConsumer for TaskConsumer {
     }
 
     fn may_have_lost_records(&self) -> bool {
-        self.losses.is_checking()
+        self.losses.is_checking() || self.progress.values().any(Progress::is_replaying)
     }
 
     fn connection_failure(&self) -> Option<ConnectionFailure> {

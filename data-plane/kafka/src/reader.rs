@@ -12,7 +12,7 @@ use rdkafka::topic_partition_list::TopicPartitionListElem;
 use rdkafka::{Offset, Timestamp, TopicPartitionList};
 use towpath_connect::{TimestampType, Topic, TopicPartition, TopicPartitionOffsets};
 use towpath_kafka_api::{ClientError, ConsumedRecord, Mark, OffsetRanges, ReadAs, Subscription, TopicReader};
-use towpath_librdkafka::{ErrorCode, ResilientConsumer, describe_topic};
+use towpath_librdkafka::{ErrorCode, ResilientConsumer, cluster_id, describe_topic};
 
 use crate::admin::offsets_in;
 use crate::config::{LocalSettings, Translated};
@@ -159,7 +159,8 @@ impl TopicReader for Reader {
     fn topic_id(&self, topic: &str) -> Result<Option<String>, ClientError> {
         let found = describe_topic(self.consumer.client(), topic, TIMEOUT)
             .ok_or_else(crate::topic_ids::unanswered)?;
-        Ok(found.get(topic).and_then(|found| found.id.to_hex()))
+        let id = found.get(topic).and_then(|found| found.id.to_hex());
+        Ok(id.map(|id| crate::topic_ids::qualified(&id, &cluster_id(self.consumer.client()))))
     }
 
     fn partitions(&self, topics: &Subscription) -> Result<Vec<TopicPartition>, ClientError> {

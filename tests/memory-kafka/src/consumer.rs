@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use towpath_connect::{TopicPartition, TopicPartitionOffsets};
-use towpath_kafka_api::{BatchLimit, ClientError, ConsumedRecord, ConsumerEvent, GroupConsumer};
+use towpath_kafka_api::{
+    AssignedTopic, BatchLimit, ClientError, ConsumedRecord, ConsumerEvent, GroupConsumer,
+};
 
 use super::Shared;
 
@@ -243,6 +245,11 @@ impl GroupConsumer for MemoryConsumer {
             .into_iter()
             .filter(|(partition, _)| partitions.contains(partition))
             .collect())
+    }
+
+    fn assigned_topic(&self, _topic: &str) -> Option<AssignedTopic> {
+        let id = self.shared.lock().topic_id.clone()?;
+        Some(AssignedTopic { id, partitions: 1 })
     }
 
     fn lag(&self) -> Option<u64> {

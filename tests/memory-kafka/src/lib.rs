@@ -37,6 +37,8 @@ struct Shared {
 #[derive(Debug, Default)]
 struct State {
     topics: HashMap<String, Vec<ConsumedRecord>>,
+    /// The ID of every topic.
+    topic_id: Option<String>,
     /// The topics created by request, in order.
     created: Vec<NewTopic>,
     committed: HashMap<String, TopicPartitionOffsets>,
@@ -90,6 +92,11 @@ impl MemoryKafka {
     /// Returns how many records a [discarding](Self::discarding) cluster has been sent.
     pub fn discarded(&self) -> usize {
         self.shared.lock().discarded.unwrap_or(0)
+    }
+
+    /// Gives every topic this ID. By default they have none.
+    pub fn set_topic_id(&self, id: &str) {
+        self.lock().topic_id = Some(id.to_owned());
     }
 
     /// The values in a topic, in order.

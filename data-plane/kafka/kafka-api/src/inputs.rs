@@ -1,13 +1,38 @@
-//! Describes what a sink cannot read: topics that do not exist, and records that Kafka has deleted.
+//! Describes a sink's topics, and what it cannot read: topics that do not exist, and records that Kafka has deleted.
 
 use std::ops::Range;
 
 use towpath_connect::{Finding, FindingKind, Severity, TopicPartition};
 
-use crate::Subscription;
-
 /// The number of missing topics that a message names.
 const MAX_NAMED_TOPICS: usize = 10;
+
+/// The topics that a sink consumes.
+#[derive(Clone, Debug, Hash)]
+pub enum Subscription {
+    /// The topics listed in `topics`.
+    Topics(Vec<String>),
+    /// The Java regex in `topics.regex`. It must match the whole topic name.
+    Pattern(String),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AssignedTopic {
+    /// See [`towpath_connect::SinkTaskContext::topic_id`].
+    pub id: String,
+    pub partitions: usize,
+}
+
+/// How far a sink has come in a partition.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SinkPosition {
+    /// The sink needs no record before this offset.
+    pub next: i64,
+    /// There is no record to read between this offset and `next`.
+    pub records_end: i64,
+    /// The last known end of the log.
+    pub log_end: i64,
+}
 
 /// Offsets that Kafka deleted before the consumer had read them.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,10 +50,16 @@ pub struct LostRecords {
 pub enum LossCause {
     /// Retention or a user has deleted the offsets.
     Retention,
+    /// The same, and `auto.offset.reset=latest` has skipped the rest of the log.
+    RetentionAndReset,
     /// The same for one offset that may have held only a transaction marker.
     RecordOrMarker,
     /// The topic was deleted. The offsets are empty if it is unknown where the topic ended.
     TopicDeleted,
+    /// The topic was deleted under a task that had read it to its end. The offsets are empty.
+    ReadTopicDeleted,
+    /// The topic was deleted, and no record is known to be unread, but no task saw how it ended. The offsets are empty.
+    UnknownTopicEnd,
 }
 
 impl std::fmt::Display for LostRecords {
@@ -43,6 +74,19 @@ impl std::fmt::Display for LostRecords {
         write!(f, "topic \"{topic}\", partition {partition}: ")?;
         match self.cause {
             LossCause::Retention => write!(f, "Kafka deleted {offsets}, which the task had not read"),
+            LossCause::RetentionAndReset => write!(
+                f,
+                "Kafka deleted {offsets}, which the task had not read, and `auto.offset.reset=latest` skipped any later \
+                 records too"
+            ),
+            LossCause::ReadTopicDeleted => write!(
+                f,
+                "the topic was deleted after the sink had read it to its last known end"
+            ),
+            LossCause::UnknownTopicEnd => write!(
+                f,
+                "the topic was deleted or recreated, and the sink may have missed its last records"
+            ),
             LossCause::RecordOrMarker => write!(
                 f,
                 "Kafka deleted {offsets}, which the task had not read. It held one record, or only a transaction marker"

@@ -23,7 +23,7 @@ use towpath_connect::{
 
 pub use client_keys::Client;
 pub use headers::RawHeaders;
-pub use inputs::{LossCause, LostRecords};
+pub use inputs::{AssignedTopic, LossCause, LostRecords, SinkPosition, Subscription};
 pub use reader::{GroupReader, Mark, OffsetRanges, ReadAs, TopicReader};
 pub use statistics::{
     Batches, ClientStatistics, ConsumerStatistics, Count, NodeStatistics, PartitionStatistics,
@@ -255,10 +255,24 @@ pub trait GroupConsumer: Send {
     /// Notes offsets that the sink has committed itself, so that the records before them never count as lost.
     fn note_sink_commits(&mut self, _offsets: &TopicPartitionOffsets) {}
 
-    /// Returns the committed offsets that should be committed again, because transaction markers have followed them.
-    fn commits_before_markers(&self) -> TopicPartitionOffsets {
-        TopicPartitionOffsets::new()
+    /// Returns the partitions whose offsets should be committed again, to pass transaction markers or expired records.
+    fn outdated_commits(&self) -> Vec<TopicPartition> {
+        Vec::new()
     }
+
+    /// Describes an assigned topic, unless it has no ID or was deleted under this consumer. Makes no request.
+    fn assigned_topic(&self, _topic: &str) -> Option<AssignedTopic> {
+        None
+    }
+
+    /// Returns how far the sink has come in each assigned partition, where that is known. Call it after the last commit.
+    async fn final_positions(&mut self) -> Vec<(TopicPartition, SinkPosition)> {
+        Vec::new()
+    }
+
+    /// Tells a newly assigned partition without a committed offset where an earlier task ended, so that the expiry of
+    /// later records is reported. It does not change where reading starts.
+    fn restore_position(&mut self, _partition: &TopicPartition, _position: &SinkPosition) {}
 
     /// Returns the committed offsets of newly assigned partitions, omitting partitions that have none. An offset that
     /// belongs to a deleted topic of the same name is replaced with 0. Cancel-safe.
@@ -307,7 +321,8 @@ pub trait GroupConsumer: Send {
         Vec::new()
     }
 
-    /// Whether an offset was reset, and [`Self::take_lost_records`] cannot tell yet whether records were lost.
+    /// Whether an offset was reset, and [`Self::take_lost_records`] cannot tell yet whether records were lost, or
+    /// the sink has sought back and still lacks records that the group had passed.
     fn may_have_lost_records(&self) -> bool {
         false
     }
@@ -322,15 +337,6 @@ pub trait GroupConsumer: Send {
     fn lag(&self) -> Option<u64> {
         None
     }
-}
-
-/// The topics that a sink consumes.
-#[derive(Clone, Debug)]
-pub enum Subscription {
-    /// The topics listed in `topics`.
-    Topics(Vec<String>),
-    /// The Java regex in `topics.regex`. It must match the whole topic name.
-    Pattern(String),
 }
 
 impl Subscription {

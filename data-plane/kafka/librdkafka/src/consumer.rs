@@ -369,14 +369,19 @@ impl BatchConsumer {
     }
 
     /// Returns the offsets that the consumer has passed since each partition's last record. They hold only transaction
-    /// markers and aborted records. Never blocks.
-    pub fn passed_markers(&self) -> BTreeMap<TopicPartition, Range<i64>> {
+    /// markers, aborted records and [expired](Self::note_expired) ones. Never blocks.
+    pub fn passed_offsets(&self) -> BTreeMap<TopicPartition, Range<i64>> {
         let native = partitions::native_positions(&self.inner, self.positions.partitions());
-        let passed = native.into_iter().filter_map(|(partition, end)| {
-            let start = self.positions.reliable(&partition)?;
-            (start < end).then_some((partition, start..end))
+        let passed = self.positions.partitions().filter_map(|partition| {
+            let passed = self.positions.passed(partition, native.get(partition).copied())?;
+            Some((partition.clone(), passed))
         });
         passed.collect()
+    }
+
+    /// Notes that a [reset](Self::take_resets) has skipped these offsets, because the log starts after them.
+    pub fn note_expired(&mut self, partition: &TopicPartition, offsets: Range<i64>) {
+        self.positions.note_expired(partition, offsets);
     }
 
     /// Returns each assigned partition's position and its end in the last fetch response, or 0 before the first. Never

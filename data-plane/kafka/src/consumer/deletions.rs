@@ -4,7 +4,7 @@
 //! A deletion often causes a rebalance before it is noticed. So the progress in a revoked partition is kept until the
 //! next description of its topic.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,10 +32,8 @@ impl TaskConsumer {
         let unread = self.consumer()?.unread();
         for (partition, at) in &resets {
             if let Some(progress) = self.progress.get_mut(partition) {
-                // If the log was replaced, no commit will confirm the old records, and a marker's offset may hold a record.
                 let position = unread.get(partition).map_or(*at, |unread| unread.start);
-                progress.confirm(position.min(*at));
-                progress.committed = None;
+                progress.note_reset(position.min(*at));
             }
         }
         self.losses.add(resets);
@@ -49,6 +47,15 @@ impl TaskConsumer {
         for partition in partitions {
             if let Some((progress, unread)) = self.progress.get_mut(partition).zip(unread.get(partition)) {
                 progress.confirm(unread.start);
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn note_fetched_ends(&mut self) -> Result<(), ClientError> {
+        for (partition, unread) in self.consumer()?.unread() {
+            if let Some(progress) = self.progress.get_mut(&partition) {
+                progress.note_fetched_end(unread.end);
             }
         }
         Ok(())
@@ -70,7 +77,23 @@ impl TaskConsumer {
             true
         });
         self.report_deletions();
+        self.check_paused(unread);
         Ok(())
+    }
+
+    /// Looks for expired records while nothing is fetched, and so no reset would reveal them.
+    fn check_paused(&mut self, unread: BTreeMap<TopicPartition, Range<i64>>) {
+        if self.losses.is_checking() || !self.paused.includes_all(&self.own) {
+            return;
+        }
+        let needed = BTreeMap::from_iter(unread.into_iter().filter_map(|(partition, unread)| {
+            let from = self.progress.get(&partition)?.needed_from(unread.start)?;
+            (self.watched.identities.state(&partition.topic) == TopicState::Exists)
+                .then_some((partition, from))
+        }));
+        if !needed.is_empty() {
+            self.losses.probe(needed);
+        }
     }
 
     /// Reports the losses in the revoked partitions of deleted topics. The sink has flushed them by now.
@@ -87,23 +110,26 @@ impl TaskConsumer {
     }
 
     pub(super) fn report_deletion(&mut self, partition: &TopicPartition) {
-        if let Some(offsets) = self
-            .progress
-            .remove(partition)
-            .and_then(|progress| progress.lost_with_topic())
-        {
-            self.report_loss(partition, offsets, LossCause::TopicDeleted);
+        if let Some(progress) = self.progress.remove(partition) {
+            let (offsets, cause) = progress.lost_with_topic(self.watched.identities.state(&partition.topic));
+            self.report_loss(partition, offsets, cause);
         }
     }
 
+    /// Later commits pass these offsets. The task takes and stores its losses before each commit.
     pub(super) fn report_expired(&mut self, expired: Vec<(TopicPartition, Range<i64>)>) {
         for (partition, offsets) in expired {
             let progress = self.progress.entry(partition.clone()).or_default();
-            let cause = progress.cause_of_expiry(&offsets);
-            progress.confirm(offsets.end);
-            if cause == LossCause::RecordOrMarker {
-                // A commit that stayed before the offset would make it count as a record next time.
-                progress.committed = Some(offsets.clone());
+            if progress.expired.as_ref() == Some(&offsets) {
+                continue;
+            }
+            let mut cause = progress.cause_of_expiry(&offsets);
+            progress.note_expired(offsets.clone());
+            if let Some(consumer) = &mut self.consumer {
+                consumer.note_expired(&partition, offsets.clone());
+                if cause == LossCause::Retention && consumer.resets_to_end(&partition) {
+                    (cause, progress.replay_end) = (LossCause::RetentionAndReset, 0);
+                }
             }
             self.report_loss(&partition, offsets, cause);
         }

@@ -43,7 +43,7 @@ impl ConsumerGroup for TaskGroup {
     }
 
     fn topic_id(&self, topic: &str) -> Option<String> {
-        self.identities.id(topic)
+        self.identities.qualified_id(topic)
     }
 
     async fn subscribed_topics(&self) -> Result<Option<Vec<Topic>>> {

@@ -1,7 +1,7 @@
 //! Remembers the ID under which a consumer first saw each topic, and what has become of that topic. It does no I/O.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use towpath_librdkafka::{TopicDescription, TopicDescriptions};
 
@@ -19,7 +19,10 @@ type Topics = HashMap<String, (TopicDescription, TopicState)>;
 
 /// Every topic that was ever subscribed to, because librdkafka can remember a topic as long. Clones share the content.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Identities(Arc<Mutex<Topics>>);
+pub(crate) struct Identities {
+    topics: Arc<Mutex<Topics>>,
+    cluster_id: Arc<OnceLock<String>>,
+}
 
 impl Identities {
     pub(crate) fn note_found(&self, found: &TopicDescriptions) {
@@ -65,11 +68,23 @@ impl Identities {
         self.lock().get(topic)?.0.id.to_hex()
     }
 
+    /// Only the first ID counts, like that of a topic.
+    pub(super) fn note_cluster(&self, cluster_id: String) {
+        self.cluster_id.get_or_init(|| cluster_id);
+    }
+
+    pub(super) fn qualified_id(&self, topic: &str) -> Option<String> {
+        Some(crate::topic_ids::qualified(
+            &self.id(topic)?,
+            self.cluster_id.get()?,
+        ))
+    }
+
     pub(super) fn partition_count(&self, topic: &str) -> Option<usize> {
         Some(self.lock().get(topic)?.0.partitions)
     }
 
     fn lock(&self) -> MutexGuard<'_, Topics> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.topics.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

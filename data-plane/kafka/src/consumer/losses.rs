@@ -22,6 +22,8 @@ pub(super) struct Losses {
     resets: BTreeMap<TopicPartition, i64>,
     query: Scheduled<Option<Starts>>,
     failed_queries: u32,
+    /// Whether no reset has happened. A failed query is then not repeated, because the records may be read meanwhile.
+    is_probe: bool,
 }
 
 impl Losses {
@@ -30,16 +32,26 @@ impl Losses {
             resets: BTreeMap::new(),
             query: Scheduled::Never,
             failed_queries: 0,
+            is_probe: false,
         }
     }
 
     /// Schedules a check of the offsets at which these partitions were reset.
     pub(super) fn add(&mut self, resets: BTreeMap<TopicPartition, i64>) {
+        if std::mem::take(&mut self.is_probe) {
+            self.resets.clear();
+        }
         for (partition, at) in resets {
             let first = self.resets.entry(partition).or_insert(at);
             *first = at.min(*first);
         }
         (self.query, self.failed_queries) = (Scheduled::At(Instant::now()), 0);
+    }
+
+    /// Schedules one check of these positions. No other check may be in progress.
+    pub(super) fn probe(&mut self, positions: BTreeMap<TopicPartition, i64>) {
+        self.add(positions);
+        self.is_probe = true;
     }
 
     /// Waits for the next query, and returns the deleted offsets that it has confirmed. Cancel safe.
@@ -58,6 +70,9 @@ impl Losses {
     }
 
     fn note_failure(&mut self) {
+        if self.is_probe {
+            return;
+        }
         self.failed_queries += 1;
         if self.failed_queries < MAX_FAILED_QUERIES {
             self.query = Scheduled::At(Instant::now() + QUERY_TIMEOUT);

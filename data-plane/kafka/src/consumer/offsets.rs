@@ -85,6 +85,8 @@ impl TaskConsumer {
             self.consumer()?.keep_alive();
             let found = self.consumer()?.describe_topics(&names, DESCRIBE_TIMEOUT).await;
             let found = found.ok_or_else(crate::topic_ids::unanswered)?;
+            let cluster_id = self.consumer()?.cluster_id();
+            self.watched.identities.note_cluster(cluster_id);
             self.watched.identities.note_found(&found);
             self.note_recreation();
             names.retain(|name| !found.contains_key(name));
@@ -114,7 +116,7 @@ impl TaskConsumer {
     }
 
     pub(super) async fn store_offsets(&mut self, offsets: Offsets) -> Result<(), ClientError> {
-        let (count, passed) = (offsets.len(), self.consumer()?.passed_markers());
+        let (count, passed) = (offsets.len(), self.consumer()?.passed_offsets());
         let mut commits = Vec::with_capacity(count);
         for (partition, offset) in offsets {
             let mut markers = offset..offset;
@@ -169,16 +171,14 @@ impl TaskConsumer {
         outcome.map_err(from_consumer_error)
     }
 
-    pub(super) fn find_commits_before_markers(&self) -> Offsets {
+    pub(super) fn find_outdated_commits(&self) -> Vec<TopicPartition> {
         let passed = self
             .consumer
             .iter()
-            .flat_map(towpath_librdkafka::BatchConsumer::passed_markers);
+            .flat_map(towpath_librdkafka::BatchConsumer::passed_offsets);
         let outdated = passed.filter_map(|(partition, markers)| {
             let committed = self.progress.get(&partition)?.committed.as_ref()?;
-            markers
-                .contains(&committed.end)
-                .then_some((partition, markers.start))
+            markers.contains(&committed.end).then_some(partition)
         });
         outdated.collect()
     }

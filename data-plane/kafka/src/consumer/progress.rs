@@ -2,12 +2,22 @@
 
 use std::ops::Range;
 
-use towpath_kafka_api::LossCause;
+use towpath_kafka_api::{LossCause, SinkPosition};
+
+use super::identities::TopicState;
 
 #[derive(Debug, Default)]
 pub(super) struct Progress {
     /// The group's offset is the end of this range, which holds no record. Usually it is empty.
     pub(super) committed: Option<Range<i64>>,
+    /// The value of `committed` before an offset reset, until it is known that the log was not replaced.
+    before_reset: Option<Range<i64>>,
+    /// The offsets whose expiry was last reported.
+    pub(super) expired: Option<Range<i64>>,
+    /// Where an earlier task ended, if the group has no offset.
+    pub(super) restored: Option<i64>,
+    /// The group's highest offset before a seek, or 0.
+    pub(super) replay_end: i64,
     /// Whether the group's offset came from a sink that commits past transaction markers.
     pub(super) is_past_markers: bool,
     /// The offset at which the assignment began.
@@ -16,6 +26,8 @@ pub(super) struct Progress {
     confirmed: Option<i64>,
     /// The end of the log when the topic was last seen to exist. A later one may be that of its successor.
     known_end: i64,
+    /// The highest end that a fetch has returned. It counts only if the topic has no successor.
+    fetched_end: i64,
     /// Whether fetching has stopped since then, so that records may have arrived unseen.
     pub(super) was_interrupted: bool,
 }
@@ -31,6 +43,9 @@ impl Progress {
     /// Returns where to continue for a seek to `offset`. Markers are skipped, because they may have expired.
     pub(super) fn seek(&mut self, offset: i64) -> i64 {
         let offset = self.markers_at(offset, None).end;
+        self.replay_end = self
+            .replay_end
+            .max(self.committed.as_ref().map_or(0, |committed| committed.end));
         self.confirmed = Some(self.confirmed.map_or(offset, |confirmed| confirmed.min(offset)));
         offset
     }
@@ -38,7 +53,7 @@ impl Progress {
     /// Returns the range without records around `offset`. `passed` is such a range after the last record read.
     pub(super) fn markers_at(&self, offset: i64, passed: Option<&Range<i64>>) -> Range<i64> {
         let mut markers = offset..offset;
-        for known in self.committed.iter().chain(passed) {
+        for known in self.committed.iter().chain(&self.expired).chain(passed) {
             if (known.start..=known.end).contains(&markers.end) {
                 markers = markers.start.min(known.start)..known.end;
             }
@@ -50,6 +65,67 @@ impl Progress {
         self.confirmed = self.confirmed.max(Some(offset));
     }
 
+    /// Notes an offset reset. If the log was replaced, no commit will confirm the records before `position`, and a
+    /// marker's offset may hold a record.
+    pub(super) fn note_reset(&mut self, position: i64) {
+        self.confirm(position);
+        self.before_reset = self.committed.take().or(self.before_reset.take());
+        self.expired = None;
+    }
+
+    /// Notes that the log starts after these offsets, so that commits pass them.
+    pub(super) fn note_expired(&mut self, offsets: Range<i64>) {
+        self.confirm(offsets.end);
+        if let Some(before) = self.before_reset.take()
+            && self
+                .committed
+                .as_ref()
+                .is_none_or(|since| before.contains(&since.end))
+        {
+            self.committed = Some(before);
+        }
+        self.expired = Some(offsets);
+    }
+
+    /// Returns the offset from which the log must still have records. It stays at the start of a reported expiry, so
+    /// that the reset after a pause finds the same loss, not another one.
+    pub(super) fn needed_from(&self, position: i64) -> Option<i64> {
+        match &self.expired {
+            Some(expired) if expired.contains(&position) => Some(expired.start),
+            _ => Some(self.confirmed?.max(position)),
+        }
+    }
+
+    /// Whether the sink has moved back, and has yet to confirm records that the group had already passed.
+    pub(super) fn is_replaying(&self) -> bool {
+        // An altered offset can lie beyond the end of the log.
+        let end = if self.known_end > 0 {
+            self.replay_end.min(self.known_end)
+        } else {
+            self.replay_end
+        };
+        self.confirmed.is_some_and(|confirmed| confirmed < end)
+    }
+
+    pub(super) fn note_fetched_end(&mut self, end: i64) {
+        self.fetched_end = self.fetched_end.max(end);
+    }
+
+    /// `unread` ends at 0 until a fetch has found a record.
+    pub(super) fn position(&self, unread: &Range<i64>) -> Option<SinkPosition> {
+        let committed = self.committed.as_ref().map(|committed| committed.end);
+        let confirmed = self
+            .confirmed
+            .or(committed)
+            .or((unread.end > 0).then_some(unread.start))?;
+        let markers = self.markers_at(confirmed, None);
+        Some(SinkPosition {
+            next: markers.end,
+            records_end: markers.start,
+            log_end: self.known_end.max(unread.end),
+        })
+    }
+
     /// Notes that the topic still exists, and has these `unread` offsets.
     pub(super) fn observe(&mut self, unread: Range<i64>) {
         if unread.end > 0 {
@@ -59,10 +135,23 @@ impl Progress {
         }
     }
 
-    /// Returns the offsets that are lost if the topic was deleted. They are empty if that cannot be known.
-    pub(super) fn lost_with_topic(&self) -> Option<Range<i64>> {
+    /// Returns what is lost with a topic that was deleted, and is now in this `state`.
+    pub(super) fn lost_with_topic(&self, state: TopicState) -> (Range<i64>, LossCause) {
         let first = self.confirmed.unwrap_or(0);
-        (first < self.known_end || self.was_interrupted).then(|| first..self.known_end.max(first))
+        let (end, otherwise) = if state == TopicState::Deleted && self.confirmed.is_some() {
+            (self.known_end.max(self.fetched_end), LossCause::ReadTopicDeleted)
+        } else {
+            (self.known_end, LossCause::UnknownTopicEnd)
+        };
+        let is_lost = first < end || self.was_interrupted;
+        (
+            first..end.max(first),
+            if is_lost {
+                LossCause::TopicDeleted
+            } else {
+                otherwise
+            },
+        )
     }
 
     pub(super) fn cause_of_expiry(&self, offsets: &Range<i64>) -> LossCause {
@@ -76,6 +165,8 @@ impl Progress {
 
 #[cfg(test)]
 mod tests {
+    use super::LossCause::{ReadTopicDeleted, TopicDeleted, UnknownTopicEnd};
+    use super::TopicState::{Deleted, Recreated};
     use super::*;
 
     #[test]
@@ -99,17 +190,53 @@ mod tests {
     fn deleted_topic_is_a_loss_unless_the_sink_had_confirmed_its_end() {
         let mut progress = Progress::default();
         progress.observe(50..50);
-        assert_eq!(progress.lost_with_topic(), None, "it started at the end");
+        assert_eq!(
+            progress.lost_with_topic(Deleted),
+            (50..50, ReadTopicDeleted),
+            "it started at the end"
+        );
         progress.observe(60..70);
-        assert_eq!(progress.lost_with_topic(), Some(50..70));
+        assert_eq!(progress.lost_with_topic(Recreated), (50..70, TopicDeleted));
         progress.confirm(70);
         // An offset of the topic's successor.
         progress.confirm(3);
-        assert_eq!(progress.lost_with_topic(), None);
+        progress.note_fetched_end(80);
+        assert_eq!(progress.lost_with_topic(Recreated), (70..70, UnknownTopicEnd));
+        assert_eq!(progress.lost_with_topic(Deleted), (70..80, TopicDeleted));
         progress.was_interrupted = true;
-        assert_eq!(progress.lost_with_topic(), Some(70..70));
+        assert_eq!(progress.lost_with_topic(Recreated), (70..70, TopicDeleted));
         progress.seek(20);
-        assert_eq!(progress.lost_with_topic(), Some(20..70));
+        assert_eq!(progress.lost_with_topic(Recreated), (20..70, TopicDeleted));
+    }
+
+    #[test]
+    fn commit_passes_a_reset_only_once_the_expiry_is_known() {
+        let mut progress = Progress {
+            committed: Some(5..6),
+            ..Progress::default()
+        };
+        progress.note_reset(6);
+        assert_eq!(progress.markers_at(5, None), 5..5);
+        progress.committed = Some(5..5);
+        progress.note_expired(6..9);
+        assert_eq!(progress.markers_at(5, None), 5..9);
+        assert_eq!(progress.markers_at(4, None), 4..4);
+    }
+
+    #[test]
+    fn replay_lasts_until_the_sink_has_confirmed_the_groups_former_offset() {
+        let mut progress = Progress {
+            committed: Some(8..9),
+            ..Progress::default()
+        };
+        progress.start_at(8);
+        assert!(!progress.is_replaying(), "only a marker follows");
+        progress.seek(2);
+        progress.committed = Some(5..5);
+        progress.confirm(5);
+        assert!(progress.is_replaying());
+        progress.confirm(9);
+        assert!(!progress.is_replaying());
     }
 
     #[test]

@@ -425,7 +425,7 @@ impl Partition {
     /// transaction markers. Its `next_offset` is where prefetching is, so it serves only for a start at the end.
     fn position(&self, own: Option<i64>) -> i64 {
         match own {
-            _ if self.app_offset >= 0 => self.app_offset,
+            _ if self.app_offset >= 0 => self.app_offset.max(self.lo_offset),
             Some(own) => own.max(self.lo_offset),
             None => self.next_offset,
         }

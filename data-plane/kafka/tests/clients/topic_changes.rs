@@ -257,7 +257,7 @@ async fn paused_sink_reports_the_unconfirmed_records_of_a_recreated_topic() {
 }
 
 #[tokio::test]
-async fn expired_transaction_marker_is_no_loss_but_one_expired_record_is() {
+async fn commit_passes_markers_and_expired_records_and_only_records_are_a_loss() {
     let kafka = kafka().await;
     let topic = topic(&kafka, "markers", 1).await;
     let (clients, subscription) = (clients(&kafka, &[]), topics(&[&topic]));
@@ -274,13 +274,13 @@ async fn expired_transaction_marker_is_no_loss_but_one_expired_record_is() {
     reader.commit(&written).await.unwrap();
     producer.commit().await.unwrap();
     let passed = async {
-        while reader.commits_before_markers() != written {
+        while reader.outdated_commits() != partitions {
             poll(reader.as_mut()).await.unwrap();
         }
     };
     tokio::time::timeout(DEADLINE, passed).await.unwrap();
     reader.commit(&written).await.unwrap();
-    assert!(reader.commits_before_markers().is_empty());
+    assert!(reader.outdated_commits().is_empty());
     reader.close().await;
 
     write(&kafka, &numbered(&topic, 4..6)).await;
@@ -301,5 +301,30 @@ async fn expired_transaction_marker_is_no_loss_but_one_expired_record_is() {
     assert_eq!(numbers(&read(reader.as_mut(), 1).await), [5]);
     let lost = reader.take_lost_records().pop().unwrap();
     assert_eq!((lost.cause, lost.offsets), (LossCause::Retention, 4..5));
+
+    // No record follows these, so only the expiry can move the commit.
+    let written = TopicPartitionOffsets::from([(partitions[0].clone(), 6)]);
+    reader.commit(&written).await.unwrap();
+    reader.pause(&partitions).unwrap();
+    write(&kafka, &numbered(&topic, 6..9)).await;
+    expire(&kafka, &topic, 1, 9).await;
+    let passed = async {
+        while reader.outdated_commits() != partitions {
+            poll(reader.as_mut()).await.unwrap();
+        }
+    };
+    tokio::time::timeout(DEADLINE, passed).await.unwrap();
+    assert_eq!(reader.take_lost_records().pop().unwrap().offsets, 6..9);
+    reader.commit(&written).await.unwrap();
+    assert_eq!(
+        reader.group().unwrap().committed(&partitions).await.unwrap()[&partitions[0]],
+        9
+    );
+
+    // The reset after the pause must find the same loss, or it would reopen an acknowledged one.
+    reader.resume(&partitions).unwrap();
+    write(&kafka, &numbered(&topic, 9..10)).await;
+    assert_eq!(numbers(&read(reader.as_mut(), 1).await), [9]);
+    assert_eq!(reader.take_lost_records().pop().unwrap().offsets, 6..9);
     reader.close().await;
 }

@@ -119,12 +119,15 @@ async fn inbox_reads_a_recreated_topic_from_its_start_also_after_a_restart() {
     assert!(running.read(Some(2)).await.unwrap().unwrap().records.is_empty());
     let mut restarted = logs.open_inbox(&topic, &settings).await.unwrap();
     restarted.restore_topic_id(running.topic_id().unwrap());
+    let mut mirrored = logs.open_inbox(&topic, &settings).await.unwrap();
+    mirrored.restore_topic_id("0a/another-cluster".to_owned());
+    assert!(mirrored.read(Some(2)).await.unwrap().unwrap().records.is_empty());
 
     delete(&kafka, &topic).await;
     create(&kafka, &topic, 1).await;
     write(&kafka, &numbered(&topic, 0..3)).await;
 
-    for mut inbox in [running, restarted] {
+    for mut inbox in [running, restarted, mirrored] {
         assert_eq!(inbox.read(Some(2)).await.unwrap().unwrap().records.len(), 3);
         assert!(inbox.read(Some(3)).await.unwrap().unwrap().records.is_empty());
     }

@@ -9,6 +9,7 @@ use async_trait::async_trait;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
+use towpath_connect::sink::TopicChange;
 use towpath_connect::topic_log::{InboxBatch, InboxRecord, TopicInbox};
 use towpath_connect::{ConnectorError, Result, TopicPartition};
 use towpath_kafka_api::{
@@ -175,7 +176,13 @@ impl KafkaInbox {
         };
         let topic = Arc::clone(&self.partition.topic);
         let id = reader.run(move |reader| reader.topic_id(&topic)).await?;
-        let is_recreated = id.is_some() && self.topic_id.is_some() && id != self.topic_id;
+        let ids = self.topic_id.as_deref().zip(id.as_deref());
+        let change = ids.and_then(|(stored, current)| TopicChange::between(stored, current));
+        if change == Some(TopicChange::OtherCluster) {
+            tracing::warn!(topic = %self.partition.topic, position,
+                "the topic is in another Kafka cluster; continuing at the stored position, as in a mirror");
+        }
+        let is_recreated = change == Some(TopicChange::Recreated);
         if is_recreated {
             tracing::warn!(topic = %self.partition.topic, "the topic was recreated; reading it from its start");
             // The reader and the range may be those of the deleted topic.

@@ -9,6 +9,8 @@ mod batch;
 mod consumer;
 mod deliver;
 mod health;
+mod losses;
+mod notes;
 mod processing;
 mod runs;
 mod side_output;
@@ -27,7 +29,7 @@ use towpath_connect::error::Chain;
 use towpath_connect::{
     ConnectorError, Result, SinkTask, SinkTaskContext, TopicPartition, TopicPartitionOffsets,
 };
-use towpath_kafka_api::{BatchLimit, ClientError, ConsumerEvent};
+use towpath_kafka_api::{BatchLimit, ClientError, ConsumerEvent, LossCause};
 use towpath_plugin_catalog::NewSink;
 use towpath_types::UnitState;
 use tracing::{debug, info, warn};
@@ -35,6 +37,7 @@ use tracing::{debug, info, warn};
 use self::batch::{Batch, State};
 use self::consumer::Consumer;
 use self::health::HealthCheck;
+use self::notes::Notes;
 use self::processing::Processing;
 use self::runs::{SavedOffsets, consumer_owner};
 use self::side_output::SideOutput;
@@ -67,6 +70,7 @@ struct SinkLoop {
     saved_offsets: SavedOffsets,
     topics: ActiveTopics,
     health: HealthCheck,
+    notes: Notes,
     traces: Option<Box<SinkTraces>>,
 }
 
@@ -131,6 +135,7 @@ async fn run_once(
         saved_offsets: SavedOffsets::new(context, owner),
         topics: ActiveTopics::default(),
         health: HealthCheck::new(),
+        notes: Notes::new(subscription, start.number),
         traces,
     };
     let outcome = sink.run(&mut processing).await;
@@ -157,6 +162,7 @@ impl SinkLoop {
         if let Some(group) = self.consumer.group() {
             self.task.requests.set_consumer_group(group);
         }
+        self.context.history.catch_up.set_checking_losses(true);
         let stop = self.context.stop.clone();
         while !stop.is_cancelled() {
             self.housekeep().await?;
@@ -184,6 +190,7 @@ impl SinkLoop {
         self.apply_requests().await?;
         self.consumer
             .report_status(&self.context.history, self.side_output.stall())?;
+        self.retry_notes().await;
         self.check_health();
         if Instant::now() >= self.commit_due_at {
             self.commit().await?;
@@ -228,7 +235,7 @@ impl SinkLoop {
         if offsets.is_empty() {
             return Ok(());
         }
-        self.report_recreated(&TopicPartitionOffsets::new());
+        self.report_recreated(&TopicPartitionOffsets::new(), LossCause::TopicDeleted);
         self.batch
             .remove_partitions(&Vec::from_iter(offsets.keys().cloned()));
         self.consumer.seek(offsets).await
@@ -303,6 +310,7 @@ impl SinkLoop {
 
     async fn open(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         info!(partitions = partitions.len(), "partitions assigned");
+        self.health.awaits_assignment_until = None;
         self.health.restart_idle_period();
         // The group's leader computes the assignment, and it may be a consumer with other allowlists.
         for partition in partitions {
@@ -314,13 +322,17 @@ impl SinkLoop {
             return Ok(());
         };
         self.consumer.assignment.add(partitions, &start);
-        // The next commit writes the restored offsets back to the group.
+        self.open_notes(partitions, &start).await;
+        if !restored.is_empty() {
+            // The plugin may read the group's offsets in `open`. If this fails, the next commit writes them.
+            self.try_commit_offsets(restored.clone()).await;
+        }
         self.consumer.assignment.record_seeks(&restored);
         start.extend(restored);
         if !partitions.is_empty() && !self.task.open(partitions, &mut self.consumer).await? {
             return Ok(());
         }
-        self.report_recreated(&start);
+        self.report_recreated(&start, LossCause::UnknownTopicEnd);
         // A task that stores its own offsets seeks to them in `open`.
         let sought = self.task.requests.take_seeks(partitions);
         self.consumer.assignment.record_seeks(&sought);
@@ -404,6 +416,7 @@ impl SinkLoop {
     /// Closes partitions in the task, discards their pending records and releases them to the group.
     async fn close(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         self.task.close(partitions, &mut self.consumer).await;
+        self.collect_plugin_findings();
         self.batch.remove_partitions(partitions);
         self.health.restart_idle_period();
         if self.consumer.assignment.count() == partitions.len() {
@@ -497,9 +510,9 @@ impl SinkLoop {
         }
     }
 
-    /// Commits the offsets, and moves those of the other partitions past new transaction markers.
+    /// Commits the offsets, and moves those of the other partitions past transaction markers and expired records.
     async fn commit_offsets(&mut self, written: TopicPartitionOffsets) -> Result<()> {
-        let mut offsets = self.consumer.commits_before_markers();
+        let mut offsets = self.consumer.outdated_commits();
         offsets.extend(written);
         if offsets.is_empty() {
             return Ok(());
@@ -521,6 +534,7 @@ impl SinkLoop {
             .meter
             .committed(began.elapsed(), committed.is_ok());
         committed?;
+        self.forget_passed_positions(&offsets);
         if let Some(traces) = &mut self.traces {
             traces.committed(now() - began.elapsed());
         }
@@ -563,6 +577,7 @@ impl SinkLoop {
         }
         self.collect_gaps();
         self.task.stop(&partitions).await;
+        self.store_final_positions().await;
         self.consumer.close().await;
         self.collect_losses();
         info!(

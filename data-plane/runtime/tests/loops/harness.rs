@@ -1,5 +1,6 @@
 //! A test harness that runs one worker's connectors and tasks against an in-memory Kafka.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -49,6 +50,7 @@ pub(crate) struct FlakyStore {
     pub(crate) inner: MemoryOffsetStore,
     pub(crate) is_down: AtomicBool,
     pub(crate) is_unreadable: AtomicBool,
+    pub(crate) notes: Mutex<BTreeMap<String, String>>,
     refuses: AtomicBool,
 }
 
@@ -74,7 +76,9 @@ impl OffsetStore for FlakyStore {
         if self.is_unreadable.load(Ordering::SeqCst) {
             return Err(ConnectorError::retriable("the store is down"));
         }
-        self.inner.read(connector).await
+        let kept = self.inner.read(connector).await?;
+        let notes = Some(self.notes.lock().unwrap().clone());
+        Ok(KeptOffsets { notes, ..kept })
     }
 }
 

@@ -17,6 +17,7 @@ mod record_errors;
 mod record_notifications;
 mod side_output;
 mod sink;
+mod sink_notes;
 mod source;
 mod start_failures;
 mod task_metrics;

@@ -35,6 +35,7 @@ pub(crate) struct ScriptState {
     pub(crate) transform_threads: HashSet<std::thread::ThreadId>,
     /// The findings of the connector and of its tasks.
     pub(crate) findings: Vec<Finding>,
+    pub(crate) keeps_copy: bool,
     /// How long each `put` with records takes.
     pub(crate) put_duration: Duration,
     /// Whether the sink keeps its partitions paused.
@@ -419,6 +420,9 @@ impl ListTask {
 impl SinkTask for ListTask {
     async fn start(&mut self, context: SinkTaskContext, config: &ConfigMap) -> Result<()> {
         self.script = script(config.get("script").unwrap());
+        if self.script.with(|s| s.keeps_copy) {
+            context.keep_copy();
+        }
         self.context = Some(context);
         self.script.start().await
     }

@@ -169,6 +169,20 @@ async fn sink_offsets_survive_their_expiry_but_not_a_reset_or_a_recreated_topic(
         .unwrap();
     write(&topics, &name, "w x y z").await;
     assert_eq!(delivered().await, "wxyz");
+
+    // Without any offset, only the sink's last position shows what has expired.
+    assert_eq!(rest.call(Method::DELETE, &offsets, None).await.0, 200);
+    write(&topics, &name, "never read").await;
+    topics.delete_records(&name, 0).await.unwrap();
+    let (_, failed) = run(&cluster, &name).await;
+    assert!(
+        failed["reason"]
+            .to_string()
+            .contains("Kafka deleted offsets 4 to 5"),
+        "{failed}"
+    );
+    assert_eq!(cluster.kcctl(&["acknowledge", &name]).await.0, Some(0));
+    assert_eq!(delivered().await, "");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,10 +4,12 @@
 //! The database decides where the task continues, also after a failover or restore has undone some of its commits.
 
 mod position;
+mod presence;
 mod table;
 
 use std::collections::{BTreeSet, HashMap};
 
+use towpath_connect::sink::TopicChange;
 use towpath_connect::{
     ConfigMap, Finding, Result, SinkRecord, SinkTaskContext, TopicPartition, TopicPartitionOffsets,
 };
@@ -25,6 +27,8 @@ use table::{OffsetsTable, Row, Rows, UNWRITTEN};
 /// The most tables that are watched for one partition, so that their names fit into a MySQL `TEXT`.
 const MAX_TABLES: usize = 100;
 
+const MIRROR_FIX: &str = "no row is missing if the mirror has preserved the offsets";
+
 /// The next offset of each partition.
 pub(crate) type NextOffsets = HashMap<TopicPartition, i64>;
 
@@ -38,6 +42,7 @@ pub(crate) struct Offsets {
     table: OffsetsTable,
     positions: HashMap<TopicPartition, Position>,
     dropped_tables: TopicGaps,
+    unconfirmed_mirrors: TopicGaps,
 }
 
 /// What the database holds.
@@ -59,6 +64,7 @@ impl Offsets {
                 table,
                 positions: HashMap::new(),
                 dropped_tables: TopicGaps::default(),
+                unconfirmed_mirrors: TopicGaps::default(),
             }),
         )
     }
@@ -74,21 +80,29 @@ impl Offsets {
         self.table.prepare(store).await?;
         let (rows, mut completed) = (self.table.read_all(store).await?, Rows::new());
         for partition in partitions {
-            let row = rows.get(partition);
+            let (row, offset) = (
+                rows.get(partition),
+                committed.get(partition).filter(|offset| **offset > 0),
+            );
             let mut position = Position {
                 topic_id: self.context.topic_id(&partition.topic),
+                // An exact copy tolerates a replay, so it does not risk skipping the records of a rebuilt cluster.
+                follows_mirror: offset.is_some() || !self.is_exact_copy,
                 tables: row.map(|row| row.tables.clone()).unwrap_or_default(),
                 ..Position::default()
             };
             position.expected = position.stored(row);
+            self.note_if_unwatched(partition, row);
             let (mut has_id, mut topic_id) = (
                 row.is_some_and(|row| row.topic_id.is_some()),
                 position.topic_id.clone(),
             );
-            match (
-                position.expected,
-                committed.get(partition).filter(|offset| **offset > 0),
-            ) {
+            let is_moved = row.and_then(|row| position.topic_change(row)) == Some(TopicChange::OtherCluster);
+            match (position.expected, offset) {
+                (Stored::UpTo(next), _) if is_moved => {
+                    has_id = !self.confirm_mirror(partition, next, offset);
+                    seek(&self.context, partition, &position);
+                }
                 (Stored::Nothing, None) => {}
                 // `offsets.table` may have been added to a running connector, whose rows a replay would duplicate. The
                 // row stays without an ID, so that the next assignment decides the same. A row with an ID predates
@@ -101,7 +115,7 @@ impl Offsets {
                     );
                     topic_id = None;
                 }
-                // A recreated topic has no offset in the group, so this is a mirror with the same offsets. An exact
+                // A recreated topic has no offset in the group, so it was restored with the same offsets. An exact
                 // copy tolerates a replay, so it does not risk that a restored offset is equal by chance.
                 (Stored::DeletedTopic(next), Some(offset)) if next == *offset && !self.is_exact_copy => {
                     tracing::warn!(
@@ -129,9 +143,28 @@ impl Offsets {
                     },
                 );
             }
+            // A restore can bring back a row from a cluster of which the group says nothing.
+            position.follows_mirror &= is_moved;
             self.positions.insert(partition.clone(), position);
         }
         self.table.write_if_unchanged(store, &completed, &rows).await
+    }
+
+    /// Returns whether the group's offset shows that `next` means the same in this cluster, and reports it otherwise. The
+    /// group can be one transaction marker ahead.
+    fn confirm_mirror(&mut self, partition: &TopicPartition, next: i64, committed: Option<&i64>) -> bool {
+        let is_confirmed = next == 0 || committed.is_some_and(|offset| (next..=next + 1).contains(offset));
+        if !is_confirmed {
+            let description = format!(
+                "partition {} continues at offset {next}, which is from another Kafka cluster and differs from the \
+                 consumer group's, so rows may be missing",
+                partition.partition
+            );
+            let occurrence = self.context.topic_id(&partition.topic).unwrap_or_default();
+            self.unconfirmed_mirrors
+                .add(&partition.topic, description, occurrence);
+        }
+        is_confirmed
     }
 
     pub(crate) fn close(&mut self, partitions: &[TopicPartition]) {
@@ -158,7 +191,9 @@ impl Offsets {
         rows.retain(|partition, _| self.positions.contains_key(partition));
         let named = rows.values().flat_map(|row| &row.tables).cloned().collect();
         let dropped = tables::find_absent(store, self.database, named).await?;
-        Ok(Survey { rows, dropped })
+        let survey = Survey { rows, dropped };
+        self.note_presence(&survey);
+        Ok(survey)
     }
 
     /// Whether [`Self::adopt`] would seek or find a newly dropped table.
@@ -178,14 +213,9 @@ impl Offsets {
             if let Some(row) = row
                 && let Some(table) = row.tables.intersection(&survey.dropped).next()
             {
-                let description = format!(
-                    "table \"{table}\" was dropped or renamed in the target, so its earlier rows are missing"
-                );
-                // Every partition of the topic gives the same occurrence, which changes with the next write.
-                let rows = survey.rows.iter().filter(|(other, _)| other.topic == *topic);
-                let written: i64 = rows.map(|(_, row)| row.next).sum();
+                let occurrence = presence::occurrence(&self.context, survey, partition, table);
                 self.dropped_tables
-                    .add(topic, description, format!("{table}@{written}"));
+                    .add(topic, presence::describe_drop(table), occurrence);
             }
             let stored = position.stored(row);
             if position.needs_seek(stored) {
@@ -258,6 +288,7 @@ impl Offsets {
         let tables = &mut self.positions.entry(partition_of(record)).or_default().tables;
         if tables.len() < MAX_TABLES && !tables.contains(table) {
             tables.insert(table.clone());
+            self.note_watched(&partition_of(record));
         }
     }
 
@@ -355,6 +386,7 @@ impl Offsets {
         self.dropped_tables
             .finding("dropped-table", "")
             .into_iter()
+            .chain(self.unconfirmed_mirrors.finding("other-cluster", MIRROR_FIX))
             .chain(self.table.finding())
     }
 }
@@ -428,6 +460,7 @@ pub(crate) async fn alter(
     let altered = async {
         let mut store = store::open(settings).await?;
         table.prepare(store.as_mut()).await?;
+        presence::keep_tables(store.as_mut(), settings.database(), &table, &mut rows).await?;
         let stored = if rows.is_empty() {
             table.delete_all(store.as_mut()).await
         } else {

@@ -87,12 +87,12 @@ async fn offset_of_an_earlier_release_gets_a_topic_id_and_ends_with_its_topic() 
 }
 
 #[tokio::test]
-async fn missing_row_replays_only_an_exact_copy_whose_group_has_an_offset() {
+async fn missing_row_replays_only_an_exact_copy() {
     let db = Postgres::create().await;
     let exact = [&UPSERT[..], &EXACT].concat();
     for (entries, committed, expected) in [
         (&exact[..], Some(9), &[0][..]),
-        (&exact, None, &[]),
+        (&exact, None, &[0]),
         (&OFFSETS, Some(9), &[]),
     ] {
         for _restart in 0..2 {
@@ -204,6 +204,35 @@ async fn mirrored_topic_continues_if_the_group_agrees_or_the_topic_id_is_cleared
 
     db.run("UPDATE offsets SET topic_id = NULL").await;
     assert_eq!(seeks(&open(&db, "c3", None).await), [8]);
+}
+
+#[tokio::test]
+async fn stored_offset_applies_in_another_cluster_and_is_reported_unless_the_group_agrees() {
+    let db = Postgres::create().await;
+    db.run(EARLIER_TABLE).await;
+    open(&db, "a1/east", Some(7)).await.stop().await;
+    for (committed, findings) in [(None, 1), (Some(3), 1), (Some(8), 0)] {
+        let sink = open(&db, "b2/west", committed).await;
+        assert_eq!(
+            (seeks(&sink), sink.task.findings().len()),
+            (vec![7], findings),
+            "{committed:?}"
+        );
+    }
+    assert_eq!(
+        seeks(&open(&db, "c3/west", None).await),
+        [0],
+        "recreated in the new cluster"
+    );
+
+    let mut sink = open(&db, "d4/north", None).await;
+    sink.next = 7;
+    let records = sink.rows("t", &names(), &[name(0, "a")]);
+    sink.put_once(&records).await.unwrap();
+    assert_eq!(
+        db.text("SELECT topic_id FROM offsets").await.unwrap(),
+        "d4/north@8"
+    );
 }
 
 #[tokio::test]

@@ -4,6 +4,7 @@
 //! offset reset it therefore stays too high, and a pause would skip the records below it.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use rdkafka::Offset;
@@ -24,6 +25,9 @@ struct Position {
     /// The next offset to read. It is `Beginning` or `End` until a partition that starts there has been read.
     next: Offset,
     native: NativePosition,
+    /// The offset after the last record read, or that of the assignment or seek. Unlike `next`, it survives a reset.
+    read_end: Option<i64>,
+    expired: Option<Range<i64>>,
 }
 
 /// What librdkafka's own position in a partition means.
@@ -49,12 +53,35 @@ struct Run {
 impl Positions {
     /// Notes an assignment or a seek.
     pub(super) fn set(&mut self, starts: impl IntoIterator<Item = (TopicPartition, Offset)>) {
-        let native = NativePosition::Reliable;
-        self.partitions.extend(
-            starts
-                .into_iter()
-                .map(|(partition, next)| (partition, Position { next, native })),
-        );
+        for (partition, next) in starts {
+            let position = Position {
+                next,
+                native: NativePosition::Reliable,
+                read_end: next.to_raw().filter(|next| *next >= 0),
+                expired: None,
+            };
+            self.partitions.insert(partition, position);
+        }
+    }
+
+    /// Notes a seek to the beginning or the end, which has dropped the prefetched records.
+    pub(super) fn repeat_reset(&mut self, partition: &TopicPartition, target: Offset) {
+        if let Some(position) = self.partitions.get_mut(partition) {
+            (position.next, position.native, position.expired) = (target, NativePosition::Unreliable, None);
+        }
+    }
+
+    pub(super) fn note_expired(&mut self, partition: &TopicPartition, mut offsets: Range<i64>) {
+        if let Some(position) = self.partitions.get_mut(partition) {
+            if let Some(earlier) = position
+                .expired
+                .take()
+                .filter(|earlier| earlier.end == offsets.start)
+            {
+                offsets.start = earlier.start;
+            }
+            position.expired = Some(offsets);
+        }
     }
 
     pub(super) fn partitions(&self) -> impl Iterator<Item = &TopicPartition> {
@@ -74,15 +101,25 @@ impl Positions {
     /// Notes that librdkafka has moved past records that could not be read.
     pub(super) fn mark_all_unreliable(&mut self) {
         for position in self.partitions.values_mut() {
-            position.native = NativePosition::Unreliable;
+            (position.native, position.read_end) = (NativePosition::Unreliable, None);
         }
     }
 
-    /// Returns the next offset to read, if no record lies between it and librdkafka's position.
-    pub(super) fn reliable(&self, partition: &TopicPartition) -> Option<i64> {
+    /// Returns the offsets after the last record read that hold no record to read. `native` is librdkafka's position.
+    pub(super) fn passed(&self, partition: &TopicPartition, native: Option<i64>) -> Option<Range<i64>> {
         let position = self.partitions.get(partition)?;
-        let is_reliable = matches!(position.native, NativePosition::Reliable | NativePosition::Paused);
-        position.next.to_raw().filter(|next| is_reliable && *next >= 0)
+        let start = position.read_end?;
+        let reached = native.unwrap_or(start).max(start);
+        // Prefetched records can lie before the expired offsets, unless a repeated reset has dropped them.
+        let was_repeated = !matches!(position.next, Offset::Offset(_));
+        let end = match &position.expired {
+            Some(expired) if start < expired.end && (reached >= expired.start || was_repeated) => {
+                reached.max(expired.end)
+            }
+            _ if matches!(position.native, NativePosition::Reliable | NativePosition::Paused) => reached,
+            _ => start,
+        };
+        (start < end).then_some(start..end)
     }
 
     pub(super) fn remove(&mut self, is_revoked: impl Fn(&TopicPartition) -> bool) {
@@ -149,16 +186,66 @@ impl Positions {
 
     fn end_run(&mut self) {
         let Some(run) = self.run.take() else { return };
-        let Some(Position { next, native }) = self.partitions.get_mut(&run.partition) else {
+        let Some(Position {
+            next,
+            native,
+            read_end,
+            expired,
+        }) = self.partitions.get_mut(&run.partition)
+        else {
             return;
         };
         // Records that were prefetched before a reset end at its offset.
         if !matches!(*native, NativePosition::Reset(at) if run.next <= at) {
             *native = NativePosition::Reliable;
         }
+        *read_end = Some(run.next);
+        expired.take_if(|expired| run.next > expired.start);
         let before = std::mem::replace(next, Offset::Offset(run.next));
         if matches!(before, Offset::Offset(expected) if run.first < expected) {
+            *expired = None;
             self.rewound.push(run.partition);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn expired_offsets_are_passed_only_after_the_prefetched_records() {
+        let partition = TopicPartition {
+            topic: "t".into(),
+            partition: 0,
+        };
+        let mut positions = Positions::default();
+        positions.set([(partition.clone(), Offset::Offset(3))]);
+        positions.set_native(&partition, NativePosition::Reset(5));
+        assert_eq!(
+            positions.passed(&partition, Some(5)),
+            None,
+            "the log may have been replaced"
+        );
+        positions.note_expired(&partition, 5..8);
+        positions.note_expired(&partition, 8..9);
+        for (native, expected) in [
+            (None, None),
+            (Some(4), None),
+            (Some(5), Some(3..9)),
+            (Some(10), Some(3..10)),
+        ] {
+            assert_eq!(positions.passed(&partition, native), expected, "{native:?}");
+        }
+        positions.repeat_reset(&partition, Offset::Beginning);
+        assert_eq!(
+            positions.passed(&partition, None),
+            None,
+            "the dropped records are not reported yet"
+        );
+        positions.note_expired(&partition, 4..9);
+        assert_eq!(positions.passed(&partition, None), Some(3..9));
+        positions.mark_all_unreliable();
+        assert_eq!(positions.passed(&partition, Some(12)), None);
     }
 }

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use rdkafka::Offset;
 use rdkafka::consumer::Consumer as _;
-use rdkafka_sys as sys;
 
 use super::{BatchConsumer, TopicPartition, blocking, partitions};
 use crate::context;
@@ -49,14 +48,7 @@ impl BatchConsumer {
 
     /// Returns the cluster's ID from the last metadata response. It is empty if there is none.
     pub fn cluster_id(&self) -> String {
-        let rk = self.inner.client().native_ptr();
-        // SAFETY: the client is alive. With a timeout of 0 the call does not block.
-        let raw = unsafe { sys::rd_kafka_clusterid(rk, 0) };
-        // SAFETY: null or a C string.
-        let id = unsafe { native::text(raw) }.into_owned();
-        // SAFETY: the string is ours, and has been copied.
-        unsafe { sys::rd_kafka_mem_free(rk, raw.cast()) };
-        id
+        native::cluster_id(self.inner.client())
     }
 
     /// Returns the end offsets of these partitions, or `None` if the request fails or times out.

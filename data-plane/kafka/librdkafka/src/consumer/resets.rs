@@ -6,14 +6,19 @@
 
 use std::time::Duration;
 
-use rdkafka::TopicPartitionList;
 use rdkafka::consumer::Consumer as _;
+use rdkafka::{Offset, TopicPartitionList};
 
 use super::partitions::native_positions;
 use super::positions::NativePosition;
 use super::{BatchConsumer, TopicPartition};
 
 impl BatchConsumer {
+    /// Whether `auto.offset.reset` is `latest`.
+    pub fn resets_to_end(&self, partition: &TopicPartition) -> bool {
+        matches!(self.reset.offset_of(partition), Ok(Offset::End))
+    }
+
     /// Notes that librdkafka has applied `auto.offset.reset`, because the offset `at` was not in the log.
     pub(super) fn note_reset(&mut self, partition: &TopicPartition, at: i64) {
         self.record_reset(partition, at);
@@ -68,7 +73,6 @@ impl BatchConsumer {
         if let Err(error) = added.and_then(|()| self.inner.seek_partitions(list, Duration::ZERO)) {
             tracing::warn!(%error, "could not seek after an offset reset");
         }
-        self.positions.set([(partition.clone(), target)]);
-        self.positions.set_native(partition, NativePosition::Unreliable);
+        self.positions.repeat_reset(partition, target);
     }
 }

@@ -44,6 +44,18 @@ pub struct TopicDescription {
 /// The topics that exist and may be described, by name.
 pub type TopicDescriptions = HashMap<String, TopicDescription>;
 
+/// Returns the cluster's ID from the last metadata response. It is empty if there is none.
+pub fn cluster_id<C: ClientContext>(client: &Client<C>) -> String {
+    let rk = client.native_ptr();
+    // SAFETY: the client is alive. With a timeout of 0 the call does not block.
+    let raw = unsafe { sys::rd_kafka_clusterid(rk, 0) };
+    // SAFETY: null or a C string.
+    let id = unsafe { text(raw) }.into_owned();
+    // SAFETY: the string is ours, and has been copied.
+    unsafe { sys::rd_kafka_mem_free(rk, raw.cast()) };
+    id
+}
+
 /// Describes one topic, or returns `None` if no broker responds. Blocks the thread.
 pub fn describe_topic<C: ClientContext>(
     client: &Client<C>,

@@ -132,6 +132,13 @@ impl Assignment {
             .collect()
     }
 
+    /// Returns the committed offsets of these partitions. After a seek there is none until the sink confirms one.
+    pub(super) fn committed(&self, partitions: &[TopicPartition]) -> TopicPartitionOffsets {
+        let committed =
+            |partition: &TopicPartition| Some((partition.clone(), self.0.get(partition)?.committed?));
+        partitions.iter().filter_map(committed).collect()
+    }
+
     /// Returns the offsets in `written`, from `pre_commit`, that may be committed. Drops those that are for unassigned
     /// partitions, exceed `delivered`, or are already committed. No offset is beyond a failed record.
     pub(super) fn committable(

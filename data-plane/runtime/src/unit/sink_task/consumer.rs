@@ -5,7 +5,10 @@ use std::time::Duration;
 
 use towpath_connect::sink::{ConsumerGroup, SinkRequests};
 use towpath_connect::{ConnectorError, Finding, Result, TopicPartition, TopicPartitionOffsets};
-use towpath_kafka_api::{BatchLimit, ClientError, ConsumedRecord, ConsumerEvent, GroupConsumer, LostRecords};
+use towpath_kafka_api::{
+    AssignedTopic, BatchLimit, ClientError, ConsumedRecord, ConsumerEvent, GroupConsumer, LostRecords,
+    SinkPosition,
+};
 use tracing::debug;
 
 use super::assignment::Assignment;
@@ -201,8 +204,20 @@ impl Consumer {
         }
     }
 
-    pub(super) fn commits_before_markers(&self) -> TopicPartitionOffsets {
-        self.client.commits_before_markers()
+    pub(super) fn outdated_commits(&self) -> TopicPartitionOffsets {
+        self.assignment.committed(&self.client.outdated_commits())
+    }
+
+    pub(super) fn assigned_topic(&self, topic: &str) -> Option<AssignedTopic> {
+        self.client.assigned_topic(topic)
+    }
+
+    pub(super) async fn final_positions(&mut self) -> Vec<(TopicPartition, SinkPosition)> {
+        self.client.final_positions().await
+    }
+
+    pub(super) fn restore_position(&mut self, partition: &TopicPartition, position: &SinkPosition) {
+        self.client.restore_position(partition, position);
     }
 
     pub(super) async fn commit(&mut self, offsets: &TopicPartitionOffsets, timeout: Duration) -> Result<()> {

@@ -1,15 +1,19 @@
 //! Gathers a sink task's findings between polls: those of the plugin, missing topics, lost records, and a backlog that
 //! the task does not read.
 
+use std::time::Duration;
+
 use tokio::time::Instant;
-use towpath_connect::TopicPartitionOffsets;
-use towpath_kafka_api::{LossCause, LostRecords};
-use tracing::warn;
 
 use super::SinkLoop;
 use crate::diagnostics::{FINDINGS_INTERVAL, NO_PROGRESS_AFTER, NoProgress};
 
+/// How long a run waits for a task's first assignment, in which it finds losses. A surplus task may never get one.
+const ASSIGNMENT_WAIT: Duration = Duration::from_secs(15);
+
 pub(super) struct HealthCheck {
+    /// `None` after the first assignment.
+    pub(super) awaits_assignment_until: Option<Instant>,
     due_at: Instant,
     /// The number of records read at the last check.
     read: u64,
@@ -20,6 +24,7 @@ pub(super) struct HealthCheck {
 impl HealthCheck {
     pub(super) fn new() -> Self {
         Self {
+            awaits_assignment_until: Some(Instant::now() + ASSIGNMENT_WAIT),
             due_at: Instant::now(),
             read: 0,
             idle: None,
@@ -49,53 +54,21 @@ impl HealthCheck {
 }
 
 impl SinkLoop {
-    /// Reports the losses that the consumer has found, and returns whether there were any.
-    pub(super) fn collect_losses(&mut self) -> bool {
-        let losses = self.consumer.take_lost_records();
-        let has_losses = !losses.is_empty();
-        for lost in losses {
-            self.report_loss(lost);
-        }
-        has_losses
-    }
-
-    /// Reports all known losses now, including those that the plugin has found.
-    pub(super) fn collect_gaps(&mut self) {
-        self.collect_losses();
-        self.context.history.set_plugin_findings(self.task.findings());
-    }
-
-    /// Reports the task's stored offsets in deleted topics. Kafka deletes the group's offsets with a topic, so a partition
-    /// in `committed` has since had a task that reported its loss, if there was one.
-    pub(super) fn report_recreated(&self, committed: &TopicPartitionOffsets) {
-        for (partition, offset) in self.task.requests.take_recreated() {
-            if !committed.contains_key(&partition) {
-                self.report_loss(LostRecords {
-                    topic_id: self.task.requests.topic_id(&partition.topic),
-                    partition,
-                    offsets: offset..offset,
-                    cause: LossCause::TopicDeleted,
-                });
-            }
-        }
-    }
-
-    fn report_loss(&self, lost: LostRecords) {
-        warn!(topic = %lost.partition.topic, partition = lost.partition.partition, offset = lost.offsets.start, "{lost}");
-        self.context.history.record_loss(lost);
-    }
-
     pub(super) fn check_health(&mut self) {
         self.collect_losses();
         let (history, consumer, now) = (&self.context.history, &self.consumer, Instant::now());
+        let is_joining = self
+            .health
+            .awaits_assignment_until
+            .is_some_and(|until| now < until);
         history
             .catch_up
-            .set_checking_losses(consumer.may_have_lost_records());
+            .set_checking_losses(is_joining || consumer.may_have_lost_records());
         if now < self.health.due_at {
             return;
         }
         self.health.due_at = now + FINDINGS_INTERVAL;
-        history.set_plugin_findings(self.task.findings());
+        self.collect_plugin_findings();
         history.set_missing_topics(consumer.missing_input());
         if consumer.is_paused_by_user || consumer.is_blocked() || self.batch.is_waiting() {
             self.health.restart_idle_period();

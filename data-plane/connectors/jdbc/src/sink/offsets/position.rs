@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use towpath_connect::sink::TopicChange;
+
 use super::table::{Row, UNWRITTEN};
 use crate::table::TableId;
 
@@ -19,6 +21,8 @@ pub(super) enum Stored {
 #[derive(Debug, Default)]
 pub(super) struct Position {
     pub(super) topic_id: Option<String>,
+    /// Whether an offset from another Kafka cluster is used, as in a mirror with the same offsets.
+    pub(super) follows_mirror: bool,
     /// What the target has to hold before the task's next record.
     pub(super) expected: Stored,
     /// The offset of the first record that the target received, or 0 if this task did not write that one.
@@ -32,12 +36,18 @@ pub(super) struct Position {
 }
 
 impl Position {
+    pub(super) fn topic_change(&self, row: &Row) -> Option<TopicChange> {
+        TopicChange::between(row.topic_id.as_deref()?, self.topic_id.as_deref()?)
+    }
+
     pub(super) fn stored(&self, row: Option<&Row>) -> Stored {
         let Some(row) = row else {
             return Stored::Nothing;
         };
-        match (&row.topic_id, &self.topic_id) {
-            (Some(stored), Some(current)) if stored != current => Stored::DeletedTopic(row.next.max(0)),
+        match self.topic_change(row) {
+            Some(change) if change == TopicChange::Recreated || !self.follows_mirror => {
+                Stored::DeletedTopic(row.next.max(0))
+            }
             _ if row.next == UNWRITTEN => Stored::Nothing,
             _ => Stored::UpTo(row.next),
         }
