@@ -7,6 +7,7 @@ mod connector;
 mod format;
 mod keys;
 mod naming;
+mod overwrites;
 mod projection;
 mod rotation;
 mod settings;

@@ -72,6 +72,13 @@ impl Naming {
         }
     }
 
+    pub(crate) fn has_time(&self) -> bool {
+        match &self.scheme {
+            Scheme::Confluent(partitioner) => partitioner.timestamps().is_some(),
+            Scheme::Aiven(template) => template.has_time(),
+        }
+    }
+
     /// Returns the name of the record's object, and the timestamp that time-based rotation uses for the record.
     pub(crate) fn place(&mut self, record: &SinkRecord, now: i64) -> Result<(Name, i64)> {
         match &mut self.scheme {

@@ -14,6 +14,7 @@ use towpath_connect::{
 use crate::batch::{Batch, Existing, Group};
 use crate::format::Tombstones;
 use crate::keys::Flavour;
+use crate::overwrites::Overwrites;
 use crate::settings::{Settings, Values};
 
 /// Rows beyond this total spill to temporary files, regardless of the number of partitions and objects.
@@ -39,6 +40,7 @@ pub(crate) struct StorageSinkTask {
 struct Running {
     context: SinkTaskContext,
     settings: Settings,
+    overwrites: Overwrites,
     open: BTreeMap<TopicPartition, Batch>,
     closed: VecDeque<(TopicPartition, Batch)>,
     /// Partitions that are past any replay: they have started a batch that is not in the bucket, so lookups can stop.
@@ -80,9 +82,12 @@ impl StorageSinkTask {
 #[async_trait]
 impl SinkTask for StorageSinkTask {
     async fn start(&mut self, context: SinkTaskContext, config: &ConfigMap) -> Result<()> {
+        let values = Values::parse(self.flavour, config)?;
+        let settings = Settings::parse(&values)?;
         self.running = Some(Running {
             context,
-            settings: Settings::parse(&Values::parse(self.flavour, config)?)?,
+            overwrites: Overwrites::new(&values, &settings.naming),
+            settings,
             open: BTreeMap::new(),
             closed: VecDeque::new(),
             caught_up: BTreeSet::new(),
@@ -100,7 +105,11 @@ impl SinkTask for StorageSinkTask {
     }
 
     async fn open(&mut self, partitions: &[TopicPartition]) -> Result<()> {
-        self.running().assigned.extend_from_slice(partitions);
+        let task = self.running();
+        task.assigned.extend_from_slice(partitions);
+        for partition in partitions {
+            task.overwrites.open(&task.context, partition);
+        }
         Ok(())
     }
 
@@ -135,15 +144,15 @@ impl SinkTask for StorageSinkTask {
                 *offset = first.min(*offset);
             }
         }
+        for (partition, _) in done.iter().filter(|(_, offset)| **offset > 0) {
+            task.overwrites.note_stored(&task.context, partition);
+        }
         Ok(done)
     }
 
     fn findings(&self) -> Vec<Finding> {
-        Vec::from_iter(
-            self.running
-                .as_ref()
-                .and_then(|task| task.settings.bucket.finding()),
-        )
+        let findings = |task: &Running| [task.settings.bucket.finding(), task.overwrites.finding()];
+        self.running.iter().flat_map(findings).flatten().collect()
     }
 
     async fn close(&mut self, partitions: &[TopicPartition]) {

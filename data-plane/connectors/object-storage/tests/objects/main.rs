@@ -5,6 +5,7 @@
 mod configuration;
 mod formats;
 mod harness;
+mod overwrites;
 mod partitioning;
 mod relay;
 mod replay;
