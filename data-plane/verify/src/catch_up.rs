@@ -28,7 +28,7 @@ impl Session<'_> {
         Ok(ends)
     }
 
-    fn await_sink(&self, mut ends: TopicPartitionOffsets) -> Outcome<()> {
+    pub(crate) fn await_sink(&self, mut ends: TopicPartitionOffsets) -> Outcome<()> {
         let mut stalled = (OffsetRanges::new(), Some(Instant::now()));
         wait(self.context, Side::Sink, || {
             let mut backlog = between(&self.context.host.sink_offsets()?, &ends);

@@ -76,8 +76,12 @@ fn verify(context: &Context<'_>) -> Outcome<()> {
 fn compare(context: &Context<'_>, again: Option<&Tables>, budget: &mut DeleteBudget) -> Outcome<Tables> {
     let progress = context.progress;
     progress.begin("examining the tables");
-    let mut session = Session::open(context, again)?;
-    let start = session.catch_up(View::Target)?;
+    let (mut session, start) = Session::open_caught_up(context, again)?;
+    for table in again.into_iter().flat_map(Tables::values) {
+        let note = "it was repaired and then compared again, because the repair could not be confirmed by key; the counts \
+                    are those of the second comparison";
+        progress.note(*table, note);
+    }
     session.source.await_visibility()?;
 
     progress.begin("reading the tables, topics and targets");

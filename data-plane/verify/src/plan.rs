@@ -98,6 +98,10 @@ pub(crate) struct Plan {
     pub(crate) targets: BTreeMap<Arc<str>, Place>,
     /// The captured tables that the request does not name, or that cannot be compared.
     pub(crate) others: Vec<String>,
+    /// All requested tables, including those that cannot be compared.
+    pub(crate) examined: Tables,
+    /// The topics of the tables whose targets cannot be compared.
+    pub(crate) unfit_topics: BTreeSet<Arc<str>>,
 }
 
 impl Plan {
@@ -115,6 +119,15 @@ impl Plan {
                  and the database user's privileges"
             )));
         }
+        for (_, index) in again
+            .into_iter()
+            .flatten()
+            .filter(|(name, _)| !known.contains(name))
+        {
+            context
+                .progress
+                .abandon(*index, "the source no longer captures it".to_owned());
+        }
         let mut plan = Self::default();
         for name in captured {
             let index = match again {
@@ -130,16 +143,26 @@ impl Plan {
                 plan.others.push(name);
                 continue;
             };
-            match context.isolate(&[index], prober.probe(&name))? {
+            plan.examined.insert(name.clone(), index);
+            match context.isolate(&[index], prober.probe_noting(&name, &mut plan.unfit_topics))? {
                 Some(routes) => plan.add(context, index, name, routes),
                 None => plan.others.push(name),
             }
         }
         if named.is_empty() && again.is_none() {
             for (name, reason) in prober.source.hidden_tables()? {
-                context
-                    .progress
-                    .abandon(context.progress.add_table(&name), reason);
+                // Grants on single tables are a way to choose tables, so others that may not even exist are no gap.
+                let sibling = name.strip_suffix('*').and_then(|database| {
+                    plan.examined
+                        .iter()
+                        .find(|(table, _)| table.starts_with(database))
+                });
+                match sibling {
+                    Some((_, index)) => context.progress.note(*index, &reason),
+                    None => context
+                        .progress
+                        .abandon(context.progress.add_table(&name), reason),
+                }
             }
         }
         Ok(plan)

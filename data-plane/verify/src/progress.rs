@@ -71,14 +71,11 @@ impl Progress {
         ledger.tables.len() - 1
     }
 
-    /// Forgets what was found about an abandoned table, which is compared again.
+    /// Forgets what was found about a table, which is examined again.
     pub(crate) fn restart(&self, table: usize) {
-        let note = "it was repaired and then compared again, because the repair could not be confirmed by key; the counts \
-                    are those of the second comparison";
         self.update(table, |table| {
             *table = TableProgress {
                 name: std::mem::take(&mut table.name),
-                notes: vec![note.to_owned()],
                 ..TableProgress::default()
             };
         });

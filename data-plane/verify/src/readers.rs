@@ -30,7 +30,22 @@ impl<'a> Source<'a> {
     }
 
     pub(crate) fn hidden_tables(&mut self) -> Outcome<Vec<(String, String)>> {
-        self.context.call(Side::Source, self.reader.hidden_tables())
+        let hidden = self
+            .context
+            .call(Side::Source, self.reader.hidden_tables(&[], None))?;
+        if !hidden.iter().any(|(name, _)| name.ends_with(".*")) {
+            return Ok(hidden);
+        }
+        let (host, all) = (
+            self.context.host,
+            towpath_kafka_api::Subscription::Pattern(".*".to_owned()),
+        );
+        let partitions = host.topic_reader()?.partitions(&all)?;
+        let mut topics = Vec::from_iter(partitions.iter().map(|partition| partition.topic.to_string()));
+        topics.dedup();
+        let offset = host.source_offset(&self.reader.partition())?;
+        self.context
+            .call(Side::Source, self.reader.hidden_tables(&topics, offset.as_ref()))
     }
 
     pub(crate) fn doubts(&self, table: &str) -> Vec<Doubt> {

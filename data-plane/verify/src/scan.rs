@@ -84,7 +84,7 @@ fn joined<T>(thread: ScopedJoinHandle<'_, T>) -> T {
 
 fn read_topics(context: &Context<'_>, plan: &Plan, ends: &TopicPartitionOffsets) -> Outcome<History> {
     let (topics, mut view) = (
-        Topics::open(context, plan)?,
+        Topics::open(context, plan.tables_by_topic.keys())?,
         TopicView::new(context, Origin::Topic)?,
     );
     let (mut records, mut truncations) = (Spill::new(context)?, BTreeMap::new());

@@ -1,7 +1,10 @@
 //! The readers and the plan that the steps of a verification use in turn, on its main thread.
 
+use towpath_connect::TopicPartitionOffsets;
+
 use crate::Tables;
-use crate::context::{Context, Outcome};
+use crate::context::{Context, Outcome, Stop};
+use crate::effect::View;
 use crate::plan::{Plan, Prober};
 use crate::readers::{Source, Target};
 use crate::render::Predictor;
@@ -18,7 +21,53 @@ pub(crate) struct Session<'a> {
 }
 
 impl<'a> Session<'a> {
-    pub(crate) fn open(context: &'a Context<'a>, again: Option<&Tables>) -> Outcome<Self> {
+    /// Returns the result of [`Self::catch_up`] too. The sink's backlog may create or alter targets, so the tables are
+    /// examined once more if a target did not fit, or has changed during the wait.
+    pub(crate) fn open_caught_up(
+        context: &'a Context<'a>,
+        again: Option<&Tables>,
+    ) -> Outcome<(Self, TopicPartitionOffsets)> {
+        let mut session = Self::open(context, again)?;
+        let start = session.catch_up(View::Target)?;
+        if !session.await_unfit_targets()? && !session.has_changed_target()? {
+            return Ok((session, start));
+        }
+        let tables = std::mem::take(&mut session.plan.examined);
+        drop(session);
+        let mut session = Self::open(context, Some(&tables))?;
+        let start = session.catch_up(View::Target)?;
+        Ok((session, start))
+    }
+
+    /// Returns whether there are such targets, and the sink has caught up with them.
+    fn await_unfit_targets(&self) -> Outcome<bool> {
+        if self.plan.unfit_topics.is_empty() {
+            return Ok(false);
+        }
+        let ends = Topics::open(self.context, &self.plan.unfit_topics)?.ends()?;
+        match self.await_sink(ends) {
+            // The sink may be unable to write them. The other tables can still be compared.
+            Err(Stop::Inconclusive(_)) => Ok(false),
+            waited => waited.map(|()| true),
+        }
+    }
+
+    fn has_changed_target(&mut self) -> Outcome<bool> {
+        let Some(target) = &mut self.target else {
+            return Ok(false);
+        };
+        match self
+            .plan
+            .targets
+            .keys()
+            .try_for_each(|name| target.fetch(name, &[]).map(drop))
+        {
+            Err(Stop::Reader(_)) => Ok(true),
+            fetched => fetched.map(|()| false),
+        }
+    }
+
+    fn open(context: &'a Context<'a>, again: Option<&Tables>) -> Outcome<Self> {
         let (mut source, mut target) = (Source::open(context)?, Target::open(context)?);
         let mut predictor = Predictor::new(context, target.is_some())?;
         let mut prober = Prober {
@@ -33,7 +82,7 @@ impl<'a> Session<'a> {
             source,
             target,
             predictor,
-            topics: Topics::open(context, &plan)?,
+            topics: Topics::open(context, plan.tables_by_topic.keys())?,
             plan,
         })
     }

@@ -1,13 +1,13 @@
 //! Reads the topics between two sets of offsets, and notices changes that would make those offsets meaningless.
 
 use std::ops::ControlFlow;
+use std::sync::Arc;
 use std::time::Instant;
 
 use towpath_connect::{TopicPartition, TopicPartitionOffsets};
 use towpath_kafka_api::{ConsumedRecord, Mark, OffsetRanges, Subscription, TopicReader};
 
 use crate::context::{Context, Outcome, Stop};
-use crate::plan::Plan;
 
 const BATCH_RECORDS: usize = 500;
 const BATCH_BYTES: usize = 4 << 20;
@@ -21,11 +21,14 @@ pub(crate) struct Topics<'a> {
 }
 
 impl<'a> Topics<'a> {
-    pub(crate) fn open(context: &'a Context<'a>, plan: &Plan) -> Outcome<Self> {
+    pub(crate) fn open<'n>(
+        context: &'a Context<'a>,
+        names: impl IntoIterator<Item = &'n Arc<str>>,
+    ) -> Outcome<Self> {
         Ok(Self {
             context,
             reader: context.host.topic_reader()?,
-            names: Subscription::Topics(plan.tables_by_topic.keys().map(ToString::to_string).collect()),
+            names: Subscription::Topics(names.into_iter().map(ToString::to_string).collect()),
             known_ends: TopicPartitionOffsets::new(),
         })
     }

@@ -1,6 +1,6 @@
 //! Sends a table's example events through the pipelines. What differs between them depends on more than the row.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use towpath_connect::verify::{SourceTable, TargetChange};
@@ -63,6 +63,11 @@ impl Prober<'_, '_> {
     /// # Errors
     /// `Stop::Reader` if the table cannot be compared.
     pub(crate) fn probe(&mut self, name: &str) -> Outcome<Routes> {
+        self.probe_noting(name, &mut BTreeSet::new())
+    }
+
+    /// Adds the table's topic to `unfit` if it is the target that cannot be compared.
+    pub(super) fn probe_noting(&mut self, name: &str, unfit: &mut BTreeSet<Arc<str>>) -> Outcome<Routes> {
         let described = self.source.describe(name)?;
         let first = described.writes.first().map(|event| &event.value);
         let mut routes = Routes {
@@ -90,7 +95,9 @@ impl Prober<'_, '_> {
                 routes.topic_name
             ));
         } else if self.target.is_some() {
-            self.probe_target(&examples, &mut routes)?;
+            self.probe_target(&examples, &mut routes).inspect_err(|_| {
+                unfit.insert(Arc::clone(&routes.topic_name));
+            })?;
         } else if !sink.is_empty() {
             let gap = format!("only the topic was compared, because the sink {sink} cannot read its target");
             routes.gaps.push(gap);

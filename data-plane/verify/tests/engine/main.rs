@@ -62,6 +62,8 @@ struct World {
     rejects_writes: bool,
     /// Whether the source task accepts the next repair, and then restarts.
     loses_repair: bool,
+    /// The number of records that the sink must apply before the target fits the table.
+    fits_after: usize,
     doubts: Vec<Doubt>,
 }
 
@@ -328,7 +330,9 @@ impl RowReader for Client {
 #[async_trait]
 impl TargetReader for Client {
     async fn changes(&mut self, records: &[SinkRecord]) -> Result<Vec<TargetChange>> {
+        let world = self.world.lock().unwrap();
         let changes = records.iter().map(|read| match change_in(&read.record) {
+            _ if world.applied < world.fits_after => TargetChange::Reject("it has another key".to_owned()),
             (id, Some(row)) => TargetChange::Write(NAME.into(), target_row((id, row))),
             (id, None) => TargetChange::Delete(NAME.into(), vec![format!("[{id}]")]),
         });

@@ -50,3 +50,13 @@ fn a_repair_that_a_task_restart_discards_is_sent_again() {
     (world.is_idle, world.loses_repair) = (true, true);
     assert_eq!(Client::new(world).verify(true).state, "EQUAL");
 }
+
+#[test]
+fn a_target_that_the_sinks_backlog_rebuilds_is_examined_after_the_wait() {
+    for (records, state) in [(1, "EQUAL"), (2, "INCONCLUSIVE")] {
+        let mut world = World::new(1);
+        world.write(50);
+        (world.is_idle, world.fits_after) = (true, world.applied + records);
+        assert_eq!(Client::new(world).verify(false).state, state);
+    }
+}
