@@ -48,7 +48,7 @@ use crate::writer::Writer;
 const MAX_LOOKUPS: usize = 100;
 /// How long `put` waits for earlier writes before it returns a retriable error, so that the task can be stopped.
 const FLUSH_WAIT: Duration = Duration::from_secs(2);
-/// How long the periodic check of the indexes may delay a batch.
+/// How long a check of the indexes may delay a batch.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 /// A fix in the source does not change the events that are already in the topic.
 const RECOVERY_ADVICE: &str = "Then move this connector's offset for the topic past the events from before that fix, and backfill the table";
@@ -152,6 +152,7 @@ struct Run<'r> {
 
 impl Events {
     pub(crate) fn new(settings: EventSettings, admin: Admin, context: &SinkTaskContext) -> Self {
+        context.keep_copy();
         let api = Api::new(admin);
         Self {
             truncates: settings.truncates,
@@ -166,6 +167,7 @@ impl Events {
 
     pub(crate) fn open(&mut self, partitions: &[TopicPartition]) {
         self.indexes.open(partitions);
+        self.check.make_due();
     }
 
     pub(crate) fn close(&mut self, partitions: &[TopicPartition]) {
@@ -196,6 +198,8 @@ impl Events {
     /// # Errors
     /// After a `Retriable` error, the next call continues where this one stopped.
     pub(crate) async fn put(&mut self, records: &[SinkRecord], output: &mut Output<'_>) -> Result<()> {
+        // The periodic check reports a failure.
+        let _unchecked = tokio::time::timeout(CHECK_TIMEOUT, self.indexes.check_before(records)).await;
         let mut done = 0;
         let outcome = self.apply(records, &mut done, output).await;
         if outcome.is_ok() {

@@ -10,6 +10,7 @@ mod deliver;
 mod document;
 mod events;
 mod flavour;
+mod identity;
 mod live;
 mod mapping;
 mod naming;
@@ -45,7 +46,10 @@ pub fn plugins() -> Vec<Plugin> {
             // Aiven's fork is an alias, because a second plugin would make `ElasticsearchSinkConnector` ambiguous.
             aliases: &[AIVEN_ELASTICSEARCH],
             version: VERSION,
-            config_def: config::keys::confluent,
+            config_def: || {
+                config::keys::confluent()
+                    .probe_claims_with(|config| Box::pin(identity::probe(Flavour::Confluent, config)))
+            },
             factory: PluginFactory::Sink(|| Box::new(ElasticsearchSinkConnector::new(Flavour::Confluent))),
         },
         Plugin {
@@ -56,7 +60,10 @@ pub fn plugins() -> Vec<Plugin> {
                 "OpensearchSink",
             ],
             version: VERSION,
-            config_def: config::keys::opensearch,
+            config_def: || {
+                config::keys::opensearch()
+                    .probe_claims_with(|config| Box::pin(identity::probe(Flavour::OpenSearch, config)))
+            },
             factory: PluginFactory::Sink(|| Box::new(ElasticsearchSinkConnector::new(Flavour::OpenSearch))),
         },
     ]

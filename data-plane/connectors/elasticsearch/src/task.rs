@@ -11,6 +11,7 @@ use towpath_connect::{
     ConfigMap, ConnectorError, ErrorKind, Finding, FindingKind, Result, Severity, SinkRecord, SinkTask,
     SinkTaskContext, TopicPartition, TopicPartitionOffsets,
 };
+use towpath_connector_kit::change_events::{may_seek_beginning, seek_beginning};
 use tracing::warn;
 
 use crate::admin::Admin;
@@ -54,6 +55,8 @@ struct Started {
     context: SinkTaskContext,
     /// Set with `change.events.unwrap`, and then used instead of `naming`, `documents` and `preparation`.
     events: Option<Events>,
+    /// Whether a partition without an offset must be read from its first record.
+    needs_beginning: bool,
     naming: Naming,
     documents: document::Writer,
     preparation: Preparation,
@@ -94,6 +97,8 @@ impl SinkTask for ElasticsearchSinkTask {
         let admin = Admin::new(Arc::clone(&client), &settings.connection);
         let events = |events| Events::new(events, admin.clone(), &context);
         self.started = Some(Started {
+            needs_beginning: settings.events.as_ref().is_some_and(|events| events.reloads)
+                && may_seek_beginning(config),
             events: settings.events.map(events),
             context,
             rejections: policy.rejections.clone(),
@@ -112,7 +117,14 @@ impl SinkTask for ElasticsearchSinkTask {
     }
 
     async fn open(&mut self, partitions: &[TopicPartition]) -> Result<()> {
-        if let Some(events) = &mut self.started()?.events {
+        let task = self.started()?;
+        // With a note, the group's offset has only expired, and the runtime knows what was read.
+        let mut new = partitions.to_vec();
+        new.retain(|partition| task.needs_beginning && task.context.target_note(partition).is_none());
+        if let Some(group) = task.context.consumer_group().filter(|_| !new.is_empty()) {
+            seek_beginning(&task.context, &new, &group.committed(&new).await?);
+        }
+        if let Some(events) = &mut task.events {
             events.open(partitions);
         }
         Ok(())

@@ -51,8 +51,8 @@ impl Reader {
         let admin = Admin::new(Arc::new(Client::new(&settings.connection)?), &settings.connection);
         Ok(Self {
             definitions: Definitions::new(admin.clone(), connector),
+            events: settings.events.map(|events| Preview::new(events, admin.clone())),
             admin,
-            events: settings.events.map(Preview::new),
             naming: settings.naming,
             targets: Targets::default(),
             routes_by_key: settings.documents.routing == Routing::Key,

@@ -1,12 +1,14 @@
 //! What sinks need to apply Debezium change events. An event states its operation explicitly; other records are writes,
 //! or deletes if they are tombstones.
 
+mod beginning;
 mod gaps;
 mod names;
 mod sources;
 
 use towpath_connect::{ConnectRecord, SchemaRef, Struct, Type, Value};
 
+pub use beginning::{may_seek_beginning, seek_beginning};
 pub use gaps::TopicGaps;
 pub use names::{SOURCE_PLACEHOLDERS, SourceTable, uses_source};
 pub use sources::{MERGED_TABLE_FIELD, Routing, Sources};

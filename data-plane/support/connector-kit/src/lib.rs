@@ -1,6 +1,7 @@
 //! Building blocks that Towpath's own plugins share. Unlike `towpath-connect`, this is not a stable API.
 
 pub mod change_events;
+mod destination;
 pub mod java_order;
 pub mod key;
 pub mod schema_names;
@@ -10,6 +11,7 @@ pub mod spelling;
 mod target_check;
 mod values;
 
+pub use destination::destination_claim;
 pub use setting_error::SettingError;
 pub use target_check::TargetCheck;
 pub use towpath_backoff::{Backoff, Jitter};

@@ -12,7 +12,7 @@ const REPORTED_FAILURES: u32 = 2;
 
 #[derive(Debug)]
 pub struct TargetCheck {
-    ended_at: Instant,
+    due_at: Instant,
     /// The number of consecutive failures, and the last error.
     failures: Option<(u32, String)>,
 }
@@ -20,7 +20,7 @@ pub struct TargetCheck {
 impl Default for TargetCheck {
     fn default() -> Self {
         Self {
-            ended_at: Instant::now(),
+            due_at: Instant::now() + INTERVAL,
             failures: None,
         }
     }
@@ -28,7 +28,12 @@ impl Default for TargetCheck {
 
 impl TargetCheck {
     pub fn is_due(&self) -> bool {
-        self.ended_at.elapsed() >= INTERVAL
+        Instant::now() >= self.due_at
+    }
+
+    /// Call this for a new assignment, because a scheduled run can be shorter than the interval.
+    pub fn make_due(&mut self) {
+        self.due_at = Instant::now();
     }
 
     pub fn record<E: std::error::Error + 'static>(&mut self, outcome: Result<(), E>) {
@@ -36,7 +41,7 @@ impl TargetCheck {
         self.failures = outcome
             .err()
             .map(|error| (earlier.saturating_add(1), Chain(&error).to_string()));
-        self.ended_at = Instant::now();
+        self.due_at = Instant::now() + INTERVAL;
     }
 
     pub fn finding(&self) -> Option<Finding> {

@@ -25,6 +25,9 @@ pub(super) struct Meta {
     pub(super) connector: String,
     /// When the newest task that wrote to the index was assigned its partitions. It fences earlier tasks.
     pub(super) assigned_at_ms: i64,
+    /// See [`Self::generation`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) generation: Option<i64>,
     /// The high bits of the newest document versions.
     pub(super) epoch: i64,
     /// The [`Layout::table`] of the first event.
@@ -43,6 +46,12 @@ pub(super) struct Meta {
 }
 
 impl Meta {
+    /// A time that advances when the sink recreates the index, so no backup has a later one. Older workers drop the
+    /// field, and any of their tasks may have recreated the index.
+    pub(super) fn generation(&self) -> i64 {
+        self.generation.unwrap_or(self.assigned_at_ms)
+    }
+
     /// Marks the fields that were mapped before `position`. If its record is redelivered, later fields exist too.
     pub(super) fn forget_fields(&mut self, position: Position) {
         let fields = self.fields.iter();

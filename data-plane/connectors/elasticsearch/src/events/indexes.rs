@@ -1,8 +1,9 @@
 //! Keeps each index in step with its source table: creates it, maps new columns, empties it, and recreates it when a
 //! column no longer fits. Every step can be repeated after a crash.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use serde_json::{Map as Object, Value as Json};
 use tokio::time::Instant;
@@ -29,6 +30,8 @@ const MS_PER_VERSION: u128 = 10;
 const MAX_VERSION_STEP: u8 = 100;
 /// How many indexes one request checks. Their names have to fit into a request line of 4 kB.
 const INDEXES_PER_CHECK: usize = 15;
+/// After this time without a write, an index is checked before the next one.
+const QUIET: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Admission {
@@ -43,8 +46,19 @@ struct Known {
     /// The number of writes in the index's epoch. `None` if this task did not start that epoch.
     writes: Option<i64>,
     last_write_at: Instant,
+    checked_at: Instant,
     /// The latest layout that needs no change to the index.
     current: Option<Arc<Layout>>,
+}
+
+impl Known {
+    fn take_due_check(&mut self) -> bool {
+        let is_due = self.last_write_at.max(self.checked_at).elapsed() >= QUIET;
+        if is_due {
+            self.checked_at = Instant::now();
+        }
+        is_due
+    }
 }
 
 #[derive(Debug)]
@@ -70,7 +84,7 @@ impl Indexes {
             api,
             connector: context.connector().to_owned(),
             context: context.clone(),
-            watch: Watch::default(),
+            watch: Watch::new(context),
             assigned_at_ms: towpath_clock::now_ms(),
             reloads: settings.reloads,
             routing: settings.routing,
@@ -85,12 +99,32 @@ impl Indexes {
         self.assigned_at_ms = towpath_clock::now_ms();
         // The previous owner of a partition may have changed its index, or written in a later epoch.
         self.known.clear();
-        self.watch.open(partitions);
+        if self.reloads {
+            self.watch.open(partitions);
+        }
     }
 
     /// Looks for watched indexes that were deleted or replaced. Cancel-safe.
     pub(super) async fn check(&mut self) -> Result<()> {
-        for expected in self.watch.expected().chunks(INDEXES_PER_CHECK) {
+        self.watch.load();
+        self.compare(self.watch.expected(|_| true)).await
+    }
+
+    /// Like [`Self::check`], for the quiet indexes that the records may go to. The search engine would guess the
+    /// mappings that a restored or deleted index lacks.
+    pub(super) async fn check_before(&mut self, records: &[SinkRecord]) -> Result<()> {
+        if !self.reloads {
+            return Ok(());
+        }
+        let runs = records.chunk_by(|one, next| one.original_topic() == next.original_topic());
+        let topics: HashSet<_> = runs.map(|run| run[0].original_topic()).collect();
+        let mut expected = self.watch.expected(|partition| topics.contains(&partition.topic));
+        expected.retain(|(name, _)| self.known.get_mut(name).is_some_and(Known::take_due_check));
+        self.compare(expected).await
+    }
+
+    async fn compare(&mut self, expected: Vec<(Arc<str>, String)>) -> Result<()> {
+        for expected in expected.chunks(INDEXES_PER_CHECK) {
             let names: Vec<&str> = expected.iter().map(|(name, _)| &**name).collect();
             let found = self.api.identities(&names).await?;
             for (name, identity) in expected {
@@ -104,7 +138,7 @@ impl Indexes {
 
     fn start_watching(&mut self, index: &Index, record: &SinkRecord) {
         if self.reloads {
-            self.watch.add(index, partition_of(record));
+            self.watch.add(index, &partition_of(record));
         }
     }
 
@@ -201,6 +235,7 @@ impl Indexes {
             index,
             writes,
             last_write_at: Instant::now(),
+            checked_at: Instant::now(),
             current: writes.map(|_| Arc::clone(layout)),
         };
         self.known.insert(Arc::clone(&layout.index), known);
@@ -288,6 +323,7 @@ impl Indexes {
 
     async fn recreate(&mut self, mut index: Index) -> Result<Index> {
         self.check_ownership(&index)?;
+        index.meta.generation = Some(towpath_clock::now_ms().max(index.meta.generation().saturating_add(1)));
         index.meta.assigned_at_ms = self.assigned_at_ms;
         let name = Arc::clone(&index.name);
         if !index.aliases.is_empty() {
@@ -303,6 +339,7 @@ impl Indexes {
     /// and the clock against tasks that overwrite each other's `_meta`.
     async fn save(&self, index: &mut Index, properties: &Object<String, Json>) -> Result<()> {
         index.meta.epoch = towpath_clock::now_ms().max(index.meta.epoch.saturating_add(1));
+        index.meta.generation = Some(index.meta.generation());
         if !self.is_fenced(index) {
             index.meta.assigned_at_ms = self.assigned_at_ms;
         }

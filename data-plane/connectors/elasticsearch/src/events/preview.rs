@@ -4,12 +4,14 @@ use std::sync::Arc;
 
 use serde_json::Value as Json;
 use towpath_connect::verify::{TargetChange, TargetRow};
-use towpath_connect::{ConnectorError, Result, SinkRecord, Struct};
+use towpath_connect::{Result, SinkRecord, Struct};
 use towpath_json::Text;
 
-use super::index::Index;
+use super::api::Api;
+use super::index::{Conflict, Index, Position};
 use super::layout::{Layout, Layouts};
 use super::{Change, Event, row};
+use crate::admin::Admin;
 use crate::config::events::EventSettings;
 use crate::verify::definitions::{Definitions, unverifiable_index};
 use crate::verify::{cells, rejection};
@@ -17,13 +19,27 @@ use crate::verify::{cells, rejection};
 #[derive(Debug)]
 pub(crate) struct Preview {
     truncates: bool,
+    reloads: bool,
+    api: Api,
     layouts: Layouts,
 }
 
+/// An index as a verification first found it.
+#[derive(Debug)]
+pub(crate) struct StoredIndex {
+    index: Index,
+    /// The latest layout with columns that fits the index.
+    fitting: Option<Arc<Layout>>,
+    /// Counted only for a layout that does not fit.
+    documents: Option<u64>,
+}
+
 impl Preview {
-    pub(crate) fn new(settings: EventSettings) -> Self {
+    pub(crate) fn new(settings: EventSettings, admin: Admin) -> Self {
         Self {
             truncates: settings.truncates,
+            reloads: settings.reloads,
+            api: Api::new(admin),
             layouts: Layouts::new(settings.index_format),
         }
     }
@@ -37,8 +53,23 @@ impl Preview {
     ) -> Result<TargetChange> {
         Ok(match Event::from_record(record, &mut self.layouts) {
             Ok(Event::Change(layout, row)) => {
-                let stored_key = definitions.check(&layout.index).await?;
-                document_change(record, &layout, row, stored_key).unwrap_or_else(|error| rejection(&error))
+                let mut key_order = layout.key_types.as_slice();
+                if let Some(stored) = definitions.check(&layout.index).await? {
+                    if let Some(reason) = stored.misfit(record, &layout, self.reloads) {
+                        // The sink adapts an empty index, so that has no wrong key or mapping.
+                        if stored.count(&self.api).await? > 0 {
+                            let fix = if self.reloads {
+                                "; backfill the table, which rebuilds the index"
+                            } else {
+                                ""
+                            };
+                            return Ok(TargetChange::Reject(reason + fix));
+                        }
+                    } else if !stored.index.meta.key.is_empty() {
+                        key_order = &stored.index.meta.key;
+                    }
+                }
+                document_change(record, &layout, row, key_order).unwrap_or_else(|error| rejection(&error))
             }
             Ok(Event::Truncation(layout)) if self.truncates => {
                 TargetChange::Truncate(Arc::clone(&layout.index))
@@ -49,38 +80,82 @@ impl Preview {
     }
 }
 
-/// Returns the key columns in the order of an index's document IDs. `response` is that to `GET /name`.
-///
-/// # Errors
-/// If the index belongs to another connector, whose documents would count as extra.
-pub(crate) fn key_order(name: &str, response: &Json, connector: Option<&str>) -> Result<Vec<String>> {
-    let index = Index::from_response(&Arc::from(name), response)?;
-    if connector.is_some_and(|connector| index.has_other_connector(connector)) {
-        let reason = format!("it belongs to connector \"{}\"", index.meta.connector);
-        return Err(unverifiable_index(name, &reason));
+impl StoredIndex {
+    /// Parses the response to `GET /name`.
+    ///
+    /// # Errors
+    /// If the index belongs to another connector, whose documents would count as extra.
+    pub(crate) fn from_response(name: &str, response: &Json, connector: Option<&str>) -> Result<Self> {
+        let index = Index::from_response(&Arc::from(name), response)?;
+        if connector.is_some_and(|connector| index.has_other_connector(connector)) {
+            let reason = format!("it belongs to connector \"{}\"", index.meta.connector);
+            return Err(unverifiable_index(name, &reason));
+        }
+        Ok(Self {
+            index,
+            fitting: None,
+            documents: None,
+        })
     }
-    Ok(index.meta.key)
+
+    /// Returns why the event needs another index. With `reloads`, the sink would remove all documents for it, so the
+    /// repair of one row would lose the others.
+    fn misfit(&mut self, record: &SinkRecord, layout: &Arc<Layout>, reloads: bool) -> Option<String> {
+        if self
+            .fitting
+            .as_ref()
+            .is_some_and(|fitting| Arc::ptr_eq(fitting, layout))
+        {
+            return None;
+        }
+        let (name, meta, own_key) = (&self.index.name, &self.index.meta, &layout.key_types);
+        let is_same_key =
+            meta.key.len() == own_key.len() && own_key.iter().all(|column| meta.key.contains(column));
+        if !meta.key.is_empty() && !is_same_key {
+            return Some(format!(
+                "the documents of index \"{name}\" have the key ({}), but the change event has ({})",
+                meta.key.join(", "),
+                own_key.join(", ")
+            ));
+        }
+        if !reloads || layout.columns.is_empty() {
+            return None;
+        }
+        let plan = self
+            .index
+            .plan(&meta.connector, layout, Position::from_record(record));
+        if let Err(Conflict::Field {
+            column,
+            mapped_for: Some(kind),
+        }) = plan
+        {
+            return Some(format!(
+                "field \"{}\" of index \"{name}\" is mapped for {}, but the column now has {}",
+                column.name,
+                kind.plural(),
+                column.form.kind().plural()
+            ));
+        }
+        self.fitting = Some(Arc::clone(layout));
+        None
+    }
+
+    async fn count(&mut self, api: &Api) -> Result<u64> {
+        let count = match self.documents {
+            Some(count) => count,
+            None => api.count(&self.index.name).await?,
+        };
+        Ok(*self.documents.insert(count))
+    }
 }
 
 fn document_change(
     record: &SinkRecord,
     layout: &Arc<Layout>,
     values: Option<&Struct>,
-    stored_key: &[String],
+    key_order: &[String],
 ) -> Result<TargetChange> {
-    let (index, own_key) = (Arc::clone(&layout.index), layout.key_types.as_slice());
-    let key_order = if stored_key.is_empty() {
-        own_key
-    } else {
-        stored_key
-    };
-    if key_order.len() != own_key.len() || !own_key.iter().all(|column| key_order.contains(column)) {
-        return Err(ConnectorError::data(format!(
-            "the documents of index \"{index}\" have the key ({}), but the change event has ({})",
-            key_order.join(", "),
-            own_key.join(", ")
-        )));
-    }
+    let index = Arc::clone(&layout.index);
     let change = Change::new(record, Arc::clone(layout), values, key_order)?;
     let key = vec![change.id];
     let Some(values) = values.map(Struct::values) else {

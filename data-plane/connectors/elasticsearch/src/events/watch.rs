@@ -1,96 +1,186 @@
-//! Notices that an index was deleted or restored after this task wrote to it. An index has no offsets to continue from, so
-//! the loss is reported. This module sends no requests.
+//! Notices that an index was deleted or restored after the connector wrote to it. An index has no offsets to continue from,
+//! so the loss is reported. The cluster keeps the watched indexes for later tasks. This module sends no requests.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use towpath_connect::{Finding, TopicPartition};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use towpath_connect::{Finding, SinkTaskContext, TopicPartition};
 use towpath_connector_kit::change_events::TopicGaps;
 use tracing::warn;
 
 use super::index::Index;
 
-#[derive(Debug, Default)]
+/// The size of a partition's note. Only the current task watches the indexes beyond it.
+const MAX_NOTE_BYTES: usize = 2_000;
+
+/// The indexes of one partition, by name. Later releases read its JSON.
+type Note = BTreeMap<String, Watched>;
+
+#[derive(Debug)]
 pub(super) struct Watch {
-    indexes: HashMap<Arc<str>, Watched>,
+    context: SinkTaskContext,
+    partitions: HashMap<TopicPartition, Note>,
     gaps: TopicGaps,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Watched {
     identity: String,
-    /// The index's `Meta::assigned_at_ms`.
-    assigned_at_ms: i64,
-    partition: TopicPartition,
-    /// A rebalance usually returns the partition, so the index is remembered meanwhile.
-    is_assigned: bool,
+    generation: i64,
+}
+
+impl Watched {
+    fn from_index(index: &Index) -> Self {
+        Self {
+            identity: index.identity.clone(),
+            generation: index.meta.generation(),
+        }
+    }
+
+    /// A task may have recreated the index, and crashed before its note was stored.
+    fn is_continued_by(&self, found: &Self) -> bool {
+        found.identity == self.identity || found.generation > self.generation
+    }
 }
 
 impl Watch {
-    pub(super) fn add(&mut self, index: &Index, partition: TopicPartition) {
-        let watched = Watched {
-            identity: index.identity.clone(),
-            assigned_at_ms: index.meta.assigned_at_ms,
-            partition,
-            is_assigned: true,
-        };
-        self.indexes.insert(Arc::clone(&index.name), watched);
+    pub(super) fn new(context: &SinkTaskContext) -> Self {
+        Self {
+            context: context.clone(),
+            partitions: HashMap::new(),
+            gaps: TopicGaps::default(),
+        }
+    }
+
+    pub(super) fn add(&mut self, index: &Index, partition: &TopicPartition) {
+        let note = self.partitions.entry(partition.clone()).or_default();
+        let watched = Watched::from_index(index);
+        if note.insert(index.name.to_string(), watched.clone()) != Some(watched) {
+            self.context.set_target_note(partition, encode(note));
+        }
     }
 
     /// Stops watching an index that the sink itself empties or deletes.
     pub(super) fn remove(&mut self, name: &str) {
-        self.indexes.remove(name);
+        for (partition, note) in &mut self.partitions {
+            if note.remove(name).is_some() {
+                self.context.set_target_note(partition, encode(note));
+            }
+        }
     }
 
     pub(super) fn open(&mut self, partitions: &[TopicPartition]) {
-        for watched in self.indexes.values_mut() {
-            watched.is_assigned |= partitions.contains(&watched.partition);
+        let empty = partitions
+            .iter()
+            .map(|partition| (partition.clone(), Note::new()));
+        self.partitions.extend(empty);
+        self.load();
+    }
+
+    /// Reads the notes of earlier tasks. They arrive after `open` if the cluster has no leader then.
+    pub(super) fn load(&mut self) {
+        for (partition, note) in self.partitions.iter_mut().filter(|(_, note)| note.is_empty()) {
+            let text = self.context.target_note(partition).unwrap_or_default();
+            *note = serde_json::from_str(&text).unwrap_or_default();
         }
     }
 
     pub(super) fn close(&mut self, partitions: &[TopicPartition]) {
-        for watched in self.indexes.values_mut() {
-            watched.is_assigned &= !partitions.contains(&watched.partition);
+        for partition in partitions {
+            self.partitions.remove(partition);
         }
     }
 
-    /// The name and [`Index::identity`] of each index to check.
-    pub(super) fn expected(&self) -> Vec<(Arc<str>, String)> {
-        let assigned = self.indexes.iter().filter(|(_, watched)| watched.is_assigned);
-        assigned
-            .map(|(name, watched)| (Arc::clone(name), watched.identity.clone()))
-            .collect()
+    /// The name and [`Index::identity`] of each index of the selected partitions.
+    pub(super) fn expected(&self, is_selected: impl Fn(&TopicPartition) -> bool) -> Vec<(Arc<str>, String)> {
+        let selected = self
+            .partitions
+            .iter()
+            .filter(|(partition, _)| is_selected(partition));
+        let mut expected: Vec<(Arc<str>, String)> = selected
+            .flat_map(|(_, note)| note)
+            .map(|(name, watched)| (name.as_str().into(), watched.identity.clone()))
+            .collect();
+        expected.sort_unstable();
+        expected.dedup();
+        expected
     }
 
-    /// Compares what the search engine has under a name with the index that the task wrote to.
+    /// Compares what the search engine has under a name with the index that was written, and watches it from now on.
     pub(super) fn observe(&mut self, name: &str, found: Option<&Index>) {
-        let Some(watched) = self.indexes.get_mut(name) else {
-            return;
-        };
-        match found {
-            // A later task may have recreated the index for a truncation.
-            Some(index)
-                if index.identity == watched.identity
-                    || index.meta.assigned_at_ms > watched.assigned_at_ms =>
-            {
-                watched.identity.clone_from(&index.identity);
-                watched.assigned_at_ms = index.meta.assigned_at_ms;
-            }
-            Some(_) | None => {
+        let found = found.map(Watched::from_index);
+        for (partition, note) in &mut self.partitions {
+            let Some(watched) = note.get(name).filter(|watched| Some(*watched) != found.as_ref()) else {
+                continue;
+            };
+            if !found.as_ref().is_some_and(|found| watched.is_continued_by(found)) {
                 warn!(
                     index = name,
                     "index was deleted, restored or replaced; it may lack documents"
                 );
                 let description =
                     format!("index \"{name}\" was deleted, restored or replaced, so it may lack documents");
-                self.gaps
-                    .add(&watched.partition.topic, description, &watched.identity);
-                self.remove(name);
+                self.gaps.add(&partition.topic, description, &watched.identity);
             }
+            match &found {
+                Some(found) => note.insert(name.to_owned(), found.clone()),
+                None => note.remove(name),
+            };
+            self.context.set_target_note(partition, encode(note));
         }
     }
 
     pub(super) fn finding(&self) -> Option<Finding> {
         self.gaps.finding("replaced-index", "")
+    }
+}
+
+fn encode(note: &Note) -> String {
+    let mut bytes = 0;
+    let fitting = note.iter().take_while(|entry| {
+        bytes += json!(entry).to_string().len();
+        bytes <= MAX_NOTE_BYTES
+    });
+    let fitting = BTreeMap::from_iter(fitting);
+    json!(fitting).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_note_accepts_only_its_index_or_one_that_a_task_recreated_later() {
+        let partitions = [TopicPartition {
+            topic: "t".into(),
+            partition: 0,
+        }];
+        for (uuid, meta, is_lost) in [
+            ("a", json!({ "generation": 5 }), false),
+            ("b", json!({ "generation": 6 }), false),
+            ("b", json!({ "generation": 5, "assigned_at_ms": 9 }), true),
+            // An older worker stores no generation.
+            ("b", json!({ "assigned_at_ms": 9 }), false),
+            ("b", json!({ "assigned_at_ms": 5 }), true),
+        ] {
+            let context = SinkTaskContext::new("search", 0);
+            context.set_target_note(
+                &partitions[0],
+                r#"{"t":{"identity":"a","generation":5}}"#.to_owned(),
+            );
+            let settings = json!({ "index": { "uuid": uuid } });
+            let response =
+                json!({ "t": { "settings": settings, "mappings": { "_meta": { "towpath": meta } } } });
+            let index = Index::from_response(&"t".into(), &response).unwrap();
+            // The second task does not report the loss again.
+            for is_reported in [is_lost, false] {
+                let mut watch = Watch::new(&context);
+                watch.open(&partitions);
+                watch.observe("t", Some(&index));
+                assert_eq!(watch.finding().is_some(), is_reported, "{response}");
+            }
+        }
     }
 }

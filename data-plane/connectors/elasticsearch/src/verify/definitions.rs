@@ -7,7 +7,7 @@ use serde_json::Value as Json;
 use towpath_connect::{ConnectorError, Result};
 
 use crate::admin::Admin;
-use crate::events::preview;
+use crate::events::preview::StoredIndex;
 use crate::requests;
 
 pub(super) const NO_SOURCE: &str = "it does not store the complete, original `_source`";
@@ -17,7 +17,7 @@ pub(crate) struct Definitions {
     admin: Admin,
     connector: Option<String>,
     /// The results of [`Self::read`].
-    known: HashMap<Arc<str>, Option<Vec<String>>>,
+    known: HashMap<Arc<str>, Option<StoredIndex>>,
 }
 
 impl Definitions {
@@ -31,34 +31,30 @@ impl Definitions {
 
     /// Call this before each batch, because the sink may have created an index since the last one.
     pub(super) fn forget_missing(&mut self) {
-        self.known.retain(|_, key_order| key_order.is_some());
+        self.known.retain(|_, index| index.is_some());
     }
 
-    /// Like [`Self::read`], but cached. A missing index has no key columns.
-    pub(crate) async fn check(&mut self, name: &Arc<str>) -> Result<&[String]> {
+    /// Like [`Self::read`], but cached.
+    pub(crate) async fn check(&mut self, name: &Arc<str>) -> Result<Option<&mut StoredIndex>> {
         if !self.known.contains_key(name) {
-            let key_order = self.read(name).await?;
-            self.known.insert(Arc::clone(name), key_order);
+            let index = self.read(name).await?;
+            self.known.insert(Arc::clone(name), index);
         }
-        Ok(self
-            .known
-            .get(name)
-            .and_then(Option::as_deref)
-            .unwrap_or_default())
+        Ok(self.known.get_mut(name).and_then(Option::as_mut))
     }
 
-    /// Returns the key columns that change events have recorded in the index, or `None` if it does not exist.
+    /// Returns `None` if the index does not exist.
     ///
     /// # Errors
     /// `Config` if the index cannot be compared.
-    pub(super) async fn read(&self, name: &str) -> Result<Option<Vec<String>>> {
+    pub(super) async fn read(&self, name: &str) -> Result<Option<StoredIndex>> {
         let Some(response) = requests::definition(&self.admin, name).await? else {
             return Ok(None);
         };
         if let Some(reason) = incomparable_reason(&response) {
             return Err(unverifiable_index(name, reason));
         }
-        preview::key_order(name, &response, self.connector.as_deref()).map(Some)
+        StoredIndex::from_response(name, &response, self.connector.as_deref()).map(Some)
     }
 }
 

@@ -163,7 +163,7 @@ pub(crate) const AIVEN: &str = "io.aiven.kafka.connect.opensearch.OpensearchSink
 /// A sink task and the offsets delivered to it.
 pub(crate) struct Sink {
     pub(crate) task: Box<dyn SinkTask>,
-    context: SinkTaskContext,
+    pub(crate) context: SinkTaskContext,
     pub(crate) delivered: TopicPartitionOffsets,
     /// How many times a batch was redelivered.
     pub(crate) retries: usize,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde_json::json;
-use towpath_connect::{Schema, Type, Value};
+use towpath_connect::{Schema, TopicPartition, Type, Value};
 
 use super::{
     RELOAD, SINGLE_SOURCE, Table, apply, assert_fails, config, create_index, debezium, decimal, definition,
@@ -25,6 +25,7 @@ on_both_engines![
     validation_warns_about_existing_indexes,
     aliases_survive_a_task_that_ends_during_a_type_change,
     index_that_another_client_replaces_is_a_gap,
+    index_that_is_deleted_during_a_stop_is_a_gap,
 ];
 
 async fn widened_columns_keep_their_index(search: Search) {
@@ -394,6 +395,8 @@ async fn validation_warns_about_existing_indexes(search: Search) {
         let is_expected =
             |text: &String| text.starts_with(key) && text.contains(index) && text.contains(part);
         assert!(warnings.iter().any(is_expected), "{part}: {warnings:?}");
+        search.request("DELETE", &format!("/{index}"), None).await;
+        assert_eq!(validate(index).await, (String::new(), vec![]));
     }
 }
 
@@ -458,4 +461,29 @@ async fn index_that_another_client_replaces_is_a_gap(search: Search) {
     sink.finish().await.unwrap();
     assert_eq!(search.ids().await, ["2"]);
     assert_eq!(sink.task.findings(), [finding]);
+}
+
+async fn index_that_is_deleted_during_a_stop_is_a_gap(search: Search) {
+    let table = Table::with_value(&search, text());
+    let events = log(0, [table.write(1, Value::Null), table.truncation()]);
+    let partitions = [TopicPartition {
+        topic: search.index.as_str().into(),
+        partition: 0,
+    }];
+    let mut sink = Sink::start(&config(&search, &[RELOAD])).await;
+    sink.put(&events[..1]).await.unwrap();
+    // The task recreates the index, and crashes before its next note is stored.
+    let note = sink.context.target_note(&partitions[0]).unwrap();
+    sink.put(&events[1..]).await.unwrap();
+
+    for gaps in [0, 1] {
+        let mut sink = Sink::start(&config(&search, &[RELOAD])).await;
+        sink.context.set_target_note(&partitions[0], note.clone());
+        sink.task.open(&partitions).await.unwrap();
+        sink.put(&[]).await.unwrap();
+        assert_eq!(sink.task.findings().len(), gaps);
+        search
+            .request("DELETE", &format!("/{}", search.index), None)
+            .await;
+    }
 }

@@ -9,7 +9,9 @@ use towpath_connect::error::Chain;
 use towpath_connect::verify::{TargetChange, TargetReader, TargetRow};
 use towpath_connect::{ConfigMap, Schema, SchemaBuilder, Struct, Type, Value};
 
-use super::{Table, UNCHANGED, apply, config, create_index, decimal, documents, integer, log, number, text};
+use super::{
+    RELOAD, Table, UNCHANGED, apply, config, create_index, decimal, documents, integer, log, number, text,
+};
 use crate::harness::{AIVEN, Search, Sink, connector, numbered, object, on_both_engines, record};
 
 on_both_engines![
@@ -21,6 +23,8 @@ on_both_engines![
     reader_reports_a_closed_index_as_an_error,
     reader_refuses_an_index_that_alters_documents,
     repair_overwrites_documents_that_were_edited_by_hand,
+    reader_rejects_an_outdated_index_until_it_is_empty_or_backfilled,
+    destination_is_the_same_at_another_address,
 ];
 
 type Rows = BTreeMap<String, Vec<(String, Option<Value>)>>;
@@ -285,4 +289,45 @@ async fn reader_refuses_a_sink_that_keeps_no_document_by_key() {
     let mut reader = reader(&search.config(&[("topic.key.ignore", search.index.as_str())])).await;
     let error = reader.changes(&numbered(&search.index, 0..1)).await.unwrap_err();
     assert!(error.to_string().contains("`topic.key.ignore`"), "{error}");
+}
+
+async fn reader_rejects_an_outdated_index_until_it_is_empty_or_backfilled(search: Search) {
+    let old = Table::with_value(&search, integer());
+    let retyped = Table::with_value(&search, text());
+    let renamed = Table::new(&search, 1, &[("code", integer()), ("v", text())]);
+    let change = async |table: &Table| {
+        let mut reader = reader(&config(&search, &[RELOAD])).await;
+        reader
+            .changes(&[table.write(1, "a".into())])
+            .await
+            .unwrap()
+            .remove(0)
+    };
+    apply(&search, &[RELOAD], &[old.write(1, Value::Null)]).await;
+    for table in [&retyped, &renamed] {
+        let change = change(table).await;
+        assert!(
+            matches!(&change, TargetChange::Reject(reason) if reason.contains("backfill the table")),
+            "{change:?}"
+        );
+    }
+
+    apply(&search, &[RELOAD], &[retyped.write(1, "a".into())]).await;
+    let stored = scan(&mut *reader(&config(&search, &[RELOAD])).await, &search.index).await;
+    assert_eq!(by_id([written(&change(&retyped).await)]), by_id(stored));
+
+    apply(&search, &[RELOAD], &[retyped.delete(1)]).await;
+    assert_eq!(written(&change(&renamed).await).key, ["1"]);
+}
+
+async fn destination_is_the_same_at_another_address(search: Search) {
+    let probe = (towpath_elasticsearch::plugins()[0].config_def)()
+        .claim_probe()
+        .unwrap();
+    let alias = search.url.replace("127.0.0.1", "localhost");
+    let own = probe(search.config(&[])).await.remove(0);
+    assert_eq!(
+        probe(search.config(&[("connection.url", alias.as_str())])).await,
+        [own]
+    );
 }
