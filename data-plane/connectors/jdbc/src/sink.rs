@@ -14,6 +14,7 @@ mod connector;
 mod ddl;
 mod debezium;
 mod evolution;
+mod identity;
 mod json;
 mod key_mark;
 mod layout;
@@ -23,6 +24,7 @@ mod new_columns;
 mod offsets;
 mod parking;
 mod plan;
+mod read_only;
 mod reading;
 mod retries;
 mod rounding;
@@ -50,7 +52,11 @@ pub(crate) fn plugins() -> Vec<Plugin> {
             // The other classes have the same short names. These aliases resolve them to Confluent's.
             aliases: &["JdbcSinkConnector", "JdbcSink"],
             version: env!("CARGO_PKG_VERSION"),
-            config_def: || sink_definition(Flavour::Confluent),
+            config_def: || {
+                sink_definition(Flavour::Confluent).probe_claims_with(|config| {
+                    Box::pin(identity::probe(SinkClass::Jdbc(Flavour::Confluent), config))
+                })
+            },
             factory: PluginFactory::Sink(|| {
                 Box::new(JdbcSinkConnector::new(SinkClass::Jdbc(Flavour::Confluent)))
             }),
@@ -59,7 +65,11 @@ pub(crate) fn plugins() -> Vec<Plugin> {
             class: "io.aiven.connect.jdbc.JdbcSinkConnector",
             aliases: &[],
             version: env!("CARGO_PKG_VERSION"),
-            config_def: || sink_definition(Flavour::Aiven),
+            config_def: || {
+                sink_definition(Flavour::Aiven).probe_claims_with(|config| {
+                    Box::pin(identity::probe(SinkClass::Jdbc(Flavour::Aiven), config))
+                })
+            },
             factory: PluginFactory::Sink(|| {
                 Box::new(JdbcSinkConnector::new(SinkClass::Jdbc(Flavour::Aiven)))
             }),
@@ -68,7 +78,10 @@ pub(crate) fn plugins() -> Vec<Plugin> {
             class: "io.debezium.connector.jdbc.JdbcSinkConnector",
             aliases: &[],
             version: env!("CARGO_PKG_VERSION"),
-            config_def: crate::keys::debezium::definition,
+            config_def: || {
+                crate::keys::debezium::definition()
+                    .probe_claims_with(|config| Box::pin(identity::probe(SinkClass::Debezium, config)))
+            },
             factory: PluginFactory::Sink(|| Box::new(JdbcSinkConnector::new(SinkClass::Debezium))),
         },
     ]

@@ -1,7 +1,7 @@
 //! Finds the new columns of change events whose values in existing rows the events do not tell.
 
 use towpath_connect::{ConnectRecord, Finding, Severity, SinkRecord, Value};
-use towpath_connector_kit::change_events::{self, TopicGaps};
+use towpath_connector_kit::change_events::{self, Operation, TopicGaps};
 
 use super::layout::{Field, Layout, Origin};
 use super::settings::SinkSettings;
@@ -54,6 +54,12 @@ impl NewColumns {
                 "table \"{table}\" has zero or empty text for the new columns {names} in its earlier rows"
             );
             self.doubts.add(topic, description, offset);
+        } else if !added.iter().any(|field| tables::lacks_initial_value(field)) {
+            let description = format!(
+                "table \"{table}\" has zero or empty text for the new columns {names} in its earlier rows, which is wrong if \
+                 the source computes their default, as for a `serial`; change events do not tell"
+            );
+            self.gaps.add(topic, description, offset);
         } else {
             let description = format!(
                 "table \"{table}\" may have wrong values for the new columns {names} in its earlier rows, because change events do not tell them"
@@ -87,8 +93,11 @@ fn may_be_computed(field: &Field, record: &ConnectRecord) -> bool {
         Value::Decimal(number) => number.unscaled().bits() == 0,
         other => other.as_integer() == Some(0),
     };
-    let row = change_events::from_record(record, true)
+    let change = change_events::from_record(record, true);
+    // A delete event has the default in place of each value that the log omits.
+    let row = change
         .row
+        .filter(|_| change.operation == Operation::Write)
         .and_then(Value::as_struct);
     let value = match field.origin {
         Origin::ValueField(index) => row.and_then(|row| row.values().get(index)),

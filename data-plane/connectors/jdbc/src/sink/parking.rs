@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use towpath_connect::{
     Finding, FindingKind, Severity, SinkRecord, SinkTaskContext, Topic, TopicPartition, TopicPartitionOffsets,
 };
-use towpath_connector_kit::Backoff;
+use towpath_connector_kit::{Backoff, Jitter};
 
 use super::offsets::partition_of;
 use crate::table::TableId;
@@ -57,13 +57,13 @@ impl Parking {
             tracing::warn!(%table, %topic, "table is locked by another session; its topic waits while the others continue");
             Parked {
                 table: table.clone(),
-                backoff: Backoff::new(FIRST_PAUSE, MAX_PAUSE),
+                backoff: Backoff::new(FIRST_PAUSE, MAX_PAUSE).with_jitter(Jitter::None),
                 retry_at: None,
                 records: Vec::new(),
             }
         });
         parked.table.clone_from(table);
-        parked.retry_at = Some(Instant::now() + parked.backoff.next_wait());
+        parked.retry_at = Some(Instant::now() + aligned(parked.backoff.next_wait(), towpath_clock::now_ms()));
     }
 
     /// Retries the topic that has been due the longest. Only one is tried per batch, because each may wait again.
@@ -145,5 +145,25 @@ impl Parking {
             let fix = "end the transactions that use the table, even if they only read it; the task retries";
             Finding::new(FindingKind::NoProgress, Severity::Degraded, message, fix)
         })
+    }
+}
+
+/// Returns the pause until the clock is at a multiple of `period`, but at least a quarter of that. All tasks thus retry
+/// together, instead of blocking the table's readers one after the other.
+fn aligned(period: Duration, now_ms: i64) -> Duration {
+    let period = i64::try_from(period.as_millis()).unwrap_or(i64::MAX);
+    let least = period / 4;
+    Duration::from_millis((least + (-now_ms - least).rem_euclid(period)).unsigned_abs())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tasks_that_time_out_at_different_times_retry_together() {
+        for (now_ms, pause_ms) in [(81_200, 6_800), (82_500, 5_500), (86_000, 2_000), (87_000, 9_000)] {
+            assert_eq!(aligned(MAX_PAUSE, now_ms), Duration::from_millis(pause_ms));
+        }
     }
 }

@@ -14,6 +14,7 @@ use towpath_connect::{
     TopicPartitionOffsets,
 };
 use towpath_connector_kit::TargetCheck;
+use towpath_connector_kit::change_events::may_seek_beginning;
 
 use super::locks;
 use super::offsets::{self, Offsets};
@@ -44,9 +45,11 @@ struct Started {
     offsets: Option<Offsets>,
     /// Whether the positions were compared with the database during this attempt at a batch.
     are_positions_confirmed: bool,
+    /// Whether a partition without any offset must be read from its first record.
+    needs_beginning: bool,
     check: TargetCheck,
-    /// Whether the last periodic check found a difference that the task has not acted on.
-    does_target_differ: bool,
+    /// Whether the next periodic check acts on a difference, because it follows a sighting or an assignment.
+    acts_on_difference: bool,
     parking: Parking,
     rounded: RoundedColumns,
     /// Whether the last `put` returned an error.
@@ -81,11 +84,20 @@ impl SinkTask for JdbcSinkTask {
         if settings.offsets_table.is_some() {
             context.use_own_offsets();
         }
+        // Any sink may receive change events, but only these settings show that before the first one.
+        if settings.deletes
+            || settings.events.evolves
+            || settings.events.reloads
+            || matches!(self.class, SinkClass::Debezium)
+        {
+            context.keep_copy();
+        }
         self.started = Some(Started {
             offsets: Offsets::new(&settings, &context)?,
             are_positions_confirmed: false,
+            needs_beginning: settings.events.reloads && may_seek_beginning(config),
             check: TargetCheck::default(),
-            does_target_differ: false,
+            acts_on_difference: false,
             parking: Parking::new(context.clone()),
             rounded: RoundedColumns::default(),
             is_waiting: false,
@@ -106,6 +118,9 @@ impl SinkTask for JdbcSinkTask {
     async fn open(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         let task = self.started()?;
         task.plans.sources.add_partitions(partitions);
+        // A run may end before a second check.
+        task.check.make_due();
+        task.acts_on_difference = true;
         task.find_positions(partitions).await
     }
 
@@ -264,8 +279,13 @@ impl Started {
         if !self.has_connected && !error.is_transient_at_start() && error.remedy() == Remedy::Reconnect {
             return ConnectorError::external(attempt).with_source(error);
         }
+        if error.is_read_only() {
+            self.store = None;
+            self.context.timeout(self.settings.retry_backoff);
+            return super::read_only::wait_error(&attempt);
+        }
         if matches!(error, DbError::Statement(_)) {
-            // Reconnect, because this server may have become a read-only replica.
+            // Reconnect, because the address may lead to another server by now.
             self.store = None;
         }
         if matches!(

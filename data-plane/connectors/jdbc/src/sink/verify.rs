@@ -45,6 +45,8 @@ struct Reader<S: TargetSession> {
     /// The bindings of the targets in `plans`, by [`address`]. Each keeps its target alive, so no address is reused.
     bindings: HashMap<usize, Arc<Binding<S::Type>>>,
     tables: HashMap<String, ComparedTable<S>>,
+    /// The `tables` that the current batch has added.
+    newly_described: Vec<String>,
 }
 
 /// A connection that is reopened when needed.
@@ -81,7 +83,7 @@ impl<S: TargetSession> TargetReader for Reader<S> {
     }
 
     async fn changes(&mut self, records: &[SinkRecord]) -> Result<Vec<TargetChange>> {
-        let changes = self.map_records(records).await;
+        let changes = self.map_for_current_tables(records).await;
         self.finish(changes, "could not map records to the sink's tables")
             .await
     }
@@ -134,6 +136,7 @@ impl<S: TargetSession> Reader<S> {
             plans: Plans::default(),
             bindings: HashMap::default(),
             tables: HashMap::default(),
+            newly_described: Vec::new(),
         });
         Ok(reader)
     }
@@ -161,6 +164,31 @@ impl<S: TargetSession> Reader<S> {
             Some(keys) => table.fetch(session, keys).await,
             None => table.scan(session).await,
         }
+    }
+
+    /// The sink alters a table only for a row, so the copy of an empty table can have an outdated key or type. If the
+    /// first records do not fit such a table, it is compared like one that does not exist yet.
+    async fn map_for_current_tables(&mut self, records: &[SinkRecord]) -> Result<Vec<TargetChange>, DbError> {
+        let changes = self.map_records(records).await;
+        let described = std::mem::take(&mut self.newly_described);
+        let is_rejected = match &changes {
+            Ok(changes) => changes
+                .iter()
+                .any(|change| matches!(change, TargetChange::Reject(_))),
+            Err(error) => matches!(error, DbError::Setting(_)),
+        };
+        if !is_rejected || !self.settings.events.evolves || described.is_empty() {
+            return changes;
+        }
+        let session = self.link.session(&self.settings).await?;
+        for name in described {
+            if let Some(table) = self.tables.get_mut(&name) {
+                table.ignore_if_empty(session).await?;
+            }
+        }
+        self.plans.forget();
+        self.bindings.clear();
+        self.map_records(records).await
     }
 
     async fn map_records(&mut self, records: &[SinkRecord]) -> Result<Vec<TargetChange>, DbError> {
@@ -228,7 +256,10 @@ impl<S: TargetSession> Reader<S> {
         }
         let table = match self.tables.entry(id.to_string()) {
             Entry::Occupied(entry) => entry.into_mut(),
-            Entry::Vacant(entry) => entry.insert(ComparedTable::describe(session, id.clone()).await?),
+            Entry::Vacant(entry) => {
+                self.newly_described.push(id.to_string());
+                entry.insert(ComparedTable::describe(session, id.clone()).await?)
+            }
         };
         table.has_exact_text = self.has_exact_text;
         let (rows, keys) = (

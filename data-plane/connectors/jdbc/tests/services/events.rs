@@ -15,12 +15,13 @@ use crate::sinks::{CONFLUENT, Sink, UPSERT};
 pub(crate) const EVOLVE: (&str, &str) = ("change.events.evolve", "true");
 const OFFSETS: (&str, &str) = ("offsets.table", "offsets");
 /// The settings of `kcctl replicate`, except for the table name.
-pub(crate) const EXACT: [(&str, &str); 5] = [
+pub(crate) const EXACT: [(&str, &str); 6] = [
     EVOLVE,
     ("change.events.single.source", "true"),
     ("change.events.source.types", "true"),
     ("change.events.reload", "true"),
     OFFSETS,
+    ("consumer.override.auto.offset.reset", "earliest"),
 ];
 
 static NEXT_OFFSET: AtomicI64 = AtomicI64::new(0);

@@ -25,6 +25,7 @@ mod sink_changes;
 mod sink_configurations;
 mod sink_copies;
 mod sink_debezium;
+mod sink_dropped_tables;
 mod sink_errors;
 mod sink_events;
 mod sink_evolution;

@@ -87,3 +87,26 @@ async fn non_integer_incrementing_column_fails_the_task() {
         }
     }
 }
+
+#[tokio::test]
+async fn limit_in_a_subquery_is_reported_and_the_advised_suffix_reads_all_rows() {
+    let db = Sqlite::create();
+    db.run(&format!("{TABLE}; {ROWS}"));
+    let start = async |entries: &[(&str, &str)]| {
+        let mode = [("mode", "incrementing"), ("incrementing.column.name", "id")];
+        Pipeline::start(&config(&db.url(), &[&mode[..], entries].concat())).await
+    };
+    let pipeline = start(&[("query", "SELECT * FROM (SELECT * FROM orders LIMIT 2) o")]).await;
+    let finding = pipeline.events.findings.lock().unwrap().remove(0);
+    pipeline.stop().await;
+
+    let advised = finding.fix.split('`').nth(1).unwrap();
+    let mut pipeline = start(&[
+        ("query", "SELECT * FROM (SELECT * FROM orders) o"),
+        (advised, "LIMIT 2"),
+    ])
+    .await;
+    assert_eq!(ids(&pipeline.take(4).await), [1, 2, 3, 4]);
+    assert_eq!(*pipeline.events.findings.lock().unwrap(), []);
+    pipeline.stop().await;
+}

@@ -465,6 +465,37 @@ fn assert_messages(found: &[String], expected: &[[&str; 2]]) {
     assert!(matches && found.len() == expected.len(), "{found:#?}");
 }
 
+/// Applies the fixes for the tables of the next test. `unchecked` is the URL with the advised parameter.
+async fn follow_validation_advice(db: &AnyDatabase, unchecked: &str) {
+    assert_eq!(
+        validate(unchecked, "parent,child").await,
+        (Vec::new(), Vec::new())
+    );
+    let source = SourceTable::new(["v", "twice"].map(|name| (name, Schema::optional(Type::Int32))));
+    let events = [1, 2].map(|id| source.event("c", id, &[Value::Int32(7), Value::Int32(9)]));
+    let entries = [("connection.url", unchecked), ("table.name.format", "child")];
+    start(db, &entries).await.put(&events).await;
+    assert_eq!(
+        db.texts("SELECT concat(id) FROM child ORDER BY 1").await,
+        ["1", "2"]
+    );
+
+    db.run(match db {
+        AnyDatabase::Postgres(_) => "ALTER TABLE child DROP CONSTRAINT link; \
+            ALTER TABLE used ALTER twice DROP EXPRESSION, DROP CONSTRAINT extra, DISABLE TRIGGER audit",
+        _ => "ALTER TABLE child DROP FOREIGN KEY link; ALTER TABLE used MODIFY twice int, DROP INDEX extra; DROP TRIGGER audit",
+    })
+    .await;
+    db.run("CREATE INDEX extra ON used (v); DELETE FROM used").await;
+    assert_eq!(validate(&db.url(), "parent,used").await, (Vec::new(), Vec::new()));
+    start(db, &[("table.name.format", "used")])
+        .await
+        .put(&events)
+        .await;
+    db.run("INSERT INTO used VALUES (3, 7, 9)").await;
+    assert_eq!(db.texts("SELECT concat(v, twice) FROM used").await, ["79"; 3]);
+}
+
 #[tokio::test]
 async fn validation_reports_what_keeps_existing_tables_from_being_exact_copies() {
     for db in servers().await {
@@ -506,10 +537,7 @@ async fn validation_reports_what_keeps_existing_tables_from_being_exact_copies()
                 ["topics: table \"used\"", "\"audit\""],
             ],
         );
-        assert_eq!(
-            validate(&unchecked, "parent,child").await,
-            (Vec::new(), Vec::new())
-        );
+        follow_validation_advice(&db, &unchecked).await;
 
         let reader = match &db {
             AnyDatabase::Postgres(db) => {

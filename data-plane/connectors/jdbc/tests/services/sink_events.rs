@@ -88,6 +88,22 @@ async fn column_that_the_user_defined_rounds_with_a_finding() {
             rows(&db, "id, price, right(concat(at), 6)").await,
             ["1 1.23 00.123", "2 1.23 00.123"]
         );
+
+        // The other fix: widen the columns, restart the task and backfill the table.
+        db.run(match db {
+            AnyDatabase::Postgres(_) => {
+                "ALTER TABLE t ALTER price TYPE decimal(6,3), ALTER at TYPE timestamp(6)"
+            }
+            _ => "ALTER TABLE t MODIFY price decimal(6,3), MODIFY at timestamp(6) NULL",
+        })
+        .await;
+        let mut sink = start(&db, &[]).await;
+        sink.put(&[event(1), event(2)].concat()).await;
+        assert_eq!(sink.task.findings(), []);
+        assert_eq!(
+            rows(&db, "price, right(concat(at), 6)").await,
+            ["1.234 123456"; 2]
+        );
     }
 }
 

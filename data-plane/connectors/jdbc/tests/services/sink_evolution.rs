@@ -369,6 +369,10 @@ async fn added_serial_column_is_a_gap_but_a_constant_default_is_not() {
     sink.put(&event("number", 0, "r", 1, 1)).await;
     assert_eq!(rows(&db, "id, number").await, ["1 1", "2 2"]);
     assert_eq!(sink.task.findings(), [finding]);
+
+    // The zero in a delete event only stands in for a value that the log omits.
+    sink.put(&event("ticket", 0, "d", 2, 0)).await;
+    assert!(sink.task.findings()[0].message.contains("\"ticket\""));
 }
 
 #[tokio::test]

@@ -159,3 +159,28 @@ async fn alter_offsets_updates_the_offsets_table() {
         .await;
     assert_eq!(left.as_deref(), Some("other"));
 }
+
+#[tokio::test]
+async fn read_only_database_is_awaited_without_using_up_the_retries() {
+    let db = Postgres::create().await;
+    let read_only = |value| {
+        format!(
+            "ALTER DATABASE {} SET default_transaction_read_only = {value}",
+            db.name
+        )
+    };
+    let admin = db.as_user("postgres").await;
+    db.run("CREATE TABLE t (id int PRIMARY KEY, name text)").await;
+    admin.run(&read_only("on")).await;
+    let mut sink = Sink::start(&db.url(), &[("max.retries", "0")]).await;
+    let records = sink.rows("t", &names(), &[name(1, "a")]);
+    let error = sink.put_once(&records).await.unwrap_err();
+    assert!(
+        error.kind() == ErrorKind::Retriable && error.to_string().contains("read-only"),
+        "{error}"
+    );
+
+    admin.run(&read_only("off")).await;
+    sink.put_once(&records).await.unwrap();
+    assert_eq!(db.text("SELECT name FROM t").await.unwrap(), "a");
+}

@@ -9,7 +9,7 @@ use towpath_connect::verify::{RowKey, TargetChange, TargetReader, TargetRow};
 use towpath_connect::{ConfigMap, Result, Schema, SchemaBuilder, SinkRecord, Type, Value};
 
 use crate::databases::{AnyDatabase, MariaDb, Postgres};
-use crate::events::{SourceTable, decimal, semantic, servers, start, structure};
+use crate::events::{EVOLVE, SourceTable, decimal, semantic, servers, start, structure};
 use crate::sinks::{self, AIVEN, CONFLUENT, DEBEZIUM, Sink, UPSERT, connector};
 
 /// The cells of each key that are not null. Decimals have no trailing zeros, because their scale may differ.
@@ -392,4 +392,47 @@ async fn target_reader_reports_a_rounded_change_event_until_the_advised_setting_
         .unwrap();
     assert_equal(reader.as_mut(), &events).await;
     assert_eq!(reader.rounded_columns("t"), []);
+}
+
+#[tokio::test]
+async fn target_reader_compares_an_outdated_table_only_while_it_is_empty() {
+    let renamed = SourceTable::with_columns([("code", Schema::required(Type::Int32))]).event("r", 1, &[]);
+    let retyped = SourceTable::new([("v", Schema::optional(Type::String))]).event("r", 1, &["x".into()]);
+    for db in servers().await {
+        db.run("CREATE TABLE t (id int PRIMARY KEY, v int)").await;
+        for event in [&renamed, &retyped].map(std::slice::from_ref) {
+            let entries = [&UPSERT[..], &[EVOLVE]].concat();
+            let mut reader = open(CONFLUENT, &db, &entries).await.unwrap();
+            assert_eq!(expected(&mut *reader, event).await.len(), 1);
+            assert_eq!(scanned(&mut *reader).await, Rows::new());
+
+            db.run("INSERT INTO t VALUES (1, 1)").await;
+            assert!(reader.fetch("t", &[]).await.is_err());
+            let changes = open(CONFLUENT, &db, &entries).await.unwrap().changes(event).await;
+            assert!(
+                matches!(changes.as_deref(), Err(_) | Ok([TargetChange::Reject(_)])),
+                "{changes:?}"
+            );
+            db.run("DELETE FROM t").await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn destination_is_the_same_at_another_address_but_not_in_another_database() {
+    let probe = (sinks::plugin(CONFLUENT).config_def)().claim_probe().unwrap();
+    let identify = async |url: &str| {
+        probe([("connection.url", url)].into_iter().collect())
+            .await
+            .remove(0)
+    };
+    for (db, other) in servers().await.into_iter().zip(servers().await) {
+        let alias = db
+            .url()
+            .replace("127.0.0.1", "localhost")
+            .replace("jdbc:mysql:", "jdbc:mariadb:");
+        let own = identify(&db.url()).await;
+        assert_eq!(identify(&alias).await, own);
+        assert_ne!(identify(&other.url()).await, own);
+    }
 }

@@ -278,3 +278,32 @@ async fn failed_search_for_unread_rows_is_a_finding_and_is_not_repeated_with_eac
         pipeline.stop().await;
     }
 }
+
+#[tokio::test]
+async fn advised_time_zone_and_query_leave_no_unread_rows() {
+    let db = Postgres::create().await;
+    db.run(
+        "CREATE TABLE t (id int, at timestamp); \
+         INSERT INTO t VALUES (1, '2024-01-01'), (2, now() AT TIME ZONE 'Asia/Tokyo' - interval '1 minute'), (3, NULL)",
+    )
+    .await;
+    let mut entries = vec![TIMESTAMP[0], TIMESTAMP[1], ("validate.non.null", "false")];
+    let mut pipeline = Pipeline::start(&config(&db.url(), &entries)).await;
+    assert_eq!(ids(&pipeline.take(1).await), [1]);
+    let reported = async {
+        while pipeline.tasks[0].findings().len() < 2 {
+            pipeline.poll().await.unwrap();
+        }
+    };
+    tokio::time::timeout(DEADLINE, reported).await.unwrap();
+    let finding = pipeline.tasks[0].findings().remove(0);
+    pipeline.stop().await;
+
+    let keys = finding.fix.split('`').skip(1).step_by(2);
+    entries.extend(keys.zip(["Asia/Tokyo", "SELECT * FROM t WHERE at IS NOT NULL"]));
+    let mut pipeline = Pipeline::start(&config(&db.url(), &entries)).await;
+    assert_eq!(ids(&pipeline.take(2).await), [1, 2]);
+    assert!(pipeline.idle().await.is_empty());
+    assert_eq!(pipeline.tasks[0].findings(), []);
+    pipeline.stop().await;
+}

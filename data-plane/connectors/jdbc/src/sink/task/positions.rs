@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use towpath_connect::{ConnectorError, Result, TopicPartition, TopicPartitionOffsets};
+use towpath_connector_kit::change_events::seek_beginning;
 
 use super::Started;
 use crate::error::{DbError, Remedy};
 use crate::sink::offsets::Offsets;
+use crate::sink::read_only;
 use crate::sink::source_types::SourceTypes;
 use crate::sink::store::Store;
 use crate::sink::writer::BatchError;
@@ -24,6 +26,9 @@ impl Started {
             Some(group) => group.committed(partitions).await?,
             None => TopicPartitionOffsets::new(),
         };
+        if self.needs_beginning {
+            seek_beginning(&self.context, partitions, &committed);
+        }
         loop {
             let (was_connected, attempt) = (self.store.is_some(), "could not load the stored offsets");
             let mut store = match self.connect().await {
@@ -42,6 +47,7 @@ impl Started {
                 }
                 // The connection may have been closed while idle.
                 Err(error) if error.remedy() == Remedy::Reconnect && was_connected => {}
+                Err(error) if error.is_read_only() => return Err(read_only::wait_error(attempt)),
                 Err(error) => return Err(error.during("could not read the table that `offsets.table` names")),
             }
         }
@@ -110,8 +116,8 @@ impl Started {
         };
         self.store = Some(store);
         // Act on the second sighting, so that a short restore or a table swap can finish first.
-        let did_differ = std::mem::replace(&mut self.does_target_differ, differs);
-        if did_differ && std::mem::take(&mut self.does_target_differ) {
+        let acts = std::mem::replace(&mut self.acts_on_difference, differs);
+        if acts && std::mem::take(&mut self.acts_on_difference) {
             let moved = offsets.adopt(&survey);
             self.start_over(&moved);
         }

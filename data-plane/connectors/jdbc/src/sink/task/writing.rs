@@ -170,6 +170,9 @@ impl Started {
         record: &SinkRecord,
     ) -> Result<Arc<Plan>, BatchError> {
         self.confirm_positions(store).await?;
+        if let Some(offsets) = &mut self.offsets {
+            offsets.check_unwatched(store, &self.settings, record).await?;
+        }
         match self
             .plans
             .add(record, store, &mut self.tables, &self.settings)

@@ -17,7 +17,7 @@ use crate::sink::cell::Kind;
 use crate::sink::layout::{Field, Layout};
 use crate::sink::settings::SinkSettings;
 use crate::sink::store::{Coupling, Fallback, TableColumn, TableFacts, Target, TargetColumn, UniqueKey};
-use crate::sink::tables::Wanted;
+use crate::sink::tables::{Wanted, has_rows};
 use crate::table::TableId;
 
 /// The size at which a page of a scan is cut off. Pages aim for half of it, because the rows beyond it are read twice.
@@ -29,8 +29,9 @@ const KEYS_PER_QUERY: usize = 200;
 
 pub(super) struct ComparedTable<S: TargetSession> {
     id: TableId,
-    /// The description from the first use. `None` if the table did not exist.
+    /// The description from the first use. `None` if the table did not exist, or is ignored.
     facts: Option<TableFacts>,
+    is_ignored: bool,
     unique_keys: Vec<UniqueKey>,
     /// The key's columns, in the order of the first record's key. Empty until there is such a record.
     key: Vec<String>,
@@ -59,9 +60,14 @@ impl<S: TargetSession> ComparedTable<S> {
     pub(super) async fn describe(session: &mut S, id: TableId) -> Result<Self, DbError> {
         let facts = session.store().describe(&id).await?;
         let unique_keys = session.unique_keys(&id).await?;
-        Ok(Self {
+        Ok(Self::new(id, facts, unique_keys))
+    }
+
+    fn new(id: TableId, facts: Option<TableFacts>, unique_keys: Vec<UniqueKey>) -> Self {
+        Self {
             id,
             facts,
+            is_ignored: false,
             unique_keys,
             key: Vec::new(),
             index_order: Vec::new(),
@@ -71,7 +77,16 @@ impl<S: TargetSession> ComparedTable<S> {
             rounded: BTreeSet::new(),
             has_exact_text: false,
             scan: None,
-        })
+        }
+    }
+
+    /// Treats the table as if it did not exist, for as long as it has no rows.
+    pub(super) async fn ignore_if_empty(&mut self, session: &mut S) -> Result<(), DbError> {
+        if self.facts.is_some() && !has_rows(session.store(), S::DATABASE, &self.id).await? {
+            *self = Self::new(self.id.clone(), None, Vec::new());
+            self.is_ignored = true;
+        }
+        Ok(())
     }
 
     /// Binds a layout as the sink does. Each field without a column gets one that has no type.
@@ -116,7 +131,7 @@ impl<S: TargetSession> ComparedTable<S> {
             self.index_order = index_order(&self.unique_keys, &key).ok_or_else(|| {
                 DbError::Setting(format!(
                     "table \"{}\" has no primary key or unique index on exactly ({}), the key of its records; create \
-                     one, or correct `pk.fields`",
+                     one. If the source's key has changed and the sink follows it, backfill the table instead",
                     self.id,
                     key.join(", ")
                 ))
@@ -232,6 +247,7 @@ impl<S: TargetSession> ComparedTable<S> {
             (Some(before), Some(after)) => {
                 before.columns == after.columns && index_order(&current.unique_keys, &self.key).is_some()
             }
+            (None, Some(_)) if self.is_ignored => !has_rows(session.store(), S::DATABASE, &self.id).await?,
             (before, after) => before.is_none() && after.is_none(),
         };
         if is_unchanged {
