@@ -21,7 +21,7 @@ use towpath_wire::v1::worker_request::Request;
 use towpath_wire::{features, v1};
 
 use super::messages::{stored_counts, stored_tables, wire_request};
-use super::requirements::{able_workers, check_scheduled_sink, check_sole_writer};
+use super::requirements::{able_workers, check_aliases, check_scheduled_sink, check_sole_writer};
 use super::{Progress, RUNNING, propose};
 use crate::error::ApiError;
 use crate::health::truncated;
@@ -341,8 +341,16 @@ impl Follower {
                 .ok_or("the worker did not name the table's topic and target; repair again")?
                 .tables;
             let sink = request.sink.as_deref();
-            self.store
+            let namesakes = self
+                .store
                 .read_local(|state| check_sole_writer(state, source, sink, &tables, &repair.table))?;
+            check_aliases(
+                &*self.store,
+                &self.directory,
+                sink.unwrap_or_default(),
+                &namesakes,
+            )
+            .await?;
         }
         repair.connector = self.source.to_string();
         let worker = self.task_workers(self.source.as_str()).pop_first();

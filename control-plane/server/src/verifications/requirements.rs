@@ -1,5 +1,6 @@
 //! What a verification requires of its request, its connectors and its worker.
 
+mod aliases;
 mod writers;
 
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use towpath_types::debezium::native_connector;
 use towpath_types::{ConnectorKind, TargetState};
 use towpath_wire::features;
 
+pub(super) use self::aliases::check_aliases;
 pub(super) use self::writers::check_sole_writer;
 use crate::error::ApiError;
 use crate::sessions::{Directory, LiveSession};

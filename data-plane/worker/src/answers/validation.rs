@@ -67,9 +67,9 @@ impl Answering {
                 .warnings
                 .extend(topics::check(&self.environment, &resolved.config, &list, remaining).await);
         }
-        let claims = self
-            .claims(&resolved.config, validation.infos.error_count == 0)
-            .await;
+        // A sink's server is identified only when a repair needs that.
+        let may_connect = validation.infos.error_count == 0 && validation.kind == PluginKind::Source;
+        let claims = self.claims(&resolved.config, may_connect).await;
         Answer::Validated(v1::ValidationAnswer {
             config_infos_json: serde_json::to_string(&validation.infos).expect("the answer has a JSON form"),
             error_count: i32::try_from(validation.infos.error_count).unwrap_or(i32::MAX),

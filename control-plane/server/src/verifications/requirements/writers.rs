@@ -1,8 +1,8 @@
 //! Finds other writers of a verified table's topic or target, whose rows a repair would delete as extra.
 //!
 //! It reads only configurations and active topics, so that it also covers stopped and Java sinks, and needs no other
-//! connector's credentials. What it cannot evaluate, such as a custom router, may give any name. Different host names and
-//! references count as different servers, or unrelated sinks would block each other's repairs.
+//! connector's credentials. What it cannot evaluate, such as a custom router, may give any name. `aliases` decides about the
+//! sinks with other addresses.
 
 use std::collections::BTreeSet;
 
@@ -12,6 +12,8 @@ use towpath_types::debezium::topics::without_hash;
 use towpath_types::{ConnectorConfig, ConnectorKind, TargetState};
 use towpath_wire::v1::TableVerification;
 
+const CONSEQUENCE: &str = "which count as extra, so none was deleted; delete the stale rows yourself, or remove that \
+                           connector if its rows are not needed";
 /// Stands for unknown text in a name.
 const ANY: &str = "*";
 /// The keys of the JDBC and search sinks that name a target, by precedence.
@@ -38,6 +40,30 @@ struct Destination {
     container: Option<String>,
 }
 
+/// A sink that may write a table or index with the target's name, at another address.
+#[derive(Debug, PartialEq, Eq)]
+pub(in crate::verifications) struct Namesake {
+    pub(super) sink: String,
+    pub(super) target: String,
+    /// Those of the target, and of the other sink's table.
+    pub(super) containers: [Container; 2],
+}
+
+/// The schema or MySQL database in the name of a table.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Container {
+    Default,
+    /// In lower case.
+    Named(String),
+    Unknown,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Overlap {
+    SameAddress,
+    OtherAddress([Container; 2]),
+}
+
 /// `tables` are those of the verification, and `name` is the one whose extra keys are to be deleted. The error names no
 /// other connector, because the caller may not be allowed to view it.
 pub(in crate::verifications) fn check_sole_writer(
@@ -46,7 +72,8 @@ pub(in crate::verifications) fn check_sole_writer(
     sink: Option<&str>,
     tables: &[TableVerification],
     name: &str,
-) -> Result<(), String> {
+) -> Result<Vec<Namesake>, String> {
+    let mut namesakes = Vec::new();
     let table = tables.iter().find(|table| table.table == name);
     let (TableVerification { topic, target, .. }, own) = table
         .zip(state.connector(source))
@@ -63,28 +90,37 @@ pub(in crate::verifications) fn check_sole_writer(
             let is_own = || own.topics.contains(*read) || tables.iter().any(|table| table.topic == *read);
             read != topic && !(is_own_sink && is_own())
         };
-        let writes_target = |sink: &Connector| {
-            topics_of(other)
-                .filter(is_foreign)
-                .any(|read| may_write(&other.config, read, &sink.config, target))
-        };
-        let shared = if other.kind == ConnectorKind::Source {
-            let is_shared = other.topics.contains(topic) && !is_predecessor(other, own);
-            is_shared.then(|| format!("topic \"{topic}\" also has the records of another source"))
-        } else {
-            let writer = if is_own_sink { "source" } else { "sink" };
-            own_sink
-                .is_some_and(writes_target)
-                .then(|| format!("\"{target}\" may also have the rows of another {writer}"))
-        };
-        if let Some(shared) = shared {
-            return Err(format!(
-                "{shared}, which count as extra, so none was deleted; delete the stale rows yourself, or remove that \
-                 connector if its rows are not needed"
-            ));
+        if other.kind == ConnectorKind::Source {
+            if other.topics.contains(topic) && !is_predecessor(other, own) {
+                return Err(format!(
+                    "topic \"{topic}\" also has the records of another source, {CONSEQUENCE}"
+                ));
+            }
+            continue;
+        }
+        for read in topics_of(other).filter(is_foreign) {
+            match own_sink.and_then(|sink| overlap(&other.config, read, &sink.config, target)) {
+                Some(Overlap::SameAddress) => {
+                    return Err(shared_target_error(
+                        target,
+                        if is_own_sink { "source" } else { "sink" },
+                    ));
+                }
+                Some(Overlap::OtherAddress(containers)) => namesakes.push(Namesake {
+                    sink: other_name.to_string(),
+                    target: target.clone(),
+                    containers,
+                }),
+                None => {}
+            }
         }
     }
-    Ok(())
+    namesakes.dedup();
+    Ok(namesakes)
+}
+
+pub(super) fn shared_target_error(target: &str, writer: &str) -> String {
+    format!("\"{target}\" may also have the rows of another {writer}, {CONSEQUENCE}")
 }
 
 /// Whether `own` has taken over from `other`, whose records are then from the same tables.
@@ -106,20 +142,21 @@ fn topics_of(sink: &Connector) -> impl Iterator<Item = &str> {
     list(&sink.config, "topics").chain(sink.topics.iter().map(String::as_str))
 }
 
-/// Whether the sink `other` may write the records of `topic` to the table or index `target` of the sink `own`.
-fn may_write(other: &ConnectorConfig, topic: &str, own: &ConnectorConfig, target: &str) -> bool {
-    let Some((there, here)) = Destination::from_config(other).zip(Destination::from_config(own)) else {
-        return false;
-    };
-    if there.servers.is_disjoint(&here.servers) || there.database != here.database {
-        return false;
-    }
+/// Returns `None` unless the sink `other` may write the records of `topic` to the table or index `target` of the sink `own`.
+fn overlap(other: &ConnectorConfig, topic: &str, own: &ConnectorConfig, target: &str) -> Option<Overlap> {
+    let (there, here) = Destination::from_config(other).zip(Destination::from_config(own))?;
     let name = target_of(other, topic);
-    there
-        .qualify(&name)
-        .into_iter()
-        .zip(here.qualify(target))
-        .all(|(pattern, part)| part == ANY || may_equal(pattern, part))
+    let mut parts = there.qualify(&name).into_iter().zip(here.qualify(target));
+    if !parts.all(|(pattern, part)| part == ANY || may_equal(pattern, part)) {
+        return None;
+    }
+    if there.servers.is_disjoint(&here.servers) {
+        return Some(Overlap::OtherAddress([
+            here.container_in(target),
+            there.container_in(&name),
+        ]));
+    }
+    (there.database == here.database).then_some(Overlap::SameAddress)
 }
 
 impl Destination {
@@ -183,6 +220,21 @@ impl Destination {
             database: database.to_owned(),
             container: container.map(str::to_owned),
         })
+    }
+
+    fn container_in(&self, name: &str) -> Container {
+        // Topics replace other characters, so a name that has one can be compared only as a pattern.
+        let is_plain = |text: &str| {
+            text.bytes()
+                .all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte))
+        };
+        match name.rsplit('.').nth(1) {
+            Some(container) if self.container.is_some() && is_plain(container) => {
+                Container::Named(container.to_lowercase())
+            }
+            None if !name.starts_with(ANY) => Container::Default,
+            Some(_) | None => Container::Unknown,
+        }
     }
 
     /// Returns the container and the table.
@@ -299,6 +351,10 @@ mod tests {
         all.split(' ').filter_map(|pair| pair.split_once('=')).collect()
     }
 
+    fn may_write(other: &ConnectorConfig, topic: &str, own: &ConnectorConfig, target: &str) -> bool {
+        overlap(other, topic, own, target) == Some(Overlap::SameAddress)
+    }
+
     #[test]
     fn table_is_shared_only_by_a_sink_that_may_have_its_database_and_name() {
         let router = "transforms=r transforms.r.type=RegexRouter transforms.r.regex=eu-(.*) transforms.r.replacement=$1";
@@ -344,10 +400,15 @@ mod tests {
     }
 
     #[test]
-    fn url_references_name_one_database_only_if_they_are_equal() {
+    fn url_references_that_differ_leave_the_decision_to_the_servers() {
         let [a, b] = ["connection.url=${env:A}", "connection.url=${env:B}"].map(sink);
         assert!(may_write(&a, "orders", &a, "public.orders"));
-        assert!(!may_write(&b, "orders", &a, "public.orders"));
+        let containers = [Container::Named("public".to_owned()), Container::Default];
+        assert_eq!(
+            overlap(&b, "orders", &a, "public.orders"),
+            Some(Overlap::OtherAddress(containers))
+        );
+        assert_eq!(overlap(&b, "users", &a, "public.orders"), None);
     }
 
     #[test]

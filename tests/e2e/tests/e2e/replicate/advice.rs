@@ -8,14 +8,14 @@ use crate::cluster::Cluster;
 use crate::sequence_load::unique_name;
 
 /// Runs kcctl, which must exit with 1, and returns its output.
-async fn fails(cluster: &Cluster, arguments: &[&str]) -> String {
+pub(super) async fn fails(cluster: &Cluster, arguments: &[&str]) -> String {
     let (code, stdout, stderr) = cluster.kcctl(arguments).await;
     assert_eq!(code, Some(1), "{stdout}{stderr}");
     stdout + &stderr
 }
 
 /// The arguments of the advice in backticks that starts with `start`.
-fn advised<'a>(output: &'a str, start: &str) -> Vec<&'a str> {
+pub(super) fn advised<'a>(output: &'a str, start: &str) -> Vec<&'a str> {
     let advice = output
         .split('`')
         .find(|text| text.starts_with(start))
@@ -27,7 +27,7 @@ fn advised<'a>(output: &'a str, start: &str) -> Vec<&'a str> {
         .collect()
 }
 
-async fn create_tables(database: &Postgres<'_>, tables: &[&str]) {
+pub(super) async fn create_tables(database: &Postgres<'_>, tables: &[&str]) {
     for table in tables {
         let sql = format!(
             "CREATE TABLE {table} (id int PRIMARY KEY, v text); INSERT INTO {table} VALUES (1, '{table}'), (2, '[1, 2]')"
@@ -36,14 +36,14 @@ async fn create_tables(database: &Postgres<'_>, tables: &[&str]) {
     }
 }
 
-async fn await_equal(copy: &Postgres<'_>, source: &Postgres<'_>, tables: &[&str]) {
+pub(super) async fn await_equal(copy: &Postgres<'_>, source: &Postgres<'_>, tables: &[&str]) {
     let expected = source.digest(tables).await;
     wait_until_eq("the copy", TIMEOUT, expected, || copy.digest(tables))
         .await
         .unwrap();
 }
 
-async fn await_verdict(cluster: &Cluster, connector: &str, verdict: &str) {
+pub(super) async fn await_verdict(cluster: &Cluster, connector: &str, verdict: &str) {
     let path = format!("/connectors/{connector}/health");
     let read = || async { cluster.rest.get(&path).await["verdict"].clone() };
     wait_until_eq("the verdict", TIMEOUT, json!(verdict), read)
@@ -51,19 +51,11 @@ async fn await_verdict(cluster: &Cluster, connector: &str, verdict: &str) {
         .unwrap();
 }
 
-/// Deletes a pipeline, and the slot that it has on the shared server.
-async fn remove(cluster: &Cluster, name: &str, source: &Postgres<'_>) {
-    succeeds(
-        cluster,
-        &[
-            "delete",
-            "connector",
-            &format!("{name}-source"),
-            &format!("{name}-sink"),
-        ],
-    )
-    .await;
-    let sql = "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE database = current_database()";
+/// Deletes a pipeline, and drops its slot with the printed SQL.
+pub(super) async fn remove(cluster: &Cluster, name: &str, source: &Postgres<'_>) {
+    let [source_name, sink] = ["source", "sink"].map(|side| format!("{name}-{side}"));
+    let (_, warning) = succeeds(cluster, &["delete", "connector", &source_name, &sink]).await;
+    let sql = warning.split('`').nth(1).expect(&warning);
     let dropped = || async { source.sql(sql).await.trim().to_owned() };
     wait_until_eq("the slot's removal", TIMEOUT, String::new(), dropped)
         .await
@@ -123,7 +115,44 @@ async fn replicate_gives_each_table_a_topic_that_kafka_accepts() {
         .get(&format!("/connectors/{source_name}/config"))
         .await;
     assert!(config["producer.override.max.request.size"].is_null(), "{config}");
+
+    let slot = config["slot.name"].as_str().unwrap();
+    reset_after_lost_slot(&cluster, &name, slot, &source, &copy).await;
     remove(&cluster, &name, &source).await;
+}
+
+/// After a lost slot, a reset empties the copy, or in behavior version 1 reports the deleted row.
+async fn reset_after_lost_slot(
+    cluster: &Cluster,
+    name: &str,
+    slot: &str,
+    source: &Postgres<'_>,
+    copy: &Postgres<'_>,
+) {
+    let (source_name, sink) = (format!("{name}-source"), format!("{name}-sink"));
+    for version in ["2", "1"] {
+        let setting = format!("behavior.version={version}");
+        succeeds(cluster, &["stop", "connector", &source_name]).await;
+        succeeds(cluster, &["patch", "connector", &source_name, "--set", &setting]).await;
+        succeeds(cluster, &["reset", "offsets", &source_name]).await;
+        let sql =
+            format!("SELECT pg_drop_replication_slot('{slot}'); DELETE FROM eu_orders WHERE id = {version}");
+        assert_eq!(source.sql(&sql).await.trim(), "");
+        succeeds(cluster, &["resume", "connector", &source_name]).await;
+        cluster.rest.wait_running(&source_name, 1).await;
+        if version == "1" {
+            await_verdict(cluster, &source_name, "degraded").await;
+            let health = cluster
+                .rest
+                .get(&format!("/connectors/{source_name}/health"))
+                .await;
+            succeeds(cluster, &advised(&health.to_string(), "kcctl verify")).await;
+        } else {
+            succeeds(cluster, &["verify", &source_name, "--sink", &sink]).await;
+        }
+        await_equal(copy, source, &["eu_orders"]).await;
+        await_verdict(cluster, &source_name, "healthy").await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -172,12 +201,18 @@ async fn verify_advice_repairs_tables_that_share_a_topic_but_spares_other_writer
         .unwrap()
         .retain(|key, _| key.starts_with("connect"));
     (other["topics"], other["table.name.format"]) = (json!(format!("{name}-other")), json!("items"));
-    cluster.rest.create("other", other).await;
     assert_eq!(copy.sql("INSERT INTO items VALUES (9, 'other')").await, "");
-    let output = fails(&cluster, &repair).await;
-    assert!(output.contains("rows of another sink"), "{output}");
-    assert_eq!(copy.sql("SELECT v FROM items WHERE id = 9").await.trim(), "other");
-    succeeds(&cluster, &["delete", "connector", "other"]).await;
+    let url = other["connection.url"].as_str().unwrap().to_owned();
+    let (_, rest) = url.split_once("//127.0.0.1").unwrap();
+    // Only the server can tell that the second address is its own.
+    for host in ["localhost", "127.1"] {
+        other["connection.url"] = json!(format!("jdbc:postgresql://{host}{rest}"));
+        cluster.rest.create("other", other.clone()).await;
+        let output = fails(&cluster, &repair).await;
+        assert!(output.contains("rows of another sink"), "{output}");
+        assert_eq!(copy.sql("SELECT v FROM items WHERE id = 9").await.trim(), "other");
+        succeeds(&cluster, &["delete", "connector", "other"]).await;
+    }
     succeeds(&cluster, &repair).await;
     assert_eq!(source.sql("INSERT INTO items VALUES (4, 'later')").await, "");
     await_equal(&copy, &source, &tables).await;
