@@ -78,16 +78,6 @@ class Case:
     # What happens between the report of a disaster and its fix, and must not clear the report.
     distractions: tuple[Action, ...] = ()
 
-    @property
-    def needs_verification(self) -> bool:
-        """An index stores no offsets, so a new sink task cannot see what happened before it started."""
-        restarts = (Action.STOP_SINK, Action.EDIT_SINK, Action.RESTART_SINK)
-        return (
-            family(self.target) == SEARCH
-            and self.disaster in (Action.RESTORE, Action.RECREATE_TOPICS)
-            and any(step in restarts for step in self.steps)
-        )
-
     def script(self) -> str:
         lines = [f"-- seed {self.seed}: {self.source} to {self.target}"]
         lines += [f"{statement};" for statement in self.setup]

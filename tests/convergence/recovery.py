@@ -8,14 +8,13 @@ from contextlib import ExitStack, closing
 
 from . import backups, marker
 from .advice import Command, Reason
-from .cases import Action, Change
+from .cases import DISTRACTIONS, Action, Change
 from .comparison import compare_tables, connect, read_all
 from .engines import POSTGRES
 from .pipeline import SINK, SOURCE
 from .tables import StatementError
 from .trial import QUIET_SECONDS, Environment, Result, Trial
 from .verdicts import Outcome, Verdict, VerdictError
-from .verification import verify_healthy
 from .waiting import Unchanged, wait_until
 
 MAX_SILENT_SECONDS = 15
@@ -34,6 +33,8 @@ class RecoveryTrial(Trial):
         self._table_filter = ""
         self._distractions = list(self.case.distractions)
         self._tried: list[list[Command]] = []
+        # When the disaster was complete, and its connectors were resumed.
+        self._struck_at = 0.0
 
     def take(self, step: Change | Action) -> None:
         topics = self.environment.topics
@@ -61,6 +62,8 @@ class RecoveryTrial(Trial):
             self.result.steps[step.value] += 1
         else:
             super().take(step)
+        if isinstance(step, Action) and step not in DISTRACTIONS:
+            self._struck_at = time.monotonic()
 
     def _note(self, event: str) -> None:
         self.result.journal.append(f"{time.strftime('%T', time.gmtime())} {event}")
@@ -126,28 +129,23 @@ class RecoveryTrial(Trial):
 
     def await_verdict(self) -> Verdict:
         """Nothing is written until the pipeline has recovered. It must then copy a later write too."""
-        if self.case.needs_verification:
-            self._verify()
-        self._recover()
-        if self.case.disaster is Action.RECREATE_TOPICS:
-            # Even if the copy lost nothing, a verification reports the rows that the topics now lack.
-            self._verify()
+        # Even if the copy lost nothing, recreated topics lack rows, and the sink cannot know how they ended.
+        self._recover(since=self._struck_at, needs_fix=self.case.disaster is Action.RECREATE_TOPICS)
         self.execute(marker.LAST_WRITE)
-        self._recover()
+        self._recover(since=time.monotonic())
         return self.await_copy(writes_marker=False)
-
-    def _verify(self) -> None:
-        found = verify_healthy(self.pipeline)
-        self._note(f"kcctl verify is {found.state}: {found.details[:1]}")
 
     def dispute_damage(self) -> Verdict | None:
         """That check expects topics with their whole history."""
         return None
 
-    def _recover(self) -> None:
-        """Follows the printed fixes until the copy is equal, and the pipeline is healthy and idle."""
+    def _recover(self, since: float, needs_fix: bool = False) -> None:
+        """Follows the printed fixes until the copy is equal, and the pipeline is healthy and idle.
+
+        A copy that differs silently at the first look counts as having done so from `since` on.
+        """
         originals, deadline = read_all(self.source), self.environment.deadline
-        started, silence, state = time.monotonic(), Unchanged(), Unchanged()
+        started, silence, state = time.monotonic(), Unchanged(True, since), Unchanged()
         reasons: list[Reason] = []
         self._tried.clear()
         while True:
@@ -169,7 +167,9 @@ class RecoveryTrial(Trial):
                 raise VerdictError(Verdict(Outcome.SILENT, [f"healthy for {silent_seconds:.0f} s", *details]))
             ends = self.environment.topics.end_offsets(self.topic_prefix)
             idle_seconds = state.seconds((ends, codes, len(differences)))
-            if not differences and not reasons and idle_seconds >= QUIET_SECONDS:
+            if needs_fix and not self._tried:
+                details.append("no fix was advised")
+            elif not differences and not reasons and idle_seconds >= QUIET_SECONDS:
                 if not (activity := self.activity(self.pipeline.status(), ends)):
                     return
                 details.append(activity)

@@ -62,8 +62,6 @@ def summary(results: list[Result], seconds: float) -> str:
             f"after {len(disasters)} disasters, a differing copy was healthy for at most"
             f" {worst.silent_seconds:.1f} s (seed {worst.case.seed})"
         )
-    if verified := sorted(each.case.seed for each in results if each.case.needs_verification):
-        lines.append(f"disasters that only kcctl verify can detect: seeds {' '.join(map(str, verified))}")
     failures = sum(not each.verdict.outcome.passes for each in results)
     rejected, statements = (
         sum(len(each.rejections) for each in results),

@@ -18,8 +18,8 @@ def wait_until(condition: Callable[[], object], seconds: float) -> bool:
 class Unchanged:
     """Measures for how long a polled value has been the same."""
 
-    def __init__(self) -> None:
-        self._value, self._since = object(), 0.0
+    def __init__(self, value: object = None, since: float | None = None) -> None:
+        self._value, self._since = value, time.monotonic() if since is None else since
 
     def seconds(self, value: object) -> float:
         if value != self._value:
