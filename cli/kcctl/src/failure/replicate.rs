@@ -140,15 +140,14 @@ impl ReplicateError {
                 ..
             } => {
                 "a pipeline deletes what its targets contain; empty or drop them first, or choose another database or \
-                 index prefix in `--to`"
+                 index prefix in `--to`. To continue a deleted pipeline of this NAME instead, keep its targets, topics \
+                 and any slot, add `--dry-run`, and pass the output to `kcctl apply`; if its URLs have changed, also set \
+                 its `slot.name` and `publication.name` with `--source-config`"
             }
             Self::Differs { .. } => {
                 "choose another NAME; to change the pipeline, add `--dry-run`, and pass its output to `kcctl apply`"
             }
-            Self::UsedTopics(_) => {
-                "choose another NAME, or delete the topics; to continue an earlier pipeline, add `--dry-run`, and pass \
-                 its output to `kcctl apply`"
-            }
+            Self::UsedTopics(_) => "choose another NAME, or delete the topics",
             Self::NotCreated { left, source } if left.is_empty() => return source.hint(),
             Self::NotCreated { left, .. } => {
                 return Some(format!(

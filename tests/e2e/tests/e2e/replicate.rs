@@ -1,6 +1,7 @@
 //! `kcctl replicate` on real servers, with the commands of the two tutorials.
 
 mod advice;
+mod changes;
 
 use std::time::Duration;
 

@@ -31,7 +31,7 @@ const RELOAD: &str = "change.events.reload";
 /// Parts of the source's findings about filters that match nothing. They name keys that the user has not written.
 const NO_TABLE: [&str; 2] = ["no table is captured", "the filters match no table"];
 
-/// How to report a target whose data the pipeline could delete.
+/// How to report an existing slot, or a target whose data the pipeline could delete.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Severity {
     Error,
@@ -66,8 +66,8 @@ pub(super) async fn run(
     let keeps_target = sink.map(|sink| pipeline.shares_target_with(&sink.config));
     if keeps_target == Some(false) {
         session.printer.warning(&format!(
-            "{}: the target changes, and gets only later changes; after you apply this, copy the existing rows with \
-             `kcctl backfill {} TABLE...`",
+            "{0}: the target changes, and may lack the existing rows; after you apply this, copy them with \
+             `kcctl backfill {1} TABLE...`, and when that is complete, run `kcctl verify {1} --sink {0}`",
             pipeline.sink.name, pipeline.source.name
         ));
     }
@@ -217,7 +217,7 @@ impl Checker<'_> {
             && !is_reported
             && let Some(slot) = infos.recommended(SLOT).first()
         {
-            self.errors.push(format!(
+            self.report_leftover(format!(
                 "{name}: the replication slot `{slot}` already exists; if no other pipeline needs it, run \
                  `SELECT pg_drop_replication_slot('{slot}');` in the source, or else choose another NAME"
             ));
@@ -303,6 +303,11 @@ impl Checker<'_> {
 
     fn report_occupied(&mut self, text: String) {
         self.has_occupied_target = true;
+        self.report_leftover(text);
+    }
+
+    /// A dry run only warns, because its output is how a deleted pipeline is continued.
+    fn report_leftover(&mut self, text: String) {
         match self.occupied {
             Severity::Error => self.errors.push(text),
             Severity::Warning => self.session.printer.warning(&sanitize_line(&text)),

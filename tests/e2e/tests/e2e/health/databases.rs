@@ -6,8 +6,8 @@ use super::pipeline::Kind::{
 use super::rows::Expected::{Degraded, Failing};
 use super::rows::{Breakage, Healthy, Table};
 use super::steps::Step::{
-    Arrives, Backfill, Disconnect, HasBacklog, Pause, Reconnect, Repeat, Restart, Resume, Set, Shows, Sql,
-    Write,
+    Advised, Arrives, Backfill, Disconnect, HasBacklog, Pause, Reconnect, Repeat, Restart, Resume, Set,
+    Shows, Sql, Write,
 };
 
 const TABLES: &str = "table.include.list";
@@ -42,7 +42,7 @@ const BREAKAGES: &[Breakage] = &[
         set_up: PostgresCdc.defaults(),
         fault: &[Set(TABLES, "public.orders,public.customers")],
         expected: Degraded("needs-backfill", &["public.customers", "backfill"]),
-        fix: &[Backfill("public.customers"), Write],
+        fix: &[Advised("backfill"), Write],
     },
     Breakage {
         name: "postgres WAL retained by a paused connector",
@@ -119,7 +119,7 @@ const BREAKAGES: &[Breakage] = &[
         set_up: MariaDbCdc.defaults(),
         fault: &[Set(TABLES, "{name}.orders,{name}.customers")],
         expected: Degraded("needs-backfill", &["{name}.customers", "backfill"]),
-        fix: &[Backfill("{name}.customers"), Write],
+        fix: &[Advised("backfill"), Write],
     },
     Breakage {
         name: "mariadb second table misspelt",

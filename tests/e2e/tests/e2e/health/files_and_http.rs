@@ -4,9 +4,9 @@ use super::pipeline::Kind::{Datagen, FileSink, FileSource, HttpSink};
 use super::rows::Expected::{Degraded, Failing};
 use super::rows::{Breakage, Healthy, Table};
 use super::steps::Step::{
-    Acknowledge, Arrives, ConfigureTopic, ExpireRecords, HasBacklog, Pause, Produce, Rename, Repeat, Respond,
-    RespondAfter, Restart, Resume, Set, Shows, Stop, StopResponding, Unset, Write, WriteLarge, WriteLost,
-    WriteMany,
+    Advised, Arrives, ConfigureTopic, ExpireRecords, HasBacklog, Pause, Produce, Rename, Repeat, Respond,
+    RespondAfter, Restart, Resume, Run, Set, Shows, Stop, StopResponding, Unset, Write, WriteLarge,
+    WriteLost, WriteMany,
 };
 
 const NOT_JSON: &str = "confidential, but not JSON";
@@ -43,14 +43,14 @@ const BREAKAGES: &[Breakage] = &[
             Repeat(&[WriteLarge(5000)]),
         ],
         expected: Failing("failed", &["orders.txt", "max.message.bytes"]),
-        fix: &[ConfigureTopic("max.message.bytes", "1000000"), Restart],
+        fix: &[ConfigureTopic("max.message.bytes", "1000000"), Advised("restart")],
     },
     Breakage {
         name: "file sink cannot open its file",
         set_up: FileSink.defaults(),
         fault: &[Rename("data", "moved"), Restart, Write],
         expected: Failing("failed", &["{folder}/data/orders.txt"]),
-        fix: &[Rename("moved", "data"), Restart],
+        fix: &[Rename("moved", "data"), Advised("restart")],
     },
     Breakage {
         name: "sink topic misspelt",
@@ -96,7 +96,7 @@ const BREAKAGES: &[Breakage] = &[
         set_up: FileSink.defaults(),
         fault: &[Pause, WriteLost, WriteLost, ExpireRecords, Resume, Write],
         expected: Degraded("records-lost", &["{topic}"]),
-        fix: &[Acknowledge, Restart, Write],
+        fix: &[Advised("acknowledge"), Restart, Write],
     },
     Breakage {
         name: "retention overtakes a scheduled sink",
@@ -111,18 +111,20 @@ const BREAKAGES: &[Breakage] = &[
             Set("run.schedule", "*/5 * * * * *"),
         ],
         expected: Failing("run-failed", &["Kafka deleted", "{topic}"]),
-        fix: &[Acknowledge, Write],
+        fix: &[Advised("acknowledge"), Write],
     },
     Breakage {
-        name: "scheduled run fails",
+        name: "run fails",
         set_up: FileSink.defaults(),
         fault: &[
-            Set("run.schedule", "*/5 * * * * *"),
+            Stop,
+            Shows("status", r#""tasks":[]"#),
             Set("topics", "{name}-ordres"),
             Write,
+            Run,
         ],
         expected: Failing("run-failed", &["{name}-ordres"]),
-        fix: &[Set("topics", "{topic}")],
+        fix: &[Set("topics", "{topic}"), Advised("run")],
     },
     Breakage {
         name: "http endpoint responds 500",

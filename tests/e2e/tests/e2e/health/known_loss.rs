@@ -111,7 +111,6 @@ async fn lost_records_are_reported_until_the_advice_has_made_the_copy_equal() {
         .kcctl(&format!("patch connector {sink} --set batch.size=1000"))
         .await;
     replica.cluster.kill_control_plane().await;
-    replica.cluster.start_control_plane().await;
     let commands = replica.advised_commands().await;
     replica.kcctl(&format!("resume connector {sink}")).await;
     replica.cluster.rest.wait_running(&sink, 1).await;

@@ -1,6 +1,6 @@
 //! A working pipeline of one connector: its configuration, its input, and the records that have arrived.
 
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -114,6 +114,8 @@ pub(super) struct Pipeline<'e> {
     pub(super) topic: String,
     pub(super) folder: PathBuf,
     pub(super) system: System,
+    /// The JSON of the first verdict that named the fault.
+    pub(super) fault_verdict: OnceCell<String>,
     /// The notes of the records that must arrive.
     written: RefCell<Vec<String>>,
 }
@@ -136,6 +138,7 @@ impl<'e> Pipeline<'e> {
             topic,
             folder: environment.cluster.file(&name),
             system: Box::pin(System::start(&environment.servers, kind, &name)).await,
+            fault_verdict: OnceCell::new(),
             written: RefCell::default(),
             name,
         };

@@ -130,6 +130,7 @@ impl Breakage {
         };
         let is_expected = |health: &Value| health["verdict"] == verdict && expected_reason(health).is_some();
         let named = history.wait_for(self.name, broken, is_expected).await;
+        pipeline.fault_verdict.get_or_init(|| named.health.to_string());
         history.observe_until(named.at + FAULT_DURATION).await;
         for Change { health, .. } in history.since(self.name, named.at) {
             assert!(

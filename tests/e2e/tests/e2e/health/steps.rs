@@ -42,8 +42,10 @@ pub(super) enum Step {
     Restart,
     /// Runs `kcctl backfill` for a table.
     Backfill(&'static str),
-    /// Runs the `kcctl acknowledge` command that the verdict prints.
-    Acknowledge,
+    /// Starts a run.
+    Run,
+    /// Runs this `kcctl` subcommand as the fault's verdict printed it.
+    Advised(&'static str),
 
     Sql(&'static str),
     /// Closes the connections to the external system, and refuses new ones.
@@ -112,18 +114,12 @@ impl Pipeline<'_> {
                     .await;
             }
             Step::Backfill(table) => drop(self.kcctl(&["backfill", &self.name, &self.expand(table)]).await),
-            Step::Acknowledge => {
-                let health = self
-                    .environment
-                    .cluster
-                    .rest
-                    .get(&format!("/connectors/{}/health", self.name))
-                    .await
-                    .to_string();
-                let command = health
-                    .split('`')
-                    .find(|text| text.starts_with("kcctl acknowledge"));
-                self.kcctl(&Vec::from_iter(command.expect(&health).split(' ').skip(1)))
+            Step::Run => self.request(Method::POST, "runs", None).await,
+            Step::Advised(subcommand) => {
+                let health = self.fault_verdict.get().expect("the fault was reported");
+                let mut commands = health.split('`').filter_map(|text| text.strip_prefix("kcctl "));
+                let command = commands.find(|command| command.starts_with(subcommand));
+                self.kcctl(&Vec::from_iter(command.expect(health).split(' ')))
                     .await;
             }
             Step::Sql(sql) => system.sql(&self.expand(sql)).await,
