@@ -311,6 +311,7 @@ impl SinkLoop {
     async fn open(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         info!(partitions = partitions.len(), "partitions assigned");
         self.health.awaits_assignment_until = None;
+        self.health.awaits_put = self.task.requests.keeps_copy();
         self.health.restart_idle_period();
         // The group's leader computes the assignment, and it may be a consumer with other allowlists.
         for partition in partitions {

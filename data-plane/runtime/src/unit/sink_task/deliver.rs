@@ -234,6 +234,9 @@ impl SinkLoop {
             traces.put(count, now() - began.elapsed());
         }
         self.consumer.assignment.record_delivered(self.batch.positions());
+        if std::mem::take(&mut self.health.awaits_put) {
+            self.collect_plugin_findings();
+        }
         if self.batch.put_backoff.attempts() > 0 {
             info!("the task has resumed delivering records");
         }

@@ -14,6 +14,8 @@ const ASSIGNMENT_WAIT: Duration = Duration::from_secs(15);
 pub(super) struct HealthCheck {
     /// `None` after the first assignment.
     pub(super) awaits_assignment_until: Option<Instant>,
+    /// Whether a copy has had no `put` since its assignment. It checks its target there, so a run must wait.
+    pub(super) awaits_put: bool,
     due_at: Instant,
     /// The number of records read at the last check.
     read: u64,
@@ -25,6 +27,7 @@ impl HealthCheck {
     pub(super) fn new() -> Self {
         Self {
             awaits_assignment_until: Some(Instant::now() + ASSIGNMENT_WAIT),
+            awaits_put: false,
             due_at: Instant::now(),
             read: 0,
             idle: None,
@@ -63,7 +66,7 @@ impl SinkLoop {
             .is_some_and(|until| now < until);
         history
             .catch_up
-            .set_checking_losses(is_joining || consumer.may_have_lost_records());
+            .set_checking_losses(is_joining || self.health.awaits_put || consumer.may_have_lost_records());
         if now < self.health.due_at {
             return;
         }
