@@ -28,7 +28,7 @@ use crate::config::{Settings, Translated};
 use crate::errors::{client_error, is_permanent, is_unrecoverable, kafka_error};
 
 /// Backoff before retrying a request whose group coordinator is not available yet.
-const COORDINATOR_PAUSE: Duration = Duration::from_millis(100);
+pub(crate) const COORDINATOR_PAUSE: Duration = Duration::from_millis(100);
 /// Interval between metadata checks for a newly created topic.
 const NEW_TOPIC_PAUSE: Duration = Duration::from_millis(100);
 

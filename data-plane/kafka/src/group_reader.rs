@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 
 use rdkafka::TopicPartitionList;
 use rdkafka::consumer::Consumer as _;
-use rdkafka::error::KafkaResult;
+use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
 use towpath_connect::TopicPartitionOffsets;
 use towpath_kafka_api::{ClientError, GroupReader, Subscription};
 use towpath_librdkafka::ResilientConsumer;
 
-use crate::admin::{blocking, offsets_in};
+use crate::admin::{COORDINATOR_PAUSE, blocking, offsets_in};
 use crate::config::Translated;
 use crate::errors::kafka_error;
 use crate::subscription::TopicPattern;
@@ -62,6 +62,7 @@ impl CommittedOffsets {
         blocking(&what, move || self.read()).await
     }
 
+    #[expect(clippy::disallowed_methods, reason = "a backoff on a blocking thread")]
     fn read(&self) -> KafkaResult<TopicPartitionOffsets> {
         // The requests below report the errors that concern them.
         let events = std::iter::from_fn(|| self.consumer.poll(Duration::ZERO));
@@ -70,9 +71,17 @@ impl CommittedOffsets {
         if wanted.count() == 0 {
             return Ok(TopicPartitionOffsets::new());
         }
-        Ok(offsets_in(
-            &self.consumer.committed_offsets(wanted, self.timeout)?,
-        ))
+        let began = Instant::now();
+        loop {
+            let left = self.timeout.saturating_sub(began.elapsed());
+            match self.consumer.committed_offsets(wanted.clone(), left) {
+                // librdkafka looks the coordinator up again, but does not repeat the request.
+                Err(error) if is_moving(&error) && began.elapsed() + COORDINATOR_PAUSE < self.timeout => {
+                    std::thread::sleep(COORDINATOR_PAUSE);
+                }
+                result => return Ok(offsets_in(&result?)),
+            }
+        }
     }
 
     fn partitions(&self) -> KafkaResult<TopicPartitionList> {
@@ -96,6 +105,14 @@ impl CommittedOffsets {
         *cached = Some((partitions.clone(), Instant::now()));
         Ok(partitions)
     }
+}
+
+fn is_moving(error: &KafkaError) -> bool {
+    use RDKafkaErrorCode as Code;
+    matches!(
+        error.rdkafka_error_code(),
+        Some(Code::CoordinatorLoadInProgress | Code::CoordinatorNotAvailable | Code::NotCoordinator)
+    )
 }
 
 impl GroupReader for CommittedOffsets {

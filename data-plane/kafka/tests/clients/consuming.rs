@@ -477,6 +477,14 @@ async fn failed_fetch_of_committed_offsets_is_retriable() {
         "the committed offsets of 1 partitions could not be read: NotCoordinator (Broker: Not coordinator)"
     );
     broker.cluster().clear_request_errors(RDKafkaApiKey::OffsetFetch);
+    // A reader outside the group, as in a verification, retries by itself.
+    broker
+        .cluster()
+        .request_errors(RDKafkaApiKey::OffsetFetch, &moved[..1]);
+    let outside = clients(&kafka, &[])
+        .group_offsets(&owner(&connector, &[]), &topics(&[&topic]))
+        .await;
+    assert_eq!(outside.unwrap(), offset(&topic, 70));
     let nowhere = second.committed(&[zero(&topic), zero(&unique("nowhere"))]).await;
     assert!(
         matches!(nowhere, Err(ClientError::Retriable(_))),
