@@ -25,8 +25,8 @@ const MESSAGE_MAX_BYTES: i64 = 1_000_000;
 /// valid batches as corrupt. The value stays below what a TLS alert looks like as a length, to keep detecting that.
 const RECEIVE_MAX_BYTES: i64 = 300 << 20;
 const FETCH_LIMITS: (i64, i64) = (1000, 2_147_483_135);
-/// The smallest and largest fetch that a sink chooses.
-const SINK_FETCH_BYTES: (usize, usize) = (32 << 10, 512 << 10);
+/// The smallest and largest fetch that a sink chooses. The largest is what Java fetches from one partition.
+const SINK_FETCH_BYTES: (usize, usize) = (32 << 10, 1 << 20);
 /// The factor by which a response may expand without exceeding its memory.
 const ASSUMED_EXPANSION: usize = 32;
 /// The queue and a response each get a task's initial memory share divided by this. They cannot shrink when more tasks
