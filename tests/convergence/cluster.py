@@ -92,6 +92,17 @@ class Cluster:
         except HttpError:
             return False
 
+    def await_worker(self) -> None:
+        """Waits for a registered worker that has not been killed. Concurrent cases can kill all at once."""
+
+        def has_worker() -> bool:
+            registered = {worker["name"] for worker in self.request("GET", "/workers")}
+            with self._lock:
+                return not registered.isdisjoint(self._processes)
+
+        if not wait_until(has_worker, 60):
+            raise RuntimeError(f"no worker has registered: see the logs in {self._logs}")
+
     def exited_processes(self) -> list[str]:
         """Returns the processes that have ended without being killed."""
         with self._lock:

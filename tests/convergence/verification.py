@@ -21,6 +21,7 @@ class Verification:
 
 def verify_once(pipeline: Pipeline, *options: str) -> Verification:
     source, sink = (f"{pipeline.name}-{side}" for side in (SOURCE, SINK))
+    pipeline.cluster.await_worker()
     output = pipeline.cluster.kcctl("verify", source, "--sink", sink, "-q", "-o", "json", *options).stdout
     if not output.startswith("{"):
         return Verification("REFUSED", [], [output])
