@@ -55,6 +55,7 @@ impl Database {
         let mut messages = Vec::new();
         while !matches!(messages.last(), Some(Message::Commit { .. })) {
             match reader.try_next().unwrap() {
+                Some(Received::Data { message, .. }) if is_repeated(&message, &messages) => {}
                 Some(Received::Data { message, .. }) => messages.push(message),
                 Some(Received::Keepalive { .. }) => {}
                 None => tokio::time::timeout(DEADLINE, reader.fill())
@@ -133,5 +134,18 @@ pub(crate) fn options(settings: &str) -> TypeOptions {
         interval_as_string: get("interval.handling.mode") == "string",
         includes_unknown: get("include.unknown.datatypes") == "true",
         money_scale: get("money.fraction.digits").parse().unwrap_or(2),
+    }
+}
+
+/// Whether `message` announces what the stream already knows. The server announces types and tables again whenever its
+/// caches are reset, which DDL in any other database can cause.
+fn is_repeated(message: &Message, earlier: &[Message]) -> bool {
+    match message {
+        Message::Type { .. } => earlier.contains(message),
+        Message::Relation(new) => {
+            let is_same_table = |old: &&Message| matches!(old, Message::Relation(old) if old.oid == new.oid);
+            earlier.iter().rfind(is_same_table) == Some(message)
+        }
+        _ => false,
     }
 }
