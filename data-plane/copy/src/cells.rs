@@ -1,0 +1,160 @@
+//! The encoding of rows, which [`Layout`](crate::messages::Layout) describes. Values are never parsed.
+
+use bytes::{BufMut, Bytes, BytesMut};
+use prost::encoding::{decode_varint, encode_varint};
+
+/// The most that the values of one row may add up to. Binary values count with their own size, not that of their text.
+pub const MAX_ROW_BYTES: usize = 256 << 20;
+/// The size of a row of [`MAX_ROW_BYTES`] whose values are all binary, with room for the cells' lengths.
+pub const MAX_ENCODED_ROW_BYTES: usize = 2 * MAX_ROW_BYTES + (1 << 20);
+
+const NULL: u64 = 0;
+const UNCHANGED: u64 = 1;
+/// Added to the length of a value.
+const LENGTH_BIAS: u64 = 2;
+const MAX_VARINT_BYTES: usize = 10;
+/// The size of the allocations that small rows share.
+const BLOCK_BYTES: usize = 64 << 10;
+
+/// One column's value in one row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Cell<'a> {
+    Null,
+    /// A value that an update did not change, and that the source did not log.
+    Unchanged,
+    Value(&'a [u8]),
+}
+
+impl<'a> From<Option<&'a [u8]>> for Cell<'a> {
+    #[inline]
+    fn from(value: Option<&'a [u8]>) -> Self {
+        value.map_or(Self::Null, Self::Value)
+    }
+}
+
+impl<'a> Cell<'a> {
+    #[inline]
+    pub fn value(self) -> Option<&'a [u8]> {
+        match self {
+            Self::Null | Self::Unchanged => None,
+            Self::Value(value) => Some(value),
+        }
+    }
+
+    /// Appends the cell. Equal cells have equal encodings.
+    #[inline]
+    pub fn write(self, out: &mut impl BufMut) {
+        match self {
+            Self::Null => encode_varint(NULL, out),
+            Self::Unchanged => encode_varint(UNCHANGED, out),
+            Self::Value(value) => {
+                encode_varint(value.len() as u64 + LENGTH_BIAS, out);
+                out.put_slice(value);
+            }
+        }
+    }
+}
+
+/// Encodes one row into an allocation of its own. [`RowBuffer`] is faster for many.
+pub fn encode<'a>(cells: impl IntoIterator<Item = Cell<'a>>) -> Bytes {
+    let mut row = Vec::new();
+    for cell in cells {
+        cell.write(&mut row);
+    }
+    row.into()
+}
+
+/// Encodes rows into shared allocations.
+#[derive(Debug, Default)]
+pub struct RowBuffer {
+    bytes: BytesMut,
+}
+
+impl RowBuffer {
+    #[inline]
+    pub fn push(&mut self, cell: Cell<'_>) {
+        let needed = MAX_VARINT_BYTES + cell.value().map_or(0, <[u8]>::len);
+        if self.bytes.capacity() - self.bytes.len() < needed {
+            self.bytes.reserve(needed + BLOCK_BYTES);
+        }
+        cell.write(&mut self.bytes);
+    }
+
+    /// The bytes pushed since the last `take`.
+    pub fn len(&self) -> usize {
+        self.bytes.len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.bytes.is_empty()
+    }
+
+    /// Returns the cells pushed since the last call.
+    #[inline]
+    pub fn take(&mut self) -> Bytes {
+        // The spare capacity after a large row would keep that row allocated.
+        if self.bytes.len() > BLOCK_BYTES {
+            return std::mem::take(&mut self.bytes).freeze();
+        }
+        self.bytes.split().freeze()
+    }
+}
+
+/// Iterates over encoded cells. It stops before a malformed one, which a validated batch does not have.
+#[derive(Clone, Debug)]
+pub struct Cells<'a> {
+    rest: &'a [u8],
+}
+
+impl<'a> Cells<'a> {
+    #[inline]
+    pub fn new(encoded: &'a [u8]) -> Self {
+        Self { rest: encoded }
+    }
+
+    /// The bytes that have not been read.
+    #[inline]
+    pub fn rest(&self) -> &'a [u8] {
+        self.rest
+    }
+}
+
+impl<'a> Iterator for Cells<'a> {
+    type Item = Cell<'a>;
+
+    #[inline]
+    fn next(&mut self) -> Option<Cell<'a>> {
+        let (header, rest) = match self.rest.split_first()? {
+            (&byte @ ..0x80, rest) => (u64::from(byte), rest),
+            _ => long_header(self.rest)?,
+        };
+        let (cell, rest) = match header {
+            NULL => (Cell::Null, rest),
+            UNCHANGED => (Cell::Unchanged, rest),
+            _ => {
+                let (value, rest) = rest.split_at_checked(usize::try_from(header - LENGTH_BIAS).ok()?)?;
+                (Cell::Value(value), rest)
+            }
+        };
+        self.rest = rest;
+        Some(cell)
+    }
+}
+
+/// Splits the rows of a validated `LoadRows`.
+pub fn rows(encoded: &[u8], count: u32, columns: usize) -> impl Iterator<Item = &[u8]> {
+    let mut cells = Cells::new(encoded);
+    (0..count).map(move |_| {
+        let start = cells.rest();
+        cells.by_ref().take(columns).for_each(drop);
+        &start[..start.len() - cells.rest().len()]
+    })
+}
+
+/// Reads a varint of several bytes. A padded one is malformed, because keys are compared by their encodings.
+fn long_header(encoded: &[u8]) -> Option<(u64, &[u8])> {
+    let mut rest = encoded;
+    let header = decode_varint(&mut rest).ok()?;
+    let last_byte = encoded[encoded.len() - rest.len() - 1];
+    (last_byte != 0).then_some((header, rest))
+}

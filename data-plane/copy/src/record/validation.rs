@@ -1,0 +1,164 @@
+//! Checks the structure of a whole batch, so that a reader never applies a part of a bad one. Names, types and
+//! expressions are the target's to check.
+
+use foldhash::HashMap;
+
+use crate::cells::{Cell, Cells};
+use crate::messages::entry::Kind;
+use crate::messages::{Batch, Change, Column, Layout, LoadRows, Operation, Table, user_type};
+
+/// The error says what is wrong with the record.
+type Checked<T = ()> = Result<T, &'static str>;
+
+/// Checks the batches of one run.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Validator {
+    /// The number of columns of each unfinished load, by table.
+    load_widths: HashMap<u64, usize>,
+}
+
+impl Validator {
+    /// `sequence` is that of the batch's first record.
+    pub(super) fn check(&mut self, batch: &Batch, sequence: u64) -> Checked {
+        const MISPLACED_START: &str = "a run must have one start, as its first entry";
+        const DISORDER: &str = "its positions are out of order";
+        require(sequence > 0 || !batch.entries.is_empty(), MISPLACED_START)?;
+        batch.layouts.iter().try_for_each(check_layout)?;
+        let mut position = 0;
+        for (index, entry) in batch.entries.iter().enumerate() {
+            let kind = entry.kind.as_ref().ok_or("an entry has an unknown kind")?;
+            require(
+                matches!(kind, Kind::Start(_)) == (sequence == 0 && index == 0),
+                MISPLACED_START,
+            )?;
+            match kind {
+                Kind::Start(_) | Kind::Prune(_) => {}
+                Kind::Catalog(catalog) => {
+                    require(
+                        are_distinct(catalog.tables.iter().map(|table| table.id)),
+                        "a catalog repeats a table",
+                    )?;
+                    catalog.tables.iter().try_for_each(check_table)?;
+                }
+                Kind::Transaction(transaction) => {
+                    require(transaction.position >= position, DISORDER)?;
+                    position = transaction.position;
+                    for change in &transaction.changes {
+                        check_change(change, batch)?;
+                    }
+                }
+                Kind::LoadBegin(begin) => {
+                    let layout = begin.layout.as_ref().ok_or("a load has no layout")?;
+                    check_layout(layout)?;
+                    self.load_widths.insert(layout.table, layout.columns.len());
+                }
+                Kind::LoadRows(rows) => self.check_rows(rows)?,
+                Kind::LoadChanges(load) => {
+                    for change in &load.changes {
+                        require(
+                            check_change(change, batch)?.table == load.table,
+                            "a load has a change of another table",
+                        )?;
+                    }
+                }
+                Kind::LoadEnd(end) => {
+                    self.load_widths.remove(&end.table);
+                }
+            }
+        }
+        require(
+            batch.commit.is_none_or(|commit| commit.position >= position),
+            DISORDER,
+        )
+    }
+
+    fn check_rows(&self, rows: &LoadRows) -> Checked {
+        let (cells, count) = (count_cells(&rows.rows, Operation::Insert)?, rows.count as usize);
+        let fits = match self.load_widths.get(&rows.table) {
+            Some(width) => width.checked_mul(count) == Some(cells),
+            // The reader has resumed in the middle of the load.
+            None => cells.is_multiple_of(count),
+        };
+        require(fits, "a load's rows do not match their count")
+    }
+}
+
+fn check_change<'a>(change: &Change, batch: &'a Batch) -> Checked<&'a Layout> {
+    let layout = batch
+        .layouts
+        .get(change.layout as usize)
+        .ok_or("a change has no layout")?;
+    let (operation, width) = (change.operation(), layout.columns.len());
+    let new = count_cells(&change.new, operation)?;
+    let old = change
+        .old
+        .as_ref()
+        .map(|old| count_cells(old, operation))
+        .transpose()?;
+    let fits = match operation {
+        Operation::Unspecified => return Err("a change has an unknown operation"),
+        Operation::Insert => old.is_none() && new == width,
+        Operation::Update => old.is_none_or(|old| old == width) && new == width,
+        Operation::Delete => old == Some(width) && new == 0,
+        Operation::Truncate => old.is_none() && new == 0,
+    };
+    require(fits, "a change's rows do not match its operation and layout")?;
+    Ok(layout)
+}
+
+fn count_cells(encoded: &[u8], operation: Operation) -> Checked<usize> {
+    let mut cells = Cells::new(encoded);
+    let mut count = 0;
+    for cell in &mut cells {
+        if matches!((cell, operation), (Cell::Unchanged, Operation::Insert)) {
+            return Err("a new row lacks a value");
+        }
+        count += 1;
+    }
+    require(cells.rest().is_empty(), "a row has a malformed cell")?;
+    Ok(count)
+}
+
+fn check_layout(layout: &Layout) -> Checked {
+    require(are_distinct(layout.columns.iter()), "a layout repeats a column")
+}
+
+fn check_table(table: &Table) -> Checked {
+    require(table.name.is_some(), "a table has no name")?;
+    table.columns.iter().try_for_each(check_column)?;
+    require(
+        are_distinct(table.columns.iter().map(|column| column.id)) && are_distinct(table.key.iter()),
+        "a table or its key repeats a column",
+    )?;
+    let indexed = table.indexes.iter().flat_map(|index| {
+        let parts = index.parts.iter().filter(|part| part.expression.is_empty());
+        parts.map(|part| &part.column).chain(&index.included)
+    });
+    require(
+        indexed.chain(&table.key).all(|&id| table.column(id).is_some()),
+        "a key or an index has an unknown column",
+    )?;
+    for user_type in &table.types {
+        require(user_type.name.is_some(), "a type has no name")?;
+        match user_type.kind.as_ref().ok_or("a type has an unknown kind")? {
+            user_type::Kind::Enumeration(_) => {}
+            user_type::Kind::Domain(base) | user_type::Kind::Range(base) => check_column(base)?,
+            user_type::Kind::Composite(composite) => composite.fields.iter().try_for_each(check_column)?,
+        }
+    }
+    Ok(())
+}
+
+fn check_column(column: &Column) -> Checked {
+    require(column.r#type.is_some(), "a column has no type")
+}
+
+fn are_distinct<T: Ord>(ids: impl Iterator<Item = T>) -> bool {
+    let mut ids: Vec<T> = ids.collect();
+    ids.sort_unstable();
+    ids.is_sorted_by(|left, right| left < right)
+}
+
+fn require(condition: bool, otherwise: &'static str) -> Checked {
+    if condition { Ok(()) } else { Err(otherwise) }
+}

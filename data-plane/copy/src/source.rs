@@ -1,0 +1,304 @@
+//! The writer of the stream. A database's source gives it log events, catalogs, snapshots and the sinks' reports, and
+//! takes records from it. It reads no clock, and its only I/O is to temporary files.
+
+mod batcher;
+mod draft;
+mod loads;
+mod settings;
+mod sinks;
+mod spool;
+mod tables;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::time::Instant;
+use towpath_connect::copy::CopyReport;
+use towpath_connect::{ConnectRecord, ConnectorError, OffsetMap, Result, SourceRecord, Value};
+
+use self::batcher::Batcher;
+use self::draft::Owner;
+use self::loads::Load;
+pub use self::loads::{LoadId, MAX_LOADS, Snapshot};
+pub use self::settings::Settings;
+use self::sinks::Sinks;
+pub use self::tables::RowTooLarge;
+use self::tables::Tables;
+use crate::messages::entry::Kind;
+use crate::messages::{Catalog, Change, Commit, Layout, Operation, Prune, Start, Table};
+
+/// How often an idle source sends a commit, from which a sink knows its lag.
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
+/// The unsent bytes at which the source should stop reading.
+const FULL_BYTES: usize = 1 << 20;
+/// The bytes at which a poll ends, even inside a batch.
+const MAX_POLL_BYTES: usize = 4 << 20;
+
+/// A change of a table. Each row has one cell for each column of the layout.
+#[derive(Clone, Debug)]
+pub enum RowChange {
+    Insert(Bytes),
+    Update { old: Option<Bytes>, new: Bytes },
+    Delete(Bytes),
+    Truncate,
+}
+
+impl From<RowChange> for Change {
+    fn from(change: RowChange) -> Self {
+        let (operation, old, new) = match change {
+            RowChange::Insert(new) => (Operation::Insert, None, new),
+            RowChange::Update { old, new } => (Operation::Update, old, new),
+            RowChange::Delete(old) => (Operation::Delete, Some(old), Bytes::new()),
+            RowChange::Truncate => (Operation::Truncate, None, Bytes::new()),
+        };
+        Self {
+            operation: operation.into(),
+            layout: 0,
+            old,
+            new,
+        }
+    }
+}
+
+/// Writes the runs of one connection to a database's log. After a reconnection, create another from the last offset
+/// that [`take_records`](Self::take_records) asked for.
+#[derive(Debug)]
+pub struct Writer {
+    settings: Settings,
+    start: Start,
+    batcher: Batcher,
+    tables: Tables,
+    sinks: Sinks,
+    transaction: Option<Owner>,
+    /// The `catalog_position` of the next commit.
+    catalog_position: u64,
+    /// By table.
+    loads: BTreeMap<u64, Load>,
+    load_count: u64,
+    /// When an idle commit is due, or `None` for at once.
+    idle_at: Option<Instant>,
+}
+
+impl Writer {
+    /// Starts a run. The source must then send a complete catalog.
+    pub fn new(settings: Settings, run: u64, start: Start) -> Self {
+        let mut batcher = Batcher::new(settings.max_record_bytes, run, start.position);
+        batcher.push(Kind::Start(start.clone()));
+        Self {
+            settings,
+            start,
+            batcher,
+            tables: Tables::default(),
+            sinks: Sinks::default(),
+            transaction: None,
+            catalog_position: 0,
+            loads: BTreeMap::new(),
+            load_count: 0,
+            idle_at: None,
+        }
+    }
+
+    pub fn run(&self) -> u64 {
+        self.batcher.run()
+    }
+
+    /// The position of the last commit or advance.
+    pub fn position(&self) -> u64 {
+        self.batcher.last_commit().position
+    }
+
+    pub fn is_in_transaction(&self) -> bool {
+        self.transaction.is_some()
+    }
+
+    /// The definition that was last sent.
+    pub fn table(&self, id: u64) -> Option<&Table> {
+        self.tables.get(id)
+    }
+
+    /// The definitions that were last sent, by ID.
+    pub fn tables(&self) -> impl Iterator<Item = &Table> {
+        self.tables.iter()
+    }
+
+    /// Begins the transaction that commits at `position`.
+    ///
+    /// # Errors
+    /// If a transaction is open, or a sink would skip this one because the stream has already passed its position.
+    pub fn begin(&mut self, position: u64, id: u64) -> Result<()> {
+        if self.is_in_transaction() || position <= self.position() {
+            return Err(ConnectorError::bug(format!(
+                "transaction {id} at position {position} does not directly follow the commit at position {}",
+                self.position()
+            )));
+        }
+        self.transaction = Some(Owner::Transaction { position, id });
+        self.batcher.begin();
+        Ok(())
+    }
+
+    /// Adds a change to the open transaction. It is skipped if its table is not copied, is withheld, or has another
+    /// generation, because a load supplies those rows.
+    ///
+    /// # Errors
+    /// If a row is too large. The source must give the table a new generation before it commits.
+    ///
+    /// # Panics
+    /// If no transaction is open.
+    pub fn change(&mut self, layout: &Layout, change: RowChange) -> Result<(), RowTooLarge> {
+        let transaction = self.transaction.expect("a change is part of a transaction");
+        let table = self.tables.streamed(layout.table);
+        let Some(table) = table.filter(|table| table.generation == layout.generation) else {
+            return Ok(());
+        };
+        let change = Change::from(change);
+        for row in change.old.iter().chain([&change.new]) {
+            tables::check_size(table, layout, row)?;
+        }
+        self.spool(transaction, layout, &change);
+        self.batcher.push_change(transaction, layout, change);
+        Ok(())
+    }
+
+    /// Ends the open transaction. `time` is in microseconds since 1970.
+    pub fn commit(&mut self, position: u64, time: i64) {
+        let position = match self.transaction.take() {
+            Some(Owner::Transaction { position: own, .. }) => position.max(own),
+            Some(Owner::Load { .. }) | None => position,
+        };
+        self.advance(position, time);
+    }
+
+    /// Notes that the log has no other transaction up to `position`. Ignored inside a transaction.
+    pub fn advance(&mut self, position: u64, time: i64) {
+        if self.is_in_transaction() {
+            return;
+        }
+        let last = self.batcher.last_commit();
+        self.batcher.commit(Commit {
+            position: position.max(last.position),
+            time: time.max(last.time),
+            catalog_position: self.catalog_position,
+        });
+        self.complete_loads();
+    }
+
+    /// Notes that the effects of all schema changes up to `position` have been written.
+    pub fn set_catalog_position(&mut self, position: u64) {
+        self.catalog_position = self.catalog_position.max(position);
+        self.advance(0, 0);
+    }
+
+    /// Sends changes to the list of tables, and aborts the loads that they affect. Inside a transaction, they take
+    /// effect together with it.
+    pub fn catalog(&mut self, mut catalog: Catalog) {
+        // A sink ignores a catalog that is older than its state.
+        catalog.position = catalog.position.max(self.position()).max(self.tables.position());
+        for table in self.tables.apply(&catalog) {
+            self.abort(table, None);
+            self.batcher.set_caption(table, self.tables.get(table));
+        }
+        self.batcher.push(Kind::Catalog(catalog));
+        self.sinks.find_unknown(&self.tables);
+    }
+
+    /// Deletes the rows of a dropped partition, and aborts a load that may have them.
+    pub fn prune(&mut self, prune: Prune) {
+        self.abort(prune.table, None);
+        self.batcher.push(Kind::Prune(prune));
+    }
+
+    /// Whether the source must stop reading and take records. This bounds the memory, also inside a transaction.
+    pub fn is_full(&self) -> bool {
+        self.batcher.unsent_bytes() >= FULL_BYTES
+    }
+
+    /// Whether there are records to take, other than an idle commit.
+    pub fn has_output(&self) -> bool {
+        self.batcher.has_output()
+    }
+
+    /// Makes the next [`take_records`](Self::take_records) send a commit, even if the source is idle.
+    pub fn flush(&mut self) {
+        self.idle_at = None;
+    }
+
+    /// Returns the records of one poll. If they include the writer's last commit, `offset` gives its source offset,
+    /// which must not reflect the open transaction. No other record has an offset.
+    pub fn take_records(
+        &mut self,
+        now: Instant,
+        offset: impl FnOnce(Commit) -> OffsetMap,
+    ) -> Vec<SourceRecord> {
+        if self.batcher.has_output() {
+            self.batcher.seal_committed();
+        } else if self.idle_at.is_none_or(|due| now >= due) {
+            self.batcher.seal_idle();
+        }
+        let (mut records, mut bytes, mut last_commit) = (Vec::new(), 0, None);
+        while bytes < MAX_POLL_BYTES
+            && let Some((value, commit)) = self.batcher.pop()
+        {
+            bytes += value.len();
+            last_commit = commit.map(|commit| (records.len(), commit)).or(last_commit);
+            records.push(self.source_record(value));
+            self.idle_at = Some(now + IDLE_INTERVAL);
+        }
+        if let Some((index, commit)) = last_commit.filter(|_| !self.batcher.has_unsent_commit()) {
+            records[index].source_offset = Some(offset(commit));
+        }
+        self.complete_loads();
+        records
+    }
+
+    /// Takes the latest report of each running sink. Call it in every poll, also without any.
+    pub fn observe(&mut self, reports: &[CopyReport], now: Instant) {
+        self.sinks.update(reports, self.batcher.run(), &self.tables, now);
+        let is_progressing = self.batcher.ledger.settle(self.sinks.processed());
+        self.sinks.note_progress(is_progressing, now);
+        self.abort_unneeded_loads();
+        self.complete_loads();
+    }
+
+    /// The lowest number of a new run, if a sink cannot read this one and no transaction is open.
+    pub fn wanted_run(&self) -> Option<u64> {
+        self.sinks.wanted_run().filter(|_| !self.is_in_transaction())
+    }
+
+    /// Starts a new run at the same position and with the same tables. All loads end.
+    ///
+    /// # Panics
+    /// Inside a transaction, or unless `run` is higher than the current one.
+    pub fn restart(&mut self, run: u64) {
+        assert!(
+            !self.is_in_transaction() && run > self.run(),
+            "a higher run starts between transactions"
+        );
+        self.loads.clear();
+        self.sinks = Sinks::default();
+        self.start.position = self.position();
+        self.batcher.restart(run);
+        self.batcher.push(Kind::Start(self.start.clone()));
+        let catalog = self.tables.restart();
+        self.catalog(catalog);
+    }
+
+    /// The tables that a sink has but the source does not copy. The source sends each as dropped or as released.
+    pub fn unknown_tables(&self) -> Vec<u64> {
+        self.sinks.unknown().collect()
+    }
+
+    fn source_record(&self, value: Bytes) -> SourceRecord {
+        let record = ConnectRecord::of_value(Arc::clone(&self.settings.topic), None, Value::Bytes(value));
+        SourceRecord {
+            record: ConnectRecord {
+                partition: Some(0),
+                ..record
+            },
+            source_partition: Some(Arc::clone(&self.settings.partition)),
+            source_offset: None,
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! A batch that is being filled, with an upper bound of its encoded size.
+
+use foldhash::HashMap;
+use prost::Message as _;
+
+use crate::messages::entry::Kind;
+use crate::messages::{Batch, Change, Entry, Layout, LoadChanges, Transaction};
+
+/// A field's tag and length.
+pub(super) const FIELD_BYTES: usize = 6;
+/// The encoding of a change without its rows.
+const CHANGE_BYTES: usize = 4 * FIELD_BYTES;
+/// The encoding of an entry without its changes.
+const OWNER_BYTES: usize = 6 * FIELD_BYTES;
+
+/// The entry to which a change belongs.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Owner {
+    Transaction { position: u64, id: u64 },
+    Load { table: u64 },
+}
+
+impl Owner {
+    pub(super) fn entry(self, changes: Vec<Change>) -> Kind {
+        match self {
+            Self::Transaction { position, id } => Kind::Transaction(Transaction {
+                position,
+                id,
+                changes,
+            }),
+            Self::Load { table } => Kind::LoadChanges(LoadChanges { table, changes }),
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Draft {
+    layouts: Vec<Layout>,
+    /// The index of each table's latest layout.
+    layout_indexes: HashMap<u64, u32>,
+    entries: Vec<Kind>,
+    bytes: usize,
+}
+
+impl Draft {
+    pub(super) fn entry_count(&self) -> usize {
+        self.entries.len()
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn push(&mut self, entry: Kind) {
+        self.bytes += entry_bytes(&entry);
+        self.entries.push(entry);
+    }
+
+    pub(super) fn push_change(&mut self, owner: Owner, layout: &Layout, mut change: Change) {
+        change.layout = self.layout_index(layout);
+        self.bytes += change_bytes(&change);
+        match (self.entries.last_mut(), owner) {
+            (Some(Kind::Transaction(last)), Owner::Transaction { position, .. })
+                if last.position == position =>
+            {
+                last.changes.push(change);
+            }
+            (Some(Kind::LoadChanges(last)), Owner::Load { table }) if last.table == table => {
+                last.changes.push(change);
+            }
+            _ => {
+                self.bytes += OWNER_BYTES;
+                self.entries.push(owner.entry(vec![change]));
+            }
+        }
+    }
+
+    pub(super) fn take_all(&mut self) -> Batch {
+        self.take_first(self.entries.len())
+    }
+
+    /// Removes the first `count` entries. The others, which are those of an open transaction, stay.
+    pub(super) fn take_first(&mut self, count: usize) -> Batch {
+        let Self {
+            layouts, mut entries, ..
+        } = std::mem::take(self);
+        for entry in entries.drain(count..) {
+            let Kind::Transaction(Transaction {
+                position,
+                id,
+                changes,
+            }) = entry
+            else {
+                self.push(entry);
+                continue;
+            };
+            for change in changes {
+                self.push_change(
+                    Owner::Transaction { position, id },
+                    &layouts[change.layout as usize],
+                    change,
+                );
+            }
+        }
+        Batch {
+            layouts: if count == 0 { Vec::new() } else { layouts },
+            entries: entries.into_iter().map(Entry::from).collect(),
+            ..Batch::default()
+        }
+    }
+
+    fn layout_index(&mut self, layout: &Layout) -> u32 {
+        if let Some(&index) = self.layout_indexes.get(&layout.table)
+            && self.layouts[index as usize] == *layout
+        {
+            return index;
+        }
+        let index = u32::try_from(self.layouts.len()).expect("a draft is about as large as one record");
+        self.bytes += FIELD_BYTES + layout.encoded_len();
+        self.layouts.push(layout.clone());
+        self.layout_indexes.insert(layout.table, index);
+        index
+    }
+}
+
+/// The most that [`Draft::push`] adds.
+pub(super) fn entry_bytes(entry: &Kind) -> usize {
+    FIELD_BYTES + entry.encoded_len()
+}
+
+/// The most that [`Draft::push_change`] adds, which is when the change needs a new entry and a new layout.
+pub(super) fn max_change_bytes(layout: &Layout, change: &Change) -> usize {
+    2 * OWNER_BYTES + FIELD_BYTES * layout.columns.len() + change_bytes(change)
+}
+
+fn change_bytes(change: &Change) -> usize {
+    CHANGE_BYTES + change.old.as_deref().map_or(0, <[u8]>::len) + change.new.len()
+}

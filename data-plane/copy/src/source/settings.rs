@@ -1,0 +1,51 @@
+//! Where the writer's records go, and its configured limits.
+
+use std::sync::Arc;
+
+use towpath_connect::{ConfigDef, ConfigMap, OffsetMap, Result, Topic};
+use towpath_connector_kit::key::DefineAll as _;
+
+use crate::keys;
+
+/// The keys of a connector that limit the size of its records in Kafka.
+const KAFKA_LIMITS: [&str; 2] = [
+    "producer.override.max.request.size",
+    "topic.creation.default.max.message.bytes",
+];
+/// Kafka's limits include its framing, a trace header, and what compression adds to random bytes.
+const KAFKA_OVERHEAD_BYTES: usize = 512;
+
+/// The settings of a [`Writer`](super::Writer).
+#[derive(Clone, Debug)]
+pub struct Settings {
+    pub topic: Topic,
+    /// The source partition of the records.
+    pub partition: Arc<OffsetMap>,
+    /// The largest record value.
+    pub max_record_bytes: usize,
+    /// The load data that may be sent before a sink has processed it.
+    pub load_window_bytes: usize,
+}
+
+impl Settings {
+    /// # Errors
+    /// If one of [`keys::writer_keys`] is out of range.
+    pub fn from_config(topic: Topic, partition: Arc<OffsetMap>, config: &ConfigMap) -> Result<Self> {
+        let parsed = ConfigDef::new().define_all(keys::writer_keys()).parse(config)?;
+        let limits = KAFKA_LIMITS.iter().filter_map(|key| {
+            let limit: usize = config.get(key)?.trim().parse().ok()?;
+            limit.checked_sub(KAFKA_OVERHEAD_BYTES)
+        });
+        Ok(Self {
+            topic,
+            partition,
+            max_record_bytes: limits.fold(parsed.count(keys::RECORD_MAX_BYTES), usize::min),
+            load_window_bytes: parsed.count(keys::LOAD_WINDOW_BYTES),
+        })
+    }
+
+    /// The size at which a source should end a chunk of a load, so that it fits one record with its last row.
+    pub fn load_chunk_bytes(&self) -> usize {
+        self.max_record_bytes / 4 * 3
+    }
+}
