@@ -11,9 +11,11 @@ from concurrent.futures import ThreadPoolExecutor, as_completed
 from pathlib import Path
 
 from . import report, self_check
-from .cases import disaster_of, engines_of, generate
+from .cases import Case, engines_of, generate
 from .cluster import Cluster
-from .engines import SOURCES, TARGETS
+from .engines import POSTGRES, SOURCES, TARGETS
+from .ordered import cases as ordered_cases
+from .ordered.trial import OrderedTrial
 from .recovery import RecoveryTrial
 from .servers import MAX_JOBS, Servers
 from .topics import Topics
@@ -37,6 +39,7 @@ def parse_arguments() -> argparse.Namespace:
         description="Copies random tables through changes and faults, and compares them with their copies.",
     )
     add = parser.add_argument
+    add("--ordered", action="store_true", help="test ordered copies; every third seed has a disaster")
     add("--seed", type=positive, default=1, help="the first seed (1); 1000000 to 1999999 have disasters")
     add("--cases", type=positive, default=30, help="the number of cases (30)")
     add("--only", type=positive, nargs="+", metavar="SEED", help="run exactly these seeds")
@@ -50,28 +53,34 @@ def parse_arguments() -> argparse.Namespace:
     arguments = parser.parse_args()
     if arguments.jobs > MAX_JOBS:
         parser.error(f"--jobs must be at most {MAX_JOBS}, or the servers run out of connections")
+    if arguments.ordered and {*(arguments.source or ()), *(arguments.target or ())} - {POSTGRES}:
+        parser.error(f"with --ordered, the source and the target must be {POSTGRES}")
     return arguments
 
 
 def choose_seeds(arguments: argparse.Namespace) -> list[int]:
     def is_wanted(seed: int) -> bool:
-        source, target = engines_of(seed)
+        source, target = (POSTGRES, POSTGRES) if arguments.ordered else engines_of(seed)
         return source in (arguments.source or SOURCES) and target in (arguments.target or TARGETS)
 
     wanted = filter(is_wanted, itertools.count(arguments.seed))
     return list(dict.fromkeys(arguments.only or itertools.islice(wanted, arguments.cases)))
 
 
-def run_seed(environment: Environment, seed: int) -> Result:
-    return run_case(environment, generate(seed), RecoveryTrial if disaster_of(seed) else Trial)
+def trial_for(case: Case) -> type[Trial]:
+    if case.is_ordered:
+        return OrderedTrial
+    return RecoveryTrial if case.disaster else Trial
 
 
-def run_cases(environment: Environment, seeds: list[int], jobs: int, logs: Path) -> list[Result]:
+def run_cases(environment: Environment, cases: list[Case], jobs: int, logs: Path) -> list[Result]:
     results: list[Result] = []
     failures = 0
     pool = ThreadPoolExecutor(jobs)
     try:
-        for future in as_completed(pool.submit(run_seed, environment, seed) for seed in seeds):
+        for future in as_completed(
+            pool.submit(run_case, environment, case, trial_for(case)) for case in cases
+        ):
             result = future.result()
             results.append(result)
             if not result.verdict.outcome.passes:
@@ -80,7 +89,7 @@ def run_cases(environment: Environment, seeds: list[int], jobs: int, logs: Path)
             elif result.verdict.details or result.rejections or result.is_inconclusive or result.journal:
                 report.describe(result, logs, with_script=False)
             if len(results) % 50 == 0:
-                print(f"{len(results)} of {len(seeds)} cases, {failures} failures", flush=True)
+                print(f"{len(results)} of {len(cases)} cases, {failures} failures", flush=True)
             if exited := environment.cluster.exited_processes():
                 raise RuntimeError(f"{', '.join(exited)} ended unexpectedly: see the logs in {logs}")
     finally:
@@ -90,9 +99,9 @@ def run_cases(environment: Environment, seeds: list[int], jobs: int, logs: Path)
 
 def main() -> int:
     arguments = parse_arguments()
-    seeds = choose_seeds(arguments)
+    cases = list(map(ordered_cases.generate if arguments.ordered else generate, choose_seeds(arguments)))
     if arguments.print:
-        print("\n\n".join(generate(seed).script() for seed in seeds))
+        print("\n\n".join(case.script() for case in cases))
         return 0
     self_check.check_near_misses()
     # SIGTERM must stop the cluster too.
@@ -100,17 +109,15 @@ def main() -> int:
     tag = secrets.token_hex(2)
     logs = arguments.logs / f"{time.strftime('%Y%m%d-%H%M%S')}-{tag}"
     logs.mkdir(parents=True)
-    servers = Servers(["kafka", *(engine for seed in seeds for engine in engines_of(seed))])
+    servers = Servers(["kafka", *(engine for case in cases for engine in (case.source, case.target))])
     kafka = servers.addresses["KAFKA_BOOTSTRAP"]
     started = time.monotonic()
     with Cluster(arguments.programs, kafka, logs) as cluster:
         environment = Environment(servers, Topics(kafka), cluster, tag, arguments.deadline)
-        results = run_cases(
-            environment, [seed for seed in seeds if not disaster_of(seed)], arguments.jobs, logs
-        )
+        results = run_cases(environment, [case for case in cases if not case.disaster], arguments.jobs, logs)
         # On an overloaded machine, mere lag would count as a copy that lacks data while it is healthy.
         jobs = min(arguments.jobs, DISASTERS_PER_CORE * (os.cpu_count() or 1))
-        results += run_cases(environment, list(filter(disaster_of, seeds)), jobs, logs)
+        results += run_cases(environment, [case for case in cases if case.disaster], jobs, logs)
     print(f"\n{report.summary(results, time.monotonic() - started)}\nthe logs are in {logs}")
     return int(not all(result.verdict.outcome.passes for result in results))
 

@@ -8,7 +8,7 @@ Command = list[str]
 # Quoted text, or the end of an alternative.
 TOKEN = re.compile(r"(?P<set>\b[Ss]et )?`(?P<quoted>[^`]*)`|\. |[,;] or ")
 # Acknowledging a loss does not repair it, and other commands only show information.
-REPAIRS = ("backfill", "delete", "patch", "reset", "restart", "resume", "stop", "verify")
+REPAIRS = ("backfill", "delete", "patch", "reset", "restart", "resume", "resync", "stop", "verify")
 
 
 @dataclass(frozen=True)

@@ -11,6 +11,13 @@ from .search_client import SearchClient
 from .servers import Servers
 from .tables import StatementError
 
+DROP_SCHEMAS = rb"""
+    SET client_min_messages = error;
+    SELECT format('DROP SCHEMA %I CASCADE', nspname) FROM pg_namespace
+    WHERE nspname !~ '^pg_|^information_schema$' ORDER BY nspname \gexec
+    CREATE SCHEMA public;
+"""
+
 
 class PostgresBackup:
     def __init__(self, servers: Servers, name: str) -> None:
@@ -19,18 +26,17 @@ class PostgresBackup:
 
     def restore(self) -> None:
         """Replaces the tables in one transaction. The sink keeps its sessions."""
-        script = b"SET client_min_messages = error; DROP SCHEMA public CASCADE; CREATE SCHEMA public;\n"
         command = ["psql", "-X", "--single-transaction", "-v", "ON_ERROR_STOP=1", "-f", "-", self._url]
-        subprocess.check_output(command, input=script + self._dump)
+        subprocess.check_output(command, input=DROP_SCHEMAS + self._dump)
 
 
 class PostgresReplica:
     """A physical copy, in which the tables have the same OIDs."""
 
-    def __init__(self, servers: Servers, name: str, cleanup: ExitStack) -> None:
+    def __init__(self, servers: Servers, name: str, cleanup: ExitStack, owner: str = "DEFAULT") -> None:
         self._servers, self._name = servers, name
         cleanup.callback(servers.execute, POSTGRES, "postgres", f"DROP DATABASE IF EXISTS {name}_old")
-        self._while_offline(f"CREATE DATABASE {name}_old TEMPLATE {name} STRATEGY FILE_COPY")
+        self._while_offline(f"CREATE DATABASE {name}_old OWNER {owner} TEMPLATE {name} STRATEGY FILE_COPY")
 
     def restore(self) -> None:
         name = self._name

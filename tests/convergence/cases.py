@@ -1,6 +1,6 @@
 """Turns a seed into a case: the engines, the settings, the SQL and the faults."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import Enum
 from random import Random
 
@@ -41,6 +41,18 @@ class Action(Enum):
     EXPIRE_RECORDS = "expire the records"
     EXCLUDE_TABLES = "exclude the tables"
     INCLUDE_TABLES = "include the tables again"
+    # Only ordered cases have the following actions.
+    RESYNC = "resync all tables"
+    RESYNC_TABLE = "resync one table"
+    START_WRITERS = "start concurrent writers"
+    STOP_WRITERS = "stop the concurrent writers"
+    CREATE_VIEWS = "create views on the copy"
+    DROP_VIEWS = "drop the views on the copy"
+    BEGIN_READ = "begin a long read of the copy"
+    END_READ = "end the long read of the copy"
+    DISCONNECT = "end the connectors' database sessions"
+    DROP_COPY = "drop a table of the copy"
+    REPLACE_SOURCE = "recreate the source database from a dump"
 
 
 # With seven entries, any 105 consecutive seeds give each disaster to each of the 15 pairs of engines.
@@ -64,16 +76,17 @@ class Case:
     seed: int
     source: str
     target: str
-    tasks: int
-    chunk_size: int
     setup: list[str]
     steps: list[Change | Action]
+    is_ordered: bool = False
+    tasks: int = 1
+    chunk_size: int = 0
     # The tables whose topics are created with six partitions, before and after `kcctl replicate` runs.
-    partitioned_before: list[str]
-    partitioned_after: list[str]
-    unholdable_tables: set[str]
+    partitioned_before: list[str] = field(default_factory=list)
+    partitioned_after: list[str] = field(default_factory=list)
+    unholdable_tables: set[str] = field(default_factory=set)
     # The pairs of table and column names that have only ever had one type.
-    untouched_columns: set[tuple[str, str]]
+    untouched_columns: set[tuple[str, str]] = field(default_factory=set)
     disaster: Action | None = None
     # What happens between the report of a disaster and its fix, and must not clear the report.
     distractions: tuple[Action, ...] = ()
@@ -82,7 +95,8 @@ class Case:
         lines = [f"-- seed {self.seed}: {self.source} to {self.target}"]
         lines += [f"{statement};" for statement in self.setup]
         lines += [f"-- create a topic with six partitions for {name}" for name in self.partitioned_before]
-        lines.append(f"-- kcctl replicate, with {self.tasks} tasks and chunks of {self.chunk_size} rows")
+        settings = f", with {self.tasks} tasks and chunks of {self.chunk_size} rows"
+        lines.append(f"-- kcctl replicate{' --ordered' if self.is_ordered else settings}")
         lines += [f"-- create a topic with six partitions for {name}" for name in self.partitioned_after]
         for step in self.steps:
             if isinstance(step, Action):
@@ -158,9 +172,6 @@ def generate_disaster(seed: int, model: Model, disaster: Action) -> Case:
         chunk_size=random.choice((7, 20)),
         setup=setup,
         steps=[Action.AWAIT_SNAPSHOT, *before, Action.AWAIT_EQUAL, *prepare, *lost, *strike, *after],
-        partitioned_before=[],
-        partitioned_after=[],
-        unholdable_tables=set(),
         untouched_columns=model.untouched_columns(),
         disaster=disaster,
         distractions=tuple(random.sample(DISTRACTIONS, model.chance(0.6))),

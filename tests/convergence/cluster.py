@@ -121,8 +121,6 @@ class Cluster:
     def request(self, method: str, path: str, body: object = None) -> Any:  # noqa: ANN401
         return request(method, f"http://{self._rest}{path}", body)
 
-    def kcctl(self, *arguments: str) -> subprocess.CompletedProcess[str]:
+    def kcctl(self, *arguments: str, stderr: int = subprocess.STDOUT) -> subprocess.CompletedProcess[str]:
         command = [str(self._programs / "kcctl"), f"--cluster=http://{self._rest}", *arguments]
-        return subprocess.run(
-            command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False
-        )
+        return subprocess.run(command, stdout=subprocess.PIPE, stderr=stderr, text=True, check=False)

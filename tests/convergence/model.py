@@ -57,6 +57,8 @@ class Table:
     # The name of the partition for each value of the partition column.
     partitions: dict[int, str] = field(default_factory=dict)
     full_identity: bool = False
+    # No constraint enforces `key` or `candidates`, so rows can repeat.
+    is_keyless: bool = False
     dropped_names: list[str] = field(default_factory=list)
     next_number: int = 0
     estimated_rows: int = 0
@@ -185,20 +187,25 @@ class Model:
         constraint = f"CONSTRAINT {table.constraint} " if self.is_postgres else ""
         return f"{constraint}PRIMARY KEY ({self.quote(*table.key)})"
 
+    def set_identity(self, table: Table, identity: str) -> list[str]:
+        names = (self.quote(table), *table.partitions.values())
+        return [f"ALTER TABLE {name} REPLICA IDENTITY {identity}" for name in names]
+
     def create(self, table: Table) -> list[str]:
         name = self.quote(table)
-        parts = ", ".join([*map(self.definition, table.columns), self.primary_key(table)])
+        constraints = [] if table.is_keyless else [self.primary_key(table)]
+        parts = ", ".join([*map(self.definition, table.columns), *constraints])
         statement = f"CREATE TABLE {name} ({parts})"
-        if table.full_identity:
-            return [statement, f"ALTER TABLE {name} REPLICA IDENTITY FULL"]
+        identity = self.set_identity(table, "FULL") if table.full_identity else []
         if not table.partitions:
-            return [statement]
+            return [statement, *identity]
         statement += f" PARTITION BY LIST ({PARTITION_COLUMN})"
         partitions = table.partitions.items()
         if self.is_postgres:
-            return [statement] + [
+            children = [
                 f"CREATE TABLE {partition} PARTITION OF {name} FOR VALUES IN ({value})"
                 for value, partition in partitions
             ]
+            return [statement, *children, *identity]
         clauses = ", ".join(f"PARTITION {partition} VALUES IN ({value})" for value, partition in partitions)
         return [f"{statement} ({clauses})"]

@@ -8,6 +8,8 @@ from .engines import POSTGRES, quote
 from .meanings import float32
 from .tables import ColumnInfo, Contents, Kind, ReadError, Row, StatementError, TableName
 
+# Tells the test's sessions from those of the connectors.
+APPLICATION = "convergence"
 SESSION = "-c TimeZone=UTC -c DateStyle=ISO -c IntervalStyle=postgres -c lc_monetary=C -c lock_timeout=5s"
 KINDS = {
     **dict.fromkeys(("bool", "int2", "int4", "int8", "oid", "numeric", "money"), Kind.NUMBER),
@@ -42,7 +44,9 @@ class PostgresClient:
     engine = POSTGRES
 
     def __init__(self, url: str) -> None:
-        self._connection = psycopg.connect(url, autocommit=True, options=SESSION, client_encoding="utf8")
+        self._connection = psycopg.connect(
+            url, autocommit=True, options=SESSION, client_encoding="utf8", application_name=APPLICATION
+        )
 
     def close(self) -> None:
         self._connection.close()

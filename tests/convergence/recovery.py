@@ -36,9 +36,9 @@ class RecoveryTrial(Trial):
         # When the disaster was complete, and its connectors were resumed.
         self._struck_at = 0.0
 
-    def take(self, step: Change | Action) -> None:
+    def actions(self) -> dict[Action, Callable[[], None]]:
         topics = self.environment.topics
-        actions: dict[Action, Callable[[], None]] = {
+        return {
             Action.AWAIT_EQUAL: self._await_equal,
             Action.AWAIT_TOPICS: self._await_topics,
             Action.STOP_SOURCE: lambda: self.pipeline.stop(SOURCE),
@@ -55,6 +55,9 @@ class RecoveryTrial(Trial):
             Action.EXCLUDE_TABLES: self._exclude_tables,
             Action.INCLUDE_TABLES: lambda: self.pipeline.patch(SOURCE, TABLE_FILTER, self._table_filter),
         }
+
+    def take(self, step: Change | Action) -> None:
+        actions = self.actions()
         if isinstance(step, Action):
             self._note(step.value)
         if isinstance(step, Action) and step in actions:

@@ -28,7 +28,7 @@ def describe(result: Result, logs: Path, with_script: bool) -> str:
     path.write_text("\n".join([*head, "", *script, ""]))
     tail = [
         f"    details: {path}; the connectors in the logs there are {result.name}-*",
-        f"    repeat it with: tests/run convergence --seed {case.seed} --cases 1",
+        f"    repeat it with: tests/run convergence{' --ordered' * case.is_ordered} --only {case.seed}",
     ]
     lines = [*head, *(f"    {line}" for line in script if with_script), *tail]
     return "\n".join(line if len(line) <= LINE_LIMIT else f"{line[:LINE_LIMIT]}..." for line in lines)

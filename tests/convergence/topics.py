@@ -45,6 +45,12 @@ class Topics:
     def names(self, prefix: str) -> list[str]:
         return sorted({name for name, _ in self._partitions(prefix)})
 
+    def is_fully_replicated(self) -> bool:
+        topics = self._admin.list_topics(timeout=TIMEOUT).topics.values()
+        return all(
+            len(each.isrs) == len(each.replicas) for topic in topics for each in topic.partitions.values()
+        )
+
     def end_offsets(self, prefix: str) -> Offsets:
         """Omits the partitions that are empty, or that have no leader yet."""
         latest = OffsetSpec.latest()  # type: ignore[no-untyped-call]

@@ -112,13 +112,7 @@ class Trial:
         for statement in (*marker.SETUP, *self.case.setup):
             self.execute(statement)
         self.create_topics(self.case.partitioned_before)
-        refusal = self.pipeline.create(
-            self.source_url,
-            self.target_url,
-            *("--tables", f"{self.schema}.*", "--tasks", str(self.case.tasks)),
-            *("--source-config", f"auto.backfill.interval.ms={BACKFILL_INTERVAL_MS}"),
-            *("--source-config", f"incremental.snapshot.chunk.size={self.case.chunk_size}"),
-        )
+        refusal = self.pipeline.create(self.source_url, self.target_url, *self.options())
         if refusal is not None:
             return judge_refusal(self.case, refusal)
         self.create_topics(self.case.partitioned_after)
@@ -130,6 +124,13 @@ class Trial:
         if verdict.outcome is Outcome.REPORTED:
             return self.dispute_reported() or verdict
         return verdict
+
+    def options(self) -> list[str]:
+        return [
+            *("--tables", f"{self.schema}.*", "--tasks", str(self.case.tasks)),
+            *("--source-config", f"auto.backfill.interval.ms={BACKFILL_INTERVAL_MS}"),
+            *("--source-config", f"incremental.snapshot.chunk.size={self.case.chunk_size}"),
+        ]
 
     def dispute_equal(self) -> Verdict | None:
         """An inconclusive verification passes, because not every random column can be compared."""
