@@ -6,6 +6,7 @@ mod cases;
 mod committed;
 mod config;
 mod progress;
+pub(crate) mod replicate;
 mod results;
 mod runs;
 mod search;

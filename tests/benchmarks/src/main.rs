@@ -5,6 +5,7 @@
 //! - Network: throughput and latency of the same three systems when the brokers are far away.
 //! - CDC: snapshots, backlogs and latency of change data capture, compared with Debezium.
 //! - Copy: each stage of copying whole databases of several shapes, compared with Debezium and an older build.
+//! - Replicate: an ordered copy, compared with PostgreSQL's own replication, and the memory of a large transaction.
 //! - Verify: the time and memory of a verification, compared with the first copy.
 //! - Cores: how much faster one task is on two cores.
 //! - Replicas: CDC into many partitions with three replicas, including the cost in the brokers.
@@ -82,6 +83,8 @@ enum Command {
     Cdc(cdc::Args),
     /// Copy whole databases from PostgreSQL and MySQL into PostgreSQL and a search index, compared with Debezium
     Copy(copy::Args),
+    /// Run `kcctl replicate --ordered`, compared with PostgreSQL's own subscription, and then one large transaction
+    Replicate(copy::replicate::Args),
     /// Copy a PostgreSQL table into PostgreSQL, and then verify the copy
     Verify(copy::verify::Args),
     /// Run one source task on one core and on two, without a database or a broker
@@ -142,6 +145,7 @@ async fn main() -> ExitCode {
         Command::JdbcSink(args) => measure(Case::JdbcSink, &args).await,
         Command::Cdc(args) => cdc::run(&args).await,
         Command::Copy(args) => copy::run(&args).await,
+        Command::Replicate(args) => copy::replicate::run(&args).await,
         Command::Verify(args) => copy::verify::run(&args).await,
         Command::Cores(args) => cores::run(&args).await,
         Command::Replicas(args) => replicas::run(&args).await,

@@ -15,7 +15,7 @@ use super::Table;
 use crate::Outcome;
 use crate::report::note;
 
-const DATABASE: &str = "app";
+pub(crate) const DATABASE: &str = "app";
 /// The timeout for a statement or a client program.
 const TIMEOUT: Duration = Duration::from_secs(600);
 pub(crate) const COLUMNS: &str = "id bigint PRIMARY KEY, customer text, city text, quantity int, price numeric(10,2), \
@@ -33,8 +33,13 @@ pub(crate) struct Postgres {
 
 impl Postgres {
     pub(crate) async fn connect(server: Server) -> Outcome<Self> {
+        Self::connect_to(server, DATABASE).await
+    }
+
+    /// Only statements run in `database`. Connectors and client programs use the default one.
+    pub(crate) async fn connect_to(server: Server, database: &str) -> Outcome<Self> {
         let mut config = Config::new();
-        config.host(&server.host).port(server.port).dbname(DATABASE);
+        config.host(&server.host).port(server.port).dbname(database);
         config.user(&server.user).password(&server.password);
         let (client, driver) = config.connect(NoTls).await?;
         let mut connection = JoinSet::new();
@@ -56,6 +61,12 @@ impl Postgres {
     pub(crate) async fn text(&self, sql: &str) -> Outcome<String> {
         let result = timeout(TIMEOUT, self.client.query_one(sql, &[])).await;
         Ok(result.map_err(|_| format!("timed out: {sql}"))??.try_get(0)?)
+    }
+
+    /// Describes a table's rows, whatever their order.
+    pub(crate) async fn checksum(&self, table: &str) -> Outcome<String> {
+        let select = "SELECT concat(count(*), ' rows with checksum ', sum(hashtextextended(t::text, 0)))";
+        self.text(&format!("{select} FROM {table} t")).await
     }
 
     pub(crate) async fn log_position(&self) -> Outcome<String> {

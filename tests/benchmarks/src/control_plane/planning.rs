@@ -154,6 +154,7 @@ impl Cluster {
                 kind: PluginKind::Source,
                 version: "1.0".to_owned(),
                 implementation: None,
+                has_ordered_copies: false,
             }],
             held: Vec::new(),
         }))

@@ -213,6 +213,7 @@ async fn follow(
                 | Inbound::OffsetsFound(_)
                 | Inbound::RateShares(_)
                 | Inbound::GapReportHandled(_)
+                | Inbound::CopyReport(_)
                 | Inbound::AssignmentChange(_),
             )
             | None => continue,

@@ -89,20 +89,30 @@ impl Tables {
         Vec::from_iter(self.columns.iter().skip(1).map(assign)).join(", ")
     }
 
+    /// In PostgreSQL's dialect.
+    pub(super) fn create_statement(&self, name: &str) -> String {
+        let definition = self.list(|column| format!("{} {}", column.name, column.kind));
+        format!("CREATE TABLE {name} ({definition}) {STORAGE}")
+    }
+
+    /// In PostgreSQL's dialect.
+    pub(super) fn insert_statement(&self, name: &str, ids: RangeInclusive<u32>) -> String {
+        let (row, (first, last)) = (self.list(|column| column.value.to_owned()), ids.into_inner());
+        format!("INSERT INTO {name} SELECT {row} FROM generate_series({first}, {last}) id")
+    }
+
     /// Creates the filled tables, their publication and their empty copies.
     pub(super) async fn create_in_postgres(&self, postgres: &Postgres) -> Outcome<()> {
-        let definition = self.list(|column| format!("{} {}", column.name, column.kind));
-        let (row, rows) = (self.list(|column| column.value.to_owned()), self.rows);
         postgres
             .execute(&format!("CREATE SCHEMA IF NOT EXISTS {COPIES}"))
             .await?;
         for name in &self.names {
-            let sql = format!(
-                "CREATE TABLE {name} ({definition}) {STORAGE}; \
-                 CREATE TABLE {COPIES}.{name} ({definition}) {STORAGE}; \
-                 INSERT INTO {name} SELECT {row} FROM generate_series(1, {rows}) id"
-            );
-            postgres.execute(&sql).await?;
+            let statements = [
+                self.create_statement(name),
+                self.create_statement(&format!("{COPIES}.{name}")),
+                self.insert_statement(name, 1..=self.rows),
+            ];
+            postgres.execute(&statements.join("; ")).await?;
             // Otherwise the first reader would pay for setting hint bits.
             postgres.execute(&format!("VACUUM ANALYZE {name}")).await?;
         }
@@ -175,10 +185,9 @@ impl Tables {
 
     /// Fails unless each copy has the same row count and checksum as its table. Then empties the copy.
     pub(super) async fn verify_and_empty_copies(&self, postgres: &Postgres) -> Outcome<()> {
-        let select = "SELECT concat(count(*), ' rows with checksum ', sum(hashtextextended(t::text, 0)))";
         for name in &self.names {
-            let expected = postgres.text(&format!("{select} FROM {name} t")).await?;
-            let found = postgres.text(&format!("{select} FROM {COPIES}.{name} t")).await?;
+            let expected = postgres.checksum(name).await?;
+            let found = postgres.checksum(&format!("{COPIES}.{name}")).await?;
             if found != expected {
                 return Err(
                     format!("the copy of table \"{name}\" has {found}, instead of {expected}").into(),
