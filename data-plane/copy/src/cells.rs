@@ -1,6 +1,6 @@
 //! The encoding of rows, which [`Layout`](crate::messages::Layout) describes. Values are never parsed.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{BufMut, Bytes};
 use prost::encoding::{decode_varint, encode_varint};
 
 /// The most that the values of one row may add up to. Binary values count with their own size, not that of their text.
@@ -12,9 +12,6 @@ const NULL: u64 = 0;
 const UNCHANGED: u64 = 1;
 /// Added to the length of a value.
 const LENGTH_BIAS: u64 = 2;
-const MAX_VARINT_BYTES: usize = 10;
-/// The size of the allocations that small rows share.
-const BLOCK_BYTES: usize = 64 << 10;
 
 /// One column's value in one row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -55,49 +52,13 @@ impl<'a> Cell<'a> {
     }
 }
 
-/// Encodes one row into an allocation of its own. [`RowBuffer`] is faster for many.
+/// Encodes one row into an allocation of its own.
 pub fn encode<'a>(cells: impl IntoIterator<Item = Cell<'a>>) -> Bytes {
     let mut row = Vec::new();
     for cell in cells {
         cell.write(&mut row);
     }
     row.into()
-}
-
-/// Encodes rows into shared allocations.
-#[derive(Debug, Default)]
-pub struct RowBuffer {
-    bytes: BytesMut,
-}
-
-impl RowBuffer {
-    #[inline]
-    pub fn push(&mut self, cell: Cell<'_>) {
-        let needed = MAX_VARINT_BYTES + cell.value().map_or(0, <[u8]>::len);
-        if self.bytes.capacity() - self.bytes.len() < needed {
-            self.bytes.reserve(needed + BLOCK_BYTES);
-        }
-        cell.write(&mut self.bytes);
-    }
-
-    /// The bytes pushed since the last `take`.
-    pub fn len(&self) -> usize {
-        self.bytes.len()
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.bytes.is_empty()
-    }
-
-    /// Returns the cells pushed since the last call.
-    #[inline]
-    pub fn take(&mut self) -> Bytes {
-        // The spare capacity after a large row would keep that row allocated.
-        if self.bytes.len() > BLOCK_BYTES {
-            return std::mem::take(&mut self.bytes).freeze();
-        }
-        self.bytes.split().freeze()
-    }
 }
 
 /// Iterates over encoded cells. It stops before a malformed one, which a validated batch does not have.

@@ -194,7 +194,7 @@ impl Writer {
     /// Sends changes to the list of tables, and aborts the loads that they affect. Inside a transaction, they take
     /// effect together with it.
     pub fn catalog(&mut self, mut catalog: Catalog) {
-        // A sink ignores a catalog that is older than its state.
+        // A sink reloads the tables that an older catalog changes.
         catalog.position = catalog.position.max(self.position()).max(self.tables.position());
         for table in self.tables.apply(&catalog) {
             self.abort(table, None);

@@ -197,12 +197,6 @@ impl Writer {
         !self.loads.is_empty()
     }
 
-    /// The position that the log must reach so that all finished loads can end.
-    pub fn awaited_position(&self) -> Option<u64> {
-        let last = self.loads.values().filter_map(Load::end_position).max();
-        last.filter(|&position| position > self.position())
-    }
-
     pub(super) fn spool(&mut self, transaction: Owner, layout: &Layout, change: &Change) {
         if let Some(load) = self.loads.get_mut(&layout.table)
             && !load

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use serde_json::json;
-use towpath_copy::cells::{Cell, Cells, RowBuffer};
+use towpath_copy::cells::{self, Cell, Cells};
 use towpath_copy::record::{self, Read, Reader};
 use towpath_copy::render;
 
@@ -33,12 +33,10 @@ fn format_1_is_written_and_read_byte_for_byte() {
 
 #[test]
 fn cells_keep_their_values_at_each_length_of_their_header() {
-    let mut buffer = RowBuffer::default();
-    for length in [0, 125, 126, 16_381, 16_382, 100_000, 1] {
+    for length in [0, 125, 126, 16_381, 16_382] {
         let value = vec![0x80; length];
         let cells = [Cell::Null, Cell::Value(&value), Cell::Unchanged];
-        cells.into_iter().for_each(|cell| buffer.push(cell));
-        assert!(Cells::new(&buffer.take()).eq(cells), "{length}");
+        assert!(Cells::new(&cells::encode(cells)).eq(cells), "{length}");
     }
 }
 

@@ -52,7 +52,6 @@ fn load_repeats_exactly_the_changes_that_its_snapshot_missed() {
         source.events(),
         ["rows", "load: t1 missed early", "load: t1 missed"]
     );
-    assert_eq!(source.writer.awaited_position(), Some(110));
 
     source.transaction(1, &["seen late"]);
     source.transaction(1, &["missed late"]);
