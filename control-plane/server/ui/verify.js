@@ -20,6 +20,7 @@ import { button, card, empty, plural, table, time, words } from "./widgets.js";
  * @property {number} repaired
  * @property {number} not_retained
  * @property {number} unchecked
+ * @property {number} [schema_differences]
  */
 
 /**
@@ -88,6 +89,7 @@ const COUNTS = [
   ["Missing", "missing"],
   ["Extra", "extra"],
   ["Changed", "changed"],
+  ["Schema differences", "schema_differences"],
   ["Repaired", "repaired"],
   ["Not retained", "not_retained"],
   ["Unchecked", "unchecked"],
@@ -103,7 +105,8 @@ const urlOf = (name) => path`connectors/${name}/verifications`;
 const exact = (count) => count?.toLocaleString("en") ?? "–";
 
 /** @param {Counts | null} counts */
-const differing = (counts) => (counts ? counts.missing + counts.extra + counts.changed : 0);
+const differing = (counts) =>
+  counts ? counts.missing + counts.extra + counts.changed + (counts.schema_differences ?? 0) : 0;
 
 /** @param {string} state */
 const outcome = (state) => h("span.badge", { class: TONES[state] ?? "warn" }, words(state || "UNKNOWN"));
@@ -208,7 +211,7 @@ function confirmRepair(name, request) {
   const deletes = h("input", { type: "checkbox", "aria-label": DELETE_LABEL });
   const content = [
     h("p", `This compares ${scopeOf(request)} again, and sends the current row of each missing or changed key.`),
-    h("p.warn", "Every consumer of the topics receives these events."),
+    h("p.warn", "Every consumer of the topics receives these events. An ordered copy reloads each table that differs."),
     h("label.consent", deletes, DELETE_LABEL),
     h("p.muted", `Delete only if nothing else writes to the target. With more than ${MAX_DELETES} extra keys, none is deleted.`),
   ];

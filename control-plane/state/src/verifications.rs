@@ -84,6 +84,8 @@ pub struct VerificationCounts {
     pub repaired: u64,
     pub not_retained: u64,
     pub unchecked: u64,
+    #[serde(skip_serializing_if = "is_zero")]
+    pub schema_differences: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -176,12 +178,13 @@ impl VerificationResult {
 }
 
 impl VerificationCounts {
-    /// The number of keys that were found to differ and were not repaired.
+    /// The number of keys, tables and columns that were found to differ and were not repaired.
     pub fn differing(&self) -> u64 {
         let found = self
             .missing
             .saturating_add(self.extra)
-            .saturating_add(self.changed);
+            .saturating_add(self.changed)
+            .saturating_add(self.schema_differences);
         found.saturating_sub(self.repaired)
     }
 }
@@ -290,6 +293,10 @@ impl Verifications {
         }
         Some((format!("VERIFY_{}", result.outcome.as_str()), reason))
     }
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 fn push_bounded(list: &mut VecDeque<Verification>, newest: Verification) {

@@ -49,7 +49,11 @@ impl Session<'_> {
 }
 
 /// `lag` returns why the connector has not caught up.
-fn wait(context: &Context<'_>, side: Side, mut lag: impl FnMut() -> Outcome<Option<String>>) -> Outcome<()> {
+pub(crate) fn wait(
+    context: &Context<'_>,
+    side: Side,
+    mut lag: impl FnMut() -> Outcome<Option<String>>,
+) -> Outcome<()> {
     let (role, name) = match side {
         Side::Source => ("source", &context.request.connector),
         Side::Sink => ("sink", &context.request.sink),

@@ -41,8 +41,18 @@ pub trait Decoder {
     fn decode(&mut self, record: &ConsumedRecord) -> Result<Option<SinkRecord>>;
 }
 
+/// The readers of both ends of an ordered copy.
+#[expect(
+    missing_debug_implementations,
+    reason = "it holds only the plugins' connections"
+)]
+pub struct CopyReaders {
+    pub source: Box<dyn towpath_copy::verify::SourceReader>,
+    pub target: Box<dyn towpath_copy::verify::TargetReader>,
+}
+
 /// The worker that runs a verification. The verification calls it from several threads of its own, which have entered
-/// [`Host::runtime`] and may block. Each method, and each object that it returns except the two plugin readers, enters
+/// [`Host::runtime`] and may block. Each method, and each object that it returns except the plugins' readers, enters
 /// its connector's scope itself. Errors have their secrets masked.
 pub trait Host: Sync {
     /// The runtime on which the plugins' futures do their I/O.
@@ -56,6 +66,9 @@ pub trait Host: Sync {
 
     /// Whether the worker is near its memory budget.
     fn is_under_memory_pressure(&self) -> bool;
+
+    /// Returns `None` unless the connectors form an ordered copy.
+    fn copy_readers(&self) -> Result<Option<CopyReaders>>;
 
     fn row_reader(&self) -> Result<Box<dyn RowReader>>;
 

@@ -7,6 +7,7 @@
 //! 5. `differences` attributes the remaining keys to a stage, and `repair` sends their rows again.
 //!
 //! Steps 3 to 5 take the differences in batches, so that a repair of any size needs bounded memory.
+//! An ordered copy has its own steps, in `ordered`.
 
 mod catch_up;
 mod context;
@@ -15,6 +16,7 @@ mod digest;
 mod effect;
 mod host;
 mod join;
+mod ordered;
 mod plan;
 mod progress;
 mod readers;
@@ -33,7 +35,7 @@ use towpath_wire::v1;
 
 use self::context::{Context, Outcome, Stop};
 use self::effect::View;
-pub use self::host::{Decoder, Encoder, Host, Origin, Side};
+pub use self::host::{CopyReaders, Decoder, Encoder, Host, Origin, Side};
 use self::join::Join;
 pub use self::progress::Progress;
 use self::repair::DeleteBudget;
@@ -63,6 +65,9 @@ pub fn run(
 type Tables = BTreeMap<String, usize>;
 
 fn verify(context: &Context<'_>) -> Outcome<()> {
+    if let Some(readers) = context.host.copy_readers()? {
+        return ordered::verify(context, readers);
+    }
     let mut budget = DeleteBudget::new(context.request);
     let unconfirmed = compare(context, None, &mut budget)?;
     if !unconfirmed.is_empty() {

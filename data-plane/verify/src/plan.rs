@@ -113,11 +113,7 @@ impl Plan {
         let (captured, named) = (prober.source.tables()?, &context.request.tables);
         let known: BTreeSet<&String> = captured.iter().collect();
         if let Some(name) = named.iter().find(|name| !known.contains(name)) {
-            let example = captured.first().map_or("schema.table", String::as_str);
-            return Err(Stop::Reader(format!(
-                "the source captures no table {name}; write the name like `{example}`, and check `table.include.list` \
-                 and the database user's privileges"
-            )));
+            return Err(unknown_table(name, captured.first()));
         }
         for (_, index) in again
             .into_iter()
@@ -222,6 +218,14 @@ impl Plan {
             .push(index);
         self.tables.insert(index, table);
     }
+}
+
+pub(crate) fn unknown_table(name: &str, example: Option<&String>) -> Stop {
+    let example = example.map_or("schema.table", String::as_str);
+    Stop::Reader(format!(
+        "the source captures no table {name}; write the name like `{example}`, and check `table.include.list` and the \
+         database user's privileges"
+    ))
 }
 
 /// Returns the name of the place.

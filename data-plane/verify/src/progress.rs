@@ -5,6 +5,10 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio_util::sync::CancellationToken;
 use towpath_wire::v1;
 
+/// What a schema difference has in place of a key.
+pub(crate) const TABLE_KEY: &str = "[table]";
+pub(crate) const COLUMN_KEY: &str = "[column]";
+
 const MAX_SHOWN_DIFFERENCES: usize = 1_000;
 /// These keep the result of thousands of tables within one message.
 const MAX_REMARKS: usize = 12;
@@ -40,6 +44,14 @@ pub(crate) struct TableProgress {
     is_abandoned: bool,
     /// Some of the table's keys are unknown, so no key can be called extra.
     pub(crate) has_unknown_keys: bool,
+}
+
+/// What a comparison found about one table.
+pub(crate) struct Findings {
+    index: usize,
+    counts: v1::VerificationCounts,
+    notes: Vec<String>,
+    differences: Vec<(usize, v1::RowDifference)>,
 }
 
 impl Progress {
@@ -129,13 +141,64 @@ impl Progress {
             } += 1;
             counts.repaired += u64::from(difference.is_repaired);
         }
-        differences.append(&mut ledger.differences);
-        // Shorter keys first, so that numbers are in their order.
-        differences
-            .sort_by_cached_key(|(table, row)| (row.is_repaired, *table, row.key.len(), row.key.clone()));
-        ledger
+        ledger.show(differences);
+    }
+
+    pub(crate) fn add_schema_difference(&self, table: usize, difference: v1::RowDifference) {
+        let mut ledger = self.lock();
+        ledger.tables[table].counts.schema_differences += 1;
+        ledger.show(vec![(table, difference)]);
+    }
+
+    pub(crate) fn has_gap(&self, table: usize) -> bool {
+        !self.lock().tables[table].gaps.is_empty()
+    }
+
+    /// Removes what was found about a table, which is compared again after its reload.
+    pub(crate) fn set_aside(&self, index: usize) -> Findings {
+        let mut ledger = self.lock();
+        let differences = ledger
             .differences
-            .extend(differences.into_iter().take(MAX_SHOWN_DIFFERENCES));
+            .extract_if(.., |(own, _)| *own == index)
+            .collect();
+        let table = &mut ledger.tables[index];
+        let (counts, notes) = (
+            std::mem::take(&mut table.counts),
+            std::mem::take(&mut table.notes),
+        );
+        Findings {
+            index,
+            counts,
+            notes,
+            differences,
+        }
+    }
+
+    /// Combines the findings from before a reload with those after it.
+    pub(crate) fn settle(&self, mut earlier: Findings) {
+        let mut ledger = self.lock();
+        let table = &mut ledger.tables[earlier.index];
+        if table.count_differences() > 0 {
+            let note = "it was reloaded and still differs; the counts are those of the second comparison";
+            return add_remark(&mut table.notes, note);
+        }
+        table.counts = earlier.counts;
+        if table.gaps.is_empty() {
+            table.counts.repaired = table.count_differences();
+            earlier
+                .differences
+                .iter_mut()
+                .for_each(|(_, difference)| difference.is_repaired = true);
+        } else {
+            table.notes = earlier.notes;
+        }
+        for gap in std::mem::take(&mut table.gaps) {
+            add_remark(
+                &mut table.notes,
+                &format!("its reload was requested but not confirmed: {gap}"),
+            );
+        }
+        ledger.show(earlier.differences);
     }
 
     pub(crate) fn conclude(&self) -> v1::VerificationResult {
@@ -174,6 +237,16 @@ impl Progress {
 }
 
 impl Ledger {
+    fn show(&mut self, differences: Vec<(usize, v1::RowDifference)>) {
+        self.differences.extend(differences);
+        // Schemas first, so that rows cannot crowd them out. Then shorter keys, so that numbers are in their order.
+        self.differences.sort_by_cached_key(|(table, row)| {
+            let is_row = ![TABLE_KEY, COLUMN_KEY].contains(&row.key.as_str());
+            (row.is_repaired, is_row, *table, row.key.len(), row.key.clone())
+        });
+        self.differences.truncate(MAX_SHOWN_DIFFERENCES);
+    }
+
     fn result(
         &self,
         state: &str,
@@ -205,6 +278,7 @@ impl Ledger {
                 repaired: sum(|counts| counts.repaired),
                 not_retained: sum(|counts| counts.not_retained),
                 unchecked: sum(|counts| counts.unchecked),
+                schema_differences: sum(|counts| counts.schema_differences),
             }),
             has_details: true,
             tables: tables.collect(),
@@ -217,6 +291,12 @@ impl TableProgress {
     fn forget_differences(&mut self) {
         let counts = &mut self.counts;
         (counts.missing, counts.extra, counts.changed, counts.repaired) = (0, 0, 0, 0);
+        counts.schema_differences = 0;
+    }
+
+    fn count_differences(&self) -> u64 {
+        let counts = &self.counts;
+        counts.missing + counts.extra + counts.changed + counts.schema_differences
     }
 
     fn explain_counts(&mut self) {
@@ -246,8 +326,7 @@ impl TableProgress {
     }
 
     fn state(&self) -> &'static str {
-        let counts = &self.counts;
-        if counts.missing + counts.extra + counts.changed > counts.repaired {
+        if self.count_differences() > self.counts.repaired {
             "DIFFERENT"
         } else if !self.gaps.is_empty() {
             "INCONCLUSIVE"

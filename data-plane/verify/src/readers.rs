@@ -134,7 +134,7 @@ impl Drop for Target<'_> {
 }
 
 /// Closes even after a cancellation. After the timeout, dropping the reader closes its sockets.
-fn close(context: &Context<'_>, side: Side, closing: impl Future<Output = ()>) {
+pub(crate) fn close(context: &Context<'_>, side: Side, closing: impl Future<Output = ()>) {
     let closing = tokio::time::timeout(CLOSE_TIMEOUT, context.host.scope(side).around(closing));
     let _timed_out = context.host.runtime().block_on(closing);
 }

@@ -40,7 +40,7 @@ struct Job<'d> {
 pub(crate) struct DeleteBudget {
     limit: usize,
     reserved: usize,
-    refusal: Option<String>,
+    pub(crate) refusal: Option<String>,
 }
 
 impl DeleteBudget {
@@ -70,11 +70,18 @@ impl DeleteBudget {
             let known = extra().filter(|one| one.view == join.view || one.in_target.is_some());
             keys = keys.max(known.count() + join.later_extra_keys(session)?);
         }
+        self.reserve_keys(keys);
+        Ok(())
+    }
+
+    pub(crate) fn reserve_keys(&mut self, keys: usize) {
         self.reserved += keys;
         let (keys, limit) = (self.reserved, self.limit);
-        self.refusal = (keys > limit)
-            .then(|| format!("no extra key was deleted, because {keys} exceed the limit of {limit} deletes"));
-        Ok(())
+        if keys > limit && self.refusal.is_none() {
+            self.refusal = Some(format!(
+                "no extra key was deleted, because {keys} exceed the limit of {limit} deletes"
+            ));
+        }
     }
 }
 

@@ -62,6 +62,9 @@ impl Unresolved<'_> {
             "{subject} found that the copy differs: {} missing, {} extra and {} changed keys",
             counts.missing, counts.extra, counts.changed
         );
+        if counts.schema_differences > 0 {
+            message = format!("{message}, and {} tables or columns", counts.schema_differences);
+        }
         if counts.repaired > 0 {
             message = format!("{message}, of which it repaired {}", counts.repaired);
         }

@@ -42,6 +42,7 @@ pub(super) fn stored_counts(counts: v1::VerificationCounts) -> VerificationCount
         repaired: counts.repaired,
         not_retained: counts.not_retained,
         unchecked: counts.unchecked,
+        schema_differences: counts.schema_differences,
     }
 }
 
@@ -89,5 +90,6 @@ pub(crate) fn wire_counts(counts: VerificationCounts) -> v1::VerificationCounts 
         repaired: counts.repaired,
         not_retained: counts.not_retained,
         unchecked: counts.unchecked,
+        schema_differences: counts.schema_differences,
     }
 }

@@ -82,6 +82,8 @@ pub(crate) fn able_workers(
         }
         connectors.push((sink_name, sink));
     }
+    check_format(name, source, connectors.get(1).map(|(_, sink)| *sink))
+        .map_err(|reason| refuse(StatusCode::BAD_REQUEST, reason))?;
     for (name, connector) in &connectors {
         check_running(name, connector).map_err(|reason| refuse(StatusCode::CONFLICT, &reason))?;
     }
@@ -107,6 +109,23 @@ pub(crate) fn able_workers(
         (is_draining, own.is_none_or(|own| own.worker != *id))
     });
     Ok(workers)
+}
+
+/// The stream of an ordered copy does not retain the tables, so only its own sink's target can be compared.
+fn check_format(name: &str, source: &Connector, sink: Option<&Connector>) -> Result<(), &'static str> {
+    let ordered_sink = sink.filter(|sink| sink.config.is_ordered_copy());
+    let followed = ordered_sink.and_then(|sink| sink.config.get(towpath_types::copy::SOURCE));
+    match (source.config.is_ordered_copy(), followed) {
+        (true, Some(followed)) if followed.trim() == name => Ok(()),
+        (false, None) => Ok(()),
+        (true, _) => Err(
+            "an ordered copy is compared only with its target; name the sink whose `copy.source` is this connector \
+             with `--sink`, or in `verify.sink` for a schedule",
+        ),
+        (false, Some(_)) => {
+            Err("the sink belongs to an ordered copy; name the source in the sink's `copy.source`")
+        }
+    }
 }
 
 /// Returns why the connector cannot catch up, and what to do. The partitions of a failed sink task move to the other

@@ -101,35 +101,6 @@ impl PostgresSession {
         Ok(variations)
     }
 
-    /// Notes the tables that these transactions write, unless the server shows that they are still open. Without
-    /// `pg_read_all_stats`, it does not show what another user's session waits for.
-    async fn note_unsettled(&mut self, xids: &[u32]) -> Result<()> {
-        let sql = format!(
-            "WITH RECURSIVE written (oid, state) AS (SELECT l.relation, a.state \
-             FROM pg_catalog.pg_stat_activity a JOIN pg_catalog.pg_locks l ON l.pid = a.pid \
-             WHERE a.backend_xid::text = ANY ('{{{}}}') AND (a.wait_event = 'SyncRep' OR a.state IS NULL) \
-             AND l.mode IN ('RowExclusiveLock', 'AccessExclusiveLock') \
-             UNION SELECT i.inhparent, w.state FROM pg_catalog.pg_inherits i JOIN written w ON i.inhrelid = w.oid) \
-             SELECT oid, state, current_user FROM written",
-            joined(xids.iter().map(u32::to_string))
-        );
-        for row in self.database.connection.query(&sql).await? {
-            let reason = match row.text(1) {
-                Some(_) => {
-                    "queries did not see a logged commit; check the server's synchronous standbys".to_owned()
-                }
-                None => format!(
-                    "a transaction was either still open or waiting for a synchronous standby; verify again when it has \
-                     ended, or run `GRANT pg_read_all_stats TO {};` so that the two can be told apart",
-                    quote_identifier(row.text(2).unwrap_or_default())
-                ),
-            };
-            self.unsettled
-                .extend(parsed::<u32>(&row, 0).map(|oid| (oid, reason)));
-        }
-        Ok(())
-    }
-
     /// The end of the last complete record that has been flushed, if the slot's sender has read it and waits for more.
     async fn sent_end(&mut self) -> Result<Option<Lsn>> {
         let sql = format!(
@@ -205,25 +176,8 @@ impl Session for PostgresSession {
 
     async fn await_visibility(&mut self) -> Result<()> {
         let oids: Vec<u32> = self.tables.values().map(|(listed, _)| listed.oid).collect();
-        let (database, mut gate) = (&mut self.database, Gate::default());
-        gate.add_writers(database, &oids).await?;
-        let standbys: Option<String> = database.value("SHOW synchronous_standby_names").await?;
-        let has_standbys = standbys.is_some_and(|names| !names.is_empty());
-        let deadline = Instant::now()
-            + if has_standbys {
-                STANDBY_TIMEOUT
-            } else {
-                VISIBILITY_TIMEOUT
-            };
-        while Instant::now() < deadline {
-            if gate.is_all_visible(database).await? {
-                return Ok(());
-            }
-            sleep(VISIBILITY_PAUSE).await;
-        }
-        if has_standbys {
-            self.note_unsettled(&gate.unseen).await?;
-        }
+        self.unsettled
+            .extend(await_visibility(&mut self.database, &oids).await?);
         Ok(())
     }
 
@@ -266,4 +220,58 @@ impl Session for PostgresSession {
     async fn close(self) {
         self.database.connection.close().await;
     }
+}
+
+/// Waits until queries see the commits to these tables that may have been streamed. Returns the tables for which that
+/// stays in doubt, each with the reason.
+pub(crate) async fn await_visibility(database: &mut Database, oids: &[u32]) -> Result<HashMap<u32, String>> {
+    let mut gate = Gate::default();
+    gate.add_writers(database, oids).await?;
+    let standbys: Option<String> = database.value("SHOW synchronous_standby_names").await?;
+    let has_standbys = standbys.is_some_and(|names| !names.is_empty());
+    let deadline = Instant::now()
+        + if has_standbys {
+            STANDBY_TIMEOUT
+        } else {
+            VISIBILITY_TIMEOUT
+        };
+    while Instant::now() < deadline {
+        if gate.is_all_visible(database).await? {
+            return Ok(HashMap::new());
+        }
+        sleep(VISIBILITY_PAUSE).await;
+    }
+    if has_standbys {
+        return unsettled_tables(database, &gate.unseen).await;
+    }
+    Ok(HashMap::new())
+}
+
+/// Returns the tables that these transactions write, unless the server shows that they are still open. Without
+/// `pg_read_all_stats`, it does not show what another user's session waits for.
+async fn unsettled_tables(database: &mut Database, xids: &[u32]) -> Result<HashMap<u32, String>> {
+    let sql = format!(
+        "WITH RECURSIVE written (oid, state) AS (SELECT l.relation, a.state \
+         FROM pg_catalog.pg_stat_activity a JOIN pg_catalog.pg_locks l ON l.pid = a.pid \
+         WHERE a.backend_xid::text = ANY ('{{{}}}') AND (a.wait_event = 'SyncRep' OR a.state IS NULL) \
+         AND l.mode IN ('RowExclusiveLock', 'AccessExclusiveLock') \
+         UNION SELECT i.inhparent, w.state FROM pg_catalog.pg_inherits i JOIN written w ON i.inhrelid = w.oid) \
+         SELECT oid, state, current_user FROM written",
+        joined(xids.iter().map(u32::to_string))
+    );
+    let mut unsettled = HashMap::new();
+    for row in database.connection.query(&sql).await? {
+        let reason = match row.text(1) {
+            Some(_) => {
+                "queries did not see a logged commit; check the server's synchronous standbys".to_owned()
+            }
+            None => format!(
+                "a transaction was either still open or waiting for a synchronous standby; verify again when it has \
+                 ended, or run `GRANT pg_read_all_stats TO {};` so that the two can be told apart",
+                quote_identifier(row.text(2).unwrap_or_default())
+            ),
+        };
+        unsettled.extend(parsed::<u32>(&row, 0).map(|oid| (oid, reason)));
+    }
+    Ok(unsettled)
 }

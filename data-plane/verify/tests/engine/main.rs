@@ -2,6 +2,7 @@
 //! and lets the connectors lag further. A seed fixes these choices, but not the interleaving of the three scans.
 #![cfg(test)]
 
+mod ordered;
 mod repairs;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +22,7 @@ use towpath_connect::{ConnectRecord, ConnectorError, OffsetMap, Result, SinkReco
 use towpath_connect::{TopicPartition, TopicPartitionOffsets};
 use towpath_kafka_api::{ClientError, ConsumedRecord, Mark, OffsetRanges, OutgoingRecord, RawHeaders};
 use towpath_kafka_api::{Subscription, TopicReader};
-use towpath_verify::{Decoder, Encoder, Host, Origin, Progress, Side};
+use towpath_verify::{CopyReaders, Decoder, Encoder, Host, Origin, Progress, Side};
 use towpath_wire::v1;
 
 /// The name of the table, the topic and the target.
@@ -220,6 +221,9 @@ impl Host for Client {
     }
     fn is_under_memory_pressure(&self) -> bool {
         false
+    }
+    fn copy_readers(&self) -> Result<Option<CopyReaders>> {
+        Ok(None)
     }
     fn row_reader(&self) -> Result<Box<dyn RowReader>> {
         Ok(Box::new(self.clone()))

@@ -13,7 +13,7 @@ use towpath_plugin_catalog::Constructor;
 use towpath_runtime::unit::{Environment, read_from_store};
 use towpath_schema_registry::ScratchRegistry;
 use towpath_types::RECORD_RATE_LIMIT;
-use towpath_verify::{Decoder, Encoder, Host, Origin, Side};
+use towpath_verify::{CopyReaders, Decoder, Encoder, Host, Origin, Side};
 
 use super::caller::Caller;
 use super::pipelines::{SinkDecoder, SourceEncoder};
@@ -88,6 +88,22 @@ impl Connector {
         }
     }
 
+    fn copy_reader<R: 'static>(&self) -> Result<R> {
+        let (caller, config) = (&self.caller, &self.resolved.config);
+        let reader = caller.call(|| match self.native_constructor()? {
+            Some(Constructor::Source(new)) => caller.wait("the source's database", new().copy_reader(config)),
+            Some(Constructor::Sink(new)) => caller.wait("the sink's target", new().copy_reader(config)),
+            _ => Ok(None),
+        })?;
+        let reader = reader.and_then(|reader| reader.downcast::<R>().ok());
+        reader.map(|reader| *reader).ok_or_else(|| {
+            ConnectorError::config(format!(
+                "connector \"{}\" cannot be verified, because its plugin cannot read an ordered copy",
+                self.name
+            ))
+        })
+    }
+
     /// Returns `None` for a hosted plugin, which has no reader.
     fn native_constructor(&self) -> Result<Option<Constructor>> {
         let plugin = self.environment.plugins.set.connector(&self.resolved.config)?;
@@ -157,6 +173,16 @@ impl Host for WorkerHost {
 
     fn is_under_memory_pressure(&self) -> bool {
         self.source.environment.limits.memory.is_under_pressure()
+    }
+
+    fn copy_readers(&self) -> Result<Option<CopyReaders>> {
+        if !self.source.resolved.config.is_ordered_copy() {
+            return Ok(None);
+        }
+        Ok(Some(CopyReaders {
+            source: self.source.copy_reader()?,
+            target: self.sink()?.copy_reader()?,
+        }))
     }
 
     fn row_reader(&self) -> Result<Box<dyn RowReader>> {

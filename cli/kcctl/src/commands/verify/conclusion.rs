@@ -19,9 +19,13 @@ pub(super) enum Conclusion {
 impl Conclusion {
     pub(super) fn new(request: &StartVerificationRequest, result: &VerificationResult) -> Self {
         let counts = result.counts.unwrap_or_default();
+        let things = match counts.schema_differences {
+            0 => "key(s)",
+            _ => "table(s), column(s) or key(s)",
+        };
         let repaired = match counts.repaired {
             0 => String::new(),
-            count => format!(", and {count} key(s) were repaired"),
+            count => format!(", and {count} {things} were repaired"),
         };
         let (outcome, advice) = match result.state.as_str() {
             "EQUAL" => {
@@ -32,7 +36,7 @@ impl Conclusion {
             }
             "DIFFERENT" => {
                 let (left, step) = (
-                    differing_keys(&counts).saturating_sub(counts.repaired),
+                    count_differences(&counts).saturating_sub(counts.repaired),
                     next_step(request, result),
                 );
                 let unchecked = match counts.unchecked {
@@ -40,7 +44,7 @@ impl Conclusion {
                     count => format!(", {count} more were not checked again"),
                 };
                 return Self::Different(format!(
-                    "Different: {left} key(s) differ{unchecked}{repaired}; {step}"
+                    "Different: {left} {things} differ{unchecked}{repaired}; {step}"
                 ));
             }
             "INCONCLUSIVE" => (
@@ -64,12 +68,13 @@ impl Conclusion {
     }
 }
 
-/// The keys that differ, including those that were repaired.
-pub(super) fn differing_keys(counts: &VerificationCounts) -> u64 {
+/// The keys, tables and columns that differ, including those that were repaired.
+pub(super) fn count_differences(counts: &VerificationCounts) -> u64 {
     counts
         .missing
         .saturating_add(counts.extra)
         .saturating_add(counts.changed)
+        .saturating_add(counts.schema_differences)
 }
 
 fn next_step(request: &StartVerificationRequest, result: &VerificationResult) -> String {

@@ -2,7 +2,7 @@
 
 use towpath_wire::v1;
 
-use super::conclusion::differing_keys;
+use super::conclusion::count_differences;
 use crate::style::Style;
 use crate::table::{self, Column};
 use crate::untrusted_text::{sanitize, sanitize_line};
@@ -22,7 +22,8 @@ const COUNTS: [(&str, Count); 6] = [
     ("CHANGED", |counts| counts.changed),
 ];
 /// The columns that are shown only if some table has a count in them.
-const RARE_COUNTS: [(&str, Count); 3] = [
+const RARE_COUNTS: [(&str, Count); 4] = [
+    ("SCHEMA", |counts| counts.schema_differences),
     ("REPAIRED", |counts| counts.repaired),
     ("NOT RETAINED", |counts| counts.not_retained),
     ("UNCHECKED", |counts| counts.unchecked),
@@ -42,7 +43,7 @@ pub(super) fn lines(
     if !result.differences.is_empty() {
         lines.push(differences_table(request, result, style));
         let (total, listed) = (
-            differing_keys(&result.counts.unwrap_or_default()),
+            count_differences(&result.counts.unwrap_or_default()),
             result.differences.len(),
         );
         let shown = listed.min(SHOWN_DIFFERENCES);

@@ -1,0 +1,167 @@
+//! Reads the copied tables for `kcctl verify`, on a connection of its own and without a slot.
+
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use towpath_connect::{ConfigMap, ConnectorError, Result};
+use towpath_copy::cells::{Cell, Cells};
+use towpath_copy::messages::Table;
+use towpath_copy::verify::{RowConsumer, SnapshotReader, SourceReader, SourceSnapshot, SourceTable};
+use towpath_postgres_wire::{Fetched, quote_identifier};
+
+use super::definitions::{Definition, Definitions};
+use super::rows::RowEncoder;
+use super::{Moment, prepare_session};
+use crate::database::{Database, joined, rows_of};
+use crate::row_reader::await_visibility;
+use crate::settings::Settings;
+
+/// The idle timeout releases the locks of a worker that has frozen.
+const BEGIN: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL lock_timeout = '2s'; \
+    SET LOCAL idle_in_transaction_session_timeout = '30s'";
+const IS_BLOCKING: &str = "SELECT FROM pg_locks WHERE CASE WHEN NOT granted THEN pg_backend_pid() = ANY (pg_blocking_pids(pid)) END";
+
+struct Reader {
+    /// `None` once the reader is closed.
+    database: Option<Database>,
+    topic: String,
+    /// The result of the last survey, by OID.
+    definitions: BTreeMap<u32, Definition>,
+    /// Applies the masks of the open table.
+    encoder: RowEncoder,
+}
+
+pub(crate) async fn open(config: &ConfigMap) -> Result<Option<Box<dyn Any + Send>>> {
+    if !config.is_ordered_copy() {
+        return Ok(None);
+    }
+    let settings = Arc::new(Settings::parse(config)?);
+    let mut database = Database::open(&settings).await?;
+    prepare_session(&mut database.connection).await?;
+    let reader: Box<dyn SourceReader> = Box::new(Reader {
+        database: Some(database),
+        topic: towpath_connect::copy::topic(config.get("topic.prefix").unwrap_or_default()),
+        definitions: BTreeMap::new(),
+        encoder: RowEncoder::new(Vec::new()),
+    });
+    Ok(Some(Box::new(reader)))
+}
+
+impl Reader {
+    fn database(&mut self) -> &mut Database {
+        self.database.as_mut().expect("a closed reader is not used")
+    }
+
+    /// Returns the number of rows.
+    async fn run(&mut self, sql: &str) -> Result<usize> {
+        Ok(self.database().connection.query(sql).await?.len())
+    }
+}
+
+#[async_trait]
+impl SnapshotReader for Reader {
+    async fn open(&mut self, table: &Table) -> Result<()> {
+        let settings = Arc::clone(&self.database().settings);
+        let definition = u32::try_from(table.id)
+            .ok()
+            .and_then(|oid| self.definitions.get(&oid));
+        let definition = definition.ok_or_else(|| ConnectorError::bug("the table was not listed"))?;
+        self.encoder = definition.encoder_for(&Vec::from_iter(table.columns.iter().map(|column| column.id)));
+        // The rollback releases the previous table's lock, but keeps the snapshot. The planner inlines the SQL functions
+        // of indexes, which may omit schemas.
+        let sql = format!(
+            "ROLLBACK TO unlocked; SET LOCAL search_path TO DEFAULT; \
+             DECLARE verified NO SCROLL CURSOR FOR SELECT {} FROM {}; SET LOCAL search_path = pg_catalog",
+            joined(table.columns.iter().map(|column| quote_identifier(&column.name))),
+            rows_of(&definition.surveyed.listed, &settings)
+        );
+        self.run(&sql).await.map(drop)
+    }
+
+    async fn read(&mut self, limit: usize, consumer: &mut dyn RowConsumer) -> Result<usize> {
+        self.database()
+            .connection
+            .start_query(&format!("FETCH {limit} FROM verified"))
+            .await?;
+        let (mut count, mut encoded) = (0, Vec::new());
+        loop {
+            match self.database().connection.try_next_row()? {
+                Fetched::Row(row) => {
+                    encoded.clear();
+                    self.encoder.encode(row.cells(), &mut encoded);
+                    let cells = Cells::new(&encoded).map(|cell| match cell {
+                        Cell::Value(value) => Some(value),
+                        Cell::Null | Cell::Unchanged => None,
+                    });
+                    consumer.take(&Vec::from_iter(cells));
+                    count += 1;
+                }
+                Fetched::Pending => self.database().connection.fill().await?,
+                Fetched::End => return Ok(count),
+            }
+        }
+    }
+
+    async fn is_blocking(&mut self) -> Result<bool> {
+        Ok(self.run(IS_BLOCKING).await? > 0)
+    }
+
+    async fn end(&mut self) -> Result<()> {
+        self.run("ROLLBACK").await.map(drop)
+    }
+
+    async fn close(&mut self) {
+        if let Some(database) = self.database.take() {
+            database.connection.close().await;
+        }
+    }
+}
+
+#[async_trait]
+impl SourceReader for Reader {
+    fn topic(&self) -> String {
+        self.topic.clone()
+    }
+
+    async fn tables(&mut self) -> Result<Vec<SourceTable>> {
+        self.run(BEGIN).await?;
+        let Database {
+            connection, settings, ..
+        } = self.database();
+        self.definitions = Definitions::read(connection, settings).await?.tables;
+        self.end().await?;
+        Ok(self.definitions.values().map(source_table).collect())
+    }
+
+    async fn begin(&mut self) -> Result<SourceSnapshot> {
+        let oids = Vec::from_iter(self.definitions.keys().copied());
+        let unsettled = await_visibility(self.database(), &oids).await?;
+        self.run(BEGIN).await?;
+        let Moment { horizon, end, .. } = Moment::read(&mut self.database().connection).await?;
+        self.run("SAVEPOINT unlocked").await?;
+        Ok(SourceSnapshot {
+            position: end.0,
+            sees: Box::new(move |transaction| {
+                u32::try_from(transaction.id).is_ok_and(|xid| horizon.sees(xid))
+            }),
+            doubts: unsettled
+                .into_iter()
+                .map(|(oid, reason)| (oid.into(), reason))
+                .collect(),
+        })
+    }
+}
+
+fn source_table(definition: &Definition) -> SourceTable {
+    let storage = definition.surveyed.relations().map(|relation| relation.storage);
+    SourceTable {
+        // A new index is no reason to compare a table again.
+        definition: Table {
+            indexes: Vec::new(),
+            ..definition.table.clone()
+        },
+        storage: joined(storage.map(|storage| format!("{} {}", storage.file, storage.link_version))),
+    }
+}
