@@ -32,6 +32,11 @@ impl ConfigMap {
             .unwrap_or(1)
     }
 
+    /// Whether the connector is one end of an [ordered copy](crate::copy).
+    pub fn is_ordered_copy(&self) -> bool {
+        towpath_types::copy::is_enabled(self.get(crate::copy::ORDERED))
+    }
+
     /// Whether the key is present, even if its value is null.
     pub fn contains_key(&self, key: &str) -> bool {
         self.entries.contains_key(key)

@@ -8,6 +8,7 @@ pub mod config;
 pub mod config_def;
 pub mod connector;
 pub mod converter;
+pub mod copy;
 pub mod data;
 pub mod error;
 pub mod finding;

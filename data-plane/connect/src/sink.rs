@@ -13,6 +13,7 @@ pub use self::topic_id::TopicChange;
 use crate::config::ConfigMap;
 use crate::config_def::{ConfigWarning, KeyResult};
 use crate::connector::ConnectorContext;
+use crate::copy::{CopyReport, CopyReporter};
 use crate::error::{ConnectorError, Result};
 use crate::finding::Finding;
 use crate::record::{SinkPlace, SinkRecord, Topic};
@@ -80,6 +81,13 @@ pub trait SinkConnector: Send + Sync {
     /// # Errors
     /// If the configuration cannot be verified, or the target is unavailable.
     async fn target_reader(&self, _config: &ConfigMap) -> Result<Option<Box<dyn TargetReader>>> {
+        Ok(None)
+    }
+
+    /// Returns the reader with which `kcctl verify` checks an ordered copy, or `None` if the configuration is not of one.
+    /// Its type belongs to `towpath_copy::verify`, which is not part of the stable API.
+    #[doc(hidden)]
+    async fn copy_reader(&self, _config: &ConfigMap) -> Result<Option<Box<dyn std::any::Any + Send>>> {
         Ok(None)
     }
 
@@ -231,6 +239,7 @@ pub struct SinkTaskContext {
     mask: fn(&str) -> Cow<'_, str>,
     group: Arc<OnceLock<Arc<dyn ConsumerGroup>>>,
     tracer: Arc<OnceLock<Arc<dyn SinkTracer>>>,
+    copy_reporter: Option<Arc<dyn CopyReporter>>,
 }
 
 impl SinkTaskContext {
@@ -249,6 +258,7 @@ impl SinkTaskContext {
             mask: |text| Cow::Borrowed(text),
             group: Arc::default(),
             tracer: Arc::default(),
+            copy_reporter: None,
         }
     }
 
@@ -268,6 +278,20 @@ impl SinkTaskContext {
     pub fn masking_with(mut self, mask: fn(&str) -> Cow<'_, str>) -> Self {
         self.mask = mask;
         self
+    }
+
+    /// Sets the receiver of [`SinkTaskContext::report_copy`]. Called by the runtime.
+    pub fn with_copy_reporter(mut self, reporter: Arc<dyn CopyReporter>) -> Self {
+        self.copy_reporter = Some(reporter);
+        self
+    }
+
+    /// Replaces the state of an ordered copy that its source and clients see. It is sent promptly, also during a `put`,
+    /// and an unchanged report costs little.
+    pub fn report_copy(&self, report: CopyReport) {
+        if let Some(reporter) = &self.copy_reporter {
+            reporter.report(report);
+        }
     }
 
     /// Masks all secrets known to the worker in `text`. Use this for messages that the sink itself writes somewhere.

@@ -1,6 +1,7 @@
 //! Source connectors and source tasks.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -8,6 +9,7 @@ use async_trait::async_trait;
 use crate::config::ConfigMap;
 use crate::config_def::{ConfigWarning, KeyResult};
 use crate::connector::ConnectorContext;
+use crate::copy::{CopyReport, CopyReports};
 use crate::error::{ConnectorError, Result};
 use crate::finding::Finding;
 use crate::metrics::SourceMetrics;
@@ -111,6 +113,13 @@ pub trait SourceConnector: Send + Sync {
     /// # Errors
     /// If the configuration cannot be verified, or the source is unavailable.
     async fn row_reader(&self, _config: &ConfigMap) -> Result<Option<Box<dyn RowReader>>> {
+        Ok(None)
+    }
+
+    /// Returns the reader with which `kcctl verify` checks an ordered copy, or `None` if the configuration is not of one.
+    /// Its type belongs to `towpath_copy::verify`, which is not part of the stable API.
+    #[doc(hidden)]
+    async fn copy_reader(&self, _config: &ConfigMap) -> Result<Option<Box<dyn std::any::Any + Send>>> {
         Ok(None)
     }
 
@@ -295,6 +304,8 @@ pub struct SourceTaskContext {
     is_exactly_once: bool,
     topic_logs: Option<Arc<dyn TopicLogs>>,
     current_run: Arc<dyn Fn() -> Option<u64> + Send + Sync>,
+    copy_reports: Option<Arc<dyn CopyReports>>,
+    is_commit_requested: Arc<AtomicBool>,
 }
 
 impl std::fmt::Debug for SourceTaskContext {
@@ -317,6 +328,8 @@ impl SourceTaskContext {
             is_exactly_once: false,
             topic_logs: None,
             current_run: Arc::new(|| None),
+            copy_reports: None,
+            is_commit_requested: Arc::default(),
         }
     }
 
@@ -330,6 +343,38 @@ impl SourceTaskContext {
     /// runs continuously. A run can begin or end while the task is running.
     pub fn current_run(&self) -> Option<u64> {
         (self.current_run)()
+    }
+
+    /// Sets the provider of [`copy_reports`](Self::copy_reports).
+    pub fn with_copy_reports(mut self, reports: Arc<dyn CopyReports>) -> Self {
+        self.copy_reports = Some(reports);
+        self
+    }
+
+    /// The latest report of each running sink of this ordered copy, in the order of their names. A report can be absent
+    /// for some seconds, for example after a leader change.
+    pub fn copy_reports(&self) -> Vec<CopyReport> {
+        let reports = self.copy_reports.as_ref();
+        reports.map(|reports| reports.latest()).unwrap_or_default()
+    }
+
+    /// Waits until the reports have changed since this last returned. Cancel-safe. Only one caller may wait at a time.
+    pub async fn copy_reports_changed(&self) {
+        match &self.copy_reports {
+            Some(reports) => reports.changed().await,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Asks the runtime to commit offsets once Kafka has acknowledged the records polled so far, including those of the
+    /// current poll. It has no effect with exactly-once delivery, where each transaction commits its offsets.
+    pub fn request_commit(&self) {
+        self.is_commit_requested.store(true, Ordering::Relaxed);
+    }
+
+    /// Takes the pending [`request_commit`](Self::request_commit). Called by the runtime.
+    pub fn take_commit_request(&self) -> bool {
+        self.is_commit_requested.swap(false, Ordering::Relaxed)
     }
 
     /// Marks the task's records as written in Kafka transactions.

@@ -27,6 +27,11 @@ impl ConnectorConfig {
         self.0.get(key)?.as_deref()
     }
 
+    /// Whether the connector is one end of an ordered copy.
+    pub fn is_ordered_copy(&self) -> bool {
+        crate::copy::is_enabled(self.get(crate::copy::ORDERED))
+    }
+
     /// Distinguishes an absent key (`None`) from a `null` value (`Some(None)`).
     pub fn entry(&self, key: &str) -> Option<Option<&str>> {
         self.0.get(key).map(Option::as_deref)

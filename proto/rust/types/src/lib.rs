@@ -3,6 +3,7 @@
 
 mod chain;
 mod config;
+pub mod copy;
 pub mod debezium;
 mod ids;
 mod labels;

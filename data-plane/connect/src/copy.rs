@@ -1,0 +1,96 @@
+//! The reports with which the sink of an ordered copy tells its source what it has and what it lacks. A report describes
+//! a state, so any one may be lost, late or repeated.
+//!
+//! This module serves the built-in connectors, and later releases may add fields to its types.
+
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+pub use towpath_types::copy::{ORDERED, SOURCE, topic};
+
+/// The state of a sink. Cheap to clone. Its texts must not contain a secret or a value of a row.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CopyReport {
+    /// The highest run of the source that the sink has seen, or 0.
+    pub run: u64,
+    /// The number of that run's records that the sink has processed.
+    pub sequence: u64,
+    /// Whether the sink ignores the rest of that run.
+    pub wants_start: bool,
+    /// The source position that the target has reached.
+    pub position: u64,
+    /// When the source had that state, in microseconds since 1970, or 0 if that is unknown.
+    pub commit_time: i64,
+    /// Whether `tables` reflects a complete catalog of that run.
+    pub has_catalog: bool,
+    /// The ID of the last resync request that the source had accepted when that run started, or 0.
+    pub request: u64,
+    /// A step in progress that may take long, such as `building the indexes of table "public.orders"`.
+    pub activity: Option<String>,
+    /// The tables. Keep the same allocation while they do not change.
+    pub tables: Arc<[TableReport]>,
+}
+
+/// The state of one table in a sink.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TableReport {
+    /// The table's ID in the stream.
+    pub id: u64,
+    /// The name as `schema.table`.
+    pub name: String,
+    /// Whether readers see current rows.
+    pub state: TableState,
+    /// Why the table is parked or is loaded again. Empty otherwise.
+    pub reason: String,
+    /// What the user should do, if anything.
+    pub fix: String,
+    /// Whether the sink needs a load.
+    pub load: LoadState,
+    /// The number of rows that the latest load has delivered.
+    pub loaded_rows: u64,
+    /// The source's estimate of that load's rows, or 0.
+    pub estimated_rows: u64,
+    /// The `refresh` of the table's definition that its visible rows satisfy.
+    pub refresh: u64,
+}
+
+/// Whether readers of a table see current rows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum TableState {
+    /// A first load or a reload has not been published yet.
+    #[default]
+    Loading,
+    /// The table follows the source.
+    Live,
+    /// A problem keeps the table from following the source.
+    Parked,
+}
+
+/// Whether a sink needs a load of a table.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum LoadState {
+    /// It needs none now.
+    #[default]
+    None,
+    /// It waits for a load to begin.
+    Wanted,
+    /// It is receiving one.
+    Receiving,
+}
+
+/// Takes the reports of a sink task. Implemented by the runtime.
+pub trait CopyReporter: Debug + Send + Sync {
+    /// See [`SinkTaskContext::report_copy`](crate::SinkTaskContext::report_copy).
+    fn report(&self, report: CopyReport);
+}
+
+/// Gives a source task the reports of its sinks. Implemented by the runtime.
+#[async_trait]
+pub trait CopyReports: Send + Sync {
+    /// See [`SourceTaskContext::copy_reports`](crate::SourceTaskContext::copy_reports).
+    fn latest(&self) -> Vec<CopyReport>;
+
+    /// See [`SourceTaskContext::copy_reports_changed`](crate::SourceTaskContext::copy_reports_changed).
+    async fn changed(&self);
+}

@@ -1,0 +1,16 @@
+//! The settings of an ordered copy that the control plane, the worker and the connectors all read.
+
+/// Makes a source write, or a sink read, the stream of an ordered copy.
+pub const ORDERED: &str = "copy.ordered";
+/// The source connector to which a sink reports.
+pub const SOURCE: &str = "copy.source";
+
+/// Whether this value of [`ORDERED`] selects an ordered copy.
+pub fn is_enabled(value: Option<&str>) -> bool {
+    value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+}
+
+/// The topic of the source with this `topic.prefix`.
+pub fn topic(prefix: &str) -> String {
+    format!("{}.ordered", prefix.trim())
+}
