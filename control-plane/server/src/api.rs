@@ -5,6 +5,7 @@ mod backfill;
 mod cluster;
 mod connectors;
 mod connectors_service;
+mod copies;
 mod diagnostics;
 mod entities;
 mod events;
@@ -46,6 +47,7 @@ use http::Method;
 use tonic::service::RoutesBuilder;
 use towpath_wire::v1::cluster_server::ClusterServer;
 use towpath_wire::v1::connectors_server::ConnectorsServer;
+use towpath_wire::v1::copies_server::CopiesServer;
 use towpath_wire::v1::events_server::EventsServer;
 use towpath_wire::v1::history_server::HistoryServer;
 use towpath_wire::v1::members_server::MembersServer;
@@ -75,6 +77,7 @@ static OPERATIONS: LazyLock<Vec<Operation>> = LazyLock::new(|| {
         lifecycle::operations(),
         offsets::operations(),
         backfill::operations(),
+        copies::operations(),
         diagnostics::operations(),
         verdicts::operations(),
         warnings::operations(),
@@ -111,6 +114,7 @@ pub(crate) fn grpc_services(api: GrpcApi) -> RoutesBuilder {
         .add_service(ConnectorsServer::new(api.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES))
         .add_service(PluginsServer::new(api.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES))
         .add_service(ClusterServer::new(api.clone()))
+        .add_service(CopiesServer::new(api.clone()))
         .add_service(EventsServer::new(api.clone()))
         .add_service(HistoryServer::new(api.clone()))
         .add_service(MembersServer::new(api.clone()))

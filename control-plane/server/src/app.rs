@@ -8,6 +8,7 @@ mod certificates;
 mod cluster;
 mod conflicts;
 mod connectors;
+mod copies;
 mod diagnostics;
 mod events;
 mod lifecycle;

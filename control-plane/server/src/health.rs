@@ -1,6 +1,7 @@
 //! The health verdict of connectors. This module collects the evidence from the leader's memory, and `verdict` judges
 //! it. Neither contacts a worker or an external system.
 
+mod copies;
 mod differences;
 mod observations;
 #[cfg(test)]
@@ -32,6 +33,7 @@ use crate::sessions::{Directory, LiveSession};
 /// The cluster as the leader knows it now. Create one for each request, so that listing many connectors stays linear.
 pub(crate) struct Verdicts<'a> {
     state: &'a ClusterState,
+    directory: &'a Directory,
     sessions: HashMap<WorkerId, Arc<LiveSession>>,
     without_kafka: WithoutKafka,
     conflicts: BTreeMap<ConnectorName, Vec<Conflict>>,
@@ -45,6 +47,7 @@ impl<'a> Verdicts<'a> {
         let by_worker = |session: Arc<LiveSession>| (session.reporter.worker.clone(), session);
         Self {
             state,
+            directory,
             sessions: directory.sessions().into_iter().map(by_worker).collect(),
             without_kafka: directory.without_kafka(),
             conflicts: directory.claims.conflicts(state),
@@ -81,6 +84,7 @@ impl<'a> Verdicts<'a> {
         stored.extend(unresolved.filter_map(|one| one.reason(&may_view)));
         stored.extend(differences::unverified(self.state, name.as_str(), &may_view));
         stored.extend(verdict::delayed_backfill(name, connector, now_ms()));
+        stored.extend(self.copy_reason((name, connector), &may_view));
         Some(verdict(Evidence {
             name,
             connector,

@@ -10,6 +10,7 @@ mod clock;
 mod config;
 mod conflicts;
 mod control_plane;
+mod copies;
 mod embedding;
 mod error;
 mod forward;

@@ -3,6 +3,7 @@
 
 mod admission;
 mod assignments;
+mod copy_relay;
 mod directory;
 mod end;
 mod live;

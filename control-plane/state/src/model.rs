@@ -257,6 +257,13 @@ impl Worker {
         })
     }
 
+    /// Whether the worker can run this class with `copy.ordered`. An older one would ignore the key.
+    pub fn has_ordered_copies(&self, class: &str) -> bool {
+        self.plugins
+            .iter()
+            .any(|plugin| plugin.has_ordered_copies && plugin.is_called(class))
+    }
+
     /// Finds the connector plugin that a `connector.class` names, by class or alias.
     pub fn connector_plugin(&self, class: &str) -> Option<&Plugin> {
         self.plugins
@@ -275,6 +282,9 @@ pub struct Plugin {
     /// or a plugin of an older worker.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub implementation: Option<Implementation>,
+    /// Whether the plugin supports `copy.ordered`. No command's outcome may depend on it, because older nodes do not keep it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_ordered_copies: bool,
 }
 
 impl Plugin {

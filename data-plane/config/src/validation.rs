@@ -297,6 +297,9 @@ impl Context<'_> {
         }
         let own_warnings = self.check_own_keys(&mut report, instance).await?;
         choice::check_debezium_version(&mut report, self);
+        for violation in crate::ordered_copy::violations(self.raw, self.config, self.plugin) {
+            report.add_error(&violation.key, violation.to_string());
+        }
 
         let mut parts = overrides::parts(kind, self.config, self.worker)?;
         parts.extend(of_converters);

@@ -43,6 +43,7 @@ pub use self::runs::RunProgress;
 pub(crate) use self::skips::SkipStreak;
 use self::skips::Skips;
 use self::waits::Wait;
+use crate::copy_reports::CopyExchange;
 use crate::limits::ThrottledBy;
 use crate::meter::{Starts, TaskMeter};
 use crate::unit::UnitSpec;
@@ -61,6 +62,7 @@ pub struct Diagnostics {
     units: Mutex<HashMap<UnitId, Weak<UnitHistory>>>,
     connector_starts: Arc<Starts>,
     task_starts: Arc<Starts>,
+    copies: Arc<CopyExchange>,
     gap_queue: Arc<GapQueue>,
 }
 
@@ -227,6 +229,10 @@ impl Diagnostics {
         history
             .map(|history| history.requested_tasks.send_replace(Some(tasks)))
             .is_some()
+    }
+
+    pub fn copies(&self) -> &Arc<CopyExchange> {
+        &self.copies
     }
 
     pub fn gap_queue(&self) -> &Arc<GapQueue> {

@@ -1,6 +1,7 @@
 //! Runs connectors and tasks.
 
 pub mod alteration;
+pub mod copy_reports;
 mod dead_letters;
 pub mod diagnostics;
 pub mod errors;

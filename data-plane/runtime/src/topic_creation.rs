@@ -4,7 +4,7 @@
 use std::collections::HashSet;
 
 use futures::future::join_all;
-use towpath_connect::{ConfigMap, ConnectorError, Pattern, Result, Topic};
+use towpath_connect::{ConfigMap, ConnectorError, Pattern, PluginKind, Result, Topic};
 use towpath_kafka_api::{ClientOwner, KafkaClients, NewTopic};
 use tracing::{info, warn};
 
@@ -45,7 +45,9 @@ pub async fn refusals(environment: &Environment, config: &ConfigMap, topics: &[&
     if !environment.settings.topic_creation || topics.is_empty() {
         return Ok(Vec::new());
     }
-    let Some(creation) = TopicCreation::from_config(config)? else {
+    let mut config = config.clone();
+    towpath_config::ordered_copy::add_implied(&mut config, PluginKind::Source);
+    let Some(creation) = TopicCreation::from_config(&config)? else {
         return Ok(Vec::new());
     };
     let admin = ClientOwner {

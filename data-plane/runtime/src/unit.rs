@@ -107,6 +107,11 @@ impl Environment {
         Resolved::new(raw, &*self.resolve, &self.plugins.set.current())
     }
 
+    /// Whether a source's tasks write in transactions. The sink of an ordered copy recognizes repeats and stale writers.
+    pub fn uses_transactions(&self, config: &ConfigMap) -> bool {
+        self.exactly_once().is_some() && !config.is_ordered_copy()
+    }
+
     /// Returns the offset storage settings if `exactly.once.source.support=enabled`.
     pub fn exactly_once(&self) -> Option<&OffsetsInKafka> {
         self.offsets_in_kafka

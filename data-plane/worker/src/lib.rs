@@ -65,7 +65,7 @@ use crate::metrics::{Membership, Metrics};
 use crate::outbox::Outbox;
 use crate::ports::{HeldPorts, Ports};
 use crate::reconcile::{Departure, Reconciler, Wanted};
-use crate::session::{Assigned, HealthReporter, LimitReports, Session, SessionOutputs};
+use crate::session::{Assigned, CopyRelay, HealthReporter, LimitReports, Session, SessionOutputs};
 use crate::thread::SessionThread;
 use crate::verifications::Verifications;
 
@@ -158,6 +158,7 @@ impl Worker {
             answers,
             limits: LimitReports::new(Arc::clone(&metrics.limits)),
             health: HealthReporter::new(Arc::clone(&metrics.diagnostics)),
+            copies: CopyRelay::new(Arc::clone(metrics.diagnostics.copies())),
             kafka_error: kafka_error.clone(),
             assigned: Assigned::default(),
             outputs: SessionOutputs {
@@ -171,10 +172,8 @@ impl Worker {
         let (stop_units, stop_session) = (CancellationToken::new(), CancellationToken::new());
         let (mut units, mut rest) = (JoinSet::new(), JoinSet::new());
         rest.spawn_on(metrics.clone().export(stop_session.clone()), runtime);
-        rest.spawn_on(
-            memory::follow(metrics.limits.clone(), stop_session.clone()),
-            runtime,
-        );
+        let memory = memory::follow(metrics.limits.clone(), stop_session.clone());
+        rest.spawn_on(memory, runtime);
         let (admin_address, held_ports) = (ports.admin_address(), ports.hold());
         ports.serve(metrics, control_plane, &mut rest, runtime, &stop_session);
         let kafka = self.kafka_watch(cluster_id, kafka_error_sender);

@@ -237,8 +237,11 @@ impl Reconciler {
     /// exactly-once sources keep running, because their consumer group or transactional id fences a duplicate.
     fn is_unfenced(&self, kind: ConnectorKind, unit: &UnitId) -> bool {
         let is_source_task = kind == ConnectorKind::Source && unit.task_number().is_some();
-        let kafka_fences = self.environment.exactly_once().is_some();
-        self.lease_is_lost && self.policy == LeaseLost::Stop && is_source_task && !kafka_fences
+        let kafka_fences = || match self.wanted.borrow().units.get(unit) {
+            Some(desired) => self.environment.uses_transactions(&desired.spec.connector_config),
+            None => self.environment.exactly_once().is_some(),
+        };
+        self.lease_is_lost && self.policy == LeaseLost::Stop && is_source_task && !kafka_fences()
     }
 
     fn start(&mut self, desired: &Desired) {

@@ -2,6 +2,7 @@
 //! own thread, and is stopped after all connectors and tasks have ended.
 
 mod assigned;
+mod copies;
 mod departure;
 mod encode;
 mod gaps;
@@ -34,6 +35,7 @@ use crate::metrics::Membership;
 use crate::outbox::Outbox;
 use crate::reconcile::{Departure, Wanted};
 pub(crate) use assigned::Assigned;
+pub(crate) use copies::CopyRelay;
 pub(crate) use encode::{config_map, json, kept_offsets, saved_topics, tenant};
 use gaps::GapReporter;
 pub(crate) use health::HealthReporter;
@@ -100,6 +102,7 @@ pub(crate) struct Session {
     pub(crate) answers: Answers,
     pub(crate) limits: LimitReports,
     pub(crate) health: HealthReporter,
+    pub(crate) copies: CopyRelay,
     /// Why Kafka is unavailable, if it is.
     pub(crate) kafka_error: watch::Receiver<Option<String>>,
     pub(crate) assigned: Assigned,
@@ -170,7 +173,9 @@ impl Session {
         let mut reported = Vec::new();
         while !stop.is_cancelled() {
             let address = self.endpoints[endpoint % self.endpoints.len()].clone();
-            let ended = match self.serve(&address, &stop).await {
+            let served = self.serve(&address, &stop).await;
+            self.copies.end_session();
+            let ended = match served {
                 Ok(Ended::Left) => break,
                 Ok(Ended::PluginsChanged) => {
                     self.identity.plugins = crate::registry::registered(&self.plugins.borrow_and_update());
@@ -283,7 +288,7 @@ impl Session {
             units = held.len(),
             "registered with the control plane"
         );
-        self.mark_registered(endpoint);
+        self.mark_registered(endpoint, &registered);
         let mut gaps = self.health.begin_session(&registered);
         let lease = Lease::new(Duration::from_millis(u64::from(registered.lease_ms)), first_sent);
         let mut stream = Stream::new(outgoing, lease, registered.takes_parts);
@@ -315,6 +320,7 @@ impl Session {
                 answer = self.answers.next() => stream.enqueue(FromWorker::Answer(answer)),
                 report = self.limits.next(), if stream.is_free() => stream.enqueue(report),
                 reports = self.health.next(), if stream.is_free() => stream.enqueue_each(reports),
+                reports = self.copies.next(), if stream.is_free() => stream.enqueue_each(reports),
                 Ok(()) = self.kafka_error.changed() => {
                     let error = self.kafka_error.borrow_and_update().clone();
                     if error.is_none() {
@@ -331,7 +337,7 @@ impl Session {
         }
     }
 
-    fn mark_registered(&mut self, endpoint: &str) {
+    fn mark_registered(&mut self, endpoint: &str, registered: &v1::Registered) {
         self.outputs.membership.registered(endpoint);
         self.outputs.registered.send_replace(true);
         self.outputs
@@ -339,6 +345,7 @@ impl Session {
             .send_replace(open::for_users(&self.dialer, endpoint));
         self.assigned = Assigned::default();
         self.answers.forget();
+        self.copies.begin_session(registered.takes_copy_reports);
     }
 
     fn heartbeat(&self, stream: &mut Stream) {
@@ -378,6 +385,7 @@ impl Session {
             FromControlPlane::Registered(_) | FromControlPlane::Confirm(_) => {}
             FromControlPlane::RateShares(shares) => self.limits.apply(shares),
             FromControlPlane::GapReportHandled(response) => gaps.handle(response)?,
+            FromControlPlane::CopyReport(report) => self.copies.receive(report),
             FromControlPlane::HeartbeatAck(ack) => {
                 self.outputs.membership.heartbeat_acknowledged();
                 if stream.heartbeat_answered(ack.sequence) {

@@ -9,7 +9,7 @@ const JSON_MARKER: &str = "These messages are also the JSON of the REST API.";
 /// In a file marked with `JSON_MARKER`, the messages that only workers use start at the first with this name suffix.
 const WORKER_SUFFIX: &str = "Question";
 /// Request bodies, in which unknown fields are errors.
-const JSON_BODIES: [&str; 2] = ["ReplayRequest", "Replacement"];
+const JSON_BODIES: [&str; 3] = ["ReplayRequest", "Replacement", "ResyncRequest"];
 const JSON_DERIVES: &str = "#[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema)]";
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -26,6 +26,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     // In the REST API the connector name is in the path, not the body.
     let mut builder = tonic_prost_build::configure()
         .field_attribute(".towpath.v1.ReplayRequest.connector", "#[serde(skip)]")
+        .field_attribute(".towpath.v1.ResyncRequest.connector", "#[serde(skip)]")
+        .field_attribute(".towpath.v1.ResyncRequest.tables", "#[serde(default)]")
         .type_attribute(
             ".towpath.v1.Caller",
             format!("{JSON_DERIVES} #[schemars(inline)]"),

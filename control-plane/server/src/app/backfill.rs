@@ -1,6 +1,6 @@
 //! Requests a backfill: stops a CDC connector, adds a signal to its offset and restores its target state. The steps run
 //! in a task of the node, so a client that disconnects does not leave the connector stopped. The request is logged with
-//! the stop, so a new leader finishes it.
+//! the stop, so a new leader finishes it. The resync of an ordered copy takes the same steps.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -30,6 +30,22 @@ use crate::runs::{Decision, TargetChange};
 
 /// How often the leader looks for stored requests that no task is working on.
 const RESUME_INTERVAL: Duration = Duration::from_secs(1);
+
+pub(super) struct Signal {
+    pub(super) request: BackfillRequest,
+    /// Set if the request is a resync. It is the time of the request in milliseconds.
+    pub(super) resync_id: Option<u64>,
+}
+
+impl Signal {
+    fn rejection(&self, name: &str, reason: &str) -> ApiError {
+        let action = self.resync_id.map_or("backfill", |_| "resync");
+        ApiError::Refused {
+            status: StatusCode::BAD_REQUEST,
+            message: format!("connector {name} cannot {action}: {reason}"),
+        }
+    }
+}
 
 /// The backfill requests in progress, at most one for each connector.
 #[derive(Debug, Default)]
@@ -119,11 +135,25 @@ impl App {
         name: &str,
         request: BackfillRequest,
     ) -> Result<TargetState, ApiError> {
-        validate(name, &request)?;
+        validate(&request)?;
+        self.signal(
+            name,
+            Signal {
+                request,
+                resync_id: None,
+            },
+        )
+        .await
+    }
+
+    pub(super) async fn signal(&self, name: &str, signal: Signal) -> Result<TargetState, ApiError> {
+        if signal.request.is_too_large() {
+            return Err(signal.rejection(name, reasons::TOO_LARGE));
+        }
         self.node.backfills.register(name)?;
         let (app, name) = (self.clone(), name.to_owned());
         let steps = async move {
-            let outcome = Box::pin(app.signal_while_stopped(&name, &request)).await;
+            let outcome = Box::pin(app.signal_while_stopped(&name, &signal)).await;
             app.node.backfills.connectors().remove(&name);
             outcome
         };
@@ -131,32 +161,31 @@ impl App {
         task.await.map_err(|error| ApiError::Internal(Box::new(error)))?
     }
 
-    async fn signal_while_stopped(
-        &self,
-        name: &str,
-        request: &BackfillRequest,
-    ) -> Result<TargetState, ApiError> {
+    async fn signal_while_stopped(&self, name: &str, signal: &Signal) -> Result<TargetState, ApiError> {
         // Otherwise this request would take the stop of an interrupted one for the user's.
         Box::pin(self.resume_backfill(name)).await?;
         let (_, connector) = self.stored_connector(name).await?;
         if connector.runs_in_java() || !self.has_native_cdc_class(&connector.config).await? {
-            return Err(rejection(name, reasons::NOT_NATIVE));
+            return Err(signal.rejection(name, reasons::NOT_NATIVE));
+        }
+        if connector.config.is_ordered_copy() && signal.resync_id.is_none() {
+            return Err(signal.rejection(name, reasons::ORDERED));
         }
         if drops_slot_on_stop(&connector.config) {
-            return Err(rejection(name, reasons::DROPS_SLOT));
+            return Err(signal.rejection(name, reasons::DROPS_SLOT));
         }
-        if connector.target != TargetState::Stopped && !request.cancel {
-            self.check_signal(name, &connector, request).await?;
+        if connector.target != TargetState::Stopped && !signal.request.cancel {
+            self.check_signal(name, &connector, signal).await?;
         }
         let exclusive = self.node.runs.target_changes.write().await;
         let (known, connector) = self.stored_connector(name).await?;
         if connector.target == TargetState::Stopped {
             drop(exclusive);
-            let stored = self.store_signal(name, &connector.config, request).await;
+            let stored = self.store_signal(name, &connector.config, signal).await;
             return stored.map(|()| TargetState::Stopped);
         }
         self.node.backfills.connectors().insert(name.to_owned(), false);
-        let pending = self.pending_backfill(&connector, request);
+        let pending = self.pending_backfill(&connector, signal);
         // `by_run` keeps the user's state of a connector with a schedule.
         let stop = Decision {
             connector: known,
@@ -170,7 +199,7 @@ impl App {
         let stopped = self.propose_target(stop, origin).await;
         drop(exclusive);
         let stored = match stopped {
-            Ok(()) => self.store_signal(name, &connector.config, request).await,
+            Ok(()) => self.store_signal(name, &connector.config, signal).await,
             Err(error) => Err(error),
         };
         let target = Box::pin(self.restart_after(name, &pending, None)).await.map_err(|error| {
@@ -190,16 +219,16 @@ impl App {
         stored.map(|()| target)
     }
 
-    fn pending_backfill(&self, connector: &Connector, request: &BackfillRequest) -> Arc<PendingBackfill> {
+    fn pending_backfill(&self, connector: &Connector, signal: &Signal) -> Arc<PendingBackfill> {
         let run = connector.run_in_progress().filter(|run| run.result.is_none());
         Arc::new(PendingBackfill {
-            tables: request.tables.clone(),
-            condition: request.condition.clone(),
-            cancel: request.cancel,
+            tables: signal.request.tables.clone(),
+            condition: signal.request.condition.clone(),
+            cancel: signal.request.cancel,
             target: connector.target,
             run: run.map(|run| run.number),
             by: Arc::clone(&self.caller),
-            requested_ms: now_ms(),
+            requested_ms: signal.resync_id.unwrap_or_else(now_ms),
         })
     }
 
@@ -214,7 +243,9 @@ impl App {
             condition: pending.condition.clone(),
             cancel: pending.cancel,
         };
-        let failure = match self.store_signal(name, &connector.config, &request).await {
+        let resync_id = connector.config.is_ordered_copy().then_some(pending.requested_ms);
+        let signal = Signal { request, resync_id };
+        let failure = match self.store_signal(name, &connector.config, &signal).await {
             Ok(()) => None,
             Err(ApiError::Refused { status, message }) if status != StatusCode::SERVICE_UNAVAILABLE => {
                 tracing::warn!(
@@ -233,7 +264,10 @@ impl App {
             .map(drop)
     }
 
-    async fn stored_connector(&self, name: &str) -> Result<(ConnectorName, Box<Connector>), ApiError> {
+    pub(super) async fn stored_connector(
+        &self,
+        name: &str,
+    ) -> Result<(ConnectorName, Box<Connector>), ApiError> {
         let found = self.read(|state| {
             Some((
                 state.connector_info(name)?.name.clone(),
@@ -255,12 +289,7 @@ impl App {
 
     /// Asks the connector whether it accepts the request, without stopping it. If it has not committed an offset yet, or
     /// the workers are too old, only [`Self::store_signal`] checks that.
-    async fn check_signal(
-        &self,
-        name: &str,
-        connector: &Connector,
-        request: &BackfillRequest,
-    ) -> Result<(), ApiError> {
+    async fn check_signal(&self, name: &str, connector: &Connector, signal: &Signal) -> Result<(), ApiError> {
         let mut workers = self.workers_with(connector.class()).await?;
         workers.retain(|worker| worker.offer.supports(features::CHECK_OFFSETS));
         let current = self.current_offset(name, &connector.config).await?;
@@ -269,7 +298,7 @@ impl App {
         };
         // The task may have carried out these signals since its last commit.
         offset.remove(SIGNALS);
-        let changes = vec![with_signal(name, (partition, offset), request)?];
+        let changes = vec![with_signal(name, (partition, offset), signal)?];
         let question = Request::ChangeOffsets(v1::ChangeOffsets {
             connector: name.to_owned(),
             config: Some((&*connector.config_for_workers()).into()),
@@ -288,11 +317,11 @@ impl App {
         &self,
         name: &str,
         config: &ConnectorConfig,
-        request: &BackfillRequest,
+        signal: &Signal,
     ) -> Result<(), ApiError> {
         let current = self.current_offset(name, config).await?;
-        let current = current.ok_or_else(|| rejection(name, reasons::NO_OFFSET))?;
-        let change = OffsetRequest::Alter(vec![with_signal(name, current, request)?]);
+        let current = current.ok_or_else(|| signal.rejection(name, reasons::NO_OFFSET))?;
+        let change = OffsetRequest::Alter(vec![with_signal(name, current, signal)?]);
         self.change_offsets(name, change).await.map(drop)
     }
 
@@ -368,13 +397,11 @@ impl App {
     }
 }
 
-fn validate(name: &str, request: &BackfillRequest) -> Result<(), ApiError> {
+fn validate(request: &BackfillRequest) -> Result<(), ApiError> {
     let message = if request.cancel && request.condition.is_some() {
         "`condition` cannot be combined with `cancel`: remove one of them"
     } else if !request.cancel && request.tables.is_empty() {
         "`tables` is empty: name at least one captured table, such as `public.orders`"
-    } else if request.is_too_large() {
-        return Err(rejection(name, reasons::TOO_LARGE));
     } else {
         return Ok(());
     };
@@ -390,11 +417,13 @@ type CurrentOffset = (String, Map<String, Value>);
 fn with_signal(
     name: &str,
     (partition_json, mut offset): CurrentOffset,
-    request: &BackfillRequest,
+    signal: &Signal,
 ) -> Result<v1::Offset, ApiError> {
-    request
-        .add_to(&mut offset)
-        .map_err(|reason| rejection(name, reason))?;
+    let added = match signal.resync_id {
+        Some(id) => signal.request.add_as_resync_to(&mut offset, id),
+        None => signal.request.add_to(&mut offset),
+    };
+    added.map_err(|reason| signal.rejection(name, reason))?;
     Ok(v1::Offset {
         partition_json,
         offset_json: Some(Value::Object(offset).to_string()),
@@ -403,11 +432,4 @@ fn with_signal(
 
 fn parse(json: &str) -> Result<Value, ApiError> {
     serde_json::from_str(json).map_err(|error| ApiError::Internal(Box::new(error)))
-}
-
-fn rejection(name: &str, reason: &str) -> ApiError {
-    ApiError::Refused {
-        status: StatusCode::BAD_REQUEST,
-        message: format!("connector {name} cannot backfill: {reason}"),
-    }
 }

@@ -88,7 +88,7 @@ impl App {
     }
 
     /// Returns those of `workers` that may answer `request`, and the allowlists to send with it. An older worker would
-    /// ignore them.
+    /// ignore them, and `copy.ordered` too.
     pub(super) fn restrict<'w>(
         &self,
         workers: &'w [Arc<LiveSession>],
@@ -96,6 +96,7 @@ impl App {
     ) -> Result<(Vec<&'w LiveSession>, Option<v1::TenantRules>), ApiError> {
         let current = self.node.directory.tenants.current();
         let mut able: Vec<&LiveSession> = workers.iter().map(Arc::as_ref).collect();
+        super::copies::retain_able(&mut able, request)?;
         let Some(tenant) = self.tenant_of(request, &current) else {
             return Ok((able, None));
         };

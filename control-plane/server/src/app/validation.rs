@@ -107,6 +107,7 @@ impl App {
         config: &ConnectorConfig,
     ) -> Result<ValidationAnswer, ApiError> {
         let mut answer = self.validate_accepting(name, config, &[]).await?;
+        self.validate_copy(name, config, &mut answer);
         if !answer.warnings.iter().any(is_blocking) {
             return Ok(answer);
         }

@@ -247,6 +247,7 @@ mod tests {
             kind: PluginKind::Source,
             version: String::new(),
             implementation: None,
+            has_ordered_copies: false,
         };
         let unit = UnitId::Connector(name.clone());
         let report = |epoch| UnitReport {

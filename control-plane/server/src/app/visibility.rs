@@ -10,13 +10,15 @@ use super::{App, ConnectorView, ListedConnector};
 use crate::guard::Permit;
 
 /// The keys whose values every viewer sees.
-const PUBLIC_KEYS: [&str; 15] = [
+const PUBLIC_KEYS: [&str; 17] = [
     "name",
     "connector.class",
     "task.class",
     "tasks.max",
     towpath_types::RECORD_RATE_LIMIT,
     towpath_types::BYTE_RATE_LIMIT,
+    towpath_types::copy::ORDERED,
+    towpath_types::copy::SOURCE,
     "topic",
     "topics",
     "topics.regex",

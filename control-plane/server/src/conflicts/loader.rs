@@ -111,6 +111,9 @@ fn lookups(
             let tenant = tenants.owner_of(name.as_str());
             let mut workers = workers_for(state, connector, &sessions);
             workers.retain(|worker| tenant.is_none() || worker.offer.supports(features::TENANTS));
+            workers.retain(|worker| {
+                !connector.config.is_ordered_copy() || worker.offer.supports(features::ORDERED_COPIES)
+            });
             workers.truncate(MAX_WORKERS);
             (!workers.is_empty()).then(|| Lookup {
                 name: name.clone(),

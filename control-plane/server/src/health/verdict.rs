@@ -16,7 +16,7 @@ use super::text::causes;
 pub(crate) const UNAVAILABLE: &str = "unavailable";
 pub(crate) const UNRESOLVED_REFERENCE: &str = "unresolved-reference";
 const FAILED: &str = "failed";
-const MISSING_INPUT: &str = "missing-input";
+pub(super) const MISSING_INPUT: &str = "missing-input";
 const RUN_FAILED: &str = "run-failed";
 const UNASSIGNED: &str = "unassigned";
 
@@ -47,7 +47,7 @@ pub(super) struct Evidence<'a> {
     pub(super) placement_error: Option<PlacementError>,
     pub(super) without_kafka: &'a WithoutKafka,
     pub(super) conflicts: Vec<HealthReason>,
-    /// The reasons for known loss, verifications and a delayed backfill request.
+    /// The reasons for known loss, verifications, a delayed backfill request and the other end of an ordered copy.
     pub(super) stored: Vec<HealthReason>,
     pub(super) now: Instant,
 }
@@ -272,7 +272,7 @@ pub(super) fn delayed_backfill(
     })
 }
 
-fn reason(
+pub(super) fn reason(
     code: &str,
     severity: Severity,
     message: impl Into<String>,
@@ -287,7 +287,7 @@ fn reason(
     }
 }
 
-fn has_problem(reasons: &[HealthReason]) -> bool {
+pub(super) fn has_problem(reasons: &[HealthReason]) -> bool {
     reasons.iter().any(|reason| reason.severity() != Severity::Notice)
 }
 

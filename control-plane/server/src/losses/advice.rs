@@ -10,12 +10,12 @@ use towpath_types::debezium::native_connector;
 use towpath_types::{ConnectorKind, ConnectorName};
 use towpath_wire::v1::{HealthReason, Severity};
 
+use crate::copies::{Named, connectors};
+
 /// The limit in an advised repair. With more extra keys, `kcctl verify` deletes none and prints the command that would.
 const MAX_DELETES: u32 = 10_000;
 /// The most sinks for which a fix has a command.
 const MAX_SINKS: usize = 5;
-
-type Named<'a> = (&'a ConnectorName, &'a Connector);
 
 /// Finds the other end of a connector's copy.
 pub(crate) struct Pipelines<'a> {
@@ -160,19 +160,19 @@ pub(super) fn writes_topic(source: &Connector, topic: &str) -> bool {
     source.topics.contains(topic) || rest.is_some_and(|rest| rest.starts_with('.'))
 }
 
+/// Excludes ordered copies, which detect and repair their losses themselves.
 pub(super) fn is_cdc_source(connector: &Connector) -> bool {
-    !connector.runs_in_java() && native_connector(connector.class()).is_some()
+    !connector.runs_in_java()
+        && native_connector(connector.class()).is_some()
+        && !connector.config.is_ordered_copy()
 }
 
 fn is_copy_sink(connector: &Connector) -> bool {
     let is_comparable = ["JdbcSink", "searchSink", "SearchSink"]
         .iter()
         .any(|part| connector.class().contains(part));
-    connector.kind == ConnectorKind::Sink && !connector.runs_in_java() && is_comparable
-}
-
-fn connectors(state: &ClusterState) -> impl Iterator<Item = Named<'_>> {
-    state
-        .list()
-        .filter_map(|name| Some((name, state.connector(name.as_str())?)))
+    connector.kind == ConnectorKind::Sink
+        && !connector.runs_in_java()
+        && is_comparable
+        && !connector.config.is_ordered_copy()
 }

@@ -10,13 +10,14 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use towpath_raft::{ClusterStore, Reads as _};
 use towpath_state::{Connector, RunOutcome, Unit, cause_in};
-use towpath_types::{ConnectorKind, ConnectorName, Epoch, Revision, WorkerId};
+use towpath_types::{ConnectorKind, ConnectorName, Epoch, Revision, TargetState, WorkerId};
 use towpath_wire::v1;
 use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
 
 use super::decide::{Progress, has_settled, settings_of};
 use super::saved_offsets::{save, saved_offsets};
+use crate::copies::{source_name, source_of};
 use crate::losses::run_failure;
 use crate::sessions::{Directory, LiveSession};
 use crate::tenants::Tenant;
@@ -32,6 +33,8 @@ const SETTLE_INTERVAL: Duration = Duration::from_millis(100);
 const CHECK_DEADLINE: Duration = Duration::from_secs(5);
 /// The deadline for an answer that takes several Kafka requests.
 const BACKLOG_DEADLINE: Duration = Duration::from_secs(45);
+/// How long the sink of an ordered copy waits for a source that it needs, whose run may be about to start.
+const SOURCE_TIMEOUT: Duration = Duration::from_secs(15);
 
 const NO_WORKER: &str = "the connector has no worker";
 
@@ -42,6 +45,7 @@ enum Unfinished {
 }
 
 struct Follower {
+    store: Arc<dyn ClusterStore>,
     directory: Arc<Directory>,
     name: ConnectorName,
     /// The latest report of each unit in each of its epochs, so that the counts of a task that has moved are kept.
@@ -49,6 +53,8 @@ struct Follower {
     /// The partitions that a sink has yet to commit, and the configuration that they belong to.
     backlog: Option<(Revision, v1::SinkBacklog)>,
     last_read: Option<BacklogRead>,
+    /// The run of an ordered copy's source that this run waits for. It is only one, so that this run ends.
+    source_run: Option<u64>,
 }
 
 /// An attempt to read a sink's backlog.
@@ -74,11 +80,13 @@ pub(super) async fn follow(
     progress: watch::Sender<Progress>,
 ) {
     let mut follower = Follower {
+        store: Arc::clone(&store),
         directory: Arc::clone(&directory),
         name: name.clone(),
         reports: BTreeMap::new(),
         backlog: None,
         last_read: None,
+        source_run: None,
     };
     let checks = async {
         while let Some(connector) = store.read_local(|state| state.connector(follower.name.as_str()).cloned())
@@ -174,7 +182,16 @@ impl Follower {
         self.ask_workers(connector, run, sessions).await?;
         let mut backlog = Ok(());
         if connector.kind == ConnectorKind::Sink {
-            backlog = self.check_backlog(connector, sessions, read_before).await;
+            let mut awaited = self.note_source(connector);
+            if awaited.is_none() {
+                backlog = self.check_backlog(connector, sessions, read_before).await;
+                awaited = self.note_source(connector);
+            }
+            if let Some(reason) = awaited {
+                // The end offsets count only once the source has written its records.
+                (self.backlog, self.last_read) = (None, None);
+                backlog = Err(Unfinished::Waiting(reason));
+            }
             if backlog.is_ok() {
                 // Asked again, so that the counts include every record that the backlog shows as committed.
                 self.ask_workers(connector, run, sessions).await?;
@@ -209,8 +226,56 @@ impl Follower {
             waiting.get_or_insert_with(|| "the connector has generated no tasks yet".to_owned());
         }
         waiting.map_or(backlog, |reason| Err(Unfinished::Waiting(reason)))?;
+        self.check_loads(connector)?;
         self.failure(connector)
             .map_or(Ok(()), |reason| Err(Unfinished::Failed(reason)))
+    }
+
+    /// Returns what the sink of an ordered copy awaits from its source. With one schedule for both, it would otherwise
+    /// always be a run behind.
+    fn note_source(&mut self, sink: &Connector) -> Option<String> {
+        let (name, tenants) = (source_name(sink)?, self.directory.tenants.current());
+        let (run, target) = self.store.read_local(|state| {
+            let (_, source) = source_of(state, &tenants, (&self.name, sink))?;
+            Some((source.run_in_progress().map(|run| run.number), source.target))
+        })?;
+        if let Some(run) = run.filter(|run| *self.source_run.get_or_insert(*run) == *run) {
+            return Some(format!("run {run} of source \"{name}\" has not ended yet"));
+        }
+        let lacks_topic = self.backlog.as_ref()?.1.missing_input.is_some();
+        (lacks_topic && target == TargetState::Running)
+            .then(|| format!("source \"{name}\" has not created its topic yet"))
+    }
+
+    /// The sink of an ordered copy requests its loads during the run, so they are not part of its backlog.
+    fn check_loads(&self, sink: &Connector) -> Result<(), Unfinished> {
+        let Some(source) = source_name(sink) else {
+            return Ok(());
+        };
+        let tenants = self.directory.tenants.current();
+        let (report, is_source_running) = self.store.read_local(|state| {
+            let source = source_of(state, &tenants, (&self.name, sink));
+            let is_running = source.is_some_and(|(_, source)| {
+                source.target == TargetState::Running || source.backfill.is_some()
+            });
+            (self.directory.copies.get(state, self.name.as_str()), is_running)
+        });
+        let report = report.ok_or_else(|| Unfinished::Waiting("task 0: starting".to_owned()))?;
+        let lacking = match report.loading().next() {
+            Some(table) => format!("table \"{}\" is not loaded yet", table.name),
+            None if !report.has_all_tables() => "the sink does not know the source's tables yet".to_owned(),
+            None => return Ok(()),
+        };
+        if !is_source_running
+            && report.needs_source()
+            && report.progress.activity.is_none()
+            && report.advanced_at.elapsed() >= SOURCE_TIMEOUT
+        {
+            return Err(Unfinished::Failed(format!(
+                "{lacking}, and source \"{source}\" is not running: run both at the same time"
+            )));
+        }
+        Err(Unfinished::Waiting(lacking))
     }
 
     /// Returns why a run has failed although it has caught up.

@@ -17,6 +17,7 @@ use super::live::LiveSession;
 use super::rate_limits::RateLimits;
 use super::registration::OfferedPlugin;
 use crate::conflicts::Claims;
+use crate::copies::CopyReports;
 use crate::placement::Placement;
 use crate::tenants::Tenants;
 use crate::traces::TracedChanges;
@@ -52,6 +53,7 @@ pub(crate) struct Directory {
     pub(crate) tenants: Arc<Tenants>,
     pub(crate) placement: Placement,
     pub(crate) claims: Claims,
+    pub(crate) copies: CopyReports,
     /// Held from reading the cluster's identity until the change is written, so that two workers cannot both set it.
     pub(crate) identity_change: tokio::sync::Mutex<()>,
 }
@@ -101,6 +103,7 @@ impl Directory {
             tenants: Arc::clone(&tenants),
             placement: Placement::default(),
             claims: Claims::default(),
+            copies: CopyReports::default(),
             identity_change: tokio::sync::Mutex::default(),
         }
     }
@@ -130,6 +133,7 @@ impl Directory {
 
     /// Called when this node loses leadership or stops. Ends all sessions.
     pub(crate) fn end(&self) {
+        self.copies.clear();
         let mut entries = self.lock();
         entries.is_leading = false;
         end_all(std::mem::take(&mut entries.workers));

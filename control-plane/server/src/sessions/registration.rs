@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde_json::value::RawValue;
 use towpath_state::{HeldUnit, Plugin, Registration, Replaces, Reporter};
+use towpath_types::copy::ORDERED;
 use towpath_types::{Epoch, Implementation, PluginKind, ProcessId, SessionId, UnitId, WorkerId};
 use towpath_wire::convert::{WireError, required_unit};
 use towpath_wire::v1;
@@ -195,6 +196,9 @@ fn replicated(plugin: &OfferedPlugin) -> Plugin {
         kind: plugin.kind,
         version: plugin.version.clone().unwrap_or_default(),
         implementation: plugin.implementation,
+        // A text search suffices for the compact JSON of a worker, and parsing all keys would slow every registration.
+        has_ordered_copies: plugin.implementation == Some(Implementation::Native)
+            && plugin.keys.get().contains(&format!(r#""name":"{ORDERED}""#)),
     }
 }
 

@@ -21,7 +21,7 @@ use super::live::{LiveSession, Outbound};
 use super::log::SessionLog;
 use super::registration::{self, Registered, RegistrationError};
 use super::reports::{self, Report};
-use super::{Sessions, assignments, messages, ports, task_sets};
+use super::{Sessions, assignments, copy_relay, messages, ports, task_sets};
 use crate::clock::automatic_origin;
 use crate::guard::Permit;
 
@@ -185,6 +185,7 @@ async fn serve(sessions: &Sessions, session: &LiveSession, inbound: Inbound) -> 
         takes_parts: true,
         takes_health_reports: true,
         takes_gap_reports: true,
+        takes_copy_reports: true,
     });
     if session.send(greeting).await.is_err() {
         return SessionEnd::Closed;
@@ -208,6 +209,7 @@ async fn serve(sessions: &Sessions, session: &LiveSession, inbound: Inbound) -> 
         ending = &mut writing => ending,
         ending = task_sets::write(log, parts) => ending,
         ending = assignments::tell(sessions, session) => ending,
+        ending = copy_relay::relay(sessions, session) => ending,
         ending = ports::find(sessions, session) => ending,
         () = session.over.cancelled() => SessionEnd::Over,
         () = sessions.stop.cancelled() => SessionEnd::Stopping,
@@ -292,6 +294,10 @@ async fn hear(
         }
         Some(FromWorker::HealthReports(reports)) => {
             store.read_local(|state| session.observations.note_findings(state, worker, reports));
+            return Ok(());
+        }
+        Some(FromWorker::CopyReport(report)) => {
+            store.read_local(|state| sessions.directory.copies.note(state, &session.reporter, report));
             return Ok(());
         }
         Some(FromWorker::GapReport(report)) => Report::Gaps(report),

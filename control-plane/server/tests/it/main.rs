@@ -7,6 +7,7 @@ mod backfill;
 mod cluster;
 mod conflicts;
 mod connectors;
+mod copies;
 mod durability;
 mod events;
 mod grpc;

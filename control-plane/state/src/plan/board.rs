@@ -85,8 +85,9 @@ pub(super) struct Board<'a> {
     workers: Vec<&'a WorkerId>,
     placed: Vec<PlacedUnits>,
     numbers: BTreeMap<&'a WorkerId, usize>,
-    /// Placement class numbers, by plugin class, selector, whether it runs in Java and whether workers are excluded.
-    classes: BTreeMap<(&'a str, &'a str, bool, bool), usize>,
+    /// Placement class numbers, by plugin class, selector, whether it runs in Java, whether it is an ordered copy and
+    /// whether workers are excluded.
+    classes: BTreeMap<(&'a str, &'a str, bool, bool, bool), usize>,
     /// Whether a worker can run a placement class, indexed as `[class][worker]`.
     can_run: Vec<Vec<bool>>,
     /// The placement class of each connector, by rank.
@@ -148,6 +149,7 @@ impl<'a> Board<'a> {
             connector.class(),
             connector.selector(),
             connector.runs_in_java(),
+            connector.config.is_ordered_copy(),
             excluded.is_some(),
         );
         if let Some(number) = self.classes.get(&class) {

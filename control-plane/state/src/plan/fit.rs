@@ -18,6 +18,8 @@ pub enum PlacementError {
     NoPlugin { class: String, draining: usize },
     #[error("no worker can run `{class}` in Java{}: one needs Java, and the jars on its `plugin.path`", draining_note(.draining))]
     NoJar { class: String, draining: usize },
+    #[error("no worker can run `{class}` with `copy.ordered`{}: upgrade one", draining_note(.draining))]
+    NoOrderedCopies { class: String, draining: usize },
     #[error(
         "no worker with the plugin `{class}` meets `{requirement}` of `worker.selector`{}: start one whose \
          `worker.labels` do, or change the selector",
@@ -60,6 +62,7 @@ fn draining_note(draining: &usize) -> String {
 pub(super) struct Needs<'a> {
     class: &'a str,
     runs_in_java: bool,
+    is_ordered_copy: bool,
     /// `None` if the selector cannot be parsed, which validation normally prevents. No worker matches then.
     selector: Option<Selector>,
 }
@@ -69,6 +72,7 @@ impl<'a> Needs<'a> {
         Self {
             class: connector.class(),
             runs_in_java: connector.runs_in_java(),
+            is_ordered_copy: connector.config.is_ordered_copy(),
             selector: connector.selector().parse().ok(),
         }
     }
@@ -79,7 +83,9 @@ impl<'a> Needs<'a> {
     }
 
     fn plugin_is_on(&self, worker: &Worker) -> bool {
-        if self.runs_in_java {
+        if self.is_ordered_copy {
+            worker.has_ordered_copies(self.class)
+        } else if self.runs_in_java {
             worker.has_connector(self.class, Implementation::Java)
         } else {
             worker.connector_plugin(self.class).is_some()
@@ -155,6 +161,9 @@ fn obstacle(
         .iter()
         .filter(|worker| needs.plugin_is_on(worker))
         .collect();
+    if able.is_empty() && needs.is_ordered_copy {
+        return Some(PlacementError::NoOrderedCopies { class, draining });
+    }
     if able.is_empty() && needs.runs_in_java {
         return Some(PlacementError::NoJar { class, draining });
     }

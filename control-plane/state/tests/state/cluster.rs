@@ -48,6 +48,7 @@ pub(crate) fn plugin(class: &str) -> Plugin {
         kind: PluginKind::Source,
         version: "1.0".to_owned(),
         implementation: None,
+        has_ordered_copies: false,
     }
 }
 

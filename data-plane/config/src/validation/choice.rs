@@ -41,7 +41,10 @@ pub(super) async fn validate(context: Context<'_>) -> Result<Validation, Validat
 
 async fn choose(context: Context<'_>) -> Result<Validation, ValidationError> {
     let kept = context.options.kept;
-    if context.plugin.is_hosted() || context.config.get(JAVA_HOST).is_some() {
+    if context.plugin.is_hosted()
+        || context.config.get(JAVA_HOST).is_some()
+        || context.config.is_ordered_copy()
+    {
         return context.validate().await;
     }
     let Some(plugin) = java_alternative(&context, kept)? else {
@@ -124,6 +127,7 @@ pub(super) fn check_debezium_version(report: &mut Report, context: &Context<'_>)
         return;
     };
     if is_forced
+        && !context.config.is_ordered_copy()
         && jar.kind() == PluginKind::Source
         && lacks_debezium_version(context)
         && is_other_release(jar)

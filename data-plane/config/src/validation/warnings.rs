@@ -166,7 +166,7 @@ impl SettingsCheck<'_> {
         let check = |version| -> Vec<Warning> {
             let inherited = CONVERTERS
                 .into_iter()
-                .filter(|(key, _)| config.get(key).is_none());
+                .filter(|(key, _)| config.get(key).is_none() && !config.is_ordered_copy());
             inherited
                 .flat_map(|converter| keys::check_converter(worker, converter, self.plugins, version))
                 .collect()

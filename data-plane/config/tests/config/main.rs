@@ -14,6 +14,7 @@ mod framework_keys;
 mod golden;
 mod listeners;
 mod local_plugins;
+mod ordered_copies;
 mod parsing;
 mod plugin_versions;
 mod plugin_views;

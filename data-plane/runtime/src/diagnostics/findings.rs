@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use towpath_config::validation::{Warning, WarningKind};
-use towpath_connect::{ConnectorError, Finding, FindingKind, GapState, Severity};
+use towpath_connect::{ConfigMap, ConnectorError, Finding, FindingKind, GapState, Severity};
 use towpath_types::{Epoch, UnitId, UnitState};
 
 use super::gaps::{Listing, stored_gaps};
@@ -116,9 +116,13 @@ impl Observed {
         missing_data(shown, queue)
     }
 
-    /// Describes what fails a run.
-    pub(super) fn missing_data(&self, queue: &GapQueue) -> Option<String> {
-        missing_data(self.losses.values().chain(&self.plugin), queue)
+    /// Describes what fails a run. The run of an ordered copy waits for its repairs instead.
+    pub(super) fn missing_data(&self, queue: &GapQueue, config: &ConfigMap) -> Option<String> {
+        let lasting = self
+            .plugin
+            .iter()
+            .filter(|finding| !(finding.is_being_repaired && config.is_ordered_copy()));
+        missing_data(self.losses.values().chain(lasting), queue)
     }
 
     fn findings(&self, state: UnitState, queue: &GapQueue) -> Vec<UnitFinding> {

@@ -57,7 +57,7 @@ impl UnitHistory {
         let is_source_task = self.unit.task_number().is_some() && !goal.idle.is_zero();
         let missing_data = state
             .observed
-            .missing_data(&self.gap_queue)
+            .missing_data(&self.gap_queue, &self.spec.get()?.connector_config)
             .filter(|_| !is_source_task);
         drop(state);
         let not_running = (unit_state != UnitState::Running).then(|| "starting".to_owned());

@@ -11,6 +11,7 @@ mod deliver;
 mod health;
 mod losses;
 mod notes;
+mod ordered_copy;
 mod processing;
 mod runs;
 mod side_output;
@@ -98,6 +99,7 @@ async fn run_once(
         return Ok(());
     };
     let requests = task_context(&start, &policy, dead_letters.is_some());
+    let requests = ordered_copy::with_reporter(requests, context);
     if start_step(task.start(requests.clone(), &start.task_config), &context.stop)
         .await?
         .is_none()
@@ -105,10 +107,9 @@ async fn run_once(
         return Ok(());
     }
     let owner = consumer_owner(context, &start);
-    let (subscription, memory) = (
-        environment.subscription(&start.config)?,
-        context.join_memory_budget(),
-    );
+    let subscription = environment.subscription(&start.config)?;
+    ordered_copy::await_topic(context, &owner, &subscription).await;
+    let memory = context.join_memory_budget();
     let share = memory.as_ref().map_or(usize::MAX, |memory| memory.share());
     let consumer = match environment
         .clients

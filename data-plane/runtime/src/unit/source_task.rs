@@ -61,6 +61,22 @@ fn current_run(context: &UnitContext) -> impl Fn() -> Option<u64> + Send + Sync 
     move || history.upgrade()?.catch_up.current_run()
 }
 
+fn task_context(context: &UnitContext, start: &TaskStart, offsets: Arc<SourceOffsets>) -> SourceTaskContext {
+    let requests = SourceTaskContext::new(Arc::clone(&start.connector), start.number, offsets)
+        .with_topic_logs(topic_logs(context, start))
+        .with_current_run(current_run(context));
+    if !start.config.is_ordered_copy() {
+        return requests;
+    }
+    requests.with_copy_reports(
+        context
+            .environment
+            .diagnostics
+            .copies()
+            .reports_for(&start.connector),
+    )
+}
+
 struct SourceLoop {
     context: UnitContext,
     polling: Polling,
@@ -97,7 +113,10 @@ async fn run_once(
         return Ok(());
     };
     let mut task = processing.linked_task().unwrap_or(task);
-    let topics = TaskTopics::new(context, &start)?;
+    let mut topics = TaskTopics::new(context, &start)?;
+    if !topics.create_copy_topic(context).await? {
+        return Ok(());
+    }
     let owner = start.owner("producer.override.");
     let producer = environment
         .clients
@@ -105,14 +124,8 @@ async fn run_once(
         .await
         .map_err(super::client_error)?;
     let offsets = Arc::new(SourceOffsets::new(context, &start));
-    let requests = SourceTaskContext::new(
-        Arc::clone(&start.connector),
-        start.number,
-        Arc::clone(&offsets) as _,
-    )
-    .with_topic_logs(topic_logs(context, &start))
-    .with_current_run(current_run(context));
-    if start_step(task.start(requests, &start.task_config), &context.stop)
+    let requests = task_context(context, &start, Arc::clone(&offsets));
+    if start_step(task.start(requests.clone(), &start.task_config), &context.stop)
         .await?
         .is_none()
     {
@@ -125,7 +138,7 @@ async fn run_once(
     let is_observed = traces.is_some() || acknowledged.following.is_some();
     let mut source = SourceLoop {
         helpers: Helpers::for_task(&*task, &processing, context, &start, is_observed),
-        committer: Committer::new(context, offsets),
+        committer: Committer::new(context, offsets, requests),
         context: context.clone(),
         processing,
         polling: Polling::new(task, context),
@@ -254,6 +267,10 @@ impl SourceLoop {
         let has_caught_up = self.acknowledged.tracker.in_flight() == 0
             && self.context.history.catch_up.is_source_commit_due();
         let is_requested = self.context.history.requests.take_commit();
+        if !self.polling.has_unsent {
+            self.committer
+                .follow_task_request(self.acknowledged.tracker.in_flight());
+        }
         if has_caught_up || is_requested || Instant::now() >= self.committer.due_at() {
             let is_durable = self.commit().await;
             if has_caught_up && is_durable {

@@ -445,9 +445,12 @@ async fn run(context: UnitContext) -> Result<(), UnitFailure> {
         .connector(&context.spec.connector_config)?;
     let version = plugin.version;
     context.history.set_plugin(&plugin);
+    let uses_transactions = context
+        .environment
+        .uses_transactions(&context.spec.connector_config);
     let outcome = match (&context.spec.unit, plugin.constructor.clone()) {
         (UnitId::Connector(_), _) => connector::run(context, plugin).await,
-        (UnitId::Task(..), Constructor::Source(new)) if context.environment.exactly_once().is_some() => {
+        (UnitId::Task(..), Constructor::Source(new)) if uses_transactions => {
             Box::pin(source_task::exactly_once::run(context, version, new)).await
         }
         (UnitId::Task(..), Constructor::Source(new)) => {

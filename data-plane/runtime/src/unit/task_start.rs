@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use towpath_backoff::Backoff;
 use towpath_config::tenant::reject;
-use towpath_config::written_files;
+use towpath_config::{ordered_copy, written_files};
 use towpath_connect::config::BEHAVIOR_VERSION;
 use towpath_connect::error::Chain;
 use towpath_connect::{ConfigMap, ConnectorError, PluginKind, Result};
@@ -41,7 +41,7 @@ impl TaskStart {
             .task_config
             .as_ref()
             .ok_or_else(|| ConnectorError::bug("a task was assigned without its configuration"))?;
-        let config = secrets.resolve(environment, &spec.connector_config)?;
+        let mut config = secrets.resolve(environment, &spec.connector_config)?;
         super::warnings::check_task(context, &config);
         let mut task_config = secrets.resolve_task(environment, task_config)?;
         // Stored task configurations lack this key, because the REST API shows them.
@@ -50,11 +50,15 @@ impl TaskStart {
         }
         // Validation is not enough: links and referenced values change, and workers have different plugin folders.
         let connector = environment.plugins.set.connector(&config);
+        if let Ok(plugin) = &connector {
+            reject(&ordered_copy::violations(&spec.connector_config, &config, plugin))?;
+        }
         // A task outlives the removal of its plugin. The rules for sinks include those for sources.
         let kind = connector.map_or(PluginKind::Sink, |connector| connector.kind());
         for config in [&config, &task_config] {
             reject(&written_files::violations(config, kind))?;
         }
+        ordered_copy::add_implied(&mut config, kind);
         Ok(Self {
             connector: spec.unit.connector_name().as_str().into(),
             number: spec.unit.task_number().map_or(0, TaskNumber::get),

@@ -54,7 +54,9 @@ fn warnings(
         worker: WorkerContext {
             config: Some(&plugins.worker),
             clients,
-            is_exactly_once: context.environment.exactly_once().is_some(),
+            is_exactly_once: context
+                .environment
+                .uses_transactions(&context.spec.connector_config),
         },
     };
     check.warnings()

@@ -32,14 +32,14 @@ fn has_exactly(harness: &Harness, expected: &[(&str, Severity)]) -> bool {
 }
 
 /// Waits for exactly these findings, and returns them.
-async fn becomes(harness: &Harness, expected: &[(&str, Severity)]) -> Vec<UnitFinding> {
+pub(crate) async fn becomes(harness: &Harness, expected: &[(&str, Severity)]) -> Vec<UnitFinding> {
     let reached = harness.until("the findings", |h| has_exactly(h, expected));
     let reached = tokio::time::timeout(DEADLINE, reached).await;
     assert!(reached.is_ok(), "{expected:?}: {:#?}", findings(harness));
     findings(harness)
 }
 
-async fn stays(harness: &Harness, expected: &[(&str, Severity)], time: Duration) {
+pub(crate) async fn stays(harness: &Harness, expected: &[(&str, Severity)], time: Duration) {
     let changed = harness.until("a change", |h| !has_exactly(h, expected));
     let changed = tokio::time::timeout(time, changed).await;
     assert!(changed.is_err(), "{expected:?}: {:#?}", findings(harness));

@@ -12,6 +12,7 @@ mod findings;
 mod harness;
 mod limits;
 mod offsets_without_records;
+mod ordered_copies;
 mod plugins;
 mod record_errors;
 mod record_notifications;

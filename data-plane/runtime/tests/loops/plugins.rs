@@ -36,6 +36,10 @@ pub(crate) struct ScriptState {
     /// The findings of the connector and of its tasks.
     pub(crate) findings: Vec<Finding>,
     pub(crate) keeps_copy: bool,
+    /// The contexts of the tasks that started last, if `keeps_contexts` is set.
+    pub(crate) source_context: Option<SourceTaskContext>,
+    pub(crate) sink_context: Option<SinkTaskContext>,
+    pub(crate) keeps_contexts: bool,
     /// How long each `put` with records takes.
     pub(crate) put_duration: Duration,
     /// Whether the sink keeps its partitions paused.
@@ -121,7 +125,11 @@ pub(crate) fn script(name: &str) -> Arc<Script> {
 }
 
 pub(crate) fn plugins() -> Vec<Plugin> {
-    let config_def = || ConfigDef::new();
+    let config_def = || {
+        ConfigDef::new()
+            .define(ConfigKey::boolean(copy::ORDERED).default("false"))
+            .define(ConfigKey::string("password").default_null())
+    };
     vec![
         Plugin {
             class: "test.NumberSourceConnector",
@@ -251,6 +259,8 @@ impl SourceTask for NumberTask {
         self.partition = Arc::new(OffsetMap::new().with("source", "numbers"));
         self.metrics = Some(Arc::new(PollsAsLag(Arc::clone(&self.script))));
         self.transactions = context.transactions().cloned();
+        self.script
+            .with(|s| s.source_context = s.keeps_contexts.then(|| context.clone()));
         self.next = context
             .offset(&self.partition)
             .await?
@@ -423,6 +433,8 @@ impl SinkTask for ListTask {
         if self.script.with(|s| s.keeps_copy) {
             context.keep_copy();
         }
+        self.script
+            .with(|s| s.sink_context = s.keeps_contexts.then(|| context.clone()));
         self.context = Some(context);
         self.script.start().await
     }
@@ -463,7 +475,10 @@ impl SinkTask for ListTask {
         }
         let values: Vec<String> = records
             .iter()
-            .map(|r| r.record.value.as_str().unwrap().to_owned())
+            .map(|r| match &r.record.value {
+                Value::Bytes(bytes) => format!("{bytes:?}"),
+                text => text.as_str().unwrap().to_owned(),
+            })
             .collect();
         self.event(format!("put {}", values.join(" ")));
         match self.script.with(|s| s.put_errors.pop()) {

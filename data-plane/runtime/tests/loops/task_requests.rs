@@ -60,6 +60,29 @@ async fn requested_commit_stores_source_offsets_with_and_without_records() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn commit_that_a_source_task_requests_waits_for_its_records() {
+    let mut harness = Harness::new("asked-by-task");
+    harness.environment.settings.offset_flush_interval = HOUR;
+    harness.script.with(|s| (s.numbers, s.keeps_contexts) = (8, true));
+    harness.kafka.hold_acks(true);
+    harness.start_source(&[]);
+    harness
+        .until("it polls", |h| h.script.with(|s| s.polls) > 2)
+        .await;
+    harness
+        .script
+        .with(|s| s.source_context.take())
+        .unwrap()
+        .request_commit();
+    harness
+        .until("it polls again", |h| h.script.with(|s| s.polls) > 10)
+        .await;
+    harness.kafka.hold_acks(false);
+    harness.until("the commit", |h| h.stored() == Some(7)).await;
+    harness.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn requested_commit_leaves_a_connectors_transaction_open() {
     let mut harness = Harness::exactly_once("asked-open");
     harness.script.with(|s| s.numbers = 8);

@@ -37,6 +37,7 @@ impl Answering {
                 (definition.claims(config), definition.claim_probe())
             })
             .unwrap_or_default();
+        claims.extend(towpath_config::ordered_copy::topic_claim(config));
         if let Some(probe) = probe.filter(|_| may_connect) {
             let probed = tokio::time::timeout(PROBE_TIMEOUT, probe(config.clone())).await;
             claims.extend(probed.unwrap_or_default());

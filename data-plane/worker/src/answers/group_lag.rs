@@ -135,7 +135,7 @@ impl SinkGroup {
         };
         let reset = owner.overrides.get("auto.offset.reset");
         let reset = reset.or_else(|| environment.plugins.worker.get("consumer.auto.offset.reset"));
-        let starts_at_end = reset.is_some_and(|reset| reset.trim() == "latest");
+        let starts_at_end = reset.is_some_and(|reset| reset.trim() == "latest") && !raw.is_ordered_copy();
         let committed = environment.clients.group_offsets(&owner, &subscription).await?;
         Ok(Self {
             owner,

@@ -4,6 +4,7 @@
 mod causes;
 mod cursor;
 mod dead_letters;
+mod ordered_copy;
 mod replay;
 pub(super) mod sample;
 mod shown;

@@ -27,6 +27,7 @@ pub(super) const FRAME_BYTES: usize = 200;
 const FEATURES: &[&str] = &[
     towpath_wire::features::CHECK_OFFSETS,
     towpath_wire::features::HEALTH,
+    towpath_wire::features::ORDERED_COPIES,
     towpath_wire::features::PREVIEW,
     towpath_wire::features::RATE_LIMITS,
     towpath_wire::features::TENANTS,

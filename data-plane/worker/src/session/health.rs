@@ -150,7 +150,7 @@ fn encode(unit: &UnitId, reported: &Reported) -> v1::UnitHealth {
 }
 
 /// Invariant 8: masks before it truncates, because a part of a secret would not be recognized.
-fn safe_text(text: &str) -> String {
+pub(super) fn safe_text(text: &str) -> String {
     truncated(&masked(text)).to_owned()
 }
 

@@ -16,6 +16,7 @@ const MAX_REQUEST_BYTES: usize = 256 * 1024;
 /// Why a connector cannot backfill. Each reason completes "connector NAME cannot backfill: ".
 pub mod reasons {
     pub const NOT_NATIVE: &str = "it is not a native CDC connector; if it is Debezium running in Java, send it an `execute-snapshot` signal";
+    pub const ORDERED: &str = "it belongs to an ordered copy; use `kcctl resync` instead";
     pub const DROPS_SLOT: &str = "stopping it drops its slot and loses changes, because `slot.drop.on.stop` is true; send it an `execute-snapshot` signal";
     pub const TOO_LARGE: &str = "the table names, with the condition for each, exceed 256 KiB; shorten the condition, or name fewer tables";
     pub const NO_OFFSET: &str = "it has no offset yet; let it run first";
@@ -49,22 +50,34 @@ impl BackfillRequest {
     /// # Errors
     /// Returns one of the [`reasons`] if the stored signals are invalid.
     pub fn add_to(&self, offset: &mut Map<String, Value>) -> Result<(), &'static str> {
-        let stored = offset.get(SIGNALS).and_then(Value::as_str).unwrap_or("[]");
-        let mut signals: Vec<Value> = serde_json::from_str(stored).map_err(|_| reasons::INVALID_SIGNALS)?;
         let kind = if self.cancel {
             "cancel-backfill"
         } else {
             "backfill"
         };
         let data = json!({"tables": self.tables, "condition": self.condition});
-        let signal = json!({"id": "backfill", "type": kind, "data": data});
-        // An interrupted request is repeated, and may already have stored its signal.
-        if signals.last() != Some(&signal) {
-            signals.push(signal);
-        }
-        offset.insert(SIGNALS.to_owned(), Value::from(signals).to_string().into());
-        Ok(())
+        add_signal(offset, json!({"id": "backfill", "type": kind, "data": data}))
     }
+
+    /// Like [`Self::add_to`], for the source of an ordered copy. `id` identifies the request.
+    ///
+    /// # Errors
+    /// The same as [`Self::add_to`].
+    pub fn add_as_resync_to(&self, offset: &mut Map<String, Value>, id: u64) -> Result<(), &'static str> {
+        let data = json!({"tables": self.tables, "request": id});
+        add_signal(offset, json!({"id": "resync", "type": "resync", "data": data}))
+    }
+}
+
+fn add_signal(offset: &mut Map<String, Value>, signal: Value) -> Result<(), &'static str> {
+    let stored = offset.get(SIGNALS).and_then(Value::as_str).unwrap_or("[]");
+    let mut signals: Vec<Value> = serde_json::from_str(stored).map_err(|_| reasons::INVALID_SIGNALS)?;
+    // An interrupted request is repeated, and may already have stored its signal.
+    if signals.last() != Some(&signal) {
+        signals.push(signal);
+    }
+    offset.insert(SIGNALS.to_owned(), Value::from(signals).to_string().into());
+    Ok(())
 }
 
 /// Whether stopping the connector drops its replication slot.

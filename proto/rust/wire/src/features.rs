@@ -13,3 +13,5 @@ pub const HEALTH: &str = "health";
 pub const VERIFY: &str = "verify";
 /// The worker checks source offsets without changing them.
 pub const CHECK_OFFSETS: &str = "check-offsets";
+/// The worker knows `copy.ordered`, and takes the reports of sinks.
+pub const ORDERED_COPIES: &str = "ordered-copies";

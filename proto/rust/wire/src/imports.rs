@@ -3,7 +3,8 @@
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
 
-const INTERNAL: [&str; 5] = [
+const INTERNAL: [&str; 6] = [
+    "towpath/v1/copy_reports.proto",
     "towpath/v1/gaps.proto",
     "towpath/v1/limits.proto",
     "towpath/v1/raft.proto",

@@ -256,7 +256,12 @@ impl Process {
                     );
                 }
             }
-            Some(Inbound::AssignmentChange(_) | Inbound::RateShares(_) | Inbound::GapReportHandled(_))
+            Some(
+                Inbound::AssignmentChange(_)
+                | Inbound::RateShares(_)
+                | Inbound::GapReportHandled(_)
+                | Inbound::CopyReport(_),
+            )
             | None => {}
         }
     }

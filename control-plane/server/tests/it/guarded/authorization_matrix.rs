@@ -20,7 +20,7 @@ const ALLOWED: [(&str, &str); 12] = [
     (
         "viewer operator editor admin orders",
         "GET:C/offsets/at Records/FindOffsets GET:C/runs Runs/List GET:C/placement GET:C/load/history GET:C/health Verdicts/Get \
-         GET:C/verifications GET:C/verifications/{number} Verifications/List Verifications/Get \
+         GET:C/verifications GET:C/verifications/{number} Verifications/List Verifications/Get GET:C/copy Copies/Get \
          GET:C GET:C/config GET:C/status GET:C/diagnostics GET:C/events GET:C/tasks GET:C/tasks/{task}/status GET:C/topics \
          GET:C/offsets Connectors/Get Connectors/GetStatus Connectors/GetDiagnostics Connectors/ListTasks \
          Connectors/GetTopics Connectors/GetOffsets Events/List GET:C/load GET:C/warnings Connectors/GetWarnings",
@@ -47,7 +47,8 @@ const ALLOWED: [(&str, &str); 12] = [
         "editor admin orders",
         "POST:/connectors DELETE:C PUT:C/config PATCH:C/config PATCH:C/offsets DELETE:C/offsets Connectors/Create \
          Connectors/PutConfig Connectors/PatchConfig Connectors/Delete Connectors/AlterOffsets Connectors/ResetOffsets \
-         GET:C/history History/List POST:C/dead-letters/replay Records/Replay POST:C/backfill Connectors/Backfill",
+         GET:C/history History/List POST:C/dead-letters/replay Records/Replay POST:C/backfill Connectors/Backfill \
+         POST:C/resync Copies/Resync",
     ),
     (
         "editor admin orders billing",

@@ -6,6 +6,7 @@ use towpath_wire::v1::tenants_client::TenantsClient;
 
 use super::*;
 use crate::cluster::source_config;
+use crate::copies;
 
 async fn define(cluster: &Guarded, orders: Value) {
     let mut file = access(&cluster.provider);
@@ -254,4 +255,24 @@ async fn transform_preview_requires_a_worker_with_preview_and_tenant_support() {
         "{}",
         answer.text
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ordered_sink_cannot_use_the_source_of_another_tenant() {
+    let cluster = Guarded::start().await;
+    let _worker = ScriptedWorker::over(cluster.user("worker:w*").grpc, copies::able_worker("w2")).await;
+    define(&cluster, json!({"connectors": ["orders-*"]})).await;
+    let admin = cluster.user("admin");
+    for (name, config, verdict) in [
+        ("orders-in", copies::source("db"), "healthy"),
+        ("orders-out", copies::sink("orders-in"), "healthy"),
+        ("billing-out", copies::sink("orders-in"), "failing"),
+    ] {
+        admin
+            .send(Method::PUT, &format!("/connectors/{name}/config"), Some(&config))
+            .await
+            .unwrap();
+        let health = admin.get(&format!("/connectors/{name}/health")).await;
+        assert_eq!(health.body["verdict"], verdict, "{}", health.text);
+    }
 }

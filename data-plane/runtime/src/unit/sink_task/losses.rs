@@ -44,6 +44,10 @@ impl SinkLoop {
 
     pub(super) fn report_loss(&self, lost: &LostRecords) {
         warn!(topic = %lost.partition.topic, partition = lost.partition.partition, offset = lost.offsets.start, "{lost}");
+        // Such a sink finds every gap by the records' numbers, and reports it until it has loaded the tables again.
+        if self.context.spec.connector_config.is_ordered_copy() {
+            return;
+        }
         let (cause, severity, fix) = match lost.cause {
             LossCause::Retention | LossCause::RetentionAndReset => {
                 ("retention", Severity::Degraded, RETENTION_FIX)

@@ -12,6 +12,7 @@ use towpath_connect::{
 use tracing::warn;
 
 use super::consumer::Consumer;
+use super::ordered_copy;
 use super::processing::Processing;
 use crate::diagnostics::{NO_PROGRESS_AFTER, NoProgress};
 use crate::offsets::topics::retry_backoff;
@@ -113,7 +114,9 @@ impl Task {
     }
 
     pub(super) fn findings(&self) -> Vec<Finding> {
-        self.plugin.findings()
+        let mut findings = self.plugin.findings();
+        findings.extend(ordered_copy::outdated_leader(&self.context));
+        findings
     }
 
     pub(super) async fn close(&mut self, partitions: &[TopicPartition], consumer: &mut Consumer) {
@@ -159,7 +162,7 @@ async fn keep_alive(
     loop {
         tokio::time::sleep(KEEPALIVE_INTERVAL).await;
         consumer.keep_alive();
-        if began.elapsed() >= limit {
+        if began.elapsed() >= limit && !ordered_copy::shows_progress(context) {
             context
                 .history
                 .note_no_progress(NoProgress::SlowCall(doing), consumer.assignment.topics());

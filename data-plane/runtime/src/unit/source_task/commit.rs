@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
+use towpath_connect::SourceTaskContext;
 use tracing::warn;
 
 use super::super::supervise::UnitContext;
@@ -21,10 +22,17 @@ pub(super) struct Committer {
     /// The offsets of the commit in progress. Kept here so that they survive if the task is aborted during the commit.
     in_flight: Vec<Committable>,
     retained: RetainedOffsets,
+    requests: SourceTaskContext,
+    /// The number of records that the task had read when it requested a commit.
+    requested_after: Option<u64>,
 }
 
 impl Committer {
-    pub(super) fn new(context: &UnitContext, offsets: Arc<SourceOffsets>) -> Self {
+    pub(super) fn new(
+        context: &UnitContext,
+        offsets: Arc<SourceOffsets>,
+        requests: SourceTaskContext,
+    ) -> Self {
         let settings = context.environment.settings;
         Self {
             offsets,
@@ -34,11 +42,29 @@ impl Committer {
             meter: Arc::clone(&context.history.meter),
             in_flight: Vec::new(),
             retained: context.retained.clone(),
+            requests,
+            requested_after: None,
         }
     }
 
     pub(super) fn due_at(&self) -> Instant {
         self.due_at
+    }
+
+    /// Makes a commit due once the records before the task's request are acknowledged. All polled ones must have been sent.
+    pub(super) fn follow_task_request(&mut self, unacknowledged: usize) {
+        let read = self.meter.read.get();
+        // A further request waits, so that frequent ones cannot postpone the commit.
+        if self.requested_after.is_none() && self.requests.take_commit_request() {
+            self.requested_after = Some(read);
+        }
+        if self
+            .requested_after
+            .take_if(|after| *after + unacknowledged as u64 <= read)
+            .is_some()
+        {
+            self.due_at = Instant::now();
+        }
     }
 
     /// Commits the acknowledged offsets and returns them once they are durable. The list is empty if none had advanced.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use foldhash::HashSet;
 use towpath_backoff::Backoff;
+use towpath_config::ordered_copy;
 use towpath_config::tenant::{Tenant, TopicAccess};
 use towpath_connect::{ErrorKind, Result, Topic};
 use towpath_kafka_api::ClientOwner;
@@ -58,6 +59,25 @@ impl TaskTopics {
             tenant: context.environment.tenant.clone(),
             denied: None,
         })
+    }
+
+    /// Creates the topic of an ordered copy before the task starts, so that its sinks can join their groups meanwhile.
+    /// Otherwise like [`Self::create`].
+    pub(super) async fn create_copy_topic(&mut self, context: &UnitContext) -> Result<bool> {
+        let config = &context.spec.connector_config;
+        let Some(topic) = ordered_copy::source_topic(config) else {
+            return Ok(true);
+        };
+        self.note(&topic.into());
+        match Box::pin(self.create(context)).await {
+            // Some brokers, such as the built-in one, only auto-create topics.
+            Err(error) if self.denied.is_none() && ordered_copy::has_implied_topic_creation(config) => {
+                warn!(error = %towpath_connect::error::Chain(&error), "leaving the creation of the topic to the brokers");
+                self.creation = None;
+                Ok(true)
+            }
+            created => created,
+        }
     }
 
     /// Forgets the known topics if the user has reset the active topics, so they are reported again. Call before each

@@ -3,21 +3,22 @@
 use std::collections::HashMap;
 
 use prost::Message as _;
+use towpath_config::ordered_copy::source_topic;
 use towpath_config::tenant::TopicAccess;
-use towpath_kafka_api::{ConsumedRecord, ReadAs, Subscription};
+use towpath_kafka_api::{ConsumedRecord, OffsetRanges, ReadAs, Subscription, TopicReader};
 use towpath_wire::v1;
 
 use super::shown::Decoder;
-use super::{RecordsError, Subject, checked_limit, cursor, refuse, window};
+use super::{RecordsError, Subject, checked_limit, cursor, ordered_copy, refuse, window};
 
 const DEFAULT_RECORDS: u32 = 20;
 const MAX_RECORDS: u32 = 500;
 /// The maximum number of offsets that one request reads, over all partitions.
-const MAX_OFFSETS: u32 = 2_000;
+pub(super) const MAX_OFFSETS: u32 = 2_000;
 /// The display limit for a key or value.
-const SHOWN_BYTES: usize = 16 << 10;
+pub(super) const SHOWN_BYTES: usize = 16 << 10;
 /// The maximum response size. It is small because responses share the session stream with heartbeats and commits.
-const MAX_ANSWER_BYTES: usize = 1 << 20;
+pub(super) const MAX_ANSWER_BYTES: usize = 1 << 20;
 
 impl Subject<'_> {
     pub(super) fn tap(
@@ -34,6 +35,8 @@ impl Subject<'_> {
                 self.reader(ReadAs::Consumer)?,
                 self.environment.subscription(self.config)?,
             )
+        } else if let Some(topic) = source_topic(self.config) {
+            (self.reader(ReadAs::Producer)?, Subscription::Topics(vec![topic]))
         } else if self.environment.settings.topic_tracking {
             (self.reader(ReadAs::Producer)?, Subscription::Topics(used_topics))
         } else {
@@ -64,20 +67,38 @@ impl Subject<'_> {
                 range.start = range.start.max(*read);
             }
         }
+        let ends = new
+            .iter()
+            .map(|(partition, range)| (partition.clone(), range.end))
+            .collect();
+        let tapped = if self.config.is_ordered_copy() {
+            ordered_copy::tap(&*reader, new, limit)?
+        } else {
+            self.read_newest(&*reader, &new, limit)?
+        };
+        Ok(v1::TappedRecords {
+            after: cursor::write(&ends),
+            skipped: if after.is_empty() { 0 } else { tapped.skipped },
+            ..tapped
+        })
+    }
+
+    /// The result has no cursor.
+    fn read_newest(
+        &self,
+        reader: &dyn TopicReader,
+        new: &OffsetRanges,
+        limit: u32,
+    ) -> Result<v1::TappedRecords, RecordsError> {
         // Read twice the limit, because every second offset may be a transaction marker.
-        let wanted = window::newest(&new, 2 * limit, MAX_OFFSETS);
-        let passed_over = window::count(&new) - window::count(&wanted);
-        let (mut read, unread) = window::read(&*reader, wanted, Some)?;
+        let wanted = window::newest(new, 2 * limit, MAX_OFFSETS);
+        let passed_over = window::count(new) - window::count(&wanted);
+        let (mut read, unread) = window::read(reader, wanted, Some)?;
         let records = self.take_newest(&mut read, limit)?;
-        let skipped = passed_over + window::count(&unread) + read.len() as i64;
         Ok(v1::TappedRecords {
             records,
-            after: cursor::write(
-                &new.into_iter()
-                    .map(|(partition, range)| (partition, range.end))
-                    .collect(),
-            ),
-            skipped: if after.is_empty() { 0 } else { skipped },
+            after: String::new(),
+            skipped: passed_over + window::count(&unread) + read.len() as i64,
             is_partial: !unread.is_empty(),
         })
     }

@@ -1,0 +1,185 @@
+//! The status of ordered copies, resync requests, and the checks that keep such a copy away from older releases.
+
+use http::StatusCode;
+use towpath_raft::Reads as _;
+use towpath_rest::backfill::BackfillRequest;
+use towpath_types::copy::{ORDERED, is_enabled};
+use towpath_types::{ConnectorConfig, ConnectorKind};
+use towpath_wire::v1::reported_table::{Load, State};
+use towpath_wire::v1::worker_request::Request;
+use towpath_wire::{features, v1};
+
+use super::App;
+use super::backfill::Signal;
+use super::validation::add_error;
+use crate::clock::now_ms;
+use crate::copies::{sinks_of, source_name};
+use crate::error::ApiError;
+use crate::sessions::LiveSession;
+
+impl App {
+    pub(crate) async fn copy_status(&self, name: &str) -> Result<v1::CopyStatus, ApiError> {
+        let found = self.read(|state| {
+            let source = source_name(state.connector(name)?).map(str::to_owned);
+            Some((source, self.node.directory.copies.get(state, name)))
+        });
+        let (source, report) = found
+            .await?
+            .ok_or_else(|| ApiError::ConnectorNotFound(name.to_owned()))?;
+        let unreported = v1::CopyStatus {
+            sink: name.to_owned(),
+            source: source.ok_or_else(|| {
+                bad_request(format!("connector {name} is not a sink with `{ORDERED}=true`"))
+            })?,
+            ..v1::CopyStatus::default()
+        };
+        let Some(report) = report else {
+            return Ok(unreported);
+        };
+        let mut tables = Vec::from_iter(report.tables.iter().map(table_status));
+        tables.sort_by(|one, other| one.name.cmp(&other.name));
+        let has_all_tables = report.has_all_tables();
+        let source_time_ms = Some(report.progress.commit_time / 1000).filter(|time| *time > 0);
+        Ok(v1::CopyStatus {
+            is_reported: true,
+            has_all_tables,
+            is_complete: has_all_tables && report.tables.iter().all(|table| table.state() == State::Live),
+            // Between a run's start and its catalog, the tables' states are still those from before the request.
+            resync_id: if has_all_tables {
+                report.progress.request
+            } else {
+                0
+            },
+            source_time_ms,
+            lag_ms: source_time_ms.map(|time| now_ms().saturating_sub(time.unsigned_abs())),
+            activity: report.progress.activity.clone(),
+            tables,
+            ..unreported
+        })
+    }
+
+    pub(crate) async fn resync(
+        &self,
+        name: &str,
+        tables: Vec<String>,
+    ) -> Result<v1::ResyncResponse, ApiError> {
+        let (known, source) = self.stored_connector(name).await?;
+        if source.kind != ConnectorKind::Source || !source.config.is_ordered_copy() {
+            let fix = match source_name(&source) {
+                Some(source) => format!("resync its source \"{source}\""),
+                None => "use `kcctl backfill` or `kcctl verify --repair`".to_owned(),
+            };
+            return Err(bad_request(format!(
+                "connector {name} is not a source with `{ORDERED}=true`: {fix}"
+            )));
+        }
+        let directory = &self.node.directory;
+        let tenants = directory.tenants.current();
+        let (id, sinks) = self.node.store.read_local(|state| {
+            let sinks = sinks_of(state, &tenants, (&known, &source));
+            // An earlier leader's clock may have been ahead.
+            let reports = sinks
+                .iter()
+                .filter_map(|sink| directory.copies.get(state, sink.as_str()));
+            let id = reports
+                .map(|report| report.progress.request.saturating_add(1))
+                .fold(now_ms(), u64::max);
+            let visible = sinks.iter().filter(|sink| self.permit.may_view(sink.as_str()));
+            (id, visible.map(ToString::to_string).collect())
+        });
+        let request = BackfillRequest {
+            tables,
+            condition: None,
+            cancel: false,
+        };
+        let target = self
+            .signal(
+                name,
+                Signal {
+                    request,
+                    resync_id: Some(id),
+                },
+            )
+            .await?;
+        Ok(v1::ResyncResponse {
+            id,
+            target_state: target.to_string(),
+            sinks,
+        })
+    }
+
+    /// Refuses a new ordered copy while an older node is a member. As the leader, it would place it on any worker.
+    pub(super) fn validate_copy(
+        &self,
+        name: &str,
+        config: &ConnectorConfig,
+        answer: &mut v1::ValidationAnswer,
+    ) {
+        let store = &self.node.store;
+        let exists = || {
+            store.read_local(|state| {
+                state
+                    .connector(name)
+                    .is_some_and(|old| old.config.is_ordered_copy())
+            })
+        };
+        // The same release added known loss and ordered copies.
+        if config.is_ordered_copy() && !store.keeps_losses() && !exists() {
+            let message = format!(
+                "`{ORDERED}` needs every node of the control plane to be upgraded; finish the upgrade first"
+            );
+            add_error(answer, ORDERED, &message);
+        }
+    }
+}
+
+/// Removes the workers that would ignore `copy.ordered` in the request's configuration.
+pub(super) fn retain_able(workers: &mut Vec<&LiveSession>, request: &Request) -> Result<(), ApiError> {
+    let (config, status) = match request {
+        Request::Validate(question) => (&question.config, StatusCode::BAD_REQUEST),
+        Request::CheckSettings(v1::CheckSettings { config })
+        | Request::ChangeOffsets(v1::ChangeOffsets { config, .. })
+        | Request::Records(v1::RecordsQuestion { config, .. }) => (config, StatusCode::SERVICE_UNAVAILABLE),
+        _ => return Ok(()),
+    };
+    let mut entries = config.iter().flat_map(|config| &config.entries);
+    if workers.is_empty() || !entries.any(|entry| entry.key == ORDERED && is_enabled(entry.value.as_deref()))
+    {
+        return Ok(());
+    }
+    workers.retain(|worker| worker.offer.supports(features::ORDERED_COPIES));
+    if workers.is_empty() {
+        let message =
+            format!("`{ORDERED}` is set, but the workers are too old for ordered copies: upgrade one");
+        return Err(ApiError::Refused { status, message });
+    }
+    Ok(())
+}
+
+fn table_status(table: &v1::ReportedTable) -> v1::CopyTable {
+    let filled = |text: &str| (!text.is_empty()).then(|| text.to_owned());
+    v1::CopyTable {
+        name: table.name.clone(),
+        state: String::from(match table.state() {
+            State::Loading | State::Unspecified => "LOADING",
+            State::Live => "LIVE",
+            State::Parked => "PARKED",
+        }),
+        load: String::from(match table.load() {
+            Load::Unspecified => "NONE",
+            Load::Wanted => "WANTED",
+            Load::Receiving => "RECEIVING",
+        }),
+        loaded_rows: table.loaded_rows,
+        estimated_rows: Some(table.estimated_rows).filter(|rows| *rows > 0),
+        reason: filled(&table.reason),
+        fix: filled(&table.fix),
+    }
+}
+
+fn bad_request(message: String) -> ApiError {
+    ApiError::Refused {
+        status: StatusCode::BAD_REQUEST,
+        message,
+    }
+}

@@ -1,0 +1,175 @@
+//! The reasons that concern the other end of an ordered copy, which a task cannot know.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+use towpath_rest::shell_word;
+use towpath_types::copy::SOURCE;
+use towpath_types::{ConnectorKind, ConnectorName, TargetState, UnitId, UnitState};
+use towpath_wire::v1::{HealthReason, Severity, Verdict};
+
+use super::Verdicts;
+use super::verdict::{MISSING_INPUT, has_problem, reason};
+use crate::copies::{Named, SinkReport, connectors, feeds, sinks_of, source_name, source_of, topic_of};
+
+const NO_PROGRESS: &str = "no-progress";
+/// How long a sink may receive nothing. A running source sends a record every second.
+const MAX_SILENCE: Duration = Duration::from_secs(30);
+
+impl Verdicts<'_> {
+    /// A sink's `copy.source` is visible to its viewers. The source's state is shown only if `may_view` allows it.
+    pub(super) fn copy_reason(
+        &self,
+        own: Named<'_>,
+        may_view: &dyn Fn(&str) -> bool,
+    ) -> Option<HealthReason> {
+        let (name, connector) = own;
+        if !connector.config.is_ordered_copy() || connector.target != TargetState::Running {
+            return None;
+        }
+        let tenants = self.directory.tenants.current();
+        if connector.kind != ConnectorKind::Sink {
+            return sinks_of(self.state, &tenants, own).is_empty().then(|| {
+                let fix = format!("create a sink that reads its topic, with `{SOURCE}={name}`");
+                reason(
+                    "setting",
+                    Severity::Notice,
+                    "the source has no sink, so it loads no table",
+                    fix,
+                )
+            });
+        }
+        let Some(source) = source_of(self.state, &tenants, own) else {
+            let writer = connectors(self.state)
+                .find(|other| feeds(&tenants, *other, own) && may_view(other.0.as_str()));
+            return Some(wrong_source(own, writer.map(|(name, _)| name)));
+        };
+        let report = self.directory.copies.get(self.state, name.as_str());
+        let mut found = if source.1.target == TargetState::Running {
+            self.failing_source(source.0)
+                .or_else(|| self.silence(source.0, name, report.as_deref()))?
+        } else {
+            idle_source(source, report.as_deref())?
+        };
+        if !may_view(source.0.as_str()) {
+            found.message = format!("the copy gets no changes from its source \"{}\"", source.0);
+            found.fix = "ask that connector's owner to check it".to_owned();
+        }
+        Some(found)
+    }
+
+    fn failing_source(&self, source: &ConnectorName) -> Option<HealthReason> {
+        (self.get(source, |_| false)?.verdict() == Verdict::Failing).then(|| {
+            let message = format!("source \"{source}\" is failing, so the copy gets no changes");
+            reason(
+                NO_PROGRESS,
+                Severity::Degraded,
+                message,
+                format!("see {}", describe(source)),
+            )
+        })
+    }
+
+    fn silence(
+        &self,
+        source: &ConnectorName,
+        sink: &ConnectorName,
+        report: Option<&SinkReport>,
+    ) -> Option<HealthReason> {
+        let running_since = self.running_since(source)?.max(self.running_since(sink)?);
+        let since = report.map_or(running_since, |report| report.advanced_at.max(running_since));
+        let is_limited = |name: &ConnectorName| {
+            self.directory
+                .rate_limits
+                .limit_of(self.state, name.as_str())
+                .is_set()
+        };
+        let is_expected = self.now.saturating_duration_since(since) < MAX_SILENCE
+            || report.is_some_and(|report| report.progress.activity.is_some())
+            || has_problem(&self.findings(&UnitId::task(sink, 0))?);
+        if is_expected {
+            return None;
+        }
+        // Under a low limit, one record can take minutes.
+        if let Some(limited) = [sink, source].into_iter().find(|name| is_limited(name)) {
+            let message =
+                format!("the sink is waiting for its next record, and \"{limited}\" has a rate limit");
+            return Some(reason(
+                NO_PROGRESS,
+                Severity::Notice,
+                message,
+                "raise the limit if the copy is too slow",
+            ));
+        }
+        let message = format!(
+            "the sink has received nothing from source \"{source}\" for more than {} seconds",
+            MAX_SILENCE.as_secs()
+        );
+        let fix = format!(
+            "see {}, and check that both connectors use the same Kafka cluster",
+            describe(source)
+        );
+        Some(reason(NO_PROGRESS, Severity::Degraded, message, fix))
+    }
+
+    fn running_since(&self, connector: &ConnectorName) -> Option<Instant> {
+        let task = UnitId::task(connector, 0);
+        let (state, since) = self.observed(&task, self.state.unit(&task)?)?.state?;
+        (state == UnitState::Running).then_some(since)
+    }
+}
+
+/// A connector of another tenant is reported like a missing one.
+fn wrong_source((name, sink): Named<'_>, writer: Option<&ConnectorName>) -> HealthReason {
+    let (named, topic) = (source_name(sink).unwrap_or_default(), topic_of(sink));
+    let message = format!(
+        "\"{named}\" is not a source that writes an ordered copy to topic \"{topic}\", so no table can be loaded"
+    );
+    let fix = match writer {
+        Some(writer) => format!(
+            "run `kcctl patch connector {} --set {SOURCE}={}`",
+            shell_word(name.as_str()),
+            shell_word(writer.as_str())
+        ),
+        None => format!(
+            "create that source, in the sink's tenant if it has one, or correct `{SOURCE}` and `topics`"
+        ),
+    };
+    HealthReason {
+        key: Some(SOURCE.to_owned()),
+        ..reason(MISSING_INPUT, Severity::Failing, message, fix)
+    }
+}
+
+/// A source that does not run is what its user asked for, unless that leaves the copy incomplete.
+fn idle_source((name, source): Named<'_>, report: Option<&SinkReport>) -> Option<HealthReason> {
+    let is_needed = report.is_some_and(SinkReport::needs_source);
+    let (state, command) = match source.target {
+        // The source restarts in a moment, and reports it if it does not.
+        _ if source.backfill.is_some() => return None,
+        TargetState::Paused => ("paused", "resume connector"),
+        _ if source.config.contains_key(towpath_schedule::SCHEDULE) => {
+            is_needed.then_some(("between runs", "run"))?
+        }
+        TargetState::Stopped | TargetState::Running => ("stopped", "resume connector"),
+    };
+    let (severity, effect) = if is_needed {
+        (
+            Severity::Degraded,
+            "the tables that the copy lacks are not loaded",
+        )
+    } else {
+        (Severity::Notice, "the copy gets no changes")
+    };
+    let fix = format!("run `kcctl {command} {}`", shell_word(name.as_str()));
+    Some(reason(
+        NO_PROGRESS,
+        severity,
+        format!("source \"{name}\" is {state}, so {effect}"),
+        fix,
+    ))
+}
+
+fn describe(connector: &ConnectorName) -> String {
+    format!("`kcctl describe connector {}`", shell_word(connector.as_str()))
+}

@@ -1,0 +1,242 @@
+//! Tests of ordered copies on the leader: relayed reports, the status, resyncs, verdicts and older workers.
+
+use reqwest::Method;
+use serde_json::{Value, json};
+use towpath_types::UnitId;
+use towpath_wire::v1::control_message::Message as ToWorker;
+use towpath_wire::v1::copies_client::CopiesClient;
+use towpath_wire::v1::reported_table::{Load, State};
+use towpath_wire::v1::worker_message::Message as FromWorker;
+use towpath_wire::{features, v1};
+
+use crate::cluster::{Answer, Cluster, source_config};
+use crate::grpc::channel;
+use crate::worker::{ScriptedWorker, WorkerOptions};
+
+pub(crate) fn able_worker(id: &str) -> WorkerOptions {
+    let mut options = WorkerOptions::named(id);
+    options.features = vec![features::ORDERED_COPIES.to_owned(), features::TENANTS.to_owned()];
+    for plugin in &mut options.plugins {
+        plugin.keys_json = json!([{"name": "debezium.version"}, {"name": "copy.ordered"}]).to_string();
+    }
+    options
+}
+
+pub(crate) fn source(prefix: &str) -> Value {
+    let mut config = source_config();
+    (config["copy.ordered"], config["topic.prefix"]) = (json!("true"), json!(prefix));
+    config
+}
+
+pub(crate) fn sink(source: &str) -> Value {
+    json!({"connector.class": "FileStreamSink", "topics": "db.ordered", "copy.ordered": "true", "copy.source": source})
+}
+
+async fn put(cluster: &Cluster, name: &str, config: &Value) -> Answer {
+    cluster
+        .send_json(Method::PUT, &format!("/connectors/{name}/config"), config)
+        .await
+}
+
+/// Starts the source `in` and the sink `out`.
+async fn start(cluster: &Cluster) -> ScriptedWorker {
+    let worker = ScriptedWorker::start(cluster.grpc, able_worker("new:8083")).await;
+    for (name, config) in [("in", source("db")), ("out", sink("in"))] {
+        put(cluster, name, &config).await;
+        cluster.wait_until_running(name, 1).await;
+    }
+    worker
+}
+
+/// A report of `out`, with its table if `state` is given.
+fn report(worker: &ScriptedWorker, sequence: u64, state: Option<State>) -> v1::SinkCopyReport {
+    let task = UnitId::task(&"out".parse().unwrap(), 0);
+    let table = |state: State| v1::ReportedTable {
+        name: "public.t".to_owned(),
+        state: state.into(),
+        load: i32::from(if state == State::Loading {
+            Load::Wanted
+        } else {
+            Load::Unspecified
+        }),
+        ..Default::default()
+    };
+    v1::SinkCopyReport {
+        unit: Some((&task).into()),
+        epoch: worker.running()[&task],
+        progress: Some(v1::CopyProgress {
+            sequence,
+            has_catalog: true,
+            ..Default::default()
+        }),
+        tables: state.map(|state| v1::ReportedTables {
+            tables: vec![table(state)],
+        }),
+    }
+}
+
+async fn say(worker: &ScriptedWorker, sequence: u64, state: Option<State>) {
+    worker
+        .say(FromWorker::CopyReport(report(worker, sequence, state)))
+        .await;
+}
+
+/// Returns the next relayed sequence, and whether the tables came with it.
+async fn hear(worker: &ScriptedWorker) -> (Option<u64>, bool) {
+    let ToWorker::CopyReport(relayed) = worker.hear().await else {
+        panic!("expected a report")
+    };
+    assert_eq!((&*relayed.source, &*relayed.sink), ("in", "out"));
+    (
+        relayed.progress.map(|progress| progress.sequence),
+        relayed.tables.is_some(),
+    )
+}
+
+async fn await_fix(cluster: &Cluster, verdict: &str, fix: Value) {
+    let has_fix =
+        |health: &Answer| health.body["verdict"] == verdict && health.body["reasons"][0]["fix"] == fix;
+    cluster.wait_for("/connectors/out/health", has_fix).await;
+}
+
+#[tokio::test]
+async fn copy_report_of_the_current_epoch_reaches_the_source_while_both_run() {
+    let cluster = Cluster::in_memory().await;
+    let worker = start(&cluster).await;
+    assert_eq!(
+        cluster.get("/connectors/out/copy").await.body["is_reported"],
+        false
+    );
+    say(&worker, 1, Some(State::Live)).await;
+    assert_eq!(hear(&worker).await, (Some(1), true));
+    let mut stale = report(&worker, 9, Some(State::Parked));
+    stale.epoch -= 1;
+    worker.say(FromWorker::CopyReport(stale)).await;
+    say(&worker, 2, None).await;
+    assert_eq!(hear(&worker).await, (Some(2), false));
+
+    let request = v1::GetCopyRequest {
+        connector: "out".to_owned(),
+    };
+    let status = CopiesClient::new(channel(&cluster).await)
+        .get(request)
+        .await
+        .unwrap()
+        .into_inner();
+    assert!(
+        status.is_complete && status.tables[0].state == "LIVE",
+        "{status:?}"
+    );
+    assert_eq!(cluster.get("/connectors/out/copy").await.body, json!(status));
+    assert_eq!(cluster.get("/connectors/in/copy").await.status, 400);
+
+    for (name, action) in [("out", "pause"), ("in", "stop")] {
+        cluster
+            .send(Method::PUT, &format!("/connectors/{name}/{action}"))
+            .await;
+        assert_eq!(hear(&worker).await, (None, false));
+        cluster
+            .send(Method::PUT, &format!("/connectors/{name}/resume"))
+            .await;
+        assert_eq!(hear(&worker).await, (Some(2), true));
+    }
+    put(&cluster, "in", &source("other")).await;
+    assert_eq!(hear(&worker).await, (None, false));
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn copy_verdict_names_a_stopped_or_wrong_source_until_its_fix_is_applied() {
+    let cluster = Cluster::in_memory().await;
+    let worker = start(&cluster).await;
+    cluster.send(Method::PUT, "/connectors/in/stop").await;
+    for (state, verdict) in [(State::Loading, "degraded"), (State::Live, "healthy")] {
+        say(&worker, 1, Some(state)).await;
+        await_fix(&cluster, verdict, json!("run `kcctl resume connector in`")).await;
+    }
+    cluster.send(Method::PUT, "/connectors/in/resume").await;
+    await_fix(&cluster, "healthy", Value::Null).await;
+
+    put(&cluster, "out", &sink("typo")).await;
+    await_fix(
+        &cluster,
+        "failing",
+        json!("run `kcctl patch connector out --set copy.source=in`"),
+    )
+    .await;
+    cluster
+        .send_json(
+            Method::PATCH,
+            "/connectors/out/config",
+            &json!({"copy.source": "in"}),
+        )
+        .await;
+    await_fix(&cluster, "healthy", Value::Null).await;
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn resync_stores_its_id_in_the_offset_and_replaces_backfills() {
+    let cluster = Cluster::in_memory().await;
+    let _worker = start(&cluster).await;
+    cluster.send(Method::PUT, "/connectors/in/stop").await;
+    let offsets = json!({"offsets": [{"partition": {"server": "db"}, "offset": {"lsn": 7}}]});
+    cluster
+        .send_json(Method::PATCH, "/connectors/in/offsets", &offsets)
+        .await;
+    cluster.send(Method::PUT, "/connectors/in/resume").await;
+
+    let accepted = cluster.send(Method::POST, "/connectors/in/resync").await.body;
+    assert_eq!(
+        accepted,
+        json!({"id": accepted["id"], "target_state": "RUNNING", "sinks": ["out"]})
+    );
+    let stored = cluster.get("/connectors/in/offsets").await.body;
+    let signals: Value = serde_json::from_str(
+        stored["offsets"][0]["offset"]["towpath_signals"]
+            .as_str()
+            .unwrap(),
+    )
+    .unwrap();
+    assert_eq!(
+        signals[0]["data"],
+        json!({"tables": [], "request": accepted["id"]})
+    );
+
+    for (path, body, advice) in [
+        ("in/backfill", json!({"tables": ["public.t"]}), "`kcctl resync`"),
+        ("out/resync", json!({}), "its source \"in\""),
+        ("in/resync", json!({"table": "public.t"}), "unknown field"),
+    ] {
+        let answer = cluster
+            .send_json(Method::POST, &format!("/connectors/{path}"), &body)
+            .await;
+        assert!(
+            answer.status == 400 && answer.message().contains(advice),
+            "{answer:?}"
+        );
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn ordered_copy_is_neither_validated_nor_run_by_an_older_worker() {
+    let (cluster, older) = Cluster::with_worker().await;
+    assert!(
+        put(&cluster, "in", &source("db"))
+            .await
+            .message()
+            .contains("too old")
+    );
+    let newer = start(&cluster).await;
+    assert_eq!((older.running().len(), newer.running().len()), (0, 4));
+
+    newer.say(FromWorker::Goodbye(v1::Goodbye {})).await;
+    cluster
+        .wait_for("/connectors/in/health", |health| {
+            health.text.contains("with `copy.ordered`: upgrade one")
+        })
+        .await;
+    assert!(older.running().is_empty());
+    cluster.stop().await;
+}

@@ -1,0 +1,81 @@
+//! Tests of the settings that `copy.ordered` implies or rules out.
+
+use serde_json::{Value, json};
+use towpath_config::ordered_copy::{add_implied, violations};
+use towpath_connect::{ConfigDef, ConfigKey, PluginKind};
+use towpath_plugin_catalog::InstalledPlugin;
+
+use crate::fixture::{JSON, config, plugins, source};
+
+/// Returns a connector with the key, of the same kind as `class`.
+fn ordered(class: &str) -> InstalledPlugin {
+    let keys = || ConfigDef::new().define(ConfigKey::boolean("copy.ordered").default("false"));
+    InstalledPlugin::new(
+        "test.Ordered",
+        "1",
+        keys,
+        plugins().find_connector(class).unwrap().constructor.clone(),
+    )
+}
+
+fn refused(plugin: &InstalledPlugin, mut settings: Value) -> Vec<String> {
+    settings["copy.ordered"] = json!(true);
+    let raw = config(&settings);
+    let resolved = raw
+        .iter()
+        .map(|(key, value)| (key, value.unwrap().replace("${env:X}", "x")))
+        .collect();
+    violations(&raw, &resolved, plugin)
+        .into_iter()
+        .map(|violation| violation.key)
+        .collect()
+}
+
+#[test]
+fn ordered_copy_is_refused_for_a_connector_that_would_ignore_it() {
+    let answer = source(json!({"copy.ordered": "TRUE"}));
+    assert!(
+        answer.errors("copy.ordered")[0].contains("FileStreamSourceConnector does not support"),
+        "{answer:?}"
+    );
+    assert_eq!(
+        source(json!({"copy.ordered": false, "errors.tolerance": "all"})).count(),
+        0
+    );
+    assert_eq!(
+        refused(&ordered("FileStreamSource").in_java(), json!({})),
+        ["copy.ordered"]
+    );
+}
+
+#[test]
+fn ordered_copy_refuses_settings_that_change_or_skip_records_or_hide_its_source() {
+    let sink = ordered("FileStreamSink");
+    for (key, value, is_refused) in [
+        ("transforms", "unwrap", true),
+        ("transforms", " ", false),
+        ("value.converter", JSON, true),
+        ("errors.tolerance", "all", true),
+        ("errors.tolerance", "NONE", false),
+        ("topics", "a.ordered,b.ordered", true),
+        ("topics", "${env:X}.ordered", true),
+        ("connection.password", "${env:X}", false),
+        ("byte.rate.limit", "1000", false),
+    ] {
+        let found = refused(&sink, json!({"copy.source": "a", key: value}));
+        assert_eq!(found, Vec::from_iter(is_refused.then_some(key)), "{key}={value}");
+    }
+    assert_eq!(refused(&sink, json!({})), ["copy.ordered"]);
+}
+
+#[test]
+fn implied_settings_keep_the_connectors_own_and_are_allowed_themselves() {
+    const CODEC: &str = "producer.override.compression.type";
+    let mut settings = config(&json!({CODEC: "zstd"}));
+    add_implied(&mut settings, PluginKind::Source);
+    assert_eq!(settings.len(), 1);
+    settings.insert("copy.ordered", "true");
+    add_implied(&mut settings, PluginKind::Source);
+    assert_eq!(settings.get(CODEC), Some("zstd"));
+    assert_eq!(violations(&settings, &settings, &ordered("FileStreamSource")), []);
+}

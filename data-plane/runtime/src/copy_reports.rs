@@ -1,0 +1,159 @@
+//! Holds the latest reports of ordered copies between this worker's tasks and its session. Even two tasks on one worker
+//! communicate through the leader, which decides who may receive a report.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use async_trait::async_trait;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+use towpath_connect::copy::{CopyReport, CopyReporter, CopyReports};
+use towpath_types::{Epoch, UnitId};
+
+/// Its mutexes are never held across an await.
+#[derive(Debug, Default)]
+pub struct CopyExchange {
+    outboxes: Mutex<HashMap<UnitId, Weak<Outbox>>>,
+    has_news: Arc<Notify>,
+    /// By source connector. Reports can arrive before its task has started.
+    inboxes: Mutex<HashMap<String, Arc<Inbox>>>,
+    is_leader_too_old: AtomicBool,
+}
+
+/// The report of one sink task. Dropping it withdraws the report.
+#[derive(Debug)]
+pub(crate) struct Outbox {
+    epoch: Epoch,
+    /// The report, and when it last changed.
+    latest: Mutex<Option<(CopyReport, Instant)>>,
+    has_news: Arc<Notify>,
+}
+
+/// The reports for one source, by sink.
+#[derive(Debug, Default)]
+struct Inbox {
+    reports: Mutex<BTreeMap<String, CopyReport>>,
+    has_news: Notify,
+}
+
+impl CopyExchange {
+    /// Returns the reports of this worker's sink tasks. Unchanged tables keep their allocation.
+    pub fn outgoing(&self) -> HashMap<UnitId, (Epoch, CopyReport)> {
+        let report = |(unit, outbox): (&UnitId, &Weak<Outbox>)| {
+            let outbox = outbox.upgrade()?;
+            Some((unit.clone(), (outbox.epoch, outbox.latest()?.0)))
+        };
+        lock(&self.outboxes).iter().filter_map(report).collect()
+    }
+
+    /// Waits until [`Self::outgoing`] may have changed. Cancel-safe.
+    pub async fn outgoing_changed(&self) {
+        self.has_news.notified().await;
+    }
+
+    /// Replaces a sink's report for `source` with the result of `update`, which gets the previous one.
+    pub fn receive(
+        &self,
+        source: &str,
+        sink: String,
+        update: impl FnOnce(Option<CopyReport>) -> Option<CopyReport>,
+    ) {
+        let inbox = self.inbox(source);
+        let mut reports = lock(&inbox.reports);
+        if let Some(report) = update(reports.remove(&sink)) {
+            reports.insert(sink, report);
+        }
+        inbox.has_news.notify_one();
+    }
+
+    /// Makes the outgoing reports due, because the leader keeps them for only one session.
+    pub fn begin_session(&self, takes_reports: bool) {
+        self.is_leader_too_old.store(!takes_reports, Ordering::Relaxed);
+        self.has_news.notify_one();
+    }
+
+    /// Forgets the received reports, which nobody would update or withdraw.
+    pub fn end_session(&self) {
+        for inbox in lock(&self.inboxes).values() {
+            lock(&inbox.reports).clear();
+            inbox.has_news.notify_one();
+        }
+    }
+
+    pub(crate) fn is_leader_too_old(&self) -> bool {
+        self.is_leader_too_old.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn reports_for(&self, source: &str) -> Arc<dyn CopyReports> {
+        self.inbox(source)
+    }
+
+    pub(crate) fn open_outbox(&self, unit: &UnitId, epoch: Epoch) -> Arc<Outbox> {
+        let outbox = Arc::new(Outbox {
+            epoch,
+            latest: Mutex::default(),
+            has_news: Arc::clone(&self.has_news),
+        });
+        let mut outboxes = lock(&self.outboxes);
+        outboxes.retain(|_, known| known.strong_count() > 0);
+        outboxes.insert(unit.clone(), Arc::downgrade(&outbox));
+        outbox
+    }
+
+    /// Returns a sink task's report, and when it last changed.
+    pub(crate) fn report_of(&self, unit: &UnitId) -> Option<(CopyReport, Instant)> {
+        lock(&self.outboxes).get(unit)?.upgrade()?.latest()
+    }
+
+    fn inbox(&self, source: &str) -> Arc<Inbox> {
+        let mut inboxes = lock(&self.inboxes);
+        if !inboxes.contains_key(source) {
+            inboxes.retain(|_, inbox| Arc::strong_count(inbox) > 1 || !lock(&inbox.reports).is_empty());
+        }
+        Arc::clone(inboxes.entry(source.to_owned()).or_default())
+    }
+}
+
+impl Outbox {
+    fn latest(&self) -> Option<(CopyReport, Instant)> {
+        lock(&self.latest).clone()
+    }
+}
+
+impl CopyReporter for Outbox {
+    fn report(&self, mut report: CopyReport) {
+        let mut latest = lock(&self.latest);
+        if let Some((last, _)) = &*latest {
+            if *last == report {
+                return;
+            }
+            if !Arc::ptr_eq(&last.tables, &report.tables) && last.tables == report.tables {
+                report.tables = Arc::clone(&last.tables);
+            }
+        }
+        *latest = Some((report, Instant::now()));
+        self.has_news.notify_one();
+    }
+}
+
+impl Drop for Outbox {
+    fn drop(&mut self) {
+        self.has_news.notify_one();
+    }
+}
+
+#[async_trait]
+impl CopyReports for Inbox {
+    fn latest(&self) -> Vec<CopyReport> {
+        lock(&self.reports).values().cloned().collect()
+    }
+
+    async fn changed(&self) {
+        self.has_news.notified().await;
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

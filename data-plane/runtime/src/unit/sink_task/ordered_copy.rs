@@ -1,0 +1,74 @@
+//! How the sink of an ordered copy starts and is judged differently.
+
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
+use towpath_connect::{Finding, FindingKind, Severity, SinkTaskContext};
+use towpath_kafka_api::{ClientOwner, Subscription};
+
+use crate::diagnostics::NO_PROGRESS_AFTER;
+use crate::unit::supervise::UnitContext;
+
+/// How long and how often a starting task looks for the topic that its source is about to create.
+const TOPIC_TIMEOUT: Duration = Duration::from_secs(2);
+const TOPIC_INTERVAL: Duration = Duration::from_millis(50);
+/// How long an announced step, such as building a large table's indexes, counts as progress.
+const MAX_ACTIVITY: Duration = Duration::from_secs(3600);
+
+pub(super) fn with_reporter(requests: SinkTaskContext, context: &UnitContext) -> SinkTaskContext {
+    let spec = &context.spec;
+    if !spec.connector_config.is_ordered_copy() {
+        return requests;
+    }
+    requests.with_copy_reporter(
+        context
+            .environment
+            .diagnostics
+            .copies()
+            .open_outbox(&spec.unit, spec.epoch),
+    )
+}
+
+/// Waits briefly for the topic. A consumer that subscribes before it exists notices it only seconds later.
+pub(super) async fn await_topic(context: &UnitContext, owner: &ClientOwner, subscription: &Subscription) {
+    if let Subscription::Topics(topics) = subscription
+        && context.spec.connector_config.is_ordered_copy()
+    {
+        let exists = async {
+            while context
+                .environment
+                .clients
+                .topic_ids(owner, topics)
+                .await
+                .is_ok_and(|ids| ids.is_empty())
+            {
+                sleep(TOPIC_INTERVAL).await;
+            }
+        };
+        // The consumer reports a topic that stays missing.
+        let _outcome = context
+            .stop
+            .run_until_cancelled(timeout(TOPIC_TIMEOUT, exists))
+            .await;
+    }
+}
+
+/// Whether the task's reports show that a long call is working.
+pub(super) fn shows_progress(context: &UnitContext) -> bool {
+    let latest = context
+        .environment
+        .diagnostics
+        .copies()
+        .report_of(&context.spec.unit);
+    latest.is_some_and(|(report, changed_at)| {
+        changed_at.elapsed() < report.activity.map_or(NO_PROGRESS_AFTER, |_| MAX_ACTIVITY)
+    })
+}
+
+pub(super) fn outdated_leader(context: &UnitContext) -> Option<Finding> {
+    let is_too_old = context.environment.diagnostics.copies().is_leader_too_old();
+    (is_too_old && context.spec.connector_config.is_ordered_copy()).then(|| {
+        let message = "the control plane is too old to pass the sink's requests to its source, so no table can be loaded";
+        Finding::new(FindingKind::IncompleteCopy, Severity::Degraded, message, "upgrade the control plane")
+    })
+}
