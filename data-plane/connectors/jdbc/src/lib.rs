@@ -14,6 +14,7 @@ mod monitor;
 mod mysql;
 mod number;
 mod offset;
+mod ordered;
 mod outages;
 mod postgres;
 mod query;

@@ -21,7 +21,7 @@ use postgres_openssl::MakeTlsConnector;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_postgres::types::{ToSql, Type};
-use tokio_postgres::{Client, Config, NoTls, Row};
+use tokio_postgres::{Client, Config, NoTls, Row, SimpleQueryMessage};
 use towpath_connect::error::Chain;
 use towpath_database::tls::TlsMode;
 use towpath_java_time::moment::Moment;
@@ -107,7 +107,30 @@ impl PostgresSession {
         self.run(&set).await
     }
 
-    fn running(&self, error: tokio_postgres::Error) -> DbError {
+    pub(crate) fn client(&self) -> &Client {
+        &self.client
+    }
+
+    /// The statements that disable the server's timeouts for one transaction. Empty if it has none.
+    pub(crate) fn lift_limits(&self) -> &str {
+        self.lift_limits.as_deref().unwrap_or_default()
+    }
+
+    /// Runs statements, and returns their rows as texts. A null becomes an empty text.
+    pub(crate) async fn texts(&self, sql: &str) -> Result<Vec<Vec<String>>, DbError> {
+        let messages = self.with_socket_timeout(self.client.simple_query(sql)).await?;
+        let messages = messages.map_err(|error| self.running(error))?;
+        let rows = messages.iter().filter_map(|message| match message {
+            SimpleQueryMessage::Row(row) => {
+                let cells = (0..row.len()).map(|index| row.get(index).unwrap_or_default().to_owned());
+                Some(cells.collect())
+            }
+            _ => None,
+        });
+        Ok(rows.collect())
+    }
+
+    pub(crate) fn running(&self, error: tokio_postgres::Error) -> DbError {
         errors::while_running(error, &self.display_url)
     }
 
@@ -119,7 +142,7 @@ impl PostgresSession {
     }
 
     /// Awaits a server response, applying the socket timeout if one is set.
-    async fn with_socket_timeout<T>(&self, answer: impl Future<Output = T>) -> Result<T, DbError> {
+    pub(crate) async fn with_socket_timeout<T>(&self, answer: impl Future<Output = T>) -> Result<T, DbError> {
         let Some(socket_timeout) = self.socket_timeout else {
             return Ok(answer.await);
         };

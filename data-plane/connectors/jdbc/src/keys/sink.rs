@@ -5,6 +5,7 @@ use towpath_connect::{ConfigDef, Width};
 use towpath_connector_kit::key::{DefineAll, choice, flag, int, list, text};
 
 use super::*;
+use crate::ordered::settings::unused_keys;
 
 pub(crate) const INSERT_MODE: &str = "insert.mode";
 pub(crate) const BATCH_SIZE: &str = "batch.size";
@@ -54,8 +55,13 @@ pub(crate) fn sink_definition(flavour: Flavour) -> ConfigDef {
         in_group("DDL Support", tables()),
         in_group("SQL/DML Support", names(flavour)),
         in_group("Retries", retries()),
+        in_group("Ordered Copies", crate::ordered::settings::keys()),
     ];
     let empty = ConfigDef::new().pass_through(CONNECTION_PREFIX);
+    let empty = empty.warn_with(match flavour {
+        Flavour::Confluent => |config| unused_keys(Flavour::Confluent, config),
+        Flavour::Aiven => |config| unused_keys(Flavour::Aiven, config),
+    });
     unsupported::declare_for_sink(empty.define_all(groups.concat()), flavour)
 }
 

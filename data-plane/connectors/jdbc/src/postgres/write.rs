@@ -14,7 +14,6 @@ use std::ops::Range;
 use async_trait::async_trait;
 use futures::FutureExt;
 use futures::future::maybe_done;
-use tokio_postgres::SimpleQueryMessage;
 use tokio_postgres::types::{ToSql, Type};
 
 use super::PostgresSession;
@@ -45,16 +44,7 @@ impl Store for PostgresSession {
     }
 
     async fn read(&mut self, sql: &str) -> Result<Vec<Vec<String>>, DbError> {
-        let messages = self.with_socket_timeout(self.client.simple_query(sql)).await?;
-        let messages = messages.map_err(|error| self.running(error))?;
-        let rows = messages.iter().filter_map(|message| match message {
-            SimpleQueryMessage::Row(row) => {
-                let cells = (0..row.len()).map(|index| row.get(index).unwrap_or_default().to_owned());
-                Some(cells.collect())
-            }
-            _ => None,
-        });
-        Ok(rows.collect())
+        self.texts(sql).await
     }
 
     async fn write(&mut self, parts: &[Part]) -> Result<(), WriteError> {

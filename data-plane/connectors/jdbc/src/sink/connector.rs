@@ -4,12 +4,14 @@ use async_trait::async_trait;
 use towpath_connect::config_def::{ConfigWarning, KeyResult};
 use towpath_connect::verify::TargetReader;
 use towpath_connect::{ConfigMap, ConnectorContext, Result, SinkConnector, SinkTask, TopicPartition};
+use towpath_java_time::zone::UTC;
 
+use super::format::FormatTask;
 use super::settings::{SinkClass, SinkSettings};
-use super::task::JdbcSinkTask;
 use super::{offsets, validation, verify};
 use crate::Flavour;
 use crate::connector::warn_of_unknown;
+use crate::ordered::{self, OrderedSettings};
 
 #[derive(Debug)]
 pub(crate) struct JdbcSinkConnector {
@@ -30,14 +32,23 @@ impl JdbcSinkConnector {
 impl SinkConnector for JdbcSinkConnector {
     async fn start(&mut self, _context: ConnectorContext, config: &ConfigMap) -> Result<()> {
         // Do not connect here. The database may be unavailable, and tasks wait for it once they have records.
-        let settings = SinkSettings::parse(self.class, config)?;
-        warn_of_unknown(&settings.connection, settings.clocks.zone);
+        if config.is_ordered_copy() {
+            warn_of_unknown(&OrderedSettings::parse(config)?.connection, UTC);
+        } else {
+            let settings = SinkSettings::parse(self.class, config)?;
+            warn_of_unknown(&settings.connection, settings.clocks.zone);
+        }
         self.config = config.clone();
         Ok(())
     }
 
     async fn task_configs(&mut self, max_tasks: usize) -> Result<Vec<ConfigMap>> {
-        Ok(vec![self.config.clone(); max_tasks])
+        let count = if self.config.is_ordered_copy() {
+            1
+        } else {
+            max_tasks
+        };
+        Ok(vec![self.config.clone(); count])
     }
 
     async fn validate(&self, config: &ConfigMap, results: &mut Vec<KeyResult>) {
@@ -49,6 +60,9 @@ impl SinkConnector for JdbcSinkConnector {
         config: &ConfigMap,
         results: &mut Vec<KeyResult>,
     ) -> Vec<ConfigWarning> {
+        if config.is_ordered_copy() {
+            return ordered::validation::validate(config, results).await;
+        }
         validation::validate(self.class, config, results).await
     }
 
@@ -57,6 +71,9 @@ impl SinkConnector for JdbcSinkConnector {
         config: &ConfigMap,
         offsets: &[(TopicPartition, Option<i64>)],
     ) -> Result<bool> {
+        if config.is_ordered_copy() {
+            return ordered::state::reset(config, offsets).await.map(|()| true);
+        }
         let settings = SinkSettings::parse(self.class, config)?;
         offsets::alter(&settings, config, offsets).await?;
         Ok(true)
@@ -67,10 +84,14 @@ impl SinkConnector for JdbcSinkConnector {
         verify::open(settings).await.map(Some)
     }
 
+    async fn copy_reader(&self, config: &ConfigMap) -> Result<Option<Box<dyn std::any::Any + Send>>> {
+        ordered::verify::open(config).await
+    }
+
     async fn stop(&mut self) {}
 
     fn new_task(&self) -> Box<dyn SinkTask> {
-        Box::new(JdbcSinkTask::new(self.class))
+        Box::new(FormatTask::new(self.class))
     }
 
     fn task_class(&self) -> &'static str {

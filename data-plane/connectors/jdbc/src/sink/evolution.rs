@@ -225,7 +225,10 @@ pub(crate) async fn lock(
     settings: &SinkSettings,
     table: &TableId,
 ) -> Result<Lock, DbError> {
-    let (database, limit) = (settings.database(), LockWait::Alteration.sql(settings));
+    let (database, limit) = (
+        settings.database(),
+        LockWait::Alteration.sql(&settings.connection),
+    );
     if database == Database::Postgres {
         // The conversion of existing values uses the transaction's time zone.
         writer::begin_with(store, database, settings.clocks.zone, Pass::Optimistic, &limit).await?;

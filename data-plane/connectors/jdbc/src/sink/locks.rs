@@ -1,9 +1,9 @@
 //! Limits how long the sink's statements wait for the locks of other sessions.
 
-use super::settings::SinkSettings;
 use super::store::Store;
 use crate::database::Database;
 use crate::error::DbError;
+use crate::settings::Connection;
 use crate::table::TableId;
 
 const POSTGRES_LOCK_NOT_AVAILABLE: &str = "55P03";
@@ -22,8 +22,9 @@ pub(crate) enum LockWait {
 impl LockWait {
     /// Returns the statements that set the limit, each followed by a semicolon. In PostgreSQL they last for the
     /// transaction, or else for the request. A limit in the connection properties takes precedence.
-    pub(crate) fn sql(self, settings: &SinkSettings) -> String {
-        let (scope, property, variables): (_, _, &[&str]) = match settings.database() {
+    pub(crate) fn sql(self, connection: &Connection) -> String {
+        let database = connection.url.database;
+        let (scope, property, variables): (_, _, &[&str]) = match database {
             Database::Postgres => ("LOCAL", "options", &["lock_timeout"]),
             Database::MySql => (
                 "SESSION",
@@ -32,7 +33,7 @@ impl LockWait {
             ),
             Database::Sqlite => return String::new(),
         };
-        let limit = match (self, settings.database() == Database::Postgres) {
+        let limit = match (self, database == Database::Postgres) {
             // Autovacuum gives up its lock only after `deadlock_timeout`, which is one second by default.
             (Self::Alteration, true) => "'1200ms'",
             (Self::Alteration, false) => "1",
@@ -40,7 +41,7 @@ impl LockWait {
             (Self::Write, false) => "3",
             (Self::WriteWithoutRollback, _) => "DEFAULT",
         };
-        let configured = settings.connection.properties.get(property).unwrap_or_default();
+        let configured = connection.properties.get(property).unwrap_or_default();
         let words = configured.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
         let unset = variables
             .iter()

@@ -21,7 +21,7 @@ impl DbError {
 }
 
 /// The task must reconnect before it retries.
-pub(super) fn wait_error(attempt: &str) -> ConnectorError {
+pub(crate) fn wait_error(attempt: &str) -> ConnectorError {
     ConnectorError::retriable(format!(
         "{attempt}: the database is read-only; promote it if it is a standby, or name the primary in `connection.url`"
     ))

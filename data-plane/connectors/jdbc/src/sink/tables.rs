@@ -393,7 +393,10 @@ async fn add_columns(
         });
         let statements = ddl.add(table, &added.collect::<Vec<_>>())?;
         for sql in statements {
-            match store.run(&(LockWait::Alteration.sql(settings) + &sql)).await {
+            match store
+                .run(&(LockWait::Alteration.sql(&settings.connection) + &sql))
+                .await
+            {
                 Ok(()) => {
                     let columns = names(&fields);
                     tracing::info!(%table, columns, "columns added");

@@ -15,6 +15,7 @@ mod late_rows;
 mod logins;
 mod mariadb;
 mod mariadb_types;
+mod ordered;
 mod outages;
 mod pipeline;
 mod postgres;

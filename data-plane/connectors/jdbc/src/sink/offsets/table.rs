@@ -67,7 +67,7 @@ impl OffsetsTable {
             name: id.quoted(database),
             id,
             connector: utf8_percent_encode(connector, PLAIN).to_string(),
-            lock_limit: LockWait::Alteration.sql(settings),
+            lock_limit: LockWait::Alteration.sql(&settings.connection),
             missing_columns: CHECK_COLUMNS.to_vec(),
             alter_failed_at: None,
         }))

@@ -324,7 +324,7 @@ impl Started {
             settings.database(),
             settings.clocks.zone,
             pass,
-            &wait.sql(settings),
+            &wait.sql(&settings.connection),
         )
         .await
     }

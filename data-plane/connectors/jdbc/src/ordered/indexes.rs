@@ -1,0 +1,344 @@
+//! Builds and follows indexes. Only the key's is unique, because merged changes can collide on the way.
+//!
+//! An index is built under an *alias*, and gets the source's name once its table is visible and the name is free. Indexes
+//! with other names are the users'.
+
+use towpath_copy::messages::{Index, IndexPart, Name, Problem, Table};
+use towpath_copy::sink::{Place, Role};
+
+use super::Session;
+use super::columns::Rows;
+use super::errors::{Result, Step, TableError, describe};
+use super::sql::{self, PREFIX, joined, literal, present, qualified, quoted, suffixed};
+use crate::error::DbError;
+
+/// A selection of a table's indexes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Scope {
+    None,
+    Key,
+    All,
+}
+
+impl Scope {
+    fn includes(self, index: &Index) -> bool {
+        self == Self::All || self == Self::Key && index.is_unique
+    }
+}
+
+/// An index in the target.
+#[derive(Debug)]
+struct ActualIndex {
+    name: String,
+    /// The definition without the names of the index and its table.
+    shape: String,
+    /// The statement that drops the index, or its constraint.
+    drop: String,
+}
+
+/// Returns the indexes that the copy of a table has.
+pub(super) fn wanted(table: &Table) -> Vec<Index> {
+    let is_of_key = |index: &Index| {
+        let has = |id: &u32| {
+            index
+                .parts
+                .iter()
+                .any(|part| part.expression.is_empty() && part.column == *id)
+        };
+        let is_plain = index.method == "btree" && index.predicate.is_empty();
+        index.is_unique && is_plain && index.parts.len() == table.key.len() && table.key.iter().all(has)
+    };
+    let candidates = table.indexes.iter().filter(|index| is_of_key(index));
+    let key = candidates.min_by_key(|index| !index.is_primary);
+    let mut indexes = Vec::from_iter(table.indexes.iter().map(|index| Index {
+        is_unique: Some(index) == key,
+        is_primary: Some(index) == key && index.is_primary,
+        ..index.clone()
+    }));
+    if key.is_none() && !table.key.is_empty() {
+        indexes.push(Index {
+            name: suffixed(&present(&table.name).name, &format!("_key_{}", table.id)),
+            method: "btree".to_owned(),
+            parts: table
+                .key
+                .iter()
+                .map(|&column| IndexPart {
+                    column,
+                    ..IndexPart::default()
+                })
+                .collect(),
+            is_unique: true,
+            ..Index::default()
+        });
+    }
+    indexes
+}
+
+fn indexes_query(table: &str) -> String {
+    format!(
+        "SELECT (SELECT relname FROM pg_class WHERE oid = indexrelid), concat(indisunique, indisprimary, \
+         split_part(pg_get_indexdef(indexrelid), concat(' ON ', indrelid::regclass, ' USING '), 2)), \
+         COALESCE((SELECT format('ALTER TABLE %s DROP CONSTRAINT %I;', indrelid::regclass, conname) FROM pg_constraint \
+         WHERE conrelid = indrelid AND conindid = indexrelid AND contype <> 'f'), format('DROP INDEX %s;', indexrelid::regclass)) \
+         FROM pg_index WHERE indrelid = {}::regclass",
+        literal(table)
+    )
+}
+
+impl Session {
+    /// A stable name that needs no quotes, and that no other table or sink uses.
+    pub(super) fn alias(&self, place: &Place, name: &str) -> String {
+        let [sink, name] = [self.own.as_str(), name].map(|text| crc32fast::hash(text.as_bytes()));
+        format!("{PREFIX}{}_{sink:08x}{name:08x}", place.number)
+    }
+
+    fn is_named_for(&self, place: &Place, actual: &ActualIndex, index: &Index) -> bool {
+        actual.name == index.name || actual.name == self.alias(place, &index.name)
+    }
+
+    fn rename_index(&self, place: &Place, from: &str, to: &str) -> String {
+        format!(
+            "ALTER INDEX {}.{} RENAME TO {};",
+            quoted(&self.name_of(place).schema),
+            quoted(from),
+            quoted(to)
+        )
+    }
+
+    async fn actual_indexes(&self, place: &Place) -> Result<Vec<ActualIndex>, DbError> {
+        let rows = self.link.rows(&indexes_query(&self.table(place))).await?;
+        Ok(rows
+            .into_iter()
+            .map(|[name, shape, drop]| ActualIndex { name, shape, drop })
+            .collect())
+    }
+
+    /// Returns the wanted indexes that exist.
+    async fn built_indexes(&self, place: &Place) -> Result<Vec<(Index, ActualIndex)>, DbError> {
+        let (actual, wanted) = (self.actual_indexes(place).await?, wanted(&place.definition));
+        let pairs = actual.into_iter().filter_map(|actual| {
+            let index = wanted
+                .iter()
+                .find(|index| self.is_named_for(place, &actual, index))?;
+            Some((index.clone(), actual))
+        });
+        Ok(pairs.collect())
+    }
+
+    pub(super) async fn has_key_index(&self, place: &Place) -> Result<bool, DbError> {
+        Ok(self
+            .built_indexes(place)
+            .await?
+            .iter()
+            .any(|(index, _)| index.is_unique))
+    }
+
+    pub(super) async fn drop_indexes(&self, place: &Place, kept: Scope) -> Result<(), DbError> {
+        let built = self.built_indexes(place).await?.into_iter();
+        let drops = joined(
+            built
+                .filter(|(index, _)| !kept.includes(index))
+                .map(|(_, actual)| actual.drop),
+            "",
+        );
+        self.link.run(&drops).await
+    }
+
+    pub(super) async fn release_index_names(&self, place: &Place) -> Result<(), DbError> {
+        for (index, actual) in self.built_indexes(place).await? {
+            if actual.name == index.name {
+                self.link
+                    .run(&self.rename_index(place, &index.name, &self.alias(place, &index.name)))
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Keeps each of the sink's indexes that has a wanted structure, under any name, and drops the others.
+    pub(super) async fn match_indexes(&self, place: &Place, old: &Table, rows: Rows) -> Result<()> {
+        let (before, mut missing) = (wanted(old), wanted(&place.definition));
+        let mut spare = self.actual_indexes(place).await?;
+        spare.retain(|actual| {
+            actual.name.starts_with(PREFIX) || before.iter().any(|index| index.name == actual.name)
+        });
+        missing.retain(|index| {
+            let is_unchanged = rows != Rows::Replaced && before.contains(index);
+            let at = spare
+                .iter()
+                .position(|actual| is_unchanged && self.is_named_for(place, actual, index));
+            at.map(|at| spare.swap_remove(at)).is_none()
+        });
+        let (mut first, mut second) = (String::new(), String::new());
+        for index in &missing {
+            if spare.is_empty() {
+                break;
+            }
+            let shape = self.wanted_index_shape(place, index).await?;
+            if let Some(at) = spare
+                .iter()
+                .position(|actual| Some(&actual.shape) == shape.as_ref())
+            {
+                let alias = self.alias(place, &index.name);
+                first += &self.rename_index(place, &spare.swap_remove(at).name, &format!("{alias}_new"));
+                second += &self.rename_index(place, &format!("{alias}_new"), &alias);
+            }
+        }
+        let drops = joined(spare.into_iter().map(|actual| actual.drop), "");
+        Ok(self.link.run(&(drops + &first + &second)).await?)
+    }
+
+    /// `None` if the table cannot have the index yet.
+    async fn wanted_index_shape(&self, place: &Place, index: &Index) -> Result<Option<String>> {
+        let probe = format!("{}.probe", self.own);
+        let create = match self
+            .create_index(&probe, "probe_index", &place.definition, index)
+            .await
+        {
+            Err(TableError::Explained(..)) => return Ok(None),
+            create => create?,
+        };
+        let sql = format!(
+            "CREATE TABLE {probe} (LIKE {}); {create}; {}",
+            self.table(place),
+            indexes_query(&probe)
+        );
+        let rows = self.link.attempt(&sql::probe(&sql)).await?;
+        Ok(rows.unwrap_or_default().concat().into_iter().nth(1))
+    }
+
+    /// Builds the missing indexes in the scope, and names those of a visible table. Only the key's index is essential;
+    /// the problems of others are returned.
+    pub(super) async fn build_indexes(&self, place: &Place, scope: Scope) -> Result<Vec<Problem>> {
+        let actual = self.actual_indexes(place).await?;
+        let mut problems = Vec::new();
+        for index in wanted(&place.definition) {
+            let found = actual
+                .iter()
+                .find(|actual| self.is_named_for(place, actual, &index));
+            let mut result = match found {
+                Some(actual) if actual.name == index.name => continue,
+                Some(_) => Ok(()),
+                None if !scope.includes(&index) => continue,
+                None => self.build_index(place, &index).await,
+            };
+            let is_essential = index.is_unique && result.is_err();
+            let failure = if result.is_ok() {
+                "has a temporary name"
+            } else {
+                "is missing"
+            };
+            if result.is_ok() && place.role == Role::Visible {
+                result = self.name_index(place, &index).await;
+            }
+            match result {
+                Err(TableError::Explained(_, Problem { reason, fix })) if !is_essential => {
+                    problems.push(Problem::new(
+                        format!("index \"{}\" {failure}: {reason}", index.name),
+                        fix,
+                    ));
+                }
+                other => other?,
+            }
+        }
+        Ok(problems)
+    }
+
+    async fn build_index(&self, place: &Place, index: &Index) -> Result<()> {
+        let create = self
+            .create_index(
+                &self.table(place),
+                &self.alias(place, &index.name),
+                &place.definition,
+                index,
+            )
+            .await?;
+        if index.is_unique {
+            return Ok(self.link.run(&create).await?);
+        }
+        let fix = "if queries need the index, create the extensions and functions that it uses in the target, the latter \
+                   with `SET search_path` if they omit schemas; the sink retries";
+        let built = self.link.attempt(&create).await?;
+        built
+            .map(drop)
+            .map_err(|error| TableError::rejected(describe(&error, Step::Index), fix))
+    }
+
+    async fn name_index(&self, place: &Place, index: &Index) -> Result<()> {
+        self.free_name(&Name::new(self.name_of(place).schema, &index.name))
+            .await?;
+        Ok(self
+            .link
+            .run(&self.rename_index(place, &self.alias(place, &index.name), &index.name))
+            .await?)
+    }
+
+    async fn create_index(
+        &self,
+        table: &str,
+        name: &str,
+        definition: &Table,
+        index: &Index,
+    ) -> Result<String> {
+        let column = |id: u32| quoted(definition.column(id).map_or("", |column| &column.name));
+        let mut parts = Vec::new();
+        for part in &index.parts {
+            let value = if part.expression.is_empty() {
+                column(part.column)
+            } else {
+                sql::expression(&part.expression)?
+            };
+            let class = match &part.operator_class {
+                Some(class) => self.operator_class(class).await?,
+                None => String::new(),
+            };
+            let order = match (part.is_descending, part.has_nulls_first) {
+                (false, false) => "",
+                (false, true) => "NULLS FIRST",
+                (true, false) => "DESC NULLS LAST",
+                (true, true) => "DESC",
+            };
+            parts.push(format!(
+                "{value}{} {class} {order}",
+                sql::collate(part.collation.as_ref())
+            ));
+        }
+        let unique = if index.is_unique { "UNIQUE" } else { "" };
+        let mut sql = format!(
+            "CREATE {unique} INDEX {name} ON {table} USING {} ({})",
+            quoted(&index.method),
+            parts.join(", ")
+        );
+        if !index.included.is_empty() {
+            sql += &format!(
+                " INCLUDE ({})",
+                joined(index.included.iter().copied().map(column), ", ")
+            );
+        }
+        if !index.options.is_empty() {
+            let options = index.options.iter().map(|option| {
+                let (name, value) = option.split_once('=').unwrap_or_default();
+                Ok(format!("{} = {}", quoted(name), sql::argument(value)?))
+            });
+            sql += &format!(" WITH ({})", options.collect::<Result<Vec<_>>>()?.join(", "));
+        }
+        if !index.predicate.is_empty() {
+            sql += &format!(" WHERE {}", sql::expression(&index.predicate)?);
+        }
+        if index.is_primary {
+            sql += &format!("; ALTER TABLE {table} ADD PRIMARY KEY USING INDEX {name}");
+        }
+        Ok(sql)
+    }
+
+    /// The target can have the class's extension in another schema. Only superusers create operator classes.
+    async fn operator_class(&self, class: &Name) -> Result<String, DbError> {
+        let sql = format!(
+            "SELECT format('%I.%I', nspname, opcname) FROM pg_opclass JOIN pg_namespace n ON n.oid = opcnamespace \
+             WHERE opcname = {} ORDER BY nspname <> {} LIMIT 1",
+            literal(&class.name),
+            literal(&class.schema)
+        );
+        Ok(self.link.value(&sql).await?.unwrap_or_else(|| qualified(class)))
+    }
+}

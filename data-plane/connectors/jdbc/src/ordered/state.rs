@@ -1,0 +1,256 @@
+//! The sink's own schema, and the transactions that keep its state in step with the rows.
+
+use bytes::Bytes;
+use prost::Message;
+use towpath_connect::{ConfigMap, ConnectorError, TopicPartition};
+use towpath_copy::messages::StreamState;
+use towpath_copy::sink::{Checkpoint, Stored, TargetError};
+
+use super::errors::{ActionError, is_missing, target_error};
+use super::link::Link;
+use super::sql::{joined, literal, quoted};
+use super::{OrderedSettings, Session, validation};
+use crate::error::DbError;
+use crate::sink::locks::is_timeout;
+use crate::sink::text::hex;
+
+/// `relations` and `types` list what the sink may alter and drop. A `regclass` or `regtype` follows renames, is dumped as
+/// a name, and does not match another object that takes the name. `stream` has one row, unless a dump was restored
+/// into a database that the sink had already refilled.
+const TABLES: [&str; 4] = [
+    "stream (id uuid PRIMARY KEY DEFAULT gen_random_uuid(), token bigint NOT NULL DEFAULT 0, next_offset bigint, \
+     source_position numeric, source_time timestamptz, state bytea NOT NULL DEFAULT '')",
+    "tables (number bigint PRIMARY KEY, schema_name text NOT NULL, table_name text NOT NULL, status text NOT NULL, \
+     reason text NOT NULL, state bytea NOT NULL)",
+    "relations (number bigint, is_staging boolean, relation regclass NOT NULL, seen_oid oid NOT NULL, \
+     seen_file oid NOT NULL, columns text[] NOT NULL, PRIMARY KEY (number, is_staging))",
+    "types (origin text, id numeric, type regtype NOT NULL, source_name text, labels jsonb NOT NULL, \
+     is_managed boolean NOT NULL, PRIMARY KEY (origin, id))",
+];
+
+/// The end of the year 9999, in microseconds. The server would refuse much later times.
+const MAX_TIME: i64 = 253_402_300_799_000_000;
+
+/// Creates the schema if necessary, and reads the state.
+pub(super) async fn open(link: &Link, schema: &str) -> Result<Stored, DbError> {
+    let own = quoted(schema);
+    if !exists(link, schema).await? {
+        if let Some(grants) = validation::missing_grants(link, &[schema]).await? {
+            return Err(DbError::Setting(format!(
+                "the user may not create tables in schema {own}; in the target, run `{grants}`"
+            )));
+        }
+        link.run(link.begin()).await?;
+        create_schema(link, schema).await?;
+        let tables = joined(TABLES.map(|table| format!("CREATE TABLE {own}.{table}")), "; ");
+        link.run(&format!(
+            "{tables}; INSERT INTO {own}.stream DEFAULT VALUES; COMMIT"
+        ))
+        .await?;
+    }
+    // A restore creates the tables first, then fills them, and adds their keys last.
+    let lock = format!(
+        "UPDATE {own}.stream SET token = token WHERE (SELECT count(*) FROM pg_constraint WHERE contype = 'p' \
+         AND connamespace = {}::regnamespace AND conname IN ('stream_pkey', 'tables_pkey', 'relations_pkey', 'types_pkey')) = 4 RETURNING 1",
+        literal(&own)
+    );
+    let mut locked = link.read(&format!("{}; {lock}", link.begin())).await;
+    if locked.as_ref().is_err_and(is_timeout) {
+        link.run(&format!(
+            "ROLLBACK; {}; {}",
+            link.begin(),
+            terminate_writers(&own)
+        ))
+        .await?;
+        locked = link.read(&lock).await;
+    }
+    if let count @ (0 | 2..) = locked?.len() {
+        let problem = match count {
+            0 => "is incomplete; finish restoring it, or drop the schema",
+            _ => {
+                "shows that a dump was restored on top of the copy; drop the schema once the restore has ended"
+            }
+        };
+        return Err(DbError::Busy(
+            format!("the state in schema {own} {problem}").into(),
+        ));
+    }
+    let stored = read(link, schema).await?;
+    // A restored table has another file, although nobody has truncated it.
+    link.run(&format!(
+        "UPDATE {own}.relations r SET seen_oid = c.oid, seen_file = c.relfilenode FROM pg_class c \
+         WHERE c.oid = r.relation AND c.oid <> r.seen_oid; COMMIT"
+    ))
+    .await?;
+    Ok(stored)
+}
+
+/// Ends the transaction of a frozen predecessor. A role may terminate its own sessions.
+fn terminate_writers(own: &str) -> String {
+    format!(
+        "SELECT pg_terminate_backend(a.pid) FROM pg_locks l JOIN pg_stat_activity a ON a.pid = l.pid \
+         WHERE l.relation = {}::regclass AND l.mode = 'RowExclusiveLock' AND l.granted \
+         AND a.datname = current_database() AND a.usename = current_user AND a.pid <> pg_backend_pid()",
+        literal(&format!("{own}.stream"))
+    )
+}
+
+pub(super) async fn exists(link: &Link, schema: &str) -> Result<bool, DbError> {
+    let sql = format!(
+        "SELECT 1 FROM pg_catalog.pg_tables WHERE schemaname = {} AND tablename = 'stream'",
+        literal(schema)
+    );
+    Ok(link.value(&sql).await?.is_some())
+}
+
+/// `IF NOT EXISTS` would need the privilege even for a schema that exists.
+pub(super) async fn create_schema(link: &Link, schema: &str) -> Result<(), DbError> {
+    match link
+        .value(&format!(
+            "SELECT 1 FROM pg_namespace WHERE nspname = {}",
+            literal(schema)
+        ))
+        .await?
+    {
+        Some(_) => Ok(()),
+        None => {
+            link.run(&format!("CREATE SCHEMA IF NOT EXISTS {}", quoted(schema)))
+                .await
+        }
+    }
+}
+
+/// Reads the state in one statement, without changing anything.
+pub(super) async fn read(link: &Link, schema: &str) -> Result<Stored, DbError> {
+    let mut stored = Stored::default();
+    if !exists(link, schema).await? {
+        return Ok(stored);
+    }
+    let own = quoted(schema);
+    let sql = format!("SELECT token, state FROM {own}.stream UNION ALL SELECT NULL, state FROM {own}.tables");
+    for row in link.wait(link.client().query_typed(&sql, &[])).await? {
+        let state = Bytes::copy_from_slice(row.try_get(1).map_err(|error| link.error(error))?);
+        match row.try_get(0).map_err(|error| link.error(error))? {
+            Some(token) => (stored.token, stored.stream) = (token, state),
+            None => stored.tables.push(state),
+        }
+    }
+    Ok(stored)
+}
+
+/// Forgets the position and the source, but not which tables are the sink's.
+pub(crate) async fn reset(
+    config: &ConfigMap,
+    offsets: &[(TopicPartition, Option<i64>)],
+) -> Result<(), ConnectorError> {
+    if offsets.iter().any(|(_, offset)| offset.is_some()) {
+        return Err(ConnectorError::config(
+            "the offset of an ordered copy can only be reset; use `kcctl resync` to load tables again, or \
+             `copy.skip.offsets` to skip a damaged record",
+        ));
+    }
+    let OrderedSettings { connection, schema } = OrderedSettings::parse(config)?;
+    let link = Link::open(&connection).await.map_err(target_error)?;
+    let stored = read(&link, &schema).await.map_err(target_error)?;
+    if !stored.stream.is_empty() {
+        let StreamState {
+            format, last_number, ..
+        } = stored.decode()?.stream;
+        let state = StreamState {
+            format,
+            last_number,
+            ..StreamState::default()
+        };
+        let sql = format!(
+            "{}; UPDATE {}.stream SET token = ~token, next_offset = NULL, state = {} WHERE token = {} RETURNING 1; COMMIT",
+            link.begin(),
+            quoted(&schema),
+            bytea(&state.encode_to_vec()),
+            stored.token
+        );
+        let updated = link.value(&sql).await.map_err(target_error)?;
+        updated.ok_or_else(|| {
+            ConnectorError::retriable("a task still writes to the target; try again once it has stopped")
+        })?;
+    }
+    link.close().await;
+    Ok(())
+}
+
+fn bytea(bytes: &[u8]) -> String {
+    format!("'\\x{}'", hex(bytes))
+}
+
+impl Session {
+    pub(super) async fn begin(&mut self, expected: i64, token: i64) -> Result<(), ActionError> {
+        if self.link.is_retired() {
+            self.reconnect().await?;
+        }
+        self.token = token;
+        self.extended_enums.clear();
+        match self.replace_token(expected, token).await {
+            Ok(true) => Ok(()),
+            Err(error) if !is_missing(&error) => Err(error.into()),
+            Ok(false) | Err(_) => Err(ActionError::Target(TargetError::Fenced)),
+        }
+    }
+
+    /// Begins a transaction, and returns whether the stored token was the expected one.
+    pub(super) async fn replace_token(&self, expected: i64, token: i64) -> Result<bool, DbError> {
+        let (begin, own) = (self.link.begin(), &self.own);
+        let sql = format!(
+            "{begin}; UPDATE {own}.stream SET token = {token} WHERE token = {expected} \
+             AND (SELECT count(*) FROM {own}.stream) = 1 RETURNING 1"
+        );
+        Ok(self.link.value(&sql).await?.is_some())
+    }
+
+    pub(super) async fn commit(&mut self, checkpoint: &Checkpoint) -> Result<(), DbError> {
+        let own = &self.own;
+        let mut sql = format!(
+            "UPDATE {own}.stream SET next_offset = {}, source_position = {}, \
+             source_time = to_timestamp(NULLIF({}, 0) / 1e6), state = {};",
+            checkpoint.offset,
+            checkpoint.position,
+            checkpoint.time.clamp(0, MAX_TIME),
+            bytea(&checkpoint.stream)
+        );
+        for table in &checkpoint.tables {
+            let texts = [
+                table.name.schema.as_str(),
+                &table.name.name,
+                table.status.as_str(),
+                &table.reason,
+            ];
+            sql += &format!(
+                "DELETE FROM {own}.tables WHERE number = {0}; INSERT INTO {own}.tables VALUES ({0}, {1}, {2});",
+                table.number,
+                joined(texts.map(|text| literal(&text.replace('\0', "?"))), ", "),
+                bytea(&table.state)
+            );
+        }
+        for number in &checkpoint.removed {
+            sql += &format!(
+                "DELETE FROM {own}.tables WHERE number = {number}; DELETE FROM {own}.relations WHERE number = {number};"
+            );
+        }
+        self.link.run(&(sql + "COMMIT")).await?;
+        self.committed_token = self.token;
+        Ok(())
+    }
+
+    pub(super) async fn rollback(&mut self) -> Result<(), DbError> {
+        self.columns.clear();
+        if self.link.is_retired() {
+            return self.reconnect().await;
+        }
+        self.link.run("ROLLBACK").await
+    }
+
+    /// The next transaction's token shows whether the new connection leads to the same state.
+    async fn reconnect(&mut self) -> Result<(), DbError> {
+        let link = Link::open(&self.settings.connection).await?;
+        std::mem::replace(&mut self.link, link).close().await;
+        Ok(())
+    }
+}

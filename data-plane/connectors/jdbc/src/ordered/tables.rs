@@ -1,0 +1,280 @@
+//! Creates, alters, renames and drops tables, but only those that the sink has registered as its own.
+
+use towpath_copy::messages::{Name, Table};
+use towpath_copy::sink::{Alteration, Place, Role};
+
+use super::Session;
+use super::columns::Rows;
+use super::errors::{ActionError, During, Result, Step, TableError};
+use super::indexes::{self, Scope};
+use super::sql::{self, PREFIX, literal, present, qualified, quoted, suffixed};
+use super::state::create_schema;
+use super::types::TypeNames;
+use crate::error::DbError;
+
+/// Describes a row of `pg_attribute` in a way that survives a restore, which keeps only the OIDs of built-in types.
+pub(super) const COLUMN_SUMMARY: &str = "concat_ws(' ', attname, least(atttypid::int8, 10000), atttypmod)";
+pub(super) const VANISHED: &str = "it was dropped, renamed or replaced in the target";
+
+/// Without it, a table that has no primary key takes no updates or deletes once the target publishes it.
+pub(super) const FULL_IDENTITY: &str = "REPLICA IDENTITY FULL";
+
+fn create_table(name: &str, table: &Table, types: &TypeNames) -> Result<String> {
+    let columns = table.columns.iter().map(|column| {
+        let mut text = types.declaration(column)?;
+        if !column.expression.is_empty() {
+            text += &format!(
+                " GENERATED ALWAYS AS {} STORED",
+                sql::expression(&column.expression)?
+            );
+        } else if !column.is_nullable {
+            text += " NOT NULL";
+        }
+        Ok(text)
+    });
+    Ok(format!(
+        "CREATE TABLE {name} ({})",
+        columns.collect::<Result<Vec<_>>>()?.join(", ")
+    ))
+}
+
+/// The comment by which a sink recognizes a table that its state lacks, as after the restore of an older dump.
+pub(super) fn mark(own_schema: &str) -> String {
+    literal(&format!(
+        "Copied by Towpath, whose state is in schema {own_schema}"
+    ))
+}
+
+/// The statement that frees the name of any kind of relation.
+pub(super) fn rename_advice(name: &Name) -> String {
+    format!(
+        "ALTER TABLE {} RENAME TO {}",
+        qualified(name),
+        quoted(&suffixed(&name.name, "_old"))
+    )
+}
+
+impl Session {
+    pub(super) fn name_of(&self, place: &Place) -> Name {
+        match place.role {
+            Role::Visible => present(&place.definition.name).clone(),
+            Role::Staging => Name::new(&self.settings.schema, format!("staging_{}", place.number)),
+        }
+    }
+
+    pub(super) fn table(&self, place: &Place) -> String {
+        qualified(&self.name_of(place))
+    }
+
+    /// A query for the table's OID. It has no row unless the table of that name is the one that the sink created.
+    pub(super) fn registered_oid(&self, place: &Place) -> String {
+        let name = self.name_of(place);
+        format!(
+            "SELECT c.oid FROM {}.relations r JOIN pg_class c ON c.oid = r.relation WHERE {} AND c.relname = {} \
+             AND c.relnamespace = to_regnamespace({})",
+            self.own,
+            registration(place),
+            literal(&name.name),
+            literal(&quoted(&name.schema))
+        )
+    }
+
+    pub(super) async fn exists(&self, place: &Place) -> Result<bool, DbError> {
+        Ok(self.link.value(&self.registered_oid(place)).await?.is_some())
+    }
+
+    pub(super) async fn require(&self, place: &Place) -> Result<()> {
+        self.exists(place)
+            .await?
+            .then_some(())
+            .ok_or_else(|| TableError::diverged(VANISHED))
+    }
+
+    /// The statements that record a table as the sink's, and as it is now.
+    pub(super) fn register(&self, place: &Place) -> String {
+        format!(
+            "{}; INSERT INTO {}.relations SELECT {}, {}, c.oid, c.oid, c.relfilenode, ARRAY(SELECT {COLUMN_SUMMARY} \
+             FROM pg_attribute WHERE attrelid = c.oid AND attname = ANY({})) FROM pg_class c WHERE c.oid = {}::regclass",
+            self.unregister(place),
+            self.own,
+            place.number,
+            place.role == Role::Staging,
+            sql::text_array(place.definition.columns.iter().map(|column| column.name.as_str())),
+            literal(&self.table(place))
+        )
+    }
+
+    pub(super) fn unregister(&self, place: &Place) -> String {
+        format!("DELETE FROM {}.relations WHERE {}", self.own, registration(place))
+    }
+
+    pub(super) async fn create(&mut self, place: &Place) -> Result<()> {
+        sql::check_names(&place.definition)?;
+        let types = self.follow_types(&place.definition).await?;
+        let table = self.table(place);
+        let mut create = create_table(&table, &place.definition, &types)?;
+        create += &format!("; COMMENT ON TABLE {table} IS {}", mark(&self.settings.schema));
+        if !indexes::wanted(&place.definition)
+            .iter()
+            .any(|index| index.is_primary)
+        {
+            create += &format!("; ALTER TABLE {table} {FULL_IDENTITY}");
+        }
+        Ok(self
+            .link
+            .run(&format!(
+                "DROP TABLE IF EXISTS {table}; {create}; {}",
+                self.register(place)
+            ))
+            .await?)
+    }
+
+    pub(super) async fn alter(&mut self, alterations: &[Alteration]) -> Result<(), ActionError> {
+        // Known types are renamed first, so that a new type that takes an old name is not mistaken for a replacement.
+        for Alteration { place, definition } in alterations {
+            let is_known = |id| place.definition.types.iter().any(|old| old.id == id);
+            if definition.types != place.definition.types
+                && definition.types.iter().all(|new| is_known(new.id))
+            {
+                self.follow_types(definition).await.during(Step::Alter, place)?;
+            }
+        }
+        for Alteration { place, definition } in alterations {
+            let altered = Place {
+                definition: definition.clone(),
+                ..*place
+            };
+            self.alter_table(&place.definition, &altered)
+                .await
+                .during(Step::Alter, place)?;
+        }
+        Ok(())
+    }
+
+    async fn alter_table(&mut self, old: &Table, place: &Place) -> Result<()> {
+        sql::check_names(&place.definition)?;
+        self.require_intact(place).await?;
+        let types = self.follow_types(&place.definition).await?;
+        let probe = format!("{}.probe", self.own);
+        let model = self
+            .probe_columns(&probe, &create_table(&probe, &place.definition, &types)?)
+            .await?;
+        self.reshape(place, old, &model, Rows::Kept).await?;
+        self.backlogs.remove(&place.number);
+        match place.role {
+            Role::Visible => self.complete(place).await?,
+            Role::Staging => self.build_indexes(place, Scope::Key).await?,
+        };
+        Ok(self.link.run(&self.register(place)).await?)
+    }
+
+    pub(super) async fn rename(&self, place: &Place, name: &Name) -> Result<()> {
+        sql::check_destination(name)?;
+        let from = self.name_of(place);
+        if from == *name || !self.exists(place).await? {
+            return Ok(());
+        }
+        if from.schema == name.schema {
+            return self.move_table(place, name).await;
+        }
+        // The indexes move too, and their names may be taken in the other schema.
+        self.release_index_names(place).await?;
+        self.move_table(place, name).await?;
+        let definition = Table {
+            name: Some(name.clone()),
+            ..Table::clone(&place.definition)
+        };
+        let moved = Place {
+            definition: definition.into(),
+            ..*place
+        };
+        self.build_indexes(&moved, Scope::None).await.map(drop)
+    }
+
+    pub(super) async fn move_table(&self, place: &Place, to: &Name) -> Result<()> {
+        create_schema(&self.link, &to.schema).await?;
+        self.free_name(to).await?;
+        self.free_type_name(to).await?;
+        let from = self.name_of(place);
+        let (old, new) = (quoted(&from.schema), quoted(&to.schema));
+        let moving = self.alias(place, "");
+        let sql = format!(
+            "ALTER TABLE {} RENAME TO {moving}; ALTER TABLE {old}.{moving} SET SCHEMA {new}; \
+             ALTER TABLE {new}.{moving} RENAME TO {}",
+            qualified(&from),
+            quoted(&to.name)
+        );
+        Ok(self.link.run(&sql).await?)
+    }
+
+    /// Takes a name from an index of the sink's tables, whose definition must be out of date. Fails if another relation
+    /// has the name.
+    pub(super) async fn free_name(&self, name: &Name) -> Result<()> {
+        let sql = format!(
+            "SELECT c.oid, EXISTS (SELECT FROM pg_index i JOIN {}.relations r ON r.relation = i.indrelid \
+             WHERE i.indexrelid = c.oid) FROM pg_class c WHERE c.oid = to_regclass({}) AND c.relkind <> 'c'",
+            self.own,
+            literal(&qualified(name))
+        );
+        match self.link.rows(&sql).await?.pop() {
+            None => Ok(()),
+            Some([oid, is_own]) if is_own == "t" => Ok(self
+                .link
+                .run(&format!(
+                    "ALTER INDEX {} RENAME TO {PREFIX}{oid}",
+                    qualified(name)
+                ))
+                .await?),
+            Some(_) => Err(TableError::rejected(
+                format!("the target already has a relation \"{name}\", which this copy did not create"),
+                format!(
+                    "drop that relation, or in the target, run `{}`",
+                    rename_advice(name)
+                ),
+            )),
+        }
+    }
+
+    pub(super) async fn drop_table(&self, place: &Place) -> Result<()> {
+        if self.exists(place).await? {
+            self.link
+                .run(&format!("DROP TABLE {}", self.table(place)))
+                .await?;
+        }
+        Ok(self.link.run(&self.unregister(place)).await?)
+    }
+
+    pub(super) async fn set_aside(&self, place: &Place) -> Result<()> {
+        if self.exists(place).await? {
+            let mut name = self.name_of(place);
+            name.name = suffixed(&name.name, &format!("_dropped_{}", place.number));
+            self.release_index_names(place).await?;
+            self.move_table(place, &name).await?;
+        }
+        Ok(self.link.run(&self.unregister(place)).await?)
+    }
+
+    pub(super) async fn prune(&self, place: &Place, predicate: &str) -> Result<()> {
+        let predicate = sql::expression(predicate)?;
+        self.require(place).await?;
+        let (own, table) = (&self.own, self.table(place));
+        // `DELETE` alone would also run subqueries and functions with side effects. An index accepts neither.
+        let check = format!(
+            "CREATE TABLE {own}.probe (LIKE {table}); CREATE INDEX ON {own}.probe ((1)) WHERE {predicate}"
+        );
+        self.link.run(&sql::probe(&check)).await?;
+        Ok(self
+            .link
+            .run(&format!("DELETE FROM ONLY {table} AS probe WHERE {predicate}"))
+            .await?)
+    }
+}
+
+/// The condition for a table's row in `relations`.
+pub(super) fn registration(place: &Place) -> String {
+    format!(
+        "number = {} AND is_staging = {}",
+        place.number,
+        place.role == Role::Staging
+    )
+}
