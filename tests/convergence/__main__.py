@@ -114,10 +114,17 @@ def main() -> int:
     started = time.monotonic()
     with Cluster(arguments.programs, kafka, logs) as cluster:
         environment = Environment(servers, Topics(kafka), cluster, tag, arguments.deadline)
-        results = run_cases(environment, [case for case in cases if not case.disaster], arguments.jobs, logs)
+        results = run_cases(
+            environment,
+            [case for case in cases if trial_for(case) is not RecoveryTrial],
+            arguments.jobs,
+            logs,
+        )
         # On an overloaded machine, mere lag would count as a copy that lacks data while it is healthy.
         jobs = min(arguments.jobs, DISASTERS_PER_CORE * (os.cpu_count() or 1))
-        results += run_cases(environment, [case for case in cases if case.disaster], jobs, logs)
+        results += run_cases(
+            environment, [case for case in cases if trial_for(case) is RecoveryTrial], jobs, logs
+        )
     print(f"\n{report.summary(results, time.monotonic() - started)}\nthe logs are in {logs}")
     return int(not all(result.verdict.outcome.passes for result in results))
 

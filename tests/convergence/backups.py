@@ -11,8 +11,10 @@ from .search_client import SearchClient
 from .servers import Servers
 from .tables import StatementError
 
+# In a deadlock with the sink, the long timeout makes the sink the one that is rolled back.
 DROP_SCHEMAS = rb"""
     SET client_min_messages = error;
+    SET deadlock_timeout = '1min';
     SELECT format('DROP SCHEMA %I CASCADE', nspname) FROM pg_namespace
     WHERE nspname !~ '^pg_|^information_schema$' ORDER BY nspname \gexec
     CREATE SCHEMA public;

@@ -76,7 +76,7 @@ def create_index(model: OrderedModel, table: Table) -> list[str]:
     ]
     for_type = {
         "text": f"(md5({name} || 'it''s; --'))",
-        "varchar(20)": f"({name} varchar_pattern_ops)",
+        "varchar(20)": f"({name} varchar_pattern_ops) WHERE {name} IN ('plain', 'it''s')",
         "varchar(200)": f'(lower({name}) COLLATE "C")',
         "jsonb": f"USING gin ({name} jsonb_path_ops)",
         "tsvector": f"USING gist ({name})",

@@ -1,6 +1,8 @@
 """Compares the schemas and rows of two PostgreSQL databases. It needs nothing of Towpath."""
 
+import re
 from collections import Counter
+from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field
 
 import psycopg
@@ -40,6 +42,8 @@ TYPES = f"""
         ELSE ARRAY(SELECT attname || ' ' || {COLUMN_TYPE} FROM pg_attribute
             WHERE attrelid = typrelid AND attnum > 0 AND NOT attisdropped ORDER BY attnum)::text END
     FROM used JOIN pg_type t USING (oid) WHERE typtype IN ('c', 'd', 'e', 'r')"""
+VARCHAR = r"'(?:[^']|'')*'::character varying"
+VARCHAR_LIST = re.compile(rf"\((ARRAY\[{VARCHAR}(?:, {VARCHAR})*\])\)::text\[\]")
 # A longer value is compared by its hash.
 SHOWN_BYTES = 60
 SHOWN_ROWS = 2
@@ -71,6 +75,11 @@ def table_names(client: SqlClient) -> list[str]:
     return [name for (name,) in client.query(f"SELECT name FROM ({TABLES}) t ORDER BY name")]
 
 
+def as_reparsed(definition: str) -> str:
+    """PostgreSQL prints `IN` with a cast of the list, and parses that as casts of the elements."""
+    return VARCHAR_LIST.sub(lambda found: re.sub(VARCHAR, r"(\g<0>)::text", found[1]), definition)
+
+
 def read_database(client: SqlClient) -> Database:
     client.execute(
         "BEGIN ISOLATION LEVEL REPEATABLE READ; SET LOCAL search_path = pg_catalog; SET LOCAL jit = off"
@@ -81,7 +90,7 @@ def read_database(client: SqlClient) -> Database:
         for name, column, declaration in client.query(COLUMNS):
             tables[name].columns[column] = declaration
         for name, index, definition in client.query(INDEXES):
-            tables[name].indexes[index] = definition
+            tables[name].indexes[index] = as_reparsed(definition or "dropped since the snapshot")
         for name, table in tables.items():
             # Unlike a cast, a row's text keeps the padding of `char`.
             texts = (f"ROW({column})::text" for column in sorted(table.columns))
@@ -96,13 +105,16 @@ def read_database(client: SqlClient) -> Database:
         client.execute("ROLLBACK")
 
 
-def compare(source: Database, target: SqlClient) -> list[str]:
+def compare(source: Database, target: SqlClient, released: AbstractSet[str] = frozenset()) -> list[str]:
+    """The `released` tables may remain in the copy, although the source no longer has them."""
     try:
         copy = read_database(target)
     except psycopg.Error as error:
         return [f"cannot read the copy: {error}"]
+    for name in released - source.tables.keys():
+        copy.tables.pop(name, None)
     found = compare_definitions("table", *(dict.fromkeys(each.tables, "present") for each in (source, copy)))
-    found += compare_definitions("type", source.types, copy.types)
+    found += compare_definitions("type", copy.types | source.types, copy.types)
     for name in sorted(source.tables.keys() & copy.tables.keys()):
         found += [f"table {name}: {each}" for each in compare_table(source.tables[name], copy.tables[name])]
     return found

@@ -39,6 +39,8 @@ class OrderedTrial(RecoveryTrial):
         self._random = Random(self.case.seed)
         self._writers, self._reader = cleanup.enter_context(ExitStack()), cleanup.enter_context(ExitStack())
         self._resync_id = 0
+        # A table that leaves the filter, or that a replaced source lacks, is deliberately never dropped.
+        self._released: set[str] = set()
 
     def options(self) -> list[str]:
         return ["--ordered", "--tables", ",".join(f"{schema}.*" for schema in SCHEMAS)]
@@ -111,7 +113,12 @@ class OrderedTrial(RecoveryTrial):
             f" WHERE datname = current_database() AND application_name <> '{APPLICATION}'"
         )
 
+    def _exclude_tables(self) -> None:
+        self._released = set(table_names(self.target))
+        super()._exclude_tables()
+
     def _replace_source(self) -> None:
+        self._released = set(table_names(self.target))
         servers, name = self.environment.servers, self.result.name
         backup = PostgresBackup(servers, name)
         self._lose_log()
@@ -151,7 +158,9 @@ class OrderedTrial(RecoveryTrial):
             is_current = status.has_reached(started) and status.resync_id >= self._resync_id
             idle_seconds = progress.seconds((status.pending, self.environment.cluster.kills))
             is_late = idle_seconds > deadline or time.time() - started > 3 * deadline
-            differences = compare(original, self.target) if is_current or is_late or has_struck else []
+            differences = (
+                compare(original, self.target, self._released) if is_current or is_late or has_struck else []
+            )
             # The verdicts are read last, so that they cannot predate the differences.
             reasons = self.pipeline.reasons()
             if is_current and not differences and not reasons:
@@ -161,7 +170,8 @@ class OrderedTrial(RecoveryTrial):
                 self._note(report)
             noted = set(reports)
             is_silent = bool(differences) and not reasons
-            silent_seconds = silence.seconds(is_silent) * is_silent
+            # A starting task is healthy, and other cases can kill its worker several times in a row.
+            silent_seconds = silence.seconds((is_silent, self.environment.cluster.kills)) * is_silent
             self.result.silent_seconds = max(self.result.silent_seconds, silent_seconds)
             if is_late or silent_seconds > MAX_SILENT_SECONDS:
                 outcome = Outcome.STOPPED if reasons else Outcome.SILENT if differences else Outcome.UNSTABLE
