@@ -1,4 +1,4 @@
-"""Failed checks, and what the command lines of the soak, upgrade and behavior tests share."""
+"""Failed checks, and what the command lines of the soak, upgrade, behavior and application tests share."""
 
 import argparse
 import os
@@ -54,7 +54,7 @@ def eventually_equal(what: str, probe: Callable[[], object], expected: object) -
     eventually(what, is_equal)
 
 
-def run_program(program: Path, *arguments: str) -> str:
+def run_program(program: Path | str, *arguments: str) -> str:
     """Returns the standard output of a program that must succeed."""
     command = [str(program), *arguments]
     result = subprocess.run(command, capture_output=True, text=True, timeout=COMMAND_TIMEOUT, check=False)

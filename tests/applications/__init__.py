@@ -1,0 +1,1 @@
+"""Copies real applications' databases while they are upgraded and used."""

@@ -1,0 +1,80 @@
+"""The command line of `tests/run applications`."""
+
+import argparse
+import subprocess
+import time
+import traceback
+from collections.abc import Callable
+from contextlib import ExitStack
+from dataclasses import dataclass
+from pathlib import Path
+
+from tests.convergence.cluster import Cluster
+from tests.convergence.engines import POSTGRES
+from tests.convergence.servers import SERVICES, Servers
+from tests.operations.checks import CheckError, expect, run_test
+
+from . import faults, pgbench, synapse, unleash, wagtail
+from .copies import Copy
+
+
+@dataclass(frozen=True)
+class Scenario:
+    run: Callable[[Copy], None]
+    # What `tests/services fetch` installs first.
+    package: str = POSTGRES
+    brokers: tuple[str, ...] = ("kafka",)
+    database_options: str = ""
+
+
+SCENARIOS = {
+    "wagtail": Scenario(wagtail.run, "wagtail"),
+    "unleash": Scenario(unleash.run, "unleash"),
+    "synapse": Scenario(synapse.run, "synapse", database_options="TEMPLATE template0 LOCALE 'C'"),
+    "pgbench": Scenario(pgbench.run),
+    "faults": Scenario(faults.run, brokers=faults.BROKERS),
+}
+
+
+def scenario_name(text: str) -> str:
+    if text not in SCENARIOS:
+        raise argparse.ArgumentTypeError(f"choose from {', '.join(SCENARIOS)}")
+    return text
+
+
+def run_scenario(name: str, programs: Path, folder: Path) -> str:
+    scenario = SCENARIOS[name]
+    folder.mkdir()
+    subprocess.run([SERVICES, "fetch", scenario.package], check=True)
+    servers = Servers([POSTGRES, *scenario.brokers])
+    is_single = len(scenario.brokers) == 1
+    kafka = servers.addresses["KAFKA_BOOTSTRAP"] if is_single else faults.bootstrap(servers)
+    with Cluster(programs, kafka, folder) as cluster, ExitStack() as cleanup:
+        copy = Copy(servers, cluster, folder, cleanup, scenario.database_options)
+        scenario.run(copy)
+        expect("the processes that ended unexpectedly", cluster.exited_processes(), [])
+        return copy.summary()
+
+
+def run(arguments: argparse.Namespace, folder: Path) -> None:
+    lines, failed = [], []
+    for name in dict.fromkeys(arguments.names or SCENARIOS):
+        print(f"\n{name}", flush=True)
+        started = time.monotonic()
+        try:
+            outcome = run_scenario(name, arguments.programs, folder / name)
+        except Exception:  # noqa: BLE001 (the other scenarios continue, and the run fails)
+            traceback.print_exc()
+            failed.append(name)
+            outcome = "FAILED"
+        lines.append(f"{name} ({time.monotonic() - started:.0f} s): {outcome}")
+    print("", *lines, sep="\n")
+    if failed:
+        raise CheckError(f"{', '.join(failed)} failed")
+
+
+parser = argparse.ArgumentParser(description="Makes ordered copies of real applications' databases.")
+parser.add_argument(
+    "names", nargs="*", type=scenario_name, metavar="NAME", help=f"{', '.join(SCENARIOS)} (all)"
+)
+run_test("applications", parser, run)

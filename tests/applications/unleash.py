@@ -1,0 +1,17 @@
+"""Applies Unleash's later migrations, which change keys, add tables and write rows."""
+
+from tests.convergence.servers import SERVICES
+from tests.operations.checks import run_program
+
+from .copies import Copy, say
+
+OLD_MIGRATIONS = 151
+
+
+def run(copy: Copy) -> None:
+    run_program(SERVICES, "unleash-tool", copy.source_url, "up", "--count", str(OLD_MIGRATIONS))
+    copy.start()
+    copy.check_equal()
+    run_program(SERVICES, "unleash-tool", copy.source_url, "up")
+    say("upgraded")
+    copy.check_equal()
