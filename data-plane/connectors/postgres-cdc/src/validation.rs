@@ -7,8 +7,10 @@ mod advice;
 mod columns;
 mod copies;
 mod identity;
+mod ordered;
 mod patterns;
 mod publication;
+mod script;
 mod server;
 mod tables;
 
@@ -23,6 +25,7 @@ use towpath_connector_kit::Values;
 use towpath_postgres_wire::{Connection, quote_literal};
 
 use self::identity::Identities;
+use self::script::Script;
 use self::server::{INSUFFICIENT_PRIVILEGE, Server};
 use self::tables::{Table, Tables};
 use crate::database::joined;
@@ -46,7 +49,7 @@ pub(crate) async fn validate(
     let mut findings = Findings::default();
     let settings = Settings::read(&Values::from_results(Postgres, config, results));
     match settings {
-        Ok(settings) => check(&settings, config, &mut findings).await,
+        Ok(settings) => check(&settings, config, Purpose::Validation, &mut findings).await,
         Err(error) => findings.error(&error.key, error.message),
     }
     findings.report(results, recommended)
@@ -55,8 +58,12 @@ pub(crate) async fn validate(
 /// Logs the findings when a task starts, because the server may have changed since the validation.
 pub(crate) async fn log_findings(settings: &Settings, config: &ConfigMap) -> ServerFindings {
     let mut findings = Findings::default();
+    let purpose = match settings.ordered {
+        Some(_) => Purpose::Running,
+        None => Purpose::Validation,
+    };
     // After a timeout, the findings up to that point are logged.
-    limit_start_checks(Box::pin(check(settings, config, &mut findings))).await;
+    limit_start_checks(Box::pin(check(settings, config, purpose, &mut findings))).await;
     findings.log()
 }
 
@@ -198,7 +205,7 @@ pub(crate) fn property_warnings(config: &ConfigMap) -> Vec<ConfigWarning> {
     warnings
 }
 
-async fn check(settings: &Settings, config: &ConfigMap, findings: &mut Findings) {
+async fn check(settings: &Settings, config: &ConfigMap, purpose: Purpose, findings: &mut Findings) {
     let mut connection = match Connection::open_trial(&settings.connection).await {
         Ok(connection) => connection,
         Err(error) => return findings.error(error.key().unwrap_or(HOSTNAME), error.to_string()),
@@ -207,7 +214,7 @@ async fn check(settings: &Settings, config: &ConfigMap, findings: &mut Findings)
         &mut connection,
         settings,
         config,
-        Purpose::Validation,
+        purpose,
         findings,
     ))
     .await
@@ -232,8 +239,13 @@ async fn check_connected(
     }
     let server = Server::read(connection, settings).await?;
     let streams = settings.common.snapshot.mode.streams;
+    if settings.ordered.is_some() && server.is_standby {
+        findings.error(HOSTNAME, crate::ordered::NEEDS_PRIMARY.to_owned());
+        return Ok(());
+    }
+    let mut replication_grant = None;
     if streams && purpose == Purpose::Validation {
-        server.check_replication(settings, findings).await;
+        replication_grant = server.check_replication(settings, findings).await;
     }
     if streams && settings.slot.is_failover {
         server.check_failover(settings, findings);
@@ -245,6 +257,25 @@ async fn check_connected(
     }
     server.check_encoding(findings);
     patterns::check(connection, &tables, settings, config, findings).await?;
+    if settings.ordered.is_some() {
+        tables.check_inheritance(settings, findings);
+        if purpose == Purpose::Running {
+            return Ok(());
+        }
+        server.recommend_slot(settings, findings);
+        let publication = publication::Publication::read(connection, settings, &tables).await?;
+        publication.check_sharing(&server, findings);
+        let mut script = Script::new(config.get(USER).unwrap_or_default());
+        replication_grant.iter().for_each(|grant| script.grant(grant));
+        return Box::pin(ordered::check(
+            connection,
+            &server,
+            &publication,
+            script,
+            findings,
+        ))
+        .await;
+    }
     tables
         .check_snapshot(connection, &server, settings, findings)
         .await?;
@@ -257,13 +288,7 @@ async fn check_connected(
         columns::check(connection, &publication, &identities, findings).await?;
     }
     if settings.common.auto_backfill.is_some() && purpose == Purpose::Validation {
-        if server.slot.is_some() {
-            // This is no problem for an existing connector, but `kcctl replicate` must not adopt another pipeline's slot.
-            findings.recommend("slot.name", vec![settings.slot.name.clone()]);
-        }
-        if server.supports_failover() {
-            findings.recommend("slot.failover", vec!["true".to_owned()]);
-        }
+        server.recommend_slot(settings, findings);
         copies::check_policies(&tables, findings);
         copies::check(connection, settings, findings).await?;
     }

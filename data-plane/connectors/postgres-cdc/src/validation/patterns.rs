@@ -50,7 +50,9 @@ pub(super) async fn check(
     findings: &mut Findings,
 ) -> Result<()> {
     let captured = tables.matching(&|table| table.is_captured);
-    check_shared_topics(&settings.common, captured.iter().map(|table| &table.id), findings);
+    if settings.ordered.is_none() {
+        check_shared_topics(&settings.common, captured.iter().map(|table| &table.id), findings);
+    }
     if !check_tables(tables, settings, config, findings) {
         return Ok(());
     }
@@ -72,7 +74,8 @@ pub(super) async fn check(
     }
     let expressions = expressions(settings, config);
     expressions.check_columns(&columns, findings);
-    if !masked.is_empty() {
+    // An ordered copy masks every type, and keys too.
+    if !masked.is_empty() && settings.ordered.is_none() {
         let mut listed = list_tables(connection).await?;
         listed.retain(|table| masked.contains(&table.id));
         let described = settings

@@ -260,17 +260,41 @@ impl<'a> Publication<'a> {
         }
         match &self.existing {
             Some(existing) => self.check_operations(existing, findings),
-            None if server.has_usable_slot() => {
-                let slot = &self.settings.slot.name;
-                let message = format!(
-                    "the slot `{slot}` exists, but the publication {} does not, so the slot may belong to another \
+            None => self.check_foreign_slot(server, findings),
+        }
+    }
+
+    /// Whether the role may alter the publication. `None` if that does not exist.
+    pub(super) fn is_owned(&self) -> Option<bool> {
+        self.existing.as_ref().map(|existing| existing.is_owned)
+    }
+
+    /// The part of [`Self::check`] for an ordered copy: whether the publication or the slot may have other users.
+    pub(super) fn check_sharing(&self, server: &Server, findings: &mut Findings) {
+        match &self.existing {
+            Some(existing) if self.creation() == Creation::Filtered => {
+                self.check_update(
+                    existing,
+                    &self.tables.matching(&|table| table.is_captured),
+                    server,
+                    findings,
+                );
+            }
+            Some(_) => {}
+            None => self.check_foreign_slot(server, findings),
+        }
+    }
+
+    fn check_foreign_slot(&self, server: &Server, findings: &mut Findings) {
+        if server.has_usable_slot() {
+            let slot = &self.settings.slot.name;
+            let message = format!(
+                "the slot `{slot}` exists, but the publication {} does not, so the slot may belong to another \
                      connector, and a new connector fails; set another `slot.name`, or run \
                      `SELECT pg_drop_replication_slot('{slot}');` if nothing else needs the slot",
-                    self.quoted
-                );
-                findings.warning("slot.name", message);
-            }
-            None => {}
+                self.quoted
+            );
+            findings.warning("slot.name", message);
         }
     }
 
@@ -350,9 +374,14 @@ impl<'a> Publication<'a> {
     ) {
         let name = &self.quoted;
         if existing.is_for_all_tables {
+            let mode = if self.settings.ordered.is_some() {
+                "disabled"
+            } else {
+                "all_tables"
+            };
             let message = format!(
                 "the publication {name} is for all tables, so `filtered` cannot change it; set another `{NAME}`, or use \
-                 `all_tables`"
+                 `{mode}`"
             );
             return findings.error(MODE, message);
         }
@@ -379,7 +408,9 @@ impl<'a> Publication<'a> {
             );
             findings.warning(NAME, message);
         }
-        self.check_ownership(&added, &statements, server, findings);
+        if self.settings.ordered.is_none() {
+            self.check_ownership(&added, &statements, server, findings);
+        }
     }
 
     /// `statements` are those that the task would run to publish `added`.

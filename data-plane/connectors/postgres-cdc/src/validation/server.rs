@@ -48,15 +48,22 @@ impl Hosting {
         format!("{change} and restart the server")
     }
 
-    fn replication_grant(self, role: &str) -> String {
-        match self {
-            Self::Amazon => format!("`GRANT rds_replication TO {role};` as a member of `rds_superuser`"),
-            Self::CloudSql => format!("`ALTER ROLE {role} REPLICATION;` as a member of `cloudsqlsuperuser`"),
-            Self::Azure => format!("`ALTER ROLE {role} REPLICATION;` as a member of `azure_pg_admin`"),
-            Self::SelfManaged | Self::OtherService => {
-                format!("`ALTER ROLE {role} REPLICATION;` as a superuser")
-            }
+    fn replication_sql(self, role: &str) -> String {
+        if self == Self::Amazon {
+            format!("GRANT rds_replication TO {role};")
+        } else {
+            format!("ALTER ROLE {role} REPLICATION;")
         }
+    }
+
+    fn replication_grant(self, role: &str) -> String {
+        let grantor = match self {
+            Self::Amazon => "a member of `rds_superuser`",
+            Self::CloudSql => "a member of `cloudsqlsuperuser`",
+            Self::Azure => "a member of `azure_pg_admin`",
+            Self::SelfManaged | Self::OtherService => "a superuser",
+        };
+        format!("`{}` as {grantor}", self.replication_sql(role))
     }
 }
 
@@ -190,7 +197,12 @@ impl Server {
         })
     }
 
-    pub(super) async fn check_replication(&self, settings: &Settings, findings: &mut Findings) {
+    /// Returns the statement that lets the role replicate, if it may not.
+    pub(super) async fn check_replication(
+        &self,
+        settings: &Settings,
+        findings: &mut Findings,
+    ) -> Option<String> {
         if self.wal_level != "logical" {
             let (level, fix) = (&self.wal_level, self.hosting.how_to_set("wal_level", "logical"));
             findings.error(
@@ -203,11 +215,16 @@ impl Server {
             findings.error(HOSTNAME, message.to_owned());
         }
         // Hosted services have their own rules for who may replicate, so only a login gives a reliable answer.
-        match Connection::open_replication(&settings.connection).await {
+        let login = Connection::open_replication(&settings.connection).await;
+        let is_denied = login
+            .as_ref()
+            .is_err_and(|error| error.code() == Some(INSUFFICIENT_PRIVILEGE));
+        match login {
             Ok(connection) => connection.close().await,
             Err(error) => self.explain_refused_login(&error, findings),
         }
         self.check_slot(settings, findings);
+        is_denied.then(|| self.hosting.replication_sql(&self.login_role))
     }
 
     fn explain_refused_login(&self, error: &Error, findings: &mut Findings) {
@@ -270,7 +287,8 @@ impl Server {
                 };
                 findings.error(KEY, format!("the slot `{name}` {conflict}; {alternatives}"));
             }
-            Some(slot) if slot.is_invalidated => {
+            // An ordered source replaces such a slot.
+            Some(slot) if slot.is_invalidated && settings.ordered.is_none() => {
                 let message = format!(
                     "the server has invalidated the slot `{name}`, so its changes are lost; start over with \
                      `snapshot.mode=when_needed`, and consider raising `max_slot_wal_keep_size`"
@@ -291,8 +309,14 @@ impl Server {
         }
     }
 
-    pub(super) fn supports_failover(&self) -> bool {
-        self.version >= 170_000 && !self.is_standby
+    pub(super) fn recommend_slot(&self, settings: &Settings, findings: &mut Findings) {
+        if self.slot.is_some() {
+            // This is no problem for an existing connector, but `kcctl replicate` must not adopt another pipeline's slot.
+            findings.recommend("slot.name", vec![settings.slot.name.clone()]);
+        }
+        if self.version >= 170_000 && !self.is_standby {
+            findings.recommend("slot.failover", vec!["true".to_owned()]);
+        }
     }
 
     pub(super) fn check_failover(&self, settings: &Settings, findings: &mut Findings) {

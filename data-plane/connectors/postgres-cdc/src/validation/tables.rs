@@ -13,6 +13,7 @@ use crate::database::{is_true, joined, parsed};
 use crate::publication::LACKS_IDENTITY;
 use crate::settings::Settings;
 
+const KEY: &str = "table.include.list";
 const COLUMNS: &str = "c.oid, n.nspname, c.relname, format('%I.%I', n.nspname, c.relname), quote_ident(n.nspname), \
     (SELECT inhparent FROM pg_catalog.pg_inherits WHERE inhrelid = c.oid AND c.relispartition), \
     c.relkind = 'p', c.relpersistence = 'p', pg_has_role(c.relowner, 'USAGE'), has_schema_privilege(n.oid, 'USAGE'), \
@@ -134,13 +135,12 @@ impl Tables {
             .any(|table| settings.common.filters.names_table(&table.id))
     }
 
-    fn get(&self, oid: u32) -> Option<&Table> {
+    pub(super) fn get(&self, oid: u32) -> Option<&Table> {
         self.all.get(*self.index_by_oid.get(&oid)?)
     }
 
     /// Warns about rows that a snapshot reads, but whose changes are never streamed.
     pub(super) fn check_streaming(&self, settings: &Settings, findings: &mut Findings) {
-        const KEY: &str = "table.include.list";
         let unlogged = self
             .matching(&|table| !table.is_logged && !table.is_partitioned && self.is_wanted(table, settings));
         if !unlogged.is_empty() {
@@ -158,6 +158,10 @@ impl Tables {
             };
             findings.warning_with_severity(severity, KEY, message);
         }
+        self.check_inheritance(settings, findings);
+    }
+
+    pub(super) fn check_inheritance(&self, settings: &Settings, findings: &mut Findings) {
         let is_captured = |oid: &u32| self.get(*oid).is_some_and(|table| table.is_captured);
         // Without `auto.backfill`, the parent's snapshot has the rows of an excluded table too.
         let is_omitted =

@@ -14,7 +14,7 @@ const TABLE_LIST: &str = "table.include.list";
 const SNAPSHOT_LIST: &str = "snapshot.include.collection.list";
 const KEY_COLUMNS: &str = "message.key.columns";
 const BACKFILL_ADVICE: &str =
-    "after a grant or a rename, run `kcctl backfill` to read the table's existing rows";
+    "; after a grant or a rename, run `kcctl backfill` to read the table's existing rows";
 
 /// The regular expressions of a configuration.
 #[derive(Debug)]
@@ -85,7 +85,7 @@ impl Expressions<'_> {
             Some(list) => format!("{message}: `{key}` is {}", quoted(&expressions(key, list))),
             None => message.to_owned(),
         };
-        let fix = format!("{fix}; {BACKFILL_ADVICE}");
+        let fix = fix + self.backfill_advice();
         let finding = Finding::new(FindingKind::MissingInput, Severity::Failing, message, fix);
         findings.running_only(finding.with_key(key));
     }
@@ -102,13 +102,23 @@ impl Expressions<'_> {
                     quoted(&expressions)
                 );
                 let fix = format!(
-                    "create the table, or correct the expression, which must match a whole `{}.table` name {}; \
-                     {BACKFILL_ADVICE}",
-                    self.namespace, self.scope
+                    "create the table, or correct the expression, which must match a whole `{}.table` name {}{}",
+                    self.namespace,
+                    self.scope,
+                    self.backfill_advice()
                 );
                 let finding = Finding::new(FindingKind::MissingInput, severity, message, fix);
                 findings.running_only(finding.with_key(TABLE_LIST));
             }
+        }
+    }
+
+    /// An ordered copy loads a table as soon as it appears.
+    fn backfill_advice(&self) -> &'static str {
+        if self.config.is_ordered_copy() {
+            ""
+        } else {
+            BACKFILL_ADVICE
         }
     }
 

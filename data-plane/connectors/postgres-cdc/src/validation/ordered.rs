@@ -1,0 +1,226 @@
+//! The checks of an ordered copy's tables. They report what the task would withhold, and what no copy has.
+//!
+//! The recommended value of `copy.ordered` is a JSON object for `kcctl replicate`: `script` has the SQL that the source
+//! needs, and `target` the settings with which the sink checks its database. A message could not carry the script, because
+//! names that contain a password are masked there.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value, json};
+use towpath_cdc::TextMask;
+use towpath_cdc::auto_backfill::size_finding;
+use towpath_cdc::validation::listed;
+use towpath_connect::Result;
+use towpath_connect::copy::ORDERED;
+use towpath_copy::messages::user_type::Kind;
+use towpath_copy::messages::{Column, Type, TypeKind, UserType};
+use towpath_postgres_wire::Connection;
+
+use super::Findings;
+use super::publication::Publication;
+use super::script::Script;
+use super::server::Server;
+use crate::database::joined;
+use crate::ordered::{Definitions, FlawKind, prepare_session};
+use crate::settings::{Creation, Settings};
+
+const TABLES: &str = "table.include.list";
+const FIX: &str = "run the SQL script that `kcctl replicate --ordered` prints";
+
+/// What a copy lacks, and where to count it. `t` has the copied tables.
+const OMITTED: [(&str, &str); 8] = [
+    (
+        "sequences",
+        "pg_class WHERE relkind = 'S' AND relnamespace IN (SELECT relnamespace FROM t)",
+    ),
+    (
+        "column defaults",
+        "pg_attribute JOIN t ON t.oid = attrelid WHERE atthasdef AND attgenerated = '' AND NOT attisdropped",
+    ),
+    (
+        "constraints",
+        "pg_constraint JOIN t ON t.oid = conrelid WHERE contype IN ('c', 'f', 'u', 'x')",
+    ),
+    (
+        "triggers",
+        "pg_trigger JOIN t ON t.oid = tgrelid WHERE NOT tgisinternal",
+    ),
+    (
+        "views",
+        "pg_class WHERE relkind IN ('v', 'm') AND relnamespace IN (SELECT relnamespace FROM t)",
+    ),
+    (
+        "foreign tables",
+        "pg_class WHERE relkind = 'f' AND relnamespace IN (SELECT relnamespace FROM t)",
+    ),
+    ("large objects", "pg_largeobject_metadata"),
+    (
+        "row-level security policies",
+        "pg_policy JOIN t ON t.oid = polrelid",
+    ),
+];
+
+/// A flaw is only a warning, because the task copies the other tables, and its configuration must stay editable.
+pub(super) async fn check(
+    connection: &mut Connection,
+    server: &Server,
+    publication: &Publication<'_>,
+    mut script: Script,
+    findings: &mut Findings,
+) -> Result<()> {
+    prepare_session(connection).await?;
+    let definitions = Definitions::read(connection, publication.settings).await?;
+    if let Some(finding) = size_finding(definitions.stored_bytes()) {
+        findings.error(TABLES, format!("{}; {}", finding.message, finding.fix));
+    }
+    let mut tables = Vec::from_iter(&definitions.tables);
+    tables.sort_by_key(|&(_, definition)| &definition.surveyed.name);
+
+    let is_owned = |oid: &u32| publication.tables.get(*oid).is_none_or(|table| table.is_owned);
+    let is_managed = publication.settings.publication.creation == Creation::Filtered
+        && publication
+            .is_owned()
+            .unwrap_or_else(|| definitions.tables.keys().all(is_owned));
+    if publication.is_owned().is_none() && !is_managed {
+        script.create_publication(&publication.quoted);
+    } else if publication.is_owned().is_none() && !server.can_create {
+        let Server { role, database, .. } = server;
+        let grant = format!("GRANT CREATE ON DATABASE {database} TO {role};");
+        findings.validation_only(
+            ORDERED,
+            format!("the role {role} may not create a publication; run `{grant}`"),
+        );
+        script.grant(&grant);
+    }
+    let mut problems: BTreeMap<(String, &str), BTreeSet<String>> = BTreeMap::new();
+    for &(oid, definition) in &tables {
+        let mut flaws = Vec::from_iter(&definition.flaws);
+        flaws.retain(|flaw| !(flaw.kind == FlawKind::Unpublished && is_managed && is_owned(oid)));
+        script.add_table(&flaws);
+        for flaw in flaws {
+            let problem = match need(flaw.kind) {
+                _ if flaw.statements.is_empty() => (flaw.reason.clone(), flaw.advice.as_str()),
+                Some(need) => (format!("a copied table needs {need}"), FIX),
+                None => (flaw.reason.clone(), FIX),
+            };
+            problems
+                .entry(problem)
+                .or_default()
+                .insert(definition.surveyed.name.clone());
+        }
+    }
+    for ((reason, fix), names) in problems {
+        let names = listed(&Vec::from_iter(names));
+        findings.validation_only(ORDERED, format!("{names} cannot be copied: {reason}; {fix}"));
+    }
+    check_truncations(&definitions, publication.settings, findings);
+    report_omitted(connection, &definitions, findings).await?;
+    let target = target_settings(connection, &definitions).await?;
+    findings.recommend(
+        ORDERED,
+        vec![json!({"script": script.text(), "target": target}).to_string()],
+    );
+    findings.recommend(
+        TABLES,
+        tables
+            .iter()
+            .map(|(_, definition)| definition.surveyed.name.clone())
+            .collect(),
+    );
+    Ok(())
+}
+
+/// What many tables usually need at once, in words that name none of them.
+fn need(kind: FlawKind) -> Option<&'static str> {
+    match kind {
+        FlawKind::Identity => Some("a full replica identity"),
+        FlawKind::Unlogged => Some("to be logged"),
+        FlawKind::Privilege => Some("to be readable for the connector's role"),
+        FlawKind::Unpublished => Some("to be published by its owner"),
+        FlawKind::RowSecurity | FlawKind::Publication | FlawKind::Unsupported => None,
+    }
+}
+
+/// Names the columns whose values a truncation matches, but leaves whole.
+fn check_truncations(definitions: &Definitions, settings: &Settings, findings: &mut Findings) {
+    let is_cut =
+        |copied: &Type| !copied.is_array && matches!(copied.kind(), TypeKind::Text | TypeKind::Binary);
+    let mut exposed: BTreeMap<usize, Vec<String>> = BTreeMap::new();
+    for definition in definitions.tables.values() {
+        let id = &definition.surveyed.listed.id;
+        for column in &definition.table.columns {
+            if let Some(TextMask::Truncate(length)) = settings.common.text_mask(id, &column.name)
+                && !column.r#type.as_ref().is_some_and(is_cut)
+            {
+                exposed
+                    .entry(length)
+                    .or_default()
+                    .push(format!("{id}.{}", column.name));
+            }
+        }
+    }
+    for (length, names) in exposed {
+        let message = format!(
+            "the values of {} are not truncated, because this setting does not apply to their type; mask or exclude \
+             the columns instead",
+            listed(&names)
+        );
+        findings.validation_only(&format!("column.truncate.to.{length}.chars"), message);
+    }
+}
+
+async fn report_omitted(
+    connection: &mut Connection,
+    definitions: &Definitions,
+    findings: &mut Findings,
+) -> Result<()> {
+    let sql = format!(
+        "WITH t AS (SELECT oid, relnamespace FROM pg_class WHERE oid = ANY ('{{{}}}')) SELECT {}",
+        joined(definitions.tables.keys().map(u32::to_string)),
+        joined(
+            OMITTED
+                .iter()
+                .map(|(_, rows)| format!("(SELECT count(*) FROM {rows})"))
+        )
+    );
+    let rows = connection.query(&sql).await?;
+    let omitted = joined(OMITTED.iter().enumerate().filter_map(|(index, (what, _))| {
+        let count = rows.first()?.text(index).filter(|count| *count != "0")?;
+        Some(format!("{what} ({count})"))
+    }));
+    if !omitted.is_empty() {
+        findings.validation_only(
+            TABLES,
+            format!("a copy is for reading, and lacks the source's {omitted}"),
+        );
+    }
+    Ok(())
+}
+
+async fn target_settings(connection: &mut Connection, definitions: &Definitions) -> Result<Value> {
+    let tables = definitions.tables.values().map(|definition| &definition.table);
+    let names = tables.clone().filter_map(|table| table.name.as_ref());
+    let names: Vec<_> = names.map(|name| [&name.schema, &name.name]).collect();
+    let columns = tables.flat_map(|table| table.columns.iter().chain(table.types.iter().flat_map(fields)));
+    let mut extensions: BTreeSet<_> = columns
+        .filter_map(|column| Some(column.r#type.as_ref()?.extension.as_str()))
+        .collect();
+    extensions.remove("");
+    let rows = connection
+        .query("SELECT datcollate FROM pg_database WHERE datname = current_database()")
+        .await?;
+    Ok(json!({
+        // With the escape, no name can be taken for a config provider reference.
+        "copy.check.tables": json!(names).to_string().replace('$', r"\u0024"),
+        "copy.check.extensions": Vec::from_iter(extensions).join(","),
+        "copy.check.collation": rows.first().and_then(|row| row.text(0)).unwrap_or_default(),
+    }))
+}
+
+fn fields(user_type: &UserType) -> &[Column] {
+    match &user_type.kind {
+        Some(Kind::Domain(base) | Kind::Range(base)) => std::slice::from_ref(base),
+        Some(Kind::Composite(composite)) => &composite.fields,
+        Some(Kind::Enumeration(_)) | None => &[],
+    }
+}
