@@ -4,6 +4,7 @@ mod backup;
 mod cluster;
 mod connectors;
 mod convert;
+mod copies;
 mod diagnostics;
 mod error;
 mod events;

@@ -6,6 +6,7 @@ mod backfill;
 mod backup;
 mod batch;
 mod config;
+mod copy;
 mod dead_letters;
 mod delete;
 mod describe;
@@ -28,6 +29,7 @@ mod placement;
 mod plugin;
 mod progress;
 mod replicate;
+mod resync;
 mod runs;
 mod secrets;
 mod selection;
@@ -63,6 +65,7 @@ use self::patch::PatchArgs;
 use self::placement::{MoveCommand, RebalanceArgs};
 use self::plugin::DescribePluginArgs;
 use self::replicate::ReplicateArgs;
+use self::resync::ResyncArgs;
 use self::runs::{RunArgs, RunsArgs};
 use self::tap::TapArgs;
 use self::test::TestArgs;
@@ -128,6 +131,11 @@ pub(crate) enum Command {
     /// It checks both ends, and creates the connectors NAME-source and NAME-sink. A password in a URL can be a config
     /// provider reference, such as '${env:PASSWORD}'.
     Replicate(Box<ReplicateArgs>),
+    /// Loads tables of an ordered copy again (Towpath only)
+    ///
+    /// Readers keep the old rows meanwhile, and the target's views, grants and added indexes stay. Without TABLE, it also
+    /// accepts a source database that was restored or replaced, and makes the copy equal to it.
+    Resync(ResyncArgs),
     /// Compares the tables of a native CDC source with their topics and a sink's target, and repairs them (Towpath only)
     ///
     /// Writes can continue meanwhile. Nothing is paused, and nothing is written without --repair. Exits with 0 if the
@@ -362,6 +370,7 @@ async fn with_cluster(
         Command::Top(args) => top::run(session, &args).await,
         Command::Apply(args) => apply::run(session, &args).await,
         Command::Replicate(args) => Box::pin(replicate::run(session, &args)).await,
+        Command::Resync(args) => Box::pin(resync::run(session, &args)).await,
         Command::Verify(args) => Box::pin(verify::run(session, &args)).await,
         Command::Acknowledge(args) => acknowledge::run(session, &args).await,
         Command::Diff(args) => diff::run(session, &args).await,

@@ -1,14 +1,16 @@
 //! The ways a command can fail, with their messages, hints and exit codes.
 
 mod apply;
+mod copy;
 mod migrate;
 mod replicate;
 mod revisions;
 mod verify;
 
 pub(crate) use apply::ApplyError;
+pub(crate) use copy::CopyError;
 pub(crate) use migrate::{MigrateError, Side};
-pub(crate) use replicate::{ReplicateError, UrlError};
+pub(crate) use replicate::{CheckCause, ReplicateError, UrlError};
 pub(crate) use revisions::HistoryError;
 pub(crate) use verify::VerifyError;
 
@@ -46,6 +48,8 @@ pub(crate) enum CommandError {
     History(#[from] HistoryError),
     #[error(transparent)]
     Replicate(#[from] ReplicateError),
+    #[error(transparent)]
+    Copy(#[from] CopyError),
     #[error(transparent)]
     Verify(#[from] VerifyError),
     /// An error of `diff --exit-code` or `verify`. It exits with 2, because 1 means that there is a difference.
@@ -230,6 +234,9 @@ impl CommandError {
             Self::Apply(ApplyError::Summary { done, .. }) if !done.is_empty() => vec![done.clone()],
             Self::NotDrained { left, .. } => shortened(left),
             Self::Replicate(error) => error.details(),
+            Self::Copy(CopyError::Blocked { problems, .. }) => {
+                problems.iter().map(|text| format!("  {text}")).collect()
+            }
             Self::NotDone {
                 source,
                 progress,
@@ -252,6 +259,7 @@ impl CommandError {
             Self::Contexts(error) => error.hint().map(str::to_owned),
             Self::Apply(error) => error.hint(),
             Self::Replicate(error) => error.hint(),
+            Self::Copy(error) => Some(error.hint()),
             Self::Verify(error) => Some(error.hint()),
             Self::NotCompared(failure) => failure.hint(),
             Self::History(HistoryError::NotRestored { revision, .. }) => Some(format!("to try again, pass `--to {revision}`: if this attempt did take effect, a plain `rollback` would undo it")),

@@ -45,9 +45,9 @@ impl Style {
     /// Colours every state and log level that occurs in `text`.
     pub(crate) fn states(self, text: &str) -> String {
         let paint = |word: &str| match word {
-            "RUNNING" | "INFO" => self.paint(GREEN, word),
-            "PAUSED" | "STOPPED" | "UNASSIGNED" | "WAITING" | "DEBUG" => self.paint(YELLOW, word),
-            "SKIPPING" | "FAILED" | "ERROR" | "WARN" | "FATAL" => self.paint(RED, word),
+            "RUNNING" | "LIVE" | "INFO" => self.paint(GREEN, word),
+            "PAUSED" | "STOPPED" | "UNASSIGNED" | "WAITING" | "LOADING" | "DEBUG" => self.paint(YELLOW, word),
+            "SKIPPING" | "FAILED" | "PARKED" | "ERROR" | "WARN" | "FATAL" => self.paint(RED, word),
             "TRACE" => self.paint(CYAN, word),
             other => other.to_owned(),
         };

@@ -61,13 +61,7 @@ pub(super) async fn run(session: &Session<'_>, args: &BackfillArgs) -> Result<()
         return Err(refusal(args, reasons::TOO_LARGE));
     }
     let requested = cluster.backfill(name, &request).await;
-    if requested.as_ref().is_err_and(is_outcome_unknown) {
-        session.printer.warning(&format!(
-            "the request may have been stored, and may have left the connector stopped; check with \
-             `kcctl describe connector {}`",
-            shell_word(name)
-        ));
-    }
+    let requested = requested.inspect_err(|error| warn_of_unknown_outcome(session, name, error));
     let is_running = match requested? {
         Some(target) => target == TargetState::Running,
         None => signal_while_stopped(session, args, &config, &request).await?,
@@ -82,13 +76,16 @@ pub(super) async fn run(session: &Session<'_>, args: &BackfillArgs) -> Result<()
     Ok(())
 }
 
-/// Whether the server may have stopped the connector without reporting the result. A follower responds with 503 if it
+/// Warns if the server may have stopped the connector without reporting the result. A follower responds with 503 if it
 /// loses the leader.
-fn is_outcome_unknown(error: &ApiError) -> bool {
-    matches!(
-        error,
-        ApiError::Lost { .. } | ApiError::TimedOut { .. } | ApiError::Refused { status: 503, .. }
-    )
+pub(super) fn warn_of_unknown_outcome(session: &Session<'_>, name: &str, error: &ApiError) {
+    if let ApiError::Lost { .. } | ApiError::TimedOut { .. } | ApiError::Refused { status: 503, .. } = error {
+        session.printer.warning(&format!(
+            "the request may have been stored, and may have left the connector stopped; check with \
+             `kcctl describe connector {}`",
+            shell_word(name)
+        ));
+    }
 }
 
 /// Takes the server's steps one request at a time. Returns whether the connector was resumed.

@@ -6,11 +6,12 @@ use serde_json::{Map, Value, json};
 use towpath_rest::diagnostics::UnitDiagnostics;
 use towpath_rest::health::{ConnectorHealth, HealthReason};
 use towpath_types::secrets::HIDDEN;
+use towpath_wire::v1::CopyStatus;
 
 use super::get::connector_table;
 use super::secrets::Secrets;
 use super::selection::{self, Selection};
-use super::{diagnosis, health};
+use super::{copy, diagnosis, health};
 use crate::api::{
     ApiError, ConfigWarning, ConnectorInfo, ConnectorStatus, TaskConfig, TaskStatus, UnitStatus, Verdicts,
     if_found,
@@ -60,6 +61,8 @@ struct Description {
     warnings: Vec<ConfigWarning>,
     /// `None` if the server has no verdicts.
     health: Option<ConnectorHealth>,
+    /// The ordered copies of which the connector is the source or the sink.
+    copies: Vec<CopyStatus>,
 }
 
 pub(super) async fn connectors(
@@ -149,6 +152,13 @@ async fn ask(session: &Session<'_>, name: &str, shown: Shown) -> Result<Descript
         None
     });
     let units = diagnostics.into_iter().flat_map(|diagnostics| diagnostics.units);
+    let copies = Box::pin(copy::statuses(session, &info))
+        .await
+        .unwrap_or_else(|error| {
+            let warning = format!("could not get the tables of connector \"{name}\": {error}");
+            session.printer.warning(&sanitize_line(&warning));
+            Vec::new()
+        });
     let mut description = Description {
         info,
         status,
@@ -157,6 +167,7 @@ async fn ask(session: &Session<'_>, name: &str, shown: Shown) -> Result<Descript
         diagnostics: units.filter(UnitDiagnostics::has_findings).collect(),
         warnings: session.warnings_of(name).await,
         health: session.verdict_of(name).await,
+        copies,
     };
     if !shown.secrets {
         description.hide_secrets(session).await;
@@ -229,6 +240,9 @@ impl Description {
         if let Some(health) = &self.health {
             document.insert("health".to_owned(), json!(health));
         }
+        if !self.copies.is_empty() {
+            document.insert("copies".to_owned(), json!(self.copies));
+        }
         document
     }
 
@@ -282,6 +296,7 @@ impl Description {
             lines.push(format!("{}:", style.heading("Topics")));
             lines.extend(topics.iter().map(|topic| format!("  {topic}")));
         }
+        lines.extend(self.copies.iter().flat_map(|status| copy::lines(status, style)));
         lines
     }
 

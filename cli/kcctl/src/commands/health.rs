@@ -126,7 +126,7 @@ fn names_key(text: &str, key: &str) -> bool {
     text.contains(&format!("`{key}`")) || text.contains(&format!("`{key}="))
 }
 
-fn with_fix(message: &str, fix: &str) -> String {
+pub(super) fn with_fix(message: &str, fix: &str) -> String {
     if fix.is_empty() {
         return message.to_owned();
     }

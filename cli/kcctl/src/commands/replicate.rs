@@ -19,11 +19,13 @@ use towpath_wire::v1;
 
 use self::create::Existing;
 use self::pipeline::Pipeline;
+use super::copy::Goal;
 use super::verify;
 use crate::args::OutputArgs;
-use crate::failure::CommandError;
-use crate::output::{Format, Outcomes};
+use crate::failure::{CommandError, ReplicateError};
+use crate::output::{self, Format, Outcomes};
 use crate::session::Session;
+use crate::untrusted_text::sanitize_trace;
 
 /// The values are parsed by [`Pipeline::from_args`], because clap would repeat an invalid one in its message.
 #[derive(Debug, Args)]
@@ -44,7 +46,14 @@ pub(crate) struct ReplicateArgs {
     /// The tables to omit, as comma-separated globs
     #[arg(long, value_name = "GLOBS")]
     exclude_tables: Vec<String>,
-    /// The number of sink tasks. Each table is written by one task
+    /// Copy whole transactions, table definitions and tables without a key, through one ordered topic. Both ends must be
+    /// PostgreSQL. If the source needs preparation, standard output has the SQL script, and nothing is created
+    #[arg(long)]
+    ordered: bool,
+    /// With --ordered, rename the copies of dropped tables instead of dropping them
+    #[arg(long, requires = "ordered")]
+    keep_dropped: bool,
+    /// The number of sink tasks. Each table is written by one task. Must be 1 with --ordered
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     tasks: u32,
     /// Adds or replaces a setting of the source connector
@@ -64,12 +73,27 @@ pub(crate) struct ReplicateArgs {
 }
 
 pub(super) async fn run(session: &Session<'_>, args: &ReplicateArgs) -> Result<(), CommandError> {
+    let result = Box::pin(replicate(session, args)).await;
+    if let Err(CommandError::Replicate(ReplicateError::Checks { script, .. })) = &result
+        && !script.is_empty()
+    {
+        // On standard error, a name that equals a password would be masked.
+        match args.output.format() {
+            Format::Table => session.printer.line(&sanitize_trace(script)),
+            format => output::print(session.printer, format, &json!({"script": script})),
+        }
+    }
+    result
+}
+
+async fn replicate(session: &Session<'_>, args: &ReplicateArgs) -> Result<(), CommandError> {
     let mut pipeline = Pipeline::from_args(args)?;
     session.printer.hide(pipeline.secrets());
     for warning in &pipeline.warnings {
         session.printer.warning(warning);
     }
     let stored = session.cluster.stored(true).await?;
+    create::require_same_format(&pipeline, &stored)?;
     pipeline.keep_identity(&stored);
     let existing = Existing::find(&pipeline, &stored);
     if args.dry_run {
@@ -97,7 +121,15 @@ pub(super) async fn run(session: &Session<'_>, args: &ReplicateArgs) -> Result<(
         outcomes.add(&sentence, json!({"name": name, "action": action}));
     }
     let mut result = Ok(());
-    if args.wait {
+    if args.wait && args.ordered {
+        let goal = Goal {
+            source: &pipeline.source.name,
+            sink: &pipeline.sink.name,
+            resync_id: 0,
+            tables: &[],
+        };
+        result = Box::pin(goal.wait(session, &mut outcomes)).await;
+    } else if args.wait {
         let waiting = wait::Waiting::new(session, &pipeline, tables, args.output.format());
         result = Box::pin(waiting.until_copied(&mut outcomes)).await;
     }

@@ -24,18 +24,36 @@ pub(crate) enum ReplicateError {
     #[error("`{0}` cannot be set, because it follows from NAME and the URLs")]
     Reserved(String),
     #[error(
-        "`{0}` must be 1, because a truncation or a reload must stay in order with all of a table's rows; `--tasks` \
-         writes different tables in parallel"
+        "`{0}` must be 1, because a truncation or a reload must stay in order with all of a table's rows; without \
+         `--ordered`, `--tasks` writes different tables in parallel"
     )]
     Partitions(String),
     #[error(
         "nothing was created: the target database is also read as the source, so it would be copied onto itself"
     )]
     OntoItself,
+    #[error("`copy.ordered` cannot be set; `--ordered` sets it for both connectors")]
+    OrderedSetting,
+    #[error(
+        "`--ordered` copies only from PostgreSQL to PostgreSQL; omit it to copy through a topic per table"
+    )]
+    OrderedEngines,
+    #[error(
+        "`--tasks` must be 1 with `--ordered`, because one task applies the transactions in order; to write in \
+         parallel, divide the database into several pipelines with `--tables`"
+    )]
+    OrderedTasks,
+    #[error(
+        "nothing was changed: pipeline \"{name}\" was created {} `--ordered`, and its format cannot be changed",
+        if *.is_ordered { "with" } else { "without" }
+    )]
+    OtherFormat { name: String, is_ordered: bool },
     #[error("nothing was created: the checks found {} problem(s)", .problems.len())]
     Checks {
         problems: Vec<String>,
-        has_occupied_target: bool,
+        cause: Option<CheckCause>,
+        /// The SQL that the source needs. Empty if it needs none.
+        script: String,
     },
     #[error("nothing was changed: pipeline \"{name}\" exists, but {}", .differences.join(", and "))]
     Differs { name: String, differences: Vec<String> },
@@ -104,6 +122,35 @@ pub(crate) enum UrlError {
     NeedsHttps,
 }
 
+/// A cause of failed checks for which the command has advice of its own.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum CheckCause {
+    /// The sink would delete a target's data.
+    OccupiedTarget,
+    /// An ordered sink could not create a table, because the name is in use.
+    TakenName,
+    /// `--ordered` could copy a table that was refused.
+    NoRecordKey,
+}
+
+impl CheckCause {
+    fn hint(self) -> String {
+        const CONTINUE: &str = "To continue a deleted pipeline of this NAME instead, keep its targets, topics and any \
+            slot, add `--dry-run`, and pass the output to `kcctl apply`; if its URLs have changed, also set its \
+            `slot.name` and `publication.name` with `--source-config`";
+        match self {
+            Self::OccupiedTarget => format!(
+                "a pipeline deletes what its targets contain; empty or drop them first, or choose another database or \
+                 index prefix in `--to`. {CONTINUE}"
+            ),
+            Self::TakenName => format!("you can also choose another database in `--to`. {CONTINUE}"),
+            Self::NoRecordKey => {
+                "`--ordered` also copies tables without a key, and prints one SQL script for all that they need".to_owned()
+            }
+        }
+    }
+}
+
 impl ReplicateError {
     pub(super) fn is_usage(&self) -> bool {
         matches!(
@@ -116,6 +163,9 @@ impl ReplicateError {
                 | Self::Reserved(_)
                 | Self::Partitions(_)
                 | Self::OntoItself
+                | Self::OrderedSetting
+                | Self::OrderedEngines
+                | Self::OrderedTasks
         )
     }
 
@@ -135,15 +185,15 @@ impl ReplicateError {
             Self::OntoItself => {
                 "name another database in `--to`, or for MySQL, `--tables` that do not match it"
             }
-            Self::Checks {
-                has_occupied_target: true,
-                ..
-            } => {
-                "a pipeline deletes what its targets contain; empty or drop them first, or choose another database or \
-                 index prefix in `--to`. To continue a deleted pipeline of this NAME instead, keep its targets, topics \
-                 and any slot, add `--dry-run`, and pass the output to `kcctl apply`; if its URLs have changed, also set \
-                 its `slot.name` and `publication.name` with `--source-config`"
+            Self::Checks { script, .. } if !script.is_empty() => {
+                "standard output has the SQL script that the source needs. Review it, run it in the source database, \
+                 for example with `psql -f`, and repeat this command; or omit tables with `--exclude-tables`"
             }
+            Self::OtherFormat { is_ordered: true, .. } => "add `--ordered`",
+            Self::OtherFormat { .. } => {
+                "omit `--ordered`, or create another pipeline with its own NAME and target"
+            }
+            Self::Checks { cause, .. } => return cause.map(CheckCause::hint),
             Self::Differs { .. } => {
                 "choose another NAME; to change the pipeline, add `--dry-run`, and pass its output to `kcctl apply`"
             }

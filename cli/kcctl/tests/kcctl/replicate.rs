@@ -1,6 +1,7 @@
 //! `replicate`.
 
 mod adapt;
+mod ordered;
 mod wait;
 
 use serde_json::{Value, json};

@@ -75,7 +75,7 @@ impl Pipeline {
         if infos.recommended(FAILOVER) == ["true"] {
             self.choose(FAILOVER, "true");
         }
-        if !infos.defaults().contains_key(UNIQUE) {
+        if self.is_ordered() || !infos.defaults().contains_key(UNIQUE) {
             return;
         }
         self.choose(UNIQUE, "true");

@@ -1,19 +1,22 @@
 //! Checks both ends before anything is created. The workers connect to them, through the validation API, because only
 //! they have the drivers and can resolve references.
 
+mod ordered;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use towpath_types::ConnectorConfig;
 use towpath_types::debezium::topics::{self, CHECK, CHECK_OVERRIDES, CHECK_REFUSED, UNIQUE};
 
 use super::adapt::TLS_MODE;
+use super::endpoint::Engine;
 use super::pipeline::{Connector, Pipeline};
 use super::tables::Table;
 use super::types;
 use crate::api::{ApiError, ConfigInfos, StoredConnectors, WarningKind};
-use crate::failure::{CommandError, ReplicateError, listed};
+use crate::failure::{CheckCause, CommandError, ReplicateError, listed};
 use crate::session::Session;
-use crate::untrusted_text::sanitize_line;
+use crate::untrusted_text::{sanitize_line, sanitize_trace};
 
 /// PostgreSQL's validation recommends this key's own value if that slot exists.
 const SLOT: &str = "slot.name";
@@ -31,6 +34,9 @@ const RELOAD: &str = "change.events.reload";
 /// Parts of the source's findings about filters that match nothing. They name keys that the user has not written.
 const NO_TABLE: [&str; 2] = ["no table is captured", "the filters match no table"];
 
+/// Parts of the source's errors about a table's record key, which an ordered copy does not need.
+const NO_RECORD_KEY: [&str; 2] = ["in `message.key.columns`", "does not contain the record key"];
+
 /// How to report an existing slot, or a target whose data the pipeline could delete.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Severity {
@@ -46,10 +52,12 @@ struct Checker<'a> {
     /// Whether the source connector does not exist yet.
     is_new: bool,
     occupied: Severity,
-    has_occupied_target: bool,
+    cause: Option<CheckCause>,
+    /// The SQL that an ordered source needs.
+    script: String,
 }
 
-/// Prints the warnings, and returns the captured tables. Client settings that the workers forbid are removed.
+/// Prints the warnings, and returns the tables that get a topic. Client settings that the workers forbid are removed.
 ///
 /// # Errors
 /// Lists every problem of both ends.
@@ -64,7 +72,8 @@ pub(super) async fn run(
         .waiting_for("the checks of the source and the target");
     let sink = stored.get(&pipeline.sink.name);
     let keeps_target = sink.map(|sink| pipeline.shares_target_with(&sink.config));
-    if keeps_target == Some(false) {
+    // An ordered sink requests the tables that its target lacks.
+    if keeps_target == Some(false) && !pipeline.is_ordered() {
         session.printer.warning(&format!(
             "{0}: the target changes, and may lack the existing rows; after you apply this, copy them with \
              `kcctl backfill {1} TABLE...`, and when that is complete, run `kcctl verify {1} --sink {0}`",
@@ -74,7 +83,8 @@ pub(super) async fn run(
     let mut checker = Checker {
         session,
         errors: Vec::new(),
-        has_occupied_target: false,
+        cause: None,
+        script: String::new(),
         is_new: !stored.contains_key(&pipeline.source.name),
         occupied: match keeps_target {
             Some(true) => Severity::Ignored,
@@ -82,16 +92,30 @@ pub(super) async fn run(
             _ => Severity::Error,
         },
     };
-    let tables = checker.check_source(pipeline, stored).await?;
-    checker.check_sink(pipeline, &tables).await?;
-    checker.check_other_sinks(pipeline, &tables, stored).await;
+    let mut tables = Vec::new();
+    if pipeline.is_ordered() {
+        Box::pin(checker.check_ordered(pipeline)).await?;
+    } else {
+        tables = checker.check_source(pipeline, stored).await?;
+        checker.check_sink(pipeline, &tables).await?;
+        checker.check_other_sinks(pipeline, &tables, stored).await;
+    }
     checker.errors.extend(conflicts(pipeline, stored));
     if checker.errors.is_empty() {
+        // The pipeline exists, and standard output is for its files.
+        if !checker.script.is_empty() {
+            session.printer.status(&sanitize_trace(&checker.script));
+        }
         Ok(tables)
     } else {
+        let can_order =
+            !pipeline.is_ordered() && [pipeline.from, pipeline.to.engine] == [Engine::Postgres; 2];
+        let lacks_key = |error: &String| NO_RECORD_KEY.iter().any(|text| error.contains(text));
+        let needs_ordered = can_order && checker.is_new && checker.errors.iter().any(lacks_key);
         Err(ReplicateError::Checks {
+            script: checker.script,
             problems: checker.errors,
-            has_occupied_target: checker.has_occupied_target,
+            cause: checker.cause.or(needs_ordered.then_some(CheckCause::NoRecordKey)),
         }
         .into())
     }
@@ -134,18 +158,21 @@ impl Checker<'_> {
         }
         self.report(&pipeline.source.name, &infos);
         self.check_slot(&pipeline.source.name, &infos);
-        if tables.is_empty() && self.errors.is_empty() {
-            self.errors.push(format!(
-                "{}: no table matches; check the database in `--from`, the user's privileges, and `--tables`, which has \
-                 case-sensitive globs such as `orders_*`",
-                pipeline.source.name
-            ));
-        }
+        self.require_tables(&pipeline.source.name, &infos);
         let types = infos.recommended("datatype.propagate.source.type");
         if let Some(warning) = types::warning(pipeline.from, pipeline.to.engine, &tables, types) {
             self.session.printer.warning(&sanitize_line(&warning));
         }
         Ok(tables)
+    }
+
+    fn require_tables(&mut self, name: &str, infos: &ConfigInfos) {
+        if infos.recommended("table.include.list").is_empty() && self.errors.is_empty() {
+            self.errors.push(format!(
+                "{name}: no table matches; check the database in `--from`, the user's privileges, and `--tables`, which \
+                 has case-sensitive globs such as `orders_*`"
+            ));
+        }
     }
 
     /// Validates the source. A new one gets the class for its server, because `mysql://` is also used for MariaDB.
@@ -302,7 +329,7 @@ impl Checker<'_> {
     }
 
     fn report_occupied(&mut self, text: String) {
-        self.has_occupied_target = true;
+        self.cause = Some(CheckCause::OccupiedTarget);
         self.report_leftover(text);
     }
 

@@ -85,6 +85,22 @@ impl Existing {
     }
 }
 
+/// Also applies to a dry run, because applying its output would leave the target to a sink that has not created it.
+pub(super) fn require_same_format(
+    pipeline: &Pipeline,
+    stored: &StoredConnectors,
+) -> Result<(), ReplicateError> {
+    let names = [&pipeline.source.name, &pipeline.sink.name];
+    let mut existing = names.into_iter().filter_map(|name| stored.get(name));
+    if existing.all(|connector| connector.config.is_ordered_copy() == pipeline.is_ordered()) {
+        return Ok(());
+    }
+    Err(ReplicateError::OtherFormat {
+        name: pipeline.name.clone(),
+        is_ordered: !pipeline.is_ordered(),
+    })
+}
+
 fn differing_keys(wanted: &Connector, stored: &StoredConnector) -> Vec<String> {
     let keys: BTreeSet<_> = wanted.config.keys().chain(stored.config.keys()).collect();
     let is_optional = |key: &str| wanted.optional.iter().any(|client| client.key == key);
@@ -189,6 +205,7 @@ async fn clear_sink_offsets(session: &Session<'_>, pipeline: &Pipeline) -> Resul
         .config
         .get("offsets.table")
         .is_none_or(str::is_empty)
+        && !pipeline.is_ordered()
     {
         return Ok(());
     }

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use towpath_types::ConnectorConfig;
 use towpath_types::debezium::topics;
 use towpath_types::secrets::{is_password_key, is_secret};
+use towpath_types::{ConnectorConfig, copy};
 
 use super::endpoint::{Endpoint, Engine};
 use super::tables::{Selection, Table};
@@ -138,6 +138,12 @@ impl Pipeline {
         }
         let from = Endpoint::parse(&args.from).map_err(ReplicateError::From)?;
         let to = Endpoint::parse(&args.to).map_err(ReplicateError::To)?;
+        if args.ordered && (from.engine, to.engine) != (Engine::Postgres, Engine::Postgres) {
+            return Err(ReplicateError::OrderedEngines);
+        }
+        if args.ordered && args.tasks > 1 {
+            return Err(ReplicateError::OrderedTasks);
+        }
         let source_custom = parse_settings(&args.source_config, "--source-config")?;
         let sink_custom = parse_settings(&args.sink_config, "--sink-config")?;
         check_topic_naming(&source_custom, from.engine)?;
@@ -153,7 +159,7 @@ impl Pipeline {
         if from.engine.is_mysql() {
             selection.exclude_migration_tables();
         }
-        let mut source = source(name, &from, &to, &selection)?;
+        let mut source = source(args, &from, &to, &selection)?;
         let mut sink = sink(args, from.engine, &to)?;
         let overlaps = match (from.engine, to.engine) {
             (Engine::Postgres, Engine::Postgres) => from.path == to.path,
@@ -166,7 +172,7 @@ impl Pipeline {
         let backfills = source_custom
             .get("auto.backfill")
             .is_none_or(|value| value.eq_ignore_ascii_case("true"));
-        if !from.engine.is_mysql() && backfills && !args.exclude_tables.is_empty() {
+        if !from.engine.is_mysql() && (backfills || args.ordered) && !args.exclude_tables.is_empty() {
             source.add([("table.exclude.list", selection.exclude_list())]);
         }
         let mut warnings = source.customize(source_custom);
@@ -179,6 +185,10 @@ impl Pipeline {
             sink,
             warnings,
         })
+    }
+
+    pub(super) fn is_ordered(&self) -> bool {
+        self.source.config.is_ordered_copy()
     }
 
     /// The topic to which the source writes the table, before any transform.
@@ -246,11 +256,11 @@ impl Pipeline {
 }
 
 impl Connector {
-    fn new(name: String, class: &str, clients: &[ClientSetting]) -> Self {
+    fn new(name: String, class: &str) -> Self {
         Self {
             name,
             config: ConnectorConfig::from_iter([("connector.class", class)]),
-            optional: clients.to_vec(),
+            optional: Vec::new(),
             custom: BTreeSet::new(),
         }
     }
@@ -259,14 +269,10 @@ impl Connector {
         self.config.extend(ConnectorConfig::from_iter(settings));
     }
 
-    fn add_fixed(&mut self, groups: &[Settings]) {
+    fn add_fixed(&mut self, groups: &[Settings], clients: &[ClientSetting]) {
         self.add(groups.iter().copied().flatten().copied());
-        self.add(
-            self.optional
-                .clone()
-                .iter()
-                .map(|client| (client.key, client.value)),
-        );
+        self.add(clients.iter().map(|client| (client.key, client.value)));
+        self.optional = clients.to_vec();
     }
 
     /// Applies the user's settings, and returns a warning for each that replaces a needed one.
@@ -304,6 +310,9 @@ fn parse_settings(pairs: &[String], option: &'static str) -> Result<ConnectorCon
         let (key, value) = parts
             .filter(|(key, _)| !key.is_empty())
             .ok_or(ReplicateError::Setting(option))?;
+        if key == copy::ORDERED {
+            return Err(ReplicateError::OrderedSetting);
+        }
         // The checks and `--wait` rely on these.
         if [
             "name",
@@ -312,6 +321,7 @@ fn parse_settings(pairs: &[String], option: &'static str) -> Result<ConnectorCon
             "topic.delimiter",
             "topics",
             "topics.regex",
+            copy::SOURCE,
         ]
         .contains(&key)
         {
@@ -339,13 +349,13 @@ fn check_topic_naming(settings: &ConnectorConfig, engine: Engine) -> Result<(), 
 }
 
 fn source(
-    name: &str,
+    args: &ReplicateArgs,
     from: &Endpoint,
     to: &Endpoint,
     tables: &Selection,
 ) -> Result<Connector, ReplicateError> {
-    let class = from.engine.source_class();
-    let mut source = Connector::new(format!("{name}-source"), class, SOURCE_CLIENTS);
+    let (name, class) = (args.name.as_str(), from.engine.source_class());
+    let mut source = Connector::new(format!("{name}-source"), class);
     source.add(from.source_settings().map_err(ReplicateError::From)?);
     source.add([
         ("topic.prefix", name),
@@ -365,7 +375,6 @@ fn source(
                 format!("{name}.schema-history"),
             ),
         ]);
-        source.add_fixed(&[MYSQL_SOURCE, SOURCE, BOTH]);
     } else {
         let part: String = name.chars().take(SLOT_NAME_PART).collect();
         let slot = format!(
@@ -373,7 +382,16 @@ fn source(
             part.to_ascii_lowercase().replace('-', "_")
         );
         source.add([("slot.name", &slot), ("publication.name", &slot)]);
-        source.add_fixed(&[POSTGRES_SOURCE, SOURCE, BOTH]);
+    }
+    if args.ordered {
+        source.add([(copy::ORDERED, "true")]);
+    } else {
+        let own = if from.engine.is_mysql() {
+            MYSQL_SOURCE
+        } else {
+            POSTGRES_SOURCE
+        };
+        source.add_fixed(&[own, SOURCE, BOTH], SOURCE_CLIENTS);
     }
     Ok(source)
 }
@@ -387,15 +405,24 @@ fn sink(args: &ReplicateArgs, from: Engine, to: &Endpoint) -> Result<Connector, 
     } else {
         ("io.confluent.connect.jdbc.JdbcSinkConnector", JDBC_SINK)
     };
-    let mut sink = Connector::new(format!("{}-sink", args.name), class, SINK_CLIENTS);
+    let mut sink = Connector::new(format!("{}-sink", args.name), class);
     sink.add(to.sink_settings().map_err(ReplicateError::To)?);
+    if args.ordered {
+        sink.add([
+            (copy::ORDERED, "true".to_owned()),
+            (copy::SOURCE, format!("{}-source", args.name)),
+            ("topics", copy::topic(&args.name)),
+        ]);
+        sink.add(args.keep_dropped.then_some(("copy.keep.dropped", "true")));
+        return Ok(sink);
+    }
     sink.add([
         ("tasks.max", args.tasks.to_string()),
         // Only the topics of tables have two more parts.
         ("topics.regex", format!(r"{}\..+\..+", args.name)),
         target_format(from, to),
     ]);
-    sink.add_fixed(&[settings, SINK, BOTH]);
+    sink.add_fixed(&[settings, SINK, BOTH], SINK_CLIENTS);
     Ok(sink)
 }
 

@@ -1,0 +1,90 @@
+//! Shows the status of an ordered copy. kcctl infers no table's state: the sink reports it.
+
+mod wait;
+
+use towpath_types::copy::SOURCE;
+use towpath_wire::v1::{CopyStatus, CopyTable};
+
+pub(super) use self::wait::Goal;
+use super::health::with_fix;
+use crate::api::{ApiError, ConnectorInfo};
+use crate::session::Session;
+use crate::style::Style;
+use crate::table::Pairs;
+use crate::untrusted_text::sanitize_line;
+
+const LIVE: &str = "LIVE";
+const LOADING: &str = "LOADING";
+const PARKED: &str = "PARKED";
+const RECEIVING: &str = "RECEIVING";
+
+/// The status of an ordered sink, or of each sink of an ordered source.
+pub(super) async fn statuses(
+    session: &Session<'_>,
+    connector: &ConnectorInfo,
+) -> Result<Vec<CopyStatus>, ApiError> {
+    if !connector.config.is_ordered_copy() {
+        return Ok(Vec::new());
+    }
+    if connector.config.contains_key(SOURCE) {
+        return Ok(vec![session.cluster.copy_status(&connector.name).await?]);
+    }
+    let mut statuses = Vec::new();
+    for (name, sink) in session.cluster.stored(false).await? {
+        if sink.config.is_ordered_copy()
+            && sink.config.get(SOURCE).map(str::trim) == Some(connector.name.as_str())
+        {
+            statuses.push(session.cluster.copy_status(&name).await?);
+        }
+    }
+    Ok(statuses)
+}
+
+/// The section of `describe connector`.
+pub(super) fn lines(status: &CopyStatus, style: Style) -> Vec<String> {
+    let mut pairs = Pairs::default();
+    pairs.add("  Source", sanitize_line(&status.source));
+    pairs.add("  Sink", sanitize_line(&status.sink));
+    if let Some(lag) = status.lag_ms {
+        pairs.add("  Lag", format!("{}.{} s", lag / 1000, lag % 1000 / 100));
+    }
+    pairs.add("  Tables", summary(status));
+    let mut tables = Pairs::default();
+    for table in &status.tables {
+        let state = style.states(&sanitize_line(&table.state));
+        let parts = [Some(state), rows(table), problem(table)].into_iter().flatten();
+        tables.add(
+            format!("    {}", sanitize_line(&table.name)),
+            Vec::from_iter(parts).join("  "),
+        );
+    }
+    let heading = vec![format!("{}:", style.heading("Copy"))];
+    [heading, pairs.lines(str::to_owned), tables.lines(str::to_owned)].concat()
+}
+
+/// Such as `3 of 5 live, 1 parked`.
+fn summary(status: &CopyStatus) -> String {
+    if !status.is_reported {
+        return "unknown until the sink runs".to_owned();
+    }
+    let count = |state: &str| status.tables.iter().filter(|table| table.state == state).count();
+    let mut parts = vec![format!("{} of {} live", count(LIVE), status.tables.len())];
+    parts.extend((count(PARKED) > 0).then(|| format!("{} parked", count(PARKED))));
+    parts.extend((!status.has_all_tables).then(|| "waiting for the source's list".to_owned()));
+    parts.extend(status.activity.as_deref().map(sanitize_line));
+    parts.join(", ")
+}
+
+/// The progress of a load. The estimate is omitted once it has been exceeded.
+fn rows(table: &CopyTable) -> Option<String> {
+    let rows = table.loaded_rows;
+    (table.load == RECEIVING).then(|| match table.estimated_rows {
+        Some(estimate) if estimate > rows => format!("{rows}/~{estimate} rows"),
+        _ => format!("{rows} rows"),
+    })
+}
+
+fn problem(table: &CopyTable) -> Option<String> {
+    let fix = table.fix.as_deref().unwrap_or_default();
+    Some(sanitize_line(&with_fix(table.reason.as_deref()?, fix)))
+}

@@ -1,0 +1,216 @@
+//! `--wait` for an ordered copy: polls the sink's status until the tables are live. It changes nothing, so it can be
+//! interrupted at any time.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+use towpath_rest::health::Severity;
+use towpath_wire::v1::{CopyStatus, CopyTable};
+
+use super::{LIVE, LOADING, PARKED, RECEIVING, problem, rows, summary};
+use crate::api::if_found;
+use crate::commands::diagnosis::without_class;
+use crate::commands::health::with_fix;
+use crate::failure::{CommandError, CopyError};
+use crate::output::Outcomes;
+use crate::session::Session;
+use crate::untrusted_text::{sanitize, sanitize_line};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The interval between checks of the connectors.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The interval between lines of progress, and how long a copy stands still before its verdicts are printed.
+const REPORT_INTERVAL: Duration = Duration::from_secs(5);
+
+/// What to wait for.
+pub(crate) struct Goal<'a> {
+    pub(crate) source: &'a str,
+    pub(crate) sink: &'a str,
+    /// The request that the tables' states must reflect, or 0.
+    pub(crate) resync_id: u64,
+    /// Empty means all.
+    pub(crate) tables: &'a [String],
+}
+
+struct Waiting<'a> {
+    session: &'a Session<'a>,
+    goal: Goal<'a>,
+    copied: BTreeSet<String>,
+    /// The most rows that a load of each table has delivered. Repeating a failed load is no progress.
+    most_rows: BTreeMap<String, u64>,
+    source_time_ms: Option<i64>,
+    /// When the copy last advanced or had no problem.
+    unblocked_at: Instant,
+    /// Identifies the warnings that have been printed.
+    warned: BTreeSet<String>,
+    next_check: Instant,
+    next_report: Instant,
+}
+
+impl Goal<'_> {
+    /// Waits for as long as the copy takes. `--timeout` limits only how long the pipeline or the cluster is blocked.
+    pub(crate) async fn wait(
+        self,
+        session: &Session<'_>,
+        outcomes: &mut Outcomes<'_>,
+    ) -> Result<(), CommandError> {
+        let now = Instant::now();
+        let mut waiting = Waiting {
+            session,
+            goal: self,
+            copied: BTreeSet::new(),
+            most_rows: BTreeMap::new(),
+            source_time_ms: None,
+            unblocked_at: now,
+            warned: BTreeSet::new(),
+            // Right after a resync, the status can still show the failure that the request has ended.
+            next_check: now + CHECK_INTERVAL,
+            next_report: now + REPORT_INTERVAL,
+        };
+        loop {
+            match Box::pin(waiting.poll(outcomes)).await {
+                Ok(true) => return Ok(()),
+                Ok(false) => {}
+                Err(CommandError::Api(error))
+                    if error.is_transient() && waiting.unblocked_at.elapsed() < session.timeout => {}
+                Err(error) => return Err(error),
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+impl Waiting<'_> {
+    /// Returns whether the goal has been reached.
+    async fn poll(&mut self, outcomes: &mut Outcomes<'_>) -> Result<bool, CommandError> {
+        let mut status = self.session.cluster.copy_status(self.goal.sink).await?;
+        let (is_current, wanted) = (status.resync_id >= self.goal.resync_id, self.goal.tables);
+        status.has_all_tables &= is_current;
+        let is_known = status.has_all_tables;
+        status
+            .tables
+            .retain(|table| is_known && (wanted.is_empty() || wanted.contains(&table.name)));
+        if self.advance(&status, outcomes) {
+            self.unblocked_at = Instant::now();
+        }
+        let is_copied = is_known && status.tables.iter().all(|table| table.state == LIVE);
+        if is_copied || Instant::now() >= self.next_check {
+            self.next_check = Instant::now() + CHECK_INTERVAL;
+            let problems = self.problems(&status).await?;
+            let after = self.session.timeout;
+            if is_copied || problems.is_empty() {
+                self.unblocked_at = Instant::now();
+            } else if self.unblocked_at.elapsed() >= after {
+                let sink = self.goal.sink.to_owned();
+                return Err(CopyError::Blocked {
+                    sink,
+                    problems,
+                    after,
+                }
+                .into());
+            }
+        }
+        self.show_progress(&status);
+        Ok(is_copied)
+    }
+
+    /// Prints the tables that have become live, and returns whether the copy is advancing.
+    fn advance(&mut self, status: &CopyStatus, outcomes: &mut Outcomes<'_>) -> bool {
+        // A backlog can precede the request in the stream.
+        let mut is_advancing = !status.has_all_tables && status.source_time_ms > self.source_time_ms;
+        self.source_time_ms = self.source_time_ms.max(status.source_time_ms);
+        for table in &status.tables {
+            let (name, rows) = (&table.name, table.loaded_rows);
+            is_advancing |= table.state == LOADING && status.activity.is_some();
+            if table.load == RECEIVING && self.most_rows.get(name).is_none_or(|most| rows > *most) {
+                self.most_rows.insert(name.clone(), rows);
+                is_advancing = true;
+            }
+            if table.state == LIVE && self.copied.insert(name.clone()) {
+                // A sink that has restarted no longer knows the number.
+                let count = if rows > 0 {
+                    format!(" ({rows} rows)")
+                } else {
+                    String::new()
+                };
+                outcomes.add(
+                    &format!("Copied table {}{count}", sanitize_line(name)),
+                    json!({"table": name, "action": "copied", "rows": rows}),
+                );
+                is_advancing = true;
+            }
+        }
+        is_advancing
+    }
+
+    /// Returns what may be blocking the copy, and prints what is new.
+    async fn problems(&mut self, status: &CopyStatus) -> Result<Vec<String>, CommandError> {
+        let mut problems = Vec::new();
+        for table in status.tables.iter().filter(|table| table.state == PARKED) {
+            let (name, reason) = (sanitize_line(&table.name), problem(table).unwrap_or_default());
+            let text = format!("table {name} is parked: {reason}");
+            self.warn_once(text.clone(), &text);
+            problems.push(text);
+        }
+        // The verdicts would repeat the parked tables.
+        let is_explained = status.has_all_tables && status.tables.iter().all(|table| table.state != LOADING);
+        for connector in [self.goal.source, self.goal.sink] {
+            problems.extend(self.state_problem(connector).await?);
+            if is_explained {
+                continue;
+            }
+            let health = self.session.cluster.verdict(connector).await?;
+            let reasons = health.into_iter().flat_map(|health| health.reasons);
+            for reason in reasons.filter(|reason| reason.severity > Severity::Notice) {
+                let text = sanitize_line(&format!(
+                    "{connector}: {}",
+                    with_fix(&reason.message, &reason.fix)
+                ));
+                if self.unblocked_at.elapsed() >= REPORT_INTERVAL {
+                    self.warn_once(format!("{connector} {}", reason.code), &text);
+                }
+                problems.push(text);
+            }
+        }
+        Ok(problems)
+    }
+
+    /// Describes a connector that is not running. A failure is an error.
+    async fn state_problem(&self, connector: &str) -> Result<Option<String>, CommandError> {
+        let Some(status) = if_found(self.session.cluster.status(connector).await)? else {
+            return Ok(Some(format!("connector \"{connector}\" has no status")));
+        };
+        let mut units = status
+            .tasks
+            .iter()
+            .map(|task| &task.status)
+            .chain([&status.connector]);
+        if let Some(failed) = units.clone().find(|unit| unit.state == "FAILED") {
+            let trace = sanitize(without_class(failed.trace.as_deref().unwrap_or_default()));
+            let connector = connector.to_owned();
+            return Err(CopyError::Failed { connector, trace }.into());
+        }
+        let idle = units.find(|unit| unit.state != "RUNNING");
+        Ok(idle.map(|unit| sanitize_line(&format!("connector \"{connector}\" is {}", unit.state))))
+    }
+
+    fn show_progress(&mut self, status: &CopyStatus) {
+        let load = |table: &CopyTable| Some(format!("; {}: {}", sanitize_line(&table.name), rows(table)?));
+        let loading = status.tables.iter().filter(|table| table.load == RECEIVING);
+        let largest = loading.max_by_key(|table| table.loaded_rows).and_then(load);
+        let text = summary(status) + largest.as_deref().unwrap_or_default();
+        self.session.printer.waiting_for(format!("the tables: {text}"));
+        if Instant::now() >= self.next_report && self.unblocked_at.elapsed() < REPORT_INTERVAL {
+            self.next_report = Instant::now() + REPORT_INTERVAL;
+            self.session.printer.status(&format!("Tables: {text}"));
+        }
+    }
+
+    fn warn_once(&mut self, identity: String, text: &str) {
+        if self.warned.insert(identity) {
+            self.session.printer.warning(text);
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! The checks of `--ordered`. The source's validation describes its tables, and the sink's checks the target against that.
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+use towpath_types::copy::{self, ORDERED};
+use towpath_types::debezium::topics::{CHECK, CHECK_OVERRIDES};
+
+use super::{Checker, Severity};
+use crate::api::ApiError;
+use crate::commands::replicate::pipeline::Pipeline;
+use crate::commands::replicate::references;
+use crate::failure::{CheckCause, CommandError};
+
+/// The key of the sink's warnings about names that are taken in the target.
+const TAKEN: &str = "copy.check.tables";
+/// Stands for `database.user` in a script, because a response must not reveal a config provider's value.
+const ROLE_PLACEHOLDER: char = '\0';
+
+/// The value that the source's validation recommends for `copy.ordered`.
+#[derive(Default, Deserialize)]
+struct Preparation {
+    /// The SQL that the source needs. Empty if it needs none.
+    script: String,
+    /// Additional settings for the sink's validation.
+    target: BTreeMap<String, String>,
+}
+
+impl Checker<'_> {
+    pub(super) async fn check_ordered(&mut self, pipeline: &mut Pipeline) -> Result<(), CommandError> {
+        // An older control plane would store the connectors, but not relay the sink's requests for loads.
+        let status = self.session.cluster.copy_status(&pipeline.sink.name).await;
+        if let Err(error @ ApiError::NeedsTowpath { .. }) = status {
+            return Err(error.into());
+        }
+        let preparation = self.check_ordered_source(pipeline).await?;
+        let user = pipeline.source.config.get("database.user").unwrap_or_default();
+        if preparation.script.contains(ROLE_PLACEHOLDER) && !references::ranges(user).is_empty() {
+            let text = format!("before you run the script, replace `{user}` in it with the user's name");
+            self.session.printer.warning(&text);
+        }
+        let role = format!("\"{}\"", user.replace('"', "\"\""));
+        self.script = preparation.script.replace(ROLE_PLACEHOLDER, &role);
+
+        let mut config = pipeline.sink.config.clone();
+        for (key, value) in preparation.target {
+            config.insert(key, value);
+        }
+        if let Some(mut infos) = self.validate(&mut pipeline.sink, config, ORDERED).await? {
+            for warning in infos.warnings.extract_if(.., |warning| warning.key == TAKEN) {
+                self.cause = (self.occupied == Severity::Error).then_some(CheckCause::TakenName);
+                self.report_leftover(format!("{}: {}", pipeline.sink.name, warning.message));
+            }
+            self.report(&pipeline.sink.name, &infos);
+        }
+        Ok(())
+    }
+
+    async fn check_ordered_source(&mut self, pipeline: &mut Pipeline) -> Result<Preparation, CommandError> {
+        let mut config = pipeline.source.config.clone();
+        config.insert(CHECK, copy::topic(&pipeline.name));
+        let Some(mut infos) = self.validate(&mut pipeline.source, config, ORDERED).await? else {
+            return Ok(Preparation::default());
+        };
+        let name = pipeline.source.name.clone();
+        infos.warnings.retain(|warning| warning.key != CHECK_OVERRIDES);
+        if self.is_new {
+            pipeline.adapt(&infos, &[]);
+            // These warnings name tables that would be parked from the start.
+            let withheld = infos.warnings.extract_if(.., |warning| warning.key == ORDERED);
+            self.errors
+                .extend(withheld.map(|warning| format!("{name}: {}", warning.message)));
+        }
+        self.report(&name, &infos);
+        self.check_slot(&name, &infos);
+        let preparation = infos.recommended(ORDERED).first();
+        let preparation: Option<Preparation> = preparation.and_then(|text| serde_json::from_str(text).ok());
+        if preparation.is_none() && self.errors.is_empty() {
+            self.errors.push(format!(
+                "{name}: the tables could not be checked; see the warnings, and try again"
+            ));
+        }
+        self.require_tables(&name, &infos);
+        Ok(preparation.unwrap_or_default())
+    }
+}

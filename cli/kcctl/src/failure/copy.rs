@@ -1,0 +1,48 @@
+//! Errors of `resync`, and of waiting for an ordered copy.
+
+use std::time::Duration;
+
+use towpath_rest::shell_word;
+
+use crate::args::durations;
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum CopyError {
+    #[error("there is no pipeline or connector \"{0}\"")]
+    NotFound(String),
+    #[error("connector \"{0}\" is not part of an ordered copy")]
+    NotOrdered(String),
+    #[error("the resync was requested, but cannot be waited for: no sink has `copy.source={0}`")]
+    NoSink(String),
+    #[error("connector \"{connector}\" has failed: {trace}")]
+    Failed { connector: String, trace: String },
+    #[error("the copy is not complete, and has made no progress for {}", durations::show(*.after))]
+    Blocked {
+        sink: String,
+        problems: Vec<String>,
+        after: Duration,
+    },
+}
+
+impl CopyError {
+    pub(super) fn hint(&self) -> String {
+        match self {
+            Self::NotFound(_) | Self::NoSink(_) => {
+                "`kcctl get connectors` lists the available connectors".to_owned()
+            }
+            Self::NotOrdered(_) => {
+                "only a pipeline of `kcctl replicate --ordered` can be resynchronized; for \
+                                    others, use `kcctl backfill` or `kcctl verify --repair`"
+                    .to_owned()
+            }
+            Self::Failed { connector, .. } => format!(
+                "fix the cause, and run `kcctl restart connector {} --tasks failed`",
+                shell_word(connector)
+            ),
+            Self::Blocked { sink, .. } => format!(
+                "the copy continues once the cause is gone; `kcctl describe connector {}` shows its tables",
+                shell_word(sink)
+            ),
+        }
+    }
+}
