@@ -2,6 +2,7 @@
 
 mod advice;
 mod changes;
+mod ordered;
 
 use std::time::Duration;
 
@@ -83,6 +84,7 @@ async fn replicate_copies_a_postgres_database_and_can_start_over() {
 
     let (code, _, stderr) = cluster.kcctl(&all).await;
     assert!(code == Some(1) && stderr.contains("public.log"), "{stderr}");
+    assert!(stderr.contains("hint: `--ordered`"), "{stderr}");
     assert_eq!(cluster.rest.get("/connectors").await, json!([]));
 
     let other = unique_name("nothing");
