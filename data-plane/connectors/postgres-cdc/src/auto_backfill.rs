@@ -6,13 +6,13 @@
 
 mod baseline;
 mod check;
-mod comparison;
-mod fingerprint;
+pub(crate) mod comparison;
+pub(crate) mod fingerprint;
 mod flaws;
-mod inheritance;
-mod probes;
+pub(crate) mod inheritance;
+pub(crate) mod probes;
 mod publishing;
-mod survey;
+pub(crate) mod survey;
 
 pub(crate) use self::baseline::{Baseline, TableKey, select_for_snapshot, stale_tables, take_if_missing};
 pub(crate) use self::check::Check;

@@ -7,6 +7,7 @@ use towpath_postgres_wire::{Connection, Settings};
 use crate::keys::{DEFAULT_PORT, DEFAULT_PUBLICATION, DEFAULT_SLOT};
 
 const SLOT: &str = "slot.name";
+const MODE: &str = "publication.autocreate.mode";
 const PUBLICATION: &str = "publication.name";
 /// The other keys that decide which tables an expression of `table.include.list` publishes.
 const TABLE_KEYS: [&str; 5] = [
@@ -85,7 +86,7 @@ fn publication(config: &ConfigMap, server: &str) -> Claim {
                        the other misses changes";
     let claim = Claim::exclusive("publication", identity, PUBLICATION, consequence)
         .with_parts(published_tables(config));
-    if is_set_to(config, "publication.autocreate.mode", "filtered") {
+    if is_set_to(config, MODE, "filtered") || (config.is_ordered_copy() && value(config, MODE).is_none()) {
         claim
     } else {
         claim.shared()

@@ -10,6 +10,7 @@ use towpath_connect::{
 };
 
 use crate::on_demand::check_backfills;
+use crate::ordered::{self, OrderedTask};
 use crate::position::Position;
 use crate::settings::Settings;
 use crate::task::PostgresTask;
@@ -61,8 +62,12 @@ impl SourceConnector for PostgresConnector {
         for (partition, offset) in offsets {
             let Some(offset) = offset else { continue };
             Polls::check_partition(partition.as_ref())?;
-            Position::from_offset(offset)?;
-            check_backfills(config, offset).await?;
+            if config.is_ordered_copy() {
+                ordered::check_offset(config, offset).await?;
+            } else {
+                Position::from_offset(offset)?;
+                check_backfills(config, offset).await?;
+            }
         }
         // The slot keeps its own position, which no offset can move back.
         Ok(false)
@@ -72,10 +77,14 @@ impl SourceConnector for PostgresConnector {
         Box::pin(row_reader::open(config)).await.map(Some)
     }
 
+    async fn copy_reader(&self, config: &ConfigMap) -> Result<Option<Box<dyn std::any::Any + Send>>> {
+        Box::pin(ordered::verify::open(config)).await
+    }
+
     async fn stop(&mut self) {}
 
     fn new_task(&self) -> Box<dyn SourceTask> {
-        Box::new(CaptureTask::<PostgresTask>::new(()))
+        Box::new(CaptureTask::<PostgresTask>::new(()).or_ordered(|| Box::<OrderedTask>::default()))
     }
 
     fn task_class(&self) -> &'static str {

@@ -11,6 +11,7 @@ use towpath_postgres_wire::{Connection, Tuple, quote_identifier};
 use crate::settings::Settings;
 
 pub(crate) const UNDEFINED_TABLE: &str = "42P01";
+pub(crate) const UNDEFINED_OBJECT: &str = "42704";
 pub(crate) const LOCK_NOT_AVAILABLE: &str = "55P03";
 
 pub(crate) struct Database {

@@ -30,6 +30,8 @@ pub(crate) fn definition() -> ConfigDef {
     )
     .define_all(replication())
     .define_all(content())
+    .define_all(crate::ordered::keys())
+    .warn_with(crate::ordered::key_warnings)
     .pass_through("database.")
     .pass_through("driver.")
     .claim_with(crate::claims::claims)

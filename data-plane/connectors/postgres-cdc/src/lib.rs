@@ -1,5 +1,6 @@
 //! Change data capture for PostgreSQL. The connector reads a snapshot of the captured tables, and then the changes of a
-//! logical replication slot with the `pgoutput` plugin. Its configuration, records and offsets are Debezium's.
+//! logical replication slot with the `pgoutput` plugin. Its configuration, records and offsets are Debezium's,
+//! unless it is the source of an ordered copy.
 
 mod auto_backfill;
 mod captured;
@@ -10,6 +11,7 @@ mod gap;
 mod keys;
 mod messages;
 mod on_demand;
+mod ordered;
 mod partitions;
 mod position;
 mod publication;

@@ -101,6 +101,11 @@ impl Position {
     }
 
     pub(crate) fn from_offset(offset: &OffsetMap) -> Result<Self> {
+        if crate::ordered::Offset::is_ordered(offset) {
+            return Err(ConnectorError::config(
+                "the offset is that of an ordered copy; set `copy.ordered=true`, or stop the connector and reset its offsets",
+            ));
+        }
         let lsn = |key| match offset.get(key) {
             None | Some(OffsetValue::Null) => Ok(None),
             Some(OffsetValue::Long(number)) => Ok(Some(Lsn(number.cast_unsigned()))),

@@ -46,17 +46,12 @@ pub(crate) async fn prepare(database: &mut Database, has_position: bool) -> Resu
         .first()
         .map_or(publication.is_via_root, |row| is_true(row, 2));
     set_replica_identities(database, &tables).await?;
-    if is_via_root && tables.iter().any(|table| table.is_partitioned) {
+    let is_ordered = settings.ordered.is_some();
+    if is_via_root && !is_ordered && tables.iter().any(|table| table.is_partitioned) {
         prepare_partitions(database, &tables).await?;
     }
-    let create = |what: &str| {
-        let options = if publication.is_via_root {
-            " WITH (publish_via_partition_root = true)"
-        } else {
-            ""
-        };
-        format!("CREATE PUBLICATION {}{what}{options}", quote_identifier(name))
-    };
+    let version = database.connection.server_version();
+    let create = |tables: &str| create_statement(&settings, version, tables);
     let statement = match (rows.first(), publication.creation) {
         (None, Creation::Disabled) => {
             return Err(ConnectorError::config(format!(
@@ -67,7 +62,7 @@ pub(crate) async fn prepare(database: &mut Database, has_position: bool) -> Resu
         }
         (None, Creation::AllTables) => create(" FOR ALL TABLES"),
         (None, Creation::NoTables) => create(""),
-        (Some(row), Creation::Filtered) if is_true(row, 0) => {
+        (Some(row), Creation::Filtered) if is_true(row, 0) && !is_ordered => {
             return Err(ConnectorError::config(format!(
                 "the publication `{name}` is for all tables, so `publication.autocreate.mode=filtered` cannot change it; \
                  set another `publication.name`, or set the mode to `all_tables`"
@@ -94,7 +89,25 @@ pub(crate) async fn prepare(database: &mut Database, has_position: bool) -> Resu
     if !has_position {
         slot::refuse_existing(database).await?;
     }
-    run(database, &statement).await.map(|()| Prepared::Created)
+    match run(database, &statement).await {
+        // The tables are then added singly, so that one that is locked or has another owner does not stop the others.
+        Err(_) if is_ordered => run(database, &create("")).await?,
+        outcome => outcome?,
+    }
+    Ok(Prepared::Created)
+}
+
+fn create_statement(settings: &Settings, version: u32, tables: &str) -> String {
+    // An ordered copy implies the option, which PostgreSQL 12 lacks.
+    let options = if settings.publication.is_via_root && (version >= 130_000 || settings.ordered.is_none()) {
+        " WITH (publish_via_partition_root = true)"
+    } else {
+        ""
+    };
+    format!(
+        "CREATE PUBLICATION {}{tables}{options}",
+        quote_identifier(&settings.publication.name)
+    )
 }
 
 /// Removes unlogged tables, which a publication cannot contain.
@@ -160,11 +173,16 @@ async fn update(database: &mut Database, publication: u32, wanted: &[ListedTable
             "dropping tables that the filters do not match from the publication; any other connector with the same \
              `publication.name` loses their changes"
         );
-        run(
+        match run(
             database,
             &format!("ALTER PUBLICATION {name} DROP TABLE {dropped}"),
         )
-        .await?;
+        .await
+        {
+            // The publication may be an administrator's.
+            Err(error) if settings.ordered.is_some() => warn!(%error, "the publication keeps these tables"),
+            outcome => outcome?,
+        }
     }
     Ok(unpublished)
 }
@@ -219,7 +237,7 @@ async fn prepare_partitions(database: &mut Database, captured: &[ListedTable]) -
         return Ok(());
     }
     let partitions = Partitions::read(&mut database.connection).await?;
-    let restricted = partly_published_tables(database).await?;
+    let restricted = partly_published_tables(&mut database.connection).await?;
     for table in list_tables(&mut database.connection).await? {
         let is_inside = partitions.ancestors(table.oid).any(|oid| parents.contains(&oid));
         if !is_inside || settings.replica_identity(&table.id).is_some() {
@@ -240,16 +258,16 @@ async fn prepare_partitions(database: &mut Database, captured: &[ListedTable]) -
 }
 
 /// The tables of which some publication may omit a column. The server requires a published replica identity.
-async fn partly_published_tables(database: &mut Database) -> Result<BTreeSet<u32>> {
+pub(crate) async fn partly_published_tables(connection: &mut Connection) -> Result<BTreeSet<u32>> {
     const LISTED: &str = "SELECT prrelid FROM pg_catalog.pg_publication_rel WHERE prattrs IS NOT NULL";
-    let sql = match database.connection.server_version() {
+    let sql = match connection.server_version() {
         ..150_000 => return Ok(BTreeSet::new()),
         150_000..180_000 => LISTED.to_owned(),
         180_000.. => format!(
             "{LISTED} UNION SELECT attrelid FROM pg_catalog.pg_attribute WHERE attgenerated <> '' AND NOT attisdropped"
         ),
     };
-    let rows = database.connection.query(&sql).await?;
+    let rows = connection.query(&sql).await?;
     Ok(rows.iter().filter_map(|row| parsed(row, 0)).collect())
 }
 

@@ -16,7 +16,7 @@ const CHECKPOINT_BYTES: u64 = 256;
 pub(crate) struct Server {
     system: String,
     run: Run,
-    is_standby: bool,
+    pub(crate) is_standby: bool,
     wal_end: Lsn,
 }
 

@@ -9,6 +9,7 @@ use towpath_connector_kit::{SettingError, Values};
 use towpath_postgres_types::{Catalog, KeyChoice, TypeOptions};
 
 use crate::keys::Postgres;
+use crate::ordered::{self, OrderedSettings};
 
 pub(crate) const RETENTION_KEY: &str = "slot.retention.warning.bytes";
 pub(crate) const TRUNCATE_KEY: &str = "snapshot.truncate";
@@ -17,6 +18,8 @@ pub(crate) const TRUNCATE_KEY: &str = "snapshot.truncate";
 pub(crate) struct Settings {
     pub(crate) common: CommonSettings,
     pub(crate) connection: towpath_postgres_wire::Settings,
+    /// Set with `copy.ordered`.
+    pub(crate) ordered: Option<OrderedSettings>,
     pub(crate) slot: SlotSettings,
     pub(crate) publication: PublicationSettings,
     pub(crate) types: TypeOptions,
@@ -99,6 +102,9 @@ impl Settings {
     }
 
     pub(crate) fn read(values: &Values<'_, Postgres>) -> Result<Self, SettingError> {
+        if values.given.is_ordered_copy() {
+            return ordered::read_settings(values);
+        }
         if !values.is("plugin.name", "pgoutput") {
             return Err(SettingError::unknown_value("plugin.name", "`pgoutput`"));
         }
@@ -110,6 +116,7 @@ impl Settings {
         let common = read_common(values)?;
         let connection = towpath_postgres_wire::Settings::from_config(values.given)?;
         Ok(Self {
+            ordered: None,
             slot: SlotSettings::read(values)?,
             publication: PublicationSettings::read(values)?,
             types: TypeOptions {
@@ -149,6 +156,9 @@ impl Settings {
     }
 
     pub(crate) fn captures(&self, id: &TableId) -> bool {
+        if self.ordered.is_some() && id.namespace.starts_with(ordered::SINK_SCHEMA_PREFIX) {
+            return false;
+        }
         let is_builtin = ["pg_catalog", "information_schema"].contains(&id.namespace.as_str())
             || id.namespace.starts_with("pg_temp")
             || id.name == "spatial_ref_sys";

@@ -163,6 +163,22 @@ impl PendingSlot {
     }
 }
 
+/// Waits for a limited time. After that, or if the future is dropped, the request stays in `pending`.
+pub(crate) async fn await_creation(
+    pending: &mut Option<PendingSlot>,
+    database: &mut Database,
+) -> Result<Created> {
+    let is_created = match pending {
+        Some(pending) => pending.wait().await,
+        None => Ok(false),
+    };
+    let Some(pending) = pending.take_if(|_| !matches!(is_created, Ok(false))) else {
+        return Err(waiting_error(database).await);
+    };
+    is_created?;
+    pending.into_created()
+}
+
 /// Returns a retriable error that names the sessions that block the creation of the slot.
 pub(crate) async fn waiting_error(database: &mut Database) -> ConnectorError {
     let name = database.settings.slot.name.clone();

@@ -2,31 +2,23 @@
 
 mod completion;
 mod decoder;
+mod feed;
 mod key_guard;
 mod relations;
 mod reselect;
 mod status;
 
-use std::time::Duration;
-
-use futures::FutureExt;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::Instant;
 use towpath_cdc::Batch;
 use towpath_connect::{ConnectorError, ErrorKind, Result};
-use towpath_postgres_wire::{
-    Connection, Error, Lsn, Message, Received, Relation, ReplicationReader, quote_identifier, quote_literal,
-};
+use towpath_postgres_wire::{Connection, Error, Lsn, Message, Received, Relation, quote_literal};
 
 use self::decoder::Decoder;
-use self::status::Status;
-use crate::database::{Database, joined, parsed};
+pub(crate) use self::feed::Feed;
+use crate::database::{Database, UNDEFINED_OBJECT};
 use crate::on_demand::visibility::Gate;
 use crate::records::Records;
 use crate::slot::{FLUSHED_WAL_END, WAL_END};
-
-/// The pause after a read that emptied the socket. The server writes each message separately, so without a pause a busy
-/// stream would cost a system call and a poll for every few changes.
-const READ_PAUSE: Duration = Duration::from_millis(4);
 
 pub(crate) struct Stream {
     pub(crate) database: Database,
@@ -34,12 +26,8 @@ pub(crate) struct Stream {
     pub(crate) gate: Option<Gate>,
     /// The `BEGIN` at which the gate stopped the stream.
     held: Option<Received>,
-    reader: ReplicationReader,
-    status: Status,
+    feed: Feed,
     decoder: Decoder,
-    last_read: Instant,
-    /// How long the task has waited since the server last sent anything. Time between polls does not count.
-    silence: Duration,
     xmin_due: Instant,
     /// Where the log ended when the stream or the run started, until the server reports that it has sent everything
     /// before that.
@@ -53,47 +41,17 @@ pub(crate) struct Stream {
 impl Stream {
     pub(crate) async fn start(mut database: Database, records: &Records) -> Result<Self> {
         let settings = database.settings.clone();
-        let mut connection = Connection::open_replication(&settings.connection).await?;
-        let publication = quote_identifier(&settings.publication.name);
-        let mut options = vec![("proto_version", "1"), ("publication_names", &publication)];
-        if connection.server_version() >= 140_000 {
-            options.push(("messages", "true"));
-        }
-        options.extend(
-            settings
-                .slot
-                .options
-                .iter()
-                .map(|(name, value)| (name.as_str(), value.as_str())),
-        );
-        // The replication grammar has no escape strings, so `quote_literal` does not apply.
-        let option = |(name, value): (&str, &str)| {
-            format!("{} '{}'", quote_identifier(name), value.replace('\'', "''"))
-        };
-        let (slot, start) = (&settings.slot.name, records.position.resume);
-        let options = joined(options.into_iter().map(option));
-        let sql = format!(
-            "START_REPLICATION SLOT {} LOGICAL {start} ({options})",
-            quote_identifier(slot)
-        );
-        let server_timeout = limit_server_timeout(&mut connection, settings.replication_timeout).await?;
-        let interval = settings
-            .status_interval
-            .min(settings.replication_timeout.min(server_timeout) / 3);
+        let connection = Connection::open_replication(&settings.connection).await?;
         let wal_end = database.value(&format!("SELECT {WAL_END}")).await?;
         let backlog_end = database.value(&format!("SELECT {FLUSHED_WAL_END}")).await?;
         database.catalog.preload_types(&mut database.connection).await?;
-        let (reader, writer) = connection.start_replication(&sql).await?;
-        tracing::info!(slot, %start, "streaming changes");
+        let feed = Feed::start(connection, &settings, records.position.resume).await?;
         Ok(Self {
             decoder: Decoder::new(&settings, records, wal_end.unwrap_or_default())?,
             database,
             gate: None,
             held: None,
-            reader,
-            status: Status::start(writer, interval),
-            last_read: Instant::now(),
-            silence: Duration::ZERO,
+            feed,
             xmin_due: Instant::now(),
             backlog_end,
             sent_end: Lsn(0),
@@ -126,13 +84,10 @@ impl Stream {
             if batch.is_full() || self.is_at_gate(records) || (has_read && Instant::now() >= deadline) {
                 return Ok(());
             }
-            match self.reader.fill().now_or_never() {
-                Some(filled) => filled?,
-                None if !batch.is_empty() => return Ok(()),
-                None if self.wait(deadline).await? => {}
-                None => return Ok(()),
+            has_read = self.feed.try_fill()? || (batch.is_empty() && self.feed.wait(deadline).await?);
+            if !has_read {
+                return Ok(());
             }
-            (self.last_read, self.silence, has_read) = (Instant::now(), Duration::ZERO, true);
         }
     }
 
@@ -149,7 +104,7 @@ impl Stream {
             let received = if self.held.is_some() {
                 self.held.take()
             } else {
-                self.reader.try_next().map_err(explain)?
+                self.feed.try_next().map_err(explain)?
             };
             match received {
                 None => break,
@@ -157,7 +112,7 @@ impl Stream {
                     self.sent_end = wal_end;
                     self.backlog_end.take_if(|end| wal_end >= *end);
                     self.decoder.keepalive(wal_end, records);
-                    self.status.received(wal_end, wants_reply);
+                    self.feed.received(wal_end, wants_reply);
                 }
                 Some(Received::Data { lsn, mut message }) => {
                     if let Some(gate) = &mut self.gate
@@ -231,26 +186,6 @@ impl Stream {
         }
     }
 
-    /// Waits for input, and returns whether any arrived before `deadline`.
-    async fn wait(&mut self, deadline: Instant) -> Result<bool> {
-        let began = Instant::now();
-        sleep_until(self.last_read + READ_PAUSE).await;
-        if let Ok(filled) = timeout_at(deadline, self.reader.fill()).await {
-            filled?;
-            return Ok(true);
-        }
-        self.silence += began.elapsed();
-        let settings = &self.database.settings;
-        if self.silence >= settings.replication_timeout {
-            return Err(ConnectorError::retriable(format!(
-                "the server {} sent nothing within `replication.timeout.ms` ({} ms); reconnecting",
-                settings.connection,
-                settings.replication_timeout.as_millis()
-            )));
-        }
-        Ok(false)
-    }
-
     async fn refresh_xmin(&mut self, records: &mut Records) -> Result<()> {
         let settings = &self.database.settings;
         if settings.xmin_interval.is_zero() || Instant::now() < self.xmin_due {
@@ -267,41 +202,19 @@ impl Stream {
     /// Advances the slot. `lsn` must be part of an offset that is durably stored.
     pub(crate) fn confirm(&self, lsn: Lsn) {
         if self.database.settings.slot.is_confirmed {
-            self.status.confirm(lsn);
+            self.feed.confirm(lsn);
         }
     }
 
     pub(crate) async fn close(self) {
-        self.status.close().await;
-        // Closing a socket that has unread data resets the connection, which can discard the last report.
-        self.reader.wait_closed().await;
+        self.feed.close().await;
         self.database.connection.close().await;
     }
 }
 
-/// Lowers the session's `wal_sender_timeout` if it is disabled or too long, and returns its value.
-///
-/// While the server skips a large transaction that is not published, it answers only after half of that time. The task
-/// would take a longer silence for a broken connection, and never get past the transaction. The timeout also releases the
-/// slot from a connection that is really broken.
-async fn limit_server_timeout(connection: &mut Connection, client_timeout: Duration) -> Result<Duration> {
-    let limit = client_timeout.saturating_add(client_timeout / 2).as_millis();
-    let setting = "FROM pg_catalog.pg_settings WHERE name = 'wal_sender_timeout'";
-    let sql = format!(
-        "SELECT pg_catalog.set_config(name, LEAST({limit}, max_val::int)::text, false) {setting} AND context = 'user' \
-         AND setting::int NOT BETWEEN 1 AND {limit}; SELECT setting {setting}"
-    );
-    let rows = connection.query(&sql).await?;
-    let millis = rows.last().and_then(|row| parsed::<u64>(row, 0));
-    Ok(millis
-        .filter(|millis| *millis > 0)
-        .map_or(Duration::MAX, Duration::from_millis))
-}
-
 /// Adds advice to the server's errors for a change that it cannot decode.
 #[cold]
-fn explain(error: Error) -> ConnectorError {
-    const UNDEFINED_OBJECT: &str = "42704";
+pub(crate) fn explain(error: Error) -> ConnectorError {
     const INVALID_BYTE_SEQUENCE: &str = "22021";
     let advice = match error.code() {
         Some(UNDEFINED_OBJECT) => {

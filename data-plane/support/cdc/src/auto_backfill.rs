@@ -94,7 +94,7 @@ impl BackfillCounts {
 pub fn size_finding(bytes: usize) -> Option<Finding> {
     (bytes > MAX_STATE_BYTES).then(|| {
         let message = format!(
-            "`{KEY}` needs {} KiB in the offset for these tables, but an offset above 1 MiB cannot be committed, so \
+            "the connector needs {} KiB in the offset for these tables, but an offset above 1 MiB cannot be committed, so \
              the server would retain its log",
             bytes >> 10
         );

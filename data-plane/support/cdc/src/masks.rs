@@ -36,7 +36,7 @@ pub(crate) enum Mask {
     Schema(SchemaRef),
 }
 
-pub(crate) struct Hash {
+pub struct Hash {
     /// `None` for MD5.
     algorithm: Option<&'static digest::Algorithm>,
     salt: Vec<u8>,
@@ -84,14 +84,54 @@ impl Rules {
 impl CommonSettings {
     /// A text that changes whenever the column's mask does, or `None` if it has no mask.
     pub fn mask_signature(&self, table: &TableId, column: &str) -> Option<String> {
-        self.rules.0.iter().find_map(|(patterns, rule)| {
-            let matches = || patterns.matches(&format!("{table}.{column}"));
-            match rule {
-                Rule::Truncate(length) => matches().then(|| format!("truncate {length}")),
-                Rule::Asterisks(length) => matches().then(|| format!("mask {length}")),
-                Rule::Hash(hash) => matches().then(|| hash.of("hash")),
-                Rule::PropagateColumn | Rule::PropagateType => None,
-            }
+        Some(self.text_masks(table, column).next()?.signature())
+    }
+
+    /// The column's mask, whatever its type. A truncation comes last, because it shows a part of the value.
+    pub fn text_mask(&self, table: &TableId, column: &str) -> Option<TextMask> {
+        self.text_masks(table, column)
+            .min_by_key(|mask| matches!(mask, TextMask::Truncate(_)))
+    }
+
+    fn text_masks(&self, table: &TableId, column: &str) -> impl Iterator<Item = TextMask> {
+        self.rules.0.iter().filter_map(move |(patterns, rule)| {
+            let mask = match rule {
+                Rule::Truncate(length) => TextMask::Truncate(*length),
+                Rule::Asterisks(length) => TextMask::Asterisks(*length),
+                Rule::Hash(hash) => TextMask::Hash(Arc::clone(hash)),
+                Rule::PropagateColumn | Rule::PropagateType => return None,
+            };
+            patterns.matches(&format!("{table}.{column}")).then_some(mask)
+        })
+    }
+}
+
+/// A mask for values in the database's text form, as an ordered copy has them.
+#[derive(Clone, Debug)]
+pub enum TextMask {
+    Truncate(usize),
+    /// Also replaces null.
+    Asterisks(usize),
+    /// The hash is not cut to the column's length, so distinct values stay distinct.
+    Hash(Arc<Hash>),
+}
+
+impl TextMask {
+    /// A text that differs between masks.
+    pub fn signature(&self) -> String {
+        match self {
+            Self::Truncate(length) => format!("truncate {length}"),
+            Self::Asterisks(length) => format!("mask {length}"),
+            Self::Hash(hash) => hash.of("hash"),
+        }
+    }
+
+    pub fn apply(&self, value: Option<&[u8]>) -> Option<Vec<u8>> {
+        let text = || value.map(String::from_utf8_lossy);
+        Some(match self {
+            Self::Truncate(limit) => prefix(&text()?, *limit).into(),
+            Self::Asterisks(count) => vec![b'*'; *count],
+            Self::Hash(hash) => hash.of(&text()?).into(),
         })
     }
 }

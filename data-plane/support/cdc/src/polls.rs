@@ -44,7 +44,7 @@ impl Polls {
         Ok((polls, stored))
     }
 
-    pub(crate) fn partition(settings: &CommonSettings) -> OffsetMap {
+    pub fn partition(settings: &CommonSettings) -> OffsetMap {
         OffsetMap::new().with(PARTITION_KEY, settings.naming.prefix.as_str())
     }
 

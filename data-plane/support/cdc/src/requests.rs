@@ -42,7 +42,7 @@ pub(crate) const UNREAD: &str = "towpath_unread_tables";
 const MISSED_AT: &str = "towpath_unread_times";
 const REPEATED_SNAPSHOT: &str = "towpath_repeated_snapshot";
 /// `kcctl backfill` appends to this field.
-const SIGNALS: &str = "towpath_signals";
+pub const SIGNALS: &str = "towpath_signals";
 /// The position in the topic of the `kafka` signal channel.
 const SIGNAL_POSITION: &str = "towpath_signal_position";
 /// How long a finished read is remembered, for a check that notices only afterwards that the table needed it.

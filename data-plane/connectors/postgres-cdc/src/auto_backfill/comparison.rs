@@ -9,22 +9,22 @@ use super::survey::{Attribute, Relation, Surveyed};
 const ANY_NAME: u64 = 0;
 
 /// A reaction, and its reason for the log.
-pub(super) type Verdict = (Reaction, &'static str);
+pub(crate) type Verdict = (Reaction, &'static str);
 
-pub(super) struct Comparison<'a> {
-    pub(super) old: &'a Fingerprint,
-    pub(super) new: &'a Fingerprint,
-    pub(super) table: &'a Surveyed,
+pub(crate) struct Comparison<'a> {
+    pub(crate) old: &'a Fingerprint,
+    pub(crate) new: &'a Fingerprint,
+    pub(crate) table: &'a Surveyed,
     /// The tables and partitions that have a new file, but demonstrably still have their rows.
-    pub(super) intact: &'a BTreeSet<u64>,
+    pub(crate) intact: &'a BTreeSet<u64>,
     /// The transaction of the table's last truncation in the stream.
-    pub(super) truncation: Option<u64>,
+    pub(crate) truncation: Option<u64>,
     /// Whether an earlier task may have emitted records after the offset that has `old`.
-    pub(super) may_be_replay: bool,
+    pub(crate) may_be_replay: bool,
 }
 
 impl Comparison<'_> {
-    pub(super) fn verdict(&self) -> Verdict {
+    pub(crate) fn verdict(&self) -> Verdict {
         let evidence = (
             self.old.evidence.reaction,
             "the stream had changes that do not fit its definition",
@@ -39,7 +39,7 @@ impl Comparison<'_> {
 
     /// Whether a task that restarts from the fingerprint `stored` is certain to reload the table too. `streamed` has the
     /// partitions that had changes.
-    pub(super) fn is_reload_repeated(&self, stored: &Fingerprint, streamed: &BTreeSet<u64>) -> bool {
+    pub(crate) fn is_reload_repeated(&self, stored: &Fingerprint, streamed: &BTreeSet<u64>) -> bool {
         let is_known = |oid: &u64| {
             streamed.contains(oid) || stored.storage.iter().any(|one| one.oid == *oid && !one.is_empty)
         };
@@ -77,7 +77,7 @@ impl Comparison<'_> {
         self.old.modes != self.new.modes && column.depends_on_modes()
     }
 
-    fn has_new_key(&self) -> bool {
+    pub(crate) fn has_new_key(&self) -> bool {
         let (old, new) = (self.old, self.new);
         let numbers = |print: &Fingerprint| {
             let numbered = print.columns.iter().enumerate();
@@ -97,7 +97,7 @@ impl Comparison<'_> {
     }
 
     /// The partitions that may have lost rows. The server publishes the truncation of a root, but not that of a partition.
-    fn lost_partitions(&self) -> Vec<u64> {
+    pub(crate) fn lost_partitions(&self) -> Vec<u64> {
         let find = |oid| self.table.partitions.iter().find(|one| one.storage.oid == oid);
         let has_rows_of = |partition: &Relation, file| {
             partition.is_partitioned
@@ -118,7 +118,7 @@ impl Comparison<'_> {
     }
 
     /// An attached table can have partitions of its own, which were not attached themselves.
-    fn has_attached_rows(&self) -> bool {
+    pub(crate) fn has_attached_rows(&self) -> bool {
         let is_new =
             |(_, new): &(&Relation, &Storage)| !self.old.storage.iter().any(|old| old.is_same_partition(new));
         let partitions = self.table.partitions.iter().zip(self.new.storage.iter().skip(1));
@@ -185,7 +185,7 @@ impl Comparison<'_> {
                 || attributes.any(|one| one.has_missing_value && one.name == added.name))
     }
 
-    fn is_rewritten(&self, intact: &BTreeSet<u64>) -> bool {
+    pub(crate) fn is_rewritten(&self, intact: &BTreeSet<u64>) -> bool {
         let is_replaced = |old: &Storage| {
             let mut current = self.new.storage.iter();
             !intact.contains(&old.oid) && current.any(|new| new.oid == old.oid && new.file != old.file)
@@ -201,13 +201,13 @@ impl Comparison<'_> {
     }
 
     /// The fingerprint's columns, each with its current state.
-    fn pairs(&self) -> impl Iterator<Item = (&Column, &Attribute)> {
+    pub(crate) fn pairs(&self) -> impl Iterator<Item = (&Column, &Attribute)> {
         self.old.columns.iter().zip(&self.table.own.attributes)
     }
 }
 
 /// Whether records still show the column's values in the same way. An enum may have additional labels.
-fn keeps_values(old: &Column, new: &Attribute) -> bool {
+pub(crate) fn keeps_values(old: &Column, new: &Attribute) -> bool {
     let (count, known) = old.parts;
     let labels = new
         .parts
@@ -220,7 +220,7 @@ fn keeps_values(old: &Column, new: &Attribute) -> bool {
 
 impl Fingerprint {
     /// The names of the current and the former columns.
-    pub(super) fn names(&self) -> impl Iterator<Item = u64> {
+    pub(crate) fn names(&self) -> impl Iterator<Item = u64> {
         let current = self.columns.iter().filter(|column| !column.is_dropped());
         current
             .map(|column| column.name)
@@ -228,7 +228,7 @@ impl Fingerprint {
     }
 
     /// Takes over the names that the table's previous fingerprint or its stream had.
-    pub(super) fn retire_names_of(&mut self, old: &Self, may_be_replay: bool) {
+    pub(crate) fn retire_names_of(&mut self, old: &Self, may_be_replay: bool) {
         let streamed = old.evidence.columns.iter().map(|column| column.name);
         let mut former: BTreeSet<u64> = old.names().chain(streamed).collect();
         // An earlier task may have backfilled a column under a name that neither the catalog nor the stream shows.

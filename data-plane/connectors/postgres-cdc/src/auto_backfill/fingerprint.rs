@@ -23,74 +23,74 @@ const VARCHAR: u64 = 1043;
 /// The types that all settings convert alike: `bool`, the integers, `text`, `char`, `varchar` and `uuid`.
 const PLAIN_TYPES: [u64; 8] = [16, 20, 21, 23, 25, 1042, VARCHAR, 2950];
 /// The [`Column::treatment`] of a column that the filters exclude.
-pub(super) const EXCLUDED: u64 = 1;
+pub(crate) const EXCLUDED: u64 = 1;
 
 /// A version is the `xmin` of a catalog row, or a digest of several. It shows even a change that was undone.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Fingerprint {
-    pub(super) oid: u64,
+pub(crate) struct Fingerprint {
+    pub(crate) oid: u64,
     /// The version of the table's row type, which changes only with the table's name, schema or owner.
-    pub(super) name_version: u64,
-    pub(super) owner: u64,
+    pub(crate) name_version: u64,
+    pub(crate) owner: u64,
     /// The OID of the catalog row that publishes the table, or 0.
-    pub(super) publication: u64,
+    pub(crate) publication: u64,
     /// The OID of the key's constraint, or else of its index.
-    pub(super) key: u64,
-    pub(super) key_version: u64,
-    pub(super) columns_version: u64,
+    pub(crate) key: u64,
+    pub(crate) key_version: u64,
+    pub(crate) columns_version: u64,
     /// A digest of the settings that decide how types are converted.
-    pub(super) modes: u64,
+    pub(crate) modes: u64,
     /// By attribute number. A dropped column has only zeros.
-    pub(super) columns: Vec<Column>,
+    pub(crate) columns: Vec<Column>,
     /// The table itself, and its partitions if it is published through its root.
-    pub(super) storage: Vec<Storage>,
+    pub(crate) storage: Vec<Storage>,
     /// The names of former columns, whose values a copy may still have.
-    pub(super) retired: Vec<u64>,
-    pub(super) evidence: Evidence,
+    pub(crate) retired: Vec<u64>,
+    pub(crate) evidence: Evidence,
 }
 
 /// What the stream has shown since the fingerprint was taken.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Evidence {
-    pub(super) reaction: Reaction,
+pub(crate) struct Evidence {
+    pub(crate) reaction: Reaction,
     /// The columns that changes had after the known ones.
-    pub(super) columns: Vec<Column>,
+    pub(crate) columns: Vec<Column>,
     /// The unknown partitions that had changes.
-    pub(super) partitions: Vec<u64>,
+    pub(crate) partitions: Vec<u64>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Column {
-    pub(super) name: u64,
-    pub(super) type_oid: u64,
+pub(crate) struct Column {
+    pub(crate) name: u64,
+    pub(crate) type_oid: u64,
     /// The type modifier plus one, so that none is 0.
-    pub(super) modifier: u64,
-    pub(super) is_key: bool,
+    pub(crate) modifier: u64,
+    pub(crate) is_key: bool,
     /// [`EXCLUDED`], a digest of the column's mask, or 0.
-    pub(super) treatment: u64,
+    pub(crate) treatment: u64,
     /// The number and the digest of the other catalog rows that decide the column's text, such as enum labels.
-    pub(super) parts: (u64, u64),
+    pub(crate) parts: (u64, u64),
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Storage {
-    pub(super) oid: u64,
-    pub(super) file: u64,
+pub(crate) struct Storage {
+    pub(crate) oid: u64,
+    pub(crate) file: u64,
     /// The version of the row that makes the table a partition.
-    pub(super) link_version: u64,
+    pub(crate) link_version: u64,
     /// Whether the partition was empty at a check and has had no changes since, so that no copy has a row of it.
-    pub(super) is_empty: bool,
+    pub(crate) is_empty: bool,
 }
 
 /// FNV-1a. The result is stored, so the function must never change.
-pub(super) fn hash(bytes: impl IntoIterator<Item = u8>) -> u64 {
+pub(crate) fn hash(bytes: impl IntoIterator<Item = u8>) -> u64 {
     bytes.into_iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
     })
 }
 
 /// A 32-bit hash, which is 0 for no numbers.
-pub(super) fn digest(numbers: impl IntoIterator<Item = u64>) -> u64 {
+pub(crate) fn digest(numbers: impl IntoIterator<Item = u64>) -> u64 {
     let mut bytes = numbers.into_iter().flat_map(u64::to_le_bytes).peekable();
     if bytes.peek().is_none() {
         return 0;
@@ -100,29 +100,29 @@ pub(super) fn digest(numbers: impl IntoIterator<Item = u64>) -> u64 {
 }
 
 /// The low half ignores case. The high half is 0 for a name in lower case.
-pub(super) fn name_digest(name: &str) -> u64 {
+pub(crate) fn name_digest(name: &str) -> u64 {
     let (lower, short) = (name.to_lowercase(), |name: &str| digest([hash(name.bytes())]));
     short(&lower) | if lower == name { 0 } else { short(name) << 32 }
 }
 
 /// Compares two name digests as a sink that ignores case would compare the names.
-pub(super) fn is_same_name(one: u64, other: u64) -> bool {
+pub(crate) fn is_same_name(one: u64, other: u64) -> bool {
     one << 32 == other << 32
 }
 
 impl Storage {
     /// Whether both are the same partition, which has stayed attached.
-    pub(super) fn is_same_partition(&self, other: &Self) -> bool {
+    pub(crate) fn is_same_partition(&self, other: &Self) -> bool {
         (self.oid, self.link_version) == (other.oid, other.link_version)
     }
 
-    pub(super) fn is_unchanged(&self, other: &Self) -> bool {
+    pub(crate) fn is_unchanged(&self, other: &Self) -> bool {
         self.is_same_partition(other) && self.file == other.file
     }
 }
 
 impl Column {
-    pub(super) fn new(name: &str, type_oid: u32, modifier: i32) -> Self {
+    pub(crate) fn new(name: &str, type_oid: u32, modifier: i32) -> Self {
         Self {
             name: name_digest(name),
             type_oid: type_oid.into(),
@@ -131,16 +131,16 @@ impl Column {
         }
     }
 
-    pub(super) fn is_dropped(&self) -> bool {
+    pub(crate) fn is_dropped(&self) -> bool {
         self.type_oid == 0
     }
 
-    pub(super) fn depends_on_modes(&self) -> bool {
+    pub(crate) fn depends_on_modes(&self) -> bool {
         !PLAIN_TYPES.contains(&self.type_oid)
     }
 
     /// Whether `later` has this name and type, or is a longer `varchar`.
-    pub(super) fn is_continued_by(&self, later: &Self) -> bool {
+    pub(crate) fn is_continued_by(&self, later: &Self) -> bool {
         let is_longer = later.modifier == 0 || (1..later.modifier).contains(&self.modifier);
         (self.name, self.type_oid) == (later.name, later.type_oid)
             && (self.modifier == later.modifier || self.type_oid == VARCHAR && is_longer)
@@ -173,7 +173,7 @@ impl Column {
 
 impl Fingerprint {
     /// Whether the table with this OID and these columns has the fingerprint's record key. `key` names its columns.
-    pub(super) fn has_key(&self, oid: u32, columns: &[Column], key: &[&str]) -> bool {
+    pub(crate) fn has_key(&self, oid: u32, columns: &[Column], key: &[&str]) -> bool {
         let key: BTreeSet<u64> = key.iter().map(|name| name_digest(name)).collect();
         let known_key = || self.columns.iter().filter(|column| column.is_key);
         self.oid == u64::from(oid)
@@ -182,7 +182,7 @@ impl Fingerprint {
     }
 
     /// The stored form: lists separated by `|`, of tuples separated by `,`, of hexadecimal numbers separated by `.`.
-    pub(super) fn encode(&self, table: u64) -> String {
+    pub(crate) fn encode(&self, table: u64) -> String {
         let header = [
             table,
             self.oid,
@@ -208,7 +208,7 @@ impl Fingerprint {
         lists.join("|")
     }
 
-    pub(super) fn decode(text: &str) -> Option<(u64, Self)> {
+    pub(crate) fn decode(text: &str) -> Option<(u64, Self)> {
         let mut lists = text.split('|');
         let [
             table,
@@ -250,7 +250,7 @@ impl Fingerprint {
 }
 
 /// Omits the trailing zeros of each tuple.
-fn pack<T: Copy, const N: usize>(items: &[T], numbers: impl Fn(T) -> [u64; N]) -> String {
+pub(crate) fn pack<T: Copy, const N: usize>(items: &[T], numbers: impl Fn(T) -> [u64; N]) -> String {
     let tuple = |item: &T| {
         let text = numbers(*item).map(|number| format!("{number:x}")).join(".");
         text.trim_end_matches(".0").to_owned()
@@ -258,7 +258,7 @@ fn pack<T: Copy, const N: usize>(items: &[T], numbers: impl Fn(T) -> [u64; N]) -
     Vec::from_iter(items.iter().map(tuple)).join(",")
 }
 
-fn unpack<T, const N: usize>(text: &str, item: impl Fn([u64; N]) -> T) -> Option<Vec<T>> {
+pub(crate) fn unpack<T, const N: usize>(text: &str, item: impl Fn([u64; N]) -> T) -> Option<Vec<T>> {
     let tuple = |text: &str| {
         let mut numbers = [0; N];
         for (number, digits) in numbers.iter_mut().zip(text.split('.')) {

@@ -53,13 +53,14 @@ impl Survey {
 
     /// The table or one of its partitions, if the server rejects its updates and deletes while it is published.
     pub(super) fn without_identity<'a>(&self, table: &'a Surveyed) -> Option<&'a Relation> {
-        let is_rejected = |relation: &&Relation| {
-            let is_omitted = |one: &Attribute| one.is_generated && !one.is_published;
-            let is_missing = !relation.has_full_identity && relation.identity.is_empty();
-            let is_incomplete = self.checks_generated_identity && relation.identity_columns().any(is_omitted);
-            !relation.is_partitioned && (is_missing || is_incomplete)
-        };
-        table.relations().find(is_rejected)
+        table.relations().find(|relation| self.rejects_writes(relation))
+    }
+
+    pub(crate) fn rejects_writes(&self, relation: &Relation) -> bool {
+        let is_omitted = |one: &Attribute| one.is_generated && !one.is_published;
+        let is_missing = !relation.has_full_identity && relation.identity.is_empty();
+        let is_incomplete = self.checks_generated_identity && relation.identity_columns().any(is_omitted);
+        !relation.is_partitioned && (is_missing || is_incomplete)
     }
 
     /// Describes a table whose changes the server does not send under its name, even if it is in the publication.
@@ -149,7 +150,7 @@ impl Surveyed {
 }
 
 impl Relation {
-    fn identity_columns(&self) -> impl Iterator<Item = &Attribute> {
+    pub(crate) fn identity_columns(&self) -> impl Iterator<Item = &Attribute> {
         let numbered = (1..).zip(&self.attributes);
         let identity =
             numbered.filter(|(number, _)| self.has_full_identity || self.identity.contains(number));

@@ -67,28 +67,33 @@ pub(super) async fn empty_partitions(
                 .zip(table.relations())
                 .all(|(old, new)| old.is_unchanged(&new.storage));
         for partition in table.partitions.iter().filter(|one| !one.is_partitioned) {
-            let Storage { oid, file, .. } = partition.storage;
             let measured = if is_unchanged {
                 None
             } else {
-                // A truncation after the survey must not count, so the file is compared after it is measured.
-                let sql = format!(
-                    "SET LOCAL lock_timeout = 10; SELECT size = 0 FROM pg_catalog.pg_relation_size({oid}) size \
-                     WHERE CASE WHEN size >= 0 THEN pg_catalog.pg_relation_filenode({oid}) = {file} END"
-                );
-                probe(database, &sql).await?
+                is_file_empty(database, partition.storage).await?
             };
             let was_empty = || {
                 known
                     .iter()
                     .any(|old| old.is_empty && old.is_unchanged(&partition.storage))
             };
-            if measured.map_or_else(was_empty, |row| is_true(&row, 0)) {
-                empty.insert(oid);
+            if measured.unwrap_or_else(was_empty) {
+                empty.insert(partition.storage.oid);
             }
         }
     }
     Ok(empty)
+}
+
+/// Returns `None` if the file cannot be measured.
+pub(crate) async fn is_file_empty(database: &mut Database, storage: Storage) -> Result<Option<bool>> {
+    let Storage { oid, file, .. } = storage;
+    // A truncation after the survey must not count, so the file is compared after it is measured.
+    let sql = format!(
+        "SET LOCAL lock_timeout = 10; SELECT size = 0 FROM pg_catalog.pg_relation_size({oid}) size \
+         WHERE CASE WHEN size >= 0 THEN pg_catalog.pg_relation_filenode({oid}) = {file} END"
+    );
+    Ok(probe(database, &sql).await?.map(|row| is_true(&row, 0)))
 }
 
 /// Whether the table, which has just been described, was replaced or got another record key after the last check.
@@ -113,7 +118,7 @@ pub(crate) async fn has_unchecked_key(
 }
 
 /// Returns no row if the server rejects the query, for example because the table is locked.
-async fn probe(database: &mut Database, sql: &str) -> Result<Option<Tuple>> {
+pub(crate) async fn probe(database: &mut Database, sql: &str) -> Result<Option<Tuple>> {
     match database.connection.query(sql).await {
         Ok(mut rows) => Ok(rows.pop()),
         Err(error) if error.code().is_some() => Ok(None),

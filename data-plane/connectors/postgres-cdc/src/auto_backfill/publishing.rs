@@ -18,6 +18,14 @@ impl Survey {
             && (self.publication.is_via_root || !table.own.is_partitioned)
             && self.without_identity(table).is_none()
     }
+
+    /// The `ALTER PUBLICATION` action that the table needs, if any.
+    pub(crate) fn publication_action(&self, table: &Surveyed) -> Option<&'static str> {
+        match table.publication {
+            None => self.may_publish(table).then_some("ADD"),
+            Some(_) => self.without_identity(table).map(|_| "DROP"),
+        }
+    }
 }
 
 /// Removes the tables that a new publication must not have. Signal tables stay.
@@ -41,10 +49,8 @@ pub(crate) async fn update_publication(database: &mut Database, survey: &Survey)
     }
     let (publication, mut has_changed) = (quote_identifier(&database.settings.publication.name), false);
     for table in &survey.tables {
-        let action = match table.publication {
-            None if survey.may_publish(table) => "ADD",
-            Some(_) if survey.without_identity(table).is_some() => "DROP",
-            _ => continue,
+        let Some(action) = survey.publication_action(table) else {
+            continue;
         };
         let statement = format!(
             "ALTER PUBLICATION {publication} {action} TABLE ONLY {}",

@@ -14,7 +14,7 @@ use crate::publication::unpublished_columns;
 use crate::settings::Settings;
 
 /// The lowest OID of a type that is not built in.
-const FIRST_USER_OID: u32 = 16384;
+pub(crate) const FIRST_USER_OID: u32 = 16384;
 
 /// The key's index is chosen as for records. `ATTACH PARTITION` updates the rows of all columns, so a table with a column
 /// that is as old as its system columns was never attached.
@@ -48,17 +48,18 @@ const ATTRIBUTES: &str = "SELECT a.attrelid, a.attname, a.atttypid, a.atttypmod,
 pub(crate) struct Survey {
     /// The captured tables, without signal tables and without partitions that are copied through their root.
     pub(crate) tables: Vec<Surveyed>,
-    pub(super) publication: Publication,
+    pub(crate) publication: Publication,
     /// Whether the server requires the generated columns of a replica identity to be published.
-    pub(super) checks_generated_identity: bool,
+    pub(crate) checks_generated_identity: bool,
     /// The connector's role, quoted for SQL.
-    pub(super) role: String,
+    pub(crate) role: String,
 }
 
 #[derive(Default)]
-pub(super) struct Publication {
-    pub(super) is_via_root: bool,
-    pub(super) has_all_operations: bool,
+pub(crate) struct Publication {
+    pub(crate) exists: bool,
+    pub(crate) is_via_root: bool,
+    pub(crate) has_all_operations: bool,
     /// The publication's OID if it is for all tables.
     for_all_tables: Option<u64>,
     /// For each table, the OID of the row that names it or its schema.
@@ -69,56 +70,56 @@ pub(crate) struct Surveyed {
     pub(crate) listed: ListedTable,
     /// The qualified name without quotes.
     pub(crate) name: String,
-    pub(super) own: Relation,
+    pub(crate) own: Relation,
     /// At all levels. Empty unless the table is published through its root.
-    pub(super) partitions: Vec<Relation>,
+    pub(crate) partitions: Vec<Relation>,
     /// See [`Fingerprint::publication`].
-    pub(super) publication: Option<u64>,
+    pub(crate) publication: Option<u64>,
     /// Whether the changes are sent under the name of a parent that is not captured.
-    pub(super) is_sent_as_parent: bool,
+    pub(crate) is_sent_as_parent: bool,
     /// See [`Fingerprint::modes`].
     modes: u64,
 }
 
 /// A table or a partition.
-pub(super) struct Relation {
-    pub(super) quoted: String,
-    pub(super) storage: Storage,
+pub(crate) struct Relation {
+    pub(crate) quoted: String,
+    pub(crate) storage: Storage,
     /// The last transaction that changed the row in `pg_class`.
-    pub(super) version: u64,
+    pub(crate) version: u64,
     name_version: u64,
     owner: u64,
     /// False for a table that was created as a partition, and so had no rows before it was one.
-    pub(super) may_be_attached: bool,
-    pub(super) is_partitioned: bool,
-    pub(super) is_logged: bool,
-    pub(super) has_full_identity: bool,
+    pub(crate) may_be_attached: bool,
+    pub(crate) is_partitioned: bool,
+    pub(crate) is_logged: bool,
+    pub(crate) has_full_identity: bool,
     /// The attribute numbers of the replica identity's index.
-    pub(super) identity: Vec<usize>,
+    pub(crate) identity: Vec<usize>,
     /// 0 if there is no key, or if `message.key.columns` replaces it.
-    pub(super) key: u64,
+    pub(crate) key: u64,
     key_columns: Vec<usize>,
-    pub(super) has_partial_key: bool,
-    pub(super) has_schema_usage: bool,
-    pub(super) has_row_security: bool,
+    pub(crate) has_partial_key: bool,
+    pub(crate) has_schema_usage: bool,
+    pub(crate) has_row_security: bool,
     /// By attribute number, including dropped columns.
-    pub(super) attributes: Vec<Attribute>,
+    pub(crate) attributes: Vec<Attribute>,
 }
 
-pub(super) struct Attribute {
-    pub(super) name: String,
-    pub(super) column: Column,
-    pub(super) version: u64,
-    pub(super) is_required: bool,
+pub(crate) struct Attribute {
+    pub(crate) name: String,
+    pub(crate) column: Column,
+    pub(crate) version: u64,
+    pub(crate) is_required: bool,
     /// Whether the rows that are older than the column have a value that is stored only in the catalog.
-    pub(super) has_missing_value: bool,
-    pub(super) is_generated: bool,
-    pub(super) is_readable: bool,
-    pub(super) is_published: bool,
+    pub(crate) has_missing_value: bool,
+    pub(crate) is_generated: bool,
+    pub(crate) is_readable: bool,
+    pub(crate) is_published: bool,
     /// See [`Column::parts`].
-    pub(super) parts: Vec<u64>,
+    pub(crate) parts: Vec<u64>,
     /// Whether the parts are the labels of the column's own type.
-    pub(super) is_enum: bool,
+    pub(crate) is_enum: bool,
 }
 
 impl Survey {
@@ -198,6 +199,7 @@ impl Publication {
         }
         let entries = connection.query(&sql).await?;
         Ok(Self {
+            exists: true,
             is_via_root: is_true(&row, 2),
             has_all_operations: is_true(&row, 3),
             for_all_tables: is_true(&row, 1).then_some(oid),
@@ -215,18 +217,18 @@ impl Publication {
 
 impl Surveyed {
     /// The table, followed by its partitions.
-    pub(super) fn relations(&self) -> impl Iterator<Item = &Relation> {
+    pub(crate) fn relations(&self) -> impl Iterator<Item = &Relation> {
         std::iter::once(&self.own).chain(&self.partitions)
     }
 
-    pub(super) fn key(&self) -> impl Iterator<Item = &Attribute> {
+    pub(crate) fn key(&self) -> impl Iterator<Item = &Attribute> {
         self.own
             .attributes
             .iter()
             .filter(|attribute| attribute.column.is_key)
     }
 
-    pub(super) fn fingerprint(&self) -> Fingerprint {
+    pub(crate) fn fingerprint(&self) -> Fingerprint {
         let own = &self.own;
         Fingerprint {
             oid: own.storage.oid,
@@ -415,7 +417,7 @@ async fn type_parts(
     Ok(parts)
 }
 
-fn oid_array(oids: impl Iterator<Item = u32>) -> String {
+pub(crate) fn oid_array(oids: impl Iterator<Item = u32>) -> String {
     format!("'{{{}}}'::oid[]", joined(oids.map(|oid| oid.to_string())))
 }
 

@@ -15,12 +15,13 @@ pub(crate) const HORIZON: &str = "pg_catalog.txid_current_snapshot(), CASE WHEN 
 const PAUSES_MS: [u64; 5] = [0, 1, 4, 10, 25];
 
 /// The transactions that every later statement sees.
+#[derive(Clone)]
 pub(crate) struct Horizon {
     /// The first transaction id that had not ended.
     xmax: u32,
     running: Vec<u32>,
     /// The end of the log. A standby does not list running transactions, but it shows all that commit before this.
-    end: Lsn,
+    pub(crate) end: Lsn,
 }
 
 impl Horizon {

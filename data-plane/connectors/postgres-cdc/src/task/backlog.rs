@@ -37,7 +37,7 @@ const ABSENT_STANDBYS: &str = "SELECT pg_catalog.string_agg(name, ', ') FROM pg_
     AND NOT EXISTS (SELECT FROM pg_catalog.pg_replication_slots p WHERE p.slot_name::text = name AND p.active)";
 
 /// Measures until it is dropped.
-pub(super) struct Backlog {
+pub(crate) struct Backlog {
     settings: Arc<Settings>,
     retention: watch::Sender<Retention>,
     absent_standbys: watch::Receiver<Option<String>>,
@@ -112,7 +112,7 @@ impl Retention {
 }
 
 impl Backlog {
-    pub(super) fn watch(
+    pub(crate) fn watch(
         settings: Arc<Settings>,
         config: ConfigMap,
         metrics: Arc<Metrics>,
@@ -142,7 +142,7 @@ impl Backlog {
     }
 
     /// After a snapshot or a pause, the task gets the full time to catch up from the lag that it has by then.
-    pub(super) fn note_read(&mut self, is_in_snapshot: bool) {
+    pub(crate) fn note_read(&mut self, is_in_snapshot: bool) {
         let now = Instant::now();
         if is_in_snapshot || now - self.read_at >= MAX_READ_PAUSE {
             self.retention.send_modify(|state| state.lowest_lag = None);
@@ -150,7 +150,7 @@ impl Backlog {
         self.read_at = now;
     }
 
-    pub(super) fn standby_finding(&self) -> Option<Finding> {
+    pub(crate) fn standby_finding(&self) -> Option<Finding> {
         let names = self.absent_standbys.borrow().clone()?;
         let message = format!(
             "the server holds back new changes, because no standby is connected to these slots: {names}"
@@ -166,7 +166,7 @@ impl Backlog {
     }
 
     /// A slot cannot advance during a snapshot, so that is reported only if the server may invalidate the slot.
-    pub(super) fn finding(&self, is_in_snapshot: bool) -> Option<Finding> {
+    pub(crate) fn finding(&self, is_in_snapshot: bool) -> Option<Finding> {
         let slot = &self.settings.slot;
         let retention = *self.retention.borrow();
         let (amount, setting) = if retention.is_near_limit {

@@ -383,17 +383,8 @@ impl Capture {
         Ok(())
     }
 
-    /// Cancel-safe: the request stays in `pending_slot`, where [`Self::stop`] cancels it.
     async fn wait_for_slot(&mut self, database: &mut Database) -> Result<Created> {
-        let is_created = match &mut self.pending_slot {
-            Some(pending) => pending.wait().await,
-            None => Ok(false),
-        };
-        let Some(pending) = self.pending_slot.take_if(|_| !matches!(is_created, Ok(false))) else {
-            return Err(slot::waiting_error(database).await);
-        };
-        is_created?;
-        let created = pending.into_created()?;
+        let created = slot::await_creation(&mut self.pending_slot, database).await?;
         self.start_at(created.start);
         Ok(created)
     }

@@ -10,6 +10,7 @@ mod failover;
 mod findings;
 mod keys;
 mod metrics;
+mod ordered;
 mod partitions;
 mod records;
 mod restarts;

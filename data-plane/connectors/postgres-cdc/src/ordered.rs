@@ -1,0 +1,30 @@
+//! The source of an ordered copy (`copy.ordered`): gives [`towpath_copy`]'s writer the definitions, loads and
+//! transactions of a database.
+//!
+//! PostgreSQL does not log DDL, so each change is read between two checks of the catalog. The later one, which sees the
+//! change's transaction, gives the definition. The earlier one, which the stream has passed, tells which columns can
+//! have been different. A table whose changes these two do not explain gets a new generation.
+
+mod checks;
+mod connect;
+mod definitions;
+mod layouts;
+mod loads;
+mod offset;
+mod prunes;
+mod rows;
+mod session;
+mod settings;
+mod tables;
+mod task;
+pub(crate) mod verify;
+
+pub(crate) use self::checks::Moment;
+pub(crate) use self::connect::{NEEDS_PRIMARY, prepare_session};
+pub(crate) use self::definitions::{Definitions, Flaw, FlawKind};
+pub(crate) use self::offset::{Offset, check_offset};
+pub(crate) use self::settings::{OrderedSettings, key_warnings, keys, read_settings};
+pub(crate) use self::task::OrderedTask;
+
+/// Begins the name of each schema in which an ordered sink keeps its state and its staging tables.
+pub(crate) const SINK_SCHEMA_PREFIX: &str = "_towpath_";

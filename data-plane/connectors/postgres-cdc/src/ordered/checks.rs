@@ -1,0 +1,282 @@
+//! Checks the catalog. Most checks cost one checksum, and only a new checksum causes a survey.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+use towpath_connect::{ConnectorError, Finding, Result};
+use towpath_postgres_wire::{Connection, Lsn};
+
+use super::definitions::{Definitions, field, grouped};
+use crate::auto_backfill::inheritance::inheritance_finding;
+use crate::auto_backfill::{Survey, update_publication};
+use crate::database::Database;
+use crate::on_demand::visibility::{Gate, HORIZON, Horizon};
+use crate::settings::Creation;
+
+/// How long the stream waits for a locked table's new expression, to spare the copy a rebuilt index or a reload.
+const LOCK_WAIT: Duration = Duration::from_secs(2);
+/// How long the stream waits for a streamed commit to become visible, before the task reports it.
+const VISIBILITY_TIMEOUT: Duration = Duration::from_secs(10);
+const PAUSE: Duration = Duration::from_millis(20);
+/// Concurrent DDL can fail a survey, because the server's functions do not use its snapshot.
+const MAX_ATTEMPTS: u32 = 5;
+/// A periodic check is repeated no sooner than this multiple of its checksum's duration.
+const PAUSE_FACTOR: u32 = 20;
+/// The longest pause between surveys while a table waits for something that the checksum does not show.
+const MAX_RETRY_PAUSE: Duration = Duration::from_secs(10);
+
+/// The open transactions that may have written to each table.
+const WRITERS: &str = "WITH locks AS (SELECT * FROM pg_locks WHERE granted) SELECT r.relation, x.transactionid \
+    FROM locks r JOIN locks x USING (virtualtransaction) WHERE x.locktype = 'transactionid' \
+    AND r.mode IN ('RowExclusiveLock', 'AccessExclusiveLock') \
+    AND r.database = (SELECT oid FROM pg_database WHERE datname = current_database())";
+
+/// A snapshot, and its place in the log.
+#[derive(Clone)]
+pub(crate) struct Moment {
+    pub(crate) horizon: Horizon,
+    /// Every transaction that the snapshot sees has committed before this position, which may not be flushed yet.
+    pub(crate) end: Lsn,
+    /// The server's time, in microseconds since 1970.
+    pub(crate) time: i64,
+}
+
+impl Moment {
+    pub(crate) async fn read(connection: &mut Connection) -> Result<Self> {
+        let sql = format!(
+            "SELECT {HORIZON}, pg_catalog.pg_current_wal_insert_lsn(), \
+             (EXTRACT(epoch FROM pg_catalog.statement_timestamp()) * 1000000)::int8"
+        );
+        let rows = connection.query(&sql).await?;
+        let horizon = Horizon::parse(rows.first())?;
+        Ok(Self {
+            horizon,
+            end: field(&rows[0], 2),
+            time: field(&rows[0], 3),
+        })
+    }
+}
+
+/// The catalog in one snapshot.
+pub(super) struct Reading {
+    pub(super) definitions: Definitions,
+    /// All tables, including those that are not copied.
+    pub(super) existing: BTreeSet<u64>,
+    /// See [`WRITERS`].
+    pub(super) writers: HashMap<u32, Vec<u32>>,
+    pub(super) inheritance: Option<Finding>,
+    checksum: Option<String>,
+    /// Whether a lock or a missing privilege kept the publication or a definition from being completed.
+    needs_retry: bool,
+}
+
+pub(super) struct Checks {
+    pub(super) database: Database,
+    /// The catalog at `moment`.
+    pub(super) latest: Arc<Reading>,
+    pub(super) moment: Moment,
+    /// Whether the stream has yet to reach `moment`.
+    pub(super) is_pending: bool,
+    pub(super) due_at: Instant,
+    /// Has the streamed transactions that `moment` does not see.
+    gate: Gate,
+    interval: Duration,
+    changed_at: Instant,
+    surveyed_at: Instant,
+}
+
+impl Checks {
+    pub(super) async fn start(mut database: Database, interval: Duration) -> Result<Self> {
+        let (moment, reading) = Box::pin(read_catalog(&mut database, None)).await?;
+        request_flush(&mut database, &moment).await?;
+        let now = Instant::now();
+        Ok(Self {
+            database,
+            latest: Arc::new(reading),
+            moment,
+            is_pending: true,
+            due_at: now + interval,
+            gate: Gate::default(),
+            interval,
+            changed_at: now,
+            surveyed_at: now,
+        })
+    }
+
+    /// Replaces the last check, even if that is pending.
+    pub(super) async fn run(&mut self) -> Result<()> {
+        let began = Instant::now();
+        // Row versions never return, so an equal checksum also holds for the earlier moment.
+        let mut moment = Moment::read(&mut self.database.connection).await?;
+        let has_changed = checksum(&mut self.database).await? != self.latest.checksum;
+        let pause = self.interval.max(began.elapsed() * PAUSE_FACTOR);
+        let retry_at = self.surveyed_at + (self.surveyed_at - self.changed_at).min(MAX_RETRY_PAUSE);
+        if has_changed || (self.latest.needs_retry && began >= retry_at) {
+            let reading;
+            (moment, reading) =
+                Box::pin(read_catalog(&mut self.database, Some(&self.latest.definitions))).await?;
+            (self.latest, self.surveyed_at) = (Arc::new(reading), Instant::now());
+        }
+        if has_changed {
+            self.changed_at = began;
+        }
+        request_flush(&mut self.database, &moment).await?;
+        self.gate.unseen.retain(|xid| !moment.horizon.sees(*xid));
+        let pause = pause.min(self.interval.max(MAX_RETRY_PAUSE));
+        (self.moment, self.is_pending, self.due_at) = (moment, true, Instant::now() + pause);
+        Ok(())
+    }
+
+    /// Makes the next check due within `delay`.
+    pub(super) fn hasten(&mut self, delay: Duration) {
+        self.due_at = self.due_at.min(Instant::now() + delay);
+    }
+
+    #[inline]
+    pub(super) fn note_streamed(&mut self, xid: u32) {
+        if !self.moment.horizon.sees(xid) {
+            self.gate.unseen.push(xid);
+        }
+    }
+
+    /// Whether a new snapshot sees all streamed transactions. A commit is streamed before a synchronous standby has
+    /// confirmed it, and is visible only afterwards.
+    pub(super) async fn is_all_visible(&mut self) -> Result<bool> {
+        self.gate.is_all_visible(&mut self.database).await
+    }
+
+    /// Makes sure that the last check sees this streamed transaction.
+    pub(super) async fn cover(&mut self, xid: u32) -> Result<()> {
+        if self.moment.horizon.sees(xid) {
+            return Ok(());
+        }
+        let deadline = Instant::now() + VISIBILITY_TIMEOUT;
+        while !self.is_all_visible().await? && self.gate.unseen.contains(&xid) {
+            if Instant::now() >= deadline {
+                return Err(ConnectorError::retriable(format!(
+                    "transaction {xid} is in the log, but queries do not see it, so its tables cannot be described; check \
+                     the standbys in the server's `synchronous_standby_names`"
+                )));
+            }
+            sleep(PAUSE).await;
+        }
+        self.run().await
+    }
+}
+
+/// The server sends only flushed WAL, and can leave the records of open transactions unflushed for long. An empty commit
+/// makes its WAL writer flush them.
+async fn request_flush(database: &mut Database, moment: &Moment) -> Result<()> {
+    if moment.end > moment.horizon.end {
+        let sql = format!(
+            "SET LOCAL synchronous_commit = local; SELECT txid_current() WHERE pg_current_wal_flush_lsn() < '{}'",
+            moment.end
+        );
+        database.connection.query(&sql).await?;
+    }
+    Ok(())
+}
+
+/// Sums the versions of the catalog rows that a survey depends on. Temporary tables and statistics do not count.
+async fn checksum(database: &mut Database) -> Result<Option<String>> {
+    const TEMPORARY: &str = "(SELECT oid FROM pg_class WHERE relpersistence = 't')";
+    let mut sources = vec![
+        "pg_class WHERE relpersistence <> 't' AND relkind IN ('r', 'p', 'i', 'I')".to_owned(),
+        format!("pg_attribute WHERE attrelid >= 16384 AND attnum > 0 AND attrelid NOT IN {TEMPORARY}"),
+        format!("pg_index WHERE indrelid NOT IN {TEMPORARY}"),
+        format!("pg_type WHERE oid >= 16384 AND typelem = 0 AND typrelid NOT IN {TEMPORARY}"),
+    ];
+    let whole = [
+        "pg_namespace",
+        "pg_enum",
+        "pg_inherits",
+        "pg_publication",
+        "pg_publication_rel",
+        "pg_auth_members",
+    ];
+    sources.extend(whole.map(str::to_owned));
+    if database.connection.server_version() >= 150_000 {
+        sources.push("pg_publication_namespace".to_owned());
+    }
+    let sums = sources
+        .iter()
+        .map(|source| format!("(SELECT sum(hashtext(xmin::text)) FROM {source})"));
+    let sql = format!(
+        "SELECT concat_ws(' ', rolsuper, rolinherit, rolbypassrls, {}) FROM pg_roles WHERE rolname = current_user",
+        crate::database::joined(sums)
+    );
+    database.value(&sql).await
+}
+
+async fn read_catalog(database: &mut Database, previous: Option<&Definitions>) -> Result<(Moment, Reading)> {
+    let (deadline, mut failures, mut may_publish) = (Instant::now() + LOCK_WAIT, 0, true);
+    loop {
+        match try_read(database, previous, std::mem::take(&mut may_publish)).await {
+            Ok(None) => continue,
+            Ok(Some((_, reading))) if !reading.definitions.survey.publication.exists => {
+                let name = &database.settings.publication.name;
+                return Err(ConnectorError::retriable(format!(
+                    "the publication `{name}` was dropped; reconnecting"
+                )));
+            }
+            Ok(Some((moment, reading))) => {
+                let was_incomplete = |oid| previous.is_some_and(|all| all.incomplete.contains(oid));
+                if reading.definitions.incomplete.iter().all(was_incomplete) || Instant::now() >= deadline {
+                    return Ok((moment, reading));
+                }
+            }
+            Err(error) => {
+                failures += 1;
+                if failures == MAX_ATTEMPTS || database.connection.query("ROLLBACK").await.is_err() {
+                    return Err(error);
+                }
+            }
+        }
+        sleep(PAUSE).await;
+    }
+}
+
+/// Returns `None` after an attempt to update the publication.
+async fn try_read(
+    database: &mut Database,
+    previous: Option<&Definitions>,
+    may_publish: bool,
+) -> Result<Option<(Moment, Reading)>> {
+    let settings = Arc::clone(&database.settings);
+    database
+        .connection
+        .query("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
+        .await?;
+    let moment = Moment::read(&mut database.connection).await?;
+    let survey = Survey::read(&mut database.connection, &settings).await?;
+    let needs_publishing = settings.publication.creation == Creation::Filtered
+        && survey
+            .tables
+            .iter()
+            .any(|table| survey.publication_action(table).is_some());
+    if needs_publishing && may_publish {
+        database.connection.query("COMMIT").await?;
+        return update_publication(database, &survey).await.map(|_| None);
+    }
+    let (checksum, inheritance) = (
+        checksum(database).await?,
+        inheritance_finding(database, &survey).await?,
+    );
+    let connection = &mut database.connection;
+    let definitions = Definitions::from_survey(connection, &settings, survey, previous).await?;
+    let writers = grouped(connection, WRITERS, |row| field(row, 1)).await?;
+    let existing = connection
+        .query("SELECT oid FROM pg_class WHERE relkind IN ('r', 'p'); COMMIT")
+        .await?;
+    let reading = Reading {
+        needs_retry: needs_publishing || !definitions.incomplete.is_empty(),
+        existing: existing.iter().map(|row| field(row, 0)).collect(),
+        definitions,
+        writers,
+        inheritance,
+        checksum,
+    };
+    Ok(Some((moment, reading)))
+}

@@ -1,0 +1,133 @@
+//! Decides where a run starts: at the offset, in a new log, or not at all because the server has lost what was copied.
+
+use std::sync::Arc;
+
+use towpath_connect::{ConnectorError, Result};
+use towpath_postgres_wire::{Connection, Lsn};
+use tracing::warn;
+
+use super::offset::Offset;
+use crate::database::Database;
+use crate::gap::Gap;
+use crate::position::{Position, ServerId};
+use crate::publication;
+use crate::server_history::Server;
+use crate::slot::{self, PendingSlot};
+
+pub(crate) const NEEDS_PRIMARY: &str = "the server is a standby, but an ordered copy needs the primary, because a \
+    standby does not tell which transactions a snapshot sees; set `database.hostname` to the primary";
+
+/// Fixes the remaining settings that affect the texts of values and expressions. Row security then fails a query
+/// instead of hiding rows.
+pub(crate) async fn prepare_session(connection: &mut Connection) -> Result<()> {
+    let settings = [
+        "search_path = pg_catalog",
+        "lc_monetary = 'C'",
+        "quote_all_identifiers = off",
+        "row_security = off",
+        "jit = off",
+    ];
+    Ok(connection.set(&settings).await?)
+}
+
+/// Identifies the database. A standby and a physical backup have the origin of their primary.
+async fn origin(server: &Server, database: &mut Database) -> Result<String> {
+    let sql = "SELECT oid FROM pg_catalog.pg_database WHERE datname = pg_catalog.current_database()";
+    let oid: u32 = database.value(sql).await?.unwrap_or_default();
+    Ok(format!("{}/{oid}", server.id().system))
+}
+
+/// Returns why the copy may have data that the server lacks, unless the operator has accepted that. Otherwise makes the
+/// offset belong to this server.
+pub(super) async fn find_loss(
+    database: &mut Database,
+    offset: &mut Offset,
+    is_accepted: bool,
+) -> Result<Option<String>> {
+    let server = Server::read(database).await?;
+    if server.is_standby {
+        return Err(ConnectorError::retriable(NEEDS_PRIMARY));
+    }
+    let origin = origin(&server, database).await?;
+    let (mut loss, mut is_continuous) = (None, false);
+    if *offset.origin == origin {
+        // A restored backup usually has no slot, and its log must be examined all the same.
+        let restart = slot::find(database)
+            .await?
+            .and_then(|slot| slot.restart)
+            .or(Some(Lsn(0)));
+        let [position, changed] = [offset.position, offset.changed].map(|lsn| {
+            let mut position = Position::at(lsn);
+            position.server = Some(ServerId {
+                run: offset.server,
+                ..server.id()
+            });
+            position
+        });
+        loss = offset.gap.as_deref().map(str::to_owned);
+        is_continuous = loss.is_none() && server.find_gap(database, &position, restart).await?.is_none();
+        if loss.is_none()
+            && !is_continuous
+            && let Some(gap) = server.find_gap(database, &changed, restart).await?
+        {
+            offset.gap = matches!(gap, Gap::Rewound(_)).then(|| gap.reason().into());
+            loss = Some(gap.reason().to_owned());
+        }
+    } else if !offset.origin.is_empty() {
+        loss = Some(format!(
+            "its system identifier and OID are {origin}, but the copy is from {}",
+            offset.origin
+        ));
+    }
+    if loss.is_some() {
+        if !is_accepted {
+            return Ok(loss);
+        }
+        (offset.gap, offset.changed, offset.tables) = (None, Lsn(0), Arc::default());
+    }
+    if !is_continuous {
+        (offset.log, offset.position) = (0, offset.changed);
+    }
+    (offset.origin, offset.server) = (origin.into(), server.id().run);
+    Ok(None)
+}
+
+/// The work on the slot that outlasts one attempt to connect.
+#[derive(Default)]
+pub(super) struct SlotSetup {
+    /// Set while open transactions block the slot's creation.
+    pub(super) pending: Option<PendingSlot>,
+    /// Whether the slot has changes from a time without the publication, which the server cannot decode.
+    pub(super) is_unreadable: bool,
+}
+
+impl SlotSetup {
+    /// Prepares the publication and the slot, and moves the offset to where the slot starts.
+    pub(super) async fn prepare(&mut self, database: &mut Database, offset: &mut Offset) -> Result<()> {
+        let settings = Arc::clone(&database.settings);
+        if self.pending.is_none() {
+            Box::pin(publication::prepare(database, offset.run != 0)).await?;
+            match slot::find(database).await? {
+                Some(slot) if slot.restart.is_some() && !self.is_unreadable => {
+                    // If the slot is ahead, each sink knows whether it has the changes in between.
+                    offset.position = offset.position.max(slot.confirmed);
+                    return Ok(());
+                }
+                Some(_) => slot::drop_slot(&settings).await?,
+                None => {}
+            }
+            if offset.run != 0 {
+                warn!(
+                    slot = settings.slot.name,
+                    "the replication slot is lost; all tables will be reloaded"
+                );
+            }
+            (offset.log, self.is_unreadable) = (0, false);
+            self.pending = Some(PendingSlot::request(&settings).await?);
+        }
+        let created = slot::await_creation(&mut self.pending, database).await?;
+        offset.position = created.start;
+        created.connection.close().await;
+        Ok(())
+    }
+}

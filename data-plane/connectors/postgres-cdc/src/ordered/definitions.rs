@@ -1,0 +1,475 @@
+//! Builds the stream's table definitions from a survey, after column filters and masks. The number of queries does not
+//! depend on the number of tables, and none waits for a locked table. They need [`super::prepare_session`].
+
+mod expressions;
+mod flaws;
+mod indexes;
+mod types;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::str::FromStr;
+
+use towpath_cdc::TextMask;
+use towpath_connect::Result;
+use towpath_copy::messages::{Column, Name, Problem, Table, Type, TypeKind};
+use towpath_postgres_wire::{Connection, Tuple, quote_identifier};
+
+use self::expressions::{Expressions, Object};
+use self::flaws::Inspector;
+pub(crate) use self::flaws::{Flaw, FlawKind};
+use self::indexes::IndexRow;
+use self::types::Member;
+pub(super) use self::types::Types;
+use super::rows::{RowEncoder, Treatment};
+use crate::auto_backfill::fingerprint::{EXCLUDED, Fingerprint, digest, hash};
+use crate::auto_backfill::survey::{Attribute, Relation, Survey, Surveyed, oid_array};
+use crate::database::{joined, parsed, quoted};
+use crate::settings::Settings;
+
+/// The most statements that a table's problem shows, because a table can have thousands of partitions.
+const MAX_STATEMENTS: usize = 20;
+
+pub(crate) struct Definitions {
+    /// Its tables have moved into the definitions.
+    pub(crate) survey: Survey,
+    pub(crate) tables: BTreeMap<u32, Definition>,
+    pub(super) types: Types,
+    /// The tables whose expressions could not be read, so that they lack an index or are withheld.
+    pub(super) incomplete: BTreeSet<u32>,
+    expressions: Expressions,
+}
+
+pub(crate) struct Definition {
+    /// Without `generation`, `refresh` and `withheld`.
+    pub(crate) table: Table,
+    pub(crate) surveyed: Surveyed,
+    pub(crate) flaws: Vec<Flaw>,
+    /// Whether the publication names the table, which keeps it from being made unlogged.
+    pub(super) is_named: bool,
+    /// Whether the task can add the table to the publication.
+    is_managed: bool,
+    /// For each of the survey's attributes, what happens to its cells, and the size of its type.
+    pub(super) attributes: Vec<(Treatment, i16)>,
+}
+
+impl Definitions {
+    pub(crate) async fn read(connection: &mut Connection, settings: &Settings) -> Result<Self> {
+        let survey = Survey::read(connection, settings).await?;
+        Box::pin(Self::from_survey(connection, settings, survey, None)).await
+    }
+
+    /// Call it in the survey's transaction.
+    pub(super) async fn from_survey(
+        connection: &mut Connection,
+        settings: &Settings,
+        mut survey: Survey,
+        previous: Option<&Self>,
+    ) -> Result<Self> {
+        let surveyed = std::mem::take(&mut survey.tables);
+        let columns = types::read_columns(connection, &surveyed).await?;
+        let used = columns.values().flatten().map(|member| member.type_oid).collect();
+        let types = Types::read(connection, used, &settings.slot.name).await?;
+        let oids = oid_array(surveyed.iter().map(|table| table.listed.oid));
+        let mut indexes = indexes::read(connection, &oids).await?;
+        let inspector = Inspector::read(connection, &survey, settings).await?;
+        let (mut tables, mut wanted) = (BTreeMap::new(), Vec::new());
+        for table in surveyed {
+            let oid = table.listed.oid;
+            let mut definition = Definition::new(table, &columns, &types, settings);
+            let indexes = indexes.remove(&oid).unwrap_or_default();
+            definition.choose_key(&indexes);
+            definition.is_named = inspector.named.contains_key(&oid);
+            definition.is_managed = inspector.managed.contains(&oid);
+            definition.flaws = inspector.flaws(&definition);
+            definition.add_indexes(indexes, &mut wanted);
+            definition.add_generators(columns.get(&oid).map_or(&[], Vec::as_slice), &mut wanted);
+            tables.insert(oid, definition);
+        }
+        let objects = wanted.iter().map(|(object, _)| object.clone()).collect();
+        let expressions =
+            expressions::read(connection, objects, previous.map(|all| &all.expressions)).await?;
+        let mut incomplete = BTreeSet::new();
+        // In reverse, so that removing an index does not move those that are still to come.
+        for (object, place) in wanted.into_iter().rev() {
+            let texts = expressions.get(&object);
+            incomplete.extend(texts.is_none().then_some(object.table));
+            if let Some(definition) = tables.get_mut(&object.table) {
+                definition.set_texts(place, texts);
+            }
+        }
+        Ok(Self {
+            survey,
+            tables,
+            types,
+            incomplete,
+            expressions,
+        })
+    }
+
+    /// The size of these tables in an offset.
+    pub(crate) fn stored_bytes(&self) -> usize {
+        self.tables.values().map(super::tables::stored_bytes).sum()
+    }
+
+    /// Whether both describe the table alike, or both lack it.
+    pub(super) fn agrees_on(&self, other: &Self, oid: u32) -> bool {
+        let [own, others] = [self, other].map(|all| {
+            move || {
+                all.tables
+                    .get(&oid)
+                    .map(|one| (&one.table, &one.flaws, one.fingerprint()))
+            }
+        });
+        std::ptr::eq(self, other) || own() == others()
+    }
+}
+
+/// The position in a table's columns or indexes to which an object's texts belong.
+#[derive(Clone, Copy)]
+enum Place {
+    Column(usize),
+    Index(usize),
+}
+
+impl Definition {
+    fn new(
+        mut surveyed: Surveyed,
+        columns: &HashMap<u32, Vec<Member>>,
+        types: &Types,
+        settings: &Settings,
+    ) -> Self {
+        let (oid, id) = (surveyed.listed.oid, &surveyed.listed.id);
+        let mut table = Table {
+            id: oid.into(),
+            name: Some(Name::new(id.namespace.as_str(), id.name.as_str())),
+            ..Table::default()
+        };
+        // Only the partitions of a partitioned table have the values of added columns.
+        let members = surveyed
+            .relations()
+            .filter_map(|relation| columns.get(&oid_of(relation)))
+            .flatten();
+        let fills: HashMap<_, _> = members
+            .filter_map(|member| Some((&member.name, member.fill.as_ref()?)))
+            .collect();
+        let mut attributes = Vec::new();
+        for (member, attribute) in columns
+            .get(&oid)
+            .into_iter()
+            .flatten()
+            .zip(&mut surveyed.own.attributes)
+        {
+            // Columns are identified by number, so a fingerprint must not change with a name.
+            attribute.column.name = 0;
+            attribute.is_enum = !attribute.is_generated && types.labels(member.type_oid).is_some();
+            if attribute.column.is_dropped() || attribute.column.treatment == EXCLUDED {
+                attributes.push((Treatment::Skip, member.length));
+                continue;
+            }
+            let mut column = Column {
+                is_nullable: !attribute.is_required,
+                fill: fills.get(&member.name).map(|&fill| fill.clone()),
+                ..types.column(member)
+            };
+            let mask = settings
+                .common
+                .text_mask(id, &member.name)
+                .and_then(|mask| mask_column(&mut column, mask));
+            attribute.column.treatment = digest(mask.iter().map(|mask| hash(mask.signature().bytes())));
+            if mask.is_none() {
+                types.collect(member.type_oid, &mut table.types);
+            }
+            attributes.push((mask.map_or(Treatment::Keep, Treatment::Mask), member.length));
+            table.columns.push(column);
+        }
+        Self {
+            table,
+            surveyed,
+            flaws: Vec::new(),
+            is_named: false,
+            is_managed: false,
+            attributes,
+        }
+    }
+
+    /// Chooses the best unique index whose columns every update and delete has.
+    fn choose_key(&mut self, indexes: &[IndexRow]) {
+        let identifies = |id: u32| {
+            self.attribute(id).is_some_and(|(attribute, treatment)| {
+                let is_logged = |relation: &Relation| {
+                    relation.is_partitioned
+                        || relation.identity_columns().any(|one| one.name == attribute.name)
+                };
+                matches!(treatment, Treatment::Keep | Treatment::Mask(TextMask::Hash(_)))
+                    && attribute.is_required
+                    && attribute.is_published
+                    && self.surveyed.relations().all(is_logged)
+            })
+        };
+        let candidates = indexes
+            .iter()
+            .filter(|row| row.is_strictly_unique && row.columns().all(identifies));
+        // Among equals the oldest wins, so that a new index does not cause a reload.
+        let best = candidates.min_by_key(|row| (!row.is_identity, !row.index.is_primary, row.constraint));
+        self.surveyed.own.key = best.map_or(0, |row| row.constraint);
+        let mut seen = BTreeSet::new();
+        self.table.key = best
+            .into_iter()
+            .flat_map(IndexRow::columns)
+            .filter(|id| seen.insert(*id))
+            .collect();
+        for (id, attribute) in (1..).zip(&mut self.surveyed.own.attributes) {
+            attribute.column.is_key = self.table.key.contains(&id);
+        }
+    }
+
+    /// Omits the indexes that need an excluded column, or the original type of a masked one.
+    fn add_indexes(&mut self, rows: Vec<IndexRow>, wanted: &mut Vec<(Object, Place)>) {
+        for mut row in rows {
+            let is_copied = |id: u32| self.table.column(id).is_some();
+            let is_plain = row.index.method == "btree"
+                && row.index.parts.iter().all(|part| part.operator_class.is_none());
+            if !row
+                .columns()
+                .all(|id| self.is_verbatim(id) || is_plain && is_copied(id))
+            {
+                continue;
+            }
+            row.index.included.retain(|id| is_copied(*id));
+            if let Some(referenced) = &row.referenced {
+                let Some(object) = self.object(row.oid, referenced) else {
+                    continue;
+                };
+                wanted.push((object, Place::Index(self.table.indexes.len())));
+            }
+            self.table.indexes.push(row.index);
+        }
+    }
+
+    /// The target computes the generated columns that the server does not send.
+    fn add_generators(&mut self, members: &[Member], wanted: &mut Vec<(Object, Place)>) {
+        for (member, attribute) in members.iter().zip(&self.surveyed.own.attributes) {
+            let Some((oid, referenced)) = member.generator.as_ref().filter(|_| !attribute.is_published)
+            else {
+                continue;
+            };
+            let Some(index) = self
+                .table
+                .columns
+                .iter()
+                .position(|column| column.id == member.id)
+            else {
+                continue;
+            };
+            match self
+                .object(*oid, referenced)
+                .filter(|_| self.is_verbatim(member.id))
+            {
+                Some(object) => wanted.push((object, Place::Column(index))),
+                None => self.flaws.push(Flaw::with_advice(
+                    FlawKind::Unsupported,
+                    format!(
+                        "its generated column `{}` is masked, or uses a masked or excluded column",
+                        member.name
+                    ),
+                    "exclude the generated column with `column.exclude.list`",
+                )),
+            }
+        }
+    }
+
+    /// Returns `None` if the copy lacks the original values of a referenced column.
+    fn object(&self, oid: u32, referenced: &[u32]) -> Option<Object> {
+        let name = |id: &u32| {
+            Some(
+                self.table
+                    .column(*id)
+                    .filter(|_| self.is_verbatim(*id))?
+                    .name
+                    .clone(),
+            )
+        };
+        Some(Object {
+            table: self.surveyed.listed.oid,
+            oid,
+            names: referenced.iter().map(name).collect::<Option<_>>()?,
+        })
+    }
+
+    fn set_texts(&mut self, place: Place, texts: Option<&Vec<String>>) {
+        match (place, texts.and_then(|texts| texts.split_first())) {
+            (Place::Column(index), Some((text, _))) => self.table.columns[index].expression.clone_from(text),
+            (Place::Column(_), None) => self.flaws.push(Flaw::with_advice(
+                FlawKind::Unsupported,
+                "it is locked, so the expression of a generated column cannot be read",
+                "end the transaction that locks it",
+            )),
+            (Place::Index(index), Some((predicate, texts))) => {
+                let index = &mut self.table.indexes[index];
+                index.predicate.clone_from(predicate);
+                for (part, text) in index.parts.iter_mut().zip(texts) {
+                    part.expression.clone_from(text);
+                }
+            }
+            (Place::Index(index), None) => drop(self.table.indexes.remove(index)),
+        }
+    }
+
+    pub(super) fn attribute(&self, id: u32) -> Option<(&Attribute, &Treatment)> {
+        let index = id.checked_sub(1)? as usize;
+        Some((
+            self.surveyed.own.attributes.get(index)?,
+            &self.attributes.get(index)?.0,
+        ))
+    }
+
+    /// Whether the copy has the column's original values.
+    pub(super) fn is_verbatim(&self, id: u32) -> bool {
+        matches!(self.attribute(id), Some((_, Treatment::Keep)))
+    }
+
+    /// The IDs of the columns that are excluded, hashed or replaced by asterisks.
+    pub(super) fn hidden_columns(&self) -> impl Iterator<Item = u32> {
+        let numbered = (1..).zip(self.surveyed.own.attributes.iter().zip(&self.attributes));
+        numbered.filter_map(|(id, (attribute, (treatment, _)))| {
+            let is_shown = matches!(
+                treatment,
+                Treatment::Keep | Treatment::Mask(TextMask::Truncate(_))
+            );
+            (!is_shown && !attribute.column.is_dropped()).then_some(id)
+        })
+    }
+
+    /// Omits what only the default format reacts to.
+    pub(super) fn fingerprint(&self) -> Fingerprint {
+        Fingerprint {
+            name_version: 0,
+            owner: 0,
+            modes: 0,
+            ..self.surveyed.fingerprint()
+        }
+    }
+
+    /// Why the table is withheld.
+    pub(crate) fn problem(&self) -> Option<Problem> {
+        // The task publishes the table once the other flaws are fixed, and the statement would then fail.
+        let is_shown = |flaw: &&Flaw| {
+            !self.is_managed
+                || flaw.kind != FlawKind::Unpublished
+                || self.flaws.iter().all(|other| other.kind > FlawKind::Unlogged)
+        };
+        let flaws: Vec<_> = self.flaws.iter().filter(is_shown).collect();
+        let statements = flaws
+            .iter()
+            .flat_map(|flaw| &flaw.statements)
+            .take(MAX_STATEMENTS);
+        let sql = Vec::from_iter(statements.map(String::as_str)).join(" ");
+        let run =
+            (!sql.is_empty()).then(|| format!("as an administrator of the source database, run `{sql}`"));
+        let advice = flaws
+            .iter()
+            .map(|flaw| flaw.advice.clone())
+            .filter(|advice| !advice.is_empty());
+        let reason = Vec::from_iter(flaws.iter().map(|flaw| flaw.reason.as_str())).join(", and ");
+        (!flaws.is_empty()).then(|| {
+            Problem::new(
+                reason,
+                Vec::from_iter(run.into_iter().chain(advice)).join(", and "),
+            )
+        })
+    }
+
+    /// Selects the columns of [`Table::layout`].
+    pub(crate) fn select(&self) -> String {
+        let (listed, columns) = (&self.surveyed.listed, self.table.columns.iter());
+        let streamed = columns.filter(|column| column.expression.is_empty());
+        let only = if listed.is_partitioned { "" } else { "ONLY " };
+        format!(
+            "SELECT {} FROM {only}{}",
+            joined(streamed.map(|column| quote_identifier(&column.name))),
+            quoted(&listed.id)
+        )
+    }
+
+    /// The encoder for the rows of [`Self::select`].
+    pub(crate) fn encoder(&self) -> RowEncoder {
+        self.encoder_for(&self.table.layout().columns)
+    }
+
+    /// The encoder for rows with these columns. It skips those that are not copied.
+    pub(super) fn encoder_for(&self, columns: &[u32]) -> RowEncoder {
+        let treatment = |id: &u32| {
+            self.attribute(*id)
+                .map_or(Treatment::Skip, |(_, treatment)| treatment.clone())
+        };
+        RowEncoder::new(columns.iter().map(treatment).collect())
+    }
+}
+
+/// Gives the column a type that holds its masked values. Returns the mask for its texts, unless it has no effect.
+fn mask_column(column: &mut Column, mut mask: TextMask) -> Option<TextMask> {
+    let (original, mut masked) = (column.r#type.as_ref()?, (TypeKind::Text, "text"));
+    if let TextMask::Truncate(limit) = &mut mask {
+        let length = original
+            .modifiers
+            .first()
+            .and_then(|length| length.parse::<usize>().ok());
+        match original.kind() {
+            _ if original.is_array || length.is_some_and(|length| length <= *limit) => return None,
+            // The text has `\x` and two digits for each byte.
+            TypeKind::Binary => {
+                (*limit, masked) = (
+                    limit.saturating_add(1).saturating_mul(2),
+                    (TypeKind::Binary, "bytea"),
+                );
+            }
+            TypeKind::Text | TypeKind::Json => {}
+            _ => return None,
+        }
+    }
+    column.r#type = Some(Type {
+        kind: masked.0.into(),
+        name: Some(Name::new("pg_catalog", masked.1)),
+        ..Type::default()
+    });
+    column.fill = mask.apply(column.fill.as_deref()).map(Into::into);
+    Some(mask)
+}
+
+pub(super) fn oid_of(relation: &Relation) -> u32 {
+    u32::try_from(relation.storage.oid).unwrap_or_default()
+}
+
+/// Groups a query's rows by the OID in their first column.
+pub(super) async fn grouped<T>(
+    connection: &mut Connection,
+    sql: &str,
+    mut item: impl FnMut(&Tuple) -> T,
+) -> Result<HashMap<u32, Vec<T>>> {
+    let mut groups: HashMap<u32, Vec<T>> = HashMap::new();
+    for row in &connection.query(sql).await? {
+        groups.entry(field(row, 0)).or_default().push(item(row));
+    }
+    Ok(groups)
+}
+
+pub(super) fn field<T: FromStr + Default>(row: &Tuple, index: usize) -> T {
+    parsed(row, index).unwrap_or_default()
+}
+
+/// A system column's negative number becomes 0, which no copied column has.
+fn numbers(row: &Tuple, index: usize) -> Vec<u32> {
+    let words = row.text(index).unwrap_or_default().split_whitespace();
+    words.map(|word| word.parse().unwrap_or_default()).collect()
+}
+
+fn name_at(row: &Tuple, index: usize) -> Option<Name> {
+    Some(Name::new(row.text(index)?, row.text(index + 1)?))
+}
+
+/// SQL for the numbers of the columns in a stored expression. `pg_depend` records them differently in each release.
+fn referenced_columns(tree: &str) -> String {
+    format!(
+        "array_to_string(ARRAY(SELECT v[1] FROM regexp_matches({tree}, ':varattno (-?[0-9]+)', 'g') v), ' ')"
+    )
+}

@@ -1,0 +1,88 @@
+//! Reads the valid indexes of tables, without the texts of their expressions.
+
+use std::collections::HashMap;
+
+use towpath_connect::Result;
+use towpath_copy::messages::{Index, IndexPart};
+use towpath_postgres_wire::{Connection, Tuple};
+
+use super::{field, grouped, name_at, numbers, referenced_columns};
+use crate::database::is_true;
+
+pub(super) struct IndexRow {
+    pub(super) oid: u32,
+    pub(super) index: Index,
+    /// Whether every change keeps its columns unique.
+    pub(super) is_strictly_unique: bool,
+    pub(super) is_identity: bool,
+    /// The OID of its constraint, which outlasts `REINDEX CONCURRENTLY`, or else its own.
+    pub(super) constraint: u64,
+    /// The columns that its expressions and predicate use, or `None` if it has neither.
+    pub(super) referenced: Option<Vec<u32>>,
+}
+
+impl IndexRow {
+    pub(super) fn columns(&self) -> impl Iterator<Item = u32> {
+        self.index
+            .parts
+            .iter()
+            .map(|part| part.column)
+            .filter(|id| *id != 0)
+    }
+}
+
+/// `tables` is an SQL array of OIDs.
+pub(super) async fn read(connection: &mut Connection, tables: &str) -> Result<HashMap<u32, Vec<IndexRow>>> {
+    // An operator class can be the default of another type than the column's, as `text_ops` is for `citext`.
+    let sql = format!(
+        "SELECT i.indexrelid, i.indkey[k], i.indoption[k] & 1 > 0, i.indoption[k] & 2 > 0, cn.nspname, c.collname, \
+         CASE WHEN NOT o.opcdefault OR o.opcintype <> a.atttypid AND EXISTS (SELECT FROM pg_opclass d \
+           WHERE d.opcmethod = o.opcmethod AND d.opcdefault AND d.opcintype = a.atttypid) THEN n.nspname END, o.opcname \
+         FROM pg_index i CROSS JOIN generate_series(0, i.indnkeyatts - 1) k \
+         JOIN pg_opclass o ON o.oid = i.indclass[k] JOIN pg_namespace n ON n.oid = o.opcnamespace \
+         LEFT JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = i.indkey[k] \
+         LEFT JOIN pg_collation c ON c.oid = i.indcollation[k] AND COALESCE(c.oid <> a.attcollation, c.collname <> 'default') \
+         LEFT JOIN pg_namespace cn ON cn.oid = c.collnamespace WHERE i.indrelid = ANY ({tables}) ORDER BY 1, k"
+    );
+    let part = |row: &Tuple| IndexPart {
+        column: field(row, 1),
+        is_descending: is_true(row, 2),
+        has_nulls_first: is_true(row, 3),
+        collation: name_at(row, 4),
+        operator_class: name_at(row, 6),
+        expression: String::new(),
+    };
+    let mut parts = grouped(connection, &sql, part).await?;
+    let sql = format!(
+        "SELECT i.indrelid, x.oid, x.relname, m.amname, array_to_string((i.indkey::int2[])[i.indnkeyatts:], ' '), \
+         i.indisunique, i.indisprimary, array_to_string(x.reloptions, chr(10)), i.indimmediate, i.indisreplident, \
+         COALESCE((SELECT min(o.oid) FROM pg_constraint o WHERE o.conrelid = i.indrelid AND o.conindid = x.oid \
+           AND o.contype IN ('p', 'u')), x.oid), CASE WHEN i.indexprs IS NOT NULL OR i.indpred IS NOT NULL THEN {} END \
+         FROM pg_index i JOIN pg_class x ON x.oid = i.indexrelid JOIN pg_am m ON m.oid = x.relam \
+         WHERE i.indisvalid AND i.indrelid = ANY ({tables}) ORDER BY 1, 3",
+        referenced_columns("concat(i.indexprs, i.indpred)")
+    );
+    let index = |row: &Tuple| IndexRow {
+        oid: field(row, 1),
+        index: Index {
+            name: field(row, 2),
+            method: field(row, 3),
+            parts: parts.remove(&field(row, 1)).unwrap_or_default(),
+            included: numbers(row, 4),
+            is_unique: is_true(row, 5),
+            is_primary: is_true(row, 6),
+            options: row
+                .text(7)
+                .unwrap_or_default()
+                .lines()
+                .map(str::to_owned)
+                .collect(),
+            predicate: String::new(),
+        },
+        is_strictly_unique: is_true(row, 5) && is_true(row, 8) && row.text(11).is_none(),
+        is_identity: is_true(row, 9),
+        constraint: field(row, 10),
+        referenced: row.text(11).map(|_| numbers(row, 11)),
+    };
+    grouped(connection, &sql, index).await
+}

@@ -1,0 +1,199 @@
+//! The offset of an ordered source. It has none of Debezium's position fields, so no release reads it as one of those.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use serde_json::Value as Json;
+use towpath_cdc::requests::SIGNALS;
+use towpath_connect::{ConfigMap, ConnectorError, OffsetMap, OffsetValue, Result};
+use towpath_postgres_wire::{Connection, Lsn};
+
+use super::tables;
+use crate::auto_backfill::Survey;
+use crate::position::Run;
+use crate::settings::Settings;
+
+const VERSION_KEY: &str = "towpath_ordered";
+const VERSION: i64 = 1;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Offset {
+    /// The system identifier and the database's OID. Empty before the first connection.
+    pub(super) origin: Arc<str>,
+    pub(super) server: Option<Run>,
+    /// Why the server no longer has the history that was sent. Its log can look valid again later.
+    pub(super) gap: Option<Arc<str>>,
+    /// 0 if the next run starts a new log.
+    pub(super) log: u64,
+    pub(super) run: u64,
+    pub(super) position: Lsn,
+    /// The position of the last change of rows or definitions. A server that has it has lost nothing that a copy has.
+    pub(super) changed: Lsn,
+    /// The last request to resync all tables.
+    pub(super) resync: u64,
+    /// The last request to resync any.
+    pub(super) request: u64,
+    /// See [`tables::decode`].
+    pub(super) tables: Arc<str>,
+}
+
+/// A request of `kcctl resync`, which the leader has added to the offset.
+pub(super) struct Resync {
+    pub(super) id: u64,
+    /// Empty for all.
+    pub(super) tables: Vec<String>,
+}
+
+impl Offset {
+    pub(crate) fn is_ordered(offset: &OffsetMap) -> bool {
+        offset.get(VERSION_KEY).is_some()
+    }
+
+    /// An offset of the default format counts as none, because no ordered sink has its rows.
+    pub(super) fn parse(offset: &OffsetMap) -> Result<Self> {
+        if !Self::is_ordered(offset) {
+            return Ok(Self::default());
+        }
+        if offset.get_long(VERSION_KEY) != Some(VERSION) {
+            return Err(ConnectorError::config(format!(
+                "`{VERSION_KEY}` in the offset is not {VERSION}, so a later release wrote it; upgrade this worker"
+            )));
+        }
+        let number = |key| {
+            offset
+                .get_long(key)
+                .map(i64::cast_unsigned)
+                .ok_or_else(|| invalid(key))
+        };
+        let server = offset
+            .get_long("timeline")
+            .zip(offset.get_long("server_start_ms"));
+        Ok(Self {
+            origin: text(offset, "origin").ok_or_else(|| invalid("origin"))?,
+            server: server.map(|(timeline, started_ms)| Run { timeline, started_ms }),
+            gap: text(offset, "gap"),
+            log: number("log")?,
+            run: number("run")?,
+            position: Lsn(number("position")?),
+            changed: Lsn(number("changed")?),
+            resync: number("resync")?,
+            request: number("request")?,
+            tables: text(offset, "tables")
+                .filter(|text| tables::decode(text).is_some())
+                .ok_or_else(|| invalid("tables"))?,
+        })
+    }
+
+    pub(super) fn to_map(&self) -> OffsetMap {
+        let number = |number: u64| Some(OffsetValue::Long(number.cast_signed()));
+        OffsetMap::of_distinct([
+            (VERSION_KEY, Some(VERSION.into())),
+            ("position", number(self.position.0)),
+            ("changed", number(self.changed.0)),
+            ("log", number(self.log)),
+            ("run", number(self.run)),
+            ("origin", Some(OffsetValue::String(Arc::clone(&self.origin)))),
+            ("timeline", self.server.map(|server| server.timeline.into())),
+            (
+                "server_start_ms",
+                self.server.map(|server| server.started_ms.into()),
+            ),
+            ("gap", self.gap.clone().map(OffsetValue::String)),
+            ("resync", number(self.resync)),
+            ("request", number(self.request)),
+            ("tables", Some(OffsetValue::String(Arc::clone(&self.tables)))),
+        ])
+    }
+}
+
+impl Resync {
+    pub(super) fn parse_all(offset: &OffsetMap) -> Result<Vec<Self>> {
+        let Some(json) = text(offset, SIGNALS) else {
+            return Ok(Vec::new());
+        };
+        let signals: Vec<Json> = serde_json::from_str(&json).map_err(|_| invalid(SIGNALS))?;
+        let parse = |signal: &Json| {
+            Some(Self {
+                id: signal["data"]["request"].as_u64()?,
+                tables: serde_json::from_value(signal["data"]["tables"].clone()).ok()?,
+            })
+        };
+        let requests = signals.iter().filter(|signal| signal["type"] == "resync");
+        requests
+            .map(|signal| parse(signal).ok_or_else(|| invalid(SIGNALS)))
+            .collect()
+    }
+}
+
+/// Fails if an altered offset is malformed, or its newest request names a table that is not copied.
+pub(crate) async fn check_offset(config: &ConfigMap, offset: &OffsetMap) -> Result<()> {
+    Offset::parse(offset)?;
+    let request = Resync::parse_all(offset)?.pop();
+    if request.is_none() && !Offset::is_ordered(offset) {
+        return Err(invalid(VERSION_KEY));
+    }
+    let Some(request) = request.filter(|request| !request.tables.is_empty()) else {
+        return Ok(());
+    };
+    let settings = Settings::parse(config)?;
+    let mut connection = Connection::open(&settings.connection).await?;
+    let survey = Survey::read(&mut connection, &settings).await?;
+    connection.close().await;
+    let copied: BTreeSet<_> = survey.tables.iter().map(|table| &table.name).collect();
+    let unknown = request.tables.iter().find(|name| !copied.contains(name));
+    unknown.map_or(Ok(()), |name| Err(not_copied(name)))
+}
+
+pub(super) fn not_copied(table: &str) -> ConnectorError {
+    ConnectorError::config(format!(
+        "table \"{table}\" is not copied; name it as `schema.table`, and check `table.include.list`"
+    ))
+}
+
+fn text(offset: &OffsetMap, key: &str) -> Option<Arc<str>> {
+    match offset.get(key)? {
+        OffsetValue::String(text) => Some(Arc::clone(text)),
+        _ => None,
+    }
+}
+
+fn invalid(key: &str) -> ConnectorError {
+    ConnectorError::config(format!(
+        "`{key}` in the offset of this ordered copy is missing or malformed; stop the connector and reset its offsets, \
+         which reloads all tables"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::position::Position;
+
+    #[test]
+    fn stored_offset_keeps_its_form_and_is_not_read_as_another() {
+        let json = r#"{"towpath_ordered":1,"position":9,"changed":8,"log":5,"run":6,"origin":"7/1","timeline":1,
+            "server_start_ms":2,"resync":3,"request":4,"tables":"7.1/2f0,0/6.4000.0.0.4010|0.17.0.1,0.19|4000.4000|||"}"#;
+        let stored: OffsetMap = serde_json::from_str(json).unwrap();
+        let offset = Offset::parse(&stored).unwrap();
+        assert_eq!(offset.to_map(), stored);
+        assert_eq!(
+            tables::encode(&tables::decode(&offset.tables).unwrap()),
+            *offset.tables
+        );
+
+        assert!(
+            Position::from_offset(&stored)
+                .unwrap_err()
+                .message()
+                .contains("ordered copy")
+        );
+        assert_eq!(Offset::parse(&Position::at(Lsn(9)).to_offset()).unwrap().log, 0);
+        assert!(Offset::parse(&stored.clone().with("tables", "x")).is_err());
+        assert!(
+            Offset::parse(&stored.with(VERSION_KEY, 2))
+                .unwrap_err()
+                .message()
+                .contains("later release")
+        );
+    }
+}

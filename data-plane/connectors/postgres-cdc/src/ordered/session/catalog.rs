@@ -1,0 +1,160 @@
+//! Writes the results of checks to the stream: catalogs and prunes.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use towpath_connect::Result;
+use towpath_copy::messages::{Catalog, Prune};
+use towpath_postgres_wire::Lsn;
+
+use super::Session;
+use crate::auto_backfill::probes::is_file_empty;
+use crate::ordered::offset::{Resync, not_copied};
+use crate::ordered::tables::Need;
+
+const REQUESTED: &str = "a resync was requested";
+
+impl Session {
+    pub(super) async fn send_first_catalog(&mut self, resyncs: &[Resync]) -> Result<()> {
+        let ids = self.adopt_latest().await?;
+        for (oid, definition) in &self.checks.latest.definitions.tables {
+            if resyncs
+                .iter()
+                .any(|Resync { tables, .. }| tables.is_empty() || tables.contains(&definition.surveyed.name))
+            {
+                self.tables.demand(*oid, Need::Refresh(REQUESTED));
+            }
+        }
+        self.send_catalog(ids, true);
+        let stored = Arc::clone(&self.offset.tables);
+        self.store_tables();
+        self.has_new_definitions = stored != self.offset.tables;
+        Ok(())
+    }
+
+    /// Sends all differences of the latest check together, because tables can exchange names.
+    pub(super) async fn send_latest(&mut self) -> Result<()> {
+        if !Arc::ptr_eq(&self.tables.reading, &self.checks.latest) {
+            let ids = self.adopt_latest().await?;
+            self.send_catalog(ids, false);
+        }
+        Ok(())
+    }
+
+    /// Returns the IDs of the former and the current tables.
+    async fn adopt_latest(&mut self) -> Result<BTreeSet<u64>> {
+        let (previous, latest, mut empty) = (
+            Arc::clone(&self.tables.reading),
+            Arc::clone(&self.checks.latest),
+            BTreeSet::new(),
+        );
+        for storage in self.tables.new_partitions(&latest) {
+            if is_file_empty(&mut self.checks.database, storage).await? == Some(true) {
+                empty.insert(storage.oid);
+            }
+        }
+        let former = self.tables.oids();
+        self.tables.apply(&latest, &empty);
+        for (oid, old) in &previous.definitions.tables {
+            if let Some((new, tracked)) = self.tables.get(*oid) {
+                self.bounds.forget_changed(old, new, &tracked.lost);
+            }
+        }
+        self.relations.retain(&latest.existing);
+        Ok(former
+            .into_iter()
+            .chain(self.tables.oids())
+            .map(u64::from)
+            .collect())
+    }
+
+    /// Sends what has changed about these tables.
+    pub(super) fn send_catalog(&mut self, ids: impl IntoIterator<Item = u64>, is_complete: bool) {
+        let mut catalog = Catalog {
+            is_complete,
+            ..Catalog::default()
+        };
+        for id in ids {
+            match u32::try_from(id).ok().and_then(|oid| self.tables.message(oid)) {
+                Some(table) if self.writer.table(id) == Some(&table) => {}
+                Some(table) => catalog.tables.push(table),
+                None if self.tables.reading.existing.contains(&id) => catalog.released.push(id),
+                None => catalog.dropped.push(id),
+            }
+        }
+        if catalog != Catalog::default() {
+            // This position is beyond all that earlier runs have sent, so no sink takes the catalog for a replay.
+            catalog.position = self.checks.moment.end.0;
+            self.writer.catalog(catalog);
+            self.has_new_definitions = true;
+        }
+    }
+
+    pub(super) fn demand(&mut self, oid: u32, need: Need) {
+        self.tables.demand(oid, need);
+        self.send_catalog([oid.into()], false);
+        self.checks.hasten(Duration::ZERO);
+    }
+
+    pub(crate) fn resync(&mut self, table: &str) -> Result<()> {
+        let mut copied = self.tables.reading.definitions.tables.iter();
+        let (&oid, _) = copied
+            .find(|(_, one)| one.surveyed.name == table)
+            .ok_or_else(|| not_copied(table))?;
+        self.demand(oid, Need::Refresh(REQUESTED));
+        Ok(())
+    }
+
+    /// Acts on the pending check once the stream has every transaction that it sees.
+    #[inline]
+    pub(super) async fn settle_if_reached(&mut self) -> Result<()> {
+        if self.checks.is_pending
+            && !self.writer.is_in_transaction()
+            && self.writer.position() >= self.checks.moment.end.0
+        {
+            Box::pin(self.settle()).await?;
+        }
+        Ok(())
+    }
+
+    async fn settle(&mut self) -> Result<()> {
+        self.send_latest().await?;
+        let (reading, position) = (Arc::clone(&self.tables.reading), self.writer.position());
+        for (oid, lost) in self.tables.settle(&self.checks.moment.horizon) {
+            let definition = &reading.definitions.tables[&oid];
+            let Some(predicates) = self
+                .bounds
+                .take_predicates(&mut self.checks, definition, &lost)
+                .await?
+            else {
+                self.demand(
+                    oid,
+                    Need::Refresh("it was rewritten, or a partition was removed or truncated"),
+                );
+                continue;
+            };
+            for predicate in predicates {
+                self.writer.prune(Prune {
+                    table: oid.into(),
+                    position,
+                    predicate,
+                });
+            }
+        }
+        self.bounds
+            .update(&mut self.checks.database, &reading.definitions)
+            .await?;
+        if std::mem::take(&mut self.has_new_definitions) {
+            self.offset.changed = Lsn(position);
+        }
+        if let Some(run) = &mut self.scheduled {
+            run.is_reached = true;
+        }
+        self.writer.advance(position, self.checks.moment.time);
+        self.writer.set_catalog_position(self.checks.moment.end.0);
+        self.writer.flush();
+        (self.checks.is_pending, self.needs_maintenance) = (false, true);
+        Ok(())
+    }
+}

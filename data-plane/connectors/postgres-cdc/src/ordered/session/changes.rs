@@ -1,0 +1,237 @@
+//! Writes the log's transactions to the stream.
+
+use std::collections::{BTreeSet, HashMap};
+
+use bytes::BytesMut;
+use towpath_connect::{ConnectorError, Result};
+use towpath_copy::source::RowChange;
+use towpath_postgres_wire::{Cell, Lsn, Message, Received, Relation, Tuple};
+
+use super::Session;
+use crate::captured::updated_cells;
+use crate::ordered::layouts::Mapping;
+use crate::ordered::tables::Need;
+
+/// Rows share allocations of this size.
+const BUFFER_BYTES: usize = 64 << 10;
+
+/// The tables that the server has announced, and the open transaction.
+#[derive(Default)]
+pub(super) struct Relations {
+    announced: HashMap<u32, Announced>,
+    /// The table of the previous message, if that announced one. A partition is announced directly before its first change.
+    previous: Option<u32>,
+    xid: u32,
+    has_changes: bool,
+    buffer: BytesMut,
+}
+
+struct Announced {
+    relation: Relation,
+    /// The version of the tables for which `mapping` holds, or `None` until a check has seen the announced state.
+    version: Option<u64>,
+    /// `None` if the changes are skipped.
+    mapping: Option<Mapping>,
+}
+
+impl Announced {
+    #[inline]
+    fn may_have_new_label(&self, message: &Message) -> bool {
+        let (Message::Insert { new, .. } | Message::Update { new, .. }) = message else {
+            return false;
+        };
+        self.mapping
+            .as_ref()
+            .is_some_and(|mapping| mapping.may_have_new_label(new))
+    }
+}
+
+impl Relations {
+    /// Forgets dropped tables.
+    pub(super) fn retain(&mut self, existing: &BTreeSet<u64>) {
+        // A table that no check has seen may be newer than the list.
+        self.announced
+            .retain(|oid, one| one.version.is_none() || existing.contains(&u64::from(*oid)));
+    }
+}
+
+impl Session {
+    pub(super) async fn receive(&mut self, received: Received) -> Result<()> {
+        let message = match received {
+            Received::Data { message, .. } => message,
+            Received::Keepalive { wal_end, wants_reply } => {
+                self.feed.received(wal_end, wants_reply);
+                self.writer.advance(wal_end.0, 0);
+                return self.settle_if_reached().await;
+            }
+        };
+        let previous = self.relations.previous.take();
+        match message {
+            Message::Insert { relation, .. }
+            | Message::Update { relation, .. }
+            | Message::Delete { relation, .. } => {
+                self.change(relation, previous.filter(|oid| *oid != relation), &message)
+                    .await?;
+            }
+            Message::Truncate { ref relations } => {
+                for relation in relations {
+                    self.change(*relation, None, &message).await?;
+                    self.tables.note_truncation(*relation, self.relations.xid);
+                }
+            }
+            Message::Begin { final_lsn, xid, .. } => self.begin(final_lsn, xid).await?,
+            Message::Commit { end_lsn, time } => {
+                self.writer.commit(end_lsn.0, time);
+                if std::mem::take(&mut self.relations.has_changes) {
+                    (self.offset.changed, self.commit_time) = (end_lsn, time);
+                }
+                self.counts.transactions += 1;
+                self.settle_if_reached().await?;
+            }
+            Message::Relation(relation) => {
+                self.relations.previous = Some(relation.oid);
+                self.relations.announced.insert(
+                    relation.oid,
+                    Announced {
+                        relation,
+                        version: None,
+                        mapping: None,
+                    },
+                );
+            }
+            Message::Origin { .. } | Message::Type { .. } | Message::Logical { .. } => {}
+        }
+        Ok(())
+    }
+
+    async fn begin(&mut self, commit: Lsn, xid: u32) -> Result<()> {
+        if self.checks.is_pending && commit >= self.checks.moment.end {
+            self.writer.advance(commit.0, 0);
+            self.settle_if_reached().await?;
+            // Under constant DDL, this is the only time without a pending check.
+            Box::pin(self.loads.begin(&mut self.writer, &mut self.checks, &self.tables)).await?;
+        }
+        self.store_tables();
+        self.checks.note_streamed(xid);
+        self.relations.xid = xid;
+        // A commit record can start exactly where the previous one ends.
+        self.writer.begin(commit.0 + 1, xid.into())
+    }
+
+    async fn change(&mut self, oid: u32, partition: Option<u32>, message: &Message) -> Result<()> {
+        if !self.writer.is_in_transaction() {
+            return Err(ConnectorError::external(
+                "the server sent a change outside a transaction",
+            ));
+        }
+        let version = self.relations.announced.get(&oid).and_then(|one| {
+            one.version
+                .filter(|_| partition.is_none() && !one.may_have_new_label(message))
+        });
+        let is_ready = version == Some(self.tables.version);
+        if version.is_none() && self.tables.get(oid).is_some() {
+            Box::pin(self.define(oid)).await?;
+        }
+        let is_copied = is_ready || self.tables.get(oid).is_some();
+        if is_copied && !is_ready {
+            self.map(oid, partition)?;
+        }
+        self.relations.has_changes |= is_copied;
+        let announced = self.relations.announced.get(&oid).filter(|_| is_copied);
+        let Some(mapping) = announced.and_then(|one| one.mapping.as_ref()) else {
+            self.counts.filtered += 1;
+            return Ok(());
+        };
+        let (buffer, counts) = (&mut self.relations.buffer, &mut self.counts);
+        let mut row = |tuple: &Tuple, old: Option<&Tuple>| {
+            if buffer.capacity() < tuple.byte_len() {
+                *buffer = BytesMut::with_capacity(tuple.byte_len().max(BUFFER_BYTES));
+            }
+            match old {
+                Some(old) => mapping
+                    .encoder
+                    .encode(updated_cells(old, tuple).map(|(cell, _)| cell), buffer),
+                None => mapping.encoder.encode(tuple.cells(), buffer),
+            }
+            // The rest of a large row's allocation would keep all of it alive.
+            if buffer.len() > BUFFER_BYTES {
+                std::mem::take(buffer).freeze()
+            } else {
+                buffer.split().freeze()
+            }
+        };
+        let (change, count) = match message {
+            // A row filter that the publication had at the time can turn an update into such an insert.
+            Message::Insert { new, .. } if new.cells().any(|cell| matches!(cell, Cell::Unchanged)) => {
+                self.demand(oid, Need::Generation("an insert lacks a value"));
+                return Ok(());
+            }
+            Message::Insert { new, .. } => (RowChange::Insert(row(new, None)), &mut counts.created),
+            Message::Update { old, new, .. } => {
+                let (new, old) = (row(new, old.as_ref()), old.as_ref().map(|old| row(old, None)));
+                (RowChange::Update { old, new }, &mut counts.updated)
+            }
+            Message::Delete { old, .. } => (RowChange::Delete(row(old, None)), &mut counts.deleted),
+            _ => (RowChange::Truncate, &mut 0),
+        };
+        *count += 1;
+        counts.streamed += 1;
+        if self.writer.change(&mapping.layout, change).is_err() {
+            // Its loads then fail with the reason, for as long as the row exists.
+            self.demand(oid, Need::Generation("a row is too large"));
+        }
+        Ok(())
+    }
+
+    /// Sends a definition that is at least as new as the open transaction.
+    async fn define(&mut self, oid: u32) -> Result<()> {
+        self.checks.cover(self.relations.xid).await?;
+        if !self
+            .checks
+            .latest
+            .definitions
+            .agrees_on(&self.tables.reading.definitions, oid)
+        {
+            self.send_latest().await?;
+        }
+        Ok(())
+    }
+
+    /// Maps the table's announcement to the definition that was sent.
+    fn map(&mut self, oid: u32, partition: Option<u32>) -> Result<()> {
+        let mut announced = self.relations.announced.remove(&oid).ok_or_else(|| {
+            ConnectorError::external(format!(
+                "the server sent a change of the table with the OID {oid} without describing the table"
+            ))
+        })?;
+        announced.mapping = None;
+        if let Some((_, tracked)) = self.tables.get(oid)
+            && let Some(settled) = &tracked.settled
+        {
+            let leaf = partition.and_then(|oid| self.relations.announced.get(&oid));
+            announced.mapping = Mapping::new(
+                &announced.relation,
+                &self.tables.reading.definitions,
+                settled,
+                tracked.generation,
+            )
+            .filter(|mapping| leaf.is_none_or(|leaf| mapping.is_identified_by(&leaf.relation)));
+            if announced.mapping.is_none() {
+                self.demand(
+                    oid,
+                    Need::Generation(
+                        "the columns or the replica identity of a change do not fit its definition",
+                    ),
+                );
+            } else if let Some(gone) = partition
+                .map(u64::from)
+                .filter(|oid| !tracked.has_partition(*oid))
+            {
+                self.demand(oid, Need::Prune(vec![gone]));
+            }
+        }
+        announced.version = Some(self.tables.version);
+        self.relations.announced.insert(oid, announced);
+        Ok(())
+    }
+}

@@ -1,0 +1,202 @@
+//! The keys of an ordered source, and the values that the format implies for the others.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use towpath_cdc::Polls;
+use towpath_connect::config_def::{ConfigWarning, Validator};
+use towpath_connect::{ConfigKey, ConfigMap, ConnectorError};
+use towpath_connector_kit::key::{flag, long};
+use towpath_connector_kit::{SettingError, Values};
+use towpath_copy::keys::{ORDERED, topic, writer_keys};
+
+use crate::auto_backfill::fingerprint::{digest, hash};
+use crate::keys::{Postgres, definition};
+use crate::settings::Settings;
+
+const CHECK_INTERVAL: &str = "copy.catalog.interval.ms";
+const PUBLICATION_MODE: &str = "publication.autocreate.mode";
+
+/// The beginnings of the keys that an ordered source shares with the default format.
+const SHARED: [&str; 20] = [
+    "column.exclude.list",
+    "column.include.list",
+    "column.mask.",
+    "column.truncate.",
+    "custom.metric.tags",
+    "database.",
+    "driver.",
+    "guardrail.",
+    "plugin.name",
+    "publication.",
+    "replica.identity.autoset.values",
+    "replication.timeout.ms",
+    "schema.exclude.list",
+    "schema.include.list",
+    "slot.failover",
+    "slot.name",
+    "slot.retention.",
+    "status.update.interval.ms",
+    "table.",
+    "topic.prefix",
+];
+/// The keys that keep data out of the topic or bound the slot's life, so that ignoring them would do harm.
+const REFUSED: [&str; 6] = [
+    "skipped.operations",
+    "slot.drop.on.stop",
+    "slot.stream.params",
+    "snapshot.include.collection.list",
+    "snapshot.mode",
+    "snapshot.select.statement.overrides",
+];
+const IMPLIED: [(&str, &str); 4] = [
+    ("auto.backfill", "true"),
+    ("publish.via.partition.root", "true"),
+    ("skipped.operations", "none"),
+    ("snapshot.mode", "initial"),
+];
+
+#[derive(Clone)]
+pub(crate) struct OrderedSettings {
+    pub(super) writer: towpath_copy::source::Settings,
+    pub(super) check_interval: Duration,
+    /// A digest of the column filters and masks.
+    pub(super) column_rules: u64,
+}
+
+pub(crate) fn keys() -> Vec<ConfigKey> {
+    let mut keys = vec![
+        flag(ORDERED, false).doc(
+            "Whether table definitions, loads and whole transactions are written to the topic `PREFIX.ordered`, instead \
+             of Debezium's records. `publication.autocreate.mode` then defaults to `filtered`.",
+        ),
+        long(CHECK_INTERVAL, 1000).valid(Validator::Between(1, 60_000)).low().doc(
+            "With `copy.ordered`, the interval at which the catalog is checked for schema changes that no row change reveals.",
+        ),
+    ];
+    keys.extend(writer_keys());
+    keys
+}
+
+pub(crate) fn read_settings(values: &Values<'_, Postgres>) -> Result<Settings, SettingError> {
+    if values.untrimmed(PUBLICATION_MODE).is_some() && values.is(PUBLICATION_MODE, "all_tables") {
+        return Err(SettingError::new(
+            PUBLICATION_MODE,
+            "cannot be `all_tables` with `copy.ordered`, because the server would reject updates of tables without a \
+             replica identity; remove it",
+        ));
+    }
+    let mut config = ConfigMap::from_iter(IMPLIED);
+    config.insert(PUBLICATION_MODE, "filtered");
+    for (key, value) in values.given.iter() {
+        match value {
+            Some(value) if is_shared(key) => config.insert(key, value),
+            Some(value) if REFUSED.contains(&key) && !is_neutral(key, value) && value != "false" => {
+                return Err(SettingError::new(
+                    key,
+                    "cannot be combined with `copy.ordered`, which copies every row and change; remove it",
+                ));
+            }
+            _ => {}
+        }
+    }
+    let invalid = |error: ConnectorError| SettingError::new(ORDERED, error.message());
+    let mut settings = Settings::read(&Values::parse(Postgres, &config).map_err(invalid)?)?;
+    let (topic, partition) = (
+        topic(&settings.common.naming.prefix),
+        Polls::partition(&settings.common),
+    );
+    let writer =
+        towpath_copy::source::Settings::from_config(topic.as_str().into(), Arc::new(partition), values.given);
+    let rules = config.iter().filter(|(key, _)| key.starts_with("column."));
+    let rules = rules.map(|(key, value)| hash(key.bytes().chain(value.unwrap_or_default().bytes())));
+    settings.ordered = Some(OrderedSettings {
+        column_rules: digest(BTreeSet::from_iter(rules)),
+        writer: writer.map_err(invalid)?,
+        check_interval: values.duration_ms(CHECK_INTERVAL),
+    });
+    Ok(settings)
+}
+
+/// Warns about the keys of the format that is not in use.
+pub(crate) fn key_warnings(config: &ConfigMap) -> Vec<ConfigWarning> {
+    let (is_ordered, known) = (config.is_ordered_copy(), definition());
+    let is_ignored = |&(key, value): &(&str, Option<&str>)| {
+        key != ORDERED
+            && key.starts_with("copy.") != is_ordered
+            && !is_shared(key)
+            && (known.key(key).is_some() || known.passes_through(key))
+            && value.is_some_and(|value| !is_neutral(key, value))
+    };
+    let relation = if is_ordered { "with" } else { "without" };
+    let ignored = config.iter().filter(is_ignored);
+    ignored
+        .map(|(key, _)| {
+            ConfigWarning::new(
+                key,
+                format!("it has no effect {relation} `{ORDERED}=true`; remove it"),
+            )
+        })
+        .collect()
+}
+
+fn is_shared(key: &str) -> bool {
+    SHARED.iter().any(|prefix| key.starts_with(prefix))
+}
+
+fn is_neutral(key: &str, value: &str) -> bool {
+    value.trim().is_empty() || IMPLIED.contains(&(key, value.trim()))
+}
+
+#[cfg(test)]
+mod tests {
+    use towpath_cdc::TableId;
+
+    use super::*;
+
+    fn config(entries: &[(&str, &str)]) -> ConfigMap {
+        let base = [
+            "database.hostname",
+            "database.user",
+            "database.dbname",
+            "topic.prefix",
+        ]
+        .map(|key| (key, "db"));
+        base.iter().chain(entries).copied().collect()
+    }
+
+    #[test]
+    fn keys_of_the_other_format_are_reported_or_refused() {
+        for (is_ordered, ignored) in [("true", "signal.data.collection"), ("false", CHECK_INTERVAL)] {
+            let config = config(&[
+                (ORDERED, is_ordered),
+                (CHECK_INTERVAL, "5"),
+                ("signal.data.collection", "_towpath_a.t"),
+                ("snapshot.mode", "initial"),
+            ]);
+            assert_eq!(
+                Vec::from_iter(key_warnings(&config).into_iter().map(|warning| warning.key)),
+                [ignored]
+            );
+            let state = TableId {
+                namespace: "_towpath_a".into(),
+                name: "t".into(),
+            };
+            assert_eq!(
+                Settings::parse(&config).unwrap().captures(&state),
+                is_ordered == "false"
+            );
+        }
+        for entry in [
+            ("skipped.operations", "d"),
+            ("snapshot.mode", "no_data"),
+            (PUBLICATION_MODE, "all_tables"),
+        ] {
+            let error = Settings::parse(&config(&[(ORDERED, "true"), entry]))
+                .err()
+                .unwrap();
+            assert!(error.message().contains(entry.0), "{error}");
+        }
+    }
+}

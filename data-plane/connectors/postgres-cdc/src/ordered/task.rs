@@ -1,0 +1,278 @@
+//! The task of an ordered source: connects, reconnects from what it has emitted, and reports.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use tokio::time::{Instant, sleep_until};
+use towpath_cdc::validation::ServerFindings;
+use towpath_cdc::{EventCounts, Metrics, shell_word};
+use towpath_connect::metrics::SourceMetrics;
+use towpath_connect::source::SourceActivity;
+use towpath_connect::verify::Repair;
+use towpath_connect::{
+    ConfigMap, ConnectorError, Finding, FindingKind, OffsetMap, Result, Severity, SourceRecord, SourceTask,
+    SourceTaskContext,
+};
+
+use super::connect::{SlotSetup, find_loss};
+use super::offset::{Offset, Resync};
+use super::session::Session;
+use super::{OrderedSettings, prepare_session};
+use crate::database::Database;
+use crate::settings::Settings;
+use crate::task::backlog::Backlog;
+use crate::validation;
+
+/// The longest poll, which bounds the delay of idle commits and of retried loads.
+const MAX_POLL: Duration = Duration::from_millis(100);
+/// How often offsets are committed while rows change, so that replays are short.
+const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
+/// The same while definitions change, because a replay of those can cost a reload.
+const PROMPT_COMMIT_INTERVAL: Duration = Duration::from_millis(100);
+/// How often a holding task looks whether the right server is back.
+const HOLD_INTERVAL: Duration = Duration::from_secs(5);
+
+#[derive(Default)]
+pub(crate) struct OrderedTask(Option<Source>);
+
+struct Source {
+    context: SourceTaskContext,
+    settings: Arc<Settings>,
+    ordered: OrderedSettings,
+    /// Where the next session continues.
+    offset: Offset,
+    /// The requests that `offset` does not reflect yet.
+    resyncs: Vec<Resync>,
+    slot: SlotSetup,
+    session: Option<Box<Session>>,
+    /// Why the task sends nothing until the operator decides, and when that was last checked.
+    hold: Option<(String, Instant)>,
+    /// The offset and the time of the last commit request.
+    requested: (Offset, Instant),
+    has_unstored_gap: bool,
+    counts: EventCounts,
+    metrics: Arc<Metrics>,
+    server: ServerFindings,
+    backlog: Backlog,
+}
+
+impl Source {
+    async fn new(context: SourceTaskContext, config: &ConfigMap) -> Result<Self> {
+        let settings = Arc::new(Settings::parse(config)?);
+        let ordered = settings
+            .ordered
+            .clone()
+            .expect("this task is chosen by `copy.ordered`");
+        let stored = context
+            .offset(&ordered.writer.partition)
+            .await?
+            .unwrap_or_default();
+        let server = validation::log_findings(&settings, config).await;
+        let metrics = Arc::new(Metrics::new(
+            "postgres",
+            &settings.common.naming.prefix,
+            &settings.common.metric_tags,
+        ));
+        Ok(Self {
+            offset: Offset::parse(&stored)?,
+            resyncs: Resync::parse_all(&stored)?,
+            backlog: Backlog::watch(
+                Arc::clone(&settings),
+                config.clone(),
+                Arc::clone(&metrics),
+                server.clone(),
+            ),
+            slot: SlotSetup::default(),
+            session: None,
+            hold: None,
+            requested: (Offset::default(), Instant::now()),
+            has_unstored_gap: false,
+            counts: EventCounts::default(),
+            context,
+            settings,
+            ordered,
+            metrics,
+            server,
+        })
+    }
+
+    async fn connect(&mut self) -> Result<()> {
+        let mut database = Database::open(&self.settings).await?;
+        prepare_session(&mut database.connection).await?;
+        // The stream stands still while this connection waits.
+        database.connection.set(&["lock_timeout = 500"]).await?;
+        let (had_gap, is_accepted) = (
+            self.offset.gap.is_some(),
+            self.resyncs.iter().any(|one| one.tables.is_empty()),
+        );
+        let loss = find_loss(&mut database, &mut self.offset, is_accepted).await?;
+        self.hold = loss.map(|reason| (reason, Instant::now()));
+        if self.hold.is_some() {
+            self.has_unstored_gap |= !had_gap && self.offset.gap.is_some();
+            database.connection.close().await;
+            return Ok(());
+        }
+        self.slot.prepare(&mut database, &mut self.offset).await?;
+        let mut session = Box::pin(Session::start(
+            database,
+            &self.ordered,
+            self.offset.clone(),
+            &self.resyncs,
+        ))
+        .await?;
+        session.counts = self.counts;
+        (self.offset, self.resyncs) = (session.offset.clone(), Vec::new());
+        self.session = Some(Box::new(session));
+        Ok(())
+    }
+
+    async fn poll(&mut self, deadline: Instant) -> Result<Vec<SourceRecord>> {
+        if self.session.is_none()
+            && self
+                .hold
+                .as_ref()
+                .is_none_or(|(_, checked_at)| checked_at.elapsed() >= HOLD_INTERVAL)
+        {
+            Box::pin(self.connect()).await?;
+        }
+        let Some(session) = &mut self.session else {
+            sleep_until(deadline).await;
+            return Ok(Vec::new());
+        };
+        let outcome = session.read(&self.context, deadline).await;
+        self.backlog.note_read(false);
+        self.metrics.set_connected(outcome.is_ok());
+        if let Err(error) = outcome {
+            (self.slot.is_unreadable, self.offset.run) = (session.is_slot_unreadable, session.offset.run);
+            self.session = None;
+            return Err(error);
+        }
+        self.counts = session.counts;
+        self.metrics.set_events(self.counts, session.commit_time / 1000);
+        let records = session.take_records(&mut self.offset);
+        self.request_commit_if_due();
+        Ok(records)
+    }
+
+    fn request_commit_if_due(&mut self) {
+        let ((last, time), offset) = (&self.requested, &self.offset);
+        let is_redefined = !Arc::ptr_eq(&last.tables, &offset.tables);
+        if last.run != offset.run
+            || (is_redefined && time.elapsed() >= PROMPT_COMMIT_INTERVAL)
+            || (last.changed != offset.changed && time.elapsed() >= COMMIT_INTERVAL)
+        {
+            self.context.request_commit();
+            self.requested = (offset.clone(), Instant::now());
+        }
+    }
+
+    fn hold_finding(&self) -> Option<Finding> {
+        let (reason, _) = self.hold.as_ref()?;
+        let message = format!(
+            "database {} was restored or replaced, so the copy is kept as it is: {reason}",
+            self.settings.connection
+        );
+        let fix = format!(
+            "check `database.hostname`. To overwrite the copy with this database's rows, run `kcctl resync {}`",
+            shell_word(self.context.connector())
+        );
+        Some(Finding::new(
+            FindingKind::IncompleteCopy,
+            Severity::Failing,
+            message,
+            fix,
+        ))
+    }
+}
+
+impl OrderedTask {
+    fn session(&mut self) -> Option<&mut Session> {
+        self.0.as_mut()?.session.as_deref_mut()
+    }
+}
+
+#[async_trait]
+impl SourceTask for OrderedTask {
+    /// If open transactions block the creation of the slot, the task starts anyway, and its polls report the wait.
+    async fn start(&mut self, context: SourceTaskContext, config: &ConfigMap) -> Result<()> {
+        let source = self.0.insert(Source::new(context, config).await?);
+        match Box::pin(source.connect()).await {
+            Err(error) if source.slot.pending.is_some() => tracing::warn!("{}", error.message()),
+            outcome => outcome?,
+        }
+        Ok(())
+    }
+
+    async fn poll(&mut self, max_wait: Duration) -> Result<Vec<SourceRecord>> {
+        let source = self
+            .0
+            .as_mut()
+            .ok_or_else(|| ConnectorError::bug("the task was polled before it was started"))?;
+        source.poll(Instant::now() + max_wait.min(MAX_POLL)).await
+    }
+
+    fn activity(&self) -> SourceActivity {
+        match &self.0 {
+            Some(Source {
+                session: Some(session),
+                ..
+            }) => session.activity(),
+            // The finding then fails the run.
+            Some(Source { hold: Some(_), .. }) => SourceActivity::Idle,
+            _ => SourceActivity::Busy("connecting"),
+        }
+    }
+
+    fn findings(&self) -> Vec<Finding> {
+        let Some(source) = &self.0 else { return Vec::new() };
+        let mut findings = source.session.as_deref().map_or_else(Vec::new, Session::findings);
+        findings.extend(source.hold_finding());
+        findings.extend(source.backlog.finding(false));
+        findings.extend(source.backlog.standby_finding());
+        findings.extend(source.server.current());
+        findings.sort_by_key(|finding| Reverse(finding.severity));
+        findings
+    }
+
+    /// Every other offset belongs to a record, because a sink must have seen the position at which a run starts.
+    fn take_offset(&mut self) -> Option<(Arc<OffsetMap>, OffsetMap)> {
+        let source = self.0.as_mut()?;
+        std::mem::take(&mut source.has_unstored_gap).then(|| {
+            source.context.request_commit();
+            (
+                Arc::clone(&source.ordered.writer.partition),
+                source.offset.to_map(),
+            )
+        })
+    }
+
+    async fn commit(&mut self, durable: &[(Arc<OffsetMap>, OffsetMap)]) -> Result<()> {
+        if let (Some(session), Some((_, offset))) = (self.session(), durable.last()) {
+            session.confirm(&Offset::parse(offset)?);
+        }
+        Ok(())
+    }
+
+    fn metrics(&self) -> Option<Arc<dyn SourceMetrics>> {
+        Some(Arc::clone(&self.0.as_ref()?.metrics) as _)
+    }
+
+    fn repair(&mut self, repair: Repair) -> Result<()> {
+        let session = self
+            .session()
+            .ok_or_else(|| ConnectorError::retriable("the source is not connected"))?;
+        session.resync(&repair.table)
+    }
+
+    async fn stop(&mut self) {
+        let Some(source) = self.0.take() else { return };
+        if let Some(session) = source.session {
+            session.close().await;
+        }
+        if let Some(pending) = source.slot.pending {
+            pending.cancel().await;
+        }
+    }
+}

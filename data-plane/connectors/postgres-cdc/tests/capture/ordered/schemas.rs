@@ -1,0 +1,309 @@
+//! Tests definitions, and which schema changes need a load.
+
+use towpath_copy::messages::{Column, Name};
+
+use super::follower::Follower;
+use crate::support::{Database, connect, printed_sql};
+
+fn spelling(column: &Column) -> String {
+    let kind = column.r#type.as_ref().unwrap();
+    let array = if kind.is_array { "[]" } else { "" };
+    format!(
+        "{}({}){array}{}",
+        kind.name.as_ref().unwrap().name,
+        kind.modifiers.join(","),
+        kind.extension
+    )
+}
+
+#[tokio::test]
+async fn definition_has_types_and_indexes_and_keeps_them_while_its_table_is_locked() {
+    let mut database = Database::create(
+        "CREATE EXTENSION citext; CREATE TYPE mood AS ENUM ('a'); CREATE DOMAIN moods AS mood[]; CREATE TYPE span AS RANGE (subtype = float8); \
+         CREATE TYPE pair AS (m moods, s span); CREATE TABLE t (a citext UNIQUE, b numeric(9, 2) NOT NULL UNIQUE, c pair[], \
+         d varchar(5) COLLATE \"C\", e interval(3), f int PRIMARY KEY DEFERRABLE); ALTER TABLE t REPLICA IDENTITY FULL; \
+         CREATE INDEX i ON t (lower(d) text_pattern_ops, b DESC) INCLUDE (e) WITH (fillfactor = 50) WHERE f > 0; \
+         CREATE TABLE g (id int PRIMARY KEY, twice int GENERATED ALWAYS AS (id * 2) STORED); \
+         CREATE FUNCTION f(int) RETURNS text IMMUTABLE LANGUAGE sql AS 'SELECT $1::text::citext::text'; CREATE INDEX ON g (f(id)); \
+         CREATE SCHEMA _towpath_sink; CREATE TABLE _towpath_sink.state (id int)",
+    )
+    .await;
+    let mut follower = Follower::start(&mut database).await;
+    follower.catch_up(&mut database).await;
+    assert_eq!(follower.replicas.len(), 2);
+    let table = follower.replica("t").table.clone();
+    assert_eq!(
+        Vec::from_iter(table.columns.iter().map(spelling)),
+        [
+            "citext()citext",
+            "numeric(9,2)",
+            "pair()[]",
+            "varchar(5)",
+            "interval(32767,3)",
+            "int4()"
+        ]
+    );
+    assert_eq!(table.columns[3].collation, Some(Name::new("pg_catalog", "C")));
+    assert_eq!(
+        Vec::from_iter(table.types.iter().map(|one| &one.name.as_ref().unwrap().name)),
+        ["mood", "moods", "span", "pair"]
+    );
+    assert_eq!(table.key, [2]);
+    let index = &table.indexes[0];
+    assert_eq!(
+        [&index.parts[0].expression, &index.predicate, &index.options[0]],
+        ["lower((d)::text)", "(f > 0)", "fillfactor=50"]
+    );
+    assert_eq!(
+        index.parts[0].operator_class,
+        Some(Name::new("pg_catalog", "text_pattern_ops"))
+    );
+    assert!(index.parts[1].is_descending && index.parts[1].operator_class.is_none() && index.included == [5]);
+
+    let mut other = connect(&database.config).await;
+    other.query("BEGIN; LOCK t").await.unwrap();
+    database
+        .sql("ALTER TABLE g RENAME id TO n; INSERT INTO g VALUES (1)")
+        .await;
+    follower.catch_up(&mut database).await;
+    assert_eq!(follower.replica("t").table, table);
+    let generated = follower.replica("g");
+    assert_eq!(generated.table.columns[1].expression, "(n * 2)");
+    assert_eq!((generated.lines().concat().as_str(), generated.loads), ("1", 1));
+}
+
+/// Migrations of a table `@`, and whether each needs a load. A write precedes and follows each.
+const MIGRATIONS: [(&str, bool); 15] = [
+    (
+        "ALTER TABLE @ RENAME a TO x; ALTER TABLE @ RENAME b TO a; ALTER TABLE @ RENAME x TO b",
+        false,
+    ),
+    (
+        "ALTER TABLE @ ADD x int[] NOT NULL DEFAULT '{1,2}', ADD y text",
+        false,
+    ),
+    ("ALTER TABLE @ DROP a, ADD a int; UPDATE @ SET a = 9", false),
+    (
+        "ALTER TABLE @ ALTER s TYPE varchar(9); CREATE UNIQUE INDEX ON @ (id, a)",
+        false,
+    ),
+    (
+        "ALTER TYPE @_e ADD VALUE 'new'; COMMIT; UPDATE @ SET e = '{new}'",
+        false,
+    ),
+    ("TRUNCATE @", false),
+    ("CLUSTER @ USING @_pkey", false),
+    ("ALTER TABLE @ REPLICA IDENTITY FULL", false),
+    ("ALTER TABLE @ ALTER a TYPE int USING a + 1", true),
+    ("ALTER TABLE @ ADD x int DEFAULT 5; CLUSTER @ USING @_pkey", true),
+    (
+        "ALTER TABLE @ DROP s, ADD s varchar(5); UPDATE @ SET s = 'x' WHERE id = 1",
+        true,
+    ),
+    (
+        "ALTER TABLE @ DROP e, ADD x @_e; UPDATE @ SET x = 'old'; ALTER TYPE @_e RENAME VALUE 'old' TO 'new'",
+        true,
+    ),
+    ("ALTER TYPE @_e RENAME VALUE 'old' TO 'new'", true),
+    (
+        "ALTER TABLE @ DROP CONSTRAINT @_pkey, REPLICA IDENTITY FULL",
+        true,
+    ),
+    (
+        "ALTER PUBLICATION dbz_publication DROP TABLE @; DELETE FROM @",
+        true,
+    ),
+];
+
+#[tokio::test]
+async fn migration_causes_a_load_only_if_the_stream_cannot_explain_it() {
+    const TABLE: &str = "CREATE TYPE @_e AS ENUM ('old'); CREATE TABLE @ (id serial PRIMARY KEY, a int DEFAULT 1, b int DEFAULT 2, \
+        e @_e[] DEFAULT '{old}', s varchar(5) DEFAULT 's'); INSERT INTO @ DEFAULT VALUES; INSERT INTO @ DEFAULT VALUES;";
+    const WRITE: &str = "INSERT INTO @ DEFAULT VALUES; UPDATE @ SET b = b + 1 WHERE id > 2;";
+    let cases = |prefix| {
+        MIGRATIONS
+            .iter()
+            .enumerate()
+            .map(move |(index, case)| (format!("{prefix}{index}"), *case))
+    };
+    let tables: Vec<_> = cases("live")
+        .chain(cases("down"))
+        .map(|(name, _)| TABLE.replace('@', &name))
+        .collect();
+    let mut database = Database::create(&tables.concat()).await;
+    database.set(&[("table.exclude.list", "public.aside")]);
+    let mut follower = Follower::start(&mut database).await;
+    follower.assert_equal(&mut database).await;
+    for prefix in ["live", "down"] {
+        for (name, (sql, _)) in cases(prefix) {
+            database
+                .sql(&format!("{WRITE} {sql}; {WRITE}").replace('@', &name))
+                .await;
+        }
+        if prefix == "down" {
+            follower.restart(&mut database).await;
+        }
+        follower.assert_equal(&mut database).await;
+        for (name, (sql, needs_load)) in cases(prefix) {
+            assert_eq!(
+                follower.replica(&name).loads,
+                1 + u32::from(needs_load),
+                "{name}: {sql}"
+            );
+        }
+    }
+
+    let dropped = follower.replica("live0").table.id;
+    database.sql("DROP TABLE live0; ALTER TABLE live1 RENAME TO live0; ALTER TABLE live2 RENAME TO aside; CREATE TABLE empty (id int PRIMARY KEY)").await;
+    follower.assert_equal(&mut database).await;
+    assert_eq!(
+        ["live0", "empty"].map(|name| follower.replica(name).loads),
+        [1, 1]
+    );
+    assert_eq!(
+        (follower.dropped, follower.replicas.len()),
+        (vec![dropped], tables.len() - 1)
+    );
+}
+
+#[tokio::test]
+async fn publication_for_all_tables_reloads_a_table_that_was_briefly_unlogged() {
+    let mut database = Database::create(
+        "CREATE TABLE t (id int PRIMARY KEY); CREATE PUBLICATION dbz_publication FOR ALL TABLES",
+    )
+    .await;
+    let mut follower = Follower::start(&mut database).await;
+    for (sql, loads) in [
+        ("INSERT INTO t VALUES (1)", 1),
+        ("INSERT INTO t VALUES (2)", 1),
+        ("TRUNCATE t", 1),
+        (
+            "ALTER TABLE t SET UNLOGGED; INSERT INTO t VALUES (3); ALTER TABLE t SET LOGGED",
+            2,
+        ),
+    ] {
+        database.sql(sql).await;
+        follower.assert_equal(&mut database).await;
+        assert_eq!(follower.replica("t").loads, loads, "{sql}");
+    }
+}
+
+#[tokio::test]
+async fn dropped_partition_is_pruned_unless_its_range_has_rows_again() {
+    let part =
+        |n: u32| format!("CREATE TABLE t{n} PARTITION OF t FOR VALUES IN ({n}); INSERT INTO t VALUES ({n});");
+    let mut database = Database::create(&format!(
+        "CREATE TABLE t (id int PRIMARY KEY) PARTITION BY LIST (id); CREATE TABLE rest PARTITION OF t DEFAULT; {}{}",
+        part(1),
+        part(2)
+    ))
+    .await;
+    if database.version() < 130_000 {
+        return println!("skipped: PostgreSQL 12 cannot publish a partitioned table");
+    }
+    database.set(&[("table.include.list", "public.t")]);
+    let mut follower = Follower::start(&mut database).await;
+    follower.assert_equal(&mut database).await;
+    database
+        .sql("DROP TABLE t1; CREATE TABLE t3 (LIKE t); ALTER TABLE t ATTACH PARTITION t3 FOR VALUES IN (3)")
+        .await;
+    follower.catch_up(&mut database).await;
+    let replica = follower.replica("t");
+    assert_eq!(replica.prunes, ["((id IS NOT NULL) AND (id = 1))"]);
+    replica.rows.retain(|row| row[&1].as_deref() != Some("1"));
+
+    for (loads, sql) in (1..).zip([
+        &format!("ALTER TABLE t ADD v int DEFAULT 7; {} UPDATE t SET id = 3 WHERE id = 4", part(4)),
+        "DROP TABLE t2; INSERT INTO t VALUES (2)",
+        &format!("{} DROP TABLE t5", part(5)),
+        "CREATE TABLE t6 (LIKE t); INSERT INTO t6 VALUES (6); ALTER TABLE t ATTACH PARTITION t6 FOR VALUES IN (6)",
+    ]) {
+        database.sql(sql).await;
+        follower.assert_equal(&mut database).await;
+        assert_eq!((follower.replica("t").loads, follower.replica("t").prunes.len()), (loads, 1), "{sql}");
+    }
+}
+
+#[tokio::test]
+async fn masks_apply_to_loads_changes_and_fills_and_a_masked_key_makes_the_table_keyless() {
+    let mut database = Database::create(
+        "CREATE TABLE t (id int PRIMARY KEY, secret text UNIQUE, b bytea, n int); INSERT INTO t VALUES (1, 'x', 'abc', 123); \
+         CREATE TABLE g (id int PRIMARY KEY, secret text, derived text GENERATED ALWAYS AS (secret || 'x') STORED); INSERT INTO g VALUES (1)",
+    )
+    .await;
+    database.set(&[
+        ("column.exclude.list", ".*secret"),
+        ("column.mask.with.2.chars", "public.t.id"),
+        ("column.mask.hash.v2.MD5.with.salt.s", "public.g.id"),
+        ("column.truncate.to.1.chars", ".*"),
+    ]);
+    let mut follower = Follower::start(&mut database).await;
+    follower.catch_up(&mut database).await;
+    let [key, generated] = ["t", "g"].map(|name| follower.replica(name).table.withheld.clone().unwrap());
+    assert!(
+        generated.reason.contains("`derived`") && generated.fix.contains("column.exclude.list"),
+        "{generated:?}"
+    );
+    database.sql(printed_sql(&key.fix)[0]).await;
+    database.set(&[("column.exclude.list", ".*secret,.*derived")]);
+    follower.restart(&mut database).await;
+    follower.catch_up(&mut database).await;
+
+    database.sql("INSERT INTO t VALUES (2, 'y', 'bcd'); ALTER TABLE t ADD s text DEFAULT 'long'; UPDATE t SET n = 45 WHERE id = 2; UPDATE g SET id = 2").await;
+    follower.catch_up(&mut database).await;
+    let replica = follower.replica("t");
+    assert_eq!(replica.lines(), [r"** \x61 123 l", r"** \x62 45 l"]);
+    assert_eq!(
+        (
+            replica.loads,
+            replica.table.key.len(),
+            replica.table.indexes.len()
+        ),
+        (1, 0, 1)
+    );
+    assert_eq!(
+        follower.replica("g").lines(),
+        database.sql("SELECT md5('s2')").await
+    );
+}
+
+#[tokio::test]
+async fn rename_or_detach_does_not_reveal_a_hidden_column() {
+    let mut database = Database::create(
+        "CREATE TABLE t (id int PRIMARY KEY, secret text); CREATE TABLE p (LIKE t INCLUDING ALL) PARTITION BY LIST (id); \
+         CREATE TABLE part PARTITION OF p FOR VALUES IN (1); INSERT INTO t VALUES (1, 'x'); INSERT INTO p TABLE t",
+    )
+    .await;
+    if database.version() < 130_000 {
+        return println!("skipped: PostgreSQL 12 cannot publish a partitioned table");
+    }
+    let mut rule = "public.[tp].secret".to_owned();
+    database.set(&[("column.mask.with.1.chars", &rule)]);
+    let mut follower = Follower::start(&mut database).await;
+    follower.catch_up(&mut database).await;
+    database
+        .sql(
+            "ALTER TABLE t RENAME secret TO old; UPDATE t SET old = 'y'; ALTER TABLE p DETACH PARTITION part",
+        )
+        .await;
+    follower.catch_up(&mut database).await;
+    follower.restart(&mut database).await;
+    follower.catch_up(&mut database).await;
+    assert_eq!(
+        ["t", "part"].map(|name| follower.replica(name).lines().concat()),
+        ["1 *", ""]
+    );
+
+    for name in ["t", "part"] {
+        let problem = follower.replica(name).table.withheld.clone().unwrap();
+        rule = format!("{rule},{}", problem.fix.split('`').nth(1).unwrap());
+    }
+    database.set(&[("column.mask.with.1.chars", &rule)]);
+    follower.restart(&mut database).await;
+    follower.catch_up(&mut database).await;
+    assert_eq!(
+        ["t", "part"].map(|name| follower.replica(name).lines().concat()),
+        ["1 *", "1 *"]
+    );
+    assert!(follower.replicas.values().all(|one| one.table.withheld.is_none()));
+}
