@@ -18,8 +18,8 @@ use super::health::safe_text;
 
 /// The minimum time between two batches of reports. It is short because reports pace the loads.
 const MIN_INTERVAL: Duration = Duration::from_millis(20);
-/// Large reports are sent less often, so that they take at most 2 MB a second.
-const BYTES_PER_MS: u64 = 2_000;
+/// Large reports are sent less often, so that they take at most 250 kB a second.
+const BYTES_PER_MS: u64 = 250;
 /// The most bytes of reasons and fixes in a report. Further tables are sent without theirs.
 const MAX_TEXT_BYTES: usize = 512 << 10;
 
