@@ -10,7 +10,7 @@ use towpath_copy::messages::Name;
 use super::link::Link;
 use super::settings::{self, CHECK_COLLATION, CHECK_EXTENSIONS, CHECK_TABLES, OrderedSettings};
 use super::sql::{is_reserved, quoted, text_array};
-use super::tables::{mark, rename_advice};
+use super::tables::rename_advice;
 use crate::Flavour;
 use crate::error::DbError;
 use crate::keys::URL;
@@ -150,13 +150,12 @@ impl Checker<'_> {
                 "the user may not create the copy's schemas and tables; in the target, run `{grants}`"
             ));
         }
+        // This includes the tables of an earlier sink with the same name, which may have copied another source.
         let taken = format!(
             "SELECT nspname, relname FROM unnest({}, {}) t(s, r) JOIN pg_namespace n ON nspname = s \
-             JOIN pg_class ON relnamespace = n.oid AND relname = r \
-             WHERE obj_description(pg_class.oid, 'pg_class') IS DISTINCT FROM {} ORDER BY 1, 2",
+             JOIN pg_class ON relnamespace = n.oid AND relname = r ORDER BY 1, 2",
             text_array(tables.iter().map(|(schema, _)| schema.as_str())),
-            text_array(tables.iter().map(|(_, name)| name.as_str())),
-            mark(own_schema)
+            text_array(tables.iter().map(|(_, name)| name.as_str()))
         );
         for [schema, name] in self.read(&taken).await? {
             let name = Name { schema, name };

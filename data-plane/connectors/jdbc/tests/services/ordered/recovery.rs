@@ -148,7 +148,7 @@ async fn doubled_or_vanished_state_holds_the_task_and_its_successor_reloads_the_
     stream.successor(&config).await.follow(&table).await;
     assert_eq!(query(&db, "TABLE v").await, "(1)");
     config.insert("copy.check.tables", r#"[["public", "t"]]"#);
-    assert_eq!(validate(&config).await, [""; 0]);
+    assert!(validate(&config).await.concat().contains("already exists"));
 }
 
 #[tokio::test]
