@@ -1,0 +1,169 @@
+//! The steps that no record triggers: creating, publishing, dropping and inspecting tables. They follow from each table's
+//! state, and run between the stream's transactions, so a failed one is simply tried again.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::{MAX_TABLES, Machine, Step};
+use crate::messages::{StagingPhase, TableProgress};
+use crate::sink::schedule::Queue;
+use crate::sink::state::TableCopy;
+use crate::sink::tables::cohort_of;
+use crate::sink::target::{Action, Publication, Role, TableFault};
+
+const INSPECTION_INTERVAL: Duration = Duration::from_secs(5);
+/// How often a loaded table checks whether the unfinished members have left its cohort.
+const COHORT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The kinds of steps that do not share a transaction.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Chore {
+    Preparation,
+    FirstPublication,
+    /// It can lock a table that is in use, so it shares its transaction only with its cohort.
+    Reload,
+}
+
+impl Machine {
+    /// When the next scheduled step or report is due, unless it waits for records.
+    pub fn due_at(&self) -> Option<Instant> {
+        let times = [Queue::Regular, Queue::Retries].map(|queue| self.schedule.due_at(queue));
+        let steps = times
+            .into_iter()
+            .flatten()
+            .filter(|_| self.stream.has_catalog && !self.group.has_records);
+        steps.chain(self.reporting.due_at()).min()
+    }
+
+    /// Takes the faults that [`Step::Inspect`] has found.
+    pub fn inspected(&mut self, faults: &[TableFault], now: Instant) {
+        (self.now, self.inspection_due_at) = (now, now + INSPECTION_INTERVAL);
+        for fault in faults {
+            self.isolate(fault);
+        }
+        self.group.is_urgent = self.tables.has_changes();
+    }
+
+    pub(super) fn upkeep(&mut self) -> Option<Step> {
+        if self.now >= self.inspection_due_at {
+            let places = self.tables.iter().flat_map(|table| {
+                let visible = table.place(Role::Visible).filter(|_| !table.progress.is_frozen);
+                let is_loading = table.progress.phase() != StagingPhase::Unspecified;
+                visible
+                    .into_iter()
+                    .chain(table.place(Role::Staging).filter(|_| is_loading))
+            });
+            return Some(Step::Inspect(places.collect()));
+        }
+        if !self.stream.has_catalog {
+            return None;
+        }
+        self.plan_regular_steps();
+        while self.group.upkeep.is_empty() {
+            let number = self.schedule.pop(Queue::Retries, self.now)?;
+            self.plan(number);
+        }
+        Some(self.execute())
+    }
+
+    fn plan_regular_steps(&mut self) {
+        let mut planned = None;
+        while planned != Some(Chore::Reload)
+            && self.group.upkeep.len() < self.upkeep_limit
+            && let Some(number) = self.schedule.pop(Queue::Regular, self.now)
+        {
+            let Some(table) = self.tables.get(number) else {
+                continue;
+            };
+            let chore = match (table.is_publishable(), &table.visible) {
+                (false, _) => Chore::Preparation,
+                (true, None) => Chore::FirstPublication,
+                (true, Some(_)) => Chore::Reload,
+            };
+            if table.has_failed() {
+                self.schedule.push(Queue::Retries, number);
+            } else if planned.is_some_and(|planned| planned != chore) {
+                return self.schedule.push(Queue::Regular, number);
+            } else {
+                self.plan(number);
+                planned = (!self.group.upkeep.is_empty()).then_some(chore);
+            }
+        }
+    }
+
+    /// Adds a table's next steps, if it has any, to the transaction.
+    fn plan(&mut self, number: u64) {
+        let Some(table) = self.tables.get(number).cloned() else {
+            return;
+        };
+        if !table.is_publishable() {
+            self.prepare(&table);
+        } else if let Some(cohort) = cohort_of(&table) {
+            let members = Vec::from_iter(self.tables.finished_cohort(cohort).take(MAX_TABLES));
+            if members.is_empty() {
+                return self.schedule.postpone(number, self.now + COHORT_INTERVAL);
+            }
+            members.into_iter().for_each(|member| self.publish(member));
+            // The limit may have excluded this table, which is no longer queued.
+            self.publish(number);
+        } else if self.claim_name(number) {
+            self.publish(number);
+        }
+        if self.tables.get(number) != self.tables.committed(number) {
+            self.group.upkeep.push(number);
+        }
+    }
+
+    fn prepare(&mut self, table: &TableCopy) {
+        let number = table.progress.number;
+        let has_load = table.progress.phase() != StagingPhase::Unspecified;
+        if let Some(discarded) = table.place(Role::Staging).filter(|_| !has_load) {
+            self.push(Action::Drop(discarded));
+            self.tables.update(number, |table| table.staging = None);
+        }
+        self.remove_if_dropped(number);
+        if table.is_misnamed() && !self.claim_name(number) {
+            return;
+        }
+        self.tables.update(number, |table| {
+            table.progress.step_problem = None;
+            if !has_load && table.needs_load() && table.withheld().is_none() {
+                table.staging = table.wanted.clone();
+                table.progress.set_phase(StagingPhase::Empty);
+                table.progress.loaded_rows = 0;
+                self.group
+                    .actions
+                    .extend(table.place(Role::Staging).map(Action::Create));
+            }
+        });
+    }
+
+    fn publish(&mut self, number: u64) {
+        self.tables.update(number, |table| {
+            let Some(staging) = table.place(Role::Staging) else {
+                return;
+            };
+            let TableProgress {
+                id,
+                is_inherited,
+                loaded_rows,
+                estimated_rows,
+                ..
+            } = table.progress;
+            let visible = std::mem::replace(&mut table.visible, table.staging.take());
+            self.group.actions.push(Action::Publish(Publication {
+                staging,
+                visible,
+                is_inherited,
+            }));
+            table.progress = TableProgress {
+                number,
+                id,
+                loaded_rows,
+                estimated_rows,
+                ..TableProgress::default()
+            };
+        });
+    }
+}

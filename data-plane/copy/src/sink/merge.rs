@@ -1,0 +1,274 @@
+//! Merges the changes of many transactions into one net change per key, so that a target can write sets of rows.
+
+use std::mem::take;
+
+use bytes::Bytes;
+use foldhash::HashMap;
+
+use super::target::{Deletion, FaultKind, Move, Place, Role, RowSet, TableFault};
+use crate::cells::{self, Cell, Cells};
+use crate::messages::{Change, Layout, Operation, Problem};
+
+const MISSING_ROW: &str = "the source changed a row that the copy lacks";
+const DUPLICATE_KEY: &str = "the source inserted a key that the copy already has";
+const UNKNOWN_KEY: &str = "a change does not identify its row";
+const OTHER_GENERATION: &str = "a change does not fit its definition";
+
+/// The unwritten changes of all tables.
+#[derive(Debug, Default)]
+pub(super) struct Merger {
+    tables: Vec<NetChanges>,
+    indexes: HashMap<(u64, Role), usize>,
+}
+
+/// Takes the changes of one layout to one table. It is valid until [`Merger::take`].
+#[derive(Debug)]
+pub(super) struct Route {
+    index: usize,
+    /// The origin of each of the definition's cells, unless the layout has the same columns.
+    projection: Option<Vec<CellOrigin>>,
+}
+
+#[derive(Debug)]
+enum CellOrigin {
+    Layout(usize),
+    Fill(Option<Bytes>),
+}
+
+#[derive(Debug)]
+struct NetChanges {
+    place: Place,
+    /// The positions of the key's cells in a row. Empty for a keyless table.
+    key: Vec<usize>,
+    /// Earlier changes, which later ones cannot be merged with, because they end with moves.
+    sealed: Vec<RowSet>,
+    truncates: bool,
+    /// In the order of each key's first change, which keeps appended rows in order.
+    rows: Vec<NetChange>,
+    indexes: HashMap<Bytes, usize>,
+    moves: Vec<Move>,
+}
+
+#[derive(Debug)]
+struct NetChange {
+    key: Bytes,
+    /// The latest row, or `None` after a delete. Not used for a keyless table.
+    row: Option<Bytes>,
+    /// The number of inserts minus the number of deletes.
+    balance: i64,
+}
+
+impl Merger {
+    pub(super) fn route(&mut self, place: &Place, layout: &Layout) -> Result<Route, TableFault> {
+        let definition = &place.definition;
+        if layout.generation != definition.generation {
+            return Err(diverged(place, OTHER_GENERATION));
+        }
+        let ids = || definition.streamed_columns().map(|column| &column.id);
+        let index = *self
+            .indexes
+            .entry((place.number, place.role))
+            .or_insert(self.tables.len());
+        if index == self.tables.len() {
+            let key = definition.key.iter().map(|key| ids().position(|id| id == key));
+            let key = key
+                .collect::<Option<_>>()
+                .ok_or_else(|| diverged(place, UNKNOWN_KEY))?;
+            self.tables.push(NetChanges::new(place.clone(), key));
+        }
+        let origins = definition.streamed_columns().map(|column| {
+            let position = layout.columns.iter().position(|id| *id == column.id);
+            position.map_or_else(|| CellOrigin::Fill(column.fill.clone()), CellOrigin::Layout)
+        });
+        let projection = ids().ne(&layout.columns).then(|| origins.collect());
+        Ok(Route { index, projection })
+    }
+
+    pub(super) fn push(&mut self, route: &Route, change: &Change) -> Result<(), TableFault> {
+        let table = &mut self.tables[route.index];
+        let old = change.old.as_ref().map(|old| route.project(old));
+        let outcome = match change.operation() {
+            Operation::Insert => table.insert(route.project(&change.new)),
+            Operation::Update => table.update(old, route.project(&change.new)),
+            Operation::Delete => old.ok_or(UNKNOWN_KEY).and_then(|old| table.delete(&old)),
+            Operation::Truncate => {
+                *table = NetChanges::new(table.place.clone(), take(&mut table.key));
+                table.truncates = true;
+                Ok(())
+            }
+            Operation::Unspecified => Err(OTHER_GENERATION),
+        };
+        outcome.map_err(|reason| diverged(&table.place, reason))
+    }
+
+    pub(super) fn take(&mut self) -> Vec<RowSet> {
+        let sets = take(self).tables.into_iter().flat_map(|mut table| {
+            table.seal();
+            table.sealed
+        });
+        sets.collect()
+    }
+}
+
+impl Route {
+    fn project(&self, row: &Bytes) -> Bytes {
+        let Some(projection) = &self.projection else {
+            return row.clone();
+        };
+        let row = Vec::from_iter(Cells::new(row));
+        cells::encode(projection.iter().map(|origin| match origin {
+            CellOrigin::Layout(position) => row[*position],
+            CellOrigin::Fill(fill) => Cell::from(fill.as_deref()),
+        }))
+    }
+}
+
+impl NetChanges {
+    fn new(place: Place, key: Vec<usize>) -> Self {
+        Self {
+            place,
+            key,
+            sealed: Vec::new(),
+            truncates: false,
+            rows: Vec::new(),
+            indexes: HashMap::default(),
+            moves: Vec::new(),
+        }
+    }
+
+    fn insert(&mut self, row: Bytes) -> Result<(), &'static str> {
+        let has_key = !self.key.is_empty();
+        let (net, _) = self.entry(self.key_of(&row)?);
+        net.balance += 1;
+        if has_key && net.row.replace(row).is_some() {
+            return Err(DUPLICATE_KEY);
+        }
+        Ok(())
+    }
+
+    fn delete(&mut self, old: &Bytes) -> Result<(), &'static str> {
+        let has_key = !self.key.is_empty();
+        let (net, is_first) = self.entry(self.key_of(old)?);
+        net.balance -= 1;
+        if has_key && net.row.take().is_none() && !is_first {
+            return Err(MISSING_ROW);
+        }
+        Ok(())
+    }
+
+    fn update(&mut self, old: Option<Bytes>, row: Bytes) -> Result<(), &'static str> {
+        let Some(old) = old else {
+            return if self.key.is_empty() {
+                Err(UNKNOWN_KEY)
+            } else {
+                self.replace(row)
+            };
+        };
+        let row = fill_unchanged(row, &old, |at| self.key.is_empty() || self.key.contains(&at));
+        let key = self.key_of(&old)?;
+        if !self.key.is_empty() && key == self.key_of(&row)? {
+            self.replace(row)
+        } else if has_unchanged(&row) {
+            self.moves.push(Move { key, row });
+            Ok(())
+        } else {
+            self.delete(&old)?;
+            self.insert(row)
+        }
+    }
+
+    fn replace(&mut self, row: Bytes) -> Result<(), &'static str> {
+        let (net, is_first) = self.entry(self.key_of(&row)?);
+        net.row = Some(match &net.row {
+            Some(earlier) => fill_unchanged(row, earlier, |_| true),
+            None if is_first => row,
+            None => return Err(MISSING_ROW),
+        });
+        Ok(())
+    }
+
+    fn key_of(&self, row: &Bytes) -> Result<Bytes, &'static str> {
+        let key = match self.key[..] {
+            [] => row.clone(),
+            [position] => {
+                let mut cells = Cells::new(row);
+                cells.by_ref().take(position).for_each(drop);
+                let start = row.len() - cells.rest().len();
+                cells.next();
+                row.slice(start..row.len() - cells.rest().len())
+            }
+            _ => cells::encode(self.key.iter().filter_map(|at| Cells::new(row).nth(*at))),
+        };
+        if has_unchanged(&key) {
+            Err(UNKNOWN_KEY)
+        } else {
+            Ok(key)
+        }
+    }
+
+    /// Returns a key's net change, and whether this is its first.
+    fn entry(&mut self, key: Bytes) -> (&mut NetChange, bool) {
+        if !self.moves.is_empty() {
+            self.seal();
+        }
+        let count = self.rows.len();
+        let index = *self.indexes.entry(key.clone()).or_insert(count);
+        if index == count {
+            self.rows.push(NetChange {
+                key,
+                row: None,
+                balance: 0,
+            });
+        }
+        (&mut self.rows[index], index == count)
+    }
+
+    fn seal(&mut self) {
+        let mut set = RowSet {
+            place: self.place.clone(),
+            truncates: take(&mut self.truncates),
+            deletes: Vec::new(),
+            updates: Vec::new(),
+            inserts: Vec::new(),
+            moves: take(&mut self.moves),
+        };
+        self.indexes = HashMap::default();
+        for NetChange { key, row, balance } in take(&mut self.rows) {
+            match (balance, row) {
+                (..0, _) => set.deletes.push(Deletion {
+                    key,
+                    count: balance.unsigned_abs(),
+                }),
+                (0, row) => set.updates.extend(row),
+                (1.., Some(row)) => set.inserts.push(row),
+                (1.., None) => set.inserts.extend((0..balance).map(|_| key.clone())),
+            }
+        }
+        if set.truncates || set.deletes.len() + set.updates.len() + set.inserts.len() + set.moves.len() > 0 {
+            self.sealed.push(set);
+        }
+    }
+}
+
+fn has_unchanged(row: &[u8]) -> bool {
+    Cells::new(row).any(|cell| cell == Cell::Unchanged)
+}
+
+/// Replaces the unchanged cells at the selected positions with those of an earlier row.
+fn fill_unchanged(row: Bytes, earlier: &[u8], is_selected: impl Fn(usize) -> bool) -> Bytes {
+    if !has_unchanged(&row) {
+        return row;
+    }
+    let pairs = Cells::new(&row).zip(Cells::new(earlier)).enumerate();
+    cells::encode(pairs.map(|(at, (cell, earlier))| {
+        if cell == Cell::Unchanged && is_selected(at) {
+            earlier
+        } else {
+            cell
+        }
+    }))
+}
+
+fn diverged(place: &Place, reason: &str) -> TableFault {
+    place.fault(FaultKind::Diverged, Problem::new(reason, ""))
+}

@@ -1,0 +1,143 @@
+//! When each table's next step is due. This is not stored, so a restart retries everything at once.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use foldhash::HashMap;
+use tokio::time::Instant;
+use towpath_connector_kit::{Backoff, Jitter};
+
+const STEP_BACKOFF: Backoff =
+    Backoff::new(Duration::from_millis(500), MAX_STEP_DELAY).with_jitter(Jitter::None);
+const MAX_STEP_DELAY: Duration = Duration::from_secs(8);
+const LOAD_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), MAX_LOAD_DELAY).with_jitter(Jitter::None);
+const MAX_LOAD_DELAY: Duration = Duration::from_secs(30);
+/// A repeated attempt waits at least this many times as long as the last one took, which leaves most of the time to the
+/// other tables.
+const COST_FACTOR: u32 = 4;
+/// A table that has needed no load for this long gets its next one at once.
+const LOADS_FORGOTTEN_AFTER: Duration = Duration::from_secs(15 * 60);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Queue {
+    /// Steps that are expected to succeed.
+    Regular,
+    /// The steps of parked tables.
+    Retries,
+}
+
+#[derive(Debug)]
+pub(super) struct Schedule {
+    /// The due time of tables that need not wait.
+    epoch: Instant,
+    /// For each [`Queue`], due times and table numbers.
+    queues: [BTreeSet<(Instant, u64)>; 2],
+    retries_resume_at: Instant,
+    attempts: HashMap<u64, Attempts>,
+}
+
+#[derive(Debug, Default)]
+struct Attempts {
+    due_at: Option<Instant>,
+    failed_steps: u32,
+    repeated_loads: u32,
+    /// When the latest load began, and when it last made progress.
+    load: Option<(Instant, Instant)>,
+}
+
+impl Schedule {
+    pub(super) fn new(now: Instant) -> Self {
+        Self {
+            epoch: now,
+            queues: Default::default(),
+            retries_resume_at: now,
+            attempts: HashMap::default(),
+        }
+    }
+
+    /// Queues a table that may have a step to take.
+    pub(super) fn push(&mut self, queue: Queue, number: u64) {
+        let entry = self.dequeue(number);
+        self.queues[queue as usize].insert(entry);
+    }
+
+    pub(super) fn pop(&mut self, queue: Queue, now: Instant) -> Option<u64> {
+        self.due_at(queue).filter(|due_at| *due_at <= now)?;
+        self.queues[queue as usize].pop_first().map(|(_, number)| number)
+    }
+
+    pub(super) fn due_at(&self, queue: Queue) -> Option<Instant> {
+        let (due_at, _) = *self.queues[queue as usize].first()?;
+        Some(match queue {
+            Queue::Regular => due_at,
+            Queue::Retries => due_at.max(self.retries_resume_at),
+        })
+    }
+
+    /// Queues a table for a later time.
+    pub(super) fn postpone(&mut self, number: u64, until: Instant) {
+        self.dequeue(number);
+        self.attempts.entry(number).or_default().due_at = Some(until);
+        self.push(Queue::Regular, number);
+    }
+
+    /// Forgets a table's failures, because it has changed or is gone.
+    pub(super) fn reset(&mut self, number: u64) {
+        self.dequeue(number);
+        self.attempts.remove(&number);
+        self.push(Queue::Regular, number);
+    }
+
+    /// Backs off after a step that failed, having taken `cost`.
+    pub(super) fn delay_step(&mut self, number: u64, cost: Duration, now: Instant) {
+        let attempts = self.attempts.entry(number).or_default();
+        let delay = STEP_BACKOFF
+            .wait_after(attempts.failed_steps)
+            .max(cost * COST_FACTOR);
+        attempts.failed_steps = attempts.failed_steps.saturating_add(1);
+        // Without a common pause, the lock waits of a few parked tables would leave no time for the stream.
+        self.retries_resume_at = now + (cost * COST_FACTOR).min(MAX_STEP_DELAY);
+        self.postpone(number, now + delay);
+    }
+
+    /// Backs off before a load that a fault has made necessary. Returns whether there was another such load recently.
+    pub(super) fn delay_load(&mut self, number: u64, now: Instant) -> bool {
+        let attempts = self.attempts.entry(number).or_default();
+        let (began, ended) = attempts.load.take().unwrap_or((now, now));
+        if now - ended > LOADS_FORGOTTEN_AFTER {
+            attempts.repeated_loads = 0;
+        }
+        let retries = attempts.repeated_loads.checked_sub(1);
+        attempts.repeated_loads = attempts.repeated_loads.saturating_add(1);
+        attempts.failed_steps = 0;
+        let delay = |retries| {
+            LOAD_BACKOFF
+                .wait_after(retries)
+                .max((ended - began) * COST_FACTOR.min(retries))
+        };
+        self.postpone(number, now + retries.map_or(Duration::ZERO, delay));
+        retries.is_some()
+    }
+
+    pub(super) fn mark_load_begun(&mut self, number: u64, now: Instant) {
+        self.attempts.entry(number).or_default().load = Some((now, now));
+    }
+
+    pub(super) fn mark_load_progress(&mut self, number: u64, now: Instant) {
+        self.attempts
+            .entry(number)
+            .or_default()
+            .load
+            .get_or_insert((now, now))
+            .1 = now;
+    }
+
+    fn dequeue(&mut self, number: u64) -> (Instant, u64) {
+        let due_at = self.attempts.get(&number).and_then(|attempts| attempts.due_at);
+        let entry = (due_at.unwrap_or(self.epoch), number);
+        for queue in &mut self.queues {
+            queue.remove(&entry);
+        }
+        entry
+    }
+}

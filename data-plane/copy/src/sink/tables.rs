@@ -1,0 +1,152 @@
+//! The states of all tables, with their indexes. Changes are committed or undone with the target's transaction, at a cost
+//! that depends only on the changed tables.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
+
+use foldhash::HashMap;
+
+use super::state::{TableCopy, name_of};
+use crate::messages::Name;
+
+#[derive(Debug, Default)]
+pub(super) struct Tables {
+    by_number: BTreeMap<u64, TableCopy>,
+    by_id: HashMap<u64, u64>,
+    by_visible_name: HashMap<Name, u64>,
+    /// Each member's cohort, whether it can be published, and its number. So a cohort's unfinished members come first.
+    cohorts: BTreeSet<(u64, bool, u64)>,
+    /// The committed states of the changed tables, or `None` for a new one.
+    undo: BTreeMap<u64, Option<TableCopy>>,
+}
+
+impl Tables {
+    pub(super) fn new(stored: Vec<TableCopy>) -> Self {
+        let mut tables = Self::default();
+        for table in stored {
+            tables.replace(table.progress.number, Some(table));
+        }
+        tables
+    }
+
+    pub(super) fn get(&self, number: u64) -> Option<&TableCopy> {
+        self.by_number.get(&number)
+    }
+
+    pub(super) fn with_id(&self, id: u64) -> Option<&TableCopy> {
+        self.get(*self.by_id.get(&id)?)
+    }
+
+    /// The table that has this name in the target.
+    pub(super) fn holder_of(&self, name: &Name) -> Option<&TableCopy> {
+        self.get(*self.by_visible_name.get(name)?)
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &TableCopy> {
+        self.by_number.values()
+    }
+
+    pub(super) fn numbers(&self, is_selected: impl Fn(&TableCopy) -> bool) -> Vec<u64> {
+        self.iter()
+            .filter(|table| is_selected(table))
+            .map(|table| table.progress.number)
+            .collect()
+    }
+
+    /// The members of a cohort, or none until all of them can be published.
+    pub(super) fn finished_cohort(&self, cohort: u64) -> impl Iterator<Item = u64> {
+        let members = self.cohorts.range((cohort, false, 0)..=(cohort, true, u64::MAX));
+        members.map_while(|(_, is_publishable, number)| is_publishable.then_some(*number))
+    }
+
+    pub(super) fn committed(&self, number: u64) -> Option<&TableCopy> {
+        self.undo
+            .get(&number)
+            .map_or_else(|| self.get(number), Option::as_ref)
+    }
+
+    pub(super) fn all_committed(&self) -> impl Iterator<Item = &TableCopy> {
+        let unchanged = self
+            .iter()
+            .filter(|table| !self.undo.contains_key(&table.progress.number));
+        let mut all = Vec::from_iter(unchanged.chain(self.undo.values().flatten()));
+        all.sort_by_key(|table| table.progress.number);
+        all.into_iter()
+    }
+
+    /// The numbers of the tables with uncommitted changes.
+    pub(super) fn changed(&self) -> impl Iterator<Item = u64> {
+        self.undo.keys().copied()
+    }
+
+    pub(super) fn has_changes(&self) -> bool {
+        !self.undo.is_empty()
+    }
+
+    /// Changes or adds a table. One that is left without a definition is removed.
+    pub(super) fn update(&mut self, number: u64, change: impl FnOnce(&mut TableCopy)) {
+        let mut table = self.get(number).cloned().unwrap_or_default();
+        table.progress.number = number;
+        change(&mut table);
+        let exists = table.wanted.is_some() || table.visible.is_some() || table.staging.is_some();
+        let table = exists.then_some(table);
+        if table.as_ref() != self.get(number) {
+            let before = self.replace(number, table);
+            self.undo.entry(number).or_insert(before);
+        }
+    }
+
+    /// Keeps the changes, and returns the changed tables' earlier states.
+    pub(super) fn commit(&mut self) -> BTreeMap<u64, Option<TableCopy>> {
+        take(&mut self.undo)
+    }
+
+    pub(super) fn roll_back(&mut self) {
+        for (number, table) in take(&mut self.undo) {
+            self.replace(number, table);
+        }
+    }
+
+    fn replace(&mut self, number: u64, table: Option<TableCopy>) -> Option<TableCopy> {
+        let before = self.by_number.remove(&number);
+        if let Some(before) = &before {
+            // Another table may already have taken over the ID or the name.
+            if let Some(id) = before
+                .progress
+                .id
+                .filter(|id| self.by_id.get(id) == Some(&number))
+            {
+                self.by_id.remove(&id);
+            }
+            let name = before.visible.as_deref().map(name_of);
+            if let Some(name) = name.filter(|name| self.by_visible_name.get(*name) == Some(&number)) {
+                self.by_visible_name.remove(name);
+            }
+            if let Some(membership) = membership(before) {
+                self.cohorts.remove(&membership);
+            }
+        }
+        if let Some(table) = table {
+            self.by_id.extend(table.progress.id.map(|id| (id, number)));
+            self.by_visible_name.extend(
+                table
+                    .visible
+                    .as_deref()
+                    .map(|visible| (name_of(visible).clone(), number)),
+            );
+            self.cohorts.extend(membership(&table));
+            self.by_number.insert(number, table);
+        }
+        before
+    }
+}
+
+/// The cohort with which a table is published. A parked table has none, so that it holds up no others.
+pub(super) fn cohort_of(table: &TableCopy) -> Option<u64> {
+    let cohort = table.progress.cohort;
+    (cohort != 0 && table.wanted.is_some() && table.problem().is_none()).then_some(cohort)
+}
+
+fn membership(table: &TableCopy) -> Option<(u64, bool, u64)> {
+    Some((cohort_of(table)?, table.is_publishable(), table.progress.number))
+}

@@ -1,0 +1,315 @@
+//! The sink task of an ordered copy, which performs a [`Machine`]'s steps on a [`Target`]. All of its work happens in
+//! `put`, during which the runtime keeps the consumer in its group, however long a step takes.
+
+use std::fmt;
+use std::hash::{BuildHasher, RandomState};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use tokio::time::Instant;
+use towpath_connect::error::Chain;
+use towpath_connect::record::SinkPlace;
+use towpath_connect::{
+    ConfigMap, ConnectorError, ErrorKind, Finding, FindingKind, Result, Severity, SinkRecord, SinkTask,
+    SinkTaskContext, TopicPartition, TopicPartitionOffsets, Value,
+};
+use towpath_connector_kit::Backoff;
+use tracing::warn;
+
+use super::machine::{Machine, Step};
+use super::settings::Settings;
+use super::state::name_of;
+use super::target::{Action, Target, TargetError};
+
+const RECONNECT_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));
+/// The source writes no other partition.
+const PARTITION: i32 = 0;
+
+/// Applies an ordered stream to a target of type `T`.
+pub struct CopyTask<T> {
+    started: Option<Started<T>>,
+}
+
+struct Started<T> {
+    context: SinkTaskContext,
+    settings: Settings,
+    target: T,
+    /// The stream's partition, while it is assigned.
+    partition: Option<TopicPartition>,
+    /// The machine of the last connection. It keeps describing the tables during an outage.
+    machine: Option<Machine>,
+    is_connected: bool,
+    /// The last error of the whole target, until the sink is past it. A full disk, for one, still allows connections.
+    outage: Option<String>,
+    backoff: Backoff,
+    target_findings: Vec<Finding>,
+    /// The traced records that are not committed yet.
+    traced: Vec<SinkPlace>,
+}
+
+impl<T> Default for CopyTask<T> {
+    fn default() -> Self {
+        Self { started: None }
+    }
+}
+
+impl<T> fmt::Debug for CopyTask<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("CopyTask").finish_non_exhaustive()
+    }
+}
+
+impl<T> CopyTask<T> {
+    /// Creates a started task for an existing target.
+    pub fn with_target(context: SinkTaskContext, settings: Settings, target: T) -> Self {
+        let started = Started {
+            context,
+            settings,
+            target,
+            partition: None,
+            machine: None,
+            is_connected: false,
+            outage: None,
+            backoff: RECONNECT_BACKOFF,
+            target_findings: Vec::new(),
+            traced: Vec::new(),
+        };
+        Self {
+            started: Some(started),
+        }
+    }
+
+    fn started(&mut self) -> &mut Started<T> {
+        self.started.as_mut().expect("the runtime calls `start` first")
+    }
+}
+
+#[async_trait]
+impl<T: Target> SinkTask for CopyTask<T> {
+    async fn start(&mut self, context: SinkTaskContext, config: &ConfigMap) -> Result<()> {
+        let target = T::from_config(context.connector(), config)?;
+        *self = Self::with_target(context, Settings::from_config(config)?, target);
+        Ok(())
+    }
+
+    async fn open(&mut self, partitions: &[TopicPartition]) -> Result<()> {
+        let task = self.started();
+        let Some(partition) = partitions.iter().find(|assigned| assigned.partition == PARTITION) else {
+            return Ok(());
+        };
+        let offset = task
+            .connect(partition)
+            .await
+            .map_err(to_connector_error)?
+            .offset();
+        task.context.seek(&[(partition.clone(), offset)].into());
+        task.partition = Some(partition.clone());
+        Ok(())
+    }
+
+    async fn put(&mut self, records: &[SinkRecord]) -> Result<()> {
+        let task = self.started();
+        let Some(partition) = task.partition.clone() else {
+            return Ok(());
+        };
+        let Err(error) = task.deliver(&partition, records).await else {
+            return Ok(());
+        };
+        task.disconnect().await;
+        if matches!(error, TargetError::Fenced) {
+            warn!(%error, "continuing from the target's stored state");
+        }
+        let error = to_connector_error(error);
+        if error.kind() == ErrorKind::Retriable {
+            task.outage = Some(Chain(&error).to_string());
+            task.context.timeout(task.backoff.next_wait());
+        }
+        Err(error)
+    }
+
+    async fn pre_commit(&mut self, delivered: &TopicPartitionOffsets) -> Result<TopicPartitionOffsets> {
+        let stored = self.started().machine.as_ref().map(Machine::offset);
+        let written = delivered.iter().filter_map(|(partition, offset)| {
+            let limit = if partition.partition == PARTITION {
+                stored?
+            } else {
+                *offset
+            };
+            Some((partition.clone(), limit.min(*offset)))
+        });
+        Ok(written.collect())
+    }
+
+    fn findings(&self) -> Vec<Finding> {
+        let Some(task) = &self.started else {
+            return Vec::new();
+        };
+        // Without a connection, the runtime shows the error of `put`.
+        let outage = task.outage.iter().filter(|_| task.is_connected).map(|error| {
+            let message = format!("the sink is repeating a write that failed: {error}");
+            Finding::new(FindingKind::Unavailable, Severity::Degraded, message, "")
+        });
+        let tables = task.machine.iter().flat_map(Machine::findings);
+        outage
+            .chain(tables)
+            .chain(task.target_findings.iter().cloned())
+            .collect()
+    }
+
+    async fn close(&mut self, partitions: &[TopicPartition]) {
+        let task = self.started();
+        if task
+            .partition
+            .take_if(|partition| partitions.contains(partition))
+            .is_some()
+        {
+            task.disconnect().await;
+        }
+    }
+
+    async fn stop(&mut self) {
+        self.started().disconnect().await;
+    }
+}
+
+impl<T: Target> Started<T> {
+    async fn connect(&mut self, partition: &TopicPartition) -> Result<&mut Machine, TargetError> {
+        let stored = self.target.open().await?;
+        let topic_id = self.context.topic_id(&partition.topic).unwrap_or_default();
+        let token = RandomState::new().hash_one(stored.token).cast_signed();
+        let mut machine = Machine::new(self.settings.clone(), &stored, &topic_id, token, Instant::now())?;
+        self.context.report_copy(machine.report());
+        self.is_connected = true;
+        Ok(self.machine.insert(machine))
+    }
+
+    async fn disconnect(&mut self) {
+        self.is_connected = false;
+        self.traced.clear();
+        self.target.close().await;
+        if let Some(machine) = &mut self.machine {
+            let mut report = machine.report();
+            report.activity = None;
+            self.context.report_copy(report);
+        }
+    }
+
+    async fn deliver(
+        &mut self,
+        partition: &TopicPartition,
+        records: &[SinkRecord],
+    ) -> Result<(), TargetError> {
+        let mut values = Vec::with_capacity(records.len());
+        for record in records
+            .iter()
+            .filter(|record| record.original_partition() == PARTITION)
+        {
+            // The machine reports a record without a value as damaged.
+            let value = if let Value::Bytes(value) = &record.record.value {
+                value.clone()
+            } else {
+                Bytes::new()
+            };
+            values.push((record.original_offset(), value));
+            self.traced.extend(
+                self.context
+                    .trace([record.place()])
+                    .map(|_| record.place().clone()),
+            );
+        }
+        if let Some(machine) = self.machine.as_mut().filter(|_| self.is_connected) {
+            machine.receive(values);
+        } else {
+            let machine = self.connect(partition).await?;
+            machine.receive(values);
+            machine.rewind();
+        }
+        self.perform_steps(partition).await
+    }
+
+    async fn perform_steps(&mut self, partition: &TopicPartition) -> Result<(), TargetError> {
+        let machine = self.machine.as_mut().expect("a connection has a machine");
+        let mut has_sought = false;
+        while let Some(step) = machine.step(Instant::now())? {
+            match step {
+                Step::Execute(actions) => {
+                    let mut report = machine.report();
+                    report.activity = actions.iter().find_map(activity).or(report.activity);
+                    self.context.report_copy(report);
+                    let span = self
+                        .context
+                        .trace(&self.traced)
+                        .map(|trace| trace.client_span("apply"));
+                    let outcome = self.target.execute(&actions).await;
+                    if let Some(span) = span {
+                        span.end(outcome.as_ref().err().map(error_type));
+                    }
+                    match outcome {
+                        Ok(()) => machine.executed(Ok(()), Instant::now())?,
+                        Err(TargetError::Table(fault)) => machine.executed(Err(fault), Instant::now())?,
+                        Err(error) => return Err(error),
+                    }
+                    let written = self
+                        .traced
+                        .partition_point(|place| place.offset < machine.offset());
+                    self.context.mark_written(self.traced.drain(..written).as_slice());
+                }
+                Step::Inspect(tables) => {
+                    let inspection = self.target.inspect(&tables).await?;
+                    machine.inspected(&inspection.faults, Instant::now());
+                    self.target_findings = inspection.findings;
+                }
+                Step::Seek(offset) => {
+                    self.context.seek(&[(partition.clone(), offset)].into());
+                    self.traced.clear();
+                    has_sought = true;
+                }
+            }
+        }
+        if !has_sought && !machine.is_in_transaction() {
+            self.outage = None;
+            self.backoff.reset();
+        }
+        self.context.report_copy(machine.report());
+        if let Some(due_at) = machine.due_at() {
+            self.context.timeout(due_at - Instant::now());
+        }
+        Ok(())
+    }
+}
+
+/// Describes an action whose duration depends on the size of a table.
+fn activity(action: &Action) -> Option<String> {
+    let (doing, place) = match action {
+        Action::Index { staging, .. } => ("building the indexes of", staging),
+        Action::Prune(place, _) => ("deleting a dropped partition's rows from", place),
+        Action::Alter(alterations) => ("altering", &alterations.first()?.place),
+        Action::Publish(publication) => ("publishing", &publication.staging),
+        Action::Write(sets) => ("emptying", &sets.iter().find(|set| set.truncates)?.place),
+        Action::Begin { .. }
+        | Action::Create(_)
+        | Action::Load(..)
+        | Action::Rename(..)
+        | Action::Drop(_)
+        | Action::SetAside(_)
+        | Action::Commit(_)
+        | Action::Rollback => return None,
+    };
+    Some(format!("{doing} table \"{}\"", name_of(&place.definition)))
+}
+
+fn error_type(error: &TargetError) -> &'static str {
+    match error {
+        TargetError::Target(_) => "target",
+        TargetError::Fenced => "fenced",
+        TargetError::Table(_) => "table",
+    }
+}
+
+fn to_connector_error(error: TargetError) -> ConnectorError {
+    match error {
+        TargetError::Target(error) => error,
+        TargetError::Fenced | TargetError::Table(_) => ConnectorError::retriable(error.to_string()),
+    }
+}
