@@ -83,7 +83,7 @@ fn plugins_know_connect_only(workspace: &Workspace) -> Vec<String> {
             continue;
         };
         let is_allowed = |used: &Package| {
-            ["towpath-connect", "towpath-clock"].contains(&used.name.as_str())
+            ["towpath-connect", "towpath-clock", "towpath-copy"].contains(&used.name.as_str())
                 || used.is_in("data-plane/support")
                 || used.is_in(&package.folder)
                 || (kind == "converter" && used.name == SCHEMA_REGISTRY)
