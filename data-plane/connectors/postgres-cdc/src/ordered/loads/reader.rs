@@ -67,7 +67,7 @@ impl Reader {
                 }
             };
             let last = outcome.await.unwrap_or_else(|error| Some(Event::Failed(error)));
-unsent.extend(last);
+            unsent.extend(last);
             connection.close().await;
             drop(sender.send(unsent).await);
         });
