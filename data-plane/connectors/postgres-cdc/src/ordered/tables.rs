@@ -215,17 +215,6 @@ impl Tables {
         (self.token, self.version) = (token, self.version + 1);
     }
 
-    /// Notes a streamed truncation, which explains the table's new file if no later transaction has altered the table.
-    pub(super) fn note_truncation(&mut self, oid: u32, xid: u32) {
-        if self
-            .get(oid)
-            .is_some_and(|(definition, _)| definition.surveyed.own.version == u64::from(xid))
-            && let Some(tracked) = self.tracked.get_mut(&oid)
-        {
-            self.version += u64::from(tracked.lost.remove(&oid.into()));
-        }
-    }
-
     /// Notes that the stream has passed a check with the applied catalog. Returns the lost partitions of each table.
     pub(super) fn settle(&mut self, horizon: &Horizon) -> Vec<(u32, BTreeSet<u64>)> {
         let mut lost = Vec::new();
@@ -320,8 +309,8 @@ impl Tracked {
             && definition.surveyed.partitions.is_empty()
             && comparison.is_rewritten(intact)
         {
-            // It may have been unlogged meanwhile. Without bounds, this becomes a refresh unless a truncation explains it.
-            Need::Prune(vec![new.oid])
+            // It may have been unlogged meanwhile. A streamed truncation proves nothing, because one transaction can do both.
+            Need::Refresh("it was truncated or rewritten, and the publication does not name it")
         } else {
             Some(comparison.lost_partitions())
                 .filter(|lost| !lost.is_empty())

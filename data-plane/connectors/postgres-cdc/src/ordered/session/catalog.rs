@@ -130,7 +130,7 @@ impl Session {
             else {
                 self.demand(
                     oid,
-                    Need::Refresh("it was rewritten, or a partition was removed or truncated"),
+                    Need::Refresh("a partition was removed, truncated or rewritten"),
                 );
                 continue;
             };

@@ -76,7 +76,6 @@ impl Session {
             Message::Truncate { ref relations } => {
                 for relation in relations {
                     self.change(*relation, None, &message).await?;
-                    self.tables.note_truncation(*relation, self.relations.xid);
                 }
             }
             Message::Begin { final_lsn, xid, .. } => self.begin(final_lsn, xid).await?,

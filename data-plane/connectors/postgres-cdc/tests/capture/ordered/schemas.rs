@@ -176,10 +176,13 @@ async fn publication_for_all_tables_reloads_a_table_that_was_briefly_unlogged() 
     for (sql, loads) in [
         ("INSERT INTO t VALUES (1)", 1),
         ("INSERT INTO t VALUES (2)", 1),
-        ("TRUNCATE t", 1),
         (
             "ALTER TABLE t SET UNLOGGED; INSERT INTO t VALUES (3); ALTER TABLE t SET LOGGED",
             2,
+        ),
+        (
+            "TRUNCATE t; ALTER TABLE t SET UNLOGGED; INSERT INTO t VALUES (4); ALTER TABLE t SET LOGGED",
+            3,
         ),
     ] {
         database.sql(sql).await;
