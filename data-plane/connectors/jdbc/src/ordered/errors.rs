@@ -11,6 +11,7 @@ use super::{Session, validation};
 use crate::error::DbError;
 
 const READ_ONLY: &str = "25006";
+const LIMIT_EXCEEDED: &str = "53400";
 const UNCOMMITTED_LABEL: &str = "55P04";
 const UNIQUE_VIOLATION: &str = "23505";
 /// Also the code for a column whose type cannot change because a view uses it.
@@ -18,6 +19,7 @@ pub(super) const NOT_SUPPORTED: &str = "0A000";
 
 const MISSING_OBJECT_FIX: &str = "create the object in the target, or exclude the column that needs it; if a function \
     names it without its schema, use `ALTER FUNCTION … SET search_path` in the target";
+const LIMIT_FIX: &str = "in the target, raise `temp_file_limit` for the sink's user, and restart the sink";
 
 pub(super) type Result<T, E = TableError> = std::result::Result<T, E>;
 
@@ -122,8 +124,8 @@ pub(super) fn is_permanent(error: &DbError) -> bool {
     match sqlstate(error) {
         "" => matches!(error, DbError::Setting(_)),
         READ_ONLY => false,
-        // For writes, this means a missing replica identity.
-        "55000" => true,
+        // For writes, 55000 means a missing replica identity.
+        "55000" | LIMIT_EXCEEDED => true,
         state => !is_disconnected(state) && !is_transient(state),
     }
 }
@@ -154,7 +156,9 @@ pub(super) fn describe(error: &DbError, step: Step) -> String {
     let state = server.code().code();
     let what = match state.split_at_checked(2).unwrap_or_default() {
         _ if server.routine() == Some("exec_stmt_raise") => "a trigger or function raises an error",
-        ("23" | "2B" | "3F" | "54" | "55", _) | ("42", "501") => return server.message().to_owned(),
+        ("23" | "2B" | "3F" | "54" | "55", _) | ("42", "501") | ("53", "400") => {
+            return server.message().to_owned();
+        }
         // Some types report a bad value as a syntax error, or as a missing object.
         ("0A" | "42", _) if step != Step::Write && state != "42601" => return server.message().to_owned(),
         ("42", "704" | "883" | "P01") => "a value, trigger or function names an object that was not found",
@@ -244,6 +248,7 @@ impl Session {
                 }
             }
             ("42704" | "42883" | "42P01" | "3F000", _) => MISSING_OBJECT_FIX.to_owned(),
+            (LIMIT_EXCEEDED, _) => LIMIT_FIX.to_owned(),
             ("22021" | "22P05", _) => "copy into a database with the encoding UTF8".to_owned(),
             _ => match server.and_then(ServerError::constraint) {
                 Some(name) => format!("drop the constraint or index \"{name}\" in the target"),

@@ -110,6 +110,16 @@ async fn parked_tables_name_their_cause_and_resume_after_the_advice() {
     assert!(stream.parked(&table).await.fix.contains("SET search_path"));
     db.run("ALTER FUNCTION note SET search_path = public").await;
     stream.load(&table, &["2|c|3"]).await;
+
+    db.run(
+        "CREATE OR REPLACE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS \
+         'BEGIN RAISE configuration_limit_exceeded; END'",
+    )
+    .await;
+    stream.change(&table, &["~2|d|3"]).commit().await;
+    assert!(stream.parked(&table).await.fix.contains("temp_file_limit"));
+    db.run("DROP TRIGGER note ON t").await;
+    stream.load(&table, &["2|d|3"]).await;
 }
 
 #[tokio::test]
