@@ -20,6 +20,8 @@ pub(super) const NOT_SUPPORTED: &str = "0A000";
 const MISSING_OBJECT_FIX: &str = "create the object in the target, or exclude the column that needs it; if a function \
     names it without its schema, use `ALTER FUNCTION … SET search_path` in the target";
 const LIMIT_FIX: &str = "in the target, raise `temp_file_limit` for the sink's user, and restart the sink";
+const PUBLICATION_FIX: &str = "remove the table from the target's publications, or give it a replica identity that they \
+    accept; check their row filters, column lists and `publish_generated_columns`";
 
 pub(super) type Result<T, E = TableError> = std::result::Result<T, E>;
 
@@ -249,6 +251,9 @@ impl Session {
             }
             ("42704" | "42883" | "42P01" | "3F000", _) => MISSING_OBJECT_FIX.to_owned(),
             (LIMIT_EXCEEDED, _) => LIMIT_FIX.to_owned(),
+            _ if server.and_then(ServerError::routine) == Some("CheckCmdReplicaIdentity") => {
+                PUBLICATION_FIX.to_owned()
+            }
             ("22021" | "22P05", _) => "copy into a database with the encoding UTF8".to_owned(),
             _ => match server.and_then(ServerError::constraint) {
                 Some(name) => format!("drop the constraint or index \"{name}\" in the target"),

@@ -120,6 +120,14 @@ async fn parked_tables_name_their_cause_and_resume_after_the_advice() {
     assert!(stream.parked(&table).await.fix.contains("temp_file_limit"));
     db.run("DROP TRIGGER note ON t").await;
     stream.load(&table, &["2|d|3"]).await;
+
+    db.as_user("postgres")
+        .await
+        .run("CREATE PUBLICATION onward FOR ALL TABLES")
+        .await;
+    db.run("ALTER TABLE t REPLICA IDENTITY NOTHING").await;
+    stream.change(&table, &["~2|e|3"]).commit().await;
+    assert!(stream.parked(&table).await.fix.contains("publications"));
 }
 
 #[tokio::test]
