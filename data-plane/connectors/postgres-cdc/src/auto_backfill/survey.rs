@@ -60,6 +60,8 @@ pub(crate) struct Publication {
     pub(crate) exists: bool,
     pub(crate) is_via_root: bool,
     pub(crate) has_all_operations: bool,
+    /// The last transaction that changed the publication's options, name or owner.
+    version: u64,
     /// The publication's OID if it is for all tables.
     for_all_tables: Option<u64>,
     /// For each table, the OID of the row that names it or its schema.
@@ -179,7 +181,8 @@ impl Publication {
     async fn read(connection: &mut Connection, settings: &Settings) -> Result<Self> {
         let sql = format!(
             "SELECT oid, puballtables, (pg_catalog.to_jsonb(p) ->> 'pubviaroot')::bool, \
-             pubinsert AND pubupdate AND pubdelete AND pubtruncate FROM pg_catalog.pg_publication p WHERE pubname = {}",
+             pubinsert AND pubupdate AND pubdelete AND pubtruncate, p.xmin FROM pg_catalog.pg_publication p \
+             WHERE pubname = {}",
             quote_literal(&settings.publication.name)
         );
         let Some(row) = connection.query(&sql).await?.pop() else {
@@ -202,12 +205,24 @@ impl Publication {
             exists: true,
             is_via_root: is_true(&row, 2),
             has_all_operations: is_true(&row, 3),
+            version: number(&row, 4),
             for_all_tables: is_true(&row, 1).then_some(oid),
             entries: entries
                 .iter()
                 .filter_map(|row| parsed(row, 0).zip(parsed(row, 1)))
                 .collect(),
         })
+    }
+
+    /// Changes whenever the publication may have omitted changes of the table, even if that was undone since. A table
+    /// that it does not name may have left the published schema.
+    pub(crate) fn coverage(&self, table: &Surveyed, is_named: bool) -> u64 {
+        let schema = (!is_named && self.for_all_tables.is_none()).then_some(table.own.name_version);
+        digest(
+            [table.publication, Some(self.version), schema]
+                .into_iter()
+                .flatten(),
+        )
     }
 
     fn entry(&self, table: u32) -> Option<u64> {

@@ -46,6 +46,8 @@ pub(crate) struct Definition {
     pub(crate) flaws: Vec<Flaw>,
     /// Whether the publication names the table, which keeps it from being made unlogged.
     pub(super) is_named: bool,
+    /// See [`Publication::coverage`](crate::auto_backfill::survey::Publication::coverage).
+    coverage: u64,
     /// Whether the task can add the table to the publication.
     is_managed: bool,
     /// For each of the survey's attributes, what happens to its cells, and the size of its type.
@@ -79,6 +81,9 @@ impl Definitions {
             let indexes = indexes.remove(&oid).unwrap_or_default();
             definition.choose_key(&indexes);
             definition.is_named = inspector.named.contains_key(&oid);
+            definition.coverage = survey
+                .publication
+                .coverage(&definition.surveyed, definition.is_named);
             definition.is_managed = inspector.managed.contains(&oid);
             definition.flaws = inspector.flaws(&definition);
             definition.add_indexes(indexes, &mut wanted);
@@ -187,6 +192,7 @@ impl Definition {
             surveyed,
             flaws: Vec::new(),
             is_named: false,
+            coverage: 0,
             is_managed: false,
             attributes,
         }
@@ -346,6 +352,7 @@ impl Definition {
             name_version: 0,
             owner: 0,
             modes: 0,
+            publication: self.coverage,
             ..self.surveyed.fingerprint()
         }
     }

@@ -296,7 +296,7 @@ impl Tracked {
         if self.withheld.is_some() {
             Need::Generation("it is withheld")
         } else if old.publication != new.publication {
-            Need::Generation("it was added to the publication")
+            Need::Generation("the publication may have omitted some of its changes")
         } else if comparison.has_new_key() {
             Need::Generation("its key changed")
         } else if has_new_values || added.any(|column| types.may_be_relabeled(column.type_oid)) {

@@ -192,6 +192,31 @@ async fn publication_for_all_tables_reloads_a_table_that_was_briefly_unlogged() 
 }
 
 #[tokio::test]
+async fn publication_that_briefly_omits_changes_causes_a_load() {
+    let mut database = Database::create(
+        "CREATE SCHEMA aside; CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1), (2), (3)",
+    )
+    .await;
+    if database.version() < 150_000 {
+        return println!("skipped: only PostgreSQL 15 and later can publish a schema");
+    }
+    database
+        .sql("CREATE PUBLICATION dbz_publication FOR TABLES IN SCHEMA public")
+        .await;
+    let mut follower = Follower::start(&mut database).await;
+    follower.assert_equal(&mut database).await;
+    for (loads, sql) in (2..).zip([
+        "ALTER TABLE t SET SCHEMA aside; DELETE FROM aside.t WHERE id = 1; ALTER TABLE aside.t SET SCHEMA public",
+        "ALTER PUBLICATION dbz_publication SET (publish = 'insert'); DELETE FROM t WHERE id = 2; \
+         ALTER PUBLICATION dbz_publication SET (publish = 'insert, update, delete, truncate')",
+    ]) {
+        database.sql(sql).await;
+        follower.assert_equal(&mut database).await;
+        assert_eq!(follower.replica("t").loads, loads, "{sql}");
+    }
+}
+
+#[tokio::test]
 async fn dropped_partition_is_pruned_unless_its_range_has_rows_again() {
     let part =
         |n: u32| format!("CREATE TABLE t{n} PARTITION OF t FOR VALUES IN ({n}); INSERT INTO t VALUES ({n});");
