@@ -7,11 +7,13 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-pub use towpath_types::copy::{ORDERED, SOURCE, topic};
+pub use towpath_types::copy::{CASTS, DEFAULT_SCHEMA, ORDERED, SOURCE, topic};
 
 /// The state of a sink. Cheap to clone. Its texts must not contain a secret or a value of a row.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CopyReport {
+    /// The name of the sink connector. The runtime sets it for the source, so a sink leaves it empty.
+    pub sink: Arc<str>,
     /// The highest run of the source that the sink has seen, or 0.
     pub run: u64,
     /// The number of that run's records that the sink has processed.
@@ -53,6 +55,19 @@ pub struct TableReport {
     pub estimated_rows: u64,
     /// The `refresh` of the table's definition that its visible rows satisfy.
     pub refresh: u64,
+    /// The columns in which a cast rule has changed values.
+    pub changed: Vec<ChangedValues>,
+}
+
+/// How often a cast rule has changed a column's values.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ChangedValues {
+    /// The column's name in the source.
+    pub column: String,
+    /// The rule that changed them.
+    pub rule: String,
+    /// The number of changed values that the sink has written.
+    pub count: u64,
 }
 
 /// Whether readers of a table see current rows.

@@ -28,6 +28,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .field_attribute(".towpath.v1.ReplayRequest.connector", "#[serde(skip)]")
         .field_attribute(".towpath.v1.ResyncRequest.connector", "#[serde(skip)]")
         .field_attribute(".towpath.v1.ResyncRequest.tables", "#[serde(default)]")
+        .field_attribute(".towpath.v1.CopyTable.changed_values", "#[serde(default)]")
         .type_attribute(
             ".towpath.v1.Caller",
             format!("{JSON_DERIVES} #[schemars(inline)]"),

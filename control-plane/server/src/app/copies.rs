@@ -174,6 +174,7 @@ fn table_status(table: &v1::ReportedTable) -> v1::CopyTable {
         estimated_rows: Some(table.estimated_rows).filter(|rows| *rows > 0),
         reason: filled(&table.reason),
         fix: filled(&table.fix),
+        changed_values: table.changed.clone(),
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use prost::Message as _;
 use tokio::time::Instant;
 use towpath_config::secrets::SecretScope;
-use towpath_connect::copy::{CopyReport, LoadState, TableReport, TableState};
+use towpath_connect::copy::{ChangedValues, CopyReport, LoadState, TableReport, TableState};
 use towpath_runtime::copy_reports::CopyExchange;
 use towpath_types::{Epoch, UnitId};
 use towpath_wire::v1;
@@ -71,9 +71,11 @@ impl CopyRelay {
         let tables = relayed
             .tables
             .map(|list| list.tables.into_iter().map(decode_table).collect());
+        let sink = Arc::from(relayed.sink.as_str());
         self.exchange.receive(&relayed.source, relayed.sink, |previous| {
             let progress = relayed.progress?;
             Some(CopyReport {
+                sink,
                 run: progress.run,
                 sequence: progress.sequence,
                 wants_start: progress.wants_start,
@@ -159,10 +161,16 @@ fn encode_tables(tables: &[TableReport]) -> v1::ReportedTables {
         loaded_rows: table.loaded_rows,
         estimated_rows: table.estimated_rows,
         refresh: table.refresh,
+        changed: table.changed.iter().map(encode_changed).collect(),
     };
     v1::ReportedTables {
         tables: tables.iter().map(encode).collect(),
     }
+}
+
+fn encode_changed(changed: &ChangedValues) -> v1::ChangedValues {
+    let ChangedValues { column, rule, count } = changed.clone();
+    v1::ChangedValues { column, rule, count }
 }
 
 fn decode_table(table: v1::ReportedTable) -> TableReport {
@@ -184,6 +192,8 @@ fn decode_table(table: v1::ReportedTable) -> TableReport {
         loaded_rows: table.loaded_rows,
         estimated_rows: table.estimated_rows,
         refresh: table.refresh,
+        // A source has no use for them.
+        changed: Vec::new(),
     }
 }
 

@@ -4,6 +4,10 @@
 pub const ORDERED: &str = "copy.ordered";
 /// The source connector to which a sink reports.
 pub const SOURCE: &str = "copy.source";
+/// A sink's rules for types and values that its target cannot keep, separated by commas.
+pub const CASTS: &str = "copy.casts";
+/// The source schema whose tables a sink puts into its target's default schema.
+pub const DEFAULT_SCHEMA: &str = "copy.default.schema";
 
 /// Whether this value of [`ORDERED`] selects an ordered copy.
 pub fn is_enabled(value: Option<&str>) -> bool {
