@@ -2,10 +2,12 @@
 //! receive it.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use serde_json::Value;
 use tokio::sync::watch;
 use tokio::time::Instant;
+use towpath_rest::backfill::SIGNALS;
 use towpath_state::{ClusterState, Connector, Reporter};
 use towpath_types::{ConnectorKind, ConnectorName, Epoch, UnitId, copy};
 use towpath_wire::convert::required_unit;
@@ -18,7 +20,12 @@ pub(crate) type Named<'a> = (&'a ConnectorName, &'a Connector);
 type BySink = BTreeMap<ConnectorName, Arc<SinkReport>>;
 
 #[derive(Debug, Default)]
-pub(crate) struct CopyReports(watch::Sender<BySink>);
+pub(crate) struct CopyReports {
+    latest: watch::Sender<BySink>,
+    /// The last resync that each sink has finished. It outlasts a report, so that moving or stopping the task hides no
+    /// unfinished one. A std mutex: never held across an await.
+    finished_resyncs: Mutex<BTreeMap<ConnectorName, u64>>,
+}
 
 #[derive(Debug)]
 pub(crate) struct SinkReport {
@@ -41,7 +48,7 @@ impl CopyReports {
         else {
             return;
         };
-        self.0.send_modify(|reports| {
+        self.latest.send_modify(|reports| {
             let sink = unit.connector_name().clone();
             let previous = reports
                 .remove(&sink)
@@ -57,23 +64,22 @@ impl CopyReports {
                 let unmoved = previous.filter(|previous| previous.progress == progress);
                 let advanced_at = unmoved.map_or_else(Instant::now, |previous| previous.advanced_at);
                 let reporter = reporter.clone();
-                reports.insert(
-                    sink,
-                    Arc::new(SinkReport {
-                        unit,
-                        epoch,
-                        reporter,
-                        progress,
-                        tables,
-                        advanced_at,
-                    }),
-                );
+                let report = SinkReport {
+                    unit,
+                    epoch,
+                    reporter,
+                    progress,
+                    tables,
+                    advanced_at,
+                };
+                self.note_resync(&sink, &report);
+                reports.insert(sink, Arc::new(report));
             }
         });
     }
 
     pub(crate) fn get(&self, state: &ClusterState, sink: &str) -> Option<Arc<SinkReport>> {
-        self.0
+        self.latest
             .borrow()
             .get(sink)
             .filter(|report| report.is_current(state))
@@ -82,11 +88,39 @@ impl CopyReports {
 
     /// The receiver also has reports that are not [current](SinkReport::is_current).
     pub(crate) fn subscribe(&self) -> watch::Receiver<BySink> {
-        self.0.subscribe()
+        self.latest.subscribe()
     }
 
     pub(crate) fn clear(&self) {
-        self.0.send_replace(BySink::new());
+        self.latest.send_replace(BySink::new());
+        self.finished_resyncs().clear();
+    }
+
+    /// Returns `None` unless the sink has reported tables to this leader.
+    pub(crate) fn finished_resync(&self, sink: &str) -> Option<u64> {
+        self.finished_resyncs().get(sink).copied()
+    }
+
+    pub(crate) fn forget(&self, sink: &str) {
+        self.finished_resyncs().remove(sink);
+    }
+
+    fn note_resync(&self, sink: &ConnectorName, report: &SinkReport) {
+        // An empty target has no wrong rows, so its first load is no resync.
+        if report.tables.is_empty() {
+            return self.forget(sink.as_str());
+        }
+        let (mut all, request) = (self.finished_resyncs(), report.progress.request);
+        let finished = all.entry(sink.clone()).or_insert(request);
+        if request < *finished || (report.has_all_tables() && report.loading().next().is_none()) {
+            *finished = request;
+        }
+    }
+
+    fn finished_resyncs(&self) -> MutexGuard<'_, BTreeMap<ConnectorName, u64>> {
+        self.finished_resyncs
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -159,6 +193,28 @@ pub(crate) fn feeds(
             .get("topic.prefix")
             .is_some_and(|prefix| copy::topic(prefix) == topic_of(sink))
         && tenant(source_name) == tenant(sink_name)
+}
+
+/// Returns the ID of the source's last resync, or 0. The offset is the only record of a request, so resetting it
+/// withdraws the request.
+pub(crate) fn last_resync(state: &ClusterState, (name, source): Named<'_>) -> u64 {
+    let parse = |json: &str| serde_json::from_str::<Value>(json).unwrap_or_default();
+    let prefix = source.config.get("topic.prefix").map(str::trim);
+    let current = state
+        .offsets(name.as_str())
+        .find(|(partition, _)| parse(partition.as_str())["server"].as_str() == prefix);
+    let offset = current.map_or(Value::Null, |(_, offset)| parse(offset.as_str()));
+    let signals = offset[SIGNALS].as_str().map_or(Value::Null, parse);
+    let waiting = signals
+        .as_array()
+        .into_iter()
+        .flatten()
+        .map(|signal| &signal["data"]);
+    waiting
+        .chain([&offset])
+        .filter_map(|fields| fields["request"].as_u64())
+        .max()
+        .unwrap_or(0)
 }
 
 pub(crate) fn topic_of(sink: &Connector) -> &str {

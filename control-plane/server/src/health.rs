@@ -19,6 +19,7 @@ use towpath_telemetry::metrics::{Kind, Samples};
 use towpath_types::{ConnectorName, UnitId, WorkerId};
 use towpath_wire::v1;
 
+use self::copies::Resync;
 use self::differences::Unresolved;
 use self::observations::Observed;
 pub(crate) use self::observations::{MAX_TEXT_BYTES, Observations};
@@ -85,7 +86,9 @@ impl<'a> Verdicts<'a> {
         stored.extend(differences::unverified(self.state, name.as_str(), &may_view));
         stored.extend(verdict::delayed_backfill(name, connector, now_ms()));
         stored.extend(self.copy_reason((name, connector), &may_view));
-        Some(verdict(Evidence {
+        let resync = self.resync((name, connector));
+        stored.extend(resync.to_reason());
+        let mut health = verdict(Evidence {
             name,
             connector,
             instance,
@@ -97,7 +100,9 @@ impl<'a> Verdicts<'a> {
                 .collect(),
             stored,
             now: self.now,
-        }))
+        });
+        health.is_partial |= resync == Resync::Unknown && health.verdict() == v1::Verdict::Healthy;
+        Some(health)
     }
 
     /// Returns the unit's findings, or `None` if its worker has not reported on its current assignment.

@@ -147,6 +147,7 @@ impl App {
             .await?
         {
             Ok(_) => {
+                self.node.directory.copies.forget(name);
                 if let Some(advice) = slot {
                     tracing::warn!(connector = name, "{advice}");
                 }

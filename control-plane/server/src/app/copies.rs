@@ -13,7 +13,7 @@ use super::App;
 use super::backfill::Signal;
 use super::validation::add_error;
 use crate::clock::now_ms;
-use crate::copies::{sinks_of, source_name};
+use crate::copies::{last_resync, sinks_of, source_name};
 use crate::error::ApiError;
 use crate::sessions::LiveSession;
 
@@ -82,7 +82,9 @@ impl App {
                 .iter()
                 .filter_map(|sink| directory.copies.get(state, sink.as_str()));
             let id = reports
-                .map(|report| report.progress.request.saturating_add(1))
+                .map(|report| report.progress.request)
+                .chain([last_resync(state, (&known, &source))])
+                .map(|id| id.saturating_add(1))
                 .fold(now_ms(), u64::max);
             let visible = sinks.iter().filter(|sink| self.permit.may_view(sink.as_str()));
             (id, visible.map(ToString::to_string).collect())

@@ -10,13 +10,61 @@ use towpath_wire::v1::{HealthReason, Severity, Verdict};
 
 use super::Verdicts;
 use super::verdict::{MISSING_INPUT, has_problem, reason};
-use crate::copies::{Named, SinkReport, connectors, feeds, sinks_of, source_name, source_of, topic_of};
+use crate::copies::{
+    Named, SinkReport, connectors, feeds, last_resync, sinks_of, source_name, source_of, topic_of,
+};
 
 const NO_PROGRESS: &str = "no-progress";
 /// How long a sink may receive nothing. A running source sends a record every second.
 const MAX_SILENCE: Duration = Duration::from_secs(30);
 
+/// What the source's last resync adds to a sink's verdict.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Resync {
+    /// There is none, it has finished, or the task's own findings describe it.
+    Covered,
+    Unfinished,
+    /// The sink is about to report.
+    Unknown,
+}
+
+impl Resync {
+    pub(super) fn to_reason(self) -> Option<HealthReason> {
+        (self == Self::Unfinished).then(|| {
+            let message = "a resync was requested, and the sink has not reloaded the tables yet";
+            reason(
+                "needs-backfill",
+                Severity::Degraded,
+                message,
+                "keep the source and the sink running",
+            )
+        })
+    }
+}
+
 impl Verdicts<'_> {
+    /// The operator has said that the copy is wrong, but the task learns that only after its backlog.
+    pub(super) fn resync(&self, own: Named<'_>) -> Resync {
+        let ((name, sink), copies) = (own, &self.directory.copies);
+        let source = source_of(self.state, &self.directory.tenants.current(), own);
+        let requested = source.map_or(0, |source| last_resync(self.state, source));
+        if requested == 0 {
+            return Resync::Covered;
+        }
+        let report = copies.get(self.state, name.as_str());
+        let is_described = report
+            .as_ref()
+            .is_some_and(|report| report.progress.request >= requested)
+            && self
+                .findings(&UnitId::task(name, 0))
+                .is_some_and(|findings| has_problem(&findings));
+        match copies.finished_resync(name.as_str()) {
+            Some(finished) if finished < requested && !is_described => Resync::Unfinished,
+            None if report.is_none() && sink.target == TargetState::Running => Resync::Unknown,
+            Some(_) | None => Resync::Covered,
+        }
+    }
+
     /// A sink's `copy.source` is visible to its viewers. The source's state is shown only if `may_view` allows it.
     pub(super) fn copy_reason(
         &self,

@@ -99,6 +99,98 @@ async fn await_fix(cluster: &Cluster, verdict: &str, fix: Value) {
     cluster.wait_for("/connectors/out/health", has_fix).await;
 }
 
+async fn set_offset(cluster: &Cluster, offset: Value) {
+    cluster.send(Method::PUT, "/connectors/in/stop").await;
+    let offsets = json!({"offsets": [{"partition": {"server": "db"}, "offset": offset}]});
+    let answer = cluster
+        .send_json(Method::PATCH, "/connectors/in/offsets", &offsets)
+        .await;
+    assert_eq!(answer.status, 200, "{answer:?}");
+    cluster.send(Method::PUT, "/connectors/in/resume").await;
+}
+
+async fn sink_verdict(cluster: &Cluster) -> Value {
+    cluster.get("/connectors/out/health").await.body["verdict"].take()
+}
+
+/// Returns the verdict of `out` once the leader has this report.
+async fn verdict_after(
+    cluster: &Cluster,
+    worker: &ScriptedWorker,
+    request: u64,
+    has_catalog: bool,
+    state: State,
+) -> Value {
+    let (mut message, label) = (
+        report(worker, 1, Some(state)),
+        format!("{request} {has_catalog} {state:?}"),
+    );
+    message.progress = Some(v1::CopyProgress {
+        request,
+        has_catalog,
+        activity: Some(label.clone()),
+        ..Default::default()
+    });
+    worker.say(FromWorker::CopyReport(message)).await;
+    cluster
+        .wait_for("/connectors/out/copy", |status| status.body["activity"] == label)
+        .await;
+    sink_verdict(cluster).await
+}
+
+#[tokio::test]
+async fn resync_degrades_the_sink_until_it_has_finished_or_is_lost() {
+    let cluster = Cluster::in_memory().await;
+    let worker = start(&cluster).await;
+    // A leader that did not take the request finds it in the offset.
+    set_offset(&cluster, json!({"request": 5})).await;
+    assert_eq!(
+        verdict_after(&cluster, &worker, 4, true, State::Live).await,
+        "degraded"
+    );
+    assert_eq!(
+        verdict_after(&cluster, &worker, 5, true, State::Live).await,
+        "healthy"
+    );
+
+    let id = cluster.send(Method::POST, "/connectors/in/resync").await.body["id"]
+        .as_u64()
+        .unwrap();
+    assert_eq!(sink_verdict(&cluster).await, "degraded");
+    // The task ends, as in a move.
+    let withdrawn = v1::SinkCopyReport {
+        progress: None,
+        ..report(&worker, 0, None)
+    };
+    worker.say(FromWorker::CopyReport(withdrawn)).await;
+    cluster
+        .wait_for("/connectors/out/copy", |status| {
+            status.body["is_reported"] == false
+        })
+        .await;
+    assert_eq!(sink_verdict(&cluster).await, "degraded");
+    for (has_catalog, state, expected) in [
+        (false, State::Live, "degraded"),
+        (true, State::Loading, "degraded"),
+        (true, State::Live, "healthy"),
+        // A later run, and a new table.
+        (false, State::Live, "healthy"),
+        (true, State::Loading, "healthy"),
+    ] {
+        assert_eq!(
+            verdict_after(&cluster, &worker, id, has_catalog, state).await,
+            expected,
+            "{has_catalog} {state:?}"
+        );
+    }
+
+    cluster.send(Method::POST, "/connectors/in/resync").await;
+    assert_eq!(sink_verdict(&cluster).await, "degraded");
+    set_offset(&cluster, Value::Null).await;
+    assert_eq!(sink_verdict(&cluster).await, "healthy");
+    cluster.stop().await;
+}
+
 #[tokio::test]
 async fn copy_report_of_the_current_epoch_reaches_the_source_while_both_run() {
     let cluster = Cluster::in_memory().await;
@@ -179,12 +271,7 @@ async fn copy_verdict_names_a_stopped_or_wrong_source_until_its_fix_is_applied()
 async fn resync_stores_its_id_in_the_offset_and_replaces_backfills() {
     let cluster = Cluster::in_memory().await;
     let _worker = start(&cluster).await;
-    cluster.send(Method::PUT, "/connectors/in/stop").await;
-    let offsets = json!({"offsets": [{"partition": {"server": "db"}, "offset": {"lsn": 7}}]});
-    cluster
-        .send_json(Method::PATCH, "/connectors/in/offsets", &offsets)
-        .await;
-    cluster.send(Method::PUT, "/connectors/in/resume").await;
+    set_offset(&cluster, json!({"lsn": 7})).await;
 
     let accepted = cluster.send(Method::POST, "/connectors/in/resync").await.body;
     assert_eq!(
