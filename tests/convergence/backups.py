@@ -4,7 +4,7 @@ import subprocess
 from contextlib import ExitStack, closing, suppress
 from urllib.parse import quote as escape
 
-from .comparison import connect_sql
+from .comparison import SqlClient, connect_sql
 from .engines import MYSQL, POSTGRES, SEARCH, family, quote
 from .json_http import request
 from .search_client import SearchClient
@@ -80,13 +80,16 @@ class MysqlBackup:
 class MysqlReplica(MysqlBackup):
     def restore(self) -> None:
         super().restore()
-        sessions = (
-            "SELECT id FROM information_schema.processlist WHERE db = database() AND id <> connection_id()"
-        )
-        for (session,) in self._client.query(sessions):
-            # The session may have ended since it was listed.
-            with suppress(StatementError):
-                self._client.execute(f"KILL {session}")
+        end_mysql_sessions(self._client)
+
+
+def end_mysql_sessions(client: SqlClient) -> None:
+    """Ends the other sessions in the client's database."""
+    others = "information_schema.processlist WHERE db = database() AND id <> connection_id()"
+    for (session,) in client.query(f"SELECT id FROM {others}"):
+        # The session may have ended since it was listed.
+        with suppress(StatementError):
+            client.execute(f"KILL {session}")
 
 
 class SearchBackup:

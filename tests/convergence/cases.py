@@ -53,6 +53,9 @@ class Action(Enum):
     DISCONNECT = "end the connectors' database sessions"
     DROP_COPY = "drop a table of the copy"
     REPLACE_SOURCE = "recreate the source database from a dump"
+    ADD_TARGET = "add the further targets"
+    AWAIT_OTHERS = "wait until the further targets are equal"
+    AWAIT_FOLLOWED = "wait until the copy is equal without a reload"
 
 
 # With seven entries, any 105 consecutive seeds give each disaster to each of the 15 pairs of engines.
@@ -90,13 +93,22 @@ class Case:
     disaster: Action | None = None
     # What happens between the report of a disaster and its fix, and must not clear the report.
     distractions: tuple[Action, ...] = ()
+    # Only ordered cases have the following fields. Actions on "the sink" concern that of `target`.
+    further_targets: tuple[str, ...] = ()
+    casts: tuple[str, ...] = ()
+    concurrent_statements: tuple[str, ...] = ()
+
+    @property
+    def targets(self) -> tuple[str, ...]:
+        return self.target, *self.further_targets
 
     def script(self) -> str:
-        lines = [f"-- seed {self.seed}: {self.source} to {self.target}"]
+        lines = [f"-- seed {self.seed}: {self.source} to {', '.join(self.targets)}"]
         lines += [f"{statement};" for statement in self.setup]
         lines += [f"-- create a topic with six partitions for {name}" for name in self.partitioned_before]
         settings = f", with {self.tasks} tasks and chunks of {self.chunk_size} rows"
-        lines.append(f"-- kcctl replicate{' --ordered' if self.is_ordered else settings}")
+        ordered = " --cast ".join([" --ordered", *self.casts])
+        lines.append(f"-- kcctl replicate{ordered if self.is_ordered else settings}")
         lines += [f"-- create a topic with six partitions for {name}" for name in self.partitioned_after]
         for step in self.steps:
             if isinstance(step, Action):
@@ -105,6 +117,8 @@ class Case:
                 lines.append(f"-- {step.kind}, with pauses of {step.pause} s")
                 lines += [f"{statement};" for statement in step.statements]
         lines += [f"-- before following any advice, {action.value}" for action in self.distractions]
+        if Action.START_WRITERS in self.steps:
+            lines += [f"-- the concurrent writer repeats: {each}" for each in self.concurrent_statements]
         return "\n".join(lines)
 
 

@@ -103,6 +103,9 @@ class Cluster:
         if not wait_until(has_worker, 60):
             raise RuntimeError(f"no worker has registered: see the logs in {self._logs}")
 
+    def worker_logs(self) -> list[Path]:
+        return list(self._logs.glob("worker-*.log"))
+
     def exited_processes(self) -> list[str]:
         """Returns the processes that have ended without being killed."""
         with self._lock:

@@ -1,6 +1,7 @@
-"""The two connectors that `kcctl replicate` creates, as their operator sees and controls them."""
+"""The connectors that `kcctl replicate` creates, as their operator sees and controls them."""
 
 import json
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -42,9 +43,15 @@ def sink_offsets(response: dict[str, Any]) -> Offsets:
     }
 
 
+def sink_name(index: int) -> str:
+    """Returns the side of the sink for this `--to`, counted from 0."""
+    return f"{SINK}-{index + 1}" if index else SINK
+
+
 class Pipeline:
     def __init__(self, cluster: Cluster, name: str) -> None:
         self.cluster, self.name = cluster, name
+        self.sinks = [SINK]
 
     def create(self, source_url: str, target_url: str, *options: str) -> str | None:
         """Returns the command's output if it failed."""
@@ -80,11 +87,11 @@ class Pipeline:
                 )
         return units
 
-    def reasons(self) -> list[Reason]:
-        """Returns why the connectors are not healthy."""
+    def reasons(self, sinks: Sequence[str] = ()) -> list[Reason]:
+        """Returns why the source and these sinks, or else all sinks, are not healthy."""
         return [
             Reason(f"{self.name}-{side}", reason["code"], reason["message"], reason.get("fix") or "")
-            for side in (SOURCE, SINK)
+            for side in (SOURCE, *(sinks or self.sinks))
             if (health := self.request("GET", side, "/health"))["verdict"] != "healthy"
             for reason in health["reasons"]
             if reason["severity"] != "notice"
@@ -112,7 +119,7 @@ class Pipeline:
     def past_failures(self) -> list[str]:
         return [
             f"the {side} failed earlier: {failure['message']}"
-            for side in (SOURCE, SINK)
+            for side in (SOURCE, *self.sinks)
             for unit in self.request("GET", side, "/diagnostics")["units"]
             for failure in unit["failures"]
         ]
@@ -123,7 +130,7 @@ class Pipeline:
     def delete(self) -> None:
         """Stops the tasks first, so that they do not create again what the caller drops next."""
         existing = self.cluster.request("GET", "/connectors")
-        sides = tuple(side for side in (SOURCE, SINK) if f"{self.name}-{side}" in existing)
+        sides = tuple(side for side in (SOURCE, *self.sinks) if f"{self.name}-{side}" in existing)
         self.stop(*sides)
         for side in sides:
             self.request("DELETE", side)

@@ -28,6 +28,7 @@ TABLES = """
     SELECT nspname, relname FROM pg_class JOIN pg_namespace n ON n.oid = relnamespace
     WHERE relkind IN ('r', 'p') AND NOT relispartition AND nspname !~ '^pg_|^information_schema$'
     ORDER BY 1, 2"""
+IS_PLAIN = "SELECT relkind = 'r' FROM pg_class WHERE oid = %s::regclass"
 # `base` resolves a domain, and `element` an array.
 COLUMNS = """
     SELECT attname, coalesce(element.typname, base.typname), element.oid IS NOT NULL,
@@ -36,7 +37,8 @@ COLUMNS = """
     FROM pg_attribute
     JOIN pg_type own ON own.oid = atttypid
     JOIN pg_type base ON base.oid = coalesce(nullif(own.typbasetype, 0), own.oid)
-    LEFT JOIN pg_type element ON element.oid = base.typelem AND base.typcategory = 'A'
+    LEFT JOIN pg_type item ON item.oid = base.typelem AND base.typcategory = 'A'
+    LEFT JOIN pg_type element ON element.oid = coalesce(nullif(item.typbasetype, 0), item.oid)
     WHERE attrelid = %s::regclass AND attnum > 0 AND NOT attisdropped ORDER BY attnum"""
 
 
@@ -74,8 +76,10 @@ class PostgresClient:
         try:
             described = self._connection.execute(COLUMNS, [name]).fetchall()
             selected = ", ".join(quote(POSTGRES, row[0]) for row in described)
+            # A table's rows include those of its partitions, but not those of inheriting tables.
+            is_plain = self._connection.execute(IS_PLAIN, [name]).fetchall()[0][0]
             result = self._connection.execute(
-                f"SELECT {selected} FROM {name}".encode(), prepare=False
+                f"SELECT {selected} FROM {'ONLY ' * is_plain}{name}".encode(), prepare=False
             ).pgresult
         except psycopg.Error as error:
             raise ReadError(f"cannot read {name}: {error}") from error

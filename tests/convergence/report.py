@@ -11,14 +11,17 @@ from .verdicts import Outcome
 LINE_LIMIT = 400
 
 
-def describe(result: Result, logs: Path, with_script: bool) -> str:
+def describe(result: Result, logs: Path, options: str, with_script: bool) -> str:
     """Writes a case's verdict and script to a file, and returns the text to print."""
     case = result.case
     path = logs / f"seed-{case.seed}.txt"
     elapsed = f"{result.seconds:.0f} s and {result.kills} worker kills"
     inconclusive = result.verification.details if result.verification and result.is_inconclusive else []
     head = [
-        f"seed {case.seed}, {case.source} to {case.target}: {result.verdict.outcome.value} after {elapsed}",
+        (
+            f"seed {case.seed}, {case.source} to {', '.join(case.targets)}:"
+            f" {result.verdict.outcome.value} after {elapsed}"
+        ),
         *(f"    {line}" for detail in result.verdict.details for line in detail.splitlines()),
         *(f"    {line}" for event in result.journal for line in event.splitlines()),
         *(f"    kcctl verify was inconclusive: {detail}" for detail in inconclusive),
@@ -28,14 +31,16 @@ def describe(result: Result, logs: Path, with_script: bool) -> str:
     path.write_text("\n".join([*head, "", *script, ""]))
     tail = [
         f"    details: {path}; the connectors in the logs there are {result.name}-*",
-        f"    repeat it with: tests/run convergence{' --ordered' * case.is_ordered} --only {case.seed}",
+        f"    repeat it with: tests/run convergence{options} --only {case.seed}",
     ]
     lines = [*head, *(f"    {line}" for line in script if with_script), *tail]
     return "\n".join(line if len(line) <= LINE_LIMIT else f"{line[:LINE_LIMIT]}..." for line in lines)
 
 
 def summary(results: list[Result], seconds: float) -> str:
-    outcomes = Counter((each.case.source, each.case.target, each.verdict.outcome) for each in results)
+    outcomes = Counter(
+        (each.case.source, target, each.verdict.outcome) for each in results for target in each.case.targets
+    )
     lines = [f"{'source':10}{'target':15}" + "".join(f"{outcome.value:>10}" for outcome in Outcome)]
     for source in SOURCES:
         for target in TARGETS:

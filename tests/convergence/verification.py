@@ -19,8 +19,8 @@ class Verification:
     details: list[str]
 
 
-def verify_once(pipeline: Pipeline, *options: str) -> Verification:
-    source, sink = (f"{pipeline.name}-{side}" for side in (SOURCE, SINK))
+def verify_once(pipeline: Pipeline, *options: str, sink: str = SINK) -> Verification:
+    source, sink = (f"{pipeline.name}-{side}" for side in (SOURCE, sink))
     pipeline.cluster.await_worker()
     output = pipeline.cluster.kcctl("verify", source, "--sink", sink, "-q", "-o", "json", *options).stdout
     if not output.startswith("{"):
@@ -32,11 +32,11 @@ def verify_once(pipeline: Pipeline, *options: str) -> Verification:
     return Verification(result["state"], result["differences"], details)
 
 
-def verify_healthy(pipeline: Pipeline, *tables: str) -> Verification:
+def verify_healthy(pipeline: Pipeline, *tables: str, sink: str = SINK) -> Verification:
     """Repeats a verification that has no verdict, if a worker has been killed meanwhile."""
     kills = pipeline.cluster.kills
     for _ in range(ATTEMPTS):
-        verification = verify_once(pipeline, "--lag-timeout=40s", *tables)
+        verification = verify_once(pipeline, "--lag-timeout=40s", *tables, sink=sink)
         if verification.state == EQUAL or verification.differences or pipeline.cluster.kills == kills:
             break
     return verification

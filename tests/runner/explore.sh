@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # `tests/run explore`: tries new seeds for a given time. A failure prints the fixed case to add.
 
-readonly all_kinds=(properties simulation oracle cluster replicated convergence ordered fuzz)
+readonly all_kinds=(properties simulation oracle cluster replicated convergence ordered pairs fuzz)
 
 parse_exploration() { # [--minutes N] [KIND...]
     minutes=30 kinds=()
@@ -40,6 +40,7 @@ explore_cluster() { try_case cluster --seed "$1"; }
 explore_replicated() { try_case cluster --seed "$1" --replicated; }
 explore_convergence() { try_case convergence --seed "$1" --cases 60; }
 explore_ordered() { try_case convergence --ordered --seed "$1" --cases 60; }
+explore_pairs() { try_case convergence --ordered --all-pairs --seed "$1" --cases 20; }
 
 explore_simulation() {
     local log=$run_folder/simulation.log lines

@@ -1,18 +1,23 @@
-"""Turns a seed into an ordered case.
+"""Turns a seed into an ordered case from PostgreSQL. Cases from MySQL share its faults and disasters.
 
 Each round of changes ends with a comparison, before a later reload can hide a difference.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from random import Random
 
 from .. import row_changes
 from ..cases import DISTRACTIONS, Action, Case, Change, create_tables, disaster_actions
+from ..model import Model
 from . import changes, writers
 from .model import OrderedModel
-from .special_tables import SCRIPTS
+from .special_tables import POSTGRES_SCRIPTS
 
 Step = Change | Action
+# Generates this many changes.
+Generator = Callable[[int], list[Step]]
+PAUSES = (0, 0, 0, 0.02, 0.1, 0.5)
 DISASTER_INTERVAL = 3
 DISASTERS = (
     *(Action.RESTORE, Action.FAIL_OVER, Action.LOSE_LOG, Action.RECREATE_TOPICS),
@@ -40,20 +45,22 @@ LATER_FAULTS = (
 
 def generate(seed: int) -> Case:
     model = OrderedModel(Random(seed))
+    generator = partial(generate_changes, model)
     during_load = model.chance(0.25)
     setup = [*writers.SETUP, *create_tables(model, first_rows=300 if during_load else 12)]
     for table in model.tables:
         setup += changes.create_index(model, table)
         setup += changes.duplicate_rows(model, table) if table.is_keyless else []
     steps: list[Step] = [] if during_load else [Action.AWAIT_EQUAL]
-    steps += [*generate_round(model, has_copy=not during_load), Action.AWAIT_EQUAL]
+    steps += [*generate_round(model, generator, has_copy=not during_load), Action.AWAIT_EQUAL]
     number, remainder = divmod(seed, DISASTER_INTERVAL)
     disaster = None if remainder else DISASTERS[number % len(DISASTERS)]
-    steps += generate_disaster(model, disaster) if disaster else generate_round(model, has_copy=True)
-    if model.chance(0.4):
-        kind = model.random.choice(list(SCRIPTS))
-        places = [index for index, step in enumerate(steps) if isinstance(step, Change)]
-        spread(model, steps, [Change(kind, [statement], 0.3) for statement in SCRIPTS[kind]], places)
+    steps += (
+        generate_disaster(model, generator, disaster)
+        if disaster
+        else generate_round(model, generator, has_copy=True)
+    )
+    add_script(model, steps, POSTGRES_SCRIPTS)
     distractions = tuple(model.random.sample(DISTRACTIONS, disaster is Action.REPLACE_SOURCE))
     return Case(
         seed,
@@ -67,7 +74,14 @@ def generate(seed: int) -> Case:
     )
 
 
-def spread(model: OrderedModel, steps: list[Step], added: Sequence[Step], places: Sequence[int]) -> None:
+def add_script(model: Model, steps: list[Step], scripts: Mapping[str, Sequence[str]]) -> None:
+    if model.chance(0.4):
+        kind = model.random.choice(list(scripts))
+        places = [index for index, step in enumerate(steps) if isinstance(step, Change)]
+        spread(model, steps, [Change(kind, [statement], 0.3) for statement in scripts[kind]], places)
+
+
+def spread(model: Model, steps: list[Step], added: Sequence[Step], places: Sequence[int]) -> None:
     """Inserts the added steps in their order, at random places."""
     chosen = sorted(model.random.choices(places, k=len(added)))
     for place, step in reversed(list(zip(chosen, added, strict=True))):
@@ -84,12 +98,12 @@ def generate_changes(model: OrderedModel, count: int) -> list[Step]:
             kind, statements = "DDL inside a transaction", changes.migration(model)
         else:
             kind, statements = changes.choose(model, changes.SCHEMA_CHANGES)
-        steps.append(Change(kind, statements, model.random.choice((0, 0, 0, 0.02, 0.1, 0.5))))
+        steps.append(Change(kind, statements, model.random.choice(PAUSES)))
     return steps
 
 
-def generate_round(model: OrderedModel, has_copy: bool) -> list[Step]:
-    steps = generate_changes(model, model.random.randint(5, 12))
+def generate_round(model: Model, generator: Generator, has_copy: bool) -> list[Step]:
+    steps = generator(model.random.randint(5, 12))
     for share, actions in (*FAULTS, *(LATER_FAULTS if has_copy else ())):
         if model.chance(share):
             spread(model, steps, actions, range(len(steps) + 1))
@@ -101,13 +115,13 @@ def generate_round(model: OrderedModel, has_copy: bool) -> list[Step]:
     )
 
 
-def generate_disaster(model: OrderedModel, disaster: Action) -> list[Step]:
+def generate_disaster(model: Model, generator: Generator, disaster: Action) -> list[Step]:
     """Half of the cases write nothing after the disaster."""
     lost = [
         Change(kind, row_changes.CHANGES[kind](model, model.tables[0]), 0) for kind in ("delete", "insert")
     ]
-    also_lost = generate_changes(model, model.random.randint(0, 5))
-    after = generate_changes(model, model.random.choice((0, 0, 1, 4)))
+    also_lost = generator(model.random.randint(0, 5))
+    after = generator(model.random.choice((0, 0, 1, 4)))
     if disaster is Action.REPLACE_SOURCE:
         prepare, strike = [Action.STOP_SOURCE], [disaster, Action.RESUME_SOURCE]
     else:

@@ -71,10 +71,6 @@ class Database:
         )
 
 
-def table_names(client: SqlClient) -> list[str]:
-    return [name for (name,) in client.query(f"SELECT name FROM ({TABLES}) t ORDER BY name")]
-
-
 def as_reparsed(definition: str) -> str:
     """PostgreSQL prints `IN` with a cast of the list, and parses that as casts of the elements."""
     return VARCHAR_LIST.sub(lambda found: re.sub(VARCHAR, r"(\g<0>)::text", found[1]), definition)
@@ -111,8 +107,10 @@ def compare(source: Database, target: SqlClient, released: AbstractSet[str] = fr
         copy = read_database(target)
     except psycopg.Error as error:
         return [f"cannot read the copy: {error}"]
-    for name in released - source.tables.keys():
-        copy.tables.pop(name, None)
+    unquoted = {name.replace('"', "") for name in released}
+    for name in copy.tables.keys() - source.tables.keys():
+        if name.replace('"', "") in unquoted:
+            del copy.tables[name]
     found = compare_definitions("table", *(dict.fromkeys(each.tables, "present") for each in (source, copy)))
     found += compare_definitions("type", copy.types | source.types, copy.types)
     for name in sorted(source.tables.keys() & copy.tables.keys()):

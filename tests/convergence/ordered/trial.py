@@ -1,49 +1,72 @@
-"""Runs an ordered case, which passes only if it ends equal and healthy, and `kcctl verify` agrees."""
+"""Runs an ordered case, which passes only if all targets end equal and healthy, and `kcctl verify` agrees."""
 
+import re
 import time
 from collections.abc import Callable
 from contextlib import ExitStack, closing
+from functools import partial
 from random import Random
 
 from .. import marker
 from ..backups import PostgresBackup
-from ..cases import Action
+from ..cases import Action, Change
 from ..engines import POSTGRES
-from ..pipeline import SINK, SOURCE
-from ..postgres_client import APPLICATION, PostgresClient
+from ..json_http import HttpError
+from ..pipeline import SINK, SOURCE, sink_name
+from ..postgres_client import PostgresClient
 from ..recovery import MAX_SILENT_SECONDS, RecoveryTrial
 from ..tables import StatementError
 from ..trial import Environment, Result, disputed
-from ..verdicts import Outcome, Verdict, VerdictError
+from ..verdicts import Outcome, Verdict, VerdictError, judge_refusal
 from ..verification import DIFFERENT, EQUAL, verify_healthy
 from ..waiting import Unchanged
 from . import self_check
-from .comparison import compare, read_database, table_names
+from .foreign_keys import EXCLUDED
 from .model import EXTENSIONS, SCHEMAS, SEARCH_PATH
-from .status import necessary_advice, read_status
+from .originals import Original
+from .status import ReloadWatch, necessary_advice, read_status
+from .targets import END_POSTGRES_SESSIONS, PostgresTarget, SqlTarget, Target, new_target
 from .writers import concurrent_writes
 
 POLL_SECONDS = 0.5
-DAMAGE = f"""
-    UPDATE {marker.NAME} SET amount = amount - 1e-10 WHERE id = 1; DELETE FROM {marker.NAME} WHERE id = 2;
-    INSERT INTO ledger VALUES (NULL, NULL)"""
+# These do not apply to a search target.
+NEED_SQL = (Action.BACK_UP, Action.RESTORE, Action.DETACH_REPLICA, Action.FAIL_OVER)
+BLOCKED = re.compile("replica identity|lock timeout|Lock wait timeout")
 
 
 class OrderedTrial(RecoveryTrial):
-    target: PostgresClient
-
     def __init__(self, environment: Environment, result: Result, cleanup: ExitStack) -> None:
+        # The databases must outlive the pipeline, which the base class deletes.
+        further = [
+            cleanup.enter_context(environment.servers.database(engine, f"{result.name}_copy"))
+            for engine in result.case.further_targets
+        ]
         super().__init__(environment, result, cleanup)
         self.topic_prefix = f"{result.name}.ordered"
-        self.target.execute(";".join(EXTENSIONS))
+        ends = zip(self.case.targets, [self.target_url, *further], strict=True)
+        self._all_targets = [new_target(engine, url, sink_name(n)) for n, (engine, url) in enumerate(ends)]
+        self._use_targets(self._all_targets[: 1 if Action.ADD_TARGET in self.case.steps else None])
+        for target in self._all_targets:
+            if self.case.source == POSTGRES and isinstance(target, PostgresTarget):
+                target.execute(*EXTENSIONS)
         self._random = Random(self.case.seed)
-        self._writers, self._reader = cleanup.enter_context(ExitStack()), cleanup.enter_context(ExitStack())
+        self._writers, self._views, self._reader = (cleanup.enter_context(ExitStack()) for _ in range(3))
         self._resync_id = 0
-        # A table that leaves the filter, or that a replaced source lacks, is deliberately never dropped.
-        self._released: set[str] = set()
+        self._reloads = ReloadWatch(self.pipeline)
+        # The number of kills from which the pipeline is known to have recovered.
+        self._survived_kills = 0
+
+    def _use_targets(self, targets: list[Target]) -> None:
+        self._targets, self.pipeline.sinks = targets, [each.sink for each in targets]
 
     def options(self) -> list[str]:
-        return ["--ordered", "--tables", ",".join(f"{schema}.*" for schema in SCHEMAS)]
+        tables = f"--tables={','.join(f'{schema}.*' for schema in SCHEMAS)}"
+        return [
+            "--ordered",
+            tables if self.case.source == POSTGRES else f"--exclude-tables={self.schema}.{EXCLUDED}*",
+            *(f"--to={target.url}" for target in self._targets[1:]),
+            *(f"--cast={rule}" for rule in self.case.casts),
+        ]
 
     def actions(self) -> dict[Action, Callable[[], None]]:
         return super().actions() | {
@@ -54,19 +77,26 @@ class OrderedTrial(RecoveryTrial):
                 SINK, "consumer.override.max.poll.records", self._new_size()
             ),
             Action.RESYNC: self._resync,
-            Action.RESYNC_TABLE: lambda: self._resync("public.ledger"),
-            Action.START_WRITERS: lambda: self._writers.enter_context(concurrent_writes(self.source_url)),
+            Action.RESYNC_TABLE: self._resync_table,
+            Action.START_WRITERS: lambda: self._writers.enter_context(
+                concurrent_writes(self.source_url, self.case.concurrent_statements)
+            ),
             Action.STOP_WRITERS: self._writers.close,
-            Action.CREATE_VIEWS: self._create_views,
-            Action.DROP_VIEWS: self._drop_views,
-            Action.BEGIN_READ: self._begin_read,
+            Action.CREATE_VIEWS: lambda: self._use_copies(lambda target: target.create_views(self._views)),
+            Action.DROP_VIEWS: self._views.close,
+            Action.BEGIN_READ: lambda: self._use_copies(lambda target: target.begin_read(self._reader)),
             Action.END_READ: self._reader.close,
             Action.DISCONNECT: self._disconnect,
-            Action.DROP_COPY: lambda: self._use_copy(
-                lambda tables: f"DROP TABLE {self._random.choice(tables)}"
-            ),
+            Action.DROP_COPY: self._drop_copies,
             Action.REPLACE_SOURCE: self._replace_source,
+            Action.ADD_TARGET: self._add_targets,
+            Action.AWAIT_OTHERS: self._await_others,
+            Action.AWAIT_FOLLOWED: self._await_followed,
         }
+
+    def take(self, step: Change | Action) -> None:
+        if step not in NEED_SQL or isinstance(self._targets[0], SqlTarget):
+            super().take(step)
 
     def _await_topics(self) -> None:
         """An idle source still writes a record each second, so this waits for two more."""
@@ -80,45 +110,52 @@ class OrderedTrial(RecoveryTrial):
     def _resync(self, *tables: str) -> None:
         self._resync_id = int(self.pipeline.request("POST", SOURCE, "/resync", {"tables": tables})["id"])
 
-    def _use_copy(self, statement: Callable[[list[str]], str], client: PostgresClient | None = None) -> None:
-        """Runs a statement on the copy's current tables, which the sink may be renaming or dropping."""
+    def _resync_table(self) -> None:
+        self._resync("public.ledger" if self.case.source == POSTGRES else f"{self.schema}.{marker.NAME}")
+
+    def _add_targets(self) -> None:
+        self._use_targets(self._all_targets)
+        if refusal := self.pipeline.create(self.source_url, self.target_url, *self.options()):
+            raise VerdictError(judge_refusal(self.case, refusal))
+
+    def _use_copy(self, use: Callable[[], None]) -> None:
+        """Uses a copy's current tables, which the sink may be renaming or dropping."""
 
         def has_run() -> bool:
-            tables = table_names(self.target)
             try:
-                (client or self.target).execute(statement(tables))
-            except StatementError as error:
+                use()
+            except (StatementError, HttpError, KeyError) as error:
                 self._note(f"the target rejected a statement: {error}")
                 return False
             return True
 
         self._require("the target to accept a statement", has_run)
 
-    def _create_views(self) -> None:
-        def views(tables: list[str]) -> str:
-            return ";".join(f"CREATE VIEW reports.v{n} AS TABLE {name}" for n, name in enumerate(tables))
+    def _use_copies(self, use: Callable[[SqlTarget], None]) -> None:
+        for target in self._targets:
+            if isinstance(target, SqlTarget):
+                self._use_copy(partial(use, target))
 
-        self._use_copy(lambda tables: f"CREATE SCHEMA reports; {views(tables)}")
-
-    def _drop_views(self) -> None:
-        self._use_copy(lambda _: "DROP SCHEMA reports CASCADE")
-
-    def _begin_read(self) -> None:
-        reader = self._reader.enter_context(closing(PostgresClient(self.target_url)))
-        self._use_copy(lambda tables: f"BEGIN; LOCK {', '.join(tables)} IN ACCESS SHARE MODE", reader)
+    def _drop_copies(self) -> None:
+        for target in self._targets:
+            self._use_copy(partial(target.drop_table, self._random))
 
     def _disconnect(self) -> None:
-        self._random.choice((self.source, self.target)).execute(
-            "SELECT pg_terminate_backend(pid) FROM pg_stat_activity"
-            f" WHERE datname = current_database() AND application_name <> '{APPLICATION}'"
-        )
+        if self.case.source == POSTGRES and self._random.choice((True, False)):
+            self.source.execute(END_POSTGRES_SESSIONS)
+        else:
+            self._use_copies(lambda target: target.end_sessions())
+
+    def _release_tables(self) -> None:
+        for target in self._targets:
+            target.released = set(target.names())
 
     def _exclude_tables(self) -> None:
-        self._released = set(table_names(self.target))
+        self._release_tables()
         super()._exclude_tables()
 
     def _replace_source(self) -> None:
-        self._released = set(table_names(self.target))
+        self._release_tables()
         servers, name = self.environment.servers, self.result.name
         backup = PostgresBackup(servers, name)
         self._lose_log()
@@ -134,70 +171,107 @@ class OrderedTrial(RecoveryTrial):
 
     def await_verdict(self) -> Verdict:
         verdict = self.await_copy(writes_marker=True)
-        if blocked := [
-            each for each in self.result.rejections if "replica identity" in each or "lock timeout" in each
-        ]:
+        if blocked := list(filter(BLOCKED.search, self.result.rejections)):
             return Verdict(Outcome.STOPPED, ["the pipeline made the application's statements fail", *blocked])
         return verdict
 
     def await_copy(self, writes_marker: bool) -> Verdict:
-        self._converge()
+        if not writes_marker or self.case.steps[-1] is not Action.AWAIT_FOLLOWED:
+            self._converge(self._targets)
         if writes_marker:
             self.execute(marker.LAST_WRITE)
-            self._converge()
+            self._converge(self._targets)
         return Verdict(Outcome.EQUAL, self.pipeline.past_failures() if writes_marker else [])
 
-    def _converge(self) -> None:
-        """Returns when the copy is equal, healthy and complete, and has passed the time of this call."""
-        original, started, deadline = read_database(self.source), time.time(), self.environment.deadline
+    def _await_others(self) -> None:
+        self._converge(self._targets[1:])
+
+    def _await_followed(self) -> None:
+        """A kill, also by another case, justifies a reload."""
+        kills = self._survived_kills
+        reloads = self._converge(self._targets)
+        if kills == self.environment.cluster.kills:
+            self.result.steps["check for needless reloads"] += 1
+            if reloads:
+                raise VerdictError(
+                    Verdict(Outcome.UNSTABLE, ["changes of rows caused reloads", *reloads[:8]])
+                )
+
+    def _converge(self, targets: list[Target]) -> list[str]:
+        """Waits until the copies are equal, healthy and complete, and have passed the time of this call.
+
+        Returns the reloads since the previous call.
+        """
+        original, sinks = Original(self.source, self.case.casts), [target.sink for target in targets]
+        started, deadline, cluster = time.time(), self.environment.deadline, self.environment.cluster
+        self._survived_kills = cluster.kills
         has_struck = self.case.disaster and self.result.steps[self.case.disaster.value]
         silence, progress, noted = Unchanged(), Unchanged(), set[str]()
-        while True:
-            time.sleep(POLL_SECONDS)
-            status = read_status(self.pipeline)
+        pause = POLL_SECONDS
+        while targets:
+            time.sleep(pause)
+            status = read_status(self.pipeline, sinks)
             is_current = status.has_reached(started) and status.resync_id >= self._resync_id
-            idle_seconds = progress.seconds((status.pending, self.environment.cluster.kills))
+            idle_seconds = progress.seconds((status.pending, cluster.kills))
             is_late = idle_seconds > deadline or time.time() - started > 3 * deadline
-            differences = (
-                compare(original, self.target, self._released) if is_current or is_late or has_struck else []
-            )
+            differences = []
+            if is_current or is_late or (has_struck and not self.pipeline.reasons(sinks)):
+                differences = [each for target in targets for each in original.compare(target)]
+                # Comparisons are expensive.
+                pause = min(4 * POLL_SECONDS, 2 * pause)
             # The verdicts are read last, so that they cannot predate the differences.
-            reasons = self.pipeline.reasons()
+            reasons = self.pipeline.reasons(sinks)
             if is_current and not differences and not reasons:
-                return
+                break
             reports = [*map(str, reasons), *status.pending]
             for report in set(reports) - noted:
                 self._note(report)
             noted = set(reports)
             is_silent = bool(differences) and not reasons
             # A starting task is healthy, and other cases can kill its worker several times in a row.
-            silent_seconds = silence.seconds((is_silent, self.environment.cluster.kills)) * is_silent
+            silent_seconds = silence.seconds((is_silent, cluster.kills)) * is_silent
             self.result.silent_seconds = max(self.result.silent_seconds, silent_seconds)
             if is_late or silent_seconds > MAX_SILENT_SECONDS:
                 outcome = Outcome.STOPPED if reasons else Outcome.SILENT if differences else Outcome.UNSTABLE
                 state = f"the status is {'' if is_current else 'not '}complete and current"
-                raise VerdictError(Verdict(outcome, [state, *reports, *differences[:8]]))
+                raise VerdictError(Verdict(outcome, [state, *reports, *differences[:12]]))
             for statement in necessary_advice(status, self.source):
                 self._note(statement)
                 self.source.execute(statement)
                 self.result.steps["advised: ALTER TABLE"] += 1
             if has_struck and self.case.disaster is Action.REPLACE_SOURCE and not self._tried:
                 self._respond([reason for reason in reasons if "kcctl resync" in reason.fix])
+        return self._reloads.take()
 
     def dispute_equal(self) -> Verdict | None:
-        found = verify_healthy(self.pipeline)
-        return None if found.state == EQUAL and not found.differences else disputed("is equal", found)
+        for target in self._targets:
+            found = verify_healthy(self.pipeline, sink=target.sink)
+            if found.state != EQUAL or found.differences:
+                return disputed(f"in {target.engine} is equal", found)
+        return None
 
     def dispute_damage(self) -> Verdict | None:
-        """Damages one equal copy in each run. `kcctl verify` must notice, and repair it."""
-        if self.case.target in self.environment.self_checked:
-            return None
-        self.environment.self_checked.add(self.case.target)
-        self_check.check_comparison(self.environment.servers, f"{self.result.name}_check")
-        self.target.execute(DAMAGE)
-        found, expected = verify_healthy(self.pipeline), ["CHANGED", "EXTRA", "MISSING"]
+        """Damages one equal copy in each engine. Both comparisons must notice, and a repair must work."""
+        for target in self._targets:
+            if target.engine not in self.environment.self_checked:
+                self.environment.self_checked.add(target.engine)
+                if verdict := self._dispute_damage(target):
+                    return verdict
+        return None
+
+    def _dispute_damage(self, target: Target) -> Verdict | None:
+        target.damage()
+        expected = ["CHANGED", "EXTRA", "MISSING"]
+        if self.case.source == POSTGRES and isinstance(target, PostgresTarget):
+            self_check.check_comparison(self.environment.servers, f"{self.result.name}_check")
+            target.execute("INSERT INTO ledger VALUES (NULL, NULL)")
+            expected.insert(1, "EXTRA")
+        elif len(noticed := Original(self.source, self.case.casts).compare(target)) != len(expected):
+            raise AssertionError(f"the comparison must find three differences, but found {noticed}")
+        found = verify_healthy(self.pipeline, sink=target.sink)
         if found.state != DIFFERENT or sorted(each["kind"] for each in found.differences) != expected:
-            return disputed(f"has the differences {expected}", found)
-        verify_healthy(self.pipeline, "--repair", "--delete-extra")
-        self._converge()
+            return disputed(f"in {target.engine} has the differences {expected}", found)
+        verify_healthy(self.pipeline, "--repair", "--delete-extra", sink=target.sink)
+        if not self._converge(self._targets):
+            raise AssertionError("the test has not noticed the repair's reload")
         return None

@@ -1,0 +1,106 @@
+"""Turns a seed into an ordered case in which one source feeds a target of each family."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import partial
+from random import Random
+
+from ..cases import Action, Case, Change, create_tables
+from ..engines import MARIADB, MYSQL, POSTGRES, SEARCH, family
+from . import cases, foreign_keys, mysql_changes
+from .cases import DISASTER_INTERVAL, PAUSES, Step, add_script, generate_disaster, generate_round, spread
+from .changes import choose
+from .foreign_keys import Graph
+from .mysql_changes import MysqlModel
+from .special_tables import MYSQL_SCRIPTS
+from .values import BOOLEAN_RULE, NULL_RULES
+
+SOURCES = (POSTGRES, MYSQL, MARIADB, MYSQL, MARIADB)
+# Keeps these cases apart from those between PostgreSQL databases.
+POSTGRES_SEEDS = DISASTER_INTERVAL * 10**10
+MYSQL_DISASTERS = tuple(each for each in cases.DISASTERS if each is not Action.REPLACE_SOURCE)
+# A graceful interruption is no reason for a reload.
+INTERRUPTIONS = (
+    [Action.PAUSE_SINK, Action.RESUME_SINK],
+    [Action.STOP_SOURCE, Action.RESUME_SOURCE],
+    [Action.RESTART_SINK],
+)
+
+
+def source_of(seed: int) -> str:
+    return SOURCES[seed % len(SOURCES)]
+
+
+def generate(seed: int, targets: Sequence[str] = ()) -> Case:
+    """Any 20 consecutive seeds cover every pair. The statements do not depend on the targets."""
+    if source_of(seed) == POSTGRES:
+        case = replace(cases.generate(POSTGRES_SEEDS + seed), seed=seed, casts=NULL_RULES)
+    else:
+        case = generate_mysql(seed)
+    usual = [POSTGRES, (MYSQL, MARIADB)[seed % 2], ("elasticsearch", "opensearch")[seed // 2 % 2]]
+    chosen = list(dict.fromkeys(targets or usual))
+    # Faults strike the first target.
+    Random(f"targets {seed}").shuffle(chosen)
+    if case.disaster in (Action.RESTORE, Action.FAIL_OVER):
+        chosen.sort(key=lambda engine: family(engine) == SEARCH)
+    return replace(case, target=chosen[0], further_targets=tuple(chosen[1:]))
+
+
+def generate_mysql(seed: int) -> Case:
+    model = MysqlModel(Random(seed), source_of(seed))
+    graph, during_load = Graph(model), model.chance(0.3)
+    setup = [*create_tables(model, first_rows=100 if during_load else 12), *graph.create()]
+    for table in model.tables:
+        setup += mysql_changes.duplicate_rows(model, table) if table.is_keyless else []
+    concurrent = [each for table in graph.tables * 10 for each in graph.write(table)]
+    generator = partial(generate_changes, model, graph, model.random.choice((0.3, 0.6)))
+    steps = generate_round(model, generator, has_copy=not during_load)
+    add_script(model, steps, MYSQL_SCRIPTS)
+    if model.chance(0.06):
+        spread(model, steps, [model.random.choice((Action.KILL_SOURCE, Action.KILL_SINK))], range(len(steps)))
+    if not during_load:
+        steps = [Action.AWAIT_EQUAL, *[Action.ADD_TARGET] * model.chance(0.2), *steps]
+    steps += [Action.AWAIT_EQUAL, *generate_plain_round(model, graph)]
+    number, remainder = divmod(seed, DISASTER_INTERVAL)
+    disaster = None if remainder else MYSQL_DISASTERS[number % len(MYSQL_DISASTERS)]
+    if disaster:
+        steps += generate_disaster(model, generator, disaster)
+    elif model.chance(0.15):
+        steps += [Action.STOP_SINK, Action.RESYNC, *generator(4), Action.AWAIT_OTHERS, Action.RESUME_SINK]
+    return Case(
+        seed,
+        model.source,
+        model.target,
+        setup,
+        steps,
+        is_ordered=True,
+        disaster=disaster,
+        casts=tuple(rule for rule in (BOOLEAN_RULE, "blob=text") if model.chance(0.2)),
+        concurrent_statements=tuple(concurrent),
+    )
+
+
+def generate_changes(model: MysqlModel, graph: Graph, schema_share: float, count: int) -> list[Step]:
+    steps: list[Step] = []
+    while len(steps) < count:
+        is_ddl = model.chance(schema_share)
+        if model.chance(0.35 if is_ddl else 0.65):
+            choices = foreign_keys.SCHEMA_CHANGES if is_ddl else foreign_keys.ROW_CHANGES
+            kind = model.random.choice(list(choices))
+            # Parents are preferred, because their changes cascade.
+            statements = choices[kind](graph, model.random.choice(graph.tables + graph.tables[:-1]))
+        else:
+            kind, statements = choose(
+                model, mysql_changes.SCHEMA_CHANGES if is_ddl else mysql_changes.ROW_CHANGES
+            )
+        if statements:
+            steps.append(Change(kind, statements, model.random.choice(PAUSES)))
+    return steps
+
+
+def generate_plain_round(model: MysqlModel, graph: Graph) -> list[Step]:
+    """Changes only rows. A reload would make the copy equal, even if the sink had applied them wrongly."""
+    steps = generate_changes(model, graph, 0, model.random.randint(8, 16))
+    if model.chance(0.4):
+        spread(model, steps, model.random.choice(INTERRUPTIONS), range(len(steps)))
+    return [*steps, Action.AWAIT_FOLLOWED if graph.is_traceable() else Action.AWAIT_EQUAL]

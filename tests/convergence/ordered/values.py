@@ -1,0 +1,93 @@
+"""The documented cast rules of ordered copies: what a source's value must mean in a target."""
+
+import re
+from collections.abc import Callable, Container
+from dataclasses import dataclass
+from datetime import date
+from decimal import Decimal
+
+from ..engines import MYSQL, POSTGRES, SEARCH
+from ..meanings import binary, text
+from ..tables import ColumnInfo, DocumentValue, Kind
+
+BOOLEAN_RULE = "tinyint(1)=boolean"
+# Without these, PostgreSQL's NaN, infinity and distant dates would park their tables in MySQL.
+NULL_RULES = tuple(f"{name}=null" for name in ("float", "decimal", "date", "timestamp", "timestamptz"))
+# The digits of MySQL's widest decimal.
+INTEGER_DIGITS, FRACTION_DIGITS = 35, 30
+
+# Converts a value other than NULL.
+Conversion = Callable[[object], object]
+
+
+@dataclass(frozen=True)
+class Rules:
+    # The families of the engines.
+    source: str
+    target: str
+    casts: Container[str] = ()
+
+    def translate(self, column: ColumnInfo, is_flag: bool) -> tuple[ColumnInfo, Conversion]:
+        """Returns how to interpret the copy's values, and the conversion of the source's."""
+        if is_flag and (self.target == SEARCH or BOOLEAN_RULE in self.casts):
+            return ColumnInfo(Kind.NUMBER), lambda value: str(int(value != "0"))
+        is_text = f"{column.declaration}=text" in self.casts or "binary=text" in self.casts
+        if column.kind is Kind.BYTES and is_text:
+            return ColumnInfo(Kind.TEXT), lambda value: self._text(binary(value).decode(errors="replace"))
+        if column.is_array:
+            return column, boxes if column.declaration == "box[]" else without_bounds
+        # Documents keep NaN, infinity and distant dates as strings.
+        if self.source == self.target or (self.source, self.target) == (POSTGRES, SEARCH):
+            return column, lambda value: value
+        if column.kind is Kind.BITS and self.source == MYSQL:
+            return ColumnInfo(Kind.NUMBER), lambda value: str(int(text(value), 2))
+        conversions: dict[Kind, Conversion] = {
+            Kind.TEXT: self._text,
+            Kind.PADDED_TEXT: self._text,
+            Kind.JSON: self._json,
+            Kind.INSTANT: valid_date,
+            Kind.FLOAT32: finite,
+            Kind.FLOAT64: finite,
+            Kind.NUMBER: self._unbounded_decimal if column.declaration == "numeric" else finite,
+        }
+        return column, conversions.get(column.kind, lambda value: value)
+
+    def _text(self, value: object) -> str:
+        return text(value).replace("\0", "\ufffd") if self.target == POSTGRES else text(value)
+
+    def _json(self, value: object) -> str:
+        return text(value).replace(r"\u0000", "\ufffd") if self.target == POSTGRES else text(value)
+
+    def _unbounded_decimal(self, value: object) -> object:
+        whole, _, fraction = f"{Decimal(text(value)):f}".lstrip("-").partition(".")
+        fits = len(whole) <= INTEGER_DIGITS and len(fraction.rstrip("0")) <= FRACTION_DIGITS
+        return finite(value) if fits else None
+
+
+def without_bounds(array: object) -> str:
+    return re.sub(r"^\[[^=]*=", "", text(array))
+
+
+def boxes(array: object) -> list[str]:
+    """Only these arrays separate their elements with semicolons."""
+    return re.findall("[^{};]+", text(array))
+
+
+def finite(value: object) -> object:
+    return None if text(value).lower().lstrip("-") in ("nan", "inf", "infinity") else value
+
+
+def valid_date(value: object) -> object:
+    try:
+        date.fromisoformat(text(value).split()[0])
+    except ValueError:
+        return None
+    return None if text(value).endswith("BC") else value
+
+
+def from_document(column: ColumnInfo, field: object) -> object:
+    """A document has bytes as text if they are valid UTF-8, and otherwise in hexadecimal."""
+    is_binary = column.kind in (Kind.BYTES, Kind.GEOMETRY) and not column.is_array
+    if is_binary and isinstance(field, DocumentValue) and isinstance(field.value, str):
+        return binary(field.value) if field.value.startswith("\\x") else field.value.encode()
+    return field
