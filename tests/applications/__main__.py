@@ -6,16 +6,16 @@ import time
 import traceback
 from collections.abc import Callable
 from contextlib import ExitStack
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from tests.convergence.cluster import Cluster
-from tests.convergence.engines import POSTGRES
+from tests.convergence.engines import MARIADB, MYSQL, POSTGRES
 from tests.convergence.servers import SERVICES, Servers
 from tests.operations.checks import CheckError, expect, run_test
 
-from . import faults, pgbench, synapse, unleash, wagtail
-from .copies import Copy
+from . import faults, mediawiki, online_change, pgbench, roundcube, synapse, unleash, wagtail, wordpress
+from .copies import Copy, Ends
 
 
 @dataclass(frozen=True)
@@ -24,15 +24,20 @@ class Scenario:
     # What `tests/services fetch` installs first.
     package: str = POSTGRES
     brokers: tuple[str, ...] = ("kafka",)
-    database_options: str = ""
+    ends: Ends = field(default_factory=Ends)
 
 
+TARGETS = (POSTGRES, MYSQL, "opensearch")
 SCENARIOS = {
     "wagtail": Scenario(wagtail.run, "wagtail"),
     "unleash": Scenario(unleash.run, "unleash"),
-    "synapse": Scenario(synapse.run, "synapse", database_options="TEMPLATE template0 LOCALE 'C'"),
+    "synapse": Scenario(synapse.run, "synapse", ends=Ends(postgres_options="TEMPLATE template0 LOCALE 'C'")),
     "pgbench": Scenario(pgbench.run),
     "faults": Scenario(faults.run, brokers=faults.BROKERS),
+    "wordpress": Scenario(wordpress.run, "wordpress", ends=Ends(MYSQL, (POSTGRES, MYSQL, "elasticsearch"))),
+    "mediawiki": Scenario(mediawiki.run, "mediawiki", ends=Ends(MARIADB, TARGETS, casts=("binary=text",))),
+    "roundcube": Scenario(roundcube.run, "roundcube", ends=Ends(MYSQL, TARGETS)),
+    "online-change": Scenario(online_change.run, "sysbench", ends=Ends(MYSQL, TARGETS)),
 }
 
 
@@ -46,11 +51,11 @@ def run_scenario(name: str, programs: Path, folder: Path) -> str:
     scenario = SCENARIOS[name]
     folder.mkdir()
     subprocess.run([SERVICES, "fetch", scenario.package], check=True)
-    servers = Servers([POSTGRES, *scenario.brokers])
+    servers = Servers([scenario.ends.source, *scenario.ends.targets, *scenario.brokers])
     is_single = len(scenario.brokers) == 1
     kafka = servers.addresses["KAFKA_BOOTSTRAP"] if is_single else faults.bootstrap(servers)
     with Cluster(programs, kafka, folder) as cluster, ExitStack() as cleanup:
-        copy = Copy(servers, cluster, folder, cleanup, scenario.database_options)
+        copy = Copy(servers, cluster, folder, cleanup, scenario.ends)
         scenario.run(copy)
         expect("the processes that ended unexpectedly", cluster.exited_processes(), [])
         return copy.summary()

@@ -1,17 +1,21 @@
-"""An application's database and its ordered copy. Both belong to a role that is no superuser."""
+"""An application's database and its ordered copies. In PostgreSQL, their owner is no superuser."""
 
 import secrets
 import subprocess
 import time
-from contextlib import ExitStack, closing
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager
+from dataclasses import dataclass
 from pathlib import Path
 
 from tests.convergence.cluster import Cluster
+from tests.convergence.comparison import connect_sql
 from tests.convergence.engines import POSTGRES
-from tests.convergence.ordered.comparison import compare, read_database
-from tests.convergence.ordered.status import necessary_advice, read_status
-from tests.convergence.pipeline import Pipeline
-from tests.convergence.postgres_client import PostgresClient
+from tests.convergence.json_http import request
+from tests.convergence.ordered.originals import Original
+from tests.convergence.ordered.status import ReloadWatch, necessary_advice, read_status
+from tests.convergence.ordered.targets import SearchTarget, SqlTarget, new_target
+from tests.convergence.pipeline import Pipeline, sink_name
 from tests.convergence.servers import Servers
 from tests.convergence.verification import EQUAL, verify_once
 from tests.operations.checks import CheckError, eventually_equal, expect, run_program
@@ -23,19 +27,37 @@ def say(text: str) -> None:
     print(f"  {time.strftime('%T', time.gmtime())} {text}", flush=True)
 
 
+@dataclass(frozen=True)
+class Ends:
+    source: str = POSTGRES
+    targets: tuple[str, ...] = (POSTGRES,)
+    postgres_options: str = ""
+    casts: tuple[str, ...] = ()
+
+
 class Copy:
     def __init__(
-        self, servers: Servers, cluster: Cluster, folder: Path, cleanup: ExitStack, database_options: str
+        self, servers: Servers, cluster: Cluster, folder: Path, cleanup: ExitStack, ends: Ends
     ) -> None:
         self.servers, self.folder, self.cleanup = servers, folder, cleanup
-        name = f"{folder.name}_{secrets.token_hex(2)}"
+        name = f"{folder.name.replace('-', '_')}_{secrets.token_hex(2)}"
         self.target_database = f"{name}_copy"
-        for database in (name, self.target_database):
-            cleanup.enter_context(servers.database(POSTGRES, database, f"OWNER {OWNER} {database_options}"))
-        self.source_url = servers.url(POSTGRES, name, OWNER)
-        self.target_url = servers.url(POSTGRES, self.target_database, OWNER)
-        self.source = cleanup.enter_context(closing(PostgresClient(self.source_url)))
+        self._casts = ends.casts
+
+        def create(engine: str, database: str) -> str:
+            options = f"OWNER {OWNER} {ends.postgres_options}" if engine == POSTGRES else ""
+            cleanup.enter_context(servers.database(engine, database, options))
+            return servers.url(engine, database, OWNER)
+
+        self.source_url = create(ends.source, name)
+        self.targets = [
+            new_target(engine, create(engine, self.target_database), sink_name(index))
+            for index, engine in enumerate(ends.targets)
+        ]
+        self.target_url = self.targets[0].url
+        self.source = cleanup.enter_context(closing(connect_sql(self.source_url)))
         self.pipeline = Pipeline(cluster, name)
+        self.pipeline.sinks = [target.sink for target in self.targets]
         cleanup.callback(self.pipeline.delete)
         self._script_statements = self._further_fixes = 0
         self._contents = ""
@@ -57,10 +79,9 @@ class Copy:
     def _replicate(self) -> subprocess.CompletedProcess[str]:
         arguments = (
             self.pipeline.name,
-            "--from",
-            self.source_url,
-            "--to",
-            self.target_url,
+            f"--from={self.source_url}",
+            *(f"--to={target.url}" for target in self.targets),
+            *(f"--cast={rule}" for rule in self._casts),
             "--ordered",
             "--wait",
         )
@@ -71,7 +92,7 @@ class Copy:
 
     def check_equal(self) -> None:
         """Call it while the application does not write."""
-        original, started = read_database(self.source), time.time()
+        original, started = Original(self.source, self._casts), time.time()
 
         def findings() -> list[str]:
             status = read_status(self.pipeline)
@@ -82,8 +103,7 @@ class Copy:
             reasons = list(map(str, self.pipeline.reasons()))
             if not status.has_reached(started):
                 return ["the copy is incomplete or behind", *status.pending, *reasons]
-            with closing(PostgresClient(self.target_url)) as target:
-                return compare(original, target) + reasons
+            return [each for target in self.targets for each in original.compare(target)] + reasons
 
         eventually_equal("the copy's differences and health reasons", findings, [])
         self.verify()
@@ -92,9 +112,39 @@ class Copy:
         say(f"equal, healthy and verified: {original}")
 
     def verify(self) -> None:
-        found = verify_once(self.pipeline)
-        if found.state != EQUAL:
-            raise CheckError(f"kcctl verify is {found.state}: {found.details}")
+        for target in self.targets:
+            found = verify_once(self.pipeline, sink=target.sink)
+            if found.state != EQUAL:
+                raise CheckError(f"kcctl verify is {found.state} for {target.engine}: {found.details}")
+
+    @contextmanager
+    def followed(self) -> Iterator[None]:
+        """The copies must follow the block's writes without a reload."""
+        reloads = ReloadWatch(self.pipeline)
+        yield
+        self.check_equal()
+        expect("the reloads", reloads.take(), [])
+
+    def check_count(self, rows: str) -> None:
+        """`SELECT count(*) FROM rows` must find rows in the source, and as many in each SQL target."""
+        query = f"SELECT count(*) FROM {rows}"
+        expected = int(self.source.query(query)[0][0])
+        expect(f"whether `{query}` finds rows", expected > 0, True)
+        for target in self.targets:
+            if isinstance(target, SqlTarget):
+                with target.connect() as client:
+                    expect(f"`{query}` in {target.engine}", int(client.query(query)[0][0]), expected)
+
+    def check_search(self, table: str, query: str, condition: str) -> None:
+        """The search must find as many documents as the SQL condition finds rows in the source."""
+        expected = int(self.source.query(f"SELECT count(*) FROM {table} WHERE {condition}")[0][0])
+        expect(f"whether `{condition}` finds rows", expected > 0, True)
+        (target,) = (each for each in self.targets if isinstance(each, SearchTarget))
+        found = request(
+            "POST", f"{target.alias_url(table)}/_count", {"query": {"query_string": {"query": query}}}
+        )
+        expect(f"the hits for `{query}` in {target.engine}", found["count"], expected)
+        say(f"a search for `{query}` finds {expected} documents")
 
     def summary(self) -> str:
         return (
