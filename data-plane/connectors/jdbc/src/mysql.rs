@@ -7,6 +7,7 @@ mod encryption;
 mod errors;
 mod metadata;
 pub(crate) mod options;
+pub(crate) mod results;
 mod variables;
 pub(crate) mod write;
 

@@ -1,194 +1,56 @@
-//! PostgreSQL as the target of an ordered copy (`copy.ordered=true`). `towpath_copy` decides what to do; this module
-//! turns its actions into SQL. Each sink has a schema of its own, for its state and its staging tables.
-//!
-//! Definitions are compared by creating the wanted object in a savepoint (a *probe*), and reading both from the catalog,
-//! so the server decides what is equal.
+//! Databases as the targets of an ordered copy (`copy.ordered=true`). `towpath_copy` decides what to do, and each engine's
+//! module turns its actions into SQL. This file chooses the engine.
 
-mod changes;
+mod backlog;
 mod columns;
-mod errors;
-mod indexes;
-mod inspection;
-mod labels;
-mod link;
-mod load;
-mod publish;
+mod faults;
+mod mysql;
+mod names;
+mod postgres;
 pub(crate) mod settings;
-mod sql;
-pub(crate) mod state;
-mod tables;
-mod types;
 pub(crate) mod validation;
-pub(crate) mod verify;
 
-use std::collections::HashMap;
+use std::any::Any;
 
-use async_trait::async_trait;
-use towpath_connect::{ConfigMap, ConnectorError};
-use towpath_copy::messages::UserType;
-use towpath_copy::sink::{Action, Inspection, Place, Role, Stored, Target, TargetError};
+use towpath_connect::{ConfigMap, ConnectorError, Result, SinkTask, TopicPartition};
+use towpath_copy::sink::CopyTask;
 
-use self::columns::ActualColumn;
-use self::errors::{ActionError, During, Step};
-use self::indexes::Scope;
-use self::inspection::Backlog;
-use self::link::Link;
+use self::mysql::MySqlTarget;
+use self::postgres::PostgresTarget;
 pub(crate) use self::settings::OrderedSettings;
 
-pub(crate) struct PostgresTarget {
-    settings: OrderedSettings,
-    session: Option<Session>,
-    /// Whether the target has had this sink's schema since the task started.
-    has_had_state: bool,
-}
-
-/// A connection, and what the sink remembers for as long as it lasts.
-struct Session {
-    settings: OrderedSettings,
-    link: Link,
-    /// The quoted name of the sink's schema.
-    own: String,
-    committed_token: i64,
-    /// The token of the open transaction.
-    token: i64,
-    /// The scope of the IDs of types.
-    origin: String,
-    /// The columns of tables that have taken rows since the last DDL or rollback.
-    columns: HashMap<(u64, Role), Vec<ActualColumn>>,
-    /// The enums that got labels in the open transaction, which cannot use those.
-    extended_enums: Vec<UserType>,
-    may_have_unused_types: bool,
-    /// By table number.
-    backlogs: HashMap<u64, Backlog>,
-}
-
-#[async_trait]
-impl Target for PostgresTarget {
-    fn from_config(connector: &str, config: &ConfigMap) -> Result<Self, ConnectorError> {
-        let settings = OrderedSettings {
-            schema: settings::own_schema(connector),
-            ..OrderedSettings::parse(config)?
-        };
-        Ok(Self {
-            settings,
-            session: None,
-            has_had_state: false,
-        })
-    }
-
-    async fn open(&mut self) -> Result<Stored, TargetError> {
-        self.session = None;
-        let link = Link::open(&self.settings.connection)
-            .await
-            .map_err(errors::target_error)?;
-        // A dump that is restored into a refilled database would add its rows to the sink's.
-        if self.has_had_state
-            && !state::exists(&link, &self.settings.schema)
-                .await
-                .map_err(errors::target_error)?
-        {
-            return Err(ConnectorError::retriable(format!(
-        "schema \"{}\", which has the copy's state, has vanished from the target; restore the target, or restart \
-                 this task to copy all tables again",
-        self.settings.schema
-    )).into());
-        }
-        let stored = state::open(&link, &self.settings.schema)
-            .await
-            .map_err(errors::target_error)?;
-        self.has_had_state = true;
-        self.session = Some(Session {
-            settings: self.settings.clone(),
-            link,
-            own: sql::quoted(&self.settings.schema),
-            committed_token: stored.token,
-            token: stored.token,
-            origin: String::new(),
-            columns: HashMap::new(),
-            extended_enums: Vec::new(),
-            may_have_unused_types: true,
-            backlogs: HashMap::new(),
-        });
-        Ok(stored)
-    }
-
-    async fn execute(&mut self, actions: &[Action]) -> Result<(), TargetError> {
-        let session = self.session()?;
-        for action in actions {
-            if let Err(error) = session.perform(action).await {
-                return Err(session.recover(error).await);
-            }
-        }
-        Ok(())
-    }
-
-    async fn inspect(&mut self, tables: &[Place]) -> Result<Inspection, TargetError> {
-        self.session()?.inspect(tables).await
-    }
-
-    async fn close(&mut self) {
-        if let Some(session) = self.session.take() {
-            session.link.close().await;
-        }
+/// The task's start reports an invalid configuration.
+pub(crate) fn new_task(config: &ConfigMap) -> Box<dyn SinkTask> {
+    if OrderedSettings::parse(config).is_ok_and(|settings| settings.is_mysql()) {
+        Box::<CopyTask<MySqlTarget>>::default()
+    } else {
+        Box::<CopyTask<PostgresTarget>>::default()
     }
 }
 
-impl PostgresTarget {
-    fn session(&mut self) -> Result<&mut Session, ConnectorError> {
-        self.session
-            .as_mut()
-            .ok_or_else(|| ConnectorError::retriable("the target is not connected"))
+pub(crate) async fn open_reader(config: &ConfigMap) -> Result<Option<Box<dyn Any + Send>>> {
+    if !config.is_ordered_copy() {
+        return Ok(None);
     }
+    let settings = OrderedSettings::parse(config)?;
+    let reader = if settings.is_mysql() {
+        mysql::verify::open(settings, config).await?
+    } else {
+        postgres::verify::open(settings, config).await?
+    };
+    Ok(Some(Box::new(reader)))
 }
 
-impl Session {
-    async fn perform(&mut self, action: &Action) -> Result<(), ActionError> {
-        if !matches!(
-            action,
-            Action::Begin { .. } | Action::Load(..) | Action::Write(_) | Action::Commit(_)
-        ) {
-            // A renamed type also changes the statements of other tables.
-            self.columns.clear();
-            self.may_have_unused_types = true;
-        }
-        match action {
-            Action::Begin {
-                expected,
-                token,
-                engine,
-                origin,
-            } => {
-                if !["", "postgresql"].contains(&engine.as_str()) {
-                    let message = format!(
-                        "the topic has a copy of `{engine}`, but this sink applies only PostgreSQL's; check `topics`"
-                    );
-                    return Err(ActionError::Target(ConnectorError::config(message).into()));
-                }
-                self.origin.clone_from(origin);
-                self.begin(*expected, *token).await
-            }
-            Action::Create(place) => self.create(place).await.during(Step::Create, place),
-            Action::Load(place, loads) => self.load(place, loads).await,
-            Action::Index { staging, is_reload } => {
-                let scope = if *is_reload && !staging.definition.key.is_empty() {
-                    Scope::Key
-                } else {
-                    Scope::All
-                };
-                self.build_indexes(staging, scope)
-                    .await
-                    .map(drop)
-                    .during(Step::Index, staging)
-            }
-            Action::Write(sets) => self.write(sets).await,
-            Action::Prune(place, predicate) => self.prune(place, predicate).await.during(Step::Prune, place),
-            Action::Alter(alterations) => self.alter(alterations).await,
-            Action::Rename(place, name) => self.rename(place, name).await.during(Step::Rename, place),
-            Action::Publish(publication) => self.publish(publication).await,
-            Action::Drop(place) => self.drop_table(place).await.during(Step::Drop, place),
-            Action::SetAside(place) => self.set_aside(place).await.during(Step::Rename, place),
-            Action::Commit(checkpoint) => Ok(self.commit(checkpoint).await?),
-            Action::Rollback => Ok(self.rollback().await?),
-        }
-    }
+/// Forgets the position and the source, but not which tables are the sink's.
+pub(crate) async fn reset(config: &ConfigMap, offsets: &[(TopicPartition, Option<i64>)]) -> Result<()> {
+    let settings = OrderedSettings::parse(config)?;
+    let is_reset = if settings.is_mysql() {
+        mysql::state::reset(&settings, offsets).await?
+    } else {
+        postgres::state::reset(&settings, offsets).await?
+    };
+    let message = "a task still writes to the target; try again once it has stopped";
+    is_reset
+        .then_some(())
+        .ok_or_else(|| ConnectorError::retriable(message))
 }

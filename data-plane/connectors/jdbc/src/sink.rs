@@ -14,7 +14,6 @@ mod connector;
 mod ddl;
 mod debezium;
 mod evolution;
-mod format;
 mod identity;
 mod json;
 mod key_mark;

@@ -1,323 +1,54 @@
-//! Reads a table's columns from the catalog, and alters them to match a model table.
-//!
-//! A definition can be ahead of its rows or behind them. So `NOT NULL` is set only once the rows allow it, and is dropped
-//! before a row that needs that.
+//! Reads column definitions, and builds the plain indexes that dialects add.
 
-use towpath_copy::messages::{Column, Problem, Table};
-use towpath_copy::sink::{FaultKind, Place};
+use towpath_copy::messages::{Column, Index, IndexPart, Type, TypeKind};
 
-use super::Session;
-use super::errors::{NOT_SUPPORTED, Result, TableError, is_permanent, sqlstate};
-use super::indexes::Scope;
-use super::sql::{self, PREFIX, joined, literal, quoted};
-use super::tables::FULL_IDENTITY;
-use crate::error::DbError;
+use super::names::present;
 
-/// A column in the target. All texts but the name are SQL that the server has printed.
-#[derive(Clone, Debug)]
-pub(super) struct ActualColumn {
-    pub(super) name: String,
-    /// The type with its modifiers and collation.
-    declared: String,
-    /// The type without modifiers, with which a cast would silently shorten values.
-    pub(super) cast: String,
-    /// The expression of a generated column.
-    expression: String,
-    pub(super) is_required: bool,
-    /// The collation and the operator with which an index finds equal values. Empty without such an index.
-    pub(super) equals: String,
+pub(super) const BTREE: &str = "btree";
+
+pub(super) fn kind(column: &Column) -> TypeKind {
+    column.r#type.as_ref().map(Type::kind).unwrap_or_default()
 }
 
-/// What happens to the rows of a table whose columns change.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Rows {
-    Kept,
-    Reloaded,
-    /// Reloaded from another source table, whose column IDs are unrelated.
-    Replaced,
+/// The first word of the type's name. Empty until a dialect has named a neutral type.
+pub(super) fn base_type(column: &Column) -> &str {
+    let name = column
+        .r#type
+        .as_ref()
+        .map_or("", |kind| &present(&kind.name).name);
+    name.split_once(' ').map_or(name, |(base, _)| base)
 }
 
-/// The query for the columns of the table with this OID.
-fn columns_query(oid: &str) -> String {
-    format!(
-        "SELECT a.attname, concat(format_type(a.atttypid, a.atttypmod), ' COLLATE ' || NULLIF(a.attcollation, 0)::regcollation), \
-         format_type(a.atttypid, -1), \
-         (SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef WHERE adrelid = a.attrelid AND adnum = a.attnum AND a.attgenerated <> ''), \
-         a.attnotnull, \
-         (SELECT concat('COLLATE ' || NULLIF(i.indcollation[k], 0)::regcollation, e.operator) \
-         FROM pg_index i, generate_series(0, i.indnkeyatts - 1) k, LATERAL (SELECT \
-         (SELECT format(' OPERATOR(%s.%s)', oprnamespace::regnamespace, oprname) FROM pg_operator WHERE oid = \
-         (SELECT amopopr FROM pg_amop WHERE (amopfamily, amoplefttype, amoprighttype, amopstrategy) = (c.opcfamily, c.opcintype, c.opcintype, 3))) \
-         FROM pg_opclass c WHERE c.oid = i.indclass[k] AND c.opcmethod = (SELECT oid FROM pg_am WHERE amname = 'btree') OFFSET 0) e(operator) \
-         WHERE i.indrelid = a.attrelid AND i.indkey[k] = a.attnum AND i.indisvalid AND i.indpred IS NULL AND i.indexprs IS NULL \
-         AND (SELECT attgenerated = '' FROM pg_attribute WHERE attrelid = i.indrelid AND attnum = i.indkey[0]) \
-         ORDER BY i.indisprimary DESC, i.indisunique DESC, k LIMIT 1) \
-         FROM pg_attribute a WHERE a.attrelid = ({oid}) AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum"
-    )
+/// The maximum number of characters, bytes or digits, if the type has one.
+pub(super) fn length(column: &Column) -> Option<u32> {
+    let length: u16 = column.r#type.as_ref()?.modifiers.first()?.parse().ok()?;
+    Some(length.into())
 }
 
-pub(super) fn find<'a>(columns: &'a [ActualColumn], name: &str) -> Option<&'a ActualColumn> {
-    columns.iter().find(|column| column.name == name)
-}
-
-pub(super) fn changed(column: &str) -> TableError {
-    TableError::diverged(format!("its column \"{column}\" was changed in the target"))
-}
-
-fn add_column(table: &str, column: &Column, model: &ActualColumn) -> Result<String> {
-    let name = quoted(&column.name);
-    let add = format!("ALTER TABLE {table} ADD {name} {}", model.declared);
-    if !model.expression.is_empty() {
-        return Ok(format!(
-            "{add} GENERATED ALWAYS AS ({}) STORED;",
-            model.expression
-        ));
-    }
-    let Some(fill) = &column.fill else {
-        return Ok(add + ";");
+pub(super) fn index_on(name: impl Into<String>, columns: &[u32]) -> Index {
+    let part = |&column: &u32| IndexPart {
+        column,
+        ..IndexPart::default()
     };
-    let fill = str::from_utf8(fill).map_err(|_| sql::malformed("a value that is not UTF-8"))?;
-    let required = if model.is_required { "NOT NULL" } else { "" };
-    // Existing rows keep the value without being rewritten.
-    Ok(format!(
-        "{add} {required} DEFAULT {}; ALTER TABLE {table} ALTER {name} DROP DEFAULT;",
-        literal(fill)
-    ))
-}
-
-impl Session {
-    /// Empty if the table has vanished.
-    pub(super) async fn actual_columns(&self, place: &Place) -> Result<Vec<ActualColumn>, DbError> {
-        self.read_columns(&columns_query(&self.registered_oid(place)))
-            .await
-    }
-
-    /// Returns the columns that `create` would give the table.
-    pub(super) async fn probe_columns(
-        &self,
-        table: &str,
-        create: &str,
-    ) -> Result<Vec<ActualColumn>, DbError> {
-        let query = columns_query(&format!("{}::regclass", literal(table)));
-        self.read_columns(&sql::probe(&format!("{create}; {query}")))
-            .await
-    }
-
-    async fn read_columns(&self, sql: &str) -> Result<Vec<ActualColumn>, DbError> {
-        let rows = self.link.rows(sql).await?.into_iter();
-        let columns = rows.map(
-            |[name, declared, cast, expression, is_required, equals]| ActualColumn {
-                name,
-                declared,
-                cast,
-                expression,
-                is_required: is_required == "t",
-                equals,
-            },
-        );
-        Ok(columns.collect())
-    }
-
-    /// Gives a table with the definition `old` the model's columns, and drops its outdated indexes. Columns that users
-    /// have added stay.
-    pub(super) async fn reshape(
-        &self,
-        place: &Place,
-        old: &Table,
-        model: &[ActualColumn],
-        rows: Rows,
-    ) -> Result<()> {
-        let table = self.table(place);
-        let dropped = self.rename_columns(place, old, rows).await?;
-        let actual = self.actual_columns(place).await?;
-        let is_retyped = |column: &ActualColumn| {
-            find(model, &column.name).is_some_and(|new| new.declared != column.declared)
-        };
-        // PostgreSQL changes neither an expression nor the type of a column that an expression reads.
-        let is_outdated = |column: &ActualColumn| {
-            find(model, &column.name).is_some_and(|new| {
-                let is_affected =
-                    |other: &ActualColumn| other.name == new.name || new.expression.contains(&other.name);
-                let has_other_types = || {
-                    rows != Rows::Kept && actual.iter().any(|other| is_affected(other) && is_retyped(other))
-                };
-                !new.expression.is_empty() && (new.expression != column.expression || has_other_types())
-            })
-        };
-        let (mut gone, kept): (Vec<_>, Vec<_>) = actual
-            .iter()
-            .cloned()
-            .partition(|column| dropped.contains(&column.name) || is_outdated(column));
-        gone.sort_by_key(|column| column.expression.is_empty());
-        let ordinary = kept.iter().filter(|column| {
-            find(model, &column.name).is_some_and(|new| new.expression != column.expression)
-        });
-        let ordinary = ordinary.map(|column| {
-            format!(
-                "ALTER TABLE {table} ALTER {} DROP EXPRESSION;",
-                quoted(&column.name)
-            )
-        });
-        let drops = gone
-            .iter()
-            .map(|column| format!("ALTER TABLE {table} DROP {};", quoted(&column.name)));
-        let drops = joined(ordinary.chain(drops), "");
-        self.link.run(&drops).await?;
-        self.match_indexes(place, old, rows).await?;
-
-        let mut statements = Vec::new();
-        for column in &place.definition.columns {
-            let new = find(model, &column.name).ok_or_else(|| changed(&column.name))?;
-            let Some(actual) = find(&kept, &column.name) else {
-                statements.push((new, add_column(&table, column, new)?));
-                continue;
-            };
-            if rows == Rows::Kept && old.column(column.id).is_none() {
-                return Err(changed(&column.name));
-            }
-            if actual.declared != new.declared {
-                self.retype(place, column, new, rows).await?;
-            }
-            if actual.is_required && !new.is_required && !place.definition.key.contains(&column.id) {
-                statements.push((
-                    new,
-                    format!(
-                        "ALTER TABLE {table} ALTER {} DROP NOT NULL;",
-                        quoted(&column.name)
-                    ),
-                ));
-            }
-        }
-        // An expression can read a column that comes after its own.
-        statements.sort_by_key(|(column, _)| !column.expression.is_empty());
-        let statements = joined(statements.into_iter().map(|(_, statement)| statement), "");
-        self.link.run(&statements).await?;
-        Ok(self.keep_identity(&table).await?)
-    }
-
-    /// Gives a table that has lost its primary key another replica identity.
-    async fn keep_identity(&self, table: &str) -> Result<(), DbError> {
-        let lacks_identity = format!(
-            "SELECT 1 FROM pg_class c WHERE oid = {}::regclass AND relreplident = 'd' \
-             AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary)",
-            literal(table)
-        );
-        if self.link.value(&lacks_identity).await?.is_some() {
-            self.link
-                .run(&format!("ALTER TABLE {table} {FULL_IDENTITY}"))
-                .await?;
-        }
-        Ok(())
-    }
-
-    /// Renames by way of temporary names, because columns can exchange theirs. Returns the names of the columns to drop.
-    async fn rename_columns(&self, place: &Place, old: &Table, rows: Rows) -> Result<Vec<String>> {
-        let (table, new) = (self.table(place), &place.definition);
-        let actual = self.actual_columns(place).await?;
-        let rename =
-            |from: &str, to: &str| format!("ALTER TABLE {table} RENAME {} TO {};", quoted(from), quoted(to));
-        let (mut first, mut second, mut dropped) = (String::new(), String::new(), Vec::new());
-        for column in old
-            .columns
-            .iter()
-            .filter(|column| find(&actual, &column.name).is_some())
-        {
-            let namesake = new.columns.iter().find(|other| other.name == column.name);
-            let successor = if rows == Rows::Replaced {
-                namesake
-            } else {
-                new.column(column.id)
-            };
-            let temporary = format!("{PREFIX}{}", column.id);
-            match successor {
-                Some(successor) if successor.name == column.name => {}
-                Some(successor) => {
-                    first += &rename(&column.name, &temporary);
-                    second += &rename(&temporary, &successor.name);
-                }
-                None if rows != Rows::Replaced
-                    && namesake.is_some_and(|other| old.column(other.id).is_some()) =>
-                {
-                    first += &rename(&column.name, &temporary);
-                    dropped.push(temporary);
-                }
-                None => dropped.push(column.name.clone()),
-            }
-        }
-        self.link.run(&(first + &second)).await?;
-        Ok(dropped)
-    }
-
-    /// Before a reload, the old values only spare the merge some work, so they become null if they do not convert.
-    async fn retype(&self, place: &Place, column: &Column, new: &ActualColumn, rows: Rows) -> Result<()> {
-        let name = quoted(&column.name);
-        let alter = format!("ALTER TABLE {} ALTER {name}", self.table(place));
-        let retype = format!("{alter} TYPE {}", new.declared);
-        match self.link.attempt(&retype).await? {
-            Ok(_) => return Ok(()),
-            Err(error) if sqlstate(&error) == NOT_SUPPORTED || !is_permanent(&error) => {
-                return Err(error.into());
-            }
-            Err(_) if rows == Rows::Kept => {
-                let reason = format!("its column \"{}\" has a new type", column.name);
-                return Err(TableError::Explained(
-                    FaultKind::Diverged,
-                    Problem::new(reason, ""),
-                ));
-            }
-            Err(_) => {}
-        }
-        let kept = if place.definition.key.contains(&column.id) {
-            Scope::None
-        } else {
-            Scope::Key
-        };
-        self.drop_indexes(place, kept).await?;
-        if self
-            .link
-            .attempt(&format!("{retype} USING {name}::text::{}", new.cast))
-            .await?
-            .is_err()
-        {
-            self.link
-                .run(&format!("{alter} DROP NOT NULL; {retype} USING NULL"))
-                .await?;
-        }
-        Ok(())
-    }
-
-    /// Sets `NOT NULL` where the source has it, unless a row or a lock is in the way.
-    pub(super) async fn require_values(&self, place: &Place) -> Result<(), DbError> {
-        let table = self.table(place);
-        let nullable = format!(
-            "SELECT quote_ident(attname) FROM pg_attribute WHERE attrelid = {}::regclass AND NOT attnotnull AND attname = ANY({})",
-            literal(&table),
-            sql::text_array(required_columns(&place.definition))
-        );
-        for [name] in self.link.rows(&nullable).await? {
-            // Unlike a failing `ALTER TABLE`, this scan does not block readers.
-            if self
-                .link
-                .value(&format!(
-                    "SELECT 1 FROM ONLY {table} WHERE num_nulls({name}) > 0 LIMIT 1"
-                ))
-                .await?
-                .is_none()
-            {
-                self.link
-                    .attempt(&format!("ALTER TABLE {table} ALTER {name} SET NOT NULL"))
-                    .await?
-                    .ok();
-            }
-        }
-        Ok(())
+    Index {
+        name: name.into(),
+        method: BTREE.to_owned(),
+        parts: columns.iter().map(part).collect(),
+        ..Index::default()
     }
 }
 
-/// Omits generated columns, whose nulls the sink cannot see coming.
-pub(super) fn required_columns(table: &Table) -> impl Iterator<Item = &str> {
-    table
-        .streamed_columns()
-        .filter(|column| !column.is_nullable)
-        .map(|column| column.name.as_str())
+/// Whether a search for these columns can use the index.
+pub(super) fn starts_with(index: &Index, columns: &[u32]) -> bool {
+    let leading = index.parts.get(..columns.len()).unwrap_or_default();
+    let has = |id: &u32| {
+        leading
+            .iter()
+            .any(|part| part.column == *id && part.expression.is_empty())
+    };
+    index.method == BTREE && columns.iter().all(has)
+}
+
+pub(super) fn is_unique_on(index: &Index, columns: &[u32]) -> bool {
+    index.is_unique && index.parts.len() == columns.len() && starts_with(index, columns)
 }

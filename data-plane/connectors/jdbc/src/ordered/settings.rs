@@ -5,7 +5,7 @@ use towpath_connect::{ConfigMap, ConfigWarning, ParsedConfig, Result};
 use towpath_connector_kit::key::{flag, list, optional};
 use towpath_copy::keys::ORDERED;
 
-use super::sql::{MAX_NAME_BYTES, PREFIX, suffixed};
+use super::names::{MAX_NAME_BYTES, PREFIX, digest, suffixed};
 use crate::Flavour;
 use crate::database::Database;
 use crate::keys::sink::{self, sink_definition};
@@ -29,7 +29,7 @@ const REFUSED: [&str; 4] = [
 #[derive(Clone, Debug)]
 pub(crate) struct OrderedSettings {
     pub(crate) connection: Connection,
-    /// The sink's own schema, without quotes.
+    /// The sink's own schema in PostgreSQL, without quotes. Its names in MySQL derive from this one.
     pub(crate) schema: String,
 }
 
@@ -37,26 +37,34 @@ impl OrderedSettings {
     /// # Errors
     /// Returns a `Config` error that lists every problem, one per line.
     pub(crate) fn parse(config: &ConfigMap) -> Result<Self> {
+        Self::for_connector(config.get("name").unwrap_or_default(), config)
+    }
+
+    pub(super) fn is_mysql(&self) -> bool {
+        self.connection.url.database == Database::MySql
+    }
+
+    pub(super) fn for_connector(connector: &str, config: &ConfigMap) -> Result<Self> {
         let config = used_keys(config);
         let parsed = sink_definition(Flavour::Confluent).parse(&config)?;
         Ok(Self {
             connection: checked_connection(problems(&parsed, &config), &parsed, &config)?,
-            schema: own_schema(config.get("name").unwrap_or_default()),
+            schema: own_schema(connector),
         })
     }
 }
 
-pub(super) fn own_schema(connector: &str) -> String {
+fn own_schema(connector: &str) -> String {
     let name = format!("{PREFIX}{connector}");
     if name.len() <= MAX_NAME_BYTES {
         return name;
     }
-    suffixed(&name, &format!("_{:08x}", crc32fast::hash(connector.as_bytes())))
+    suffixed(&name, &format!("_{}", digest(connector)))
 }
 
 pub(crate) fn keys() -> Vec<ConfigKey> {
     let mut keys = vec![flag(ORDERED, false).doc(
-        "Whether the topic is the stream of an ordered copy. Only for PostgreSQL. The sink then has one task, and uses \
+        "Whether the topic is the stream of an ordered copy. Not for SQLite. The sink then has one task, and uses \
          only these keys and those of the connection.",
     )];
     keys.extend(towpath_copy::sink::Settings::keys());
@@ -73,14 +81,16 @@ pub(crate) fn keys() -> Vec<ConfigKey> {
 pub(super) fn problems(parsed: &ParsedConfig, config: &ConfigMap) -> Vec<KeyError> {
     let mut problems = Vec::new();
     checks::check_connection(parsed, config, &mut problems);
-    if let Ok(url) = JdbcUrl::parse(parsed.string(URL))
-        && url.database != Database::Postgres
-    {
-        let message = format!(
-            "`{ORDERED}` needs a PostgreSQL target, but `{URL}` is for {}; use the default format",
-            url.database
-        );
-        problems.push((ORDERED, message));
+    match JdbcUrl::parse(parsed.string(URL)).map(|url| (url.database, url.name)) {
+        Ok((Database::Sqlite, _)) => {
+            let message = format!("`{ORDERED}` does not support SQLite; use the default format");
+            problems.push((ORDERED, message));
+        }
+        Ok((Database::MySql, None)) => {
+            let message = format!("`{URL}` names no database; add the one that is to hold the copy");
+            problems.push((URL, message));
+        }
+        Ok(_) | Err(_) => {}
     }
     problems
 }
@@ -167,6 +177,6 @@ mod tests {
     fn other_engines_are_refused() {
         let config = [(ORDERED, "true"), (URL, "jdbc:sqlite:/data/shop.db")];
         let error = OrderedSettings::parse(&config.into_iter().collect()).unwrap_err();
-        assert!(error.message().contains("needs a PostgreSQL target"), "{error}");
+        assert!(error.message().contains("does not support SQLite"), "{error}");
     }
 }

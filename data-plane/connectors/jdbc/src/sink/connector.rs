@@ -4,10 +4,11 @@ use async_trait::async_trait;
 use towpath_connect::config_def::{ConfigWarning, KeyResult};
 use towpath_connect::verify::TargetReader;
 use towpath_connect::{ConfigMap, ConnectorContext, Result, SinkConnector, SinkTask, TopicPartition};
+use towpath_copy::sink::FormatTask;
 use towpath_java_time::zone::UTC;
 
-use super::format::FormatTask;
 use super::settings::{SinkClass, SinkSettings};
+use super::task::JdbcSinkTask;
 use super::{offsets, validation, verify};
 use crate::Flavour;
 use crate::connector::warn_of_unknown;
@@ -72,7 +73,7 @@ impl SinkConnector for JdbcSinkConnector {
         offsets: &[(TopicPartition, Option<i64>)],
     ) -> Result<bool> {
         if config.is_ordered_copy() {
-            return ordered::state::reset(config, offsets).await.map(|()| true);
+            return ordered::reset(config, offsets).await.map(|()| true);
         }
         let settings = SinkSettings::parse(self.class, config)?;
         offsets::alter(&settings, config, offsets).await?;
@@ -85,13 +86,16 @@ impl SinkConnector for JdbcSinkConnector {
     }
 
     async fn copy_reader(&self, config: &ConfigMap) -> Result<Option<Box<dyn std::any::Any + Send>>> {
-        ordered::verify::open(config).await
+        ordered::open_reader(config).await
     }
 
     async fn stop(&mut self) {}
 
     fn new_task(&self) -> Box<dyn SinkTask> {
-        Box::new(FormatTask::new(self.class))
+        Box::new(FormatTask::new(
+            Box::new(JdbcSinkTask::new(self.class)),
+            ordered::new_task,
+        ))
     }
 
     fn task_class(&self) -> &'static str {

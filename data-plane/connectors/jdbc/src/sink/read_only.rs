@@ -9,7 +9,7 @@ use crate::error::DbError;
 const MYSQL_CODES: [u16; 3] = [1290, 1792, 1836];
 
 impl DbError {
-    pub(super) fn is_read_only(&self) -> bool {
+    pub(crate) fn is_read_only(&self) -> bool {
         let Self::Statement(cause) = self else {
             return false;
         };

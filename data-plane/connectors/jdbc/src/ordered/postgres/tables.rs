@@ -5,16 +5,16 @@ use towpath_copy::sink::{Alteration, Place, Role};
 
 use super::Session;
 use super::columns::Rows;
-use super::errors::{ActionError, During, Result, Step, TableError};
 use super::indexes::{self, Scope};
-use super::sql::{self, PREFIX, literal, present, qualified, quoted, suffixed};
+use super::sql::{self, literal, qualified, quoted};
 use super::state::create_schema;
 use super::types::TypeNames;
 use crate::error::DbError;
+use crate::ordered::faults::{ActionError, During, Result, Step, TableError, VANISHED};
+use crate::ordered::names::{PREFIX, present, suffixed};
 
 /// Describes a row of `pg_attribute` in a way that survives a restore, which keeps only the OIDs of built-in types.
 pub(super) const COLUMN_SUMMARY: &str = "concat_ws(' ', attname, least(atttypid::int8, 10000), atttypmod)";
-pub(super) const VANISHED: &str = "it was dropped, renamed or replaced in the target";
 
 /// Without it, a table that has no primary key takes no updates or deletes once the target publishes it.
 pub(super) const FULL_IDENTITY: &str = "REPLICA IDENTITY FULL";
@@ -163,7 +163,10 @@ impl Session {
         self.backlogs.remove(&place.number);
         match place.role {
             Role::Visible => self.complete(place).await?,
-            Role::Staging => self.build_indexes(place, Scope::Key).await?,
+            Role::Staging => {
+                self.build_indexes(place, Scope::for_changes(&place.definition))
+                    .await?
+            }
         };
         Ok(self.link.run(&self.register(place)).await?)
     }

@@ -1,7 +1,6 @@
 //! Notices what others have done to the sink's tables, and retries the indexes and `NOT NULL`s that tables still lack.
 
 use std::collections::HashMap;
-use std::time::Duration;
 
 use tokio::time::Instant;
 use towpath_connect::{Finding, FindingKind, Severity};
@@ -9,26 +8,12 @@ use towpath_copy::messages::{Name, Problem};
 use towpath_copy::sink::{FaultKind, Inspection, Place, Role, TargetError};
 
 use super::columns::{Rows, required_columns};
-use super::errors::{
-    ActionError, During, Result, Step, TableError, describe, divergence, is_missing, is_permanent,
-};
-use super::tables::{COLUMN_SUMMARY, VANISHED, registration};
+use super::errors::{describe, is_missing, is_permanent};
+use super::tables::{COLUMN_SUMMARY, registration};
 use super::{Session, indexes};
 use crate::error::DbError;
-
-/// The longest delay before a cheap attempt is repeated.
-const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
-/// An attempt holds up the stream, so the next waits at least this many times as long as it took.
-const RETRY_COST_FACTOR: u32 = 50;
-const MAX_FINDINGS: usize = 10;
-
-/// The attempts to complete a table.
-#[derive(Debug)]
-pub(super) struct Backlog {
-    since: Instant,
-    due: Instant,
-    problems: Vec<Problem>,
-}
+use crate::ordered::backlog::{Backlog, limit_findings};
+use crate::ordered::faults::{ActionError, During, Result, Step, TableError, VANISHED, divergence};
 
 /// A registered table as it is now.
 #[derive(Debug)]
@@ -148,14 +133,7 @@ impl Session {
                 }
             }
         }
-        let omitted = inspection.findings.len().saturating_sub(MAX_FINDINGS);
-        if omitted > 0 {
-            inspection.findings.truncate(MAX_FINDINGS);
-            inspection.findings.push(notice(
-                format!("{omitted} more indexes are missing or have temporary names"),
-                "",
-            ));
-        }
+        limit_findings(&mut inspection.findings);
         Ok(inspection)
     }
 
@@ -175,13 +153,9 @@ impl Session {
         inspection: &mut Inspection,
     ) -> Result<(), TargetError> {
         let start = Instant::now();
-        let mut backlog = backlog.unwrap_or(Backlog {
-            since: start,
-            due: start,
-            problems: Vec::new(),
-        });
-        if backlog.due <= start {
-            backlog.problems = match self.complete_alone(place).await {
+        let mut backlog = backlog.unwrap_or_else(|| Backlog::new(start));
+        if backlog.is_due(start) {
+            let problems = match self.complete_alone(place).await {
                 Ok(problems) => problems,
                 Err(error) => match self.recover(error).await {
                     TargetError::Table(fault) if fault.kind == FaultKind::Diverged => {
@@ -192,19 +166,9 @@ impl Session {
                     error @ (TargetError::Target(_) | TargetError::Fenced) => return Err(error),
                 },
             };
-            backlog.due = start
-                + backlog
-                    .since
-                    .elapsed()
-                    .min(MAX_RETRY_DELAY)
-                    .max(start.elapsed() * RETRY_COST_FACTOR);
+            backlog.record(start, problems);
         }
-        for Problem { reason, fix } in &backlog.problems {
-            inspection.findings.push(notice(
-                format!("table \"{}\": {reason}", self.name_of(place)),
-                fix,
-            ));
-        }
+        inspection.findings.extend(backlog.findings(&self.name_of(place)));
         self.backlogs.insert(place.number, backlog);
         Ok(())
     }
@@ -220,8 +184,4 @@ impl Session {
         self.link.run("COMMIT").await?;
         Ok(problems)
     }
-}
-
-fn notice(message: String, fix: &str) -> Finding {
-    Finding::new(FindingKind::IncompleteCopy, Severity::Notice, message, fix)
 }

@@ -1,23 +1,26 @@
 //! Reads the copy for `kcctl verify`. Tables and columns are looked up by name in the catalog, as a reader of the copy
 //! finds them, and not through the sink's own records.
 
-use std::any::Any;
 use std::collections::BTreeMap;
 use std::pin::pin;
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures::{FutureExt, TryStreamExt};
 use tokio_postgres::SimpleQueryMessage;
 use towpath_connect::{ConfigMap, ConnectorError, Result};
 use towpath_copy::messages::{Column, Name, Table};
+use towpath_copy::translation::Translator;
 use towpath_copy::verify::{
     ColumnMismatch, RowConsumer, SinkState, SnapshotReader, TargetReader, TargetTable,
 };
 
 use super::link::Link;
-use super::sql::{joined, present, qualified, quoted, text_array};
-use super::{OrderedSettings, state};
+use super::sql::{qualified, quoted, text_array};
+use super::{OrderedSettings, PostgresDialect, state};
 use crate::error::DbError;
+use crate::ordered::faults::read_error;
+use crate::ordered::names::{joined, present};
 
 /// The idle timeout releases the locks of a worker that has frozen.
 const TIMEOUTS: &str = "SET LOCAL lock_timeout = '2s'; SET LOCAL idle_in_transaction_session_timeout = '30s'";
@@ -32,6 +35,7 @@ struct Reader {
     link: Option<Link>,
     /// The sink's own schema.
     schema: String,
+    translator: Translator,
 }
 
 /// A column as the catalog has it.
@@ -49,16 +53,12 @@ struct FoundColumn {
     is_generated: bool,
 }
 
-pub(crate) async fn open(config: &ConfigMap) -> Result<Option<Box<dyn Any + Send>>> {
-    if !config.is_ordered_copy() {
-        return Ok(None);
-    }
-    let OrderedSettings {
-        connection, schema, ..
-    } = OrderedSettings::parse(config)?;
-    let link = Some(Link::open(&connection).await.map_err(read_error)?);
-    let reader: Box<dyn TargetReader> = Box::new(Reader { link, schema });
-    Ok(Some(Box::new(reader)))
+pub(crate) async fn open(settings: OrderedSettings, config: &ConfigMap) -> Result<Box<dyn TargetReader>> {
+    Ok(Box::new(Reader {
+        translator: Translator::from_config(Arc::new(PostgresDialect), config)?,
+        link: Some(Link::open(&settings.connection).await.map_err(read_error)?),
+        schema: settings.schema,
+    }))
 }
 
 impl Reader {
@@ -152,6 +152,10 @@ impl SnapshotReader for Reader {
 
 #[async_trait]
 impl TargetReader for Reader {
+    fn translator(&self) -> Translator {
+        self.translator.clone()
+    }
+
     async fn begin(&mut self) -> Result<Option<SinkState>> {
         let settings = self.link().settings();
         let sql = format!(
@@ -250,8 +254,4 @@ impl FoundColumn {
                 .then(|| "is generated at only one end".to_owned())
         }
     }
-}
-
-fn read_error(error: DbError) -> ConnectorError {
-    error.during("could not read the target")
 }

@@ -6,10 +6,11 @@ use towpath_copy::sink::{Place, Publication, Role};
 
 use super::Session;
 use super::columns::Rows;
-use super::errors::{ActionError, During, Result, Step};
 use super::indexes::Scope;
-use super::sql::{self, joined, literal, quoted};
+use super::sql::{self, literal, quoted};
 use super::tables::mark;
+use crate::ordered::faults::{ActionError, During, Result, Step};
+use crate::ordered::names::joined;
 
 /// Rows are compared as texts, because some types have no equality, and others call different values equal.
 pub(super) fn row_text(values: impl IntoIterator<Item = String>) -> String {

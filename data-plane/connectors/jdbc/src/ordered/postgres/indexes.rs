@@ -8,9 +8,12 @@ use towpath_copy::sink::{Place, Role};
 
 use super::Session;
 use super::columns::Rows;
-use super::errors::{Result, Step, TableError, describe};
-use super::sql::{self, PREFIX, joined, literal, present, qualified, quoted, suffixed};
+use super::dialect::is_digest;
+use super::errors::describe;
+use super::sql::{self, literal, qualified, quoted};
 use crate::error::DbError;
+use crate::ordered::faults::{Result, Step, TableError};
+use crate::ordered::names::{PREFIX, joined, present, suffixed};
 
 /// A selection of a table's indexes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,6 +24,15 @@ pub(super) enum Scope {
 }
 
 impl Scope {
+    /// The indexes that a staging table needs in order to follow the stream. Cascades search by more than the key.
+    pub(super) fn for_changes(table: &Table) -> Self {
+        if table.references.is_empty() {
+            Self::Key
+        } else {
+            Self::All
+        }
+    }
+
     fn includes(self, index: &Index) -> bool {
         self == Self::All || self == Self::Key && index.is_unique
     }
@@ -43,7 +55,7 @@ pub(super) fn wanted(table: &Table) -> Vec<Index> {
             index
                 .parts
                 .iter()
-                .any(|part| part.expression.is_empty() && part.column == *id)
+                .any(|part| (part.expression.is_empty() || is_digest(part)) && part.column == *id)
         };
         let is_plain = index.method == "btree" && index.predicate.is_empty();
         index.is_unique && is_plain && index.parts.len() == table.key.len() && table.key.iter().all(has)

@@ -9,11 +9,12 @@ use towpath_copy::messages::user_type::Kind;
 use towpath_copy::messages::{Column, Label, Name, Table, UserType};
 
 use super::Session;
-use super::errors::{Result, TableError};
 use super::labels::Labels;
-use super::sql::{self, PREFIX, joined, literal, present, qualified, quoted, suffixed};
+use super::sql::{self, literal, qualified, quoted};
 use super::state::create_schema;
 use crate::error::DbError;
+use crate::ordered::faults::{Result, TableError, malformed};
+use crate::ordered::names::{PREFIX, joined, present, suffixed};
 
 /// The comment by which sinks recognize each other's types.
 const MARK: &str = "'Copied by Towpath'";
@@ -29,7 +30,7 @@ impl TypeNames {
         let kind = column
             .r#type
             .as_ref()
-            .ok_or_else(|| sql::malformed("a column without a type"))?;
+            .ok_or_else(|| malformed("a column without a type"))?;
         let name = present(&kind.name);
         let mut text = self.0.get(name).cloned().unwrap_or_else(|| qualified(name));
         if !kind.modifiers.is_empty() {
@@ -345,7 +346,7 @@ impl Session {
             .await?;
         self.named_type(name)
             .await?
-            .ok_or_else(|| sql::malformed("a type whose name the target changes"))
+            .ok_or_else(|| malformed("a type whose name the target changes"))
     }
 
     /// A type that loses its ID stays listed under a negative one, so that it is dropped later.

@@ -11,10 +11,10 @@ use towpath_copy::sink::Place;
 
 use super::Session;
 use super::columns::{self, ActualColumn};
-use super::errors::{ActionError, During, Result, Step, TableError};
 use super::publish::column_list;
 use super::sql::quoted;
 use crate::error::DbError;
+use crate::ordered::faults::{ActionError, During, Result, Step, TableError, check_count};
 
 /// The size of the messages of a `COPY`. Larger values are split, so they are never copied whole.
 const CHUNK_BYTES: usize = 64 << 10;
@@ -35,15 +35,6 @@ fn escape(mut value: &[u8], out: &mut BytesMut) {
         value = &value[at + 1..];
     }
     out.extend_from_slice(value);
-}
-
-pub(super) fn check_count(expected: u64, actual: u64) -> Result<()> {
-    if expected == actual {
-        return Ok(());
-    }
-    Err(TableError::diverged(format!(
-        "a change of {expected} row(s) affected {actual} in the target"
-    )))
 }
 
 impl Session {

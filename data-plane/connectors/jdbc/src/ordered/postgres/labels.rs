@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 
 use towpath_copy::messages::Label;
 
-use super::sql::{PREFIX, literal};
+use super::sql::literal;
+use crate::ordered::names::PREFIX;
 
 /// An enum in the target. The methods return clauses of `ALTER TYPE`, and assume that those are run.
 #[derive(Debug, Default)]

@@ -1,17 +1,11 @@
 //! Turns texts from the stream into SQL. Whoever can write to the topic must not be able to run statements, so every
 //! such text is quoted or checked here.
 
-use std::borrow::Borrow;
-
 use towpath_copy::messages::{Name, Table};
 
-use super::errors::{Result, TableError};
 use crate::database::Database;
-
-/// Begins the names of the sinks' schemas, and temporary names elsewhere.
-pub(super) const PREFIX: &str = "_towpath_";
-/// PostgreSQL silently truncates longer names.
-pub(super) const MAX_NAME_BYTES: usize = 63;
+use crate::ordered::faults::{Result, malformed};
+use crate::ordered::names::{MAX_NAME_BYTES, PREFIX, joined, present};
 
 pub(super) fn quoted(name: &str) -> String {
     Database::Postgres.quoted(name)
@@ -25,18 +19,8 @@ pub(super) fn qualified(name: &Name) -> String {
     format!("{}.{}", quoted(&name.schema), quoted(&name.name))
 }
 
-pub(super) fn joined<T: Borrow<str>>(items: impl IntoIterator<Item = T>, separator: &str) -> String {
-    Vec::from_iter(items).join(separator)
-}
-
 pub(super) fn text_array<'a>(texts: impl IntoIterator<Item = &'a str>) -> String {
     format!("ARRAY[{}]::text[]", joined(texts.into_iter().map(literal), ", "))
-}
-
-/// Appends a suffix, and shortens the name to make room for it.
-pub(super) fn suffixed(name: &str, suffix: &str) -> String {
-    let (start, _) = name.split_at(name.floor_char_boundary(MAX_NAME_BYTES - suffix.len()));
-    format!("{start}{suffix}")
 }
 
 /// Wraps statements so that only their results remain.
@@ -48,15 +32,6 @@ pub(super) fn collate(collation: Option<&Name>) -> String {
     collation
         .map(|name| format!(" COLLATE {}", qualified(name)))
         .unwrap_or_default()
-}
-
-/// Returns a name whose presence the stream's reader has checked.
-pub(super) fn present(name: &Option<Name>) -> &Name {
-    static EMPTY: Name = Name {
-        schema: String::new(),
-        name: String::new(),
-    };
-    name.as_ref().unwrap_or(&EMPTY)
 }
 
 pub(super) fn is_reserved(schema: &str) -> bool {
@@ -85,13 +60,6 @@ pub(super) fn check_names(table: &Table) -> Result<()> {
         .iter()
         .try_for_each(|column| check_name(&column.name))?;
     table.indexes.iter().try_for_each(|index| check_name(&index.name))
-}
-
-pub(super) fn malformed(what: &str) -> TableError {
-    TableError::rejected(
-        format!("its definition has {what}"),
-        "exclude the table, and check that only the source connector writes to the topic",
-    )
 }
 
 /// Quotes a type modifier, or the value of a storage parameter.

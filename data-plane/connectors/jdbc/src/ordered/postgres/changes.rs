@@ -14,11 +14,12 @@ use towpath_copy::sink::{Deletion, Place, RowSet};
 
 use super::Session;
 use super::columns::ActualColumn;
-use super::errors::{ActionError, During, Result, Step, TableError};
-use super::load::check_count;
+use super::dialect::{digest_of, has_digest_key};
 use super::publish::{column_list, row_text};
-use super::sql::{joined, quoted};
+use super::sql::quoted;
 use crate::error::BoxError;
+use crate::ordered::faults::{ActionError, During, Result, Step, TableError, check_count};
+use crate::ordered::names::joined;
 
 /// From this size on, inserts are worth the round trips of a `COPY`.
 const COPY_BYTES: usize = 128 << 10;
@@ -27,7 +28,7 @@ const STATEMENT_BYTES: usize = 16 << 20;
 
 /// A value that only the server checks for its encoding.
 #[derive(Debug)]
-struct Text<'a>(&'a [u8]);
+pub(super) struct Text<'a>(pub(super) &'a [u8]);
 
 impl ToSql for Text<'_> {
     fn to_sql(&self, _: &Type, out: &mut BytesMut) -> Result<IsNull, BoxError> {
@@ -70,7 +71,7 @@ fn parameters(width: usize) -> String {
     format!("(SELECT unnest($1) AS n{}) r", joined(columns, ""))
 }
 
-fn value(index: usize, column: &ActualColumn) -> String {
+pub(super) fn value(index: usize, column: &ActualColumn) -> String {
     format!("r.c{index}::{}", column.cast)
 }
 
@@ -122,7 +123,7 @@ impl<'a> Plan<'a> {
         let (definition, columns) = (&set.place.definition, session.cached_columns(&set.place));
         let key = definition.key.iter().map(|id| {
             let at = definition.streamed_columns().position(|column| column.id == *id);
-            at.filter(|at| !columns[*at].equals.is_empty())
+            at.filter(|at| !columns[*at].equals.is_empty() || has_digest_key(definition))
         });
         let key = key
             .collect::<Option<_>>()
@@ -163,9 +164,16 @@ impl<'a> Plan<'a> {
 
     /// Joins `t` with the parameters, by one index lookup each. `positions` are those of the key among the parameters.
     fn lookup(&self, width: usize, positions: impl Iterator<Item = usize>) -> String {
-        let conditions = positions
-            .zip(&self.key)
-            .map(|(index, at)| equals(index, &self.columns[*at]));
+        let conditions = positions.zip(&self.key).map(|(index, at)| {
+            let column = &self.columns[*at];
+            if !has_digest_key(&self.set.place.definition) {
+                return equals(index, column);
+            }
+            let sides = [format!("k.{}", quoted(&column.name)), value(index, column)];
+            sides
+                .map(|side| digest_of(&side, &column.cast).unwrap_or(side))
+                .join(" = ")
+        });
         format!(
             "{}, LATERAL (SELECT k.ctid FROM ONLY {} k WHERE {} LIMIT 1) f WHERE t.ctid = f.ctid",
             parameters(width),
@@ -217,10 +225,14 @@ impl<'a> Plan<'a> {
             conditions += &format!(" AND {condition}");
         }
         let stored = row_text(columns().map(|(_, column)| format!("k.{}", quoted(&column.name))));
-        let given = row_text(columns().map(|(at, column)| value(at, column)));
+        // A translated decimal lacks the trailing zeros of its column.
+        let given = row_text(columns().map(|(at, column)| match column.cast.as_str() {
+            "numeric" => format!("r.c{at}::{}", column.declared),
+            _ => value(at, column),
+        }));
         let (table, parameters) = (&self.table, parameters(self.columns.len()));
         format!(
-            "WITH given AS MATERIALIZED (SELECT row_number() OVER () AS i, n, {given} AS text FROM {parameters}), \
+            "WITH given AS MATERIALIZED (SELECT row_number() OVER () AS i, sum(n) AS n, {given} AS text FROM {parameters} GROUP BY 3), \
              candidates AS (SELECT f.* FROM (SELECT DISTINCT true{searched} FROM {parameters}) r, \
              LATERAL (SELECT k.ctid AS id, {stored} AS text FROM ONLY {table} k WHERE true{conditions} OFFSET 0) f OFFSET 0), \
              matches AS (SELECT id, n, dense_rank() OVER (PARTITION BY i ORDER BY id) AS rank FROM candidates JOIN given USING (text)) \

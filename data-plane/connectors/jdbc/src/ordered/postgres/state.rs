@@ -1,16 +1,16 @@
 //! The sink's own schema, and the transactions that keep its state in step with the rows.
 
 use bytes::Bytes;
-use prost::Message;
-use towpath_connect::{ConfigMap, ConnectorError, TopicPartition};
-use towpath_copy::messages::StreamState;
+use towpath_connect::{ConnectorError, TopicPartition};
 use towpath_copy::sink::{Checkpoint, Stored, TargetError};
 
-use super::errors::{ActionError, is_missing, target_error};
+use super::errors::{is_missing, target_error};
 use super::link::Link;
-use super::sql::{joined, literal, quoted};
+use super::sql::{literal, quoted};
 use super::{OrderedSettings, Session, validation};
 use crate::error::DbError;
+use crate::ordered::faults::ActionError;
+use crate::ordered::names::joined;
 use crate::sink::locks::is_timeout;
 use crate::sink::text::hex;
 
@@ -96,8 +96,12 @@ fn terminate_writers(own: &str) -> String {
 }
 
 pub(super) async fn exists(link: &Link, schema: &str) -> Result<bool, DbError> {
+    has_table(link, schema, "stream").await
+}
+
+async fn has_table(link: &Link, schema: &str, name: &str) -> Result<bool, DbError> {
     let sql = format!(
-        "SELECT 1 FROM pg_catalog.pg_tables WHERE schemaname = {} AND tablename = 'stream'",
+        "SELECT 1 FROM pg_catalog.pg_tables WHERE schemaname = {} AND tablename = '{name}'",
         literal(schema)
     );
     Ok(link.value(&sql).await?.is_some())
@@ -120,7 +124,7 @@ pub(super) async fn create_schema(link: &Link, schema: &str) -> Result<(), DbErr
     }
 }
 
-/// Reads the state in one statement, without changing anything.
+/// Reads the state without changing anything.
 pub(super) async fn read(link: &Link, schema: &str) -> Result<Stored, DbError> {
     let mut stored = Stored::default();
     if !exists(link, schema).await? {
@@ -135,46 +139,35 @@ pub(super) async fn read(link: &Link, schema: &str) -> Result<Stored, DbError> {
             None => stored.tables.push(state),
         }
     }
+    if has_table(link, schema, "foldings").await? {
+        let sql = format!("SELECT state FROM {own}.foldings");
+        for row in link.wait(link.client().query_typed(&sql, &[])).await? {
+            stored.foldings = Bytes::copy_from_slice(row.try_get(0).map_err(|error| link.error(error))?);
+        }
+    }
     Ok(stored)
 }
 
-/// Forgets the position and the source, but not which tables are the sink's.
+/// Forgets the position and the source. Returns `false` if a task has written meanwhile.
 pub(crate) async fn reset(
-    config: &ConfigMap,
+    settings: &OrderedSettings,
     offsets: &[(TopicPartition, Option<i64>)],
-) -> Result<(), ConnectorError> {
-    if offsets.iter().any(|(_, offset)| offset.is_some()) {
-        return Err(ConnectorError::config(
-            "the offset of an ordered copy can only be reset; use `kcctl resync` to load tables again, or \
-             `copy.skip.offsets` to skip a damaged record",
-        ));
-    }
-    let OrderedSettings { connection, schema } = OrderedSettings::parse(config)?;
-    let link = Link::open(&connection).await.map_err(target_error)?;
-    let stored = read(&link, &schema).await.map_err(target_error)?;
+) -> Result<bool, ConnectorError> {
+    let link = Link::open(&settings.connection).await.map_err(target_error)?;
+    let stored = read(&link, &settings.schema).await.map_err(target_error)?;
+    let (state, mut is_reset) = (stored.reset_stream(offsets)?, true);
     if !stored.stream.is_empty() {
-        let StreamState {
-            format, last_number, ..
-        } = stored.decode()?.stream;
-        let state = StreamState {
-            format,
-            last_number,
-            ..StreamState::default()
-        };
         let sql = format!(
             "{}; UPDATE {}.stream SET token = ~token, next_offset = NULL, state = {} WHERE token = {} RETURNING 1; COMMIT",
             link.begin(),
-            quoted(&schema),
-            bytea(&state.encode_to_vec()),
+            quoted(&settings.schema),
+            bytea(&state),
             stored.token
         );
-        let updated = link.value(&sql).await.map_err(target_error)?;
-        updated.ok_or_else(|| {
-            ConnectorError::retriable("a task still writes to the target; try again once it has stopped")
-        })?;
+        is_reset = link.value(&sql).await.map_err(target_error)?.is_some();
     }
     link.close().await;
-    Ok(())
+    Ok(is_reset)
 }
 
 fn bytea(bytes: &[u8]) -> String {
@@ -227,6 +220,13 @@ impl Session {
                 table.number,
                 joined(texts.map(|text| literal(&text.replace('\0', "?"))), ", "),
                 bytea(&table.state)
+            );
+        }
+        if let Some(foldings) = &checkpoint.foldings {
+            sql += &format!(
+                "CREATE TABLE IF NOT EXISTS {own}.foldings (id int PRIMARY KEY, state bytea NOT NULL); \
+                 DELETE FROM {own}.foldings; INSERT INTO {own}.foldings VALUES (0, {});",
+                bytea(foldings)
             );
         }
         for number in &checkpoint.removed {

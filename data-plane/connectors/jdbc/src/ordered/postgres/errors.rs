@@ -6,9 +6,11 @@ use towpath_copy::messages::Problem;
 use towpath_copy::sink::{FaultKind, Place, TargetError};
 use towpath_database::postgres::sqlstate::{is_disconnected, is_transient};
 
-use super::sql::{joined, literal, present};
+use super::sql::literal;
 use super::{Session, validation};
 use crate::error::DbError;
+use crate::ordered::faults::{ActionError, Step, TableError, divergence};
+use crate::ordered::names::{joined, present};
 
 const READ_ONLY: &str = "25006";
 const LIMIT_EXCEEDED: &str = "53400";
@@ -22,89 +24,6 @@ const MISSING_OBJECT_FIX: &str = "create the object in the target, or exclude th
 const LIMIT_FIX: &str = "in the target, raise `temp_file_limit` for the sink's user, and restart the sink";
 const PUBLICATION_FIX: &str = "remove the table from the target's publications, or give it a replica identity that they \
     accept; check their row filters, column lists and `publish_generated_columns`";
-
-pub(super) type Result<T, E = TableError> = std::result::Result<T, E>;
-
-/// An error during the work on one table.
-#[derive(Debug)]
-pub(super) enum TableError {
-    Database(DbError),
-    Explained(FaultKind, Problem),
-}
-
-#[derive(Debug)]
-pub(super) enum ActionError {
-    Target(TargetError),
-    Table(Step, Place, Box<TableError>),
-}
-
-/// What the sink was doing to a table.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Step {
-    Create,
-    Write,
-    Index,
-    Prune,
-    Alter,
-    Rename,
-    Publish,
-    Drop,
-}
-
-impl Step {
-    fn failure(self) -> &'static str {
-        match self {
-            Self::Create => "it cannot be created",
-            Self::Write => "its rows cannot be written",
-            Self::Index => "it cannot be indexed",
-            Self::Prune => "the rows of a dropped partition cannot be deleted",
-            Self::Alter => "it cannot be altered",
-            Self::Rename => "it cannot be renamed",
-            Self::Publish => "it cannot take the source's definition and rows",
-            Self::Drop => "it cannot be dropped",
-        }
-    }
-}
-
-impl TableError {
-    pub(super) fn rejected(reason: impl Into<String>, fix: impl Into<String>) -> Self {
-        Self::Explained(FaultKind::Rejected, Problem::new(reason, fix))
-    }
-
-    pub(super) fn diverged(reason: impl Into<String>) -> Self {
-        Self::Explained(FaultKind::Diverged, divergence(reason))
-    }
-}
-
-pub(super) fn divergence(reason: impl Into<String>) -> Problem {
-    Problem::new(
-        reason,
-        "if this repeats, check that nothing else changes the table in the target",
-    )
-}
-
-impl From<DbError> for TableError {
-    fn from(error: DbError) -> Self {
-        Self::Database(error)
-    }
-}
-
-impl From<DbError> for ActionError {
-    fn from(error: DbError) -> Self {
-        Self::Target(target_error(error).into())
-    }
-}
-
-/// Attributes an error to a table.
-pub(super) trait During<T> {
-    fn during(self, step: Step, place: &Place) -> Result<T, ActionError>;
-}
-
-impl<T, E: Into<TableError>> During<T> for Result<T, E> {
-    fn during(self, step: Step, place: &Place) -> Result<T, ActionError> {
-        self.map_err(|error| ActionError::Table(step, place.clone(), Box::new(error.into())))
-    }
-}
 
 fn server_error(error: &DbError) -> Option<&ServerError> {
     let cause = std::error::Error::source(error)?;
@@ -178,6 +97,7 @@ impl Session {
         let rollback = self.rollback().await;
         let (step, place, error) = match error {
             ActionError::Target(error) => return error,
+            ActionError::Database(error) => return target_error(error).into(),
             ActionError::Table(step, place, error) => (step, place, *error),
         };
         if let Err(lost) = rollback {

@@ -1,0 +1,42 @@
+//! Sends statements as text, and reads their results one row at a time.
+
+use mysql_async::prelude::Queryable;
+use mysql_async::{QueryResult, TextProtocol, Value};
+
+use super::{MySqlSession, errors, with_socket_timeout};
+use crate::error::DbError;
+
+pub(crate) type TextRow = Vec<Option<Vec<u8>>>;
+
+impl MySqlSession {
+    /// Sends one or more statements, after discarding any unread results.
+    pub(crate) async fn send(&mut self, sql: &[u8]) -> Result<(), DbError> {
+        self.is_reading = true;
+        let sent = with_socket_timeout(self.socket_timeout, self.conn()?.query_iter(sql))
+            .await
+            .map(drop);
+        self.is_reading = !matches!(sent, Err(mysql_async::Error::Server(_)));
+        sent.map_err(|error| errors::while_running(error, &self.display_url))
+    }
+
+    /// The numbers of affected rows and of warnings, if the current statement is not a query.
+    pub(crate) fn counts(&mut self) -> Result<(u64, u16), DbError> {
+        let conn = self.conn()?;
+        Ok((conn.affected_rows(), conn.get_warnings()))
+    }
+
+    /// Returns `None` at the end of each statement's result.
+    pub(crate) async fn next_row(&mut self) -> Result<Option<TextRow>, DbError> {
+        let socket_timeout = self.socket_timeout;
+        let mut result = QueryResult::<TextProtocol>::new(self.conn()?);
+        let row = with_socket_timeout(socket_timeout, result.next()).await;
+        drop(result);
+        self.is_reading = matches!(row, Ok(Some(_)));
+        let row = row.map_err(|error| errors::while_running(error, &self.display_url))?;
+        let bytes = |value| match value {
+            Some(Value::Bytes(bytes)) => Some(bytes),
+            _ => None,
+        };
+        Ok(row.map(|row| row.unwrap_raw().into_iter().map(bytes).collect()))
+    }
+}

@@ -1,0 +1,147 @@
+//! Reads the target's tables, and tells the sink's tables, columns and indexes from those of its users.
+
+use std::collections::HashMap;
+
+use towpath_copy::sink::{Place, Role};
+
+use super::link::Link;
+use super::sql::{TAG_START, literal, quoted, tokens};
+use crate::error::DbError;
+use crate::ordered::names::{PREFIX, digest, present};
+
+/// A table or view.
+#[derive(Debug)]
+pub(super) struct Entry {
+    /// The number of the sink's visible table that it is.
+    pub(super) owner: Option<u64>,
+    /// The second of its creation or last `ALTER TABLE`.
+    pub(super) created: String,
+    /// Whether further DDL would change `created`.
+    pub(super) is_settled: bool,
+}
+
+pub(super) type Listing = HashMap<String, Entry>;
+
+/// A column, index or constraint, as the server prints it.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Element(pub(super) String);
+
+impl Element {
+    pub(super) fn is_own(&self) -> bool {
+        self.0.contains(TAG_START)
+    }
+
+    pub(super) fn is_column(&self) -> bool {
+        self.0.starts_with('`')
+    }
+
+    /// Whether it is one of the sink's columns or its primary key.
+    pub(super) fn is_essential(&self) -> bool {
+        self.is_own() && (self.is_column() || self.0.starts_with("PRIMARY"))
+    }
+
+    /// With quotes.
+    pub(super) fn name(&self) -> &str {
+        let mut head = tokens(&self.0).take_while(|token| *token != "(");
+        head.find(|token| token.starts_with('`')).unwrap_or("`PRIMARY`")
+    }
+}
+
+pub(super) fn find_owned(listing: &Listing, number: u64) -> Option<String> {
+    let owned = listing.iter().filter(|(_, entry)| entry.owner == Some(number));
+    owned.map(|(name, _)| name).min().cloned()
+}
+
+impl Link {
+    /// Begins the names of staging tables and of replaced tables.
+    pub(super) fn scratch_prefix(&self) -> String {
+        format!("{PREFIX}{}_", digest(&self.own))
+    }
+
+    pub(super) fn name_of(&self, place: &Place) -> String {
+        match place.role {
+            Role::Visible => present(&place.definition.name).name.clone(),
+            Role::Staging => format!("{}{}", self.scratch_prefix(), place.number),
+        }
+    }
+
+    pub(super) fn table(&self, place: &Place) -> String {
+        quoted(&self.name_of(place))
+    }
+
+    /// For advice, which may be run in another database.
+    pub(super) fn qualified(&self, name: &str) -> String {
+        format!("{}.{}", quoted(&self.database), quoted(name))
+    }
+
+    /// A comment holds for one name only, because a user's `CREATE TABLE … LIKE` copies it.
+    fn comment_start(&self, name: &str) -> String {
+        format!(
+            "Copied by Towpath, whose state is in table {}: {} ",
+            self.own,
+            digest(name)
+        )
+    }
+
+    /// The table option that makes a table the sink's while it has this name.
+    pub(super) fn ownership(&self, number: u64, name: &str) -> String {
+        format!(
+            "COMMENT = {}",
+            literal(&format!("{}{number}", self.comment_start(name)))
+        )
+    }
+
+    pub(super) async fn listing(&mut self) -> Result<Listing, DbError> {
+        self.list("TRUE").await
+    }
+
+    pub(super) async fn entry(&mut self, name: &str) -> Result<Option<Entry>, DbError> {
+        Ok(self
+            .list(&format!("table_name = {}", literal(name)))
+            .await?
+            .remove(name))
+    }
+
+    async fn list(&mut self, condition: &str) -> Result<Listing, DbError> {
+        let sql = format!(
+            "SELECT table_name, table_comment, create_time, create_time < NOW() - INTERVAL 1 SECOND \
+             FROM information_schema.tables WHERE table_schema = DATABASE() AND {condition}"
+        );
+        let entries = self
+            .rows(&sql)
+            .await?
+            .into_iter()
+            .map(|[name, comment, created, is_settled]| {
+                let number = comment.strip_prefix(&self.comment_start(&name));
+                let (owner, is_settled) = (number.and_then(|number| number.parse().ok()), is_settled == "1");
+                (
+                    name,
+                    Entry {
+                        owner,
+                        created,
+                        is_settled,
+                    },
+                )
+            });
+        Ok(entries.collect())
+    }
+
+    /// Returns the name that a visible table really has, which differs after an interrupted rename.
+    pub(super) async fn locate(&mut self, place: &Place) -> Result<Option<String>, DbError> {
+        let name = self.name_of(place);
+        match self.entry(&name).await? {
+            Some(entry) if entry.owner == Some(place.number) => Ok(Some(name)),
+            Some(_) | None => Ok(find_owned(&self.listing().await?, place.number)),
+        }
+    }
+
+    pub(super) async fn elements(&mut self, name: &str) -> Result<Vec<Element>, DbError> {
+        let sql = format!("SHOW CREATE TABLE {}", quoted(name));
+        let [_, statement] = self.rows::<2>(&sql).await?.pop().unwrap_or_default();
+        // A name can contain a line break.
+        let tokens = Vec::from_iter(tokens(&statement));
+        let lines = tokens.split(|token| *token == "\n").skip(1).map(<[_]>::concat);
+        let element = |line: String| Some(Element(line.strip_prefix("  ")?.trim_end_matches(',').to_owned()));
+        Ok(lines.map_while(element).collect())
+    }
+}

@@ -1,0 +1,311 @@
+//! Makes finished loads visible, all at once.
+//!
+//! If all tables keep their columns, one transaction writes the differences into them, which blocks no reader. Otherwise
+//! one `RENAME TABLE` swaps them. Views and grants go by name, and users' columns and indexes are carried over.
+
+use towpath_copy::sink::{Action, Place, Publication, Role};
+
+use super::Session;
+use super::catalog::{Element, Listing, find_owned};
+use super::errors::{NO_SUCH_INDEXED_COLUMN, code, describe, is_conflict, refusal};
+use super::link::Link;
+use super::sql::{literal, quoted, tokens};
+use super::values::Field;
+use crate::error::DbError;
+use crate::ordered::faults::{ActionError, During, Result, Step, TableError};
+use crate::ordered::names::joined;
+
+struct Member<'a> {
+    publication: &'a Publication,
+    visible: Place,
+    /// The name of the table that readers have used so far.
+    old_name: Option<String>,
+    /// What users have added to that table, and the staging table lacks.
+    additions: Vec<Element>,
+    can_merge: bool,
+}
+
+impl Member<'_> {
+    /// Returns a user's column or index, with the new names of the columns that it uses.
+    fn with_new_names(&self, element: &Element) -> String {
+        let old = self
+            .publication
+            .visible
+            .as_ref()
+            .filter(|_| !self.publication.is_inherited);
+        let renamed = |token: &str| {
+            let column = old?.columns.iter().find(|column| quoted(&column.name) == token)?;
+            Some(quoted(&self.visible.definition.column(column.id)?.name))
+        };
+        let mut is_past_name = false;
+        let tokens = tokens(&element.0).map(|token| {
+            is_past_name |= token == "(";
+            renamed(token)
+                .filter(|_| is_past_name)
+                .unwrap_or_else(|| token.to_owned())
+        });
+        tokens.collect()
+    }
+
+    fn merge_statements(&self, link: &Link) -> Vec<String> {
+        let (from, to) = (link.table(&self.publication.staging), link.table(&self.visible));
+        let table = &self.visible.definition;
+        let (fields, key) = (Field::all(table), Field::with_ids(table, &table.key));
+        let list = |item: fn(&str) -> String| joined(fields.iter().map(|field| item(&field.name)), ", ");
+        let insert = format!(
+            "INSERT INTO {to} ({}) SELECT {} FROM {from} s",
+            list(str::to_owned),
+            list(|name| format!("s.{name}"))
+        );
+        let Some(Field { name: first, .. }) = key.first() else {
+            return vec![format!("DELETE FROM {to}"), insert];
+        };
+        let [same_key, same_row] = [&key, &fields].map(|fields| {
+            let conditions = fields.iter().map(|field| {
+                let ((open, close), name) = (field.exact(), &field.name);
+                format!("{open}t.{name}{close} <=> {open}s.{name}{close}")
+            });
+            joined(conditions, " AND ")
+        });
+        let indexed = key
+            .iter()
+            .map(|Field { name, .. }| format!("t.{name} = s.{name} AND "));
+        let (on, assignments) = (
+            joined(indexed, "") + &same_key,
+            list(|name| format!("t.{name} = s.{name}")),
+        );
+        // `IS NULL` would also match a zero date.
+        vec![
+            format!("DELETE t FROM {to} t LEFT JOIN {from} s ON {on} WHERE s.{first} <=> NULL"),
+            format!("UPDATE {to} t JOIN {from} s ON {on} SET {assignments} WHERE NOT ({same_row})"),
+            format!("{insert} LEFT JOIN {to} t ON {on} WHERE t.{first} <=> NULL"),
+        ]
+    }
+}
+
+impl Session {
+    pub(super) async fn publish(&mut self, actions: &[Action]) -> Result<(), ActionError> {
+        let (mut listing, mut members) = (self.link.listing().await?, Vec::new());
+        for action in actions {
+            let Action::Publish(publication) = action else {
+                continue;
+            };
+            let staging = &publication.staging;
+            let model = self
+                .require_intact(staging)
+                .await
+                .during(Step::Publish, staging)?;
+            let mut member = Member {
+                publication,
+                visible: Place {
+                    role: Role::Visible,
+                    ..staging.clone()
+                },
+                old_name: None,
+                additions: Vec::new(),
+                can_merge: false,
+            };
+            self.examine(&mut member, &model, &mut listing)
+                .await
+                .during(Step::Publish, &member.visible)?;
+            members.push(member);
+        }
+        let can_merge = members.iter().all(|member| member.can_merge);
+        for member in &members {
+            let prepared = if can_merge {
+                self.prepare_merge(&member.visible).await
+            } else {
+                self.prepare_swap(member).await
+            };
+            prepared.during(Step::Publish, &member.visible)?;
+        }
+        if !can_merge {
+            self.swap(&members).await?;
+        }
+        for member in &members {
+            let staging = member.publication.staging.mark();
+            let has_rows = self.watch.has_rows.get(&staging) == Some(&true);
+            let known = if can_merge {
+                &mut self.written
+            } else {
+                &mut self.watch.has_rows
+            };
+            known.insert(member.visible.mark(), has_rows);
+            if can_merge {
+                for statement in member.merge_statements(&self.link) {
+                    self.link
+                        .run(&statement)
+                        .await
+                        .during(Step::Publish, &member.visible)?;
+                }
+            }
+            self.link.forget("seen", staging).await?;
+        }
+        Ok(())
+    }
+
+    /// Finds the table to replace, takes it from the listing, and compares it with the staging table.
+    async fn examine(
+        &mut self,
+        member: &mut Member<'_>,
+        model: &[Element],
+        listing: &mut Listing,
+    ) -> Result<()> {
+        let (name, number) = (self.link.name_of(&member.visible), member.visible.number);
+        let holder = listing.get(&name).map(|entry| entry.owner);
+        // After an interrupted rename or a lost state, the sink's table of that name has another number.
+        member.old_name = match holder {
+            Some(Some(_)) => Some(name),
+            Some(None) => return self.free_name(&name).await,
+            None => find_owned(listing, number).filter(|_| member.publication.visible.is_some()),
+        };
+        let Some(old_name) = &member.old_name else {
+            return Ok(());
+        };
+        listing.remove(old_name);
+        let mut elements = self.link.elements(old_name).await?;
+        let [old, new] = [&elements[..], model]
+            .map(|all| Vec::from_iter(all.iter().filter(|element| element.is_essential())));
+        member.can_merge =
+            holder == Some(Some(number)) && old == new && !member.visible.definition.columns.is_empty();
+        let identity = |element: &Element| (element.is_column(), element.name().to_lowercase());
+        elements.retain(|element| {
+            !element.is_own() && !model.iter().any(|new| identity(new) == identity(element))
+        });
+        member.additions = elements;
+        Ok(())
+    }
+
+    async fn prepare_merge(&mut self, visible: &Place) -> Result<()> {
+        self.match_indexes(visible, Role::Visible).await?;
+        Ok(self.register(visible.mark(), &self.link.name_of(visible)).await?)
+    }
+
+    /// Completes the staging table, in repeatable steps.
+    async fn prepare_swap(&mut self, member: &Member<'_>) -> Result<()> {
+        let staging = &member.publication.staging;
+        let mut clauses = self
+            .link
+            .ownership(staging.number, &self.link.name_of(&member.visible));
+        if let Some(old_name) = &member.old_name {
+            self.require_no_dependents(old_name).await?;
+            // An older snapshot would see a part of the load. With a rebuilt table, it gets an error that asks for a retry.
+            if !self.rebuilt.contains(&staging.number) {
+                clauses += ", FORCE";
+            }
+        }
+        self.alter_staging(staging, &clauses).await?;
+        self.rebuilt.insert(staging.number);
+        self.match_indexes(staging, Role::Visible).await?;
+        for element in &member.additions {
+            let clause = format!("ADD {}", member.with_new_names(element));
+            // An index goes with a dropped column.
+            let error = refusal(self.alter_staging(staging, &clause).await)?;
+            let Some(error) = error.filter(|error| code(error) != NO_SUCH_INDEXED_COLUMN) else {
+                continue;
+            };
+            let kind = match element.0.split(' ').next() {
+                _ if element.is_column() => "COLUMN",
+                Some("CONSTRAINT") => "CONSTRAINT",
+                Some(_) | None => "KEY",
+            };
+            let (table, name) = (
+                self.link
+                    .qualified(member.old_name.as_deref().unwrap_or_default()),
+                element.name(),
+            );
+            let reason = format!("cannot keep {name}: {}", describe(&error));
+            return Err(obstacle(
+                &reason,
+                &format!("ALTER TABLE {table} DROP {kind} {name}"),
+            ));
+        }
+        Ok(())
+    }
+
+    async fn alter_staging(&mut self, staging: &Place, clauses: &str) -> Result<(), DbError> {
+        let name = self.link.name_of(staging);
+        self.link
+            .run(&format!("ALTER TABLE {} {clauses}", quoted(&name)))
+            .await?;
+        self.register(staging.mark(), &name).await
+    }
+
+    /// Triggers, and the foreign keys of other tables, would stay with the replaced table.
+    async fn require_no_dependents(&mut self, name: &str) -> Result<()> {
+        let sql = format!(
+            "SELECT CAST(trigger_name AS BINARY), '' FROM information_schema.triggers \
+             WHERE event_object_schema = DATABASE() AND event_object_table = {0} UNION ALL \
+             SELECT CAST(constraint_name AS BINARY), table_name FROM information_schema.referential_constraints \
+             WHERE constraint_schema = DATABASE() AND unique_constraint_schema = DATABASE() AND referenced_table_name = {0}",
+            literal(name)
+        );
+        let drops = self
+            .link
+            .rows(&sql)
+            .await?
+            .into_iter()
+            .map(|[name, child]| match child.as_str() {
+                "" => format!("DROP TRIGGER {}", self.link.qualified(&name)),
+                child => format!(
+                    "ALTER TABLE {} DROP FOREIGN KEY {}",
+                    self.link.qualified(child),
+                    quoted(&name)
+                ),
+            });
+        match joined(drops, "; ").as_str() {
+            "" => Ok(()),
+            drops => Err(obstacle("would lose triggers or foreign keys", drops)),
+        }
+    }
+
+    async fn swap(&mut self, members: &[Member<'_>]) -> Result<(), ActionError> {
+        let (mut outgoing, mut incoming, mut marks) = (Vec::new(), Vec::new(), Vec::new());
+        for Member {
+            publication,
+            visible,
+            old_name,
+            ..
+        } in members
+        {
+            let staging = self.link.name_of(&publication.staging);
+            if let Some(old_name) = old_name {
+                let sql = format!("DROP TABLE IF EXISTS {staging}_old");
+                self.link.run(&sql).await.during(Step::Publish, visible)?;
+                outgoing.push(format!("{} TO {staging}_old", quoted(old_name)));
+            }
+            incoming.push(format!("{staging} TO {}", self.link.table(visible)));
+            marks.extend([visible.mark(), publication.staging.mark()]);
+        }
+        let sql = format!("RENAME TABLE {}", [outgoing, incoming].concat().join(", "));
+        if let Err(error) = self.run_marked(&marks, &sql).await {
+            let culprit = self.first_locked(members).await?.unwrap_or(&members[0].visible);
+            return Err(error).during(Step::Publish, culprit);
+        }
+        for Member { visible, .. } in members {
+            self.register(visible.mark(), &self.link.name_of(visible)).await?;
+        }
+        Ok(())
+    }
+
+    /// The server does not name the table whose lock timed out. Renaming one to itself takes its lock, and then fails.
+    async fn first_locked<'a>(&mut self, members: &'a [Member<'_>]) -> Result<Option<&'a Place>, DbError> {
+        for Member { visible, .. } in &members[1..] {
+            let sql = format!("RENAME TABLE {0} TO {0}", self.link.table(visible));
+            if refusal(self.link.run(&sql).await)?
+                .as_ref()
+                .is_some_and(is_conflict)
+            {
+                return Ok(Some(visible));
+            }
+        }
+        Ok(None)
+    }
+}
+
+fn obstacle(reason: &str, drops: &str) -> TableError {
+    TableError::rejected(
+        format!("its reload replaces the table in the target, and {reason}"),
+        format!("save the definitions to create them again later, and in the target, run `{drops}`"),
+    )
+}
