@@ -2,10 +2,14 @@
 //! applies them. This crate has the format and the logic of both ends; the connectors supply the databases.
 
 pub mod cells;
+pub mod connector;
 pub mod keys;
 pub mod messages;
 pub mod record;
+pub mod references;
 pub mod render;
 pub mod sink;
 pub mod source;
+mod spill;
+pub mod translation;
 pub mod verify;

@@ -5,7 +5,9 @@ use serde_json::{Map, Value, json};
 
 use crate::cells::{self, Cell, Cells};
 use crate::messages::entry::Kind;
-use crate::messages::{Batch, Caption, Catalog, Change, Column, LoadRows, Name, Operation, Table};
+use crate::messages::{
+    Batch, Caption, Catalog, Change, Column, LoadRows, Name, Operation, Reaction, Reference, Table,
+};
 use crate::record;
 
 /// The most entries, and the most rows, changes and definitions, that are shown of one record.
@@ -33,6 +35,9 @@ pub fn to_json(value: &[u8]) -> Option<Value> {
     }
     if let Some(commit) = batch.commit {
         shown["commit"] = json!({"position": commit.position, "time_us": commit.time});
+        if commit.lineage != 0 {
+            shown["commit"]["lineage"] = commit.lineage.into();
+        }
     }
     Some(shown)
 }
@@ -59,6 +64,7 @@ impl Summary<'_> {
             Kind::LoadBegin(begin) => json!({"load_begin": {
                 "table": begin.layout.as_ref().map(|layout| self.name(layout.table)),
                 "estimated_rows": begin.estimated_rows,
+                "family": begin.family,
             }}),
             Kind::LoadRows(rows) => {
                 json!({"load_rows": {"table": self.name(rows.table), "rows": self.rows(rows)}})
@@ -79,6 +85,7 @@ impl Summary<'_> {
             "dropped": catalog.dropped,
             "released": catalog.released,
             "is_complete": catalog.is_complete,
+            "foldings": Vec::from_iter(catalog.foldings.iter().map(|folding| &folding.name)),
         })
     }
 
@@ -95,7 +102,12 @@ impl Summary<'_> {
             .trim_start_matches("OPERATION_")
             .to_lowercase();
         let mut shown = json!({"operation": verb, "table": self.name(layout.table)});
-        if let Some(old) = &change.old {
+        if operation == Operation::Cascade {
+            let values = |cells: &Bytes| Vec::from_iter(Cells::new(cells).map(|cell| cell.value().map(text)));
+            shown["reference"] = change.reference.into();
+            shown["old"] = json!(change.old.as_ref().map(values));
+            shown["new"] = json!((!change.new.is_empty()).then(|| values(&change.new)));
+        } else if let Some(old) = &change.old {
             shown["old"] = row(old, &layout.columns, self.caption(layout.table));
         }
         if matches!(operation, Operation::Insert | Operation::Update) {
@@ -148,7 +160,24 @@ fn definition(table: &Table) -> Value {
         "columns": Map::from_iter(columns),
         "key": Vec::from_iter(key),
         "indexes": Vec::from_iter(table.indexes.iter().map(|index| &index.name)),
+        "references": Vec::from_iter(table.references.iter().map(|reference| foreign_key(reference, table))),
         "withheld": table.withheld.as_ref().map(|problem| &problem.reason),
+    })
+}
+
+fn foreign_key(reference: &Reference, table: &Table) -> Value {
+    let reaction = |reaction| match reaction {
+        Reaction::Unspecified => None,
+        Reaction::Cascade => Some("cascade"),
+        Reaction::SetNull => Some("set null"),
+    };
+    json!({
+        "id": reference.id,
+        "name": reference.name,
+        "columns": Vec::from_iter(reference.columns.iter().filter_map(|&id| Some(&table.column(id)?.name))),
+        "parent": reference.parent,
+        "on_delete": reaction(reference.on_delete()),
+        "on_update": reaction(reference.on_update()),
     })
 }
 

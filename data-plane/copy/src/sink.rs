@@ -1,7 +1,10 @@
 //! The sink of an ordered copy. [`Machine`] decides what to do without any I/O, a [`Target`] does it in one engine, and
 //! [`CopyTask`] connects both to the runtime.
 
+mod cascades;
 mod difference;
+mod format;
+mod lookup;
 mod machine;
 mod merge;
 mod schedule;
@@ -12,11 +15,13 @@ mod target;
 mod task;
 
 pub use self::difference::Difference;
+pub use self::format::FormatTask;
+pub use self::lookup::{BUCKET_CHARS, Found, Lookup, bucket};
 pub use self::machine::{Machine, Step};
 pub use self::settings::Settings;
 pub use self::state::{Checkpoint, CopyState, Status, Stored, StoredTable, TableCopy};
 pub use self::target::{
-    Action, Alteration, Deletion, FaultKind, Inspection, Move, Place, Publication, Role, RowSet, TableFault,
-    Target, TargetError,
+    Action, Alteration, Atomicity, Deletion, FaultKind, Inspection, Mark, Move, Place, Publication, Role,
+    RowSet, TableFault, Target, TargetError,
 };
 pub use self::task::CopyTask;

@@ -20,7 +20,7 @@ use towpath_connect::{ConnectRecord, ConnectorError, OffsetMap, Result, SourceRe
 
 use self::batcher::Batcher;
 use self::draft::Owner;
-use self::loads::Load;
+use self::loads::{Family, Load};
 pub use self::loads::{LoadId, MAX_LOADS, Snapshot};
 pub use self::settings::Settings;
 use self::sinks::Sinks;
@@ -40,24 +40,37 @@ const MAX_POLL_BYTES: usize = 4 << 20;
 #[derive(Clone, Debug)]
 pub enum RowChange {
     Insert(Bytes),
-    Update { old: Option<Bytes>, new: Bytes },
+    Update {
+        old: Option<Bytes>,
+        new: Bytes,
+    },
     Delete(Bytes),
     Truncate,
+    /// A parent row has changed. The cells are those of the reference's columns, and `new` is `None` for a delete.
+    Cascade {
+        reference: u32,
+        old: Bytes,
+        new: Option<Bytes>,
+    },
 }
 
 impl From<RowChange> for Change {
     fn from(change: RowChange) -> Self {
-        let (operation, old, new) = match change {
-            RowChange::Insert(new) => (Operation::Insert, None, new),
-            RowChange::Update { old, new } => (Operation::Update, old, new),
-            RowChange::Delete(old) => (Operation::Delete, Some(old), Bytes::new()),
-            RowChange::Truncate => (Operation::Truncate, None, Bytes::new()),
+        let (operation, old, new, reference) = match change {
+            RowChange::Insert(new) => (Operation::Insert, None, new, 0),
+            RowChange::Update { old, new } => (Operation::Update, old, new, 0),
+            RowChange::Delete(old) => (Operation::Delete, Some(old), Bytes::new(), 0),
+            RowChange::Truncate => (Operation::Truncate, None, Bytes::new(), 0),
+            RowChange::Cascade { reference, old, new } => {
+                (Operation::Cascade, Some(old), new.unwrap_or_default(), reference)
+            }
         };
         Self {
             operation: operation.into(),
             layout: 0,
             old,
             new,
+            reference,
         }
     }
 }
@@ -74,9 +87,13 @@ pub struct Writer {
     transaction: Option<Owner>,
     /// The `catalog_position` of the next commit.
     catalog_position: u64,
+    /// The `lineage` of the next position.
+    lineage: u64,
     /// By table.
     loads: BTreeMap<u64, Load>,
-    load_count: u64,
+    /// By the number that their loads share.
+    families: BTreeMap<u64, Family>,
+    family_count: u64,
     /// When an idle commit is due, or `None` for at once.
     idle_at: Option<Instant>,
 }
@@ -94,8 +111,10 @@ impl Writer {
             sinks: Sinks::default(),
             transaction: None,
             catalog_position: 0,
+            lineage: 0,
             loads: BTreeMap::new(),
-            load_count: 0,
+            families: BTreeMap::new(),
+            family_count: 0,
             idle_at: None,
         }
     }
@@ -140,7 +159,7 @@ impl Writer {
     }
 
     /// Adds a change to the open transaction. It is skipped if its table is not copied, is withheld, or has another
-    /// generation, because a load supplies those rows.
+    /// generation, because a load supplies those rows. A cascade needs only a known table, because it can reach others.
     ///
     /// # Errors
     /// If a row is too large. The source must give the table a new generation before it commits.
@@ -149,8 +168,11 @@ impl Writer {
     /// If no transaction is open.
     pub fn change(&mut self, layout: &Layout, change: RowChange) -> Result<(), RowTooLarge> {
         let transaction = self.transaction.expect("a change is part of a transaction");
-        let table = self.tables.streamed(layout.table);
-        let Some(table) = table.filter(|table| table.generation == layout.generation) else {
+        let is_sent = |table: &&Table| {
+            matches!(change, RowChange::Cascade { .. })
+                || (table.withheld.is_none() && table.generation == layout.generation)
+        };
+        let Some(table) = self.tables.get(layout.table).filter(is_sent) else {
             return Ok(());
         };
         let change = Change::from(change);
@@ -181,8 +203,25 @@ impl Writer {
             position: position.max(last.position),
             time: time.max(last.time),
             catalog_position: self.catalog_position,
+            lineage: if position > last.position || last.lineage == 0 {
+                self.lineage
+            } else {
+                last.lineage
+            },
         });
         self.complete_loads();
+    }
+
+    /// Sets the lineage of the positions that follow. The first call also sets that of the start.
+    pub fn set_lineage(&mut self, lineage: u64) {
+        if std::mem::replace(&mut self.lineage, lineage) == 0 {
+            self.advance(0, 0);
+        }
+    }
+
+    /// Makes the last commit end a batch, so that sinks see it. A replay must do so before the lineage changes.
+    pub fn seal(&mut self) {
+        self.batcher.seal_committed();
     }
 
     /// Notes that the effects of all schema changes up to `position` have been written.
@@ -196,8 +235,17 @@ impl Writer {
     pub fn catalog(&mut self, mut catalog: Catalog) {
         // A sink reloads the tables that an older catalog changes.
         catalog.position = catalog.position.max(self.position()).max(self.tables.position());
-        for table in self.tables.apply(&catalog) {
-            self.abort(table, None);
+        // A sink may have to apply the catalog ahead of its batch, which must then have no earlier transaction or load.
+        self.batcher.seal_earlier_entries();
+        self.tables.keep_new_foldings(&mut catalog.foldings);
+        let before = self.load_dependencies();
+        let affected = self.tables.apply(&catalog);
+        for (table, dependencies) in [before, self.load_dependencies()].concat() {
+            if affected.iter().any(|id| dependencies.contains(id)) {
+                self.abort(table, None);
+            }
+        }
+        for table in affected {
             self.batcher.set_caption(table, self.tables.get(table));
         }
         self.batcher.push(Kind::Catalog(catalog));
@@ -256,7 +304,8 @@ impl Writer {
     /// Takes the latest report of each running sink. Call it in every poll, also without any.
     pub fn observe(&mut self, reports: &[CopyReport], now: Instant) {
         self.sinks.update(reports, self.batcher.run(), &self.tables, now);
-        let is_progressing = self.batcher.ledger.settle(self.sinks.processed());
+        let processed = self.sinks.pace(&self.batcher.ledger, now);
+        let is_progressing = self.batcher.ledger.settle(processed);
         self.sinks.note_progress(is_progressing, now);
         self.abort_unneeded_loads();
         self.complete_loads();
@@ -277,6 +326,7 @@ impl Writer {
             "a higher run starts between transactions"
         );
         self.loads.clear();
+        self.families.clear();
         self.sinks = Sinks::default();
         self.start.position = self.position();
         self.batcher.restart(run);

@@ -5,7 +5,12 @@ use foldhash::HashMap;
 
 use crate::cells::{Cell, Cells};
 use crate::messages::entry::Kind;
-use crate::messages::{Batch, Change, Column, Layout, LoadRows, Operation, Table, user_type};
+use crate::messages::{
+    Batch, Change, Column, Folding, Layout, LoadRows, Operation, Reaction, Reference, Table, user_type,
+};
+
+/// The most columns that MariaDB and PostgreSQL allow in an index.
+const MAX_REFERENCE_COLUMNS: usize = 32;
 
 /// The error says what is wrong with the record.
 type Checked<T = ()> = Result<T, &'static str>;
@@ -39,6 +44,7 @@ impl Validator {
                         "a catalog repeats a table",
                     )?;
                     catalog.tables.iter().try_for_each(check_table)?;
+                    catalog.foldings.iter().try_for_each(check_folding)?;
                 }
                 Kind::Transaction(transaction) => {
                     require(transaction.position >= position, DISORDER)?;
@@ -55,6 +61,10 @@ impl Validator {
                 Kind::LoadRows(rows) => self.check_rows(rows)?,
                 Kind::LoadChanges(load) => {
                     for change in &load.changes {
+                        require(
+                            load.family != 0 || change.operation() != Operation::Cascade,
+                            "a load without a family has a cascade",
+                        )?;
                         require(
                             check_change(change, batch)?.table == load.table,
                             "a load has a change of another table",
@@ -100,6 +110,7 @@ fn check_change<'a>(change: &Change, batch: &'a Batch) -> Checked<&'a Layout> {
         Operation::Insert => old.is_none() && new == width,
         Operation::Update => old.is_none_or(|old| old == width) && new == width,
         Operation::Delete => old == Some(width) && new == 0,
+        Operation::Cascade => old.is_some_and(|old| old > 0 && [0, old].contains(&new)),
         Operation::Truncate => old.is_none() && new == 0,
     };
     require(fits, "a change's rows do not match its operation and layout")?;
@@ -110,8 +121,11 @@ fn count_cells(encoded: &[u8], operation: Operation) -> Checked<usize> {
     let mut cells = Cells::new(encoded);
     let mut count = 0;
     for cell in &mut cells {
-        if matches!((cell, operation), (Cell::Unchanged, Operation::Insert)) {
-            return Err("a new row lacks a value");
+        if matches!(
+            (cell, operation),
+            (Cell::Unchanged, Operation::Insert | Operation::Cascade)
+        ) {
+            return Err("a new row or a cascade lacks a value");
         }
         count += 1;
     }
@@ -138,6 +152,14 @@ fn check_table(table: &Table) -> Checked {
         indexed.chain(&table.key).all(|&id| table.column(id).is_some()),
         "a key or an index has an unknown column",
     )?;
+    require(
+        are_distinct(table.references.iter().map(|reference| reference.id)),
+        "a table repeats a reference",
+    )?;
+    table
+        .references
+        .iter()
+        .try_for_each(|reference| check_reference(reference, table))?;
     for user_type in &table.types {
         require(user_type.name.is_some(), "a type has no name")?;
         match user_type.kind.as_ref().ok_or("a type has an unknown kind")? {
@@ -147,6 +169,34 @@ fn check_table(table: &Table) -> Checked {
         }
     }
     Ok(())
+}
+
+fn check_reference(reference: &Reference, table: &Table) -> Checked {
+    let width = reference.columns.len();
+    let lists = [reference.parent_columns.len(), reference.foldings.len()];
+    require(
+        (1..=MAX_REFERENCE_COLUMNS).contains(&width)
+            && lists.iter().all(|length| [0, width].contains(length)),
+        "a reference has the wrong number of columns",
+    )?;
+    // A withheld table may have no columns. Its references still tell which other tables miss its cascades.
+    require(
+        table.withheld.is_some() || reference.columns.iter().all(|&id| table.column(id).is_some()),
+        "a reference has an unknown column",
+    )?;
+    require(
+        [reference.on_delete, reference.on_update]
+            .iter()
+            .all(|&reaction| Reaction::try_from(reaction).is_ok()),
+        "a reference has an unknown reaction",
+    )
+}
+
+fn check_folding(folding: &Folding) -> Checked {
+    require(
+        !folding.name.is_empty() && folding.characters.chars().count() == folding.replacements.len(),
+        "a folding lacks its name or a replacement",
+    )
 }
 
 fn check_column(column: &Column) -> Checked {

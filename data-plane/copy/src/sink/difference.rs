@@ -9,6 +9,7 @@ pub struct Difference<'a> {
     /// Columns with another name, type, collation, nullability or expression, before and after. They can exchange names.
     pub changed_columns: Vec<(&'a Column, &'a Column)>,
     pub added_columns: Vec<&'a Column>,
+    /// Whether the indexes differ, or the references, for which a target keeps indexes too.
     pub changes_indexes: bool,
     /// Whether the user-defined types differ.
     pub changes_types: bool,
@@ -19,7 +20,7 @@ impl<'a> Difference<'a> {
         let is_dropped = |column: &&Column| new.column(column.id).is_none();
         let mut difference = Self {
             dropped_columns: old.columns.iter().filter(is_dropped).collect(),
-            changes_indexes: old.indexes != new.indexes,
+            changes_indexes: old.indexes != new.indexes || old.references != new.references,
             changes_types: old.types != new.types,
             ..Self::default()
         };

@@ -1,16 +1,20 @@
-//! The sink's state machine, which turns records, outcomes and the time into steps. It has no I/O and reads no clock.
+//! The sink's state machine, which turns records, outcomes and the time into steps. It reads no clock, and its only I/O
+//! is to temporary files.
 //!
 //! This file decides where target transactions begin and end. The machine's state changes with the open transaction, and
 //! is rolled back with it.
 
+mod casts;
 mod catalog;
 mod entries;
+mod families;
 mod faults;
 mod names;
 mod report;
 mod upkeep;
 
 use std::mem::take;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,16 +24,20 @@ use tokio::time::Instant;
 use towpath_connect::{ConnectorError, Result};
 
 use self::report::Reporting;
+use super::cascades::{Cascades, Foldings};
+use super::lookup::{Found, Lookup};
 use super::merge::Merger;
 use super::schedule::{Queue, Schedule};
 use super::settings::Settings;
 use super::state::{Checkpoint, CopyState, Stored, TableCopy};
 use super::tables::Tables;
-use super::target::{Action, FaultKind, Place, TableFault};
+use super::target::{Action, Atomicity, FaultKind, Mark, Place, TableFault, Target};
 use crate::keys::SKIP_OFFSETS;
 use crate::messages::entry::Kind;
-use crate::messages::{Batch, StreamState};
+use crate::messages::{self, Batch, StreamState};
 use crate::record::{Cursor, DecodeError, Read, Reader};
+use crate::references::Folder;
+use crate::translation::Translator;
 
 /// How much memory unwritten changes may take. A larger transaction is written in parts.
 const MAX_UNWRITTEN_BYTES: usize = 16 << 20;
@@ -43,6 +51,8 @@ const UNFINISHED_TIMEOUT: Duration = Duration::from_secs(60);
 pub enum Step {
     /// Pass these to the target, and the outcome to [`Machine::executed`].
     Execute(Vec<Action>),
+    /// Have the target find these rows, and pass them to [`Machine::found`] and the outcome to [`Machine::executed`].
+    Find(Box<Lookup>),
     /// Have the target inspect these tables, and pass the faults to [`Machine::inspected`].
     Inspect(Vec<Place>),
     /// Deliver the topic's records from this offset next.
@@ -53,6 +63,15 @@ pub enum Step {
 #[derive(Debug)]
 pub struct Machine {
     settings: Settings,
+    translator: Translator,
+    /// Whether the committed definitions are known to be translated with the current rules.
+    is_translated: bool,
+    atomicity: Atomicity,
+    /// The tables that must be reloaded unless the open transaction commits.
+    marks: Vec<Mark>,
+    /// A rollback keeps them, because a surplus one is harmless.
+    foldings: Foldings,
+    has_new_foldings: bool,
     /// The time of the latest call.
     now: Instant,
     token: i64,
@@ -92,9 +111,10 @@ struct Input {
 /// The open target transaction.
 #[derive(Debug, Default)]
 struct Group {
-    /// The actions that have not been handed out. They precede the changes in `merger`.
+    /// The actions that have not been handed out. They follow the backlog, and precede the changes in `merger`.
     actions: Vec<Action>,
     merger: Merger,
+    cascades: Cascades,
     unwritten_bytes: usize,
     /// Whether the transaction has consumed records.
     has_records: bool,
@@ -102,10 +122,18 @@ struct Group {
     is_unfinished: bool,
     /// Whether to commit as soon as possible.
     is_urgent: bool,
+    /// Whether everything queued must be handed out before another record is read.
+    is_draining: bool,
+    /// Whether the transaction has a `Start`.
+    has_start: bool,
+    /// The catalogs since the last `Commit` of the stream.
+    catalog_count: u32,
     has_begun: bool,
     is_committing: bool,
     /// The visible tables that have taken changes since the last `Commit` of the stream.
     written: HashSet<u64>,
+    /// Whether a cascade may have changed others since then.
+    has_cascaded: bool,
     /// The tables whose scheduled steps the transaction has.
     upkeep: Vec<u64>,
 }
@@ -118,12 +146,17 @@ impl Machine {
     /// If the stored state cannot be read.
     pub fn new(
         settings: Settings,
+        target: &impl Target,
         stored: &Stored,
         topic_id: &str,
         first_token: i64,
         now: Instant,
     ) -> Result<Self> {
-        let CopyState { mut stream, tables } = stored.decode()?;
+        let CopyState {
+            mut stream,
+            tables,
+            foldings,
+        } = stored.decode()?;
         if !topic_id.is_empty() && stream.topic_id != topic_id {
             // Runs and sequences tell which of the other topic's records are repeats, and whether any are missing.
             (stream.topic_id, stream.offset) = (topic_id.to_owned(), 0);
@@ -132,7 +165,16 @@ impl Machine {
         for table in &tables {
             schedule.push(Queue::Regular, table.progress.number);
         }
-        Ok(Self {
+        let mut machine = Self {
+            translator: settings.translator(target.dialect()),
+            is_translated: false,
+            atomicity: target.atomicity(),
+            marks: target.marks(),
+            foldings: foldings
+                .iter()
+                .map(|folding| (folding.name.clone(), Arc::new(Folder::new(folding))))
+                .collect(),
+            has_new_foldings: false,
             settings,
             now,
             token: stored.token,
@@ -149,7 +191,9 @@ impl Machine {
             inspection_due_at: now,
             active_at: now,
             reporting: Reporting::default(),
-        })
+        };
+        machine.isolate_marked();
+        Ok(machine)
     }
 
     /// The offset of the first record that the target has not committed.
@@ -195,8 +239,15 @@ impl Machine {
                 return Ok(Some(Step::Seek(offset)));
             }
             let group = &self.group;
-            if (group.is_urgent && !group.is_unfinished) || group.unwritten_bytes >= MAX_UNWRITTEN_BYTES {
-                return Ok(Some(self.execute()));
+            if group.is_draining
+                || (group.is_urgent && !group.is_unfinished)
+                || group.unwritten_bytes >= MAX_UNWRITTEN_BYTES
+            {
+                match self.drain() {
+                    Some(Step::Execute(actions)) if actions.is_empty() => continue,
+                    None => continue,
+                    step => return Ok(step),
+                }
             }
             if !group.has_records
                 && let Some(step) = self.upkeep()
@@ -210,23 +261,35 @@ impl Machine {
                 self.input.is_suspended = true;
             } else {
                 self.flush();
-                let group = &self.group;
-                if !group.actions.is_empty() || (group.has_records && !group.is_unfinished) {
-                    return Ok(Some(self.execute()));
+                let group = &mut self.group;
+                group.is_draining = !group.actions.is_empty()
+                    || !group.cascades.backlog.is_empty()
+                    || (group.has_records && !group.is_unfinished);
+                if !group.is_draining {
+                    self.input.records.clear();
+                    return Ok(None);
                 }
-                self.input.records.clear();
-                return Ok(None);
             }
         }
     }
 
-    /// Takes the outcome of [`Step::Execute`].
+    /// Takes the rows of [`Step::Find`].
+    pub fn found(&mut self, found: Found) {
+        self.group.cascades.backlog.receive(found);
+    }
+
+    /// Takes the outcome of [`Step::Execute`] or [`Step::Find`], and the target's marks after it.
     ///
     /// # Errors
     /// `Retriable` if parking the table would not avoid its fault.
-    pub fn executed(&mut self, outcome: Result<(), TableFault>, now: Instant) -> Result<()> {
+    pub fn executed(
+        &mut self,
+        outcome: Result<(), TableFault>,
+        marks: Vec<Mark>,
+        now: Instant,
+    ) -> Result<()> {
         let cost = now - self.now;
-        (self.now, self.active_at) = (now, now);
+        (self.now, self.active_at, self.marks) = (now, now, marks);
         if let Err(fault) = outcome {
             self.group.has_begun = false;
             return self.recover(&fault, cost);
@@ -241,6 +304,7 @@ impl Machine {
             self.upkeep_limit = MAX_TABLES.min(self.upkeep_limit * 2);
         }
         (self.token, self.next_token) = (self.next_token, self.next_token.wrapping_add(1));
+        self.has_new_foldings = false;
         self.committed.clone_from(&self.stream);
         for (number, before) in self.tables.commit() {
             let after = self.tables.get(number);
@@ -337,19 +401,50 @@ impl Machine {
         if !sets.is_empty() {
             self.group.actions.push(Action::Write(sets));
         }
+        self.group.cascades.seal(&mut self.group.actions);
     }
 
-    /// Hands out the queued actions, and commits unless a source transaction is unfinished.
-    fn execute(&mut self) -> Step {
+    /// Returns the next step of the queued work, unless a cascade has failed.
+    fn drain(&mut self) -> Option<Step> {
         self.flush();
-        let (group, stream, tables) = (&mut self.group, &self.stream, &self.tables);
-        let begin = (!group.has_begun).then(|| Action::Begin {
+        self.group.is_draining = true;
+        match self.group.cascades.backlog.step() {
+            Ok(Some(Step::Execute(actions))) => Some(self.hand_out(actions)),
+            Ok(None) => Some(self.execute()),
+            Ok(step) => step,
+            Err(faults) => {
+                self.recover_from_cascade(&faults);
+                None
+            }
+        }
+    }
+
+    /// Removes the changes that the target does not need, and begins the transaction if necessary.
+    fn hand_out(&mut self, mut actions: Vec<Action>) -> Step {
+        actions.retain_mut(|action| {
+            let Action::Write(sets) = action else {
+                return true;
+            };
+            if self.atomicity != Atomicity::None {
+                sets.iter_mut().for_each(|set| set.transients.clear());
+            }
+            sets.retain(|set| !set.is_empty() && !self.group.cascades.backlog.is_lost(&set.place));
+            !sets.is_empty()
+        });
+        let begin = (!self.group.has_begun).then(|| Action::Begin {
             expected: self.token,
             token: self.next_token,
-            engine: stream.engine.clone(),
-            origin: stream.origin.clone(),
+            engine: self.stream.engine.clone(),
+            origin: self.stream.origin.clone(),
         });
-        (group.has_begun, group.is_committing, group.unwritten_bytes) = (true, !group.is_unfinished, 0);
+        self.group.has_begun = true;
+        Step::Execute(begin.into_iter().chain(actions).collect())
+    }
+
+    /// Hands out the actions after the backlog, and commits unless a source transaction is unfinished.
+    fn execute(&mut self) -> Step {
+        let (group, stream, tables) = (&mut self.group, &self.stream, &self.tables);
+        (group.is_draining, group.is_committing, group.unwritten_bytes) = (false, !group.is_unfinished, 0);
         let checkpoint = group.is_committing.then(|| Checkpoint {
             stream: stream.encode_to_vec().into(),
             offset: stream.offset,
@@ -364,16 +459,26 @@ impl Machine {
                 .changed()
                 .filter(|number| tables.get(*number).is_none())
                 .collect(),
+            foldings: self.has_new_foldings.then(|| {
+                let foldings = self
+                    .foldings
+                    .values()
+                    .map(|folder| folder.folding().clone())
+                    .collect();
+                messages::Foldings { foldings }.encode_to_vec().into()
+            }),
         });
-        let actions = begin.into_iter().chain(take(&mut group.actions));
-        Step::Execute(actions.chain(checkpoint.map(Action::Commit)).collect())
+        let mut actions = take(&mut group.actions);
+        actions.extend(checkpoint.map(Action::Commit));
+        self.hand_out(actions)
     }
 
-    /// Returns to the committed state, except for the place in the topic.
+    /// Returns to the committed state, except for the place in the topic and the marked tables.
     fn abandon(&mut self) {
         self.needs_rollback |= take(&mut self.group).has_begun;
         self.stream.clone_from(&self.committed);
         self.tables.roll_back();
+        self.isolate_marked();
     }
 
     /// Returns an unused number for a table or a cohort.

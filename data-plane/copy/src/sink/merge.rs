@@ -96,7 +96,7 @@ impl Merger {
                 table.truncates = true;
                 Ok(())
             }
-            Operation::Unspecified => Err(OTHER_GENERATION),
+            Operation::Unspecified | Operation::Cascade => Err(OTHER_GENERATION),
         };
         outcome.map_err(|reason| diverged(&table.place, reason))
     }
@@ -228,6 +228,7 @@ impl NetChanges {
             place: self.place.clone(),
             truncates: take(&mut self.truncates),
             deletes: Vec::new(),
+            transients: Vec::new(),
             updates: Vec::new(),
             inserts: Vec::new(),
             moves: take(&mut self.moves),
@@ -239,12 +240,13 @@ impl NetChanges {
                     key,
                     count: balance.unsigned_abs(),
                 }),
+                (0, None) if !self.key.is_empty() => set.transients.push(key),
                 (0, row) => set.updates.extend(row),
                 (1.., Some(row)) => set.inserts.push(row),
                 (1.., None) => set.inserts.extend((0..balance).map(|_| key.clone())),
             }
         }
-        if set.truncates || set.deletes.len() + set.updates.len() + set.inserts.len() + set.moves.len() > 0 {
+        if !set.is_empty() {
             self.sealed.push(set);
         }
     }
@@ -255,7 +257,7 @@ fn has_unchanged(row: &[u8]) -> bool {
 }
 
 /// Replaces the unchanged cells at the selected positions with those of an earlier row.
-fn fill_unchanged(row: Bytes, earlier: &[u8], is_selected: impl Fn(usize) -> bool) -> Bytes {
+pub(super) fn fill_unchanged(row: Bytes, earlier: &[u8], is_selected: impl Fn(usize) -> bool) -> Bytes {
     if !has_unchanged(&row) {
         return row;
     }

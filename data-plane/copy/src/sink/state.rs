@@ -6,9 +6,11 @@ use bytes::Bytes;
 use prost::Message;
 use towpath_connect::{ConnectorError, Result};
 
+use super::cascades::World;
 use super::target::{Place, Role};
 use crate::messages::{
-    Departure, Name, Problem, StagingPhase, StreamState, Table, TableProgress, TableState,
+    ChangedCounts, Departure, Folding, Foldings, Name, Problem, StagingPhase, StreamState, Table,
+    TableProgress, TableState, Translation,
 };
 
 const FORMAT: u32 = 1;
@@ -22,6 +24,8 @@ pub struct Stored {
     pub stream: Bytes,
     /// Each table's last [`StoredTable::state`], in any order.
     pub tables: Vec<Bytes>,
+    /// The last [`Checkpoint::foldings`].
+    pub foldings: Bytes,
 }
 
 /// What a transaction changes in the stored state.
@@ -37,6 +41,8 @@ pub struct Checkpoint {
     pub tables: Vec<StoredTable>,
     /// The numbers of the tables to forget.
     pub removed: Vec<u64>,
+    /// Present only if they have changed, because they can have megabytes.
+    pub foldings: Option<Bytes>,
 }
 
 /// The state of one table. Its name, status and reason are stored only for people who query the target.
@@ -64,6 +70,7 @@ pub enum Status {
 pub struct CopyState {
     pub stream: StreamState,
     pub tables: Vec<TableCopy>,
+    pub foldings: Vec<Folding>,
 }
 
 /// A [`TableState`] with shared definitions, of which it has at least one.
@@ -73,6 +80,8 @@ pub struct TableCopy {
     pub visible: Option<Arc<Table>>,
     pub staging: Option<Arc<Table>>,
     pub progress: TableProgress,
+    pub translation: Option<Arc<Translation>>,
+    pub changed: Option<ChangedCounts>,
 }
 
 impl Stored {
@@ -95,7 +104,12 @@ impl Stored {
         stream.format = FORMAT;
         let tables = self.tables.iter().cloned().map(TableCopy::decode);
         let tables = tables.collect::<Result<_, _>>().map_err(damaged)?;
-        Ok(CopyState { stream, tables })
+        let Foldings { foldings } = Foldings::decode(self.foldings.clone()).map_err(damaged)?;
+        Ok(CopyState {
+            stream,
+            tables,
+            foldings,
+        })
     }
 }
 
@@ -111,7 +125,7 @@ impl Status {
 }
 
 impl TableCopy {
-    /// The table's name in the source, or else its last name.
+    /// The name that the table should have in the target, or else its last name.
     pub fn name(&self) -> &Name {
         let definition = [&self.wanted, &self.visible, &self.staging]
             .into_iter()
@@ -196,6 +210,18 @@ impl TableCopy {
         })
     }
 
+    /// The tables that take a world's changes.
+    pub(super) fn places(&self, world: World) -> Vec<Place> {
+        let takes_changes = |role: &Role| match world {
+            World::Following => self.following(*role).is_some(),
+            World::Family(family) => {
+                *role == Role::Staging && self.is_receiving() && self.progress.family == family
+            }
+        };
+        let roles = [Role::Visible, Role::Staging].into_iter().filter(takes_changes);
+        roles.filter_map(|role| self.place(role)).collect()
+    }
+
     /// Stops the visible table from taking changes, unless it takes none.
     pub(super) fn freeze(&mut self, reason: &str, cohort: u64) {
         if self.following(Role::Visible).is_some() {
@@ -221,6 +247,8 @@ impl TableCopy {
             visible: self.visible.as_deref().cloned(),
             staging: self.staging.as_deref().cloned(),
             progress: Some(self.progress.clone()),
+            translation: self.translation.as_deref().cloned(),
+            changed: self.changed.clone(),
         };
         StoredTable {
             number: self.progress.number,
@@ -243,6 +271,8 @@ impl TableCopy {
             staging: state.staging.map(share),
             wanted,
             progress: state.progress.unwrap_or_default(),
+            translation: state.translation.map(Arc::new),
+            changed: state.changed,
         })
     }
 }

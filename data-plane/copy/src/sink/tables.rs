@@ -7,7 +7,7 @@ use std::mem::take;
 use foldhash::HashMap;
 
 use super::state::{TableCopy, name_of};
-use crate::messages::Name;
+use crate::messages::{Name, Reference, Table};
 
 #[derive(Debug, Default)]
 pub(super) struct Tables {
@@ -16,6 +16,8 @@ pub(super) struct Tables {
     by_visible_name: HashMap<Name, u64>,
     /// Each member's cohort, whether it can be published, and its number. So a cohort's unfinished members come first.
     cohorts: BTreeSet<(u64, bool, u64)>,
+    /// The IDs of parents, each with the number of a child.
+    children: BTreeSet<(u64, u64)>,
     /// The committed states of the changed tables, or `None` for a new one.
     undo: BTreeMap<u64, Option<TableCopy>>,
 }
@@ -35,6 +37,20 @@ impl Tables {
 
     pub(super) fn with_id(&self, id: u64) -> Option<&TableCopy> {
         self.get(*self.by_id.get(&id)?)
+    }
+
+    /// The wanted definition of a source table.
+    pub(super) fn definition(&self, id: u64) -> Option<&Table> {
+        self.with_id(id)?.wanted.as_deref()
+    }
+
+    /// The references to a source table, with their own tables' wanted definitions.
+    pub(super) fn children(&self, id: u64) -> impl Iterator<Item = (&Table, &Reference)> {
+        let links = self.children.range((id, 0)..=(id, u64::MAX));
+        links
+            .filter_map(|(_, number)| self.get(*number)?.wanted.as_deref())
+            .flat_map(|child| child.references.iter().map(move |reference| (child, reference)))
+            .filter(move |(_, reference)| reference.parent == Some(id))
     }
 
     /// The table that has this name in the target.
@@ -122,6 +138,9 @@ impl Tables {
             if let Some(name) = name.filter(|name| self.by_visible_name.get(*name) == Some(&number)) {
                 self.by_visible_name.remove(name);
             }
+            for link in links(before) {
+                self.children.remove(&link);
+            }
             if let Some(membership) = membership(before) {
                 self.cohorts.remove(&membership);
             }
@@ -134,6 +153,7 @@ impl Tables {
                     .as_deref()
                     .map(|visible| (name_of(visible).clone(), number)),
             );
+            self.children.extend(links(&table));
             self.cohorts.extend(membership(&table));
             self.by_number.insert(number, table);
         }
@@ -149,4 +169,9 @@ pub(super) fn cohort_of(table: &TableCopy) -> Option<u64> {
 
 fn membership(table: &TableCopy) -> Option<(u64, bool, u64)> {
     Some((cohort_of(table)?, table.is_publishable(), table.progress.number))
+}
+
+fn links(table: &TableCopy) -> impl Iterator<Item = (u64, u64)> {
+    let references = table.wanted.iter().flat_map(|wanted| &wanted.references);
+    references.filter_map(|reference| Some((reference.parent?, table.progress.number)))
 }

@@ -9,8 +9,10 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use towpath_connect::{ConfigMap, ConnectorError, Finding};
 
+use super::lookup::{Found, Lookup};
 use super::state::{Checkpoint, Stored};
 use crate::messages::{LoadRows, Name, Problem, Table};
+use crate::translation::Dialect;
 
 /// A database or search index that holds a copy. Its methods are never called concurrently, and may take hours.
 #[async_trait]
@@ -27,11 +29,31 @@ pub trait Target: Send + Sized {
     /// If the target is unavailable or unusable.
     async fn open(&mut self) -> Result<Stored, TargetError>;
 
+    /// Describes the target's types and names. Called after each `open`.
+    fn dialect(&self) -> Arc<dyn Dialect>;
+
+    /// What a rollback undoes. Called after each `open`.
+    fn atomicity(&self) -> Atomicity {
+        Atomicity::Full
+    }
+
+    /// The durable marks: those that `open` has read and those set since, unless a commit has cleared them.
+    fn marks(&self) -> Vec<Mark> {
+        Vec::new()
+    }
+
     /// Performs the actions in order, and may pipeline them. A transaction can span several calls.
     ///
     /// # Errors
     /// The first error. The transaction must then be rolled back, unless the connection was lost during its commit.
     async fn execute(&mut self, actions: &[Action]) -> Result<(), TargetError>;
+
+    /// Passes each selected row to `found` once, in any order. It may pass other rows too. Called in a transaction, whose
+    /// writes it must see.
+    ///
+    /// # Errors
+    /// As for `execute`.
+    async fn find(&mut self, lookup: &Lookup, found: &mut Found) -> Result<(), TargetError>;
 
     /// Checks that nobody else has dropped, altered or emptied these tables. Called every few seconds, between
     /// transactions.
@@ -42,6 +64,30 @@ pub trait Target: Send + Sized {
 
     /// Disconnects, which abandons an open transaction. Does nothing if there is no connection.
     async fn close(&mut self);
+}
+
+/// Which actions a target undoes at a rollback or a crash. The others must be repeatable, or leave a [`Mark`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Atomicity {
+    #[default]
+    Full,
+    /// Only changes of rows, because DDL commits implicitly. The sink applies each catalog ahead of the source
+    /// transaction that has it, so that no DDL but [`Action::Index`] follows uncommitted rows.
+    Rows,
+    /// Not even changes of rows. A replay can span several commits, so in a table with a key, neither a missing row nor a
+    /// duplicate key is a divergence.
+    None,
+}
+
+/// A durable note that a table may not be as the stored state says. A target sets it before an effect that it can neither
+/// undo nor repeat, and each commit clears all marks. If the transaction does not commit, the sink reloads the table.
+///
+/// A target that marks DDL must find its tables by their numbers, and publish, rename and drop them whatever their real
+/// names and columns. If another of its tables has a name that it needs, it moves that table aside.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Mark {
+    pub number: u64,
+    pub role: Role,
 }
 
 /// Which of a source table's two tables in the target is meant.
@@ -82,7 +128,8 @@ pub enum Action {
     /// Prepares a staging table for changes, after its last loaded row.
     Index {
         staging: Place,
-        /// Whether the table will be merged into a visible one, so that it needs only its key's index.
+        /// Whether the table will be merged into a visible one, so that it needs only the indexes of its key and
+        /// references.
         is_reload: bool,
     },
     /// Applies the sets in order. A table can have several.
@@ -112,6 +159,9 @@ pub struct RowSet {
     /// Whether all rows are deleted first.
     pub truncates: bool,
     pub deletes: Vec<Deletion>,
+    /// Keys that were inserted and deleted again, of which an earlier attempt may have written only the insert. They are
+    /// deleted if they exist. Empty except with [`Atomicity::None`].
+    pub transients: Vec<Bytes>,
     /// Rows that keep their keys. Their other cells can be unchanged. Empty for a keyless table.
     pub updates: Vec<Bytes>,
     /// Complete rows.
@@ -203,7 +253,21 @@ pub enum FaultKind {
     Rejected,
 }
 
+impl RowSet {
+    pub(super) fn is_empty(&self) -> bool {
+        let keys = self.deletes.len() + self.transients.len();
+        !self.truncates && keys + self.updates.len() + self.inserts.len() + self.moves.len() == 0
+    }
+}
+
 impl Place {
+    pub fn mark(&self) -> Mark {
+        Mark {
+            number: self.number,
+            role: self.role,
+        }
+    }
+
     /// Returns a fault of this table.
     pub fn fault(&self, kind: FaultKind, problem: Problem) -> TableFault {
         TableFault {

@@ -17,10 +17,11 @@ use towpath_connect::{
 use towpath_connector_kit::Backoff;
 use tracing::warn;
 
+use super::lookup::Found;
 use super::machine::{Machine, Step};
 use super::settings::Settings;
 use super::state::name_of;
-use super::target::{Action, Target, TargetError};
+use super::target::{Action, TableFault, Target, TargetError};
 
 const RECONNECT_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));
 /// The source writes no other partition.
@@ -178,7 +179,14 @@ impl<T: Target> Started<T> {
         let stored = self.target.open().await?;
         let topic_id = self.context.topic_id(&partition.topic).unwrap_or_default();
         let token = RandomState::new().hash_one(stored.token).cast_signed();
-        let mut machine = Machine::new(self.settings.clone(), &stored, &topic_id, token, Instant::now())?;
+        let mut machine = Machine::new(
+            self.settings.clone(),
+            &self.target,
+            &stored,
+            &topic_id,
+            token,
+            Instant::now(),
+        )?;
         self.context.report_copy(machine.report());
         self.is_connected = true;
         Ok(self.machine.insert(machine))
@@ -245,15 +253,17 @@ impl<T: Target> Started<T> {
                     if let Some(span) = span {
                         span.end(outcome.as_ref().err().map(error_type));
                     }
-                    match outcome {
-                        Ok(()) => machine.executed(Ok(()), Instant::now())?,
-                        Err(TargetError::Table(fault)) => machine.executed(Err(fault), Instant::now())?,
-                        Err(error) => return Err(error),
-                    }
+                    machine.executed(table_outcome(outcome)?, self.target.marks(), Instant::now())?;
                     let written = self
                         .traced
                         .partition_point(|place| place.offset < machine.offset());
                     self.context.mark_written(self.traced.drain(..written).as_slice());
+                }
+                Step::Find(lookup) => {
+                    let mut found = Found::default();
+                    let outcome = self.target.find(&lookup, &mut found).await;
+                    machine.found(found);
+                    machine.executed(table_outcome(outcome)?, self.target.marks(), Instant::now())?;
                 }
                 Step::Inspect(tables) => {
                     let inspection = self.target.inspect(&tables).await?;
@@ -297,6 +307,14 @@ fn activity(action: &Action) -> Option<String> {
         | Action::Rollback => return None,
     };
     Some(format!("{doing} table \"{}\"", name_of(&place.definition)))
+}
+
+/// Separates one table's fault from the errors that end the connection.
+fn table_outcome(outcome: Result<(), TargetError>) -> Result<Result<(), TableFault>, TargetError> {
+    match outcome {
+        Err(TargetError::Table(fault)) => Ok(Err(fault)),
+        other => other.map(Ok),
+    }
 }
 
 fn error_type(error: &TargetError) -> &'static str {

@@ -172,6 +172,16 @@ impl Batcher {
         }
     }
 
+    /// Seals the entries that precede the open transaction, unless the only one is the run's start.
+    pub(super) fn seal_earlier_entries(&mut self) {
+        if self
+            .committed_entries()
+            .is_some_and(|count| count > usize::from(self.sequence == 0))
+        {
+            self.seal_committed();
+        }
+    }
+
     /// Seals the last commit, even if that repeats it.
     pub(super) fn seal_idle(&mut self) {
         if let Some(count) = self.committed_entries() {

@@ -17,7 +17,7 @@ const OWNER_BYTES: usize = 6 * FIELD_BYTES;
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Owner {
     Transaction { position: u64, id: u64 },
-    Load { table: u64 },
+    Load { table: u64, family: u64 },
 }
 
 impl Owner {
@@ -28,7 +28,11 @@ impl Owner {
                 id,
                 changes,
             }),
-            Self::Load { table } => Kind::LoadChanges(LoadChanges { table, changes }),
+            Self::Load { table, family } => Kind::LoadChanges(LoadChanges {
+                table,
+                changes,
+                family,
+            }),
         }
     }
 }
@@ -65,7 +69,9 @@ impl Draft {
             {
                 last.changes.push(change);
             }
-            (Some(Kind::LoadChanges(last)), Owner::Load { table }) if last.table == table => {
+            (Some(Kind::LoadChanges(last)), Owner::Load { table, family })
+                if (last.table, last.family) == (table, family) =>
+            {
                 last.changes.push(change);
             }
             _ => {

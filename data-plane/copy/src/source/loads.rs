@@ -1,19 +1,26 @@
 //! The writer's loads. A load sends the rows of one snapshot while the log keeps flowing, and then repeats the changes
 //! that the snapshot did not see. This needs no key, and no state that outlives the run.
+//!
+//! The loads of tables that relay cascades to each other form a family, with one snapshot and one spool.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::{fmt, io};
 
 use bytes::Bytes;
+use foldhash::{HashMap, HashSet};
 
 use super::draft::Owner;
 use super::spool::Spool;
 use super::{FULL_BYTES, Writer, tables};
 use crate::cells::{self, MAX_ROW_BYTES};
 use crate::messages::entry::Kind;
-use crate::messages::{Change, Layout, LoadBegin, LoadEnd, LoadRows, Problem, Transaction};
+use crate::messages::{Change, Layout, LoadBegin, LoadEnd, LoadRows, Operation, Problem, Transaction};
+use crate::references::reachable;
+use crate::spill;
 
-/// The most loads in progress. Many small tables can then share one snapshot and one wait for the log.
+/// The number of loads at which no further family is prepared.
+/// Many small tables can then share one snapshot and one wait for the log.
 pub const MAX_LOADS: usize = 64;
 /// The unsent bytes at which spools pause. It exceeds [`FULL_BYTES`], so that they drain faster than the log fills them.
 const SPOOL_PAUSE_BYTES: usize = 2 * FULL_BYTES;
@@ -23,7 +30,7 @@ const SPOOL_PAUSE_BYTES: usize = 2 * FULL_BYTES;
 pub struct LoadId {
     table: u64,
     run: u64,
-    number: u64,
+    family: u64,
 }
 
 impl LoadId {
@@ -62,12 +69,12 @@ impl fmt::Debug for Snapshot {
     }
 }
 
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     /// The source is opening a snapshot. Nothing has been sent.
     Prepared,
-    SendingRows(Snapshot),
-    SendingChanges(Snapshot),
+    SendingRows,
+    SendingChanges,
 }
 
 #[derive(Debug)]
@@ -75,70 +82,111 @@ pub(super) struct Load {
     id: LoadId,
     layout: Layout,
     stage: Stage,
+}
+
+#[derive(Debug)]
+pub(super) struct Family {
+    /// The number in the stream, which is 0 for a table without references.
+    number: u64,
+    /// The tables whose loads have not been aborted.
+    members: BTreeSet<u64>,
+    /// The tables whose cascades can reach a member.
+    scope: BTreeSet<u64>,
+    /// `None` until a load has begun.
+    snapshot: Option<Snapshot>,
     spool: Spool,
 }
 
-impl Load {
-    fn snapshot(&self) -> Option<&Snapshot> {
-        match &self.stage {
-            Stage::Prepared => None,
-            Stage::SendingRows(snapshot) | Stage::SendingChanges(snapshot) => Some(snapshot),
-        }
-    }
-
-    /// The position that the stream must reach before the load ends. `None` until all rows have been sent.
-    fn end_position(&self) -> Option<u64> {
-        match &self.stage {
-            Stage::Prepared | Stage::SendingRows(_) => None,
-            Stage::SendingChanges(snapshot) => Some(snapshot.position),
-        }
+impl Family {
+    fn has_seen(&self, entry: &Kind) -> bool {
+        self.snapshot
+            .as_ref()
+            .is_some_and(|snapshot| snapshot.includes(entry))
     }
 }
 
 impl Writer {
-    /// The tables whose loads the source should prepare, in the order of the reports.
+    /// The tables whose loads a source without references should prepare, in the order of the reports.
     pub fn wanted_loads(&self) -> Vec<u64> {
+        self.wanted_families().concat()
+    }
+
+    /// The families that the source should prepare, in the order of the reports.
+    pub fn wanted_families(&self) -> Vec<Vec<u64>> {
         if !self.can_send_load_data() {
             return Vec::new();
         }
-        let wanted = self.sinks.wanted(&self.batcher.ledger);
-        wanted
-            .filter(|&table| !self.loads.contains_key(&table) && self.tables.streamed(table).is_some())
-            .collect()
+        let mut ready = Vec::new();
+        for mut wanted in self.sinks.wanted(&self.batcher.ledger) {
+            wanted.retain(|(table, _)| self.tables.streamed(*table).is_some());
+            let busy = wanted
+                .iter()
+                .filter(|(table, is_due)| !is_due || self.loads.contains_key(table));
+            let busy = HashSet::from_iter(busy.map(|(table, _)| *table));
+            let families = self.group(&Vec::from_iter(wanted.iter().map(|(table, _)| *table)));
+            ready.extend(
+                families
+                    .into_iter()
+                    .filter(|family| !family.iter().any(|table| busy.contains(table)))
+                    .flatten(),
+            );
+        }
+        self.group(&ready)
     }
 
-    /// Starts to keep the table's changes. The source then opens a snapshot that sees every transaction that it has
-    /// written before this call, and may write more meanwhile. Returns `None` if the table cannot be loaded now.
+    /// Prepares a family of one table.
     pub fn prepare_load(&mut self, table: u64) -> Option<LoadId> {
-        if self.is_in_transaction() || self.loads.len() >= MAX_LOADS || self.loads.contains_key(&table) {
-            return None;
+        self.prepare_family(&[table]).pop()
+    }
+
+    /// Starts to keep the tables' changes. The source then opens one snapshot that sees every transaction that it has
+    /// written before this call, and may write more meanwhile. Returns no loads if a table cannot be loaded now.
+    pub fn prepare_family(&mut self, tables: &[u64]) -> Vec<LoadId> {
+        let idle = tables.iter().filter(|table| !self.loads.contains_key(table));
+        let definitions = Vec::from_iter(idle.filter_map(|&table| self.tables.streamed(table)));
+        if self.is_in_transaction() || self.loads.len() >= MAX_LOADS || definitions.len() < tables.len() {
+            return Vec::new();
         }
-        let layout = self.tables.streamed(table)?.layout();
-        self.load_count += 1;
-        let id = LoadId {
-            table,
-            run: self.run(),
-            number: self.load_count,
+        self.family_count += 1;
+        let (run, number) = (self.run(), self.family_count);
+        let has_references = definitions.iter().any(|table| !table.references.is_empty());
+        let family = Family {
+            number: if has_references { number } else { 0 },
+            members: tables.iter().copied().collect(),
+            scope: tables
+                .iter()
+                .flat_map(|&table| self.tables.with_relays(table))
+                .collect(),
+            snapshot: None,
+            spool: Spool::new(self.settings.max_record_bytes),
         };
-        let spool = Spool::new(self.settings.max_record_bytes);
-        self.loads.insert(
+        self.families.insert(number, family);
+        let ids = Vec::from_iter(tables.iter().map(|&table| LoadId {
             table,
-            Load {
-                id,
-                layout,
-                stage: Stage::Prepared,
-                spool,
-            },
-        );
-        Some(id)
+            run,
+            family: number,
+        }));
+        for (&id, definition) in ids.iter().zip(definitions) {
+            self.loads.insert(
+                id.table,
+                Load {
+                    id,
+                    layout: definition.layout(),
+                    stage: Stage::Prepared,
+                },
+            );
+        }
+        ids
     }
 
     /// Begins a prepared load, whose snapshot is open.
     pub fn begin_load(&mut self, id: LoadId, snapshot: Snapshot, estimated_rows: u64) {
-        if let Some(load) = self.load_mut(id) {
-            load.stage = Stage::SendingRows(snapshot);
-            let layout = load.layout.clone();
-            self.send_begin(layout, estimated_rows);
+        if let Some(load) = self.loads.get_mut(&id.table).filter(|load| load.id == id)
+            && let Some(family) = self.families.get_mut(&id.family)
+        {
+            (load.stage, family.snapshot) = (Stage::SendingRows, Some(snapshot));
+            let (layout, family) = (load.layout.clone(), family.number);
+            self.send_begin(layout, estimated_rows, family);
         }
     }
 
@@ -174,14 +222,14 @@ impl Writer {
     /// Notes that the snapshot has no more rows, so the source can close it. The writer completes the load.
     pub fn finish_load(&mut self, id: LoadId) {
         if let Some(load) = self.load_mut(id)
-            && let Stage::SendingRows(snapshot) = &load.stage
+            && load.stage == Stage::SendingRows
         {
-            load.stage = Stage::SendingChanges(snapshot.clone());
+            load.stage = Stage::SendingChanges;
             self.complete_loads();
         }
     }
 
-    /// Gives up a load. The sinks show the problem, if there is one, and ask again.
+    /// Gives up a load, but not its family. The sinks show the problem, if there is one, and ask again.
     pub fn abort_load(&mut self, id: LoadId, problem: Option<Problem>) {
         if self.is_loading(id) {
             self.abort(id.table, problem);
@@ -197,14 +245,25 @@ impl Writer {
         !self.loads.is_empty()
     }
 
+    /// Each loading table, with the tables whose definitions decide what its spooled changes do.
+    pub(super) fn load_dependencies(&self) -> Vec<(u64, BTreeSet<u64>)> {
+        self.loads
+            .keys()
+            .map(|&table| (table, self.tables.with_relays(table)))
+            .collect()
+    }
+
     pub(super) fn spool(&mut self, transaction: Owner, layout: &Layout, change: &Change) {
-        if let Some(load) = self.loads.get_mut(&layout.table)
-            && !load
-                .snapshot()
-                .is_some_and(|snapshot| snapshot.includes(&transaction.entry(Vec::new())))
-            && let Err(error) = load.spool.push(transaction, layout, change)
-        {
-            self.abort(layout.table, Some(spool_problem(&error)));
+        if change.operation() == Operation::Cascade {
+            let reached = self
+                .families
+                .iter()
+                .filter(|(_, family)| family.number != 0 && family.scope.contains(&layout.table));
+            for number in Vec::from_iter(reached.map(|(number, _)| *number)) {
+                self.spool_for(number, transaction, layout, change);
+            }
+        } else if let Some(load) = self.loads.get(&layout.table) {
+            self.spool_for(load.id.family, transaction, layout, change);
         }
     }
 
@@ -212,11 +271,17 @@ impl Writer {
         let Some(load) = self.loads.remove(&table) else {
             return;
         };
-        if load.snapshot().is_none() {
+        if let Some(family) = self.families.get_mut(&load.id.family)
+            && family.members.remove(&table)
+            && family.members.is_empty()
+        {
+            self.families.remove(&load.id.family);
+        }
+        if load.stage == Stage::Prepared {
             if problem.is_none() {
                 return;
             }
-            self.send_begin(load.layout, 0);
+            self.send_begin(load.layout, 0, 0);
         }
         self.batcher.push(Kind::LoadEnd(LoadEnd {
             table,
@@ -226,9 +291,11 @@ impl Writer {
     }
 
     pub(super) fn abort_unneeded_loads(&mut self) {
-        let unneeded = self.loading_tables(|load| match load.snapshot() {
-            None => !self.sinks.may_want(load.id.table),
-            Some(_) => !self.sinks.may_receive(load.id.table, &self.batcher.ledger),
+        let unneeded = self.loading_tables(|load| match load.stage {
+            Stage::Prepared => !self.sinks.may_want(load.id.table, &self.batcher.ledger),
+            Stage::SendingRows | Stage::SendingChanges => {
+                !self.sinks.may_receive(load.id.table, &self.batcher.ledger)
+            }
         });
         for table in unneeded {
             self.abort(table, None);
@@ -240,39 +307,99 @@ impl Writer {
         if self.loads.is_empty() || self.is_in_transaction() {
             return;
         }
-        for table in self.loading_tables(|load| load.end_position().is_some()) {
-            if let Err(error) = self.drain_spool(table) {
-                self.abort(table, Some(spool_problem(&error)));
+        let finished = self.families.iter().filter(|(_, family)| {
+            family
+                .members
+                .iter()
+                .all(|table| self.loads[table].stage == Stage::SendingChanges)
+        });
+        for number in Vec::from_iter(finished.map(|(number, _)| *number)) {
+            if let Err(error) = self.drain_spool(number) {
+                self.abort_family(number, &error);
                 continue;
             }
-            let load = &self.loads[&table];
-            if load.spool.is_empty() && load.end_position().is_some_and(|end| end <= self.position()) {
-                self.loads.remove(&table);
-                self.batcher.push(Kind::LoadEnd(LoadEnd {
-                    table,
-                    ..LoadEnd::default()
-                }));
+            let family = &self.families[&number];
+            if family.spool.is_empty()
+                && family
+                    .snapshot
+                    .as_ref()
+                    .is_none_or(|snapshot| snapshot.position <= self.position())
+            {
+                for &table in &family.members {
+                    self.loads.remove(&table);
+                    self.batcher.push(Kind::LoadEnd(LoadEnd {
+                        table,
+                        ..LoadEnd::default()
+                    }));
+                }
+                self.families.remove(&number);
             }
         }
     }
 
-    fn drain_spool(&mut self, table: u64) -> io::Result<()> {
+    /// Divides tables into families, and removes repeats.
+    fn group(&self, tables: &[u64]) -> Vec<Vec<u64>> {
+        let mut ungrouped = HashSet::from_iter(tables.iter().copied());
+        let mut links = HashMap::<u64, Vec<u64>>::default();
+        for child in tables
+            .iter()
+            .filter_map(|&id| self.tables.get(id))
+            .filter(|table| !table.references.is_empty())
+        {
+            for relay in self
+                .tables
+                .with_relays(child.id)
+                .into_iter()
+                .filter(|id| ungrouped.contains(id))
+            {
+                links.entry(child.id).or_default().push(relay);
+                links.entry(relay).or_default().push(child.id);
+            }
+        }
+        let families = tables.iter().map(|&first| {
+            let members = reachable(first, |table| links.remove(&table).unwrap_or_default());
+            Vec::from_iter(members.into_iter().filter(|table| ungrouped.remove(table)))
+        });
+        families.filter(|family| !family.is_empty()).collect()
+    }
+
+    fn spool_for(&mut self, number: u64, transaction: Owner, layout: &Layout, change: &Change) {
+        if let Some(family) = self.families.get_mut(&number)
+            && !family.has_seen(&transaction.entry(Vec::new()))
+            && let Err(error) = family.spool.push(transaction, layout, change)
+        {
+            self.abort_family(number, &error);
+        }
+    }
+
+    fn abort_family(&mut self, number: u64, error: &io::Error) {
+        let problem = spill::problem("the changes made during its load", "source", error);
+        for table in self.loading_tables(|load| load.id.family == number) {
+            self.abort(table, Some(problem.clone()));
+        }
+    }
+
+    fn drain_spool(&mut self, number: u64) -> io::Result<()> {
         while self.can_send_load_data()
             && self.batcher.unsent_bytes() < SPOOL_PAUSE_BYTES
-            && let Some(load) = self.loads.get_mut(&table).filter(|load| !load.spool.is_empty())
+            && let Some(family) = self
+                .families
+                .get_mut(&number)
+                .filter(|family| !family.spool.is_empty())
         {
-            let batch = load.spool.pop()?;
+            let batch = family.spool.pop()?;
             for entry in batch.entries.into_iter().filter_map(|entry| entry.kind) {
                 // The first transactions were spooled before the snapshot was known.
-                if !load.snapshot().is_some_and(|snapshot| snapshot.includes(&entry))
+                if !family.has_seen(&entry)
                     && let Kind::Transaction(transaction) = entry
                 {
                     for change in transaction.changes {
-                        self.batcher.push_change(
-                            Owner::Load { table },
-                            &batch.layouts[change.layout as usize],
-                            change,
-                        );
+                        let layout = &batch.layouts[change.layout as usize];
+                        let owner = Owner::Load {
+                            table: layout.table,
+                            family: family.number,
+                        };
+                        self.batcher.push_change(owner, layout, change);
                     }
                 }
             }
@@ -280,11 +407,12 @@ impl Writer {
         Ok(())
     }
 
-    fn send_begin(&mut self, layout: Layout, estimated_rows: u64) {
+    fn send_begin(&mut self, layout: Layout, estimated_rows: u64, family: u64) {
         self.batcher.ledger.note_begin(layout.table);
         self.batcher.push(Kind::LoadBegin(LoadBegin {
             layout: Some(layout),
             estimated_rows,
+            family,
         }));
     }
 
@@ -303,14 +431,4 @@ impl Writer {
             .map(|load| load.id.table)
             .collect()
     }
-}
-
-fn spool_problem(error: &io::Error) -> Problem {
-    Problem::new(
-        format!(
-            "the changes made during its load cannot be kept in {}: {error}",
-            std::env::temp_dir().display()
-        ),
-        "set the source worker's `TMPDIR` to a writable directory with more free space",
-    )
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use foldhash::{HashMap, HashSet};
+use foldhash::HashMap;
 use tokio::time::Instant;
 use towpath_connect::copy::{CopyReport, LoadState, TableReport};
 
@@ -16,6 +16,8 @@ use crate::messages::entry::Kind;
 const REPORT_TIMEOUT: Duration = Duration::from_mins(2);
 /// How long loads keep their snapshots while a sink reports no progress. It may be building another table's indexes.
 const PROGRESS_TIMEOUT: Duration = Duration::from_hours(1);
+/// How long a slow sink may hold the window while another loading sink waits for it.
+const OVERTAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Where the loads are in the run. Each place is the `sequence` that a sink reports after a batch.
 #[derive(Debug, Default)]
@@ -25,6 +27,8 @@ pub(super) struct Ledger {
     /// The place and the size of each unprocessed entry of load data.
     unprocessed: VecDeque<(u64, usize)>,
     unprocessed_bytes: usize,
+    /// The place of the last load data that has left the window. A sink before it is lagging.
+    settled: u64,
 }
 
 impl Ledger {
@@ -60,8 +64,9 @@ impl Ledger {
     /// Forgets the data up to `processed`. Returns false if there is data and all of it remains.
     pub(super) fn settle(&mut self, processed: u64) -> bool {
         let before = self.unprocessed_bytes;
-        while let Some((_, bytes)) = self.unprocessed.pop_front_if(|(place, _)| *place <= processed) {
+        while let Some((place, bytes)) = self.unprocessed.pop_front_if(|(place, _)| *place <= processed) {
             self.unprocessed_bytes -= bytes;
+            self.settled = place;
         }
         before == 0 || self.unprocessed_bytes < before
     }
@@ -110,6 +115,8 @@ pub(super) struct Sinks {
     wanted_run: Option<u64>,
     silent_since: Option<Instant>,
     stalled_since: Option<Instant>,
+    /// A place that only some of the loading sinks have reached, and since when.
+    lead: Option<(u64, Instant)>,
     has_timed_out: bool,
 }
 
@@ -165,30 +172,49 @@ impl Sinks {
         self.wanted_run
     }
 
-    /// The place of the slowest sink that is loading. The other sinks do not delay loads.
-    pub(super) fn processed(&self) -> u64 {
-        let loading = self.readers.iter().filter(|sink| sink.is_loading());
-        let fastest = self.readers.iter().map(|sink| sink.sequence).max();
-        loading.map(|sink| sink.sequence).min().or(fastest).unwrap_or(0)
+    /// Returns the place up to which load data leaves the window: that of the slowest loading sink, unless it is lagging
+    /// or has kept another one waiting. A lagging sink still finds its rows in the topic.
+    pub(super) fn pace(&mut self, ledger: &Ledger, now: Instant) -> u64 {
+        let loading = self
+            .readers
+            .iter()
+            .filter(|sink| sink.is_loading())
+            .map(|sink| sink.sequence);
+        let lead = self.lead.take();
+        let Some(fastest) = loading.clone().max() else {
+            return self.readers.iter().map(|sink| sink.sequence).max().unwrap_or(0);
+        };
+        let slowest = loading
+            .filter(|place| *place >= ledger.settled)
+            .min()
+            .unwrap_or(fastest);
+        let (place, since) = lead
+            .filter(|(place, _)| slowest < *place && *place <= fastest)
+            .unwrap_or((fastest, now));
+        if now >= since + OVERTAKE_TIMEOUT {
+            return place;
+        }
+        self.lead = Some((place, since));
+        slowest
     }
 
-    /// The tables that a sink still wants after it has passed their last load's beginning.
-    pub(super) fn wanted(&self, ledger: &Ledger) -> impl Iterator<Item = u64> {
-        let mut seen = HashSet::default();
-        let readers = self.readers.iter().filter(|_| !self.has_timed_out);
-        readers
-            .flat_map(move |sink| {
-                sink.wanted
-                    .iter()
-                    .copied()
-                    .filter(move |&table| sink.sequence >= ledger.last_begin(table))
-            })
-            .filter(move |&table| seen.insert(table))
+    /// For each sink that is not lagging, the tables that it wants, and whether it has passed their last load's beginning.
+    pub(super) fn wanted(&self, ledger: &Ledger) -> impl Iterator<Item = Vec<(u64, bool)>> {
+        let readers = self
+            .readers
+            .iter()
+            .filter(move |sink| !self.has_timed_out && sink.sequence >= ledger.settled);
+        readers.map(move |sink| {
+            sink.wanted
+                .iter()
+                .map(|&table| (table, sink.sequence >= ledger.last_begin(table)))
+                .collect()
+        })
     }
 
-    /// Whether a load that has not begun may still find a receiver.
-    pub(super) fn may_want(&self, table: u64) -> bool {
-        self.may_have(|sink| sink.wanted.contains(&table))
+    /// Whether a load that has not begun may still find a receiver. A lagging sink asks again when it has caught up.
+    pub(super) fn may_want(&self, table: u64, ledger: &Ledger) -> bool {
+        self.may_have(|sink| sink.sequence >= ledger.settled && sink.wanted.contains(&table))
     }
 
     /// Whether a sink receives the table's last load, or has yet to decide.

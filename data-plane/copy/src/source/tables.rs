@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cells::{Cells, MAX_ROW_BYTES};
-use crate::messages::{Catalog, Layout, Problem, Table, TypeKind};
+use crate::messages::{Catalog, Folding, Layout, Problem, Table, TypeKind};
+use crate::references;
 
 /// A row exceeds [`MAX_ROW_BYTES`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -27,6 +28,7 @@ pub(super) struct Tables {
     /// The position of the last catalog.
     position: u64,
     is_complete: bool,
+    foldings: BTreeMap<String, Folding>,
 }
 
 impl Tables {
@@ -50,6 +52,21 @@ impl Tables {
     /// Whether the table is not copied, and this run has not said why.
     pub(super) fn is_unknown(&self, id: u64) -> bool {
         self.is_complete && !self.definitions.contains_key(&id) && !self.removed.contains(&id)
+    }
+
+    /// A table, and the ancestors that relay cascades to it.
+    pub(super) fn with_relays(&self, id: u64) -> BTreeSet<u64> {
+        references::with_relays(id, |id| self.get(id))
+    }
+
+    /// Removes the foldings that this run has sent.
+    pub(super) fn keep_new_foldings(&mut self, foldings: &mut Vec<Folding>) {
+        foldings.retain(|folding| {
+            self.foldings
+                .insert(folding.name.clone(), folding.clone())
+                .as_ref()
+                != Some(folding)
+        });
     }
 
     /// Returns the tables that the catalog adds, changes or removes.
@@ -81,6 +98,7 @@ impl Tables {
         Catalog {
             tables: self.iter().cloned().collect(),
             is_complete: self.is_complete,
+            foldings: std::mem::take(&mut self.foldings).into_values().collect(),
             ..Catalog::default()
         }
     }

@@ -5,3 +5,4 @@ mod model;
 mod seeded;
 mod sink;
 mod stream;
+mod translation;

@@ -4,17 +4,20 @@
 pub(crate) mod checks;
 pub(crate) mod consumer;
 pub(crate) mod database;
+pub(crate) mod innodb;
 pub(crate) mod source;
+pub(crate) mod table;
 pub(crate) mod target;
 
+use std::mem::replace;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures::FutureExt as _;
 use tokio::time::Instant;
-use towpath_connect::copy::CopyReport;
+use towpath_connect::copy::{CopyReport, TableState};
 use towpath_copy::messages::Start;
-use towpath_copy::sink::Settings;
+use towpath_copy::sink::{Atomicity, Settings};
 
 use self::consumer::{Consumer, Reports, Topic};
 use self::database::Database;
@@ -60,6 +63,8 @@ pub(crate) struct Pipeline {
     pub(crate) has_one_cohort: bool,
     server: Arc<Mutex<Server>>,
     reports: Arc<Reports>,
+    /// A second sink, which hangs while its last report stays.
+    hung: Option<(Consumer, Arc<Mutex<Server>>, Arc<Reports>)>,
 }
 
 pub(crate) fn pass(seconds: u64) {
@@ -85,6 +90,7 @@ impl Pipeline {
             ),
             last_run: RUN_STEP,
             has_one_cohort: false,
+            hung: None,
             database,
             start,
             topic,
@@ -116,7 +122,7 @@ impl Pipeline {
             self.start.clone(),
             max_record_bytes,
         );
-        std::mem::replace(&mut self.source, source)
+        replace(&mut self.source, source)
     }
 
     /// Starts another sink task, and returns the old one.
@@ -128,7 +134,68 @@ impl Pipeline {
             self.settings.clone(),
             Arc::clone(&self.reports),
         );
-        std::mem::replace(&mut self.sink, sink)
+        replace(&mut self.sink, sink)
+    }
+
+    /// Lets the sink hang, and continues with the second one, which starts with an empty target.
+    pub(crate) fn switch_sinks(&mut self) {
+        let (sink, server, reports) = self.hung.take().unwrap_or_else(|| {
+            let server = Arc::new(Mutex::new(Server {
+                atomicity: self.server().atomicity,
+                ..Server::default()
+            }));
+            let reports = Arc::default();
+            (
+                Consumer::new(
+                    &self.topic,
+                    Connection::new(&server),
+                    self.settings.clone(),
+                    Arc::clone(&reports),
+                ),
+                server,
+                reports,
+            )
+        });
+        self.hung = Some((
+            replace(&mut self.sink, sink),
+            replace(&mut self.server, server),
+            replace(&mut self.reports, reports),
+        ));
+    }
+
+    /// Sends a cascade through every table between all steps of the loads, until the right tables are live.
+    pub(crate) fn cascade_until(&mut self, is_reached: impl Fn(Vec<bool>) -> bool) {
+        for round in 0..100 {
+            let ids = Vec::from_iter(self.database.tables.keys().copied());
+            ids.iter().for_each(|id| self.database.insert_row(*id, [b'z'; 3]));
+            for id in ids {
+                if let Some(index) = self.database.tables[&id]
+                    .rows
+                    .iter()
+                    .position(|row| row[0] == b'z')
+                {
+                    self.database.modify(id, index, None, Some(&mut Dice(round)));
+                }
+            }
+            self.database.commit();
+            self.source.catch_up(&self.database);
+            // Loads take one step in each round. Their spools must drain faster than they fill, even with a tiny window.
+            for steps in [2, 0, 0, 0, 0, 0] {
+                self.produce(steps);
+                self.consume(ALL);
+            }
+            let tables = self.report(0).unwrap().tables;
+            if is_reached(
+                tables
+                    .iter()
+                    .map(|table| table.state == TableState::Live)
+                    .collect(),
+            ) {
+                return;
+            }
+            pass(1 + round * round / 50);
+        }
+        panic!("the loads do not finish: {:?}", self.report(0));
     }
 
     /// Makes the next source task start at the database's present.
@@ -145,8 +212,12 @@ impl Pipeline {
     }
 
     pub(crate) fn poll(&mut self, steps: usize, report_age: usize) -> Vec<bytes::Bytes> {
-        let report = self.report(report_age);
-        self.source.writer.observe(report.as_slice(), Instant::now());
+        let hung = self
+            .hung
+            .as_ref()
+            .and_then(|(_, _, reports)| reports.0.lock().unwrap().last().cloned());
+        let reports = Vec::from_iter(hung.into_iter().chain(self.report(report_age)));
+        self.source.writer.observe(&reports, Instant::now());
         if self.source.writer.wanted_run().is_some() {
             self.last_run += RUN_STEP;
             self.source.writer.restart(self.last_run);
@@ -165,7 +236,9 @@ impl Pipeline {
     }
 
     pub(crate) fn check_commits(&self) {
-        for [before, after] in self.server().commits.drain(..) {
+        // Without transactions, rows can be ahead of the position.
+        let is_exact = self.server().atomicity != Atomicity::None;
+        for [before, after] in self.server().commits.drain(..).filter(|_| is_exact) {
             checks::check_commit(&self.database, &before, &after);
             if self.has_one_cohort && after.reloads > before.reloads {
                 assert!(

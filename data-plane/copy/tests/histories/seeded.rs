@@ -1,14 +1,17 @@
 //! Random histories of a [`Pipeline`]. `TOWPATH_COPY_SEEDS=0..100000` selects other seeds, and a single seed, such as
 //! `7..8`, prints its events and the target's actions.
 
+mod references;
+
 use std::ops::Range;
 use std::panic::catch_unwind;
 use std::sync::Arc;
 
 use towpath_connect::{Severity, SinkTask as _};
 use towpath_copy::messages::Problem;
-use towpath_copy::sink::{FaultKind, Role, Settings};
+use towpath_copy::sink::{Atomicity, FaultKind, Role, Settings};
 
+use self::references::References;
 use crate::model::consumer::{Consumer, Topic};
 use crate::model::database::{Database, KEYS, name};
 use crate::model::source::Source;
@@ -33,6 +36,8 @@ enum Kind {
 struct History {
     dice: Dice,
     kinds: Vec<Kind>,
+    references: Option<References>,
+    sink_count: usize,
     pipeline: Pipeline,
     stale_source: Option<Source>,
     stale_sink: Option<Consumer>,
@@ -69,9 +74,19 @@ impl History {
             kinds.push(Kind::Crashes);
         }
         let mut database = Database::new();
-        for table in &NAMES[..dice.pick(&[1, 2, 2, 3])] {
-            let id = database.create(table, dice.pick(&KEYS));
-            (0..dice.pick(&[0, 2, 3])).for_each(|key| database.insert(id, key));
+        let references = dice.pick(&[
+            None,
+            None,
+            Some(References::Separate),
+            Some(References::Overlapping),
+        ]);
+        if let Some(references) = references {
+            references.create_tables(&mut database, &mut dice);
+        } else {
+            for table in &NAMES[..dice.pick(&[1, 2, 2, 3])] {
+                let id = database.create(table, dice.pick(&KEYS));
+                (0..dice.pick(&[0, 2, 3])).for_each(|key| database.insert(id, key));
+            }
         }
         database.commit();
         let settings = Settings {
@@ -79,14 +94,27 @@ impl History {
             ..Settings::default()
         };
         let mut pipeline = Pipeline::new(database, settings, dice.pick(&RECORD_BYTES));
-        pipeline.has_one_cohort =
-            !kinds.contains(&Kind::ChangesWithLoads) && !kinds.contains(&Kind::TableErrors);
+        let atomicity = dice.pick(&[Atomicity::Full, Atomicity::Full, Atomicity::Rows, Atomicity::None]);
+        pipeline.server().atomicity = atomicity;
+        pipeline.restart_sink();
+        // A crash can leave marks, or make a source repeat older definitions. Those can also split a family.
+        let harmless: &[Kind] = match (atomicity, references) {
+            (Atomicity::Full, None) => &[Kind::Crashes, Kind::ChangesInPlace],
+            (_, None) => &[Kind::ChangesInPlace],
+            (Atomicity::Full, Some(_)) => &[Kind::Crashes],
+            (_, Some(_)) => &[],
+        };
+        pipeline.has_one_cohort = atomicity == Atomicity::Full
+            && references.is_none()
+            && !kinds.contains(&Kind::ChangesWithLoads)
+            && !kinds.contains(&Kind::TableErrors);
         pipeline.server().calls = is_verbose.then(Vec::new);
         let backups = vec![pipeline.contents()];
         Self {
-            may_reload: kinds
-                .iter()
-                .any(|kind| ![Kind::Crashes, Kind::ChangesInPlace].contains(kind)),
+            references,
+            sink_count: dice.pick(&[1, 1, 1, 2]),
+            may_reload: references == Some(References::Overlapping)
+                || kinds.iter().any(|kind| !harmless.contains(kind)),
             dice,
             kinds,
             pipeline,
@@ -106,7 +134,19 @@ impl History {
             let event = self.step();
             self.print(event);
         }
+        self.finish();
+        if self.sink_count == 2 {
+            self.pipeline.switch_sinks();
+            self.finish();
+        }
+    }
+
+    fn finish(&mut self) {
         self.remove_causes();
+        if self.references == Some(References::Separate) && self.dice.one_in(4) {
+            self.pipeline
+                .cascade_until(|live| !live.is_empty() && !live.contains(&false));
+        }
         self.pipeline.settle();
         let findings = self.pipeline.sink.task.findings();
         assert!(
@@ -123,7 +163,14 @@ impl History {
     fn print(&self, event: &str) {
         if self.is_verbose {
             println!("{event}");
-            for action in self.pipeline.server().calls.replace(Vec::new()).unwrap().concat() {
+            for action in self
+                .pipeline
+                .server()
+                .calls
+                .replace(Vec::new())
+                .unwrap_or_default()
+                .concat()
+            {
                 println!("  {action:?}");
             }
         }
@@ -131,6 +178,9 @@ impl History {
 
     fn step(&mut self) -> &'static str {
         let (dice, pipeline) = (&mut self.dice, &mut self.pipeline);
+        if self.sink_count == 2 && dice.one_in(5) {
+            pipeline.switch_sinks();
+        }
         match dice.below(16) {
             0..3 => self.transact(None),
             3..7 => {
@@ -181,6 +231,9 @@ impl History {
     }
 
     fn transact(&mut self, kind: Option<Kind>) -> &'static str {
+        if let Some(references) = self.references {
+            return self.transact_with(references, kind);
+        }
         for _ in 0..self.dice.pick(&[1, 3, 5, 9]) {
             let id = self.any_table();
             match kind.filter(|_| self.dice.one_in(3)) {
@@ -262,10 +315,10 @@ impl History {
             }
             _ => {
                 pipeline.server().outage = Some((
-                    dice.pick(&[Outage::BeforeCommit, Outage::AfterCommit]),
+                    dice.pick(&[Outage::BeforeCommit, Outage::AfterCommit, Outage::BeforeAction]),
                     dice.below(3),
                 ));
-                "a commit will lose its connection"
+                "the target will lose its connection"
             }
         }
     }
@@ -284,6 +337,10 @@ impl History {
                 };
                 self.stale_sink = None;
                 pipeline.restart_sink();
+                if self.sink_count == 2 {
+                    pipeline.switch_sinks();
+                    pipeline.restart_sink();
+                }
                 "the topic is recreated"
             }
             2 | 3 => {
@@ -308,7 +365,10 @@ impl History {
                 self.stale_source = Some(std::mem::replace(&mut pipeline.source, source));
                 "the source restarts with a lower run"
             }
-            6 if pipeline.start.origin == "first" && !pipeline.has_one_cohort => {
+            6 if pipeline.start.origin == "first"
+                && !pipeline.has_one_cohort
+                && self.references.is_none() =>
+            {
                 self.stale_source = None;
                 pipeline.replace_database();
                 pipeline.start.resync = dice.pick(&[0, 1]);
@@ -334,7 +394,8 @@ impl History {
                     .fail_load(dice.one_in(2).then(|| Problem::new("unreadable", "")));
                 "a load fails"
             }
-            1 => {
+            // Only verification finds the rows that a cascade misses because someone has deleted their parent.
+            1 if self.references.is_none() => {
                 let mut server = pipeline.server();
                 let contents = server.edit();
                 let table = contents.visible_mut().entry(name.clone()).or_default();

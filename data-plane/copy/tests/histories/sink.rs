@@ -1,5 +1,6 @@
 //! What the sink promises beyond ending equal: what it reports, what it keeps, and what it avoids doing.
 
+mod cascades;
 mod stored;
 
 use towpath_connect::copy::TableState;
@@ -396,4 +397,33 @@ async fn divergence_is_recalled_after_its_reload_unless_the_source_explains_it()
     pipeline.write(|database| database.alter(A).refresh += 1);
     pipeline.settle();
     assert_eq!(pipeline.sink.task.findings(), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn replay_of_another_lineage_changes_nothing_until_a_resync() {
+    let mut pipeline = live();
+    // The positions after the stored offset have the given lineage.
+    let replay = |pipeline: &mut Pipeline, lineage| {
+        pipeline.restart_source(LARGE_RECORDS);
+        pipeline.source.writer.set_lineage(7);
+        pipeline.source.writer.seal();
+        pipeline.source.writer.set_lineage(lineage);
+        pipeline.run_for(2);
+    };
+    for key in [2, 3] {
+        pipeline.insert_into_both(key);
+        replay(&mut pipeline, 8);
+    }
+    pipeline.insert_into_both(4);
+    for _ in 0..2 {
+        replay(&mut pipeline, 9);
+        pipeline.restart_sink();
+        assert_eq!(pipeline.row_counts(), [3, 3]);
+        assert!(pipeline.problems()[0].contains("then run `kcctl resync 'my shop'`"));
+        pipeline.start.position = pipeline.source.offset;
+    }
+    pipeline.start.resync = 1;
+    replay(&mut pipeline, 9);
+    pipeline.settle();
+    assert_eq!((pipeline.contents().reloads, pipeline.problems().len()), (2, 0));
 }

@@ -7,18 +7,21 @@ use foldhash::HashSet;
 use super::faults::Interruption;
 use super::{MAX_TABLES, Machine};
 use crate::messages::{Catalog, Departure, Start, Table};
+use crate::references::Folder;
 use crate::sink::difference::Difference;
 use crate::sink::state::TableCopy;
-use crate::sink::target::{Action, Alteration, Role};
+use crate::sink::target::{Action, Alteration, Atomicity, Role};
 
 const OTHER_ORIGIN: &str = "the source is now another database";
+const OTHER_HISTORY: &str = "the source may lack transactions that the copy has";
 const OTHER_LOG: &str = "the source could not continue where it had stopped reading its log";
 const RECORDS_MISSING: &str = "the topic no longer has changes that the copy lacks";
 const NOT_COPIED: &str = "the source had stopped sending changes";
 const OTHER_GENERATION: &str = "rows may have changed in a way that the source's log does not explain";
 const OLDER_DEFINITION: &str = "the source has sent an older definition than the copy has";
 const OTHER_KEY: &str = "the key has changed";
-const OTHER_REFRESH: &str = "a resync was requested, or partitions have changed";
+pub(super) const OTHER_REFRESH: &str =
+    "a resync was requested, or partitions have changed, or the source has changed rows without logging them";
 
 impl Machine {
     pub(super) fn start(&mut self, start: Start) {
@@ -26,10 +29,13 @@ impl Machine {
         let is_other_origin = start.origin != stream.origin;
         let is_confirmed = stream.origin.is_empty() || (start.resync != 0 && start.resync != stream.resync);
         // The copy may hold the only good data, so only an operator may have it overwritten.
-        let is_refused =
-            is_other_origin && !is_confirmed && self.tables.iter().any(|table| table.visible.is_some());
+        let is_refused = (is_other_origin || stream.is_forked)
+            && !is_confirmed
+            && self.tables.iter().any(|table| table.visible.is_some());
         let loss = if is_other_origin {
             Some(OTHER_ORIGIN)
+        } else if stream.is_forked || (stream.is_unconfirmed && is_confirmed) {
+            Some(OTHER_HISTORY)
         } else if start.log != stream.log {
             Some(OTHER_LOG)
         } else {
@@ -41,7 +47,11 @@ impl Machine {
         {
             self.tables.update(number, TableCopy::discard_load);
         }
-        self.stream.has_catalog = false;
+        (
+            self.stream.has_catalog,
+            self.stream.early_catalogs,
+            self.group.has_start,
+        ) = (false, 0, true);
         self.stream.refused_origin = is_refused.then(|| start.origin.clone());
         if is_refused {
             return;
@@ -59,13 +69,48 @@ impl Machine {
                 });
             }
             (self.stream.position, self.stream.catalog_position) = (start.position, 0);
+            self.stream.lineage = 0;
         }
         let stream = &mut self.stream;
         (stream.engine, stream.origin, stream.log) = (start.engine, start.origin, start.log);
+        (stream.is_forked, stream.is_unconfirmed) = (false, stream.lineage != 0);
         (stream.resync, stream.request) = (start.resync, start.request);
     }
 
-    pub(super) fn catalog(&mut self, catalog: Catalog) -> Result<(), Interruption> {
+    /// Applies a catalog at its place in the stream, if possible.
+    pub(super) fn receive_catalog(&mut self, catalog: Catalog) -> Result<(), Interruption> {
+        self.group.catalog_count += 1;
+        if self.group.catalog_count <= self.stream.early_catalogs {
+            return Ok(());
+        }
+        // A run's first catalog must follow its start, and has no rows before it.
+        if self.atomicity == Atomicity::Rows && !self.group.has_start {
+            return Err(Interruption::EarlyCatalog(Box::new(catalog)));
+        }
+        self.catalog(catalog);
+        let is_written = |number| self.group.has_cascaded || self.group.written.contains(&number);
+        if self
+            .tables
+            .changed()
+            .any(|number| is_written(number) && self.is_newly_frozen(number))
+        {
+            return Err(Interruption::FrozenInTransaction);
+        }
+        Ok(())
+    }
+
+    pub(super) fn catalog(&mut self, catalog: Catalog) {
+        for folding in &catalog.foldings {
+            if self
+                .foldings
+                .get(&folding.name)
+                .is_none_or(|known| known.folding() != folding)
+            {
+                self.foldings
+                    .insert(folding.name.clone(), Arc::new(Folder::new(folding)));
+                self.has_new_foldings = true;
+            }
+        }
         // An older catalog cannot be ignored, because the run's changes follow it. Nor can a table go back in place.
         let is_older = catalog.position < self.stream.catalog_position;
         self.stream.catalog_position = catalog.position.max(self.stream.catalog_position);
@@ -97,8 +142,11 @@ impl Machine {
             }
         }
         for definition in catalog.tables {
+            let (definition, translation) = self.translate(definition);
             let known = self.tables.with_id(definition.id);
-            if known.and_then(|table| table.wanted.as_deref()) != Some(&definition) {
+            if known.is_none_or(|table| {
+                table.wanted.as_deref() != Some(&definition) || table.translation != translation
+            }) {
                 let number = known
                     .map(|table| table.progress.number)
                     .unwrap_or_else(|| self.new_number());
@@ -107,21 +155,13 @@ impl Machine {
                         table.freeze(OLDER_DEFINITION, cohort);
                         table.discard_load();
                     }
+                    table.set_translation(translation, cohort);
                     define(table, definition, cohort);
                 });
             }
         }
         self.inherit_names();
-        if self
-            .group
-            .written
-            .iter()
-            .any(|number| self.is_newly_frozen(*number))
-        {
-            return Err(Interruption::FrozenInTransaction);
-        }
         self.follow_definitions();
-        Ok(())
     }
 
     /// Changes the target's tables in the transaction that has the source's rows. What cannot be done now is left to the

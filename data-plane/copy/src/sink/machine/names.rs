@@ -35,7 +35,7 @@ impl Machine {
             .holder_of(heir.name())
             .filter(|holder| holder.wanted.is_none())?
             .progress;
-        let (wanted, id) = (heir.wanted.clone(), heir.progress.id);
+        let (wanted, translation, id) = (heir.wanted.clone(), heir.translation.clone(), heir.progress.id);
         // A table of an earlier origin has no ID. It has not been dropped, and only its name can match it.
         let (holder, is_replaced) = (holder.number, holder.id.is_some());
         if self.settings.keeps_dropped && is_replaced {
@@ -49,6 +49,7 @@ impl Machine {
         });
         self.tables.update(holder, |table| {
             (table.wanted, table.progress.id, table.progress.is_inherited) = (wanted, id, true);
+            table.translation = translation;
             table.progress.set_departure(Departure::Unspecified);
             table.clear_problems();
             if is_replaced {
@@ -86,8 +87,7 @@ impl Machine {
             let held_by = holder.progress.number;
             if held_by == number {
                 if holder.is_misnamed() {
-                    let temporary = Name::new(&holder.name().schema, format!("_towpath_renaming_{number}"));
-                    self.rename(number, temporary);
+                    self.rename(number, temporary_name(holder));
                 }
                 break;
             }
@@ -97,9 +97,11 @@ impl Machine {
             if !wants_to_move || !may_move || chain.iter().any(|table| table.progress.number == held_by) {
                 let reason = format!(
                     "its name is not free until the copy of \"{}\" is renamed or dropped",
-                    holder.name()
+                    holder.source_name()
                 );
-                let problem = Problem::new(reason, "fix that table's problem");
+                let problem = self
+                    .name_collision(number, held_by)
+                    .unwrap_or_else(|| Problem::new(reason, "fix that table's problem"));
                 self.tables
                     .update(number, |table| table.progress.step_problem = Some(problem));
                 self.schedule.delay_step(number, Duration::ZERO, self.now);
@@ -132,4 +134,11 @@ impl Machine {
         self.tables
             .update(number, |table| table.visible = Some(Arc::new(renamed)));
     }
+}
+
+pub(super) fn temporary_name(table: &TableCopy) -> Name {
+    Name::new(
+        &table.name().schema,
+        format!("_towpath_renaming_{}", table.progress.number),
+    )
 }

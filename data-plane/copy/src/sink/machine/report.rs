@@ -10,6 +10,7 @@ use towpath_connect::{Finding, FindingKind, Severity};
 use tracing::{info, warn};
 
 use super::Machine;
+use crate::keys::shell_word;
 use crate::messages::{Name, StagingPhase};
 use crate::sink::state::{Status, TableCopy};
 use crate::sink::target::TableFault;
@@ -63,6 +64,7 @@ impl Reporting {
         let without_rows = |table| {
             table_report(table).map(|report| TableReport {
                 loaded_rows: 0,
+                changed: Vec::new(),
                 ..report
             })
         };
@@ -74,7 +76,7 @@ impl Reporting {
         let (Some(before), Some(after)) = (before, after) else {
             return;
         };
-        let (table, reason) = (after.name(), after.reason());
+        let (table, reason) = (after.source_name(), after.reason());
         match after.status() {
             status if status == before.status() && reason == before.reason() => {}
             Status::Parked => warn!(%table, reason, "table parked"),
@@ -131,6 +133,7 @@ impl Machine {
                 .is_unfinished
                 .then(|| "applying a large transaction".to_owned()),
             tables: Arc::clone(tables),
+            ..CopyReport::default()
         };
         reporting.last.clone()
     }
@@ -138,21 +141,7 @@ impl Machine {
     pub fn findings(&self) -> Vec<Finding> {
         let (stream, source) = (&self.committed, &self.settings.source);
         if let Some(origin) = &stream.refused_origin {
-            let message = format!(
-                "no table takes changes, because connector \"{source}\" now reads another database ({origin}) than the \
-                 one that was copied ({})",
-                stream.origin
-            );
-            let fix = format!(
-                "point the source at the copied database again, or run `kcctl resync {}` to overwrite the copy",
-                shell_word(source)
-            );
-            return vec![Finding::new(
-                FindingKind::IncompleteCopy,
-                Severity::Failing,
-                message,
-                fix,
-            )];
+            return vec![self.refusal(origin)];
         }
         let mut findings = Vec::new();
         if stream.wants_start {
@@ -169,7 +158,7 @@ impl Machine {
         for (cause, name) in self
             .tables
             .all_committed()
-            .filter_map(|table| Some((cause_of(table)?, table.name())))
+            .filter_map(|table| Some((cause_of(table)?, table.source_name())))
         {
             causes.entry(cause).or_default().push(name);
         }
@@ -191,7 +180,33 @@ impl Machine {
             ));
         }
         findings.extend(self.divergence_notice());
+        findings.extend(self.cast_findings());
         findings
+    }
+
+    fn refusal(&self, origin: &str) -> Finding {
+        let (stream, source) = (&self.committed, &self.settings.source);
+        let (database, alternative) = if stream.is_forked {
+            (
+                "a server that lacks transactions that were copied, as after a failover or a restore"
+                    .to_owned(),
+                "save any rows that only the copy has, then",
+            )
+        } else {
+            (
+                format!(
+                    "another database ({origin}) than the one that was copied ({})",
+                    stream.origin
+                ),
+                "point the source at the copied database again, or",
+            )
+        };
+        let message = format!("no table takes changes, because connector \"{source}\" now reads {database}");
+        let fix = format!(
+            "{alternative} run `kcctl resync {}` to overwrite the copy",
+            shell_word(source)
+        );
+        Finding::new(FindingKind::IncompleteCopy, Severity::Failing, message, fix)
     }
 
     fn divergence_notice(&self) -> Option<Finding> {
@@ -202,7 +217,7 @@ impl Machine {
             .filter(|table| table.status() == Status::Live)?;
         let message = format!(
             "table \"{}\" was reloaded: {}",
-            table.name(),
+            table.source_name(),
             fault.problem.reason
         );
         let notice = Finding::new(
@@ -258,16 +273,6 @@ fn subject(mut names: Vec<&Name>) -> String {
     }
 }
 
-fn shell_word(text: &str) -> String {
-    if text
-        .chars()
-        .all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
-    {
-        return text.to_owned();
-    }
-    format!("'{}'", text.replace('\'', r"'\''"))
-}
-
 fn table_report(table: &TableCopy) -> Option<TableReport> {
     let progress = &table.progress;
     Some(TableReport {
@@ -278,7 +283,7 @@ fn table_report(table: &TableCopy) -> Option<TableReport> {
             Status::Parked => TableState::Parked,
             Status::Released => return None,
         },
-        name: table.name().to_string(),
+        name: table.source_name().to_string(),
         reason: table.reason().to_owned(),
         fix: table
             .problem()
@@ -289,6 +294,7 @@ fn table_report(table: &TableCopy) -> Option<TableReport> {
             StagingPhase::Empty => LoadState::Wanted,
             StagingPhase::Rows | StagingPhase::Changes => LoadState::Receiving,
         },
+        changed: table.changed_values(),
         loaded_rows: progress.loaded_rows,
         estimated_rows: progress.estimated_rows,
         refresh: table.visible.as_ref().map_or(0, |visible| visible.refresh),

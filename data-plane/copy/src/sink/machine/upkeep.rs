@@ -13,7 +13,8 @@ use crate::sink::tables::cohort_of;
 use crate::sink::target::{Action, Publication, Role, TableFault};
 
 const INSPECTION_INTERVAL: Duration = Duration::from_secs(5);
-/// How often a loaded table checks whether the unfinished members have left its cohort.
+/// How often a loaded table checks whether the unfinished members have left its cohort, and a table that needs
+/// a load whether its family is free.
 const COHORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The kinds of steps that do not share a transaction.
@@ -32,7 +33,7 @@ impl Machine {
         let steps = times
             .into_iter()
             .flatten()
-            .filter(|_| self.stream.has_catalog && !self.group.has_records);
+            .filter(|_| self.is_in_step() && !self.group.has_records);
         steps.chain(self.reporting.due_at()).min()
     }
 
@@ -46,6 +47,10 @@ impl Machine {
     }
 
     pub(super) fn upkeep(&mut self) -> Option<Step> {
+        if let Some(catalog) = self.retranslation() {
+            self.catalog(catalog);
+            return Some(self.execute());
+        }
         if self.now >= self.inspection_due_at {
             let places = self.tables.iter().flat_map(|table| {
                 let visible = table.place(Role::Visible).filter(|_| !table.progress.is_frozen);
@@ -56,7 +61,7 @@ impl Machine {
             });
             return Some(Step::Inspect(places.collect()));
         }
-        if !self.stream.has_catalog {
+        if !self.is_in_step() {
             return None;
         }
         self.plan_regular_steps();
@@ -65,6 +70,11 @@ impl Machine {
             self.plan(number);
         }
         Some(self.execute())
+    }
+
+    /// Whether the wanted definitions are those of the next record, in a run that continues the copied history.
+    fn is_in_step(&self) -> bool {
+        self.stream.has_catalog && self.stream.early_catalogs == 0 && !self.stream.is_unconfirmed
     }
 
     fn plan_regular_steps(&mut self) {
@@ -126,17 +136,16 @@ impl Machine {
         if table.is_misnamed() && !self.claim_name(number) {
             return;
         }
-        self.tables.update(number, |table| {
-            table.progress.step_problem = None;
-            if !has_load && table.needs_load() && table.withheld().is_none() {
-                table.staging = table.wanted.clone();
-                table.progress.set_phase(StagingPhase::Empty);
-                table.progress.loaded_rows = 0;
-                self.group
-                    .actions
-                    .extend(table.place(Role::Staging).map(Action::Create));
-            }
-        });
+        self.tables
+            .update(number, |table| table.progress.step_problem = None);
+        if !has_load
+            && table.needs_load()
+            && table.withheld().is_none()
+            && let Some(id) = table.progress.id
+            && !self.request_load(id)
+        {
+            self.schedule.postpone(number, self.now + COHORT_INTERVAL);
+        }
     }
 
     fn publish(&mut self, number: u64) {
@@ -151,6 +160,7 @@ impl Machine {
                 estimated_rows,
                 ..
             } = table.progress;
+            table.publish_counts();
             let visible = std::mem::replace(&mut table.visible, table.staging.take());
             self.group.actions.push(Action::Publish(Publication {
                 staging,

@@ -6,7 +6,8 @@ use towpath_copy::messages::TableProgress;
 use towpath_copy::sink::{Status, StoredTable};
 
 use super::database::{Database, Row, SourceTable};
-use super::target::{Contents, TargetTable};
+use super::table::TargetTable;
+use super::target::Contents;
 
 /// A `TableState` whose definitions are not decoded, which would take most of a history's time.
 #[derive(Message)]
@@ -54,6 +55,9 @@ pub(crate) fn check_commit(database: &Database, before: &Contents, after: &Conte
             continue;
         }
         let table = summary(stored);
+        if table.progress.is_frozen && after.interrupted.contains(&number) {
+            continue;
+        }
         assert_eq!(
             table.visible.is_some(),
             copy.is_some(),

@@ -13,7 +13,7 @@ use super::Dice;
 /// A value for each column ID, with 0 for null. Columns that do not exist yet have their fill, so a row can be compared
 /// under a later definition.
 pub(crate) type Row = [u8; 6];
-const FILLS: Row = [0, 0, 0, 7, 0, 8];
+pub(crate) const FILLS: Row = [0, 0, 0, 7, 0, 8];
 /// Every table starts with these columns. The first two are never dropped.
 const FIRST_COLUMNS: u32 = 3;
 pub(crate) const KEYS: [&[u32]; 4] = [&[0], &[1], &[1, 0], &[]];
@@ -45,6 +45,11 @@ pub(crate) struct Database {
     pub(crate) tables: State,
     events: Vec<Event>,
     last_id: u64,
+    pub(super) last_reference: u32,
+    /// Whether a source knows the definitions at each position, as with MySQL, and not only the present ones.
+    pub(crate) logs_definitions: bool,
+    /// Whether foreign keys ignore case.
+    pub(crate) folds: bool,
 }
 
 pub(crate) fn name(table: &str) -> Name {
@@ -89,6 +94,9 @@ impl Database {
             tables: State::new(),
             events: Vec::new(),
             last_id: 0,
+            last_reference: 0,
+            logs_definitions: false,
+            folds: false,
         }
     }
 
@@ -251,7 +259,7 @@ impl Database {
         self.log_change(id, change);
     }
 
-    fn log_change(&mut self, id: u64, change: RowChange) {
+    pub(super) fn log_change(&mut self, id: u64, change: RowChange) {
         self.events
             .push(Event::Change(self.tables[&id].definition.layout(), change));
     }

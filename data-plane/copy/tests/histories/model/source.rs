@@ -1,4 +1,4 @@
-//! A source task that drives the real writer from the model database. Its definitions and snapshots come from the
+//! A source task that drives the real writer from the model database. Its snapshots come from the
 //! database's present, however far behind its reading of the log is.
 
 use std::sync::Arc;
@@ -10,6 +10,7 @@ use towpath_copy::messages::{Catalog, Problem, Prune, Start, Table};
 use towpath_copy::source::{LoadId, Settings, Snapshot, Writer};
 
 use super::database::{Database, Event, Row, encode};
+use super::innodb::folding;
 
 pub(crate) struct Source {
     pub(crate) writer: Writer,
@@ -19,7 +20,7 @@ pub(crate) struct Source {
     events_read: usize,
     surveyed_at: u64,
     has_polled: bool,
-    /// Each load's unsent rows, once it has a snapshot.
+    /// Each load's unsent rows, once it has a snapshot. All that lack one get it in the same step, as a family must.
     loads: Vec<(LoadId, Option<Vec<Row>>)>,
 }
 
@@ -33,9 +34,13 @@ impl Source {
         };
         let mut source = Self {
             offset: start.position,
+            surveyed_at: if database.logs_definitions {
+                start.position
+            } else {
+                database.end()
+            },
             writer: Writer::new(settings, run, start),
             events_read: 0,
-            surveyed_at: database.end(),
             has_polled: false,
             loads: Vec::new(),
         };
@@ -58,9 +63,9 @@ impl Source {
             }
             self.read_event(database);
         }
-        for table in self.writer.wanted_loads() {
-            self.loads
-                .extend(self.writer.prepare_load(table).map(|id| (id, None)));
+        for family in self.writer.wanted_families() {
+            let ids = self.writer.prepare_family(&family);
+            self.loads.extend(ids.into_iter().map(|id| (id, None)));
         }
         for _ in 1..steps {
             if self.loads.is_empty() || !self.writer.has_load_room() {
@@ -77,6 +82,12 @@ impl Source {
             other => panic!("{other:?}"),
         });
         values.collect()
+    }
+
+    pub(crate) fn catch_up(&mut self, database: &Database) {
+        while self.writer.position() < database.end() {
+            self.read_event(database);
+        }
     }
 
     /// Whether this task has sent a newer catalog than the one with which its successor has yet to begin.
@@ -99,7 +110,10 @@ impl Source {
         match database.at(position).0.get(self.events_read) {
             Some(Event::Change(layout, change)) => self.writer.change(layout, change.clone()).unwrap(),
             Some(Event::SchemaChange) if self.surveyed_at >= position => {}
-            Some(Event::SchemaChange) => self.survey(database),
+            Some(Event::SchemaChange) => {
+                self.surveyed_at = position;
+                self.survey(database);
+            }
             Some(&Event::Prune(table, value)) => self.writer.prune(Prune {
                 table,
                 position,
@@ -111,12 +125,14 @@ impl Source {
     }
 
     fn survey(&mut self, database: &Database) {
-        self.surveyed_at = database.end();
+        if !database.logs_definitions {
+            self.surveyed_at = database.end();
+        }
         self.writer.catalog(self.changes(database));
     }
 
     fn changes(&self, database: &Database) -> Catalog {
-        let tables = &database.tables;
+        let tables = &database.at(self.surveyed_at).1;
         let copied = tables
             .values()
             .filter(|table| table.is_copied)
@@ -129,7 +145,7 @@ impl Source {
         let gone = known.filter(|id| tables.get(id).is_none_or(|table| !table.is_copied));
         let (released, dropped) = gone.partition(|id| tables.contains_key(id));
         Catalog {
-            position: database.end(),
+            position: self.surveyed_at,
             tables: copied
                 .filter(|table| self.writer.table(table.id) != Some(table))
                 .map(Table::clone)
@@ -137,6 +153,7 @@ impl Source {
             dropped,
             released,
             is_complete: false,
+            foldings: database.folds.then(folding).into_iter().collect(),
         }
     }
 

@@ -1,4 +1,5 @@
-//! A transactional target in memory, which can be made to fail. It panics if the sink breaks the contract of `Target`.
+//! A target in memory, which has any [`Atomicity`] and can be made to fail. It panics if the sink breaks the contract of
+//! `Target`.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -6,28 +7,25 @@ use std::sync::{Arc, Mutex};
 use async_trait::async_trait;
 use bytes::Bytes;
 use towpath_connect::{ConfigMap, ConnectorError};
-use towpath_copy::cells::{self, Cell, Cells};
+use towpath_copy::cells;
 use towpath_copy::messages::{Name, Problem, Table};
 use towpath_copy::sink::{
-    Action, Alteration, Checkpoint, Difference, FaultKind, Inspection, Place, Publication, Role, RowSet,
+    Action, Atomicity, Checkpoint, FaultKind, Found, Inspection, Lookup, Mark, Place, Publication, Role,
     Stored, StoredTable, TableFault, Target, TargetError,
 };
+use towpath_copy::translation::{Dialect, Verbatim};
 
-use super::database::{Row, agree};
-
-#[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct TargetTable {
-    /// Stands for the views and grants that depend on the table. 0 if the table is someone else's.
-    pub(crate) identity: u64,
-    /// The IDs and names. Rows have null in all other columns.
-    pub(crate) columns: Vec<(u32, String)>,
-    pub(crate) rows: Vec<Row>,
-    is_indexed: bool,
-}
+use super::database::agree;
+use super::table::{TargetTable, decode};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Contents {
     token: i64,
+    atomicity: Atomicity,
+    marks: Vec<Mark>,
+    foldings: Bytes,
+    /// The tables that an abandoned transaction has marked, until they are published again.
+    pub(crate) interrupted: Vec<u64>,
     pub(crate) stream: Bytes,
     pub(crate) position: u64,
     pub(crate) offset: i64,
@@ -45,6 +43,8 @@ pub(crate) struct Contents {
 pub(crate) enum Outage {
     BeforeCommit,
     AfterCommit,
+    /// Counts actions instead of commits.
+    BeforeAction,
 }
 
 /// Makes the next `count` actions on a table fail.
@@ -58,6 +58,9 @@ pub(crate) struct Failure {
 
 #[derive(Debug, Default)]
 pub(crate) struct Server {
+    pub(crate) atomicity: Atomicity,
+    pub(crate) dialect: Option<Arc<dyn Dialect>>,
+    pub(crate) lookups: usize,
     pub(crate) contents: Arc<Contents>,
     /// The contents before and after each commit that has not been checked.
     pub(crate) commits: Vec<[Arc<Contents>; 2]>,
@@ -72,6 +75,8 @@ pub(crate) struct Connection {
     server: Arc<Mutex<Server>>,
     /// The contents when the open transaction began, and in it.
     transaction: Option<(Arc<Contents>, Contents)>,
+    marks: Vec<Mark>,
+    has_uncommitted_rows: bool,
 }
 
 impl Connection {
@@ -79,6 +84,8 @@ impl Connection {
         Self {
             server: Arc::clone(server),
             transaction: None,
+            marks: Vec::new(),
+            has_uncommitted_rows: false,
         }
     }
 }
@@ -91,7 +98,40 @@ impl Target for Connection {
 
     async fn open(&mut self) -> Result<Stored, TargetError> {
         self.transaction = None;
-        Ok(self.server.lock().unwrap().contents.stored())
+        let contents = &self.server.lock().unwrap().contents;
+        self.marks.clone_from(&contents.marks);
+        Ok(contents.stored())
+    }
+
+    fn dialect(&self) -> Arc<dyn Dialect> {
+        self.server
+            .lock()
+            .unwrap()
+            .dialect
+            .clone()
+            .unwrap_or(Arc::new(Verbatim))
+    }
+
+    fn atomicity(&self) -> Atomicity {
+        self.server.lock().unwrap().atomicity
+    }
+
+    fn marks(&self) -> Vec<Mark> {
+        self.marks.clone()
+    }
+
+    async fn find(&mut self, lookup: &Lookup, found: &mut Found) -> Result<(), TargetError> {
+        let server = &mut *self.server.lock().unwrap();
+        let (mut base, mut contents) = self.transaction.take().expect("a lookup is in a transaction");
+        server.lookups += 1;
+        server.fail_if_armed(std::slice::from_ref(&lookup.place))?;
+        contents.table(&lookup.place)?.find(lookup, found);
+        if server.atomicity == Atomicity::None {
+            self.marks.push(lookup.place.mark());
+            base = server.persist(&contents, &self.marks);
+        }
+        self.transaction = Some((base, contents));
+        Ok(())
     }
 
     async fn execute(&mut self, actions: &[Action]) -> Result<(), TargetError> {
@@ -109,24 +149,50 @@ impl Target for Connection {
         }
         for action in actions {
             match action {
-                Action::Begin { expected, .. } if *expected != server.contents.token => {
+                Action::Begin { expected, .. }
+                    if *expected != server.contents.token || self.marks != server.contents.marks =>
+                {
                     return Err(TargetError::Fenced);
                 }
                 Action::Begin { token, .. } => {
-                    let contents = Contents {
+                    let mut contents = Contents {
                         token: *token,
+                        atomicity: server.atomicity,
                         ..Contents::clone(&server.contents)
                     };
+                    contents
+                        .interrupted
+                        .extend(contents.marks.drain(..).map(|mark| mark.number));
+                    self.has_uncommitted_rows = false;
                     assert!(
                         open.replace((Arc::clone(&server.contents), contents)).is_none(),
                         "nested transaction"
                     );
                 }
-                Action::Commit(checkpoint) => server.commit(open.take().unwrap().1, checkpoint)?,
+                Action::Commit(checkpoint) => {
+                    server.commit(open.take().unwrap().1, checkpoint)?;
+                    self.marks.clear();
+                }
                 Action::Rollback => drop(open.take().unwrap()),
                 action => {
-                    server.fail_if_armed(action)?;
-                    open.as_mut().unwrap().1.perform(action)?;
+                    let (base, contents) = open.as_mut().unwrap();
+                    server
+                        .next_outage(&[Outage::BeforeAction])
+                        .map_or(Ok(()), |_| Err(connection_lost()))?;
+                    server.fail_if_armed(&places_of(action))?;
+                    contents.perform(action)?;
+                    if server.atomicity == Atomicity::None
+                        || (server.atomicity == Atomicity::Rows && is_ddl(action))
+                    {
+                        assert!(
+                            !self.has_uncommitted_rows,
+                            "DDL commits rows without their position"
+                        );
+                        self.marks.extend(unrepeatable(action).iter().map(Place::mark));
+                        *base = server.persist(contents, &self.marks);
+                    } else {
+                        self.has_uncommitted_rows = true;
+                    }
                 }
             }
         }
@@ -157,13 +223,26 @@ impl Server {
         Arc::make_mut(&mut self.contents)
     }
 
+    /// Makes the open transaction's effects so far durable, without its state.
+    fn persist(&mut self, contents: &Contents, marks: &[Mark]) -> Arc<Contents> {
+        self.contents = Arc::new(Contents {
+            token: self.contents.token,
+            marks: marks.to_vec(),
+            ..contents.clone()
+        });
+        Arc::clone(&self.contents)
+    }
+
+    fn next_outage(&mut self, kinds: &[Outage]) -> Option<Outage> {
+        let (outage, wait) = self.outage.take_if(|(outage, _)| kinds.contains(outage))?;
+        self.outage = wait.checked_sub(1).map(|wait| (outage, wait));
+        (wait == 0).then_some(outage)
+    }
+
     fn commit(&mut self, mut contents: Contents, checkpoint: &Checkpoint) -> Result<(), TargetError> {
-        let outage = self
-            .outage
-            .take_if(|(_, wait)| *wait == 0)
-            .map(|(outage, _)| outage);
-        self.outage = self.outage.map(|(outage, wait)| (outage, wait - 1));
+        let outage = self.next_outage(&[Outage::BeforeCommit, Outage::AfterCommit]);
         if outage != Some(Outage::BeforeCommit) {
+            contents.foldings = checkpoint.foldings.clone().unwrap_or(contents.foldings);
             contents.stream = checkpoint.stream.clone();
             (contents.position, contents.offset) = (checkpoint.position, checkpoint.offset);
             for table in &checkpoint.tables {
@@ -178,11 +257,11 @@ impl Server {
         outage.map_or(Ok(()), |_| Err(connection_lost()))
     }
 
-    fn fail_if_armed(&mut self, action: &Action) -> Result<(), TableFault> {
+    fn fail_if_armed(&mut self, places: &[Place]) -> Result<(), TableFault> {
         for failure in self.failures.iter_mut().filter(|failure| failure.count > 0) {
-            let mut places = places_of(action).into_iter();
-            if let Some(place) =
-                places.find(|place| place.role == failure.role && *name_of(place) == failure.name)
+            if let Some(place) = places
+                .iter()
+                .find(|place| place.role == failure.role && *name_of(place) == failure.name)
             {
                 failure.count -= 1;
                 return Err(place.fault(failure.kind, Problem::new("it is blocked", "unblock it")));
@@ -198,6 +277,7 @@ impl Contents {
         Stored {
             token: self.token,
             stream: self.stream.clone(),
+            foldings: self.foldings.clone(),
             tables,
         }
     }
@@ -207,6 +287,7 @@ impl Contents {
     }
 
     fn perform(&mut self, action: &Action) -> Result<(), TableFault> {
+        let is_lenient = self.atomicity == Atomicity::None;
         match action {
             Action::Create(place) => {
                 let table = TargetTable {
@@ -224,18 +305,24 @@ impl Contents {
                 let rows = chunks
                     .iter()
                     .flat_map(|chunk| cells::rows(&chunk.rows, chunk.count, ids.len()));
-                table.rows.extend(rows.map(|row| decode(row, &ids, None)));
+                let key = &place.definition.key;
+                for new in rows.map(|row| decode(row, &ids, None)) {
+                    table
+                        .rows
+                        .retain(|row| !is_lenient || key.is_empty() || !agree(row, &new, key));
+                    table.rows.push(new);
+                }
             }
             Action::Index { staging, .. } => {
                 assert!(
-                    !std::mem::replace(&mut self.table(staging)?.is_indexed, true),
+                    !std::mem::replace(&mut self.table(staging)?.is_indexed, true) || is_lenient,
                     "indexed twice"
                 );
                 self.loads += 1;
             }
             Action::Write(sets) => {
                 for set in sets {
-                    if self.table(&set.place)?.write(set).is_none() {
+                    if self.table(&set.place)?.write(set, is_lenient).is_none() {
                         return Err(self.divergence(&set.place));
                     }
                 }
@@ -277,6 +364,7 @@ impl Contents {
             });
             self.reloads += 1;
         }
+        self.interrupted.retain(|number| *number != place.number);
         self.tampered.retain(|number| *number != place.number);
         self.reveal(&place, name_of(staging), table)
     }
@@ -285,6 +373,11 @@ impl Contents {
         let Some(holder) = self.visible_mut().insert(name.clone(), table) else {
             return Ok(());
         };
+        if self.interrupted.contains(&holder.identity) {
+            self.visible_mut()
+                .insert(Name::new("aside", holder.identity.to_string()), holder);
+            return Ok(());
+        }
         assert_eq!(
             holder.identity, 0,
             "another table of the copy has the name {name}"
@@ -296,6 +389,18 @@ impl Contents {
     }
 
     fn remove(&mut self, place: &Place) -> Option<TargetTable> {
+        if self.interrupted.contains(&place.number) {
+            if place.role == Role::Staging {
+                return self.staging.remove(&place.number);
+            }
+            let name = self
+                .visible
+                .iter()
+                .find(|(_, table)| table.identity == place.number)?
+                .0
+                .clone();
+            return self.visible_mut().remove(&name);
+        }
         self.table(place).ok()?;
         match place.role {
             Role::Visible => self.visible_mut().remove(name_of(place)),
@@ -333,81 +438,26 @@ impl Contents {
     }
 }
 
-impl TargetTable {
-    pub(crate) fn has_columns_of(&self, definition: &Table) -> bool {
-        let mut pairs = self.columns.iter().zip(&definition.columns);
-        self.columns.len() == definition.columns.len()
-            && pairs.all(|((id, name), column)| *id == column.id && *name == column.name)
-    }
-
-    fn write(&mut self, set: &RowSet) -> Option<()> {
-        assert!(self.is_indexed, "changes before the index");
-        let (rows, ids) = (&mut self.rows, &set.place.definition.layout().columns);
-        let is_keyless = set.place.definition.key.is_empty();
-        let key = if is_keyless {
-            ids
-        } else {
-            &set.place.definition.key
-        };
-        let remove = |rows: &mut Vec<Row>, wanted: Row| {
-            let index = rows.iter().position(|row| agree(row, &wanted, key))?;
-            Some(rows.swap_remove(index))
-        };
-        let insert = |rows: &mut Vec<Row>, new: Row| {
-            (is_keyless || !rows.iter().any(|row| agree(row, &new, key))).then(|| rows.push(new))
-        };
-        if set.truncates {
-            rows.clear();
-        }
-        for deletion in &set.deletes {
-            for _ in 0..deletion.count {
-                remove(rows, decode(&deletion.key, key, None))?;
-            }
-        }
-        for update in &set.updates {
-            let old = remove(rows, decode(update, ids, Some([u8::MAX; 6])))?;
-            insert(rows, decode(update, ids, Some(old)))?;
-        }
-        for row in &set.inserts {
-            insert(rows, decode(row, ids, None))?;
-        }
-        for update in &set.moves {
-            let old = remove(rows, decode(&update.key, key, None))?;
-            insert(rows, decode(&update.row, ids, Some(old)))?;
-        }
-        Some(())
-    }
-
-    fn alter(&mut self, alteration: &Alteration) {
-        let difference = Difference::between(&alteration.place.definition, &alteration.definition);
-        for column in difference.dropped_columns {
-            self.columns.retain(|(id, _)| *id != column.id);
-            self.rows.iter_mut().for_each(|row| row[column.id as usize] = 0);
-        }
-        for (old, new) in difference.changed_columns {
-            self.columns.iter_mut().find(|(id, _)| *id == old.id).unwrap().1 = new.name.clone();
-        }
-        for column in difference.added_columns {
-            self.columns.push((column.id, column.name.clone()));
-            let fill = column.fill.as_ref().map_or(0, |fill| fill[0]);
-            self.rows
-                .iter_mut()
-                .for_each(|row| row[column.id as usize] = fill);
-        }
-    }
+fn is_ddl(action: &Action) -> bool {
+    !matches!(
+        action,
+        Action::Load(..) | Action::Index { .. } | Action::Write(_) | Action::Prune(..)
+    )
 }
 
-fn decode(encoded: &[u8], ids: &[u32], old: Option<Row>) -> Row {
-    let (mut row, mut cells) = (Row::default(), Cells::new(encoded));
-    for id in ids {
-        row[*id as usize] = match cells.next().unwrap() {
-            Cell::Null => 0,
-            Cell::Unchanged => old.expect("a complete row")[*id as usize],
-            Cell::Value(value) => value[0],
-        };
+/// The tables that an action marks if it cannot be undone.
+fn unrepeatable(action: &Action) -> Vec<Place> {
+    match action {
+        Action::Write(sets) => {
+            let sets = sets
+                .iter()
+                .filter(|set| set.place.definition.key.is_empty() || !set.moves.is_empty());
+            sets.map(|set| set.place.clone()).collect()
+        }
+        Action::Load(place, _) if !place.definition.key.is_empty() => Vec::new(),
+        Action::Index { .. } => Vec::new(),
+        action => places_of(action),
     }
-    assert!(cells.rest().is_empty(), "too many cells");
-    row
 }
 
 fn places_of(action: &Action) -> Vec<Place> {

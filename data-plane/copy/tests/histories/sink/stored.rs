@@ -18,6 +18,7 @@ fn stored(stream: &'static [u8], table: &'static [u8]) -> Stored {
         token: 1,
         stream: Bytes::from_static(stream),
         tables: vec![Bytes::from_static(table)],
+        ..Stored::default()
     }
 }
 
@@ -41,6 +42,7 @@ fn state_of_format_1_is_read_whole() {
         has_catalog: true,
         refused_origin: Some("other".into()),
         last_number: 17,
+        ..StreamState::default()
     };
     let progress = TableProgress {
         number: 1,
@@ -55,6 +57,7 @@ fn state_of_format_1_is_read_whole() {
         phase: StagingPhase::Following.into(),
         loaded_rows: 11,
         estimated_rows: 12,
+        ..TableProgress::default()
     };
     let [wanted, visible, staging] = [1, 2, 3].map(|generation| {
         Some(Arc::new(Table {
@@ -67,10 +70,15 @@ fn state_of_format_1_is_read_whole() {
         visible,
         staging,
         progress,
+        ..TableCopy::default()
     }];
     assert_eq!(
         stored(STREAM, TABLE).decode().unwrap(),
-        CopyState { stream, tables }
+        CopyState {
+            stream,
+            tables,
+            foldings: Vec::new()
+        }
     );
 }
 

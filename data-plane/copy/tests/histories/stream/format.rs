@@ -42,7 +42,9 @@ fn cells_keep_their_values_at_each_length_of_their_header() {
 
 #[test]
 fn rendering_names_the_tables_and_columns_of_a_single_record() {
-    let value = record::encode(300, 0, &sample::batch(), 10_000).next().unwrap();
+    let value = record::encode(300, 0, &sample::batch_with_cascade(), 10_000)
+        .next()
+        .unwrap();
     let entries = &render::to_json(&value).unwrap()["entries"];
     assert_eq!(
         entries[1]["catalog"]["tables"][0]["columns"]["prices"],
@@ -51,6 +53,14 @@ fn rendering_names_the_tables_and_columns_of_a_single_record() {
     assert_eq!(
         entries[2]["transaction"]["changes"][1],
         json!({"operation": "update", "table": "public.t1", "old": {"id": "1", "note": null}, "new": {"id": "2"}})
+    );
+    assert_eq!(
+        entries[1]["catalog"]["tables"][0]["references"][0]["on_update"],
+        "set null"
+    );
+    assert_eq!(
+        entries[2]["transaction"]["changes"][3],
+        json!({"operation": "cascade", "table": "public.t1", "reference": 5, "old": ["a"], "new": ["b"]})
     );
     assert_eq!(
         entries[5]["load_rows"],

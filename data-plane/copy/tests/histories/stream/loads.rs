@@ -123,6 +123,29 @@ fn full_window_stops_rows_but_not_transactions_until_the_loading_sink_catches_up
 }
 
 #[test]
+fn hung_sink_delays_the_load_of_another_only_once_and_asks_again_later() {
+    let (mut source, load) = loading();
+    let hung = source.report(2, LoadState::Wanted);
+    for (has_rows, has_room) in [(true, false), (false, true), (true, true)] {
+        if has_rows {
+            source
+                .writer
+                .load_rows(load, 1, sample::row(&["1", &"x".repeat(WINDOW_BYTES)]));
+            source.poll();
+        }
+        source.writer.observe(
+            &[hung.clone(), source.report(1, LoadState::Receiving)],
+            source.now,
+        );
+        assert_eq!(source.writer.has_load_room(), has_room);
+        source.now += Duration::from_secs(5);
+    }
+    assert!(source.writer.wanted_loads().is_empty());
+    source.observe(2, LoadState::Wanted);
+    assert_eq!(source.writer.wanted_loads(), [2]);
+}
+
+#[test]
 fn late_report_does_not_repeat_a_load() {
     let mut source = Source::new(1000);
     let wanting = [source.report(1, LoadState::Wanted)];

@@ -72,7 +72,7 @@ fn reader_names_a_later_format_whatever_follows_it() {
 #[test]
 fn reader_rejects_a_whole_batch_for_one_flaw() {
     type Flaw = fn(&mut Batch);
-    let flaws: [(&str, Flaw); 19] = [
+    let flaws: [(&str, Flaw); 23] = [
         ("one start", |batch| batch.entries.clear()),
         ("one start", |batch| batch.entries.swap(0, 1)),
         ("one start", |batch| {
@@ -97,6 +97,17 @@ fn reader_rejects_a_whole_batch_for_one_flaw() {
         ("malformed cell", |batch| {
             insert(batch).new = vec![0, 0x83, 0, b'a'].into();
         }),
+        ("do not match", |batch| insert(batch).operation = 5),
+        ("number of columns", |batch| {
+            table(batch).references[0].parent_columns = vec![1, 2];
+        }),
+        ("unknown column", |batch| {
+            table(batch).withheld = None;
+            table(batch).references[0].columns = vec![9];
+        }),
+        ("unknown reaction", |batch| {
+            table(batch).references[0].on_delete = 9;
+        }),
         ("their count", |batch| load_rows(batch).count = 4),
         ("no name", |batch| table(batch).name = None),
         ("no type", |batch| table(batch).columns[0].r#type = None),
@@ -106,7 +117,7 @@ fn reader_rejects_a_whole_batch_for_one_flaw() {
         }),
     ];
     for (expected, flaw) in flaws {
-        let mut batch = sample::batch();
+        let mut batch = sample::batch_with_cascade();
         flaw(&mut batch);
         let mut reader = Reader::default();
         let error = reader

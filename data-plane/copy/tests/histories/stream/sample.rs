@@ -1,4 +1,4 @@
-//! Small messages, and a batch that has every field of the format.
+//! Small messages, and batches that together have every entry of the format.
 
 use bytes::Bytes;
 use towpath_copy::cells::{self, Cell};
@@ -46,14 +46,18 @@ pub(super) fn start() -> Start {
     }
 }
 
-/// The first batch of a run. `format-1.hex` has its bytes.
-pub(super) fn batch() -> Batch {
-    let change = |operation: Operation, old, new| Change {
+fn change(operation: Operation, old: Option<Bytes>, new: Bytes) -> Change {
+    Change {
         operation: operation.into(),
         layout: 1,
         old,
         new,
-    };
+        reference: 0,
+    }
+}
+
+/// The first batch of a run. `format-1.hex` has its bytes.
+pub(super) fn batch() -> Batch {
     let key = cells::encode([Cell::Value(b"1"), Cell::Null]);
     let changes = vec![
         change(Operation::Insert, None, row(&["1", &"x".repeat(126)])),
@@ -72,6 +76,7 @@ pub(super) fn batch() -> Batch {
             dropped: vec![8],
             released: vec![9],
             is_complete: true,
+            foldings: Vec::new(),
         }),
         Kind::Transaction(Transaction {
             position: 102,
@@ -86,6 +91,7 @@ pub(super) fn batch() -> Batch {
         Kind::LoadBegin(LoadBegin {
             layout: Some(table(1).layout()),
             estimated_rows: 10,
+            family: 0,
         }),
         Kind::LoadRows(LoadRows {
             table: 1,
@@ -95,6 +101,7 @@ pub(super) fn batch() -> Batch {
         Kind::LoadChanges(LoadChanges {
             table: 1,
             changes: vec![change(Operation::Truncate, None, Bytes::new())],
+            family: 0,
         }),
         Kind::LoadEnd(LoadEnd {
             table: 1,
@@ -109,6 +116,7 @@ pub(super) fn batch() -> Batch {
             position: 104,
             time: 1_700_000_000_000_000,
             catalog_position: 101,
+            lineage: 0,
         }),
         captions: vec![Caption {
             table: 1,
@@ -117,6 +125,32 @@ pub(super) fn batch() -> Batch {
             column_names: vec!["id".into(), "note".into()],
         }],
     }
+}
+
+/// The same batch with a foreign key, and a cascade as its transaction's last change.
+pub(super) fn batch_with_cascade() -> Batch {
+    let mut batch = batch();
+    for entry in &mut batch.entries {
+        match entry.kind.as_mut().unwrap() {
+            Kind::Catalog(catalog) => {
+                catalog.foldings.push(crate::model::innodb::folding());
+                catalog.tables[0].references.push(Reference {
+                    id: 5,
+                    name: "fk".into(),
+                    columns: vec![2],
+                    on_update: Reaction::SetNull.into(),
+                    foldings: vec!["ci".into()],
+                    ..Reference::default()
+                });
+            }
+            Kind::Transaction(transaction) => transaction.changes.push(Change {
+                reference: 5,
+                ..change(Operation::Cascade, Some(row(&["a"])), row(&["b"]))
+            }),
+            _ => {}
+        }
+    }
+    batch
 }
 
 fn elaborate_table() -> Table {
@@ -146,6 +180,7 @@ fn elaborate_table() -> Table {
             modifiers: vec!["10".into(), "2".into()],
             is_array: true,
             extension: "e".into(),
+            labels: Vec::new(),
         }),
         collation: name("C"),
         is_nullable: true,
@@ -162,6 +197,7 @@ fn elaborate_table() -> Table {
             operator_class: name("ops"),
             is_descending: true,
             has_nulls_first: true,
+            prefix_length: 0,
         }],
         included: vec![2],
         predicate: "id > 0".into(),

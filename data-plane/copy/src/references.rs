@@ -1,0 +1,131 @@
+//! Foreign keys whose actions the source's log omits: which of them trigger others, and which texts they treat as equal.
+
+use std::collections::BTreeSet;
+
+use foldhash::HashMap;
+
+use crate::messages::{Folding, Reaction, Reference, Table};
+
+/// What a cascade does to the rows that it reaches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Effect {
+    Delete,
+    SetNull,
+    Update,
+}
+
+/// Applies a [`Folding`].
+#[derive(Debug)]
+pub struct Folder {
+    folding: Folding,
+    /// The index of each character's replacement.
+    indexes: HashMap<char, usize>,
+}
+
+impl Reference {
+    /// Whether the column at this index of `columns` can equal a value that is not identical.
+    pub fn is_folded(&self, index: usize) -> bool {
+        self.foldings.get(index).is_some_and(|name| !name.is_empty())
+    }
+
+    /// The effect of this change of a parent row.
+    pub(crate) fn effect(&self, cause: Effect) -> Option<Effect> {
+        let (reaction, cascaded) = match cause {
+            Effect::Delete => (self.on_delete(), Effect::Delete),
+            Effect::SetNull | Effect::Update => (self.on_update(), Effect::Update),
+        };
+        match reaction {
+            Reaction::Unspecified => None,
+            Reaction::Cascade => Some(cascaded),
+            Reaction::SetNull => Some(Effect::SetNull),
+        }
+    }
+
+    /// The effect when one of the parent's own references has the effect `cause` on the parent row.
+    pub(crate) fn effect_after(&self, upper: &Self, cause: Effect) -> Option<Effect> {
+        let is_affected = cause == Effect::Delete || overlap(&upper.columns, &self.parent_columns);
+        self.effect(cause).filter(|_| is_affected)
+    }
+
+    /// Whether one of the parent's own references can trigger this one.
+    pub(crate) fn follows(&self, upper: &Self) -> bool {
+        let causes = [Effect::Delete, Effect::Update].map(|cause| upper.effect(cause));
+        causes
+            .into_iter()
+            .flatten()
+            .any(|cause| self.effect_after(upper, cause).is_some())
+    }
+}
+
+impl Folder {
+    pub fn new(folding: &Folding) -> Self {
+        Self {
+            indexes: folding
+                .characters
+                .chars()
+                .zip(0..folding.replacements.len())
+                .collect(),
+            folding: folding.clone(),
+        }
+    }
+
+    /// Returns the same bytes for all texts that the collation treats as equal.
+    pub fn fold(&self, text: &[u8]) -> Vec<u8> {
+        let Folding {
+            replacements,
+            supplementary,
+            pads,
+            ..
+        } = &self.folding;
+        let mut folded = Vec::with_capacity(text.len());
+        for chunk in text.utf8_chunks() {
+            for character in chunk.valid().chars() {
+                match self.indexes.get(&character) {
+                    Some(index) => folded.extend(replacements[*index].bytes()),
+                    None if character > '\u{ffff}' && !supplementary.is_empty() => {
+                        folded.extend(supplementary.bytes());
+                    }
+                    None => folded.extend(character.encode_utf8(&mut [0; 4]).bytes()),
+                }
+            }
+            folded.extend(chunk.invalid());
+        }
+        while *pads && folded.ends_with(b" ") {
+            folded.pop();
+        }
+        folded
+    }
+
+    pub(crate) fn folding(&self) -> &Folding {
+        &self.folding
+    }
+}
+
+/// Whether a cascade into `parent` can continue through a child's `reference`. The child then depends on the parent's
+/// rows.
+pub fn relays(parent: &Table, reference: &Reference) -> bool {
+    parent.references.iter().any(|upper| reference.follows(upper))
+}
+
+/// The IDs of a table and of the ancestors on whose rows it depends.
+pub(crate) fn with_relays<'a>(id: u64, table: impl Fn(u64) -> Option<&'a Table>) -> BTreeSet<u64> {
+    reachable(id, |id| {
+        let references = table(id).into_iter().flat_map(|child| &child.references);
+        let parents = references
+            .filter_map(|reference| table(reference.parent?).filter(|parent| relays(parent, reference)));
+        Vec::from_iter(parents.map(|parent| parent.id))
+    })
+}
+
+/// The nodes that can be reached from `start`, including itself.
+pub(crate) fn reachable<T: Copy + Ord>(start: T, mut neighbors: impl FnMut(T) -> Vec<T>) -> BTreeSet<T> {
+    let (mut seen, mut unvisited) = (BTreeSet::from([start]), vec![start]);
+    while let Some(node) = unvisited.pop() {
+        unvisited.extend(neighbors(node).into_iter().filter(|next| seen.insert(*next)));
+    }
+    seen
+}
+
+pub(crate) fn overlap(columns: &[u32], others: &[u32]) -> bool {
+    columns.iter().any(|id| others.contains(id))
+}

@@ -1,0 +1,270 @@
+//! Expands cascades into lookups and writes, depth first. All rows of a lookup are changed before any of them triggers the
+//! next level, so a cycle never finds a row twice.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::plan::{Node, Plan};
+use super::rows::Trigger;
+use crate::messages::Problem;
+use crate::references::Effect;
+use crate::sink::lookup::Found;
+use crate::sink::machine::Step;
+use crate::sink::merge::Merger;
+use crate::sink::target::{Action, FaultKind, Mark, Place, TableFault};
+use crate::spill;
+
+/// Keeps a lookup within every target's limits on parameters and clauses.
+const MAX_VALUES: usize = 1000;
+/// InnoDB allows 15 levels. Only updates need a limit, because the other effects run out of rows.
+const MAX_UPDATE_DEPTH: usize = 32;
+
+/// The part of the open transaction that waits for lookups.
+#[derive(Debug, Default)]
+pub(in crate::sink) struct Backlog {
+    work: VecDeque<Work>,
+    /// The tables that have missed a cascade in this transaction.
+    lost: BTreeSet<Mark>,
+}
+
+#[derive(Debug)]
+enum Work {
+    Execute(Vec<Action>),
+    Cascade(Cursor, Phase),
+}
+
+/// A node in its plan.
+#[derive(Clone, Debug)]
+struct Cursor {
+    plan: Arc<Plan>,
+    index: usize,
+    is_relayed: bool,
+    update_depth: usize,
+}
+
+#[derive(Debug)]
+enum Phase {
+    Triggered(Vec<Trigger>),
+    Find(Box<Search>),
+    Write(Box<Search>),
+    Relay(Box<Search>),
+}
+
+/// One lookup in one place.
+#[derive(Debug, Default)]
+struct Search {
+    place: usize,
+    /// By [`Node::identity`].
+    triggers: BTreeMap<Bytes, Trigger>,
+    unwritten: Found,
+    unrelayed: Found,
+}
+
+impl Backlog {
+    pub(in crate::sink) fn is_empty(&self) -> bool {
+        self.work.is_empty()
+    }
+
+    pub(super) fn push_actions(&mut self, actions: Vec<Action>) {
+        self.work.push_back(Work::Execute(actions));
+    }
+
+    pub(super) fn push_cascade(&mut self, plan: Arc<Plan>, triggers: Vec<Trigger>) {
+        let cursor = Cursor {
+            plan,
+            index: 0,
+            is_relayed: false,
+            update_depth: 0,
+        };
+        self.work
+            .push_back(Work::Cascade(cursor, Phase::Triggered(triggers)));
+    }
+
+    /// Takes the result of the last [`Step::Find`].
+    pub(in crate::sink) fn receive(&mut self, found: Found) {
+        if let Some(Work::Cascade(_, Phase::Write(search))) = self.work.front_mut() {
+            search.unwritten = found;
+        }
+    }
+
+    /// Returns the next step, or the tables that cannot follow a cascade. The backlog can continue without those.
+    pub(in crate::sink) fn step(&mut self) -> Result<Option<Step>, Vec<TableFault>> {
+        while let Some(work) = self.work.pop_front() {
+            let (cursor, phase) = match work {
+                Work::Execute(actions) => return Ok(Some(Step::Execute(actions))),
+                Work::Cascade(cursor, phase) => (cursor, phase),
+            };
+            match self.advance(&cursor, phase) {
+                Ok(None) => {}
+                Ok(step) => return Ok(step),
+                Err(problem) => {
+                    let places = cursor
+                        .plan
+                        .places_from(cursor.index)
+                        .filter(|place| self.lost.insert(place.mark()));
+                    let faults =
+                        Vec::from_iter(places.map(|place| place.fault(FaultKind::Diverged, problem.clone())));
+                    if !faults.is_empty() {
+                        return Err(faults);
+                    }
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Whether a table has missed a cascade, so that later changes may not fit its rows.
+    pub(in crate::sink) fn is_lost(&self, place: &Place) -> bool {
+        self.lost.contains(&place.mark())
+    }
+
+    fn advance(&mut self, cursor: &Cursor, phase: Phase) -> Result<Option<Step>, Problem> {
+        let node = cursor.node();
+        if node.places.is_empty() || node.places.iter().any(|place| self.is_lost(place)) {
+            return Err(Problem::new(
+                format!(
+                    "a cascade passed through table \"{}\" while its copy was not current",
+                    node.name
+                ),
+                "if that table is parked, fix its problem",
+            ));
+        }
+        match phase {
+            Phase::Triggered(triggers) => self.trigger(cursor, &triggers).map(|()| None),
+            Phase::Find(search) => {
+                let lookup = node.lookup(&node.places[search.place], search.triggers.values());
+                self.resume(cursor, Phase::Write(search));
+                Ok(Some(Step::Find(Box::new(lookup))))
+            }
+            Phase::Write(search) => self
+                .write(cursor, search)
+                .map(|actions| Some(Step::Execute(actions))),
+            Phase::Relay(search) => self.relay(cursor, search).map(|()| None),
+        }
+    }
+
+    fn trigger(&mut self, cursor: &Cursor, triggers: &[Trigger]) -> Result<(), Problem> {
+        let node = cursor.node();
+        if !node.can_match(triggers) || (cursor.is_relayed && !node.can_follow_parent) {
+            return Err(problem(
+                node,
+                "has values that cannot be matched in the copy, for example because of a cast",
+            ));
+        }
+        if cursor.update_depth > MAX_UPDATE_DEPTH {
+            return Err(problem(node, "does not end"));
+        }
+        for chunk in triggers
+            .chunks(MAX_VALUES >> node.folders.iter().flatten().count())
+            .rev()
+        {
+            for place in (0..node.places.len()).rev() {
+                let triggers = chunk
+                    .iter()
+                    .map(|trigger| (node.identity(&trigger.old), trigger.clone()))
+                    .collect();
+                self.resume(
+                    cursor,
+                    Phase::Find(Box::new(Search {
+                        place,
+                        triggers,
+                        ..Search::default()
+                    })),
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Found rows are spelled as the target prints them, so they are never merged with the stream's changes.
+    fn write(&mut self, cursor: &Cursor, mut search: Box<Search>) -> Result<Vec<Action>, Problem> {
+        let node = cursor.node();
+        let place = &node.places[search.place];
+        let relays = !node.next.is_empty() && search.place + 1 == node.places.len();
+        let (mut merger, layout) = (Merger::default(), place.definition.layout());
+        let route = merger.route(place, &layout).map_err(|fault| fault.problem)?;
+        for (row, trigger) in pop_matches(node, &mut search.unwritten, &search.triggers)? {
+            if node.is_contested(trigger) {
+                return Err(problem(
+                    node,
+                    "has a result that depends on the source's order of foreign keys",
+                ));
+            }
+            merger
+                .push(&route, &node.change(&row, trigger, &layout.columns))
+                .map_err(|fault| fault.problem)?;
+            if relays {
+                search.unrelayed.push(&row);
+            }
+        }
+        let phase = if search.unwritten.is_empty() {
+            Phase::Relay
+        } else {
+            Phase::Write
+        };
+        self.resume(cursor, phase(search));
+        Ok(vec![Action::Write(merger.take())])
+    }
+
+    fn relay(&mut self, cursor: &Cursor, mut search: Box<Search>) -> Result<(), Problem> {
+        let node = cursor.node();
+        let matches = pop_matches(node, &mut search.unrelayed, &search.triggers)?;
+        let children = Vec::from_iter(node.next.iter().map(|&index| {
+            let lower = &cursor.plan.nodes[index].reference;
+            let triggers = matches
+                .iter()
+                .map(|(row, trigger)| node.relay(row, trigger, lower));
+            (index, Vec::from_iter(triggers.filter(Trigger::fires)))
+        }));
+        if !search.unrelayed.is_empty() {
+            self.resume(cursor, Phase::Relay(search));
+        }
+        let update_depth = cursor.update_depth + usize::from(node.effect == Effect::Update);
+        for (index, triggers) in children.into_iter().filter(|(_, triggers)| !triggers.is_empty()) {
+            let child = Cursor {
+                plan: Arc::clone(&cursor.plan),
+                index,
+                is_relayed: true,
+                update_depth,
+            };
+            self.resume(&child, Phase::Triggered(triggers));
+        }
+        Ok(())
+    }
+
+    fn resume(&mut self, cursor: &Cursor, phase: Phase) {
+        self.work.push_front(Work::Cascade(cursor.clone(), phase));
+    }
+}
+
+impl Cursor {
+    fn node(&self) -> &Node {
+        &self.plan.nodes[self.index]
+    }
+}
+
+/// Removes a page of rows, and pairs those that match with their triggers.
+fn pop_matches<'a>(
+    node: &Node,
+    found: &mut Found,
+    triggers: &'a BTreeMap<Bytes, Trigger>,
+) -> Result<Vec<(Bytes, &'a Trigger)>, Problem> {
+    let rows = found
+        .pop()
+        .map_err(|error| spill::problem("the rows of a cascade", "sink", &error))?;
+    let matches = rows.into_iter().filter_map(|row| {
+        let trigger = triggers.get(&node.identity(&node.select(&row, &node.reference.columns)))?;
+        Some((row, trigger))
+    });
+    Ok(matches.collect())
+}
+
+fn problem(node: &Node, predicate: &str) -> Problem {
+    let (key, table) = (&node.reference.name, &node.name);
+    Problem::new(
+        format!("a cascade through foreign key \"{key}\" of table \"{table}\" {predicate}"),
+        "",
+    )
+}

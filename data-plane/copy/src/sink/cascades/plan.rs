@@ -1,0 +1,237 @@
+//! Where a cascade can lead, derived from the definitions alone.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use foldhash::HashMap;
+
+use super::Foldings;
+use crate::messages::{Name, Reaction, Reference, Table};
+use crate::references::{Effect, Folder, overlap, reachable};
+use crate::sink::state::TableCopy;
+use crate::sink::tables::Tables;
+use crate::sink::target::Place;
+
+/// A set of tables in the target whose rows are from the same instant. A cascade stays within one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(in crate::sink) enum World {
+    Following,
+    /// The staging tables that are receiving this family's loads.
+    Family(u64),
+}
+
+/// One effect of one foreign key.
+#[derive(Debug)]
+pub(super) struct Node {
+    pub(super) name: Name,
+    pub(super) definition: Arc<Table>,
+    pub(super) reference: Reference,
+    pub(super) effect: Effect,
+    /// Empty if the world lacks the table. The last one was loaded most recently, so its rows continue the cascade.
+    pub(super) places: Vec<Place>,
+    /// For each of the reference's columns.
+    pub(super) folders: Vec<Option<Arc<Folder>>>,
+    /// The columns that must be read.
+    pub(super) columns: Vec<u32>,
+    /// The indexes of the nodes that this one triggers.
+    pub(super) next: Vec<usize>,
+    /// Whether the parent's values in the target can be compared with this table's.
+    pub(super) can_follow_parent: bool,
+    /// Whether the effect writes columns by which rows are identified or found.
+    pub(super) is_entangled: bool,
+    /// The columns that cannot be changed, nor their rows deleted, without knowing the source's order of foreign keys.
+    pub(super) contested: Vec<u32>,
+}
+
+/// The nodes that the first one can trigger. It keeps the places that the tables had when it was made.
+#[derive(Debug)]
+pub(super) struct Plan {
+    pub(super) nodes: Vec<Arc<Node>>,
+    /// Whether the cascades of several parent rows can be applied as one.
+    pub(super) is_batchable: bool,
+}
+
+pub(in crate::sink) struct Planner<'a> {
+    pub(in crate::sink) tables: &'a Tables,
+    pub(in crate::sink) foldings: &'a Foldings,
+    pub(in crate::sink) world: World,
+}
+
+impl Node {
+    /// Whether this node and another one of the same table have the same result in either order.
+    pub(super) fn commutes_with(&self, other: &Self) -> bool {
+        if self.reference.id == other.reference.id {
+            self.effect == other.effect && self.effect != Effect::Update
+        } else {
+            !self.is_entangled && !other.is_entangled
+        }
+    }
+}
+
+impl Plan {
+    /// The places that a node changes, directly or not.
+    pub(super) fn places_from(&self, index: usize) -> impl Iterator<Item = &Place> {
+        let indexes = reachable(index, |index| self.nodes[index].next.clone());
+        indexes.into_iter().flat_map(|index| &self.nodes[index].places)
+    }
+}
+
+impl Planner<'_> {
+    /// Returns `None` if the cascade cannot change any of the world's tables.
+    pub(super) fn plan(&self, table: u64, reference: u32, cause: Effect) -> Option<Plan> {
+        let first = (table, reference, self.reference(table, reference)?.effect(cause)?);
+        let (mut keys, mut indexes) = (vec![first], HashMap::from_iter([(first, 0)]));
+        let mut nodes = Vec::new();
+        while let Some(&(table, reference, effect)) = keys.get(nodes.len()) {
+            let mut node = self.node(
+                self.tables.with_id(table)?,
+                self.reference(table, reference)?,
+                effect,
+            )?;
+            for (child, lower) in self.tables.children(table) {
+                // Without the parent's columns, the source refreshes the child.
+                if !lower.parent_columns.is_empty()
+                    && let Some(effect) = lower.effect_after(&node.reference, effect)
+                {
+                    node.next.push(
+                        *indexes
+                            .entry((child.id, lower.id, effect))
+                            .or_insert_with_key(|key| {
+                                keys.push(*key);
+                                keys.len() - 1
+                            }),
+                    );
+                }
+            }
+            nodes.push(Arc::new(node));
+        }
+        let all_commute = nodes.iter().enumerate().all(|(index, node)| {
+            nodes[..index]
+                .iter()
+                .all(|other| other.definition.id != node.definition.id || node.commutes_with(other))
+        });
+        // Updates of several columns can depend on each other even if all their tuples differ.
+        let is_batchable =
+            all_commute && (first.2 != Effect::Update || nodes[0].reference.columns.len() == 1);
+        nodes
+            .iter()
+            .any(|node| !node.places.is_empty())
+            .then_some(Plan { nodes, is_batchable })
+    }
+
+    fn node(&self, table: &TableCopy, reference: &Reference, effect: Effect) -> Option<Node> {
+        let definition = table.wanted.as_ref()?;
+        let children = self.tables.children(definition.id);
+        let referenced = Vec::from_iter(children.flat_map(|(_, lower)| &lower.parent_columns).copied());
+        let (own, key) = (&reference.columns, &definition.key);
+        let is_read = |id: &u32| key.is_empty() || [key, own, &referenced].iter().any(|ids| ids.contains(id));
+        let is_shared = definition
+            .references
+            .iter()
+            .any(|other| other.id != reference.id && overlap(own, &other.columns));
+        let places = table.places(self.world);
+        let parent = reference.parent.and_then(|id| self.tables.with_id(id));
+        let can_follow = |parent: &TableCopy| {
+            Some(table.can_follow(
+                places.last()?.role,
+                reference,
+                parent,
+                parent.places(self.world).last()?.role,
+            ))
+        };
+        Some(Node {
+            name: table.source_name().clone(),
+            definition: Arc::clone(definition),
+            reference: reference.clone(),
+            effect,
+            folders: (0..own.len())
+                .map(|index| self.foldings.get(reference.foldings.get(index)?).cloned())
+                .collect(),
+            columns: definition.layout().columns.into_iter().filter(is_read).collect(),
+            next: Vec::new(),
+            can_follow_parent: parent.and_then(can_follow).unwrap_or(true),
+            is_entangled: effect != Effect::Delete
+                && (is_shared || overlap(own, key) || overlap(own, &referenced)),
+            contested: self.contested(definition, reference, effect, &referenced),
+            places,
+        })
+    }
+
+    /// Two foreign keys compete if one change can trigger both, and one writes a column that decides what the other
+    /// reaches. InnoDB then goes by the physical order of indexes and rows, which the stream does not have.
+    fn contested(
+        &self,
+        table: &Table,
+        reference: &Reference,
+        effect: Effect,
+        referenced: &[u32],
+    ) -> Vec<u32> {
+        let unnamed = |reference: &Reference| Reference {
+            id: 0,
+            name: String::new(),
+            ..reference.clone()
+        };
+        let mut contested = Vec::new();
+        for rival in table.references.iter().filter(|rival| rival.id != reference.id) {
+            let (writer, reader) = if effect == Effect::Delete {
+                (rival, reference)
+            } else {
+                (reference, rival)
+            };
+            let mut columns = writer.columns.clone();
+            columns.retain(|id| reader.columns.contains(id) || referenced.contains(id));
+            if !columns.is_empty()
+                && unnamed(rival) != unnamed(reference)
+                && (effect != Effect::Delete || self.is_written_by_deletes(table, rival))
+                && !self
+                    .origins(table, rival)
+                    .is_disjoint(&self.origins(table, reference))
+            {
+                contested.extend(columns);
+            }
+        }
+        contested
+    }
+
+    fn is_written_by_deletes(&self, table: &Table, reference: &Reference) -> bool {
+        let uppers = self.with_uppers(table, reference, |lower, upper| {
+            lower.effect_after(upper, Effect::Update).is_some()
+        });
+        uppers.iter().any(|upper| upper.on_delete() == Reaction::SetNull)
+    }
+
+    /// The tables whose changes can trigger a reference. `None` stands for all that are not copied.
+    fn origins(&self, table: &Table, reference: &Reference) -> BTreeSet<Option<u64>> {
+        self.with_uppers(table, reference, Reference::follows)
+            .iter()
+            .map(|upper| upper.parent)
+            .collect()
+    }
+
+    /// A reference, and those of its table's ancestors that lead to it.
+    fn with_uppers(
+        &self,
+        table: &Table,
+        reference: &Reference,
+        follows: fn(&Reference, &Reference) -> bool,
+    ) -> Vec<&Reference> {
+        let uppers = |(table, id)| {
+            let lower = self.reference(table, id)?;
+            let parent = self.tables.definition(lower.parent?)?;
+            let uppers = parent.references.iter().filter(|upper| follows(lower, upper));
+            Some(Vec::from_iter(uppers.map(|upper| (parent.id, upper.id))))
+        };
+        let keys = reachable((table.id, reference.id), |key| uppers(key).unwrap_or_default());
+        keys.into_iter()
+            .filter_map(|(table, id)| self.reference(table, id))
+            .collect()
+    }
+
+    fn reference(&self, table: u64, id: u32) -> Option<&Reference> {
+        self.tables
+            .definition(table)?
+            .references
+            .iter()
+            .find(|reference| reference.id == id)
+    }
+}

@@ -1,0 +1,102 @@
+//! The schemas and transactions of histories with foreign keys.
+
+use towpath_copy::messages::{Problem, Reaction};
+
+use super::{History, Kind, NAMES};
+use crate::model::Dice;
+use crate::model::database::{Database, KEYS};
+use crate::model::innodb::{UNCOPIED, VALUES};
+
+/// Which foreign keys a history has. Both kinds form levels, diamonds, self-references and cycles.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum References {
+    /// Each has a column of its own, to which nothing refers. These never justify a reload.
+    Separate,
+    /// They can be composite, share columns, and pass updates on.
+    Overlapping,
+}
+
+impl References {
+    pub(super) fn create_tables(self, database: &mut Database, dice: &mut Dice) {
+        (database.logs_definitions, database.folds) = (true, dice.one_in(2));
+        database.create("uncopied", KEYS[0]);
+        database.toggle_filter(UNCOPIED);
+        for table in NAMES.iter().chain(&["d"]).take(dice.pick(&[2, 3, 3, 4])) {
+            database.create(table, dice.pick(&KEYS));
+        }
+        for id in Vec::from_iter(database.tables.keys().copied()) {
+            self.replace(database, id, dice);
+            (0..6).for_each(|_| database.insert_row(id, [(); 3].map(|()| dice.pick(VALUES))));
+        }
+    }
+
+    fn replace(self, database: &mut Database, id: u64, dice: &mut Dice) {
+        use Reaction::{Cascade, SetNull, Unspecified};
+        database.alter(id).references.clear();
+        for column in (1..=dice.pick(&[0, 1, 1, 2, 2])).filter(|_| id != UNCOPIED) {
+            let any = dice.pick(&Vec::from_iter(database.tables.keys().copied()));
+            let parent = dice.pick(&[any, id - 1]);
+            let (own, other, width) = match self {
+                Self::Separate => (column, 0, 1),
+                Self::Overlapping => (dice.pick(&[0, 1, 2]), dice.pick(&[0, 1]), dice.pick(&[1, 1, 2])),
+            };
+            let reference = database.refer(
+                id,
+                &[own, (own + 1) % 3][..width],
+                parent,
+                &[other, other + 1][..width],
+            );
+            reference.set_on_delete(dice.pick(&[Cascade, Cascade, Cascade, SetNull, Unspecified]));
+            reference.set_on_update(dice.pick(&[Cascade, Cascade, SetNull, Unspecified]));
+            // A key cannot be null.
+            let table = database.alter(id);
+            let reference = table.references.last_mut().unwrap();
+            for reaction in [&mut reference.on_delete, &mut reference.on_update] {
+                if *reaction == i32::from(SetNull)
+                    && reference.columns.iter().any(|id| table.key.contains(id))
+                {
+                    *reaction = Cascade.into();
+                }
+            }
+        }
+    }
+}
+
+impl History {
+    /// As in MySQL, a schema change is a transaction of its own.
+    pub(super) fn transact_with(&mut self, references: References, kind: Option<Kind>) -> &'static str {
+        let id = self.any_table();
+        let (dice, database) = (&mut self.dice, &mut self.pipeline.database);
+        match (kind, dice.below(4)) {
+            (Some(Kind::ChangesInPlace), 0) => database.add_column(id),
+            (Some(Kind::ChangesInPlace), 1) => database.alter(id).columns[0].name.push('x'),
+            (Some(Kind::ChangesInPlace), 2) => references.replace(database, id, dice),
+            (Some(Kind::ChangesWithLoads), 0) => database.alter(id).generation += 1,
+            (Some(Kind::ChangesWithLoads), 1) => database.alter(id).refresh += 1,
+            (Some(Kind::ChangesWithLoads), 2) => {
+                let table = database.alter(id);
+                table.withheld = table.withheld.take().xor(Some(Problem::new("withheld", "")));
+            }
+            _ => (0..dice.pick(&[1, 3, 6])).for_each(|_| self.run_statement()),
+        }
+        self.pipeline.database.commit();
+        "transaction"
+    }
+
+    fn run_statement(&mut self) {
+        let id = self.any_table();
+        let (dice, database) = (&mut self.dice, &mut self.pipeline.database);
+        let (verb, has_checks) = (dice.below(3), !dice.one_in(8));
+        for _ in 0..dice.pick(&[1, 2, 3]) {
+            let rows = &database.tables[&id].rows;
+            if verb == 0 || rows.len() < 2 {
+                (0..2).for_each(|_| database.insert_row(id, [(); 3].map(|()| dice.pick(VALUES))));
+                continue;
+            }
+            let index = dice.below(rows.len());
+            let mut new = rows[index];
+            (0..2).for_each(|_| new[dice.below(3)] = dice.pick(VALUES));
+            database.modify(id, index, (verb == 1).then_some(new), has_checks.then_some(dice));
+        }
+    }
+}
