@@ -2,9 +2,10 @@
 
 use towpath_connect::ConfigKey;
 use towpath_connect::config_def::Validator;
-pub use towpath_connect::copy::{ORDERED, SOURCE, topic};
+pub use towpath_connect::copy::{CASTS, DEFAULT_SCHEMA, ORDERED, SOURCE, topic};
 use towpath_connector_kit::key::{int, long};
 
+pub const CHECK_DEFINITIONS: &str = "copy.check.definitions";
 pub const KEEP_DROPPED: &str = "copy.keep.dropped";
 pub const SKIP_OFFSETS: &str = "copy.skip.offsets";
 pub const LOAD_WINDOW_BYTES: &str = "copy.load.window.bytes";
@@ -21,4 +22,15 @@ pub fn writer_keys() -> Vec<ConfigKey> {
              Larger rows span records.",
         ),
     ]
+}
+
+/// Quotes a setting's value for a command in a message.
+pub(crate) fn shell_word(text: &str) -> String {
+    if text
+        .chars()
+        .all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
+    {
+        return text.to_owned();
+    }
+    format!("'{}'", text.replace('\'', r"'\''"))
 }

@@ -1,9 +1,12 @@
 //! The settings that the sinks of all engines share.
 
-use towpath_connect::config_def::{ConfigValue, Validator, invalid};
-use towpath_connect::{ConfigDef, ConfigKey, ConfigMap, Result};
+use std::sync::Arc;
 
-use crate::keys::{KEEP_DROPPED, SKIP_OFFSETS, SOURCE};
+use towpath_connect::config_def::{ConfigValue, Validator, invalid};
+use towpath_connect::{ConfigDef, ConfigKey, ConfigMap, ConnectorError, Result};
+
+use crate::keys::{CASTS, CHECK_DEFINITIONS, DEFAULT_SCHEMA, KEEP_DROPPED, SKIP_OFFSETS, SOURCE};
+use crate::translation::{Dialect, Rules, Translator};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Settings {
@@ -11,6 +14,8 @@ pub struct Settings {
     pub source: String,
     pub keeps_dropped: bool,
     pub skipped_offsets: Vec<i64>,
+    pub casts: Rules,
+    pub default_schema: Option<String>,
 }
 
 impl Settings {
@@ -28,6 +33,16 @@ impl Settings {
                 "With `copy.ordered`, the offsets of damaged records to skip. If changes may be missing as a result, \
                  all tables are reloaded.",
             ),
+            ConfigKey::string(CASTS).default_null().valid(Validator::Custom(check_casts)).doc(
+                "With `copy.ordered`, cast rules such as `binary=text,posts.live=boolean`. A change reloads the \
+                 tables whose values it affects.",
+            ),
+            ConfigKey::string(DEFAULT_SCHEMA).default_null().low().doc(
+                "With `copy.ordered`, the source's schema or database whose tables go to the target's default one.",
+            ),
+            ConfigKey::string(CHECK_DEFINITIONS).default_null().internal().doc(
+                "Only for validation: the source's table definitions.",
+            ),
         ]
     }
 
@@ -38,7 +53,10 @@ impl Settings {
             .into_iter()
             .fold(ConfigDef::new(), ConfigDef::define)
             .parse(config)?;
+        let casts = parsed.optional_string(CASTS).unwrap_or_default().parse::<Rules>();
         Ok(Self {
+            casts: casts.map_err(|error| ConnectorError::config(error.to_string()))?,
+            default_schema: parsed.optional_string(DEFAULT_SCHEMA).map(str::to_owned),
             source: parsed.optional_string(SOURCE).unwrap_or_default().to_owned(),
             keeps_dropped: parsed.boolean(KEEP_DROPPED),
             skipped_offsets: parsed
@@ -48,6 +66,17 @@ impl Settings {
                 .collect(),
         })
     }
+
+    pub fn translator(&self, dialect: Arc<dyn Dialect>) -> Translator {
+        Translator::new(dialect, self.casts.clone(), self.default_schema.clone())
+    }
+}
+
+fn check_casts(key: &str, value: &ConfigValue) -> Result<(), String> {
+    let rules = value.to_text().unwrap_or_default().parse::<Rules>();
+    rules
+        .map(drop)
+        .map_err(|error| invalid(key, value, &error.to_string()))
 }
 
 fn parse_offset(text: &str) -> Option<i64> {

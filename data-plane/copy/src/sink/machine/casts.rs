@@ -1,0 +1,322 @@
+//! Translates definitions and rows as they enter the machine, and counts the values that this changes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use towpath_connect::copy::ChangedValues;
+use towpath_connect::{Finding, FindingKind, Severity};
+
+use super::Machine;
+use crate::cells::{Cell, Cells};
+use crate::keys::CASTS;
+use crate::messages::{
+    Catalog, Change, Conversion, Layout, LoadRows, Name, Problem, Reference, Table, Translation, TypeKind,
+};
+use crate::sink::state::{TableCopy, name_of};
+use crate::sink::target::{FaultKind, Place, Role, TableFault};
+use crate::translation::{Converted, table_collision};
+
+const OTHER_CONVERSION: &str = "a column's values are now cast differently";
+
+/// The numbers of changed values, by column ID.
+type Counts = BTreeMap<u32, u64>;
+
+/// Converts the rows of one layout for one table.
+#[derive(Clone, Debug)]
+pub(super) struct Cast {
+    place: Place,
+    translation: Arc<Translation>,
+    /// The column and the conversion of each cell.
+    cells: Vec<(u32, Option<Conversion>)>,
+}
+
+impl Machine {
+    pub(super) fn translate(&self, source: Table) -> (Table, Option<Arc<Translation>>) {
+        let (mut table, translation) = self.translator.translate(&self.stream.engine, &source);
+        if let Some(visible) = self
+            .tables
+            .with_id(source.id)
+            .and_then(|known| known.visible.as_ref())
+            && self.translator.table_name(name_of(&source)).is_err()
+        {
+            table.name.clone_from(&visible.name);
+        }
+        (table, translation.map(Arc::new))
+    }
+
+    /// Repeats the definitions that were stored under other rules, or for another version of the target.
+    pub(super) fn retranslation(&mut self) -> Option<Catalog> {
+        if self.is_translated || self.stream.engine.is_empty() {
+            return None;
+        }
+        let outdated = self.tables.iter().filter_map(|table| {
+            let (wanted, source) = (table.wanted.as_deref()?, table.source()?);
+            let (definition, translation) = self.translate(source.clone());
+            (definition != *wanted || translation != table.translation).then(|| source.clone())
+        });
+        let tables = Vec::from_iter(outdated);
+        self.is_translated = tables.is_empty();
+        (!tables.is_empty()).then(|| Catalog {
+            position: self.stream.catalog_position,
+            tables,
+            ..Catalog::default()
+        })
+    }
+
+    /// Returns `None` if the rows need no conversion.
+    pub(super) fn cast(&self, place: &Place, layout: &Layout) -> Result<Option<Cast>, TableFault> {
+        let translation = self
+            .tables
+            .get(place.number)
+            .and_then(|table| table.translation.as_ref());
+        let Some(translation) = translation.filter(|translation| !translation.conversions.is_empty()) else {
+            return Ok(None);
+        };
+        if let Some(column) = translation
+            .rejected_fills
+            .iter()
+            .find(|id| !layout.columns.contains(id))
+        {
+            return Err(place.fault(FaultKind::Rejected, translation.rejection(*column)));
+        }
+        let cells = layout
+            .columns
+            .iter()
+            .map(|id| (*id, translation.conversions.get(id).copied()));
+        Ok(Some(Cast {
+            place: place.clone(),
+            translation: Arc::clone(translation),
+            cells: cells.collect(),
+        }))
+    }
+
+    pub(super) fn cast_change(&mut self, cast: &Cast, change: &Change) -> Result<Change, TableFault> {
+        let key = &cast.place.definition.key;
+        let old = change
+            .old
+            .as_ref()
+            .map(|old| cast.convert(old, key))
+            .transpose()?;
+        Ok(Change {
+            old: old.map(|(old, _)| old),
+            new: self.convert_and_count(cast, &change.new)?,
+            ..*change
+        })
+    }
+
+    pub(super) fn cast_rows(&mut self, staging: &Place, mut rows: LoadRows) -> Result<LoadRows, TableFault> {
+        if let Some(cast) = self.cast(staging, &staging.definition.layout())? {
+            rows.rows = self.convert_and_count(&cast, &rows.rows)?;
+        }
+        Ok(rows)
+    }
+
+    /// Why a table can never have the name that `holder` has in the target, if both want it.
+    pub(super) fn name_collision(&self, number: u64, holder: u64) -> Option<Problem> {
+        let (table, holder) = (self.tables.get(number)?, self.tables.get(holder)?);
+        (table.wanted.as_ref()?.name == holder.wanted.as_ref()?.name
+            && table.source_name() != holder.source_name())
+        .then(|| table_collision(table.source_name(), holder.source_name()))
+    }
+
+    pub(super) fn cast_findings(&self) -> Vec<Finding> {
+        if !self.committed.has_catalog {
+            return Vec::new();
+        }
+        let copied = || self.tables.iter().filter(|table| table.wanted.is_some());
+        let notes = copied()
+            .filter_map(|table| Some((table.source_name(), table.translation.as_ref()?.notes.as_slice())));
+        let remarks = self
+            .translator
+            .remarks(&Vec::from_iter(copied().filter_map(TableCopy::source)), notes);
+        let notice =
+            |remark: String| Finding::new(FindingKind::Setting, Severity::Notice, remark, "").with_key(CASTS);
+        remarks.into_iter().map(notice).collect()
+    }
+
+    fn convert_and_count(&mut self, cast: &Cast, rows: &[u8]) -> Result<Bytes, TableFault> {
+        let (rows, counts) = cast.convert(rows, &[])?;
+        for (column, count) in counts {
+            // Plans remember which columns are comparable.
+            self.group.cascades.forget_plans();
+            self.tables.update(cast.place.number, |table| {
+                table.add_changed(cast.place.role, column, count);
+            });
+        }
+        Ok(rows)
+    }
+}
+
+impl Cast {
+    /// Converts any number of rows. Unless `key` is empty, all other cells become null.
+    fn convert(&self, rows: &[u8], key: &[u32]) -> Result<(Bytes, Counts), TableFault> {
+        let (mut out, mut counts) = (Vec::with_capacity(rows.len()), Counts::new());
+        for (cell, (column, conversion)) in Cells::new(rows).zip(self.cells.iter().cycle()) {
+            match (cell, conversion) {
+                _ if !key.is_empty() && !key.contains(column) => Cell::Null.write(&mut out),
+                (Cell::Value(value), Some(conversion)) => {
+                    let converted = conversion.convert(value);
+                    Cell::from(converted.value()).write(&mut out);
+                    match converted {
+                        Converted::Exact(_) => {}
+                        Converted::Changed(_) => *counts.entry(*column).or_default() += 1,
+                        Converted::Rejected => {
+                            return Err(self
+                                .place
+                                .fault(FaultKind::Rejected, self.translation.rejection(*column)));
+                        }
+                    }
+                }
+                _ => cell.write(&mut out),
+            }
+        }
+        Ok((out.into(), counts))
+    }
+}
+
+impl TableCopy {
+    /// The source's latest definition, or else its last.
+    pub fn source(&self) -> Option<&Table> {
+        let translated = self
+            .translation
+            .as_ref()
+            .and_then(|translation| translation.source.as_ref());
+        translated.or(self.wanted.as_deref()).or(self.visible.as_deref())
+    }
+
+    pub fn source_name(&self) -> &Name {
+        self.source().map_or(self.name(), name_of)
+    }
+
+    pub(in crate::sink) fn keeps_expressions(&self) -> bool {
+        self.translation
+            .as_ref()
+            .is_none_or(|translation| translation.keeps_expressions)
+    }
+
+    /// Takes the translation of the next definition, and gives up the rows if it would have given them other values.
+    pub(in crate::sink) fn set_translation(&mut self, translation: Option<Arc<Translation>>, cohort: u64) {
+        let new = translation.clone().unwrap_or_default();
+        let known = Vec::from_iter(
+            self.source()
+                .iter()
+                .flat_map(|old| &old.columns)
+                .map(|column| column.id),
+        );
+        let remains = |id: &u32| {
+            new.source
+                .as_ref()
+                .is_none_or(|source| source.column(*id).is_some())
+        };
+        if known
+            .iter()
+            .any(|id| self.conversion(*id) != new.conversions.get(id) && remains(id))
+            || new.rejected_fills.iter().any(|id| !known.contains(id))
+        {
+            self.freeze(OTHER_CONVERSION, cohort);
+            self.discard_load();
+        }
+        for column in new.changed_fills.iter().filter(|id| !known.contains(id)) {
+            for role in [Role::Visible, Role::Staging] {
+                if self.following(role).is_some() {
+                    self.add_changed(role, *column, 1);
+                }
+            }
+        }
+        self.translation = translation;
+    }
+
+    /// Converts the values of a cascade. `None` if they might not select or produce the same rows as in the source.
+    pub(in crate::sink) fn cast_reference(
+        &self,
+        role: Role,
+        columns: &[u32],
+        cells: &Bytes,
+    ) -> Option<Bytes> {
+        let mut out = Vec::with_capacity(cells.len());
+        for (cell, column) in Cells::new(cells).zip(columns) {
+            match cell
+                .value()
+                .zip(self.conversion(*column))
+                .map(|(value, own)| own.convert(value))
+            {
+                None => cell.write(&mut out),
+                Some(Converted::Exact(value)) if self.is_comparable(role, *column) => {
+                    Cell::Value(&value).write(&mut out);
+                }
+                Some(_) => return None,
+            }
+        }
+        Some(out.into())
+    }
+
+    /// Whether the parent's values in the target select the same rows of this table as in the source.
+    pub(in crate::sink) fn can_follow(
+        &self,
+        role: Role,
+        reference: &Reference,
+        parent: &Self,
+        parent_role: Role,
+    ) -> bool {
+        let kinds = |table: &Self, id| table.conversion(id).map(|own| (own.cast_kind, own.target_kind));
+        reference
+            .columns
+            .iter()
+            .zip(&reference.parent_columns)
+            .all(|(&own, &other)| {
+                kinds(self, own) == kinds(parent, other)
+                    && self.is_comparable(role, own)
+                    && parent.is_comparable(parent_role, other)
+            })
+    }
+
+    pub(in crate::sink) fn reset_load_counts(&mut self) {
+        if let Some(counts) = &mut self.changed {
+            counts.staging.clear();
+        }
+    }
+
+    pub(in crate::sink) fn publish_counts(&mut self) {
+        if let Some(counts) = &mut self.changed {
+            counts.visible = std::mem::take(&mut counts.staging);
+        }
+    }
+
+    pub(in crate::sink) fn changed_values(&self) -> Vec<ChangedValues> {
+        let counts = self.changed.iter().flat_map(|counts| &counts.visible);
+        let described = counts.filter_map(|(&id, &count)| {
+            Some(ChangedValues {
+                column: self.source()?.column(id)?.name.clone(),
+                rule: self.conversion(id)?.describe().to_owned(),
+                count,
+            })
+        });
+        described.collect()
+    }
+
+    fn conversion(&self, column: u32) -> Option<&Conversion> {
+        self.translation.as_ref()?.conversions.get(&column)
+    }
+
+    /// Whether a column's values are equal in the target exactly if they are in the source.
+    fn is_comparable(&self, role: Role, column: u32) -> bool {
+        let is_changed = self.changed.as_ref().is_some_and(|counts| match role {
+            Role::Visible => counts.visible.contains_key(&column),
+            Role::Staging => counts.staging.contains_key(&column),
+        });
+        // No collation applies to bytes.
+        let is_encoded =
+            |own: &Conversion| (own.source_kind(), own.cast_kind()) == (TypeKind::Text, TypeKind::Binary);
+        !is_changed && !self.conversion(column).is_some_and(is_encoded)
+    }
+
+    fn add_changed(&mut self, role: Role, column: u32, count: u64) {
+        let counts = self.changed.get_or_insert_default();
+        let counts = match role {
+            Role::Visible => &mut counts.visible,
+            Role::Staging => &mut counts.staging,
+        };
+        *counts.entry(column).or_default() += count;
+    }
+}

@@ -1,0 +1,141 @@
+//! Takes definitions from a source's validation to a sink's, which translates them before a connector exists.
+
+use std::collections::BTreeMap;
+
+use prost::Message as _;
+use serde_json::json;
+use towpath_connect::{ConfigMap, ConfigWarning};
+
+use super::values::{from_hex, to_hex};
+use super::{Translator, table_collision};
+use crate::keys::{CASTS, CHECK_DEFINITIONS, ORDERED};
+use crate::messages::{Column, Name, Problem, Table};
+
+/// How many notes are shown. A missing collation alone can cause one for each table.
+const MAX_NOTES: usize = 5;
+
+/// A table's schema, name and key, and each column's ID, name and the number of its other properties.
+type Outline = (String, String, Vec<u32>, Vec<(u32, String, usize)>);
+
+#[derive(Debug, Default)]
+pub struct Checked {
+    /// Those of `copy.ordered` concern tables that would be parked.
+    pub warnings: Vec<ConfigWarning>,
+    /// The target's definitions of the other tables, without the source's indexes.
+    pub tables: Vec<Table>,
+}
+
+/// Returns the value of [`CHECK_DEFINITIONS`]. Columns share their properties, so that thousands of tables fit a request.
+pub fn encode_definitions<'a>(engine: &str, tables: impl IntoIterator<Item = &'a Table>) -> String {
+    let (mut shared, mut outlines) = (BTreeMap::new(), Vec::<Outline>::new());
+    for table in tables.into_iter().filter(|table| table.withheld.is_none()) {
+        let columns = table.columns.iter().cloned().map(|mut column| {
+            let (id, name, next) = (
+                std::mem::take(&mut column.id),
+                std::mem::take(&mut column.name),
+                shared.len(),
+            );
+            column.fill = None;
+            (
+                id,
+                name,
+                *shared.entry(to_hex(&column.encode_to_vec())).or_insert(next),
+            )
+        });
+        let Name { schema, name } = table.name.clone().unwrap_or_default();
+        outlines.push((schema, name, table.key.clone(), columns.collect()));
+    }
+    // A config provider would resolve `${…}`.
+    json!([engine, shared, outlines])
+        .to_string()
+        .replace('$', r"\u0024")
+}
+
+fn decode_definitions(text: &str) -> Option<(String, Vec<Table>)> {
+    let (engine, encoded, outlines): (String, BTreeMap<String, usize>, Vec<Outline>) =
+        serde_json::from_str(text).ok()?;
+    let (mut shared, mut tables) = (BTreeMap::new(), Vec::new());
+    for (hex, number) in encoded {
+        shared.insert(number, Column::decode(from_hex(hex.as_bytes())?.as_slice()).ok()?);
+    }
+    for (id, (schema, name, key, columns)) in (1..).zip(outlines) {
+        let column = |(id, name, number)| {
+            Some(Column {
+                id,
+                name,
+                ..shared.get(&number)?.clone()
+            })
+        };
+        tables.push(Table {
+            id,
+            name: Some(Name { schema, name }),
+            key,
+            columns: columns.into_iter().map(column).collect::<Option<_>>()?,
+            ..Table::default()
+        });
+    }
+    Some((engine, tables))
+}
+
+impl Translator {
+    /// Translates the definitions in [`CHECK_DEFINITIONS`], if the configuration has any.
+    pub fn check(&self, config: &ConfigMap) -> Checked {
+        let mut checked = Checked::default();
+        let Some(text) = config.get(CHECK_DEFINITIONS) else {
+            return checked;
+        };
+        let Some((engine, sources)) = decode_definitions(text) else {
+            let message = "the tables were not checked, because the value is not from a source's validation";
+            checked
+                .warnings
+                .push(ConfigWarning::new(CHECK_DEFINITIONS, message));
+            return checked;
+        };
+        let (mut holders, mut notes) = (BTreeMap::new(), Vec::new());
+        for source in &sources {
+            let ((mut table, translation), name) = (
+                self.translate(&engine, source),
+                source.name.clone().unwrap_or_default(),
+            );
+            let holder = holders.entry(table.name.clone()).or_insert_with(|| name.clone());
+            let collision = (*holder != name).then(|| table_collision(&name, holder));
+            if let Some(Problem { reason, fix }) = table.withheld.take().or(collision) {
+                let message = format!("table \"{name}\" cannot be copied: {reason}; {fix}");
+                checked.warnings.push(ConfigWarning::new(ORDERED, message));
+                continue;
+            }
+            notes.extend(translation.map(|translation| (name, translation.notes)));
+            checked.tables.push(table);
+        }
+        let notes = notes.iter().map(|(name, notes)| (name, notes.as_slice()));
+        let remarks = self.remarks(&Vec::from_iter(&sources), notes);
+        checked.warnings.extend(
+            remarks
+                .into_iter()
+                .map(|remark| ConfigWarning::new(CASTS, remark)),
+        );
+        checked
+    }
+
+    /// Describes the rules that match none of the source's tables, and the first notes of their translations.
+    pub(crate) fn remarks<'a>(
+        &self,
+        sources: &[&Table],
+        notes: impl Iterator<Item = (&'a Name, &'a [String])>,
+    ) -> Vec<String> {
+        let mut remarks = self.rules.unmatched(sources);
+        let mut notes = notes.flat_map(|(name, notes)| notes.iter().map(move |note| (name, note)));
+        remarks.extend(
+            notes
+                .by_ref()
+                .take(MAX_NOTES)
+                .map(|(name, note)| format!("table \"{name}\": {note}")),
+        );
+        if let count @ 1.. = notes.count() {
+            remarks.push(format!(
+                "the definitions differ in {count} more place(s), which `kcctl verify` lists"
+            ));
+        }
+        remarks
+    }
+}

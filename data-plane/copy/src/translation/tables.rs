@@ -1,0 +1,288 @@
+//! Translates a table's definition, and derives the conversion of each column.
+
+use bytes::Bytes;
+
+use super::Translator;
+use super::rules::{Action, Choice, Rule, Rules};
+use super::values::Converted;
+use crate::messages::user_type::Kind;
+use crate::messages::{
+    Column, Conversion, Fallback, Index, IndexPart, Name, Problem, Table, Translation, Type, TypeKind,
+    UserType,
+};
+
+/// The bound of a user-defined enum, which holds for later labels too.
+const MAX_LABEL_CHARACTERS: i64 = 63;
+
+impl Translator {
+    /// Returns the target's definition, and its translation unless nothing differs. A table that cannot be translated is
+    /// withheld.
+    pub fn translate(&self, engine: &str, source: &Table) -> (Table, Option<Translation>) {
+        let (mut table, mut translation) = (source.clone(), Translation::default());
+        if let Err(problem) = self.rewrite(engine, source, &mut table, &mut translation) {
+            table.withheld.get_or_insert(problem);
+        }
+        if table == *source && translation.keeps_expressions && translation.notes.is_empty() {
+            return (table, None);
+        }
+        translation.source = Some(source.clone());
+        (table, Some(translation))
+    }
+
+    fn rewrite(
+        &self,
+        engine: &str,
+        source: &Table,
+        table: &mut Table,
+        translation: &mut Translation,
+    ) -> Result<(), Problem> {
+        let (name, is_native) = (
+            source.name.clone().unwrap_or_default(),
+            self.dialect.is_native(engine),
+        );
+        table.name = Some(self.table_name(&name)?);
+        // The names of the renamed and retyped columns, as expressions spell them.
+        let mut altered = Vec::new();
+        for column in &mut table.columns {
+            let choice = self.choose(&name, source, column);
+            if choice.kind.is_some() || choice.name.is_some() {
+                altered.push(column.name.replace('"', "\"\""));
+            }
+            if choice.kind.is_some() || !is_native {
+                let conversion = self.neutralize(&name, source, column, &choice)?;
+                translation.conversions.insert(column.id, conversion);
+            }
+            if let Some(name) = choice.name {
+                name.clone_into(&mut column.name);
+            }
+        }
+        translation.keeps_expressions = is_native && altered.is_empty();
+        remove_expressions(table, translation, |expression| {
+            expression.is_empty() || (is_native && !altered.iter().any(|name| expression.contains(name)))
+        })?;
+        if !is_native {
+            table.types.clear();
+        }
+        self.check_column_names(&name, source, &table.columns)?;
+        translation.notes.extend(self.dialect.adapt(table, engine)?);
+        for column in &mut table.columns {
+            complete(column, translation);
+        }
+        Ok(())
+    }
+
+    fn choose(&self, name: &Name, source: &Table, column: &Column) -> Choice<'_> {
+        let mut choice = Choice::default();
+        let is_key = source.key.contains(&column.id);
+        if !is_key
+            && !source
+                .references
+                .iter()
+                .any(|reference| reference.columns.contains(&column.id))
+        {
+            self.default_rules.choose(name, column, &mut choice);
+        }
+        self.rules.choose(name, column, &mut choice);
+        if is_key {
+            // A changed key could equal another, which not every target would notice.
+            choice.fallback = Fallback::Park;
+        }
+        choice
+    }
+
+    /// Replaces a column's type with one that has only a kind and its bounds.
+    fn neutralize(
+        &self,
+        name: &Name,
+        source: &Table,
+        column: &mut Column,
+        choice: &Choice<'_>,
+    ) -> Result<Conversion, Problem> {
+        let mut neutral = neutral_type(source, &column.r#type.take().unwrap_or_default());
+        if let Some(kind) = choice.kind {
+            let is_number = matches!(
+                widest(neutral.kind()),
+                TypeKind::Boolean | TypeKind::Int64 | TypeKind::Decimal
+            );
+            if kind == TypeKind::Boolean && (neutral.is_array || !is_number) {
+                let reason = format!(
+                    "a rule casts its column \"{}\" to boolean, but that is no number",
+                    column.name
+                );
+                let rule = Rule::new(name, Some(&column.name), Action::Keep);
+                return Err(Problem::new(reason, Rules(vec![rule]).advice()));
+            }
+            if std::mem::take(&mut neutral.is_array) {
+                neutral.set_kind(TypeKind::Text);
+            }
+            // Text has no more characters than bytes, so its bound stays valid.
+            if kind != neutral.kind() && (neutral.kind(), kind) != (TypeKind::Binary, TypeKind::Text) {
+                neutral.modifiers.clear();
+            }
+        }
+        let own = if neutral.is_array {
+            TypeKind::Json
+        } else {
+            neutral.kind()
+        };
+        let (kind, limits) = (choice.kind.unwrap_or(own), self.limits());
+        let conversion = Conversion {
+            source_kind: widest(neutral.kind()).into(),
+            cast_kind: widest(kind).into(),
+            is_array: neutral.is_array,
+            fallback: choice.fallback.into(),
+            holds_nul: limits.holds_nul,
+            holds_special_values: self.dialect.holds_special_values(),
+            has_exact_json_numbers: limits.has_exact_json_numbers,
+            json_depth: limits.json_depth as u64,
+            ..Conversion::default()
+        };
+        neutral.is_array &= self.dialect.holds_arrays();
+        if !neutral.is_array {
+            neutral.set_kind(kind);
+        }
+        column.is_nullable |= match choice.fallback {
+            Fallback::Unspecified => matches!(kind, TypeKind::Date | TypeKind::Timestamp | TypeKind::Instant),
+            Fallback::Null => true,
+            Fallback::Park => false,
+        };
+        (column.r#type, column.collation) = (Some(neutral), None);
+        Ok(conversion)
+    }
+}
+
+/// All integers have the same conversion, so that a wider type needs no reload.
+fn widest(kind: TypeKind) -> TypeKind {
+    if matches!(kind, TypeKind::Int16 | TypeKind::Int32) {
+        TypeKind::Int64
+    } else {
+        kind
+    }
+}
+
+fn neutral_type(table: &Table, declared: &Type) -> Type {
+    // A domain follows its base type in the list.
+    let base = table
+        .types
+        .iter()
+        .rev()
+        .fold(declared, |base, own| match &own.kind {
+            Some(Kind::Domain(domain)) if own.name == base.name => domain.r#type.as_ref().unwrap_or(base),
+            Some(_) | None => base,
+        });
+    let numbers = base.modifiers.iter().filter_map(|text| text.parse::<i32>().ok());
+    let is_enum = |own: &UserType| own.name == base.name && matches!(own.kind, Some(Kind::Enumeration(_)));
+    let counts_bytes = base
+        .name
+        .as_ref()
+        .is_some_and(|name| name.name.ends_with("binary"));
+    let modifiers = match (declared.kind(), &Vec::from_iter(numbers.map(i64::from))[..]) {
+        _ if declared.is_array => Vec::new(),
+        (TypeKind::Text, &[length]) => vec![length],
+        (TypeKind::Text, _) if table.types.iter().any(is_enum) => vec![MAX_LABEL_CHARACTERS],
+        (TypeKind::Binary, &[length]) if counts_bytes => vec![length],
+        // A scale can be negative, or exceed the precision.
+        (TypeKind::Decimal, &[precision, scale]) => {
+            vec![(precision - scale).max(0) + scale.max(0), scale.max(0)]
+        }
+        _ => Vec::new(),
+    };
+    let is_known = declared.kind() != TypeKind::Unspecified;
+    Type {
+        kind: if is_known {
+            declared.kind
+        } else {
+            TypeKind::Text.into()
+        },
+        modifiers: modifiers.iter().map(i64::to_string).collect(),
+        // The elements of an unknown type can have another delimiter.
+        is_array: declared.is_array && is_known,
+        ..Type::default()
+    }
+}
+
+/// Removes the generated columns and indexes that the target cannot compute.
+fn remove_expressions(
+    table: &mut Table,
+    translation: &mut Translation,
+    is_usable: impl Fn(&str) -> bool,
+) -> Result<(), Problem> {
+    let conversions = &mut translation.conversions;
+    let is_lost = |column: &mut Column| {
+        !column.expression.is_empty()
+            && (conversions.contains_key(&column.id) || !is_usable(&column.expression))
+    };
+    let lost = Vec::from_iter(table.columns.extract_if(.., is_lost));
+    for Column { id, name, .. } in &lost {
+        let note =
+            format!("column \"{name}\" is not copied, because the source generates it without logging it");
+        if table.key.contains(id) {
+            return Err(Problem::new(format!("its key {note}"), "exclude the table"));
+        }
+        conversions.remove(id);
+        translation.notes.push(note);
+    }
+    table.indexes.retain_mut(|index| {
+        let is_lost = |id: &u32| lost.iter().any(|column| column.id == *id);
+        let is_computable = |expression: &str| {
+            is_usable(expression) && !lost.iter().any(|column| expression.contains(&column.name))
+        };
+        index.included.retain(|id| !is_lost(id));
+        let is_converted = index
+            .parts
+            .iter()
+            .any(|part| conversions.contains_key(&part.column));
+        index
+            .parts
+            .iter()
+            .all(|part| is_computable(&part.expression) && !is_lost(&part.column))
+            && if is_converted {
+                simplify(index)
+            } else {
+                is_computable(&index.predicate)
+            }
+    });
+    Ok(())
+}
+
+/// Reduces an index to what all engines have. Returns whether it is still of use.
+fn simplify(index: &mut Index) -> bool {
+    let is_plain = index.method == "btree" && index.parts.iter().all(|part| part.expression.is_empty());
+    index.is_unique &= std::mem::take(&mut index.predicate).is_empty();
+    (index.included, index.options) = Default::default();
+    for part in &mut index.parts {
+        *part = IndexPart {
+            column: part.column,
+            is_descending: part.is_descending,
+            has_nulls_first: part.is_descending,
+            ..IndexPart::default()
+        };
+    }
+    is_plain
+}
+
+/// Adds the target's type to a column's conversion, and converts its fill.
+fn complete(column: &mut Column, translation: &mut Translation) {
+    let (Some(conversion), Some(stored)) = (translation.conversions.get_mut(&column.id), &column.r#type)
+    else {
+        return;
+    };
+    conversion.set_target_kind(if stored.is_array {
+        TypeKind::Json
+    } else {
+        widest(stored.kind())
+    });
+    if let (TypeKind::Decimal, [precision, scale]) = (stored.kind(), &stored.modifiers[..]) {
+        [conversion.precision, conversion.scale] = [precision, scale].map(|text| text.parse().unwrap_or(0));
+    }
+    let Some(fill) = column.fill.take() else {
+        return;
+    };
+    let converted = conversion.convert(&fill);
+    column.fill = converted.value().map(Bytes::copy_from_slice);
+    match converted {
+        Converted::Exact(_) => {}
+        Converted::Changed(_) => translation.changed_fills.push(column.id),
+        Converted::Rejected => translation.rejected_fills.push(column.id),
+    }
+}

@@ -1,0 +1,193 @@
+//! Translation within the sink: what it writes, counts and reloads.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+use tokio::time::Instant;
+use towpath_connect::copy::{TableReport, TableState};
+use towpath_copy::cells::{self, Cell};
+use towpath_copy::messages::entry::Kind;
+use towpath_copy::messages::{
+    Batch, Catalog, Change, Commit, LoadBegin, LoadEnd, LoadRows, Operation, Start, Table, Transaction,
+};
+use towpath_copy::record;
+use towpath_copy::sink::{Action, Machine, Settings, Step, Stored};
+
+use super::{ENGINE, Strict, advised, table};
+use crate::model::target::{Connection, Server};
+
+/// Copies one table, with a new machine for each batch, so that only stored state survives.
+#[derive(Default)]
+struct Sink {
+    source: Table,
+    rules: String,
+    topic: Vec<Bytes>,
+    stored: Stored,
+    states: BTreeMap<u64, Bytes>,
+    /// The last row that was loaded or inserted.
+    written: Bytes,
+}
+
+impl Sink {
+    fn live() -> Self {
+        let mut sink = Self {
+            source: table("Notes", &[("day", "date"), ("score", "float64")]),
+            ..Self::default()
+        };
+        let start = Start {
+            engine: ENGINE.to_owned(),
+            origin: "first".to_owned(),
+            ..Start::default()
+        };
+        sink.send(vec![Kind::Start(start), sink.catalog()]);
+        assert_eq!(sink.load("0000-00-00 1").state, TableState::Live);
+        sink
+    }
+
+    fn catalog(&self) -> Kind {
+        Kind::Catalog(Catalog {
+            tables: vec![self.source.clone()],
+            is_complete: true,
+            ..Catalog::default()
+        })
+    }
+
+    fn load(&mut self, values: &str) -> TableReport {
+        self.send(vec![
+            Kind::LoadBegin(LoadBegin {
+                layout: Some(self.source.layout()),
+                ..LoadBegin::default()
+            }),
+            Kind::LoadRows(LoadRows {
+                table: 1,
+                count: 1,
+                rows: row(values),
+            }),
+            Kind::LoadEnd(LoadEnd {
+                table: 1,
+                ..LoadEnd::default()
+            }),
+        ])
+    }
+
+    fn insert(&mut self, values: &str) -> TableReport {
+        let change = Change {
+            operation: Operation::Insert.into(),
+            new: row(values),
+            ..Change::default()
+        };
+        self.send(vec![Kind::Transaction(Transaction {
+            position: self.topic.len() as u64,
+            id: 0,
+            changes: vec![change],
+        })])
+    }
+
+    fn send(&mut self, entries: Vec<Kind>) -> TableReport {
+        let position = self.topic.len() as u64;
+        let batch = Batch {
+            layouts: vec![self.source.layout()],
+            entries: entries.into_iter().map(Into::into).collect(),
+            commit: Some(Commit {
+                position,
+                ..Commit::default()
+            }),
+            ..Batch::default()
+        };
+        self.topic.extend(record::encode(1, position, &batch, 1 << 20));
+        let settings = Settings {
+            casts: self.rules.parse().unwrap(),
+            ..Settings::default()
+        };
+        let now = Instant::now();
+        let server = Arc::<Mutex<Server>>::default();
+        server.lock().unwrap().dialect = Some(Arc::new(Strict));
+        let mut machine =
+            Machine::new(settings, &Connection::new(&server), &self.stored, "", 1, now).unwrap();
+        machine.receive((0..).zip(self.topic.iter().cloned()).collect());
+        machine.rewind();
+        while let Some(step) = machine.step(now).unwrap() {
+            if let Step::Execute(actions) = step {
+                actions.into_iter().for_each(|action| self.perform(action));
+                machine.executed(Ok(()), Vec::new(), now).unwrap();
+            } else if let Step::Inspect(_) = step {
+                machine.inspected(&[], now);
+            }
+        }
+        machine.report().tables[0].clone()
+    }
+
+    fn perform(&mut self, action: Action) {
+        match action {
+            Action::Load(_, chunks) => self.written = chunks[0].rows.clone(),
+            Action::Write(sets) => self.written = sets[0].inserts[0].clone(),
+            Action::Commit(checkpoint) => {
+                self.states.extend(
+                    checkpoint
+                        .tables
+                        .into_iter()
+                        .map(|table| (table.number, table.state)),
+                );
+                (self.stored.stream, self.stored.tables) =
+                    (checkpoint.stream, self.states.values().cloned().collect());
+            }
+            _ => {}
+        }
+    }
+}
+
+fn row(values: &str) -> Bytes {
+    cells::encode(
+        values
+            .split(' ')
+            .map(|value| Cell::from((value != "NULL").then_some(value.as_bytes()))),
+    )
+}
+
+#[test]
+fn changed_values_are_counted_under_source_names_until_a_reload() {
+    let mut sink = Sink::live();
+    assert_eq!(sink.written, row("NULL 1.0"));
+    sink.rules = "Notes.day=rename:date,Notes=rename-table:memos,blob=text".to_owned();
+    let report = sink.insert("2024-02-30 2");
+    assert_eq!(sink.written, row("NULL 2.0"));
+    assert_eq!(
+        (report.name.as_str(), report.state),
+        ("shop.Notes", TableState::Live)
+    );
+    assert_eq!(
+        (report.changed[0].column.as_str(), report.changed[0].count),
+        ("day", 2)
+    );
+
+    sink.rules = "date=text".to_owned();
+    assert_eq!(sink.send(Vec::new()).state, TableState::Loading);
+    assert_eq!(sink.load("0000-00-00 1").changed, []);
+    assert_eq!(sink.written, row("0000-00-00 1.0"));
+}
+
+#[test]
+fn rejected_value_parks_its_table_until_the_advised_rule_is_added() {
+    let mut sink = Sink::live();
+    assert_eq!(sink.insert("2024-01-01 NaN").state, TableState::Parked);
+    let report = sink.load("2024-01-01 NaN");
+    assert_eq!(report.state, TableState::Parked);
+    sink.rules = advised(&report.fix);
+    assert_eq!(sink.load("2024-01-01 NaN").state, TableState::Live);
+    assert_eq!(sink.written, row("2024-01-01 NaN"));
+}
+
+#[test]
+fn added_column_needs_a_load_only_if_its_fill_is_rejected() {
+    for (fill, state) in [
+        ("0000-00-00", TableState::Live),
+        ("infinity", TableState::Loading),
+    ] {
+        let mut sink = Sink::live();
+        let mut column = sink.source.columns[0].clone();
+        (column.id, column.name, column.fill) = (3, "until".to_owned(), Some(fill.into()));
+        sink.source.columns.push(column);
+        assert_eq!(sink.send(vec![sink.catalog()]).state, state);
+    }
+}
