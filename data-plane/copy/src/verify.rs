@@ -8,9 +8,10 @@ use std::collections::BTreeMap;
 use async_trait::async_trait;
 use towpath_connect::{ConnectorError, Result};
 
-use crate::messages::{Departure, Problem, Table, Transaction};
+use crate::messages::{Departure, Folding, Problem, Table, Transaction};
 use crate::record::Cursor;
 use crate::sink::{CopyState, Status, Stored, TableCopy};
+use crate::translation::Translator;
 
 /// Receives rows one at a time, because a single one can be very large.
 pub trait RowConsumer: Send {
@@ -46,6 +47,17 @@ pub trait SourceReader: SnapshotReader {
 
     /// Opens a snapshot that sees every transaction that has been streamed.
     async fn begin(&mut self) -> Result<SourceSnapshot>;
+
+    /// Whether [`Self::tables`] knows the stream's IDs. If not, tables and columns are matched by name, and
+    /// [`SnapshotReader::open`] gets other IDs than the reader has listed.
+    fn has_stream_ids(&self) -> bool {
+        true
+    }
+
+    /// Called after [`SnapshotReader::end`]. Returns `None` if the scans saw exactly the snapshot.
+    async fn uncertainty(&mut self) -> Result<Option<Uncertainty>> {
+        Ok(None)
+    }
 }
 
 #[async_trait]
@@ -55,6 +67,14 @@ pub trait TargetReader: SnapshotReader {
 
     /// Compares each definition with the snapshot's table of that name. Returns those that exist, by ID.
     async fn inspect(&mut self, tables: &[&Table]) -> Result<BTreeMap<u64, TargetTable>>;
+
+    /// Gives the definitions for [`Self::inspect`] and [`SnapshotReader::open`]. Called after [`Self::begin`].
+    fn translator(&self) -> Translator;
+
+    /// If `false`, a scan sees at least the writes of the state from [`Self::begin`], and each row at most once.
+    fn has_snapshots(&self) -> bool {
+        true
+    }
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -66,7 +86,7 @@ pub struct SourceTable {
 }
 
 pub struct SourceSnapshot {
-    /// Follows every commit that the snapshot sees. The stream reaches it even if nothing more is written.
+    /// Follows every commit that the snapshot sees. `Commit.catalog_position` reaches it even if nothing is written.
     pub position: u64,
     /// Whether the snapshot sees a transaction.
     pub sees: Box<dyn Fn(&Transaction) -> bool + Send>,
@@ -80,6 +100,22 @@ impl std::fmt::Debug for SourceSnapshot {
     }
 }
 
+/// Decides about a table's ID and a transaction.
+pub type TransactionFilter = Box<dyn Fn(u64, &Transaction) -> bool + Send>;
+
+/// The transactions that scans may have seen although [`SourceSnapshot::sees`] denies it. Their new rows must be complete.
+pub struct Uncertainty {
+    /// Follows them all, and replaces [`SourceSnapshot::position`].
+    pub position: u64,
+    pub may_see: TransactionFilter,
+}
+
+impl std::fmt::Debug for Uncertainty {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(formatter, "Uncertainty({})", self.position)
+    }
+}
+
 /// How far a sink has applied the stream.
 #[derive(Clone, Debug, Default)]
 pub struct SinkState {
@@ -89,6 +125,9 @@ pub struct SinkState {
     pub log: u64,
     pub position: u64,
     pub tables: BTreeMap<u64, SinkTable>,
+    /// The source's engine.
+    pub engine: String,
+    pub foldings: Vec<Folding>,
 }
 
 impl SinkState {
@@ -97,7 +136,11 @@ impl SinkState {
     /// # Errors
     /// If the state is damaged, or the sink ignores the stream.
     pub fn from_stored(stored: &Stored) -> Result<Option<Self>> {
-        let CopyState { stream, tables } = stored.decode()?;
+        let CopyState {
+            stream,
+            tables,
+            foldings,
+        } = stored.decode()?;
         if stream.refused_origin.is_some() {
             return Err(ConnectorError::config(
                 "the target is the copy of another source database; see the sink's verdict",
@@ -114,6 +157,8 @@ impl SinkState {
             log: stream.log,
             position: stream.position,
             tables: tables.iter().filter_map(sink_table).collect(),
+            engine: stream.engine,
+            foldings,
         }))
     }
 }
@@ -121,6 +166,7 @@ impl SinkState {
 /// A table that the sink copies, or has yet to drop.
 #[derive(Clone, Debug)]
 pub struct SinkTable {
+    /// The source's definition.
     pub definition: Table,
     /// Whether a load or a drop is outstanding.
     pub is_loading: bool,
@@ -153,7 +199,7 @@ fn sink_table(copy: &TableCopy) -> Option<(u64, SinkTable)> {
         .progress
         .id
         .filter(|_| copy.progress.departure() != Departure::Released)?;
-    let definition = copy.wanted.as_deref().or(copy.visible.as_deref())?;
+    let definition = copy.source()?;
     let table = SinkTable {
         definition: Table {
             id,

@@ -3,8 +3,11 @@
 //! The sink stores its offset with its rows, so a snapshot of the target is the source at a known point of the stream.
 //! A `round` therefore scans a snapshot of the source, then a later one of the target, and applies the transactions
 //! between the two (`overlay`) to the source's `rows`. A table that was altered meanwhile is left to another round.
+//! The source's values are converted as the sink converts them (`pairs`).
 
+mod cascades;
 mod overlay;
+mod pairs;
 mod readers;
 mod reload;
 mod round;
@@ -70,7 +73,7 @@ impl Comparison<'_> {
         let (progress, named) = (self.context.progress, &self.context.request.tables);
         // Read first, so that a table which only the sink has is not newer than the source's list.
         let state = self.target.await_state(|_| None)?;
-        let copied = self.source.tables()?;
+        let copied = self.source.tables(&state)?;
         let leftovers = state.tables.values().map(|table| &table.definition);
         let leftovers = leftovers.filter(|table| !copied.contains_key(&table.id));
         let all = leftovers.chain(copied.values().map(|table| &table.definition));

@@ -1,15 +1,18 @@
 //! Reads the stream from a state of the sink, and applies the transactions that the source's snapshot does not see.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use towpath_copy::messages::entry::Kind;
-use towpath_copy::messages::{Batch, Change, Layout, Operation, Table};
+use towpath_copy::messages::{Batch, Layout, Operation, Transaction};
 use towpath_copy::record::{Read, Reader};
-use towpath_copy::verify::{SinkState, SourceSnapshot};
+use towpath_copy::verify::{SinkState, SourceSnapshot, Uncertainty};
 use towpath_kafka_api::ConsumedRecord;
 
-use super::rows::{Rows, Shape};
+use super::cascades::{Cascades, Event};
+use super::pairs::Pair;
+use super::rows::{Rows, Shape, Timing};
 use crate::context::{Context, Outcome, Pacer};
+use crate::host::Side;
 use crate::topics::Topics;
 
 pub(super) const ALTERED: &str =
@@ -19,7 +22,12 @@ const INTERRUPTED: &str = "the stream was interrupted meanwhile; check the sourc
 
 pub(super) struct Overlay<'a> {
     snapshot: &'a SourceSnapshot,
-    tables: BTreeMap<u64, &'a Table>,
+    uncertainty: Option<Uncertainty>,
+    /// The tables whose rows were read.
+    tables: BTreeMap<u64, &'a Pair>,
+    cascades: Cascades,
+    /// Whether the reader has passed the state with which the target's scan began.
+    has_passed_sink: bool,
     reader: Reader,
     log: u64,
     /// The position of the latest commit.
@@ -32,6 +40,8 @@ pub(super) struct Overlay<'a> {
     is_interrupted: bool,
     /// Why the changes of a table could not be applied.
     failures: BTreeMap<u64, &'static str>,
+    /// The tables whose expected rows may be wrong, so that a difference proves nothing.
+    pub(super) doubted: BTreeSet<u64>,
     /// The number of changes that were applied to each table.
     pub(super) changes: BTreeMap<u64, u64>,
 }
@@ -41,11 +51,17 @@ impl<'a> Overlay<'a> {
     pub(super) fn new(
         start: &SinkState,
         snapshot: &'a SourceSnapshot,
-        tables: BTreeMap<u64, &'a Table>,
+        uncertainty: Option<Uncertainty>,
+        tables: BTreeMap<u64, &'a Pair>,
+        cascades: Cascades,
     ) -> Self {
         Self {
             snapshot,
+            uncertainty,
             tables,
+            cascades,
+            has_passed_sink: false,
+            doubted: BTreeSet::new(),
             reader: Reader::new(start.cursor),
             log: start.log,
             position: start.position,
@@ -91,7 +107,27 @@ impl<'a> Overlay<'a> {
         }
         // No later record reveals the loss of the last ones.
         self.is_interrupted |= until.is_some_and(|state| state.cursor != self.reader.cursor());
+        self.has_passed_sink |= until.is_some();
         Ok(())
+    }
+
+    /// Applies the changes of the tables that cascades can reach. Call it after the last [`Self::read`].
+    pub(super) fn finish(&mut self, context: &Context<'_>, rows: &mut Rows) -> Outcome<()> {
+        let logged = self.tables.iter().filter(|(id, _)| self.failure(**id).is_none());
+        let shapes =
+            logged.filter_map(|(&id, &pair)| Some((id, Shape::from_scan(pair, Side::Source, &pair.source)?)));
+        let (shapes, mut outcome) = (BTreeMap::from_iter(shapes), Ok(true));
+        let doubted = self
+            .cascades
+            .expand(context, &shapes.keys().copied().collect(), &mut |event| {
+                if let Some(shape) = shapes.get(&event.table).filter(|_| outcome.is_ok()) {
+                    outcome = rows.change(shape, &event.change, event.timing);
+                    self.failures
+                        .extend(matches!(outcome, Ok(false)).then_some((event.table, MOVED)));
+                }
+            })?;
+        self.doubted.extend(doubted);
+        outcome.map(drop)
     }
 
     fn take(&mut self, record: &ConsumedRecord, rows: &mut Rows) -> Outcome<()> {
@@ -117,51 +153,85 @@ impl<'a> Overlay<'a> {
             {
                 for change in &transaction.changes {
                     let layout = change.layout as usize;
-                    self.change(batch.layouts[layout].table, shapes[layout].as_ref(), change, rows)?;
+                    let (table, change) = (batch.layouts[layout].table, change.clone());
+                    let timing = self.timing(table, transaction);
+                    self.change(
+                        Event {
+                            table,
+                            timing,
+                            change,
+                        },
+                        shapes[layout].as_ref(),
+                        rows,
+                    )?;
                 }
             }
         }
         if let Some(commit) = &batch.commit {
             self.position = self.position.max(commit.position);
             self.has_uncommitted_changes = false;
-            self.has_passed_snapshot |=
-                commit.position.min(commit.catalog_position) >= self.snapshot.position;
+            let scanned = self
+                .uncertainty
+                .as_ref()
+                .map_or(self.snapshot.position, |own| own.position);
+            self.has_passed_snapshot |= commit.catalog_position >= scanned;
         }
         Ok(())
     }
 
     fn shape(&self, layout: &Layout) -> Option<Shape<'a>> {
-        let table = *self.tables.get(&layout.table)?;
-        let is_complete = table
+        let pair = *self.tables.get(&layout.table)?;
+        let is_complete = pair
+            .source
             .layout()
             .columns
             .iter()
             .all(|id| layout.columns.contains(id));
-        Shape::new(table, &layout.columns).filter(|_| is_complete)
+        Shape::new(pair, Side::Source, &layout.columns).filter(|_| is_complete)
     }
 
-    fn change(
-        &mut self,
-        table: u64,
-        shape: Option<&Shape<'_>>,
-        change: &Change,
-        rows: &mut Rows,
-    ) -> Outcome<()> {
-        if !self.tables.contains_key(&table) || self.failure(table).is_some() {
-            return Ok(());
+    fn timing(&self, table: u64, transaction: &Transaction) -> Timing {
+        if self.has_passed_sink {
+            Timing::DuringTargetScan
+        } else if self
+            .uncertainty
+            .as_ref()
+            .is_some_and(|own| (own.may_see)(table, transaction))
+        {
+            Timing::DuringSourceScan
+        } else {
+            Timing::BetweenScans
         }
+    }
+
+    fn change(&mut self, mut event: Event, shape: Option<&Shape<'_>>, rows: &mut Rows) -> Outcome<()> {
+        let (id, operation) = (event.table, event.change.operation());
+        if operation == Operation::Cascade {
+            // It can pass through a table that is not compared.
+            self.has_uncommitted_changes = true;
+            self.cascades.log_change(&event)?;
+        }
+        let Some(Pair { source, .. }) = self.tables.get(&id).filter(|_| self.failure(id).is_none()) else {
+            return Ok(());
+        };
         self.has_uncommitted_changes = true;
-        *self.changes.entry(table).or_default() += 1;
-        match (shape, change.operation()) {
-            (Some(shape), Operation::Insert) => rows.insert(shape, change)?,
-            (Some(shape), Operation::Delete) => rows.delete(shape, change)?,
-            (Some(shape), Operation::Update) => {
-                if !rows.update(shape, change)? {
-                    self.failures.insert(table, MOVED);
-                }
-            }
+        *self.changes.entry(id).or_default() += 1;
+        if event.timing == Timing::DuringSourceScan && source.key.is_empty() {
+            self.doubted.insert(id);
+        }
+        match (shape, operation) {
+            (_, Operation::Cascade) => self.doubted.extend(source.references.is_empty().then_some(id)),
             (None, _) | (_, Operation::Truncate | Operation::Unspecified) => {
-                self.failures.insert(table, ALTERED);
+                self.failures.insert(id, ALTERED);
+            }
+            (Some(shape), Operation::Insert | Operation::Update | Operation::Delete) => {
+                if !source.references.is_empty() {
+                    event.change.old = event.change.old.map(|old| shape.reorder(&old));
+                    event.change.new = shape.reorder(&event.change.new);
+                    self.cascades.log_change(&event)?;
+                } else if !rows.change(shape, &event.change, event.timing)? {
+                    self.failures.insert(id, MOVED);
+                }
             }
         }
         Ok(())

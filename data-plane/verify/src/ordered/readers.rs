@@ -4,10 +4,13 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use towpath_copy::messages::Table;
+use towpath_copy::translation::Translator;
 use towpath_copy::verify::{
     SinkState, SnapshotReader, SourceReader, SourceSnapshot, SourceTable, TargetReader, TargetTable,
+    Uncertainty,
 };
 
+use super::pairs::adopt_ids;
 use super::rows::Scan;
 use crate::catch_up::wait;
 use crate::context::{Context, Outcome, Pacer, Stop};
@@ -60,7 +63,7 @@ impl<'a, R: SnapshotReader + ?Sized> Reader<'a, R> {
     pub(super) fn scan(
         &mut self,
         table: &Table,
-        index: usize,
+        index: Option<usize>,
         scan: Scan<'_>,
     ) -> Outcome<Option<Interruption>> {
         match self.read_all(table, index, scan) {
@@ -73,7 +76,12 @@ impl<'a, R: SnapshotReader + ?Sized> Reader<'a, R> {
         self.context.call(self.side, self.reader.end())
     }
 
-    fn read_all(&mut self, table: &Table, index: usize, mut scan: Scan<'_>) -> Outcome<Option<Interruption>> {
+    fn read_all(
+        &mut self,
+        table: &Table,
+        index: Option<usize>,
+        mut scan: Scan<'_>,
+    ) -> Outcome<Option<Interruption>> {
         let (context, side) = (self.context, self.side);
         let paced = context
             .request
@@ -94,10 +102,12 @@ impl<'a, R: SnapshotReader + ?Sized> Reader<'a, R> {
             let is_quick = began.elapsed() < YIELD_INTERVAL;
             scan.take_outcome()?;
             total += rows as u64;
-            context.progress.update(index, |table| match side {
-                Side::Source => table.counts.source_rows = total,
-                Side::Sink => table.counts.target_rows = total,
-            });
+            if let Some(index) = index {
+                context.progress.update(index, |table| match side {
+                    Side::Source => table.counts.source_rows = total,
+                    Side::Sink => table.counts.target_rows = total,
+                });
+            }
             pacer.after_batch(rows)?;
             if rows < limit {
                 return Ok(None);
@@ -108,9 +118,23 @@ impl<'a, R: SnapshotReader + ?Sized> Reader<'a, R> {
 }
 
 impl Reader<'_, dyn SourceReader> {
-    pub(super) fn tables(&mut self) -> Outcome<BTreeMap<u64, SourceTable>> {
-        let tables = self.context.call(self.side, self.reader.tables())?.into_iter();
-        Ok(tables.map(|table| (table.definition.id, table)).collect())
+    pub(super) fn tables(&mut self, state: &SinkState) -> Outcome<BTreeMap<u64, SourceTable>> {
+        let mut tables = self.context.call(self.side, self.reader.tables())?;
+        if !self.has_stream_ids() {
+            adopt_ids(&mut tables, state);
+        }
+        Ok(tables
+            .into_iter()
+            .map(|table| (table.definition.id, table))
+            .collect())
+    }
+
+    pub(super) fn has_stream_ids(&self) -> bool {
+        self.reader.has_stream_ids()
+    }
+
+    pub(super) fn uncertainty(&mut self) -> Outcome<Option<Uncertainty>> {
+        self.context.call(self.side, self.reader.uncertainty())
     }
 
     pub(super) fn begin(&mut self) -> Outcome<SourceSnapshot> {
@@ -140,6 +164,14 @@ impl Reader<'_, dyn TargetReader> {
         let state = self.begin_when(lag)?;
         self.end()?;
         Ok(state)
+    }
+
+    pub(super) fn translator(&self) -> Translator {
+        self.reader.translator()
+    }
+
+    pub(super) fn has_snapshots(&self) -> bool {
+        self.reader.has_snapshots()
     }
 
     pub(super) fn inspect(&mut self, tables: &[&Table]) -> Outcome<BTreeMap<u64, TargetTable>> {

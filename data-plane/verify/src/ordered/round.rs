@@ -7,10 +7,12 @@ use towpath_copy::messages::Table;
 use towpath_copy::verify::{ColumnMismatch, SinkState, SourceSnapshot, SourceTable, TargetTable};
 use towpath_wire::v1;
 
+use super::cascades::Cascades;
 use super::overlay::{ALTERED, Overlay};
+use super::pairs::{FIRST_PROVISIONAL_ID, Pair};
 use super::readers::Interruption;
 use super::rows::{Finding, Rows, Shape};
-use super::{Comparison, Subject, Subjects, describe_parked, is_loading};
+use super::{Comparison, Subject, Subjects, describe_parked, is_loading, name_of};
 use crate::catch_up::wait;
 use crate::context::{Context, Outcome};
 use crate::host::Side;
@@ -19,9 +21,16 @@ use crate::progress::{COLUMN_KEY, TABLE_KEY};
 /// A round takes no further table after this time, because a snapshot holds back the database's cleanup.
 const SCAN_TIME: Duration = Duration::from_secs(30);
 const DIFFERENCES_PER_REPORT: usize = 4_096;
+const UNDECIDED: &str =
+    "rows appear to differ, but concurrent changes could explain that; verify again when it has fewer writes";
 
 pub(super) struct Round<'a> {
     context: &'a Context<'a>,
+    /// The sink's state before the source's snapshot.
+    start: &'a SinkState,
+    copied: &'a BTreeMap<u64, SourceTable>,
+    /// The copied tables, and the leftovers as the sink knows them.
+    pairs: &'a BTreeMap<u64, Pair>,
     /// The tables that the round may still decide.
     members: BTreeMap<u64, Member<'a>>,
     rows: Rows,
@@ -29,38 +38,63 @@ pub(super) struct Round<'a> {
 
 struct Member<'a> {
     subject: &'a mut Subject,
-    /// The source's definition, or the sink's if the table is a leftover.
-    table: &'a Table,
+    pair: &'a Pair,
     /// Whether the source's rows were read.
     is_scanned: bool,
 }
 
-impl Round<'_> {
+impl<'a> Round<'a> {
     pub(super) fn run(
         comparison: &mut Comparison<'_>,
         subjects: &mut Subjects,
         start: &SinkState,
     ) -> Outcome<()> {
-        let context = comparison.context;
-        let copied = comparison.source.tables()?;
-        let mut round = Round {
+        let (context, translator) = (comparison.context, comparison.target.translator());
+        let copied = comparison.source.tables(start)?;
+        if !comparison.source.has_stream_ids() {
+            follow_names(context, subjects, &copied);
+        }
+        let leftovers = start.tables.values().map(|table| &table.definition);
+        let leftovers = leftovers.filter(|table| !copied.contains_key(&table.id));
+        let all = leftovers.chain(copied.values().map(|table| &table.definition));
+        let pairs = all
+            .map(|table| (table.id, Pair::new(&translator, &start.engine, table)))
+            .collect();
+        let round = Round {
             context,
-            members: admit(context, subjects, start, &copied),
+            start,
+            pairs: &pairs,
+            copied: &copied,
+            members: admit(context, subjects, start, &copied, &pairs),
             rows: Rows::new(context)?,
         };
         if round.members.is_empty() {
             return Ok(());
         }
-        let snapshot = round.scan_source(comparison, start)?;
-        let tables = Vec::from_iter(round.members.values().map(|member| member.table));
-        let scanned = round.members.iter().filter(|(_, member)| member.is_scanned);
+        round.compare(comparison)
+    }
+
+    fn compare(mut self, comparison: &mut Comparison<'_>) -> Outcome<()> {
+        let (context, start, copied) = (self.context, self.start, self.copied);
+        let mut cascades = Cascades::new(
+            context,
+            self.pairs.values().map(|pair| &pair.source),
+            &start.foldings,
+        )?;
+        context.progress.begin("reading the source's tables");
+        let snapshot = comparison.source.begin()?;
+        let scanned = self.scan_source(comparison, &mut cascades)?;
+        comparison.source.end()?;
+        let tables = Vec::from_iter(self.members.values().map(|member| &member.pair.target));
         let mut overlay = Overlay::new(
             start,
             &snapshot,
-            scanned.map(|(id, member)| (*id, member.table)).collect(),
+            comparison.source.uncertainty()?,
+            scanned,
+            cascades,
         );
         wait(context, Side::Source, || {
-            overlay.read(context, &mut comparison.topics, &mut round.rows, None)?;
+            overlay.read(context, &mut comparison.topics, &mut self.rows, None)?;
             Ok(overlay
                 .is_behind()
                 .then(|| "is behind in the database's log".to_owned()))
@@ -71,71 +105,102 @@ impl Round<'_> {
             (records > 0).then(|| format!("is {records} record(s) behind"))
         })?;
         let found = comparison.target.inspect(&tables)?;
-        round.postpone(|id| {
+        self.postpone(|table| {
             overlay
-                .failure(id)
-                .or((!is_steady(start, &end, id)).then_some(ALTERED))
+                .failure(table.id)
+                .or((!is_steady(start, &end, table)).then_some(ALTERED))
         });
-        let compared = round.scan_target(comparison, &found)?;
-        overlay.read(context, &mut comparison.topics, &mut round.rows, Some(&end))?;
+        let compared = self.scan_target(comparison, &found)?;
+        overlay.read(context, &mut comparison.topics, &mut self.rows, Some(&end))?;
+        let has_snapshots = comparison.target.has_snapshots();
+        if !has_snapshots {
+            overlay.read(context, &mut comparison.topics, &mut self.rows, None)?;
+        }
 
         // A snapshot does not protect a scan from rewrites, truncations and renames.
-        comparison.target.begin_when(|_| None)?;
+        let later = comparison.target.begin_when(|_| None)?;
         let found_later = comparison.target.inspect(&tables)?;
         comparison.target.end()?;
-        let copied_later = comparison.source.tables()?;
-        round.postpone(|id| {
-            let is_altered =
-                found.get(&id) != found_later.get(&id) || copied.get(&id) != copied_later.get(&id);
-            overlay.failure(id).or(is_altered.then_some(ALTERED))
-        });
+        let copied_later = comparison.source.tables(start)?;
         context.progress.begin("comparing the rows");
-        for (id, member) in &mut round.members {
+        overlay.finish(context, &mut self.rows)?;
+        let last = if has_snapshots { &end } else { &later };
+        self.postpone(|table @ Table { id, .. }| {
+            let is_altered = found.get(id) != found_later.get(id)
+                || copied.get(id) != copied_later.get(id)
+                || !is_steady(start, last, table);
+            overlay.failure(*id).or(is_altered.then_some(ALTERED))
+        });
+        overlay.doubted.extend(compared.iter().filter(|id| {
+            let [before, after] =
+                [start, last].map(|state| state.tables.get(*id).map(|table| &table.definition));
+            before != after
+        }));
+        let undecided = self.report_rows(&snapshot, &compared, &overlay.doubted)?;
+        self.postpone(|table| undecided.contains(&table.id).then_some(UNDECIDED));
+        for (id, member) in &mut self.members {
             let changes = overlay.changes.get(id).copied().unwrap_or(0);
             context
                 .progress
                 .update(member.subject.index, |table| table.counts.topic_records = changes);
             member.report_schema(context, &end, found.get(id), compared.contains(id));
         }
-        round.members.retain(|id, _| compared.contains(id));
-        round.report_rows(&snapshot)
+        Ok(())
     }
 
     /// Removes the tables for which `reason` returns one.
-    fn postpone(&mut self, reason: impl Fn(u64) -> Option<&'static str>) {
-        self.members.retain(|id, member| {
-            reason(*id)
+    fn postpone(&mut self, reason: impl Fn(&Table) -> Option<&'static str>) {
+        self.members.retain(|_, member| {
+            reason(&member.pair.source)
                 .inspect(|reason| member.subject.postpone(self.context, reason))
                 .is_none()
         });
     }
 
-    fn scan_source(&mut self, comparison: &mut Comparison<'_>, start: &SinkState) -> Outcome<SourceSnapshot> {
-        self.context.progress.begin("reading the source's tables");
-        let snapshot = comparison.source.begin()?;
-        let began = Instant::now();
+    /// Returns the tables whose rows were read, including those that only pass cascades on to members.
+    fn scan_source(
+        &mut self,
+        comparison: &mut Comparison<'_>,
+        cascades: &mut Cascades,
+    ) -> Outcome<BTreeMap<u64, &'a Pair>> {
+        let (began, mut opened, mut scanned) = (Instant::now(), BTreeSet::new(), BTreeMap::new());
+        let mut scan = |pair: &Pair, index, cascades: &mut Cascades| {
+            let shape = Shape::from_scan(pair, Side::Source, &pair.source)
+                .expect("a table has the columns of its key");
+            comparison
+                .source
+                .scan(&pair.source, index, self.rows.source_scan(shape, cascades))
+        };
         for (id, mut member) in std::mem::take(&mut self.members) {
-            member.is_scanned = !member.subject.is_leftover && start.tables.contains_key(&id);
+            member.is_scanned = !member.subject.is_leftover && self.start.tables.contains_key(&id);
             if member.is_scanned {
-                let shape = shape(member.table, member.table).expect("a table has the columns of its key");
-                let scan = self.rows.source_scan(shape);
-                if let Some(interruption) =
-                    comparison.source.scan(member.table, member.subject.index, scan)?
-                {
+                opened.insert(id);
+                if let Some(interruption) = scan(member.pair, Some(member.subject.index), cascades)? {
                     member.subject.postpone(self.context, interruption.reason());
                     match interruption {
-                        Interruption::Blocking => break,
+                        Interruption::Blocking => return Ok(scanned),
                         Interruption::Error(_) => continue,
                     }
                 }
+                scanned.insert(id, member.pair);
             }
             self.members.insert(id, member);
             if began.elapsed() >= SCAN_TIME {
                 break;
             }
         }
-        comparison.source.end()?;
-        Ok(snapshot)
+        let needed = cascades.with_ancestors(scanned.keys().copied().collect());
+        for id in needed
+            .difference(&opened)
+            .filter(|id| self.copied.contains_key(id))
+        {
+            match scan(&self.pairs[id], None, cascades)? {
+                Some(Interruption::Blocking) => break,
+                Some(Interruption::Error(_)) => continue,
+                None => scanned.insert(*id, &self.pairs[id]),
+            };
+        }
+        Ok(scanned)
     }
 
     /// Returns the tables whose rows were read.
@@ -148,11 +213,15 @@ impl Round<'_> {
         let mut scanned = BTreeSet::new();
         for (id, member) in std::mem::take(&mut self.members) {
             if let Some(found) = found.get(&id).filter(|_| member.is_scanned)
-                && let present = without_missing_columns(member.table, found)
-                && let Some(shape) = shape(member.table, &present)
+                && let present = without_missing_columns(&member.pair.target, found)
+                && let Some(shape) = Shape::from_scan(member.pair, Side::Sink, &present)
             {
                 let scan = self.rows.target_scan(shape);
-                if let Some(interruption) = comparison.target.scan(&present, member.subject.index, scan)? {
+                if let Some(interruption) =
+                    comparison
+                        .target
+                        .scan(&present, Some(member.subject.index), scan)?
+                {
                     member.subject.postpone(self.context, interruption.reason());
                     match interruption {
                         Interruption::Blocking => break,
@@ -167,12 +236,25 @@ impl Round<'_> {
         Ok(scanned)
     }
 
-    fn report_rows(mut self, snapshot: &SourceSnapshot) -> Outcome<()> {
+    /// Returns the doubted tables that differ, about which it reports nothing.
+    fn report_rows(
+        &mut self,
+        snapshot: &SourceSnapshot,
+        compared: &BTreeSet<u64>,
+        doubted: &BTreeSet<u64>,
+    ) -> Outcome<BTreeSet<u64>> {
+        let mut undecided = BTreeSet::new();
         let (progress, mut differences) = (self.context.progress, Vec::new());
         self.rows.join(self.context, |id, key, finding| {
-            let Some(Member { subject, table, .. }) = self.members.get_mut(&id) else {
+            let Some(Member { subject, pair, .. }) =
+                self.members.get_mut(&id).filter(|_| compared.contains(&id))
+            else {
                 return;
             };
+            if doubted.contains(&id) {
+                undecided.insert(id);
+                return;
+            }
             if let Some(reason) = snapshot.doubts.get(&id) {
                 return progress.gap(
                     subject.index,
@@ -193,7 +275,9 @@ impl Round<'_> {
             } else {
                 String::from_utf8_lossy(key)
             };
-            let columns = columns.iter().map(|column| table.columns[*column].name.clone());
+            let columns = columns
+                .iter()
+                .map(|column| pair.source.columns[*column].name.clone());
             subject.needs_reload = true;
             differences.push((subject.index, difference(subject, &key, kind, columns.collect())));
             if differences.len() >= DIFFERENCES_PER_REPORT {
@@ -201,7 +285,7 @@ impl Round<'_> {
             }
         })?;
         progress.add_differences(differences);
-        Ok(())
+        Ok(undecided)
     }
 }
 
@@ -214,7 +298,7 @@ impl Member<'_> {
         has_rows: bool,
     ) {
         let (progress, subject) = (context.progress, &mut *self.subject);
-        let (index, known) = (subject.index, end.tables.get(&self.table.id));
+        let (index, known) = (subject.index, end.tables.get(&self.pair.source.id));
         subject.is_done = true;
         let found = match (found.filter(|_| known.is_some()), subject.is_leftover) {
             (Some(found), false) => found,
@@ -232,6 +316,11 @@ impl Member<'_> {
             }
             (None, true) => return skip(context, subject),
         };
+        self.pair
+            .translation
+            .notes
+            .iter()
+            .for_each(|note| progress.note(index, note));
         if !has_rows {
             progress.gap(
                 index,
@@ -271,31 +360,31 @@ impl Member<'_> {
 fn admit<'a>(
     context: &Context<'_>,
     subjects: &'a mut Subjects,
-    start: &'a SinkState,
-    copied: &'a BTreeMap<u64, SourceTable>,
+    start: &SinkState,
+    copied: &BTreeMap<u64, SourceTable>,
+    pairs: &'a BTreeMap<u64, Pair>,
 ) -> BTreeMap<u64, Member<'a>> {
     let mut members = BTreeMap::new();
     for (&id, subject) in subjects {
         if subject.is_done || is_loading(start, id) {
             continue;
         }
-        let (own, known) = (
-            copied.get(&id).map(|table| &table.definition),
-            start.tables.get(&id),
-        );
-        subject.is_leftover &= own.is_none();
-        let problem = own.and(known).and_then(|known| known.problem.as_ref());
-        let leftover = known
-            .filter(|_| subject.is_leftover)
-            .map(|known| &known.definition);
-        match (problem, own.or(leftover)) {
+        let is_copied = copied.contains_key(&id);
+        subject.is_leftover &= !is_copied;
+        let pair = pairs.get(&id).filter(|_| is_copied || subject.is_leftover);
+        let problem = start.tables.get(&id).and_then(|known| known.problem.as_ref());
+        let problem = problem.or(pair.and_then(|pair| pair.target.withheld.as_ref()));
+        match (problem.filter(|_| is_copied), pair) {
             (Some(problem), _) => subject.give_up(context, &describe_parked(problem)),
-            (None, Some(table)) => {
+            (None, Some(pair)) => {
+                context
+                    .progress
+                    .update(subject.index, |table| table.target = name_of(&pair.target));
                 members.insert(
                     id,
                     Member {
                         subject,
-                        table,
+                        pair,
                         is_scanned: false,
                     },
                 );
@@ -305,6 +394,22 @@ fn admit<'a>(
         }
     }
     members
+}
+
+/// Moves each subject to the ID that its name now has.
+fn follow_names(context: &Context<'_>, subjects: &mut Subjects, copied: &BTreeMap<u64, SourceTable>) {
+    let ids = BTreeMap::from_iter(copied.iter().map(|(id, table)| (name_of(&table.definition), *id)));
+    for (_, subject) in Vec::from_iter(subjects.extract_if(.., |_, subject| ids.contains_key(&subject.name)))
+    {
+        match subjects
+            .insert(ids[&subject.name], subject)
+            .filter(|renamed| !renamed.is_done)
+        {
+            Some(mut renamed) if renamed.is_leftover => skip(context, &mut renamed),
+            Some(mut renamed) => renamed.give_up(context, "it was renamed meanwhile; verify again"),
+            None => {}
+        }
+    }
 }
 
 fn skip(context: &Context<'_>, subject: &mut Subject) {
@@ -318,9 +423,12 @@ fn skip(context: &Context<'_>, subject: &mut Subject) {
 }
 
 /// Whether the table has the same state at both ends of the round, so that the stream between them has all its changes.
-fn is_steady(start: &SinkState, end: &SinkState, id: u64) -> bool {
+fn is_steady(start: &SinkState, end: &SinkState, Table { id, name, .. }: &Table) -> bool {
+    if *id >= FIRST_PROVISIONAL_ID {
+        return end.tables.values().all(|table| table.definition.name != *name);
+    }
     let [before, after] = [start, end].map(|state| {
-        let table = state.tables.get(&id)?;
+        let table = state.tables.get(id)?;
         Some((
             table.definition.generation,
             table.is_loading,
@@ -336,13 +444,6 @@ fn without_missing_columns(table: &Table, found: &TargetTable) -> Table {
         .columns
         .retain(|column| found.mismatches.get(&column.name) != Some(&ColumnMismatch::Missing));
     present
-}
-
-fn shape<'t>(table: &'t Table, scanned: &Table) -> Option<Shape<'t>> {
-    Shape::new(
-        table,
-        &Vec::from_iter(scanned.columns.iter().map(|column| column.id)),
-    )
 }
 
 fn difference(subject: &Subject, key: &str, kind: &str, columns: Vec<String>) -> v1::RowDifference {

@@ -2,15 +2,18 @@
 //!
 //! A table is a multiset of keys. The key of a keyless table consists of all columns that the stream has.
 
-use bytes::{Buf as _, BufMut as _};
+use bytes::{Buf as _, BufMut as _, Bytes};
 use foldhash::HashMap;
-use towpath_copy::cells::{Cell, Cells};
-use towpath_copy::messages::{Change, Table};
+use towpath_copy::cells::{self, Cell, Cells};
+use towpath_copy::messages::{Change, Operation, Table};
 use towpath_copy::verify::RowConsumer;
 use twox_hash::{XxHash3_64, XxHash3_128};
 
+use super::cascades::Cascades;
+use super::pairs::{Pair, Spelling};
 use crate::context::{Context, Outcome};
 use crate::digest::{KeyDigest, NULL, UNKNOWN};
+use crate::host::Side;
 use crate::spill::{BUCKETS, Spill};
 
 /// The digest of a column that one side lacks, as a change lacks generated columns. It matches any other.
@@ -26,6 +29,16 @@ const ADD: i8 = 1;
 const UPDATE: i8 = 0;
 const REMOVE: i8 = -1;
 
+/// When a change happened, if a scan has no exact snapshot.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Timing {
+    /// The source's rows may already include it.
+    DuringSourceScan,
+    BetweenScans,
+    /// The target's rows may still lack it.
+    DuringTargetScan,
+}
+
 /// Where a table's columns are in the rows of a scan or a layout.
 pub(super) struct Shape<'t> {
     table: &'t Table,
@@ -33,6 +46,8 @@ pub(super) struct Shape<'t> {
     positions: Vec<Option<usize>>,
     /// The name and position of each key column.
     key: Vec<(&'t str, usize)>,
+    /// The positions whose values are not compared as they are.
+    spellings: Vec<(usize, Spelling)>,
 }
 
 pub(super) struct Rows {
@@ -48,6 +63,7 @@ pub(super) struct Rows {
 pub(super) struct Scan<'a> {
     shape: Shape<'a>,
     spill: &'a mut Spill,
+    cascades: Option<&'a mut Cascades>,
     outcome: Outcome<()>,
 }
 
@@ -64,6 +80,7 @@ struct Entry<'a> {
     digest: KeyDigest,
     table: u64,
     step: i8,
+    timing: Timing,
     /// The move that this entry begins or ends, or 0.
     link: u32,
     cells: &'a [[u8; 8]],
@@ -84,12 +101,24 @@ struct Slot {
     key: Vec<u8>,
     count: i64,
     row: Row,
+    /// The lowest and highest count during the target's scan, less the rows that the join has matched.
+    fewest: i64,
+    most: i64,
+    /// The row's other versions during that scan.
+    earlier: Vec<Row>,
     is_unexplained: bool,
+}
+
+impl Timing {
+    pub(super) fn read(input: &mut &[u8]) -> Self {
+        [Self::DuringSourceScan, Self::BetweenScans, Self::DuringTargetScan][usize::from(input.get_u8())]
+    }
 }
 
 impl<'t> Shape<'t> {
     /// Takes the IDs of the rows' columns. Returns `None` if they lack a part of the key.
-    pub(super) fn new(table: &'t Table, columns: &[u32]) -> Option<Self> {
+    pub(super) fn new(pair: &'t Pair, side: Side, columns: &[u32]) -> Option<Self> {
+        let table = &pair.source;
         let position = |id: u32| columns.iter().position(|column| *column == id);
         let key = if table.key.is_empty() {
             table.layout().columns
@@ -99,11 +128,51 @@ impl<'t> Shape<'t> {
         let key = key
             .into_iter()
             .map(|id| Some((table.column(id)?.name.as_str(), position(id)?)));
+        let spellings = table
+            .columns
+            .iter()
+            .filter_map(|column| position(column.id).zip(pair.spelling(column, side)));
         Some(Self {
+            spellings: spellings.collect(),
             table,
             positions: table.columns.iter().map(|column| position(column.id)).collect(),
             key: key.collect::<Option<_>>()?,
         })
+    }
+
+    /// For rows with the columns of `scanned`.
+    pub(super) fn from_scan(pair: &'t Pair, side: Side, scanned: &Table) -> Option<Self> {
+        Self::new(
+            pair,
+            side,
+            &Vec::from_iter(scanned.columns.iter().map(|column| column.id)),
+        )
+    }
+
+    /// Puts a row's cells in the order of the table's columns.
+    pub(super) fn reorder(&self, row: &[u8]) -> Bytes {
+        let row = Vec::from_iter(Cells::new(row));
+        cells::encode(
+            self.positions
+                .iter()
+                .filter_map(|position| row.get((*position)?).copied()),
+        )
+    }
+
+    fn respell<'c>(&self, row: impl Iterator<Item = Cell<'c>>) -> Option<Bytes> {
+        if self.spellings.is_empty() {
+            return None;
+        }
+        let mut row = Vec::from_iter(row);
+        let values = self
+            .spellings
+            .iter()
+            .filter_map(|(at, spelling)| Some((*at, spelling.apply(row.get(*at)?.value()?))));
+        let values = Vec::from_iter(values);
+        for (position, value) in &values {
+            row[*position] = value.as_deref().into();
+        }
+        Some(cells::encode(row))
     }
 
     fn digest<'c>(&self, cell: impl Fn(usize) -> Cell<'c>) -> KeyDigest {
@@ -121,7 +190,7 @@ impl<'t> Shape<'t> {
     fn push<'c>(
         &self,
         spill: &mut Spill,
-        step: i8,
+        (step, timing): (i8, Timing),
         link: u32,
         cell: impl Fn(usize) -> Cell<'c>,
     ) -> Outcome<()> {
@@ -130,6 +199,7 @@ impl<'t> Shape<'t> {
             out.put_u128_le(digest);
             out.put_u64_le(self.table.id);
             out.put_i8(step);
+            out.put_u8(timing as u8);
             out.put_u32_le(link);
             out.put_u16_le(u16::try_from(self.positions.len()).expect("no engine has so many columns"));
             for position in &self.positions {
@@ -161,14 +231,26 @@ impl Scan<'_> {
     pub(super) fn take_outcome(&mut self) -> Outcome<()> {
         std::mem::replace(&mut self.outcome, Ok(()))
     }
+
+    fn push(&mut self, cells: &[Option<&[u8]>]) -> Outcome<()> {
+        const SCANNED: (i8, Timing) = (ADD, Timing::BetweenScans);
+        if let Some(cascades) = &mut self.cascades {
+            cascades.log_row(self.shape.table.id, cells)?;
+        }
+        let Some(row) = self.shape.respell(cells.iter().copied().map(Cell::from)) else {
+            return self
+                .shape
+                .push(self.spill, SCANNED, 0, |position| cells[position].into());
+        };
+        let row = Vec::from_iter(Cells::new(&row));
+        self.shape.push(self.spill, SCANNED, 0, |position| row[position])
+    }
 }
 
 impl RowConsumer for Scan<'_> {
     fn take(&mut self, cells: &[Option<&[u8]>]) {
         if self.outcome.is_ok() {
-            self.outcome = self
-                .shape
-                .push(self.spill, ADD, 0, |position| cells[position].into());
+            self.outcome = self.push(cells);
         }
     }
 }
@@ -184,10 +266,11 @@ impl Rows {
     }
 
     /// A table's scan must precede its changes.
-    pub(super) fn source_scan<'a>(&'a mut self, shape: Shape<'a>) -> Scan<'a> {
+    pub(super) fn source_scan<'a>(&'a mut self, shape: Shape<'a>, cascades: &'a mut Cascades) -> Scan<'a> {
         Scan {
             shape,
             spill: &mut self.expected,
+            cascades: Some(cascades),
             outcome: Ok(()),
         }
     }
@@ -196,24 +279,29 @@ impl Rows {
         Scan {
             shape,
             spill: &mut self.actual,
+            cascades: None,
             outcome: Ok(()),
         }
     }
 
-    pub(super) fn insert(&mut self, shape: &Shape<'_>, change: &Change) -> Outcome<()> {
-        let new = Vec::from_iter(Cells::new(&change.new));
-        shape.push(&mut self.expected, ADD, 0, |position| new[position])
-    }
-
-    pub(super) fn delete(&mut self, shape: &Shape<'_>, change: &Change) -> Outcome<()> {
-        let old = Vec::from_iter(Cells::new(change.old.as_deref().unwrap_or_default()));
-        shape.push(&mut self.expected, REMOVE, 0, |position| old[position])
-    }
-
-    /// Returns `false` if there are too many moves.
-    pub(super) fn update(&mut self, shape: &Shape<'_>, change: &Change) -> Outcome<bool> {
-        let old = Vec::from_iter(Cells::new(change.old.as_ref().unwrap_or(&change.new)));
-        let mut new = Vec::from_iter(Cells::new(&change.new));
+    /// Applies an insert, update or delete. Returns `false` if there are too many moves.
+    pub(super) fn change(&mut self, shape: &Shape<'_>, change: &Change, mut timing: Timing) -> Outcome<bool> {
+        if timing == Timing::DuringSourceScan && shape.table.key.is_empty() {
+            // Without a key, a repeated change cannot be recognized.
+            timing = Timing::BetweenScans;
+        }
+        let respell = |row: &Bytes| shape.respell(Cells::new(row)).unwrap_or_else(|| row.clone());
+        let (old, new) = (change.old.as_ref().map(respell), respell(&change.new));
+        let [old, mut new] = [old.as_ref().unwrap_or(&new), &new].map(|row| Vec::from_iter(Cells::new(row)));
+        if change.operation() != Operation::Update {
+            let (step, row) = if change.operation() == Operation::Insert {
+                (ADD, new)
+            } else {
+                (REMOVE, old)
+            };
+            shape.push(&mut self.expected, (step, timing), 0, |position| row[position])?;
+            return Ok(true);
+        }
         for &(_, position) in &shape.key {
             if new[position] == Cell::Unchanged {
                 new[position] = old[position];
@@ -224,7 +312,7 @@ impl Rows {
             .iter()
             .all(|&(_, position)| old[position] == new[position])
         {
-            shape.push(&mut self.expected, UPDATE, 0, |position| new[position])?;
+            shape.push(&mut self.expected, (UPDATE, timing), 0, |position| new[position])?;
             return Ok(true);
         }
         let mut link = 0;
@@ -236,8 +324,10 @@ impl Rows {
             self.moves += 1;
             link = self.moves;
         }
-        shape.push(&mut self.expected, REMOVE, link, |position| old[position])?;
-        shape.push(&mut self.expected, ADD, link, |position| new[position])?;
+        shape.push(&mut self.expected, (REMOVE, timing), link, |position| {
+            old[position]
+        })?;
+        shape.push(&mut self.expected, (ADD, timing), link, |position| new[position])?;
         Ok(true)
     }
 
@@ -253,21 +343,16 @@ impl Rows {
             let mut slots = self.replay(bucket, |_, _| {})?;
             self.actual.read(bucket, |input| {
                 let entry = Entry::read(input);
-                let Some(slot) = slots.get_mut(&entry.digest).filter(|slot| slot.count > 0) else {
+                let Some(slot) = slots.get_mut(&entry.digest).filter(|slot| slot.most > 0) else {
                     return report(entry.table, entry.key, Finding::Extra);
                 };
-                slot.count -= 1;
-                slot.row.inherit(&moved);
-                let pairs = slot.row.cells.iter().zip(entry.cells()).enumerate();
-                let changed =
-                    pairs.filter(|&(_, (&own, other))| own != other && own != ABSENT && other != ABSENT);
-                let columns = Vec::from_iter(changed.map(|(column, _)| column));
+                let columns = slot.take(&entry, &moved);
                 if !columns.is_empty() {
                     report(entry.table, entry.key, Finding::Changed(columns));
                 }
             })?;
             for slot in slots.values() {
-                (0..slot.count).for_each(|_| report(slot.table, &slot.key, Finding::Missing));
+                (0..slot.fewest).for_each(|_| report(slot.table, &slot.key, Finding::Missing));
                 if slot.is_unexplained {
                     report(slot.table, &slot.key, Finding::Unexplained);
                 }
@@ -300,26 +385,58 @@ impl Rows {
                 key: entry.key.to_vec(),
                 ..Slot::default()
             });
-            slot.is_unexplained |= entry.step != ADD && slot.count <= 0;
-            slot.count += i64::from(entry.step);
-            match entry.step {
-                ADD => {
-                    slot.row = Row {
-                        cells: entry.cells().collect(),
-                        link: entry.link,
-                    }
-                }
-                UPDATE => {
-                    let pairs = slot.row.cells.iter_mut().zip(entry.cells());
-                    pairs
-                        .filter(|(_, new)| *new != UNKNOWN)
-                        .for_each(|(cell, new)| *cell = new);
-                }
-                _ if entry.link > 0 => on_move(entry.link, &slot.row),
-                _ => {}
+            slot.apply(&entry);
+            if entry.step == REMOVE && entry.link > 0 {
+                on_move(entry.link, &slot.row);
             }
         })?;
         Ok(slots)
+    }
+}
+
+impl Slot {
+    fn apply(&mut self, entry: &Entry<'_>) {
+        if entry.timing == Timing::DuringTargetScan && self.count > 0 {
+            self.earlier.push(self.row.clone());
+        }
+        if entry.timing == Timing::DuringSourceScan {
+            self.count = i64::from(entry.step != REMOVE);
+            self.row.cells.resize(entry.cells.len(), UNKNOWN);
+        } else {
+            self.is_unexplained |= entry.step != ADD && self.count <= 0;
+            self.count += i64::from(entry.step);
+        }
+        (self.fewest, self.most) = if entry.timing == Timing::DuringTargetScan {
+            (self.fewest.min(self.count), self.most.max(self.count))
+        } else {
+            (self.count, self.count)
+        };
+        if entry.step == ADD {
+            (self.row.cells, self.row.link) = (entry.cells().collect(), entry.link);
+        } else if entry.step == UPDATE {
+            let pairs = self.row.cells.iter_mut().zip(entry.cells());
+            pairs
+                .filter(|(_, new)| *new != UNKNOWN)
+                .for_each(|(cell, new)| *cell = new);
+        }
+    }
+
+    /// Matches a row of the target. Returns the columns whose values no version of the expected row has.
+    fn take(&mut self, actual: &Entry<'_>, moved: &[Row]) -> Vec<usize> {
+        (self.fewest, self.most) = (self.fewest - 1, self.most - 1);
+        self.earlier
+            .iter_mut()
+            .chain([&mut self.row])
+            .for_each(|row| row.inherit(moved));
+        let changed = actual.cells().enumerate().filter(|&(column, other)| {
+            let mut versions = self
+                .earlier
+                .iter()
+                .chain([&self.row])
+                .filter_map(|row| row.cells.get(column));
+            other != ABSENT && versions.all(|&own| own != other && own != ABSENT)
+        });
+        changed.map(|(column, _)| column).collect()
     }
 }
 
@@ -335,12 +452,14 @@ impl Row {
 impl<'a> Entry<'a> {
     fn read(input: &mut &'a [u8]) -> Self {
         let (digest, table) = (input.get_u128_le(), input.get_u64_le());
-        let (step, link, width) = (input.get_i8(), input.get_u32_le(), input.get_u16_le());
+        let (step, timing) = (input.get_i8(), Timing::read(input));
+        let (link, width) = (input.get_u32_le(), input.get_u16_le());
         let (cells, key) = input.split_at(usize::from(width) * size_of::<u64>());
         Self {
             digest,
             table,
             step,
+            timing,
             link,
             cells: cells.as_chunks().0,
             key,

@@ -9,7 +9,7 @@ use towpath_verify::Progress;
 use towpath_wire::v1::{StartVerificationRequest, VerificationResult};
 
 use self::client::Client;
-use self::world::{KEYED, KEYLESS, World, apply, definition};
+use self::world::{Engine, KEYED, KEYLESS, World, apply, definition};
 use crate::for_each_seed;
 
 fn verify(client: &Client, options: impl FnOnce(&mut StartVerificationRequest)) -> VerificationResult {
@@ -42,7 +42,7 @@ fn damaged(seed: u64) -> World {
         (KEYED, Some([50, 1, 50]), None),
         (KEYED, Some([51, 1, 51]), Some([51, 2, 0])),
         (KEYED, None, Some([52, 1, 52])),
-        (KEYED, None, Some([250, 1, 1])),
+        (KEYED, None, Some([250, 1, 0])),
         (KEYLESS, Some([25, 1, 0]), None),
         (KEYLESS, Some([25, 1, 0]), None),
     ] {
@@ -87,6 +87,31 @@ fn planted_faults_are_reported_exactly_and_repaired() {
 }
 
 #[test]
+fn a_copy_across_engines_shows_only_the_planted_faults_under_constant_writes() {
+    let faults = [
+        "s.keyed id=250 EXTRA ",
+        "s.keyed id=50 MISSING ",
+        "s.keyed id=51 CHANGED count,body",
+        "s.keyed id=52 EXTRA ",
+        "s.keyless [no key] MISSING ",
+        "s.keyless [no key] MISSING ",
+    ];
+    for_each_seed(|seed| {
+        for engine in [Engine::Cascading, Engine::WithoutSnapshots] {
+            let client = Client::new(damaged(seed).with_engine(engine));
+            assert_eq!(
+                differences(&verify(&client, |_| {})),
+                faults,
+                "seed {seed}, {engine:?}"
+            );
+            // Cascades reach this table through one that is not compared.
+            let result = verify(&client, |request| request.tables = vec!["s.keyless".to_owned()]);
+            assert_eq!(differences(&result), faults[4..], "seed {seed}, {engine:?}");
+        }
+    });
+}
+
+#[test]
 fn a_table_with_extra_rows_is_not_reloaded_without_consent() {
     for (delete_extra, note) in [(false, "not requested"), (true, "2 exceed the limit of 1")] {
         let client = Client::new(damaged(1));
@@ -95,7 +120,7 @@ fn a_table_with_extra_rows_is_not_reloaded_without_consent() {
         });
         assert_eq!(states(&result), ["DIFFERENT", "EQUAL"]);
         assert!(result.tables[KEYED].notes[0].contains(note), "{result:#?}");
-        assert!(client.step().target[KEYED].contains(&[250, 1, 1]));
+        assert!(client.step().target[KEYED].contains(&[250, 1, 0]));
     }
 }
 

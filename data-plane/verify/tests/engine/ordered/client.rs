@@ -9,17 +9,18 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use towpath_config::secrets::SecretScope;
 use towpath_connect::verify::{self, Repair, RowReader};
 use towpath_connect::{OffsetMap, Result, TimestampType, TopicPartition, TopicPartitionOffsets};
-use towpath_copy::messages::{Problem, Table};
+use towpath_copy::messages::{Name, Problem, Table};
+use towpath_copy::translation::{Dialect, Limits, Rules, Translator, Verbatim};
 use towpath_copy::verify::{
     RowConsumer, SinkState, SnapshotReader, SourceReader, SourceSnapshot, SourceTable, TargetReader,
-    TargetTable,
+    TargetTable, Uncertainty,
 };
 use towpath_kafka_api::{
     ClientError, ConsumedRecord, Mark, OffsetRanges, RawHeaders, Subscription, TopicReader,
 };
 use towpath_verify::{CopyReaders, Decoder, Encoder, Host, Origin, Side};
 
-use super::world::{KEYED, KEYLESS, Tables, World, definition, texts};
+use super::world::{Engine, KEYED, KEYLESS, Tables, World, definition, texts};
 use crate::{NAME, offsets};
 
 #[derive(Clone)]
@@ -29,6 +30,29 @@ pub(super) struct Client {
     /// The unread rows of the open snapshot.
     snapshot: Option<Tables>,
     table: Table,
+    engine: Engine,
+    side: Side,
+}
+
+#[derive(Debug)]
+struct Foreign;
+
+impl Dialect for Foreign {
+    fn is_native(&self, _: &str) -> bool {
+        false
+    }
+    fn limits(&self) -> Limits {
+        Limits::NONE
+    }
+    fn table_name(&self, _: Option<&str>, name: &str) -> Result<Name, String> {
+        Ok(Name::new("copy", name))
+    }
+    fn column_identity(&self, name: &str) -> Result<String, String> {
+        Ok(name.to_owned())
+    }
+    fn adapt(&self, _: &mut Table, _: &str) -> Result<Vec<String>, Problem> {
+        Ok(Vec::new())
+    }
 }
 
 impl Client {
@@ -38,6 +62,8 @@ impl Client {
             .enable_time()
             .build();
         Self {
+            engine: world.engine,
+            side: Side::Source,
             world: Arc::new(Mutex::new(world)),
             runtime: Arc::new(runtime.unwrap()),
             snapshot: None,
@@ -68,7 +94,10 @@ impl Host for Client {
     fn copy_readers(&self) -> Result<Option<CopyReaders>> {
         Ok(Some(CopyReaders {
             source: Box::new(self.clone()),
-            target: Box::new(self.clone()),
+            target: Box::new(Self {
+                side: Side::Sink,
+                ..self.clone()
+            }),
         }))
     }
     fn topic_reader(&self) -> Result<Box<dyn TopicReader>> {
@@ -120,13 +149,23 @@ impl Host for Client {
 impl SnapshotReader for Client {
     async fn open(&mut self, table: &Table) -> Result<()> {
         self.table = table.clone();
+        let mut rows = self.snapshot.take().unwrap();
+        match (self.side, self.engine) {
+            (Side::Source, Engine::WithoutSnapshots) => rows[KEYED].clone_from(&self.step().source[KEYED]),
+            (Side::Source, _) | (_, Engine::Native) => {}
+            (Side::Sink, _) => rows.clone_from(&self.step().target),
+        }
+        self.snapshot = Some(rows);
         Ok(())
     }
     async fn read(&mut self, limit: usize, consumer: &mut dyn RowConsumer) -> Result<usize> {
         (0..10).for_each(|_| drop(self.step()));
         let rows = &mut self.snapshot.as_mut().unwrap()[usize::try_from(self.table.id).unwrap()];
         let count = limit.min(rows.len());
-        for row in rows.drain(..count).map(texts) {
+        for mut row in rows.drain(..count).map(texts) {
+            if self.side == Side::Sink && self.engine != Engine::Native {
+                row.iter_mut().flatten().for_each(|text| text.extend(b".00"));
+            }
             let cells = self
                 .table
                 .columns
@@ -154,10 +193,23 @@ impl SourceReader for Client {
     async fn tables(&mut self) -> Result<Vec<SourceTable>> {
         let rewrites = [self.step().rewrites, 0];
         let table = |(id, rewrites): (u64, u32)| SourceTable {
-            definition: definition(id),
+            definition: Table {
+                id: if self.has_stream_ids() { id } else { 7 },
+                ..definition(id)
+            },
             storage: rewrites.to_string(),
         };
         Ok((0..).zip(rewrites).map(table).collect())
+    }
+    fn has_stream_ids(&self) -> bool {
+        self.engine == Engine::Native
+    }
+    async fn uncertainty(&mut self) -> Result<Option<Uncertainty>> {
+        let position = self.step().log.len() as u64;
+        Ok((self.engine == Engine::WithoutSnapshots).then(|| Uncertainty {
+            position,
+            may_see: Box::new(move |table, transaction| table == KEYED as u64 && transaction.id <= position),
+        }))
     }
     async fn begin(&mut self) -> Result<SourceSnapshot> {
         let mut world = self.step();
@@ -185,6 +237,17 @@ impl TargetReader for Client {
         drop(world);
         assert!(self.snapshot.replace(rows).is_none());
         Ok(Some(state))
+    }
+    fn translator(&self) -> Translator {
+        let dialect: Arc<dyn Dialect> = if self.engine == Engine::Native {
+            Arc::new(Verbatim)
+        } else {
+            Arc::new(Foreign)
+        };
+        Translator::new(dialect, Rules::default(), None)
+    }
+    fn has_snapshots(&self) -> bool {
+        self.engine == Engine::Native
     }
     async fn inspect(&mut self, _: &[&Table]) -> Result<BTreeMap<u64, TargetTable>> {
         Ok(self.step().target_catalog.clone())

@@ -7,7 +7,10 @@ use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use towpath_copy::cells::{self, Cell};
 use towpath_copy::messages::entry::Kind;
-use towpath_copy::messages::{Batch, Change, Column, Commit, Name, Operation, Start, Table, Transaction};
+use towpath_copy::messages::{
+    Batch, Change, Column, Commit, Name, Operation, Reaction, Reference, Start, Table, Transaction, Type,
+    TypeKind,
+};
 use towpath_copy::record::{self, Cursor};
 use towpath_copy::verify::{SinkState, SinkTable, TargetTable};
 
@@ -23,7 +26,21 @@ pub(super) type Tables = [Vec<Row>; 2];
 /// A table, and the row before and after.
 type Write = (usize, Option<Row>, Option<Row>);
 
+/// The source's engine. With any but the first, it logs whole rows, and the target has no snapshots.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Engine {
+    Native,
+    /// The keyed table's body and the keyless table's ID refer to the keyed table.
+    Cascading,
+    /// A scan of the keyed table sees later transactions.
+    WithoutSnapshots,
+}
+
+/// For each table, the column that refers to the keyed table.
+const REFERRING: [usize; 2] = [2, 0];
+
 pub(super) struct World {
+    pub(super) engine: Engine,
     random: StdRng,
     pub(super) source: Tables,
     /// Transactions. The ID and the position of each is its index plus 1.
@@ -58,6 +75,7 @@ impl World {
             )
         });
         let mut world = Self {
+            engine: Engine::Native,
             random: StdRng::seed_from_u64(seed),
             target: source.clone(),
             source,
@@ -78,6 +96,25 @@ impl World {
         world.restart_source();
         world.catch_up();
         world
+    }
+
+    pub(super) fn with_engine(mut self, engine: Engine) -> Self {
+        (self.engine, self.sink.engine) = (engine, format!("{engine:?}"));
+        for (table, on_update) in [(KEYED, Reaction::SetNull), (KEYLESS, Reaction::Cascade)] {
+            let reference = Reference {
+                columns: vec![REFERRING[table].try_into().unwrap()],
+                parent: Some(KEYED as u64),
+                parent_columns: vec![0],
+                on_delete: Reaction::Cascade.into(),
+                on_update: on_update.into(),
+                ..Reference::default()
+            };
+            self.sink_table(table)
+                .definition
+                .references
+                .extend((engine == Engine::Cascading).then_some(reference));
+        }
+        self
     }
 
     /// Writes a few transactions, and lets both connectors fall further behind.
@@ -106,7 +143,7 @@ impl World {
     fn write(&mut self) -> Write {
         let table = self.random.random_range(0..2);
         let [id, other_id] = [(); 2].map(|()| self.random.random_range(0..FIRST_IDLE));
-        let values = if table == KEYED { 250 } else { 2 };
+        let values = if table == KEYED { FIRST_IDLE } else { 2 };
         let [count, body] = [(); 2].map(|()| self.random.random_range(0..values));
         let find = |id| self.source[table].iter().copied().find(|row| row[0] == id);
         let old = find(id).filter(|_| table == KEYED || self.random.random_ratio(3, 4));
@@ -116,7 +153,7 @@ impl World {
             (Some(old), 2..5) => Some([id, count, old[2]]),
             _ => Some([id, count, body]),
         };
-        apply(&mut self.source, (table, old, new));
+        self.engine.apply(&mut self.source, (table, old, new));
         (table, old, new)
     }
 
@@ -135,7 +172,11 @@ impl World {
 
     fn copy(&mut self, to_topic: usize, to_target: usize) {
         for _ in 0..to_topic.min(self.log.len() - self.sent) {
-            let changes = Vec::from_iter(self.log[self.sent].iter().copied().map(encode));
+            let changes = Vec::from_iter(
+                self.log[self.sent]
+                    .iter()
+                    .flat_map(|write| self.engine.log(*write)),
+            );
             self.sent += 1;
             for (index, part) in changes.chunks(3).enumerate() {
                 let (position, id, is_last) =
@@ -157,7 +198,7 @@ impl World {
             {
                 transaction
                     .iter()
-                    .for_each(|write| apply(&mut self.target, *write));
+                    .for_each(|write| self.engine.apply(&mut self.target, *write));
                 self.sink.position += 1;
             }
             (self.sink.offset, self.sink.cursor) = (offset.try_into().unwrap(), cursor);
@@ -185,12 +226,53 @@ impl World {
     }
 }
 
+impl Engine {
+    /// The parent's ID before and after, if the write cascades.
+    fn cascade(self, (table, old, new): Write) -> Option<(u8, Option<u8>)> {
+        let (old, new) = (old?[0], new.map(|row| row[0]));
+        (self == Self::Cascading && table == KEYED && new != Some(old)).then_some((old, new))
+    }
+
+    fn apply(self, tables: &mut Tables, write: Write) {
+        apply(tables, write);
+        let Some((old, new)) = self.cascade(write) else {
+            return;
+        };
+        for (table, column) in REFERRING.into_iter().enumerate() {
+            let refers = |row: &&Row| row[column] == old && texts(**row)[column].is_some();
+            while let Some(row @ [id, count, body]) = tables[table].iter().find(refers).copied() {
+                let after = new.map(|new| [[id, count, 0], [new, count, body]][table]);
+                self.apply(tables, (table, Some(row), after));
+            }
+        }
+    }
+
+    fn log(self, write: Write) -> Vec<Change> {
+        let cell = |id: u8| cells::encode([Cell::Value(id.to_string().as_bytes())]);
+        let mut changes = vec![encode(write, self)];
+        if let Some((old, new)) = self.cascade(write) {
+            changes.extend((0..2).map(|layout| Change {
+                operation: Operation::Cascade.into(),
+                layout,
+                old: Some(cell(old)),
+                new: new.map(cell).unwrap_or_default(),
+                reference: 0,
+            }));
+        }
+        changes
+    }
+}
+
 /// The last column is generated from the count, so the stream lacks it.
 pub(super) fn definition(id: u64) -> Table {
     let columns = [("id", ""), ("count", ""), ("body", ""), ("same", "count")];
     let columns = (0..).zip(columns).map(|(id, (name, expression))| Column {
         id,
         name: name.to_owned(),
+        r#type: Some(Type {
+            kind: TypeKind::Decimal.into(),
+            ..Type::default()
+        }),
         expression: expression.to_owned(),
         ..Column::default()
     });
@@ -219,7 +301,7 @@ pub(super) fn apply(tables: &mut Tables, (table, old, new): Write) {
     rows.extend(new);
 }
 
-fn encode((table, old, new): Write) -> Change {
+fn encode((table, old, new): Write, engine: Engine) -> Change {
     let keeps = |column: usize| table == KEYED && old.map(|row| row[column]) == new.map(|row| row[column]);
     let row = |row: Row, omitted: Option<Cell<'static>>| {
         let [id, count, body, _] = &texts(row);
@@ -233,12 +315,18 @@ fn encode((table, old, new): Write) -> Change {
     };
     Change {
         operation: operation.into(),
+        reference: 0,
         layout: table.try_into().unwrap(),
         old: old
             .filter(|_| !keeps(0))
             .map(|old| row(old, (table == KEYED).then_some(Cell::Null))),
         new: new
-            .map(|new| row(new, keeps(2).then_some(Cell::Unchanged)))
+            .map(|new| {
+                row(
+                    new,
+                    (keeps(2) && engine == Engine::Native).then_some(Cell::Unchanged),
+                )
+            })
             .unwrap_or_default(),
     }
 }
