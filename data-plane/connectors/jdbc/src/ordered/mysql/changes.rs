@@ -15,6 +15,8 @@ use crate::ordered::names::joined;
 
 /// With many more conditions, the optimizer gives up on indexes.
 const STATEMENT_ROWS: usize = 500;
+/// The server tests each row against the alternatives of an `OR` one by one.
+const ALTERNATIVES: usize = 50;
 /// The most values that a statement takes, unless they are one row's.
 const STATEMENT_BYTES: usize = 256 << 10;
 /// Long requests with many statements are slow, because the server copies the remaining text for each.
@@ -96,9 +98,12 @@ impl<'a> Plan<'a> {
         self.statements.push(Statement { sql, rows, warnings });
     }
 
-    fn expect(&mut self, verb: &str, keys: &[Row<'_>], rows: usize) {
-        let sql = Sql(format!("{verb} FROM {}", self.table).into());
-        self.push_for(sql, keys, Some(rows), 0);
+    fn expect(&mut self, verb: &str, keys: &[Row<'_>], rows_per_key: usize) {
+        let is_list = self.is_primary && self.key.len() == 1;
+        for keys in keys.chunks(if is_list { STATEMENT_ROWS } else { ALTERNATIVES }) {
+            let sql = Sql(format!("{verb} FROM {}", self.table).into());
+            self.push_for(sql, keys, Some(keys.len() * rows_per_key), 0);
+        }
     }
 
     fn insertion(&self, rows: &[Row<'_>]) -> Statement {
@@ -124,7 +129,7 @@ impl<'a> Plan<'a> {
     }
 
     fn update(&mut self, rows: Vec<Row<'_>>) {
-        self.expect("SELECT COUNT(*)", &self.keys(&rows), rows.len());
+        self.expect("SELECT COUNT(*)", &self.keys(&rows), 1);
         let (complete, mut others): (Vec<_>, Vec<_>) = rows.into_iter().partition(|row| {
             self.is_primary && !row.contains(&Cell::Unchanged) && self.invalid_labels(row) == 0
         });
@@ -187,7 +192,7 @@ impl<'a> Plan<'a> {
                 .filter(|_| has_key)
                 .map(|deletion| &*deletion.key),
         ) {
-            self.expect("DELETE", &keys, keys.len());
+            self.expect("DELETE", &keys, 1);
         }
         chunks(set.updates.iter().map(Deref::deref)).for_each(|rows| self.update(rows));
         for rows in chunks(set.inserts.iter().map(Deref::deref)) {

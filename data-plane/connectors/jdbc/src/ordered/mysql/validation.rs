@@ -45,12 +45,13 @@ impl Link {
         Ok(None)
     }
 
+    /// Without `TRIGGER`, the sink may not see the triggers that a swap would lose.
     pub(super) async fn grant_advice(&mut self) -> Result<String, DbError> {
         let account = self.value("SELECT CURRENT_USER()").await?;
         let (user, host) = account.rsplit_once('@').unwrap_or_default();
         let [database, user, host] = [self.database.as_str(), user, host].map(quoted);
         Ok(format!(
-            "in the target, run `GRANT SELECT, INSERT, UPDATE, DELETE, CREATE, ALTER, DROP ON {database}.* TO {user}@{host}`"
+            "in the target, run `GRANT SELECT, INSERT, UPDATE, DELETE, CREATE, ALTER, DROP, TRIGGER ON {database}.* TO {user}@{host}`"
         ))
     }
 }
