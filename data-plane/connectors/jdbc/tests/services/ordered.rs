@@ -1,6 +1,8 @@
 //! Plays the source of an ordered copy for a real sink task. Rows are written as `1|text|NULL`, with `=` for an unchanged
 //! cell.
 
+mod engines;
+mod mysql;
 mod recovery;
 mod rows;
 mod schemas;
@@ -25,7 +27,7 @@ use towpath_copy::record;
 
 use crate::databases::Postgres;
 use crate::pipeline::DEADLINE;
-use crate::sinks::{CONFLUENT, connector};
+use crate::sinks::{CONFLUENT, connector, plugin};
 
 /// Parses `name [schema.]type[(modifier)][[]]`, with a final `!` for `NOT NULL`.
 fn column(id: u32, text: &str) -> Column {
@@ -115,7 +117,7 @@ fn encode(rows: &[&str]) -> Bytes {
     )
 }
 
-/// Parses `+ROW`, `-ROW`, `~ROW`, `~OLD>NEW`, or `*` for a truncation.
+/// Parses `+ROW`, `-ROW`, `~ROW`, `~OLD>NEW`, `*` for a truncation, or `^OLD` and `^OLD>NEW` for a cascade of reference 1.
 fn change(layout: u32, text: &str) -> Change {
     let (sign, row) = text.split_at(1);
     let (operation, old, new) = match (sign, row.split_once('>')) {
@@ -123,6 +125,8 @@ fn change(layout: u32, text: &str) -> Change {
         ("-", _) => (Operation::Delete, Some(row), ""),
         ("~", None) => (Operation::Update, None, row),
         ("~", Some((old, new))) => (Operation::Update, Some(old), new),
+        ("^", None) => (Operation::Cascade, Some(row), ""),
+        ("^", Some((old, new))) => (Operation::Cascade, Some(old), new),
         _ => (Operation::Truncate, None, ""),
     };
     Change {
@@ -130,6 +134,7 @@ fn change(layout: u32, text: &str) -> Change {
         layout,
         old: old.map(|old| encode(&[old])),
         new: encode(&[new]),
+        reference: u32::from(operation == Operation::Cascade),
     }
 }
 
@@ -150,14 +155,28 @@ async fn query(db: &Postgres, sql: &str) -> String {
 }
 
 fn config(db: &Postgres, name: &str) -> ConfigMap {
-    let url = db.url_with("&options=-c%20lock_timeout=200");
+    config_at(&db.url_with("&options=-c%20lock_timeout=200"), name)
+}
+
+fn config_at(url: &str, name: &str) -> ConfigMap {
     let entries = [
         ("name", name),
-        ("connection.url", &url),
+        ("connection.url", url),
         ("copy.ordered", "true"),
         ("copy.source", "source"),
     ];
     entries.into_iter().collect()
+}
+
+async fn validate(config: &ConfigMap) -> Vec<String> {
+    let mut results = (plugin(CONFLUENT).config_def)().validate(config);
+    let warnings = connector(CONFLUENT)
+        .validate_with_warnings(config, &mut results)
+        .await;
+    let errors = results.into_iter().flat_map(|result| result.errors);
+    errors
+        .chain(warnings.into_iter().map(|warning| warning.message))
+        .collect()
 }
 
 /// Makes a task's inspection and retries due.
@@ -211,9 +230,13 @@ impl Stream {
     }
 
     async fn start(config: &ConfigMap, tables: &[&Table]) -> Self {
+        Self::start_as("postgresql", config, tables).await
+    }
+
+    async fn start_as(engine: &str, config: &ConfigMap, tables: &[&Table]) -> Self {
         let mut stream = Self::open(config).await;
         stream.push(Kind::Start(Start {
-            engine: "postgresql".to_owned(),
+            engine: engine.to_owned(),
             origin: "origin".to_owned(),
             ..Start::default()
         }));
@@ -223,6 +246,7 @@ impl Stream {
                 position: 1,
                 tables,
                 is_complete: true,
+                foldings: engines::foldings(engine),
                 ..Catalog::default()
             }))
             .commit()
@@ -270,6 +294,7 @@ impl Stream {
             position: self.position,
             time: 1,
             catalog_position: self.position,
+            lineage: 0,
         });
         self.position += 1;
         self.send().await;
@@ -356,7 +381,7 @@ impl Stream {
         let count = u32::try_from(rows.len()).unwrap();
         self.push(Kind::LoadBegin(LoadBegin {
             layout: Some(table.layout()),
-            estimated_rows: 0,
+            ..LoadBegin::default()
         }));
         self.push(Kind::LoadRows(LoadRows {
             table: table.id,

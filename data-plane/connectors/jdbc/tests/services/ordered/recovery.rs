@@ -3,18 +3,6 @@
 use tokio::process::Command;
 
 use super::*;
-use crate::sinks::plugin;
-
-async fn validate(config: &ConfigMap) -> Vec<String> {
-    let mut results = (plugin(CONFLUENT).config_def)().validate(config);
-    let warnings = connector(CONFLUENT)
-        .validate_with_warnings(config, &mut results)
-        .await;
-    let errors = results.into_iter().flat_map(|result| result.errors);
-    errors
-        .chain(warnings.into_iter().map(|warning| warning.message))
-        .collect()
-}
 
 #[tokio::test]
 async fn validation_advice_prepares_the_target_for_an_ordinary_role() {

@@ -1,0 +1,290 @@
+//! What a MySQL or MariaDB target must do without transactional DDL.
+
+use mysql_async::prelude::Queryable;
+use towpath_testkit::Services;
+
+use super::engines::{copied, sink, table, typed};
+use super::*;
+use crate::databases::{MariaDb, mysql_service};
+
+async fn loaded(engine: &str, tables: &[&Table], rows: &[&str]) -> (MariaDb, ConfigMap, Stream) {
+    let db = MariaDb::create().await;
+    // MySQL raises the timeout to one second.
+    let config = sink(&db.url_with("&sessionVariables=lock_wait_timeout=0"));
+    let mut stream = Stream::start_as(engine, &config, tables).await;
+    for table in tables {
+        stream.load(table, rows).await;
+    }
+    (db, config, stream)
+}
+
+async fn names(db: &MariaDb, column: &str, view: &str) -> String {
+    let sql = format!(
+        "SELECT GROUP_CONCAT(DISTINCT LOWER({column}) ORDER BY 1) FROM information_schema.{view} \
+         WHERE table_schema = DATABASE() AND table_name <> '_towpath_sink'"
+    );
+    db.text(&sql).await.unwrap()
+}
+
+#[tokio::test]
+async fn migration_within_a_transaction_needs_no_load_and_shows_no_rows_early() {
+    let mut table = table(1, "t", &["id varchar(5)!", "a text!", "b bool", "c int"]);
+    table.indexes.push(index("by_c", 4, ""));
+    let (db, config, mut stream) = loaded("postgresql", &[&table], &["1|a|t|1", "2|b|f|2"]).await;
+    stream
+        .change(&table, &["+3|NULL|t|3", "~1|=|f|1", "~2|c|t|2"])
+        .send()
+        .await;
+    table.name = Some(Name::new("other", "u"));
+    table.columns = vec![
+        typed(1, "id varchar(9)!"),
+        typed(2, "b text!"),
+        typed(3, "a bool"),
+    ];
+    let added = [
+        ("d text", "é'\\"),
+        ("e timestamptz", "2040-01-01 00:00:00+00"),
+        ("f numeric(3,1)", "1.5"),
+    ];
+    for (id, (text, fill)) in (5..).zip(added) {
+        table.columns.push(Column {
+            fill: Some(fill.into()),
+            ..typed(id, text)
+        });
+    }
+    table.indexes[1] = index("by_d", 5, "");
+    stream
+        .define(&[&table], &[])
+        .change(&table, &["+4|d|f|NULL|NULL|NULL"])
+        .send()
+        .await;
+    assert_eq!(
+        db.text("SELECT GROUP_CONCAT(b ORDER BY id) FROM other_u")
+            .await
+            .unwrap(),
+        "a,b"
+    );
+
+    // The successor takes the lock from a task that is in the middle of its transaction.
+    let mut stream = stream.successor(&config).await;
+    stream.commit().await;
+    stream.idle().await;
+    let rows = copied(&config, &table).await;
+    assert_eq!(
+        rows[..3],
+        ["1|a|0", "2|c|1", "3|NULL|1"].map(|row| format!("{row}|é'\\|2040-01-01 00:00:00.000000|1.5"))
+    );
+    assert_eq!(rows[3..], ["4|d|0|NULL|NULL|NULL"]);
+    assert_eq!(names(&db, "index_name", "statistics").await, "by_d,primary");
+}
+
+#[tokio::test]
+async fn reloads_keep_what_users_have_added() {
+    let mut table = table(1, "t", &["id varchar(5)!", "a varchar(5)"]);
+    let (db, config, mut stream) = loaded("mysql", &[&table], &["a|1", "b|x", "c|3"]).await;
+    db.run(
+        "CREATE VIEW v AS SELECT id FROM t; ALTER TABLE t ADD size int AS (LENGTH(a)), ADD KEY mine (a); \
+        CREATE TRIGGER note BEFORE UPDATE ON t FOR EACH ROW SET @n = 1; CREATE TABLE backup LIKE t",
+    )
+    .await;
+    stream.idle().await;
+    stream.live(&table).await;
+    let (mut reader, all) = (
+        db.writer().await,
+        "SELECT GROUP_CONCAT(id, a, size ORDER BY id) FROM t JOIN v USING (id)",
+    );
+    reader.query_drop("BEGIN; SELECT * FROM t").await.unwrap();
+    stream.reload(&mut table, &["A|1", "b|X", "d|4"]).await;
+    assert_eq!(
+        reader.query_first(all).await.unwrap(),
+        Some("a11,bx1,c31".to_owned())
+    );
+    assert_eq!(db.text(all).await.unwrap(), "A11,bX1,d41");
+
+    (table.columns[1], table.generation) = (typed(2, "b int"), 9);
+    stream.define(&[&table], &[]).commit().await;
+    reader
+        .query_drop("START TRANSACTION WITH CONSISTENT SNAPSHOT")
+        .await
+        .unwrap();
+    stream.stage(&table, &["e|55"]).await;
+    db.run(advice(&stream.parked(&table).await.fix)).await;
+    stream.live(&table).await;
+    // A snapshot from before the load must not find the table empty.
+    match reader.query_first("SELECT b FROM t").await {
+        Ok(found) => assert_eq!(found, Some(55)),
+        Err(error) => assert!(error.to_string().contains("please retry"), "{error}"),
+    }
+    reader.query_drop("COMMIT").await.unwrap();
+    assert_eq!(
+        db.number("SELECT size FROM t FORCE INDEX (mine) JOIN v USING (id) WHERE b = 55")
+            .await,
+        Some(2)
+    );
+
+    (table.columns[1], table.generation) = (typed(3, "c int"), 10);
+    stream.define(&[&table], &[]).commit().await;
+    stream.stage(&table, &["f|6"]).await;
+    db.run(advice(&stream.parked(&table).await.fix)).await;
+    stream.live(&table).await;
+    assert_eq!(copied(&config, &table).await, ["f|6"]);
+    db.run("RENAME TABLE t TO taken; CREATE TABLE t (id int)").await;
+    stream.define(&[], &[1]).commit().await;
+    stream.idle().await;
+    assert_eq!(names(&db, "table_name", "tables").await, "backup,t,taken,v");
+}
+
+#[tokio::test]
+async fn locked_table_leaves_its_cohort_and_resumes_without_another_load() {
+    let (free, locked) = (table(1, "a", &["id int!"]), table(2, "b", &["id int!"]));
+    let (db, config, mut stream) = loaded("mysql", &[&free, &locked], &["1"]).await;
+    let [free, locked] = [free, locked].map(|table| Table {
+        generation: 1,
+        columns: vec![typed(1, "id varchar(3)!")],
+        ..table
+    });
+    let mut reader = db.writer().await;
+    reader.query_drop("BEGIN; SELECT * FROM b").await.unwrap();
+    stream.define(&[&free, &locked], &[]).commit().await;
+    stream.stage(&free, &["x"]).await;
+    assert_eq!(db.number("SELECT id FROM a").await, Some(1));
+    stream.stage(&locked, &["y"]).await;
+    assert!(stream.parked(&locked).await.reason.contains("lock"));
+    stream.live(&free).await;
+    reader.query_drop("COMMIT").await.unwrap();
+    stream.live(&locked).await;
+    assert_eq!(copied(&config, &locked).await, ["y"]);
+}
+
+#[tokio::test]
+async fn ddl_whose_commit_is_lost_reloads_its_tables() {
+    let (mut one, mut other) = (table(1, "a", &["id int!"]), table(2, "b", &["id int!"]));
+    let (db, mut config, mut stream) = loaded("mysql", &[&one, &other], &["1"]).await;
+    // The commit fails like a lost connection, but only in the sink's current session.
+    let later = db.number("SELECT CONNECTION_ID()").await.unwrap();
+    db.run(&format!(
+        "CREATE TRIGGER crash BEFORE DELETE ON _towpath_sink FOR EACH ROW \
+         IF OLD.kind = 'mark' AND CONNECTION_ID() < {later} THEN SIGNAL SQLSTATE '08S01'; END IF"
+    ))
+    .await;
+    std::mem::swap(&mut one.name, &mut other.name);
+    one.columns.push(typed(2, "n int"));
+    stream.define(&[&one, &other], &[]).commit().await;
+    stream.stage(&one, &["2|2"]).await;
+    stream.load(&other, &["3"]).await;
+    stream.live(&one).await;
+    assert_eq!(db.number("SELECT a.id * 10 + b.n FROM a, b").await, Some(32));
+
+    config.insert("copy.keep.dropped", "true");
+    let mut stream = stream.successor(&config).await;
+    stream.define(&[], &[1]).commit().await;
+    let tables = names(&db, "table_name", "tables").await;
+    assert_eq!(tables.replace(char::is_numeric, ""), "a,b_dropped_");
+}
+
+#[tokio::test]
+async fn manual_changes_and_lost_state_reload_the_table() {
+    let table = table(1, "t", &["id int!", "d decimal(3,1)"]);
+    let (db, config, mut stream) = loaded("mysql", &[&table], &["1|1.0"]).await;
+    for sql in ["TRUNCATE t", "ALTER TABLE t MODIFY d int", "DROP TABLE t"] {
+        db.run(sql).await;
+        stream.load(&table, &["1|1.0"]).await;
+    }
+    for change in ["~2|1.0", "-2|NULL", "+1|1.0", "+3|1.25"] {
+        stream.change(&table, &[change]).commit().await;
+        stream.load(&table, &["1|1.0"]).await;
+    }
+    connector(CONFLUENT).alter_offsets(&config, &[]).await.unwrap();
+    let mut stream = Stream::start_as("mysql", &config, &[&table]).await;
+    stream.load(&table, &["2|2.0"]).await;
+    db.run("DROP TABLE _towpath_sink").await;
+    skip_time().await;
+    stream.task.put(&[]).await.unwrap_err();
+    assert!(
+        stream
+            .task
+            .put(&[])
+            .await
+            .unwrap_err()
+            .message()
+            .contains("restart this task")
+    );
+    stream.successor(&config).await.follow(&table).await;
+    assert_eq!(copied(&config, &table).await, ["2|2.0"]);
+}
+
+#[tokio::test]
+async fn texts_in_the_stream_do_not_become_sql() {
+    let mut odd = table(1, "t`; DO 1; --", &["a`\n  `b\\ int!", "e enum(\\',';)", "n int"]);
+    odd.indexes.push(index("`\n  KEY", 2, ""));
+    let (db, config, mut stream) = loaded("mysql", &[&odd], &[]).await;
+    odd.columns[2] = typed(3, "m int");
+    stream.reload(&mut odd, &["1|\\'|1", "2|';|2"]).await;
+    assert_eq!(copied(&config, &odd).await, ["1|\\'|1", "2|';|2"]);
+    stream.change(&odd, &["+3|';|1+1"]).commit().await;
+    assert!(!stream.parked(&odd).await.reason.contains("1+1"));
+    for (id, name, column) in [
+        (2, "u", "a int,`b`int"),
+        (3, "v", "a int(1)unique#)"),
+        (4, "_towpath_sink", "a int"),
+    ] {
+        let table = table(id, name, &[column]);
+        stream.define(&[&table], &[]).commit().await;
+        stream.parked(&table).await;
+    }
+    assert_eq!(db.number("SELECT COUNT(*) FROM `t``; DO 1; --`").await, Some(2));
+}
+
+#[tokio::test]
+async fn advice_prepares_the_server_for_a_user_with_one_database() {
+    let services = Services::private(&[mysql_service()]).await.unwrap();
+    let as_admin = async |sql: &str| {
+        services
+            .tool(mysql_service(), &["mysql", "-e", sql])
+            .await
+            .unwrap()
+    };
+    let db = MariaDb::create_on(&services).await;
+    db.run("CREATE TABLE t (id int); CREATE TABLE u (id int); SET GLOBAL max_allowed_packet = 1048576")
+        .await;
+    as_admin(&format!(
+        "CREATE USER sink IDENTIFIED BY 'secret'; GRANT SELECT ON {}.* TO sink",
+        db.name
+    ))
+    .await;
+    let mut config = sink(&db.url().replace("user=app", "user=sink"));
+    config.insert("copy.check.tables", r#"[["public", "u"]]"#);
+    let messages = validate(&config).await;
+    assert_eq!(messages.len(), 2, "{messages:?}");
+    for message in &messages {
+        as_admin(advice(message)).await;
+    }
+    assert_eq!(validate(&config).await, [""; 0]);
+
+    let mut table = table(1, "t", &["id date!", "b longblob"]);
+    let mut stream = Stream::start_as("mysql", &config, &[&table]).await;
+    let large = format!("0000-00-00|\\x{}", "ff".repeat(1 << 20));
+    for _ in ["max_allowed_packet", "RENAME TABLE"] {
+        stream.stage(&table, &[&large]).await;
+        as_admin(advice(&stream.parked(&table).await.fix)).await;
+        stream.idle().await;
+    }
+    stream.live(&table).await;
+    assert_eq!(db.number("SELECT LENGTH(b) FROM t").await, Some(1 << 20));
+    db.run("INSERT INTO t_old VALUES (1); INSERT INTO u_old SELECT * FROM t_old")
+        .await;
+
+    as_admin("SET GLOBAL read_only = 1").await;
+    assert!(validate(&config).await.concat().contains("read-only"));
+    skip_time().await;
+    let error = stream.task.put(&[]).await.unwrap_err();
+    assert!(
+        error.kind() == ErrorKind::Retriable && error.message().contains("read-only"),
+        "{error}"
+    );
+    as_admin("SET GLOBAL read_only = 0").await;
+    table.indexes.push(index("by_b", 2, ""));
+    stream.reload(&mut table, &["0000-00-00|NULL"]).await;
+    assert_eq!(copied(&config, &table).await, ["0000-00-00|NULL"]);
+    assert_eq!(names(&db, "index_name", "statistics").await, "by_b,primary");
+}
