@@ -9,6 +9,7 @@ mod cluster;
 mod conflicts;
 mod connectors;
 mod copies;
+mod copy_leftovers;
 mod diagnostics;
 mod events;
 mod lifecycle;

@@ -112,7 +112,7 @@ impl<'a> Batch<'a> {
         let results = stream::iter(names).map(|name| async move {
             let result = if_found(session.cluster.change(name, Change::Delete).await);
             if matches!(result, Ok(Some(()))) {
-                super::delete::warn_of_retained_slot(session, name).await;
+                super::delete::warn_of_leftovers(session, name).await;
             }
             (name, result)
         });

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use serde_json::json;
-use towpath_rest::events::SLOT_RETAINED;
+use towpath_rest::events::{COPY_RETAINED, SLOT_RETAINED};
 
 use super::batch::Batch;
 use super::input::{self, StrimziArgs};
@@ -55,9 +55,9 @@ pub(super) async fn run(session: &Session<'_>, args: &DeleteFilesArgs) -> Result
     batch.finish()
 }
 
-/// Prints the cluster's warning about the replication slot of a connector that was just deleted. Errors are ignored,
+/// Prints the cluster's warnings about what a connector that was just deleted has left behind. Errors are ignored,
 /// because the deletion has succeeded, and Kafka Connect has no events.
-pub(super) async fn warn_of_retained_slot(session: &Session<'_>, name: &str) {
+pub(super) async fn warn_of_leftovers(session: &Session<'_>, name: &str) {
     let query = EventQuery {
         connector: Some(name),
         ..EventQuery::default()
@@ -65,15 +65,15 @@ pub(super) async fn warn_of_retained_slot(session: &Session<'_>, name: &str) {
     let Ok(listed) = Box::pin(session.cluster.events(&query)).await else {
         return;
     };
-    let mut since_deletion = listed
+    let since_deletion = listed
         .events
-        .into_iter()
-        .rev()
-        .take_while(|event| event.kind != "DELETED");
-    if let Some(advice) = since_deletion
-        .find(|event| event.kind == SLOT_RETAINED)
-        .and_then(|event| event.reason)
-    {
+        .rsplit(|event| event.kind == "DELETED")
+        .next()
+        .unwrap_or_default();
+    let leftovers = since_deletion
+        .iter()
+        .filter(|event| [SLOT_RETAINED, COPY_RETAINED].contains(&event.kind.as_str()));
+    for advice in leftovers.filter_map(|event| event.reason.as_deref()) {
         session
             .printer
             .warning(&sanitize_line(&format!("{name}: {advice}")));

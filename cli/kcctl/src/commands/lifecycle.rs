@@ -136,7 +136,7 @@ pub(super) async fn change(
     one_by_one(session, &names, verb.word, output, async |name| {
         session.cluster.change(name, verb.change).await?;
         if matches!(verb.change, Change::Delete) {
-            super::delete::warn_of_retained_slot(session, name).await;
+            super::delete::warn_of_leftovers(session, name).await;
         }
         Ok((
             format!("{} connector {name}", verb.past),

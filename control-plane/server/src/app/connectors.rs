@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use towpath_raft::Reads as _;
-use towpath_rest::events::SLOT_RETAINED;
+use towpath_rest::events::{COPY_RETAINED, SLOT_RETAINED};
 use towpath_state::{ApplyError, Command, ConfigRevision, Connector, Detail, Expect, Notice, Origin};
 use towpath_types::{ConnectorConfig, ConnectorName, TargetState};
 use towpath_wire::v1;
 
+use super::copy_leftovers::retained_copy;
 use super::events::{difference, signed, wire_caller};
 use super::slots::retained_slot;
 use super::validation::Validated;
@@ -134,12 +135,14 @@ impl App {
         let not_found = || ApiError::ConnectorNotFound(name.to_owned());
         let known = ConnectorName::new(name).map_err(|_| not_found())?;
         self.audit_change(name, &ConnectorConfig::new(), &BTreeMap::new());
-        let slot = self.read(|state| retained_slot(state, name)).await?;
-        let notice = slot
-            .clone()
-            .map(|advice| Notice::for_connector(SLOT_RETAINED, &known, advice));
+        let (slot, copy) = self
+            .read(|state| (retained_slot(state, name), retained_copy(state, name)))
+            .await?;
+        let retained = [(SLOT_RETAINED, slot.clone()), (COPY_RETAINED, copy)].into_iter();
+        let notices =
+            retained.filter_map(|(kind, advice)| Some(Notice::for_connector(kind, &known, advice?)));
         let origin = Origin {
-            notices: Vec::from_iter(notice),
+            notices: notices.collect(),
             ..self.origin(None)
         };
         match self

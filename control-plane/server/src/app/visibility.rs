@@ -10,7 +10,7 @@ use super::{App, ConnectorView, ListedConnector};
 use crate::guard::Permit;
 
 /// The keys whose values every viewer sees.
-const PUBLIC_KEYS: [&str; 17] = [
+const PUBLIC_KEYS: [&str; 18] = [
     "name",
     "connector.class",
     "task.class",
@@ -19,6 +19,7 @@ const PUBLIC_KEYS: [&str; 17] = [
     towpath_types::BYTE_RATE_LIMIT,
     towpath_types::copy::ORDERED,
     towpath_types::copy::SOURCE,
+    towpath_types::copy::DEFAULT_SCHEMA,
     "topic",
     "topics",
     "topics.regex",

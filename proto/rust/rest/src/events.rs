@@ -8,6 +8,8 @@ use crate::iso;
 
 /// The kind of the event that follows `DELETED` if the connector leaves a replication slot behind.
 pub const SLOT_RETAINED: &str = "SLOT_RETAINED";
+/// The kind of the event that lists what else a deleted connector of an ordered copy has left behind.
+pub const COPY_RETAINED: &str = "COPY_RETAINED";
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct EventList {

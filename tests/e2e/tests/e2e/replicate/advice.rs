@@ -51,7 +51,7 @@ pub(super) async fn await_verdict(cluster: &Cluster, connector: &str, verdict: &
         .unwrap();
 }
 
-/// Deletes a pipeline, and drops its slot with the printed SQL.
+/// Deletes a pipeline, and drops its slot, and an ordered copy's publication, with the printed SQL.
 pub(super) async fn remove(cluster: &Cluster, name: &str, source: &Postgres<'_>) {
     let [source_name, sink] = ["source", "sink"].map(|side| format!("{name}-{side}"));
     let (_, warning) = succeeds(cluster, &["delete", "connector", &source_name, &sink]).await;
@@ -60,6 +60,13 @@ pub(super) async fn remove(cluster: &Cluster, name: &str, source: &Postgres<'_>)
     wait_until_eq("the slot's removal", TIMEOUT, String::new(), dropped)
         .await
         .unwrap();
+    for sql in warning
+        .split('`')
+        .filter(|text| text.starts_with("DROP PUBLICATION"))
+    {
+        let arguments = ["-d", &source.name, "-U", "postgres", "-c", sql];
+        source.services.tool(Service::Postgres, &arguments).await.unwrap();
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

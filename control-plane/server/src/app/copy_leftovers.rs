@@ -1,0 +1,65 @@
+//! Describes what a deleted connector of an ordered copy leaves behind, apart from a slot. It reads only the
+//! configuration. Nothing is removed, because a recreated connector resumes from it.
+
+use towpath_state::ClusterState;
+use towpath_types::{ConnectorConfig, ConnectorKind, copy};
+
+/// PostgreSQL's limit. The sink shortens a longer name of its schema.
+const MAX_NAME_BYTES: usize = 63;
+
+/// Returns `None` for other connectors, and for one that has never started.
+pub(super) fn retained_copy(state: &ClusterState, name: &str) -> Option<String> {
+    let connector = state.connector(name)?;
+    let has_started = connector.tasks_made_from.is_some() || !connector.topics.is_empty();
+    if !connector.config.is_ordered_copy() || !has_started {
+        return None;
+    }
+    let (what, removal) = if connector.kind == ConnectorKind::Sink {
+        (
+            "the copy and the sink's state remain in the target",
+            sink_removal(name, &connector.config),
+        )
+    } else {
+        (
+            "the copy's stream remains in Kafka",
+            source_removal(&connector.config)?,
+        )
+    };
+    Some(format!("{what}; unless the copy will continue, {removal}"))
+}
+
+fn source_removal(config: &ConnectorConfig) -> Option<String> {
+    let mut text = format!("delete topic \"{}\"", copy::topic(config.get("topic.prefix")?));
+    // A publication that `kcctl replicate` has not named may have other subscribers.
+    if let Some(name) = config
+        .get("publication.name")
+        .filter(|name| name.starts_with("towpath_"))
+    {
+        text += &format!(
+            ", and run `DROP PUBLICATION {};` in the source database",
+            quoted(name)
+        );
+    }
+    Some(text)
+}
+
+fn sink_removal(name: &str, config: &ConnectorConfig) -> String {
+    let (url, schema) = (
+        config.get("connection.url").unwrap_or_default().trim(),
+        format!("_towpath_{name}"),
+    );
+    if url.starts_with("http") {
+        format!(
+            "delete the hidden index whose name ends in \"towpath-{}\"",
+            name.to_lowercase()
+        )
+    } else if url.starts_with("jdbc:postgresql:") && schema.len() <= MAX_NAME_BYTES {
+        format!("remove the state with `DROP SCHEMA {} CASCADE;`", quoted(&schema))
+    } else {
+        "drop the objects whose names start with \"_towpath_\", once no other sink writes there".to_owned()
+    }
+}
+
+fn quoted(name: &str) -> String {
+    format!("\"{}\"", name.replace('"', "\"\""))
+}
