@@ -97,6 +97,7 @@ class Case:
     further_targets: tuple[str, ...] = ()
     casts: tuple[str, ...] = ()
     concurrent_statements: tuple[str, ...] = ()
+    cascades_reload: bool = False
 
     @property
     def targets(self) -> tuple[str, ...]:

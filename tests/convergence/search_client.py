@@ -29,12 +29,13 @@ class SearchClient:
         return list(request("GET", f"{self.address}/{self._prefix}*/_alias"))
 
     def alias_urls(self) -> dict[str, str]:
-        """Returns the URLs of the aliases, by their names without the prefix."""
+        """Returns the URLs of the visible aliases, by their names without the prefix."""
         indexes = request("GET", f"{self.address}/{self._prefix}*/_alias").values()
         return {
             alias.removeprefix(self._prefix): f"{self.address}/{quote(alias, safe='')}"
             for index in indexes
-            for alias in index["aliases"]
+            for alias, options in index["aliases"].items()
+            if not options.get("is_hidden")
         }
 
     def index_url(self, table: TableName) -> str | None:

@@ -10,8 +10,8 @@ from ..column_types import quoted, words
 from ..engines import MYSQL
 from ..model import Model
 
-# Tables with this prefix are not copied.
-EXCLUDED = "private_"
+# The prefixes of the tables that are copied, and of those that are not.
+RELATED, EXCLUDED = "related_", "private_"
 NUMBERS = words("1 2 3 4 5 6 7 8 9 10 11 12")
 NAMES = quoted("ann", "Ann", "rene", "René", "bob", "bob ", "strasse", "straße", "", "it's", "zoe", "a,b")
 UNICODE_NAMES = (*NAMES, *quoted("🙂", "🙃", "жук", "rene\u0301"))
@@ -99,7 +99,7 @@ class Graph:
         excluded = self._random.randrange(count - 1) if self._model.chance(0.15) else None
         statements = []
         for index in range(count):
-            prefix = EXCLUDED if index == excluded else "related_"
+            prefix = EXCLUDED if index == excluded else RELATED
             statements.append(self._create_table(prefix, is_last=index == count - 1))
             statements += [self._insert(self.tables[-1], "INSERT IGNORE", 8) for _ in range(3)]
         return statements + (self.add_reference(self.tables[0]) if self._model.chance(0.2) else [])

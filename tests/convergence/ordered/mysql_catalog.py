@@ -11,7 +11,8 @@ from .comparison import compare_definitions
 
 COLUMNS = """
     SELECT table_name, column_name,
-        concat_ws(' ', column_type, collation_name, if(is_nullable = 'NO', 'NOT NULL', NULL))
+        concat_ws(' ', column_type, nullif(collation_name, 'binary'),
+            if(is_nullable = 'NO', 'NOT NULL', NULL))
     FROM information_schema.columns WHERE table_schema = database()"""
 INDEXES = """
     SELECT table_name, index_name,

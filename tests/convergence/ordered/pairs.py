@@ -61,6 +61,7 @@ def generate_mysql(seed: int) -> Case:
     if not during_load:
         steps = [Action.AWAIT_EQUAL, *[Action.ADD_TARGET] * model.chance(0.2), *steps]
     steps += [Action.AWAIT_EQUAL, *generate_plain_round(model, graph)]
+    cascades_reload = not graph.is_traceable()
     number, remainder = divmod(seed, DISASTER_INTERVAL)
     disaster = None if remainder else MYSQL_DISASTERS[number % len(MYSQL_DISASTERS)]
     if disaster:
@@ -77,6 +78,7 @@ def generate_mysql(seed: int) -> Case:
         disaster=disaster,
         casts=tuple(rule for rule in (BOOLEAN_RULE, "blob=text") if model.chance(0.2)),
         concurrent_statements=tuple(concurrent),
+        cascades_reload=cascades_reload,
     )
 
 
@@ -103,4 +105,4 @@ def generate_plain_round(model: MysqlModel, graph: Graph) -> list[Step]:
     steps = generate_changes(model, graph, 0, model.random.randint(8, 16))
     if model.chance(0.4):
         spread(model, steps, model.random.choice(INTERRUPTIONS), range(len(steps)))
-    return [*steps, Action.AWAIT_FOLLOWED if graph.is_traceable() else Action.AWAIT_EQUAL]
+    return [*steps, Action.AWAIT_FOLLOWED]

@@ -21,7 +21,7 @@ from ..verdicts import Outcome, Verdict, VerdictError, judge_refusal
 from ..verification import DIFFERENT, EQUAL, verify_healthy
 from ..waiting import Unchanged
 from . import self_check
-from .foreign_keys import EXCLUDED
+from .foreign_keys import EXCLUDED, RELATED
 from .model import EXTENSIONS, SCHEMAS, SEARCH_PATH
 from .originals import Original
 from .status import ReloadWatch, necessary_advice, read_status
@@ -31,6 +31,7 @@ from .writers import concurrent_writes
 POLL_SECONDS = 0.5
 # These do not apply to a search target.
 NEED_SQL = (Action.BACK_UP, Action.RESTORE, Action.DETACH_REPLICA, Action.FAIL_OVER)
+DIVERGED = "row(s) affected"
 BLOCKED = re.compile("replica identity|lock timeout|Lock wait timeout")
 
 
@@ -187,15 +188,17 @@ class OrderedTrial(RecoveryTrial):
         self._converge(self._targets[1:])
 
     def _await_followed(self) -> None:
-        """A kill, also by another case, justifies a reload."""
+        """A kill, also by another case, justifies a reload, but not one for rows that have diverged."""
         kills = self._survived_kills
         reloads = self._converge(self._targets)
+        if self.case.cascades_reload:
+            reloads = [line for line in reloads if RELATED not in line]
         if kills == self.environment.cluster.kills:
             self.result.steps["check for needless reloads"] += 1
-            if reloads:
-                raise VerdictError(
-                    Verdict(Outcome.UNSTABLE, ["changes of rows caused reloads", *reloads[:8]])
-                )
+        else:
+            reloads = [line for line in reloads if DIVERGED in line]
+        if reloads:
+            raise VerdictError(Verdict(Outcome.UNSTABLE, ["changes of rows caused reloads", *reloads[:8]]))
 
     def _converge(self, targets: list[Target]) -> list[str]:
         """Waits until the copies are equal, healthy and complete, and have passed the time of this call.
