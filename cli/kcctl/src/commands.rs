@@ -128,10 +128,10 @@ pub(crate) enum Command {
     Apply(ApplyArgs),
     /// Copies tables to another database or a search engine, and keeps the copy up to date (Towpath only)
     ///
-    /// It checks both ends, and creates the connectors NAME-source and NAME-sink. A password in a URL can be a config
-    /// provider reference, such as '${env:PASSWORD}'.
+    /// It checks both ends, and creates the connectors NAME-source and NAME-sink. Further targets get NAME-sink-2 and so
+    /// on. A password in a URL can be a config provider reference, such as '${env:PASSWORD}'.
     Replicate(Box<ReplicateArgs>),
-    /// Loads tables of an ordered copy again (Towpath only)
+    /// Loads tables of an ordered copy again, in all its targets (Towpath only)
     ///
     /// Readers keep the old rows meanwhile, and the target's views, grants and added indexes stay. Without TABLE, it also
     /// accepts a source database that was restored or replaced, and makes the copy equal to it.

@@ -2,12 +2,13 @@
 
 mod wait;
 
+use towpath_types::ConnectorConfig;
 use towpath_types::copy::SOURCE;
-use towpath_wire::v1::{CopyStatus, CopyTable};
+use towpath_wire::v1::{CopyStatus, CopyTable, StartVerificationRequest};
 
 pub(super) use self::wait::Goal;
 use super::health::with_fix;
-use crate::api::{ApiError, ConnectorInfo};
+use crate::api::{ApiError, ConnectorInfo, StoredConnectors};
 use crate::session::Session;
 use crate::style::Style;
 use crate::table::Pairs;
@@ -30,14 +31,31 @@ pub(super) async fn statuses(
         return Ok(vec![session.cluster.copy_status(&connector.name).await?]);
     }
     let mut statuses = Vec::new();
-    for (name, sink) in session.cluster.stored(false).await? {
-        if sink.config.is_ordered_copy()
-            && sink.config.get(SOURCE).map(str::trim) == Some(connector.name.as_str())
-        {
-            statuses.push(session.cluster.copy_status(&name).await?);
-        }
+    let stored = session.cluster.stored(false).await?;
+    for (name, _) in sinks_of(&stored, &connector.name) {
+        statuses.push(session.cluster.copy_status(name).await?);
     }
     Ok(statuses)
+}
+
+pub(super) fn sinks_of<'a>(
+    stored: &'a StoredConnectors,
+    source: &str,
+) -> impl Iterator<Item = (&'a str, &'a ConnectorConfig)> {
+    let all = stored
+        .iter()
+        .map(|(name, connector)| (name.as_str(), &connector.config));
+    all.filter(move |(_, config)| {
+        config.is_ordered_copy() && config.get(SOURCE).map(str::trim) == Some(source)
+    })
+}
+
+pub(super) fn verify_command(source: &str, sink: &str) -> String {
+    super::verify::command_line(&StartVerificationRequest {
+        connector: source.to_owned(),
+        sink: sink.to_owned(),
+        ..Default::default()
+    })
 }
 
 /// The section of `describe connector`.
@@ -52,7 +70,9 @@ pub(super) fn lines(status: &CopyStatus, style: Style) -> Vec<String> {
     let mut tables = Pairs::default();
     for table in &status.tables {
         let state = style.states(&sanitize_line(&table.state));
-        let parts = [Some(state), rows(table), problem(table)].into_iter().flatten();
+        let parts = [Some(state), rows(table), problem(table), changes(table)]
+            .into_iter()
+            .flatten();
         tables.add(
             format!("    {}", sanitize_line(&table.name)),
             Vec::from_iter(parts).join("  "),
@@ -82,6 +102,13 @@ fn rows(table: &CopyTable) -> Option<String> {
         Some(estimate) if estimate > rows => format!("{rows}/~{estimate} rows"),
         _ => format!("{rows} rows"),
     })
+}
+
+/// Such as `changed values: 3 in born (null)`.
+fn changes(table: &CopyTable) -> Option<String> {
+    let counts = table.changed_values.iter();
+    let counts = Vec::from_iter(counts.map(|one| format!("{} in {} ({})", one.count, one.column, one.rule)));
+    (!counts.is_empty()).then(|| sanitize_line(&format!("changed values: {}", counts.join(", "))))
 }
 
 fn problem(table: &CopyTable) -> Option<String> {

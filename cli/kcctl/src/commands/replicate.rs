@@ -1,4 +1,4 @@
-//! `replicate`: creates a CDC source and a sink that keep a copy of a database's tables.
+//! `replicate`: creates a CDC source and sinks that keep a copy of a database's tables.
 
 mod adapt;
 mod check;
@@ -9,18 +9,17 @@ mod parameters;
 mod pipeline;
 mod references;
 mod tables;
+mod targets;
 mod topics;
 mod types;
 mod wait;
 
 use clap::Args;
 use serde_json::json;
-use towpath_wire::v1;
 
-use self::create::Existing;
 use self::pipeline::Pipeline;
-use super::copy::Goal;
-use super::verify;
+use super::copy::{Goal, verify_command};
+use crate::api::StoredConnectors;
 use crate::args::OutputArgs;
 use crate::failure::{CommandError, ReplicateError};
 use crate::output::{self, Format, Outcomes};
@@ -36,9 +35,10 @@ pub(crate) struct ReplicateArgs {
     /// The source: postgresql://, mysql:// or mariadb://USER[:PASSWORD]@HOST[:PORT]/DATABASE
     #[arg(long, value_name = "URL")]
     from: String,
-    /// The target: a database URL, or elasticsearch:// or opensearch://HOST[:PORT][/INDEX_PREFIX], with +https for TLS
-    #[arg(long, value_name = "URL")]
-    to: String,
+    /// The target: a database URL, or elasticsearch:// or opensearch://HOST[:PORT][/INDEX_PREFIX], with +https for TLS.
+    /// With --ordered, repeat it for several targets, or repeat the command to add one
+    #[arg(long, value_name = "URL", required = true)]
+    to: Vec<String>,
     /// The tables to copy, as comma-separated globs such as 'public.*,sales.orders' [default: all tables of the schema
     /// `public`, or of the MySQL database]
     #[arg(long, value_name = "GLOBS")]
@@ -46,20 +46,25 @@ pub(crate) struct ReplicateArgs {
     /// The tables to omit, as comma-separated globs
     #[arg(long, value_name = "GLOBS")]
     exclude_tables: Vec<String>,
-    /// Copy whole transactions, table definitions and tables without a key, through one ordered topic. Both ends must be
-    /// PostgreSQL. If the source needs preparation, standard output has the SQL script, and nothing is created
+    /// Copy whole transactions, table definitions, cascades and tables without a key, through one ordered topic. If the
+    /// source needs preparation, standard output has the SQL script, and nothing is created
     #[arg(long)]
     ordered: bool,
     /// With --ordered, rename the copies of dropped tables instead of dropping them
     #[arg(long, requires = "ordered")]
     keep_dropped: bool,
+    /// With --ordered, a rule for a type or column, as in 'tinyint(1)=boolean' or 'pages.body=text'. RULE is a type
+    /// (text, binary, boolean, keep), what to do with values that the target cannot hold (null, park), or rename:NAME.
+    /// Can be repeated
+    #[arg(long = "cast", value_name = "TYPE-OR-COLUMN=RULE", requires = "ordered")]
+    casts: Vec<String>,
     /// The number of sink tasks. Each table is written by one task. Must be 1 with --ordered
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     tasks: u32,
     /// Adds or replaces a setting of the source connector
     #[arg(long, value_name = "KEY=VALUE")]
     source_config: Vec<String>,
-    /// Adds or replaces a setting of the sink connector
+    /// Adds or replaces a setting of each sink connector
     #[arg(long, value_name = "KEY=VALUE")]
     sink_config: Vec<String>,
     /// Only run the checks, and print the connectors as a file for `kcctl apply`
@@ -95,38 +100,45 @@ async fn replicate(session: &Session<'_>, args: &ReplicateArgs) -> Result<(), Co
     let stored = session.cluster.stored(true).await?;
     create::require_same_format(&pipeline, &stored)?;
     pipeline.keep_identity(&stored);
-    let existing = Existing::find(&pipeline, &stored);
+    pipeline.name_sinks(&stored);
+    let differences = create::differences(&pipeline, &stored);
     if args.dry_run {
         check::run(session, &mut pipeline, &stored, true).await?;
-        if let Existing::Different(differences) = existing {
+        if !differences.is_empty() {
             let text = format!("the pipeline exists, but {}", differences.join(", and "));
             session.printer.warning(&text);
         }
         files::print(session.printer, &pipeline, args.output.format());
         return Ok(());
     }
-    let tables = if existing.require_absent_or_same(session, &pipeline)? {
-        None
-    } else {
-        let tables = check::run(session, &mut pipeline, &stored, false).await?;
-        create::run(session, &pipeline).await?;
-        Some(tables)
-    };
-    let mut outcomes = Outcomes::new(session.printer, args.output.format());
-    for name in [&pipeline.source.name, &pipeline.sink.name] {
-        let (action, sentence) = match tables {
-            Some(_) => ("created", format!("Created connector {name}")),
-            None => ("unchanged", format!("Connector {name} is unchanged")),
-        };
-        outcomes.add(&sentence, json!({"name": name, "action": action}));
+    if !differences.is_empty() {
+        let name = pipeline.name;
+        return Err(ReplicateError::Differs { name, differences }.into());
     }
+    let has_idle = create::warn_of_idle(session, &pipeline, &stored);
+    let mut tables = None;
+    if pipeline
+        .sinks
+        .iter()
+        .any(|sink| create::is_affected(sink, &stored))
+    {
+        tables = Some(check::run(session, &mut pipeline, &stored, false).await?);
+        create::run(session, &pipeline, &stored).await?;
+    }
+    let casts = Box::pin(create::add_casts(session, &pipeline, &stored)).await?;
+    let mut outcomes = Outcomes::new(session.printer, args.output.format());
+    list_connectors(&pipeline, &stored, &mut outcomes);
+    let source = &pipeline.source.name;
+    let sinks = Vec::from_iter(pipeline.sinks.iter().map(|sink| sink.name.clone()));
     let mut result = Ok(());
     if args.wait && args.ordered {
         let goal = Goal {
-            source: &pipeline.source.name,
-            sink: &pipeline.sink.name,
+            source,
+            sinks: &sinks,
             resync_id: 0,
             tables: &[],
+            casts,
+            must_catch_up: stored.contains_key(source) && (tables.is_some() || !has_idle),
         };
         result = Box::pin(goal.wait(session, &mut outcomes)).await;
     } else if args.wait {
@@ -135,14 +147,24 @@ async fn replicate(session: &Session<'_>, args: &ReplicateArgs) -> Result<(), Co
     }
     outcomes.finish();
     if result.is_ok() && args.output.format() == Format::Table {
-        let command = verify::command_line(&v1::StartVerificationRequest {
-            connector: pipeline.source.name.clone(),
-            sink: pipeline.sink.name.clone(),
-            ..Default::default()
-        });
-        session
-            .printer
-            .note(&format!("To check the copy, run `{command}`"));
+        for sink in &sinks {
+            let text = format!("To check the copy, run `{}`", verify_command(source, sink));
+            session.printer.note(&text);
+        }
     }
     result
+}
+
+fn list_connectors(pipeline: &Pipeline, stored: &StoredConnectors, outcomes: &mut Outcomes<'_>) {
+    for connector in pipeline.connectors() {
+        let name = &connector.name;
+        let (action, sentence) = match stored.get(name) {
+            None => ("created", format!("Created connector {name}")),
+            Some(_) if create::is_affected(connector, stored) => {
+                ("updated", format!("Updated connector {name}"))
+            }
+            Some(_) => ("unchanged", format!("Connector {name} is unchanged")),
+        };
+        outcomes.add(&sentence, json!({"name": name, "action": action}));
+    }
 }

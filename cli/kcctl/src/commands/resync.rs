@@ -3,11 +3,11 @@
 use clap::Args;
 use serde_json::json;
 use towpath_rest::shell_word;
-use towpath_types::copy::SOURCE;
+use towpath_types::copy::{DEFAULT_SCHEMA, SOURCE};
 use towpath_wire::v1;
 
 use super::backfill::warn_of_unknown_outcome;
-use super::copy::Goal;
+use super::copy::{Goal, sinks_of};
 use crate::api::StoredConnectors;
 use crate::args::OutputArgs;
 use crate::failure::{CommandError, CopyError, listed};
@@ -19,7 +19,7 @@ pub(crate) struct ResyncArgs {
     /// Name of the pipeline, or of one of its connectors
     #[arg(value_name = "NAME")]
     name: String,
-    /// Copied tables, each as `schema.table` [default: all]
+    /// Copied tables, each as `schema.table`, or as `database.table` for MySQL and MariaDB [default: all]
     #[arg(value_name = "TABLE")]
     tables: Vec<String>,
     /// Wait until readers see the loaded rows. --timeout limits only how long the pipeline may be blocked
@@ -32,8 +32,10 @@ pub(crate) struct ResyncArgs {
 pub(super) async fn run(session: &Session<'_>, args: &ResyncArgs) -> Result<(), CommandError> {
     let stored = session.cluster.stored(true).await?;
     let source = find_source(&stored, &args.name)?;
-    // As in `replicate --tables`, the default schema is `public`.
-    let qualified = |table: &String| format!("{}{table}", if table.contains('.') { "" } else { "public." });
+    // The same default as in `replicate --tables`.
+    let schema = sinks_of(&stored, source).find_map(|(_, config)| config.get(DEFAULT_SCHEMA));
+    let prefix = format!("{}.", schema.unwrap_or("public"));
+    let qualified = |table: &String| format!("{}{table}", if table.contains('.') { "" } else { &prefix });
     let tables: Vec<_> = args.tables.iter().map(qualified).collect();
     let request = v1::ResyncRequest {
         connector: source.to_owned(),
@@ -41,11 +43,14 @@ pub(super) async fn run(session: &Session<'_>, args: &ResyncArgs) -> Result<(), 
     };
     let accepted = session.cluster.resync(request).await;
     let accepted = accepted.inspect_err(|error| warn_of_unknown_outcome(session, source, error))?;
-    let what = if tables.is_empty() {
+    let mut what = if tables.is_empty() {
         "all tables".to_owned()
     } else {
         listed(&tables)
     };
+    if accepted.sinks.len() > 1 {
+        what += &format!(" in {}", listed(&accepted.sinks));
+    }
     let mut outcomes = Outcomes::new(session.printer, args.output.format());
     outcomes.add(
         &format!("Requested a resync of {what}"),
@@ -58,20 +63,18 @@ pub(super) async fn run(session: &Session<'_>, args: &ResyncArgs) -> Result<(), 
         ));
     }
     let mut result = Ok(());
-    if args.wait {
+    if args.wait && accepted.sinks.is_empty() {
         result = Err(CopyError::NoSink(source.to_owned()).into());
-        for sink in &accepted.sinks {
-            let goal = Goal {
-                source,
-                sink,
-                resync_id: accepted.id,
-                tables: &tables,
-            };
-            result = Box::pin(goal.wait(session, &mut outcomes)).await;
-            if result.is_err() {
-                break;
-            }
-        }
+    } else if args.wait {
+        let goal = Goal {
+            source,
+            sinks: &accepted.sinks,
+            resync_id: accepted.id,
+            tables: &tables,
+            casts: None,
+            must_catch_up: false,
+        };
+        result = Box::pin(goal.wait(session, &mut outcomes)).await;
     }
     outcomes.finish();
     result

@@ -12,6 +12,8 @@ use towpath_wire::v1;
 
 use self::conclusion::Conclusion;
 pub(super) use self::conclusion::command_line;
+use super::copy::sinks_of;
+use crate::api::ApiError;
 use crate::args::{OutputArgs, durations};
 use crate::failure::{CommandError, VerifyError};
 use crate::output::{self, Format};
@@ -140,12 +142,35 @@ async fn verify(
     let request = args.request();
     let started = session
         .with_worker(async || cluster.start_verification(&request).await)
-        .await?;
+        .await;
+    if matches!(started, Err(ApiError::Refused { .. })) && args.sink.is_none() {
+        Box::pin(require_sink(session, &request)).await?;
+    }
+    let started = started?;
     let number = *own_number.insert(started.number);
     session
         .printer
         .status(&format!("Started verification {number} of connector {name}"));
     follow(session, &args.name, &started).await
+}
+
+/// Fails with the command for each sink, if the connector is the source of an ordered copy.
+async fn require_sink(
+    session: &Session<'_>,
+    request: &v1::StartVerificationRequest,
+) -> Result<(), VerifyError> {
+    let stored = session.cluster.stored(false).await.unwrap_or_default();
+    let commands = Vec::from_iter(sinks_of(&stored, &request.connector).map(|(sink, _)| {
+        command_line(&v1::StartVerificationRequest {
+            sink: sink.to_owned(),
+            ..request.clone()
+        })
+    }));
+    if commands.is_empty() {
+        Ok(())
+    } else {
+        Err(VerifyError::NeedsSink(commands))
+    }
 }
 
 async fn cancel(session: &Session<'_>, name: &str, number: u64) -> Result<v1::Verification, CommandError> {

@@ -32,12 +32,12 @@ pub(crate) enum ReplicateError {
         "nothing was created: the target database is also read as the source, so it would be copied onto itself"
     )]
     OntoItself,
-    #[error("`copy.ordered` cannot be set; `--ordered` sets it for both connectors")]
+    #[error("`copy.ordered` cannot be set; `--ordered` sets it for all connectors")]
     OrderedSetting,
-    #[error(
-        "`--ordered` copies only from PostgreSQL to PostgreSQL; omit it to copy through a topic per table"
-    )]
-    OrderedEngines,
+    #[error("`--to` can be repeated only with `--ordered`; add that, or create a pipeline for each target")]
+    SeveralTargets,
+    #[error("`--to` names the same target twice; remove one")]
+    RepeatedTarget,
     #[error(
         "`--tasks` must be 1 with `--ordered`, because one task applies the transactions in order; to write in \
          parallel, divide the database into several pipelines with `--tables`"
@@ -143,10 +143,10 @@ impl CheckCause {
                 "a pipeline deletes what its targets contain; empty or drop them first, or choose another database or \
                  index prefix in `--to`. {CONTINUE}"
             ),
-            Self::TakenName => format!("you can also choose another database in `--to`. {CONTINUE}"),
-            Self::NoRecordKey => {
-                "`--ordered` also copies tables without a key, and prints one SQL script for all that they need".to_owned()
+            Self::TakenName => {
+                format!("you can also choose another database or index prefix in `--to`. {CONTINUE}")
             }
+            Self::NoRecordKey => "`--ordered` also copies tables without a key".to_owned(),
         }
     }
 }
@@ -164,7 +164,8 @@ impl ReplicateError {
                 | Self::Partitions(_)
                 | Self::OntoItself
                 | Self::OrderedSetting
-                | Self::OrderedEngines
+                | Self::SeveralTargets
+                | Self::RepeatedTarget
                 | Self::OrderedTasks
         )
     }
@@ -187,7 +188,7 @@ impl ReplicateError {
             }
             Self::Checks { script, .. } if !script.is_empty() => {
                 "standard output has the SQL script that the source needs. Review it, run it in the source database, \
-                 for example with `psql -f`, and repeat this command; or omit tables with `--exclude-tables`"
+                 for example with `psql -f` or `mysql`, and repeat this command; or omit tables with `--exclude-tables`"
             }
             Self::OtherFormat { is_ordered: true, .. } => "add `--ordered`",
             Self::OtherFormat { .. } => {

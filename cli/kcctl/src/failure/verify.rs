@@ -13,6 +13,9 @@ pub(crate) enum VerifyError {
     Replaced { name: String, number: u64 },
     #[error("interrupted; a verification of connector \"{name}\" may still be in progress")]
     Interrupted { name: String },
+    /// Has the command for each sink.
+    #[error("an ordered copy is compared only with a target, so `--sink` is required")]
+    NeedsSink(Vec<String>),
     /// `outcome` completes the sentence, such as "was cancelled".
     #[error("verification {number} {outcome}")]
     Undecided {
@@ -35,6 +38,7 @@ impl VerifyError {
                 "`kcctl verify {0} --last` follows it, and `kcctl verify {0} --cancel` cancels it",
                 shell_word(name)
             ),
+            Self::NeedsSink(commands) => format!("run `{}`", commands.join("` or `")),
             Self::Undecided { hint, .. } => hint.clone(),
         }
     }

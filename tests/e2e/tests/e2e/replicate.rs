@@ -1,4 +1,4 @@
-//! `kcctl replicate` on real servers, with the commands of the two tutorials.
+//! `kcctl replicate` on real servers.
 
 mod advice;
 mod changes;
@@ -210,7 +210,6 @@ async fn replicate_copies_a_mariadb_table_to_a_search_index_without_client_overr
     damage_and_repair(&cluster, &name, &index).await;
 }
 
-/// The tutorial's step "Damage the copy and repair it".
 async fn damage_and_repair(cluster: &Cluster, name: &str, index: &Index) {
     let edit = [
         json!({"update": {"_id": "3"}}),

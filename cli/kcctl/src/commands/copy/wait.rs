@@ -1,4 +1,4 @@
-//! `--wait` for an ordered copy: polls the sink's status until the tables are live. It changes nothing, so it can be
+//! `--wait` for an ordered copy: polls each sink's status until the tables are live. It changes nothing, so it can be
 //! interrupted at any time.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,9 +7,10 @@ use std::time::Duration;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 use towpath_rest::health::Severity;
+use towpath_types::copy::CASTS;
 use towpath_wire::v1::{CopyStatus, CopyTable};
 
-use super::{LIVE, LOADING, PARKED, RECEIVING, problem, rows, summary};
+use super::{LIVE, LOADING, PARKED, RECEIVING, changes, problem, rows, summary};
 use crate::api::if_found;
 use crate::commands::diagnosis::without_class;
 use crate::commands::health::with_fix;
@@ -27,16 +28,22 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// What to wait for.
 pub(crate) struct Goal<'a> {
     pub(crate) source: &'a str,
-    pub(crate) sink: &'a str,
+    pub(crate) sinks: &'a [String],
     /// The request that the tables' states must reflect, or 0.
     pub(crate) resync_id: u64,
     /// Empty means all.
     pub(crate) tables: &'a [String],
+    /// The cast rules that were just stored. Until a sink's task has them, its report is outdated.
+    pub(crate) casts: Option<&'a str>,
+    /// Whether the sinks must reach the time at which the wait began. An added sink first replays the topic's history.
+    pub(crate) must_catch_up: bool,
 }
 
 struct Waiting<'a> {
     session: &'a Session<'a>,
-    goal: Goal<'a>,
+    goal: &'a Goal<'a>,
+    sink: &'a str,
+    began_at: Instant,
     copied: BTreeSet<String>,
     /// The most rows that a load of each table has delivered. Repeating a failed load is no progress.
     most_rows: BTreeMap<String, u64>,
@@ -50,16 +57,19 @@ struct Waiting<'a> {
 }
 
 impl Goal<'_> {
-    /// Waits for as long as the copy takes. `--timeout` limits only how long the pipeline or the cluster is blocked.
+    /// Waits for as long as the copy takes. `--timeout` limits only how long the pipeline or the cluster is blocked. An error
+    /// of one sink is returned once the others have finished.
     pub(crate) async fn wait(
         self,
         session: &Session<'_>,
         outcomes: &mut Outcomes<'_>,
     ) -> Result<(), CommandError> {
         let now = Instant::now();
-        let mut waiting = Waiting {
+        let mut pending = Vec::from_iter(self.sinks.iter().map(|sink| Waiting {
             session,
-            goal: self,
+            goal: &self,
+            sink,
+            began_at: now,
             copied: BTreeSet::new(),
             most_rows: BTreeMap::new(),
             source_time_ms: None,
@@ -68,26 +78,52 @@ impl Goal<'_> {
             // Right after a resync, the status can still show the failure that the request has ended.
             next_check: now + CHECK_INTERVAL,
             next_report: now + REPORT_INTERVAL,
-        };
-        loop {
-            match Box::pin(waiting.poll(outcomes)).await {
-                Ok(true) => return Ok(()),
-                Ok(false) => {}
-                Err(CommandError::Api(error))
-                    if error.is_transient() && waiting.unblocked_at.elapsed() < session.timeout => {}
-                Err(error) => return Err(error),
+        }));
+        let mut result = Ok(());
+        while !pending.is_empty() {
+            // The first sink is polled last, so that its progress stays on the screen.
+            for index in (0..pending.len()).rev() {
+                let waiting = &mut pending[index];
+                match Box::pin(waiting.poll(outcomes)).await {
+                    Ok(true) => {}
+                    Ok(false) => continue,
+                    Err(CommandError::Api(error))
+                        if error.is_transient() && waiting.unblocked_at.elapsed() < session.timeout =>
+                    {
+                        continue;
+                    }
+                    Err(error) => {
+                        if self.sinks.len() > 1 {
+                            session
+                                .printer
+                                .warning(&sanitize_line(&format!("{}: {error}", waiting.sink)));
+                        }
+                        result = result.and(Err(error));
+                    }
+                }
+                pending.remove(index);
             }
-            sleep(POLL_INTERVAL).await;
+            if !pending.is_empty() {
+                sleep(POLL_INTERVAL).await;
+            }
         }
+        result
     }
 }
 
 impl Waiting<'_> {
     /// Returns whether the goal has been reached.
     async fn poll(&mut self, outcomes: &mut Outcomes<'_>) -> Result<bool, CommandError> {
-        let mut status = self.session.cluster.copy_status(self.goal.sink).await?;
+        let mut has_casts = true;
+        if self.goal.casts.is_some() {
+            let tasks = self.session.cluster.task_configs(self.sink).await?;
+            has_casts = tasks.iter().all(|task| task.config.get(CASTS) == self.goal.casts);
+        }
+        let mut status = self.session.cluster.copy_status(self.sink).await?;
         let (is_current, wanted) = (status.resync_id >= self.goal.resync_id, self.goal.tables);
-        status.has_all_tables &= is_current;
+        let lag = status.lag_ms.map(Duration::from_millis);
+        let backlog = lag.filter(|lag| self.goal.must_catch_up && *lag > self.began_at.elapsed());
+        status.has_all_tables &= is_current && has_casts && backlog.is_none();
         let is_known = status.has_all_tables;
         status
             .tables
@@ -103,7 +139,7 @@ impl Waiting<'_> {
             if is_copied || problems.is_empty() {
                 self.unblocked_at = Instant::now();
             } else if self.unblocked_at.elapsed() >= after {
-                let sink = self.goal.sink.to_owned();
+                let sink = self.sink.to_owned();
                 return Err(CopyError::Blocked {
                     sink,
                     problems,
@@ -112,14 +148,15 @@ impl Waiting<'_> {
                 .into());
             }
         }
-        self.show_progress(&status);
+        self.show_progress(&status, backlog);
         Ok(is_copied)
     }
 
     /// Prints the tables that have become live, and returns whether the copy is advancing.
     fn advance(&mut self, status: &CopyStatus, outcomes: &mut Outcomes<'_>) -> bool {
         // A backlog can precede the request in the stream.
-        let mut is_advancing = !status.has_all_tables && status.source_time_ms > self.source_time_ms;
+        let mut is_advancing = !status.has_all_tables
+            && (status.source_time_ms > self.source_time_ms || status.activity.is_some());
         self.source_time_ms = self.source_time_ms.max(status.source_time_ms);
         for table in &status.tables {
             let (name, rows) = (&table.name, table.loaded_rows);
@@ -136,9 +173,16 @@ impl Waiting<'_> {
                     String::new()
                 };
                 outcomes.add(
-                    &format!("Copied table {}{count}", sanitize_line(name)),
-                    json!({"table": name, "action": "copied", "rows": rows}),
+                    &format!("Copied table {}{}{count}", sanitize_line(name), self.place()),
+                    json!({"table": name, "action": "copied", "rows": rows, "sink": self.sink}),
                 );
+                if let Some(changes) = changes(table) {
+                    self.session.printer.warning(&format!(
+                        "table {}{} has {changes}",
+                        sanitize_line(name),
+                        self.place()
+                    ));
+                }
                 is_advancing = true;
             }
         }
@@ -150,13 +194,13 @@ impl Waiting<'_> {
         let mut problems = Vec::new();
         for table in status.tables.iter().filter(|table| table.state == PARKED) {
             let (name, reason) = (sanitize_line(&table.name), problem(table).unwrap_or_default());
-            let text = format!("table {name} is parked: {reason}");
+            let text = format!("table {name}{} is parked: {reason}", self.place());
             self.warn_once(text.clone(), &text);
             problems.push(text);
         }
         // The verdicts would repeat the parked tables.
         let is_explained = status.has_all_tables && status.tables.iter().all(|table| table.state != LOADING);
-        for connector in [self.goal.source, self.goal.sink] {
+        for connector in [self.goal.source, self.sink] {
             problems.extend(self.state_problem(connector).await?);
             if is_explained {
                 continue;
@@ -196,15 +240,27 @@ impl Waiting<'_> {
         Ok(idle.map(|unit| sanitize_line(&format!("connector \"{connector}\" is {}", unit.state))))
     }
 
-    fn show_progress(&mut self, status: &CopyStatus) {
+    fn show_progress(&mut self, status: &CopyStatus, backlog: Option<Duration>) {
         let load = |table: &CopyTable| Some(format!("; {}: {}", sanitize_line(&table.name), rows(table)?));
         let loading = status.tables.iter().filter(|table| table.load == RECEIVING);
         let largest = loading.max_by_key(|table| table.loaded_rows).and_then(load);
-        let text = summary(status) + largest.as_deref().unwrap_or_default();
-        self.session.printer.waiting_for(format!("the tables: {text}"));
+        let text = match backlog {
+            Some(lag) => format!("{} s behind the source", lag.as_secs()),
+            None => summary(status) + largest.as_deref().unwrap_or_default(),
+        };
+        let text = format!("{}: {text}", self.place());
+        self.session.printer.waiting_for(format!("the tables{text}"));
         if Instant::now() >= self.next_report && self.unblocked_at.elapsed() < REPORT_INTERVAL {
             self.next_report = Instant::now() + REPORT_INTERVAL;
-            self.session.printer.status(&format!("Tables: {text}"));
+            self.session.printer.status(&format!("Tables{text}"));
+        }
+    }
+
+    /// Names the sink if there are several.
+    fn place(&self) -> String {
+        match self.goal.sinks {
+            [_] => String::new(),
+            _ => format!(" in {}", sanitize_line(self.sink)),
         }
     }
 

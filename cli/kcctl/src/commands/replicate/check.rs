@@ -5,11 +5,10 @@ mod ordered;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use towpath_types::ConnectorConfig;
 use towpath_types::debezium::topics::{self, CHECK, CHECK_OVERRIDES, CHECK_REFUSED, UNIQUE};
+use towpath_types::{ConnectorConfig, copy};
 
 use super::adapt::TLS_MODE;
-use super::endpoint::Engine;
 use super::pipeline::{Connector, Pipeline};
 use super::tables::Table;
 use super::types;
@@ -49,7 +48,7 @@ enum Severity {
 struct Checker<'a> {
     session: &'a Session<'a>,
     errors: Vec<String>,
-    /// Whether the source connector does not exist yet.
+    /// Whether the source connector, or the ordered sink that is being checked, does not exist yet.
     is_new: bool,
     occupied: Severity,
     cause: Option<CheckCause>,
@@ -70,31 +69,37 @@ pub(super) async fn run(
     session
         .printer
         .waiting_for("the checks of the source and the target");
-    let sink = stored.get(&pipeline.sink.name);
+    let sink = stored.get(&pipeline.sink().name);
     let keeps_target = sink.map(|sink| pipeline.shares_target_with(&sink.config));
     // An ordered sink requests the tables that its target lacks.
     if keeps_target == Some(false) && !pipeline.is_ordered() {
         session.printer.warning(&format!(
             "{0}: the target changes, and may lack the existing rows; after you apply this, copy them with \
              `kcctl backfill {1} TABLE...`, and when that is complete, run `kcctl verify {1} --sink {0}`",
-            pipeline.sink.name, pipeline.source.name
+            pipeline.sink().name,
+            pipeline.source.name
         ));
     }
+    let if_occupied = if is_dry_run {
+        Severity::Warning
+    } else {
+        Severity::Error
+    };
     let mut checker = Checker {
         session,
         errors: Vec::new(),
         cause: None,
         script: String::new(),
         is_new: !stored.contains_key(&pipeline.source.name),
-        occupied: match keeps_target {
-            Some(true) => Severity::Ignored,
-            _ if is_dry_run => Severity::Warning,
-            _ => Severity::Error,
+        occupied: if keeps_target == Some(true) {
+            Severity::Ignored
+        } else {
+            if_occupied
         },
     };
     let mut tables = Vec::new();
     if pipeline.is_ordered() {
-        Box::pin(checker.check_ordered(pipeline)).await?;
+        Box::pin(checker.check_ordered(pipeline, stored, if_occupied)).await?;
     } else {
         tables = checker.check_source(pipeline, stored).await?;
         checker.check_sink(pipeline, &tables).await?;
@@ -108,10 +113,8 @@ pub(super) async fn run(
         }
         Ok(tables)
     } else {
-        let can_order =
-            !pipeline.is_ordered() && [pipeline.from, pipeline.to.engine] == [Engine::Postgres; 2];
         let lacks_key = |error: &String| NO_RECORD_KEY.iter().any(|text| error.contains(text));
-        let needs_ordered = can_order && checker.is_new && checker.errors.iter().any(lacks_key);
+        let needs_ordered = !pipeline.is_ordered() && checker.is_new && checker.errors.iter().any(lacks_key);
         Err(ReplicateError::Checks {
             script: checker.script,
             problems: checker.errors,
@@ -201,8 +204,14 @@ impl Checker<'_> {
         &mut self,
         pipeline: &mut Pipeline,
     ) -> Result<Option<ConfigInfos>, CommandError> {
-        let config = pipeline.source.config.clone();
-        self.validate(&mut pipeline.source, config, BACKFILL).await
+        let mut config = pipeline.source.config.clone();
+        let needed = if pipeline.is_ordered() {
+            config.insert(CHECK, copy::topic(&pipeline.name));
+            copy::ORDERED
+        } else {
+            BACKFILL
+        };
+        self.validate(&mut pipeline.source, config, needed).await
     }
 
     /// Removes the default overrides that would replace a setting of the workers, unless the stored source has them.
@@ -253,7 +262,7 @@ impl Checker<'_> {
 
     /// The sink checks the targets of the topics in a list, so it gets the targets' names as its topics.
     async fn check_sink(&mut self, pipeline: &mut Pipeline, tables: &[Table]) -> Result<(), CommandError> {
-        let (name, format_key) = (&pipeline.sink.name, pipeline.format_key());
+        let (name, format_key) = (&pipeline.sink().name, pipeline.format_key());
         let mut sources: BTreeMap<String, Vec<String>> = BTreeMap::new();
         let mut unchecked = Vec::new();
         for table in tables {
@@ -280,21 +289,21 @@ impl Checker<'_> {
             ));
         }
         let targets: Vec<_> = sources.into_keys().filter(|target| is_listable(target)).collect();
-        let mut config = pipeline.sink.config.clone();
+        let mut config = pipeline.sink().config.clone();
         if !targets.is_empty() {
             config.remove("topics.regex");
             config.insert("topics", targets.join(","));
             config.insert(format_key, "${topic}");
         }
-        if let Some(infos) = self.validate(&mut pipeline.sink, config, RELOAD).await? {
-            self.report(&pipeline.sink.name, &infos);
+        if let Some(infos) = self.validate(&mut pipeline.sinks[0], config, RELOAD).await? {
+            self.report(&pipeline.sink().name, &infos);
         }
         Ok(())
     }
 
     /// Finds the targets that another pipeline writes, which may be empty at the moment.
     async fn check_other_sinks(&mut self, pipeline: &Pipeline, tables: &[Table], stored: &StoredConnectors) {
-        let sink = &pipeline.sink;
+        let sink = pipeline.sink();
         let format = sink.config.get(pipeline.format_key()).unwrap_or_default();
         // These placeholders have other values in another pipeline.
         if format.contains("${topic}") || format.contains("${source.db}") {

@@ -1,11 +1,12 @@
-//! Creates both connectors or neither, and makes sure that they do not continue an earlier pipeline of the same name.
+//! Creates all missing connectors or none, and makes sure that they do not continue an earlier pipeline of the same name.
 
 use std::collections::BTreeSet;
 
 use serde_json::Value;
 use towpath_rest::health::Verdict;
-use towpath_types::TargetState;
+use towpath_types::copy::CASTS;
 use towpath_types::secrets::HIDDEN;
+use towpath_types::{ConnectorConfig, TargetState};
 
 use super::pipeline::{Connector, Pipeline};
 use super::topics;
@@ -13,6 +14,7 @@ use crate::api::{
     ApiError, Change, NewConnector, Offset, Offsets, StoredConnector, StoredConnectors, if_found,
 };
 use crate::commands::apply::plan::SOURCE_KEY;
+use crate::commands::copy::sinks_of;
 use crate::commands::lifecycle::await_stopped;
 use crate::failure::{CommandError, ReplicateError, listed};
 use crate::session::Session;
@@ -21,68 +23,41 @@ use crate::untrusted_text::sanitize_line;
 /// The start of the error for a sink whose own offsets have been reset, but whose consumer group was not deleted.
 const GROUP_NOT_DELETED: &str = "Failed to reset consumer group offsets";
 
-/// How the stored connectors compare with a pipeline.
-#[derive(Debug)]
-pub(super) enum Existing {
-    Absent,
-    /// Has the names of the connectors that are paused or stopped.
-    Same(Vec<String>),
-    /// Has a clause for each connector that differs or is missing.
-    Different(Vec<String>),
+/// Returns a clause for each connector of an existing pipeline that differs or is missing. Ordered sinks and their
+/// cast rules can be added.
+pub(super) fn differences(pipeline: &Pipeline, stored: &StoredConnectors) -> Vec<String> {
+    let exists = pipeline
+        .connectors()
+        .any(|connector| stored.contains_key(&connector.name))
+        || sinks_of(stored, &pipeline.source.name).next().is_some();
+    let difference = |connector: &Connector| {
+        let name = &connector.name;
+        let Some(stored) = stored.get(name) else {
+            let is_added = pipeline.is_ordered() && *name != pipeline.source.name;
+            return (exists && !is_added).then(|| format!("connector \"{name}\" is missing"));
+        };
+        let keys = differing_keys(connector, stored);
+        (!keys.is_empty()).then(|| format!("connector \"{name}\" differs in {}", listed(&keys)))
+    };
+    pipeline.connectors().filter_map(difference).collect()
 }
 
-impl Existing {
-    pub(super) fn find(pipeline: &Pipeline, stored: &StoredConnectors) -> Self {
-        let connectors = [&pipeline.source, &pipeline.sink];
-        if !connectors
-            .iter()
-            .any(|connector| stored.contains_key(&connector.name))
+/// Warns about the connectors that are paused or stopped, and returns whether there are any.
+pub(super) fn warn_of_idle(session: &Session<'_>, pipeline: &Pipeline, stored: &StoredConnectors) -> bool {
+    let mut has_idle = false;
+    for Connector { name, .. } in pipeline.connectors() {
+        if stored
+            .get(name)
+            .and_then(|stored| stored.state)
+            .is_some_and(|state| state != TargetState::Running)
         {
-            return Self::Absent;
-        }
-        let (mut idle, mut differences) = (Vec::new(), Vec::new());
-        for connector in connectors {
-            let name = &connector.name;
-            let Some(stored) = stored.get(name) else {
-                differences.push(format!("connector \"{name}\" is missing"));
-                continue;
-            };
-            let keys = differing_keys(connector, stored);
-            if !keys.is_empty() {
-                differences.push(format!("connector \"{name}\" differs in {}", listed(&keys)));
-            }
-            if stored.state.is_some_and(|state| state != TargetState::Running) {
-                idle.push(name.clone());
-            }
-        }
-        if differences.is_empty() {
-            Self::Same(idle)
-        } else {
-            Self::Different(differences)
+            session.printer.warning(&format!(
+                "{name} is not running; `kcctl resume connector {name}` resumes it"
+            ));
+            has_idle = true;
         }
     }
-
-    /// Returns whether the pipeline exists.
-    pub(super) fn require_absent_or_same(
-        self,
-        session: &Session<'_>,
-        pipeline: &Pipeline,
-    ) -> Result<bool, ReplicateError> {
-        match self {
-            Self::Absent => Ok(false),
-            Self::Same(idle) => {
-                for name in idle {
-                    let text = format!("{name} is not running; `kcctl resume connector {name}` resumes it");
-                    session.printer.warning(&text);
-                }
-                Ok(true)
-            }
-            Self::Different(differences) => Err(ReplicateError::Differs {
-                name: pipeline.name.clone(),
-                differences,
-            }),
-        }
-    }
+    has_idle
 }
 
 /// Also applies to a dry run, because applying its output would leave the target to a sink that has not created it.
@@ -90,8 +65,9 @@ pub(super) fn require_same_format(
     pipeline: &Pipeline,
     stored: &StoredConnectors,
 ) -> Result<(), ReplicateError> {
-    let names = [&pipeline.source.name, &pipeline.sink.name];
-    let mut existing = names.into_iter().filter_map(|name| stored.get(name));
+    let mut existing = pipeline
+        .connectors()
+        .filter_map(|connector| stored.get(&connector.name));
     if existing.all(|connector| connector.config.is_ordered_copy() == pipeline.is_ordered()) {
         return Ok(());
     }
@@ -106,6 +82,7 @@ fn differing_keys(wanted: &Connector, stored: &StoredConnector) -> Vec<String> {
     let is_optional = |key: &str| wanted.optional.iter().any(|client| client.key == key);
     let differs = |key: &&str| match stored.config.get(key) {
         _ if ["name", SOURCE_KEY].contains(key) => false,
+        _ if *key == CASTS && extended_casts(wanted, stored).is_some() => false,
         None => wanted.config.contains_key(key) && !is_optional(key),
         Some(HIDDEN) => !wanted.config.contains_key(key),
         value => value != wanted.config.get(key),
@@ -114,11 +91,52 @@ fn differing_keys(wanted: &Connector, stored: &StoredConnector) -> Vec<String> {
     keys.into_iter().filter(differs).map(quoted).collect()
 }
 
-/// Creates and starts the connectors. After an error, it deletes those that it has created.
-pub(super) async fn run(session: &Session<'_>, pipeline: &Pipeline) -> Result<(), CommandError> {
+/// Returns the sink's cast rules if they add to the stored ones. A forgotten rule must not retype or park a table.
+fn extended_casts<'a>(sink: &'a Connector, stored: &StoredConnector) -> Option<&'a str> {
+    let (new, old) = (
+        sink.config.get(CASTS)?,
+        stored.config.get(CASTS).unwrap_or_default(),
+    );
+    let is_kept = |rule: &str| new.split(',').any(|other| other.trim() == rule.trim());
+    (new != old && old.split_terminator(',').all(is_kept)).then_some(new)
+}
+
+/// Whether the command creates the sink or changes it.
+pub(super) fn is_affected(sink: &Connector, stored: &StoredConnectors) -> bool {
+    stored
+        .get(&sink.name)
+        .is_none_or(|stored| extended_casts(sink, stored).is_some())
+}
+
+/// Stores the cast rules that the command adds to existing sinks, and returns them.
+pub(super) async fn add_casts<'a>(
+    session: &Session<'_>,
+    pipeline: &'a Pipeline,
+    stored: &StoredConnectors,
+) -> Result<Option<&'a str>, ApiError> {
+    let mut added = None;
+    for sink in &pipeline.sinks {
+        if let Some(casts) = stored
+            .get(&sink.name)
+            .and_then(|stored| extended_casts(sink, stored))
+        {
+            let patch = ConnectorConfig::from_iter([(CASTS, casts)]);
+            session.cluster.patch_config(&sink.name, &patch).await?;
+            added = Some(casts);
+        }
+    }
+    Ok(added)
+}
+
+/// Creates and starts the connectors that are not stored. After an error, it deletes those that it has created.
+pub(super) async fn run(
+    session: &Session<'_>,
+    pipeline: &Pipeline,
+    stored: &StoredConnectors,
+) -> Result<(), CommandError> {
     session.printer.waiting_for("the connectors to be created");
     let mut created = Vec::new();
-    let Err(error) = Box::pin(start(session, pipeline, &mut created)).await else {
+    let Err(error) = Box::pin(start(session, pipeline, stored, &mut created)).await else {
         return Ok(());
     };
     let mut left = Vec::new();
@@ -131,13 +149,15 @@ pub(super) async fn run(session: &Session<'_>, pipeline: &Pipeline) -> Result<()
     Err(ReplicateError::NotCreated { left, source }.into())
 }
 
-/// The API shows topics and offsets only for a connector that exists, so both are created stopped.
+/// The API shows topics and offsets only for a connector that exists, so all are created stopped.
 async fn start<'a>(
     session: &Session<'_>,
     pipeline: &'a Pipeline,
+    stored: &StoredConnectors,
     created: &mut Vec<&'a str>,
 ) -> Result<(), CommandError> {
-    for connector in [&pipeline.source, &pipeline.sink] {
+    let is_new = |connector: &&Connector| !stored.contains_key(&connector.name);
+    for connector in pipeline.connectors().filter(is_new) {
         let new = NewConnector {
             name: connector.name.clone(),
             config: connector.config.clone(),
@@ -152,10 +172,14 @@ async fn start<'a>(
         }
         result?;
     }
-    check_topics(session, pipeline).await?;
-    clear_source_offset(session, pipeline).await?;
-    clear_sink_offsets(session, pipeline).await?;
-    for connector in [&pipeline.sink, &pipeline.source] {
+    if !stored.contains_key(&pipeline.source.name) {
+        check_topics(session, pipeline).await?;
+        clear_source_offset(session, pipeline).await?;
+    }
+    for sink in pipeline.sinks.iter().filter(is_new) {
+        clear_sink_offsets(session, sink).await?;
+    }
+    for connector in pipeline.sinks.iter().chain([&pipeline.source]).filter(is_new) {
         clear_losses(session, &connector.name).await?;
         session.cluster.change(&connector.name, Change::Resume).await?;
     }
@@ -164,7 +188,7 @@ async fn start<'a>(
 
 /// Empty topics are accepted, because some clusters do not let connectors create them.
 async fn check_topics(session: &Session<'_>, pipeline: &Pipeline) -> Result<(), CommandError> {
-    let ends = async || topics::ends(session, &pipeline.sink.name).await;
+    let ends = async || topics::ends(session, &pipeline.sink().name).await;
     let ends = session.with_worker(ends).await?.into_iter();
     let used = ends.filter(|((_, partition), end)| *end > 0 || *partition > 0);
     let mut topics: Vec<_> = used.map(|((topic, _), _)| sanitize_line(&topic)).collect();
@@ -198,15 +222,9 @@ async fn clear_source_offset(session: &Session<'_>, pipeline: &Pipeline) -> Resu
 
 /// Kafka forgets a group's offsets when their topic is deleted, but the JDBC sink's offsets table does not, and the sink
 /// would report lost records, or without topic IDs skip as many records of the new topic.
-async fn clear_sink_offsets(session: &Session<'_>, pipeline: &Pipeline) -> Result<(), CommandError> {
-    let name = &pipeline.sink.name;
-    if pipeline
-        .sink
-        .config
-        .get("offsets.table")
-        .is_none_or(str::is_empty)
-        && !pipeline.is_ordered()
-    {
+async fn clear_sink_offsets(session: &Session<'_>, sink: &Connector) -> Result<(), CommandError> {
+    let name = &sink.name;
+    if sink.config.get("offsets.table").is_none_or(str::is_empty) && !sink.config.is_ordered_copy() {
         return Ok(());
     }
     await_stopped(session, name).await?;

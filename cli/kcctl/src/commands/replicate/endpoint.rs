@@ -106,6 +106,15 @@ impl Endpoint {
         Some(value)
     }
 
+    /// The schema of a source's unqualified table names.
+    pub(super) fn default_schema(&self) -> &str {
+        if self.engine.is_mysql() {
+            &self.path
+        } else {
+            "public"
+        }
+    }
+
     /// Whether both are certainly on one server. Two names of one remote host are not recognized.
     pub(super) fn shares_server_with(&self, other: &Self) -> bool {
         let is_local = |host: &str| ["localhost", "127.0.0.1", "[::1]"].contains(&host);

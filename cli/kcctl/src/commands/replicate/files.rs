@@ -7,7 +7,11 @@ use crate::output::{self, Documents, Format};
 use crate::printer::Printer;
 
 pub(super) fn print(printer: &Printer, pipeline: &Pipeline, format: Format) {
-    let documents = [&pipeline.source, &pipeline.sink].map(|connector| document(printer, connector));
+    let documents = Vec::from_iter(
+        pipeline
+            .connectors()
+            .map(|connector| document(printer, connector)),
+    );
     if format == Format::Json {
         output::print(printer, format, &documents);
     } else {

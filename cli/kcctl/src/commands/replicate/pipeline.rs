@@ -1,4 +1,4 @@
-//! Derives the configurations of a pipeline's two connectors from the command line.
+//! Derives the configurations of a pipeline's connectors from the command line.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use towpath_types::{ConnectorConfig, copy};
 
 use super::endpoint::{Endpoint, Engine};
 use super::tables::{Selection, Table};
-use super::{ReplicateArgs, references};
+use super::{ReplicateArgs, references, targets};
 use crate::failure::ReplicateError;
 use crate::untrusted_text::sanitize_line;
 
@@ -20,6 +20,8 @@ const SERVER_ID_BIT: u32 = 1 << 30;
 /// Room for large rows. Some managed Kafka services allow no more.
 const MAX_RECORD_BYTES: &str = "8388608";
 const OFFSETS_TABLE: &str = "towpath_offsets";
+/// Starts the names of an ordered sink's own tables in MySQL.
+const SINK_TABLE_PREFIX: &str = "_towpath_";
 const JSON: &str = "org.apache.kafka.connect.json.JsonConverter";
 
 type Settings = &'static [(&'static str, &'static str)];
@@ -110,9 +112,11 @@ pub(super) struct ClientSetting {
 pub(super) struct Pipeline {
     pub(super) name: String,
     pub(super) from: Engine,
+    /// The first target.
     pub(super) to: Endpoint,
     pub(super) source: Connector,
-    pub(super) sink: Connector,
+    /// One for each `--to`. An existing pipeline can have more.
+    pub(super) sinks: Vec<Connector>,
     /// One warning for each setting that the user has replaced although an exact copy needs it.
     pub(super) warnings: Vec<String>,
 }
@@ -137,10 +141,7 @@ impl Pipeline {
             return Err(ReplicateError::Name(MAX_NAME_LENGTH));
         }
         let from = Endpoint::parse(&args.from).map_err(ReplicateError::From)?;
-        let to = Endpoint::parse(&args.to).map_err(ReplicateError::To)?;
-        if args.ordered && (from.engine, to.engine) != (Engine::Postgres, Engine::Postgres) {
-            return Err(ReplicateError::OrderedEngines);
-        }
+        let mut targets = targets::parse(args)?;
         if args.ordered && args.tasks > 1 {
             return Err(ReplicateError::OrderedTasks);
         }
@@ -148,25 +149,26 @@ impl Pipeline {
         let sink_custom = parse_settings(&args.sink_config, "--sink-config")?;
         check_topic_naming(&source_custom, from.engine)?;
 
-        let schema = if from.engine.is_mysql() {
-            &from.path
-        } else {
-            "public"
-        };
-        let mut selection = Selection::parse(&args.tables, &args.exclude_tables, schema)?;
+        let mut selection = Selection::parse(&args.tables, &args.exclude_tables, from.default_schema())?;
         // The source may itself be the target of another pipeline.
         selection.exclude_name(OFFSETS_TABLE);
-        if from.engine.is_mysql() {
+        if from.engine.is_mysql() && args.ordered {
+            selection.exclude_prefix(SINK_TABLE_PREFIX);
+        } else if from.engine.is_mysql() {
+            // An ordered source recognizes them itself.
             selection.exclude_migration_tables();
         }
-        let mut source = source(args, &from, &to, &selection)?;
-        let mut sink = sink(args, from.engine, &to)?;
-        let overlaps = match (from.engine, to.engine) {
-            (Engine::Postgres, Engine::Postgres) => from.path == to.path,
-            (from, _) => from.is_mysql() && to.engine.is_mysql() && selection.reaches(&to.path),
-        };
-        if overlaps && from.shares_server_with(&to) {
-            return Err(ReplicateError::OntoItself);
+        let mut source = source(args, &from, &targets[0], &selection)?;
+        let mut sinks = Vec::new();
+        for to in &targets {
+            sinks.push(sink(args, &from, to)?);
+            let overlaps = match (from.engine, to.engine) {
+                (Engine::Postgres, Engine::Postgres) => from.path == to.path,
+                (from, _) => from.is_mysql() && to.engine.is_mysql() && selection.reaches(&to.path),
+            };
+            if overlaps && from.shares_server_with(to) {
+                return Err(ReplicateError::OntoItself);
+            }
         }
         // PostgreSQL's source reports an inheriting table unless this key names it. The key needs `auto.backfill`.
         let backfills = source_custom
@@ -176,15 +178,26 @@ impl Pipeline {
             source.add([("table.exclude.list", selection.exclude_list())]);
         }
         let mut warnings = source.customize(source_custom);
-        warnings.extend(sink.customize(sink_custom));
+        for sink in &mut sinks {
+            warnings.extend(sink.customize(sink_custom.clone()));
+        }
         Ok(Self {
             name: name.to_owned(),
             from: from.engine,
-            to,
+            to: targets.swap_remove(0),
             source,
-            sink,
+            sinks,
             warnings,
         })
+    }
+
+    /// The first sink, which in the default format is the only one.
+    pub(super) fn sink(&self) -> &Connector {
+        &self.sinks[0]
+    }
+
+    pub(super) fn connectors(&self) -> impl Iterator<Item = &Connector> {
+        std::iter::once(&self.source).chain(&self.sinks)
     }
 
     pub(super) fn is_ordered(&self) -> bool {
@@ -204,12 +217,13 @@ impl Pipeline {
     /// Whether a sink with this configuration has the pipeline's target and name format.
     pub(super) fn shares_target_with(&self, sink: &ConnectorConfig) -> bool {
         let keys = ["connection.url", self.format_key()];
-        keys.iter().all(|key| sink.get(key) == self.sink.config.get(key))
+        keys.iter()
+            .all(|key| sink.get(key) == self.sink().config.get(key))
     }
 
     /// The passwords that must never be printed.
     pub(super) fn secrets(&self) -> Vec<String> {
-        let secrets = self.source.secrets().chain(self.sink.secrets());
+        let secrets = self.connectors().flat_map(Connector::secrets);
         secrets.map(|(_, value)| value.to_owned()).collect()
     }
 
@@ -220,7 +234,7 @@ impl Pipeline {
 
     /// The table's copy, as the sink's format would spell it. `None` if the user's format depends on more than the table.
     pub(super) fn target_of(&self, table: &Table) -> Option<String> {
-        let format = self.sink.config.get(self.format_key())?;
+        let format = self.sink().config.get(self.format_key())?;
         let (schema, database) = match self.source.config.get("database.dbname") {
             Some(database) => (Some(table.schema.as_str()), database),
             None => (None, table.schema.as_str()),
@@ -365,16 +379,16 @@ fn source(
     let identity = format!("{name}/{}/{}:{}/{}", from.path, to.host, to.port, to.path);
     let hash = crc32fast::hash(identity.as_bytes());
     if from.engine.is_mysql() {
-        source.add([
-            (
-                "database.server.id",
-                (hash % SERVER_ID_BIT + SERVER_ID_BIT).to_string(),
-            ),
-            (
+        source.add([(
+            "database.server.id",
+            (hash % SERVER_ID_BIT + SERVER_ID_BIT).to_string(),
+        )]);
+        if !args.ordered {
+            source.add([(
                 "schema.history.internal.kafka.topic",
                 format!("{name}.schema-history"),
-            ),
-        ]);
+            )]);
+        }
     } else {
         let part: String = name.chars().take(SLOT_NAME_PART).collect();
         let slot = format!(
@@ -396,7 +410,7 @@ fn source(
     Ok(source)
 }
 
-fn sink(args: &ReplicateArgs, from: Engine, to: &Endpoint) -> Result<Connector, ReplicateError> {
+fn sink(args: &ReplicateArgs, from: &Endpoint, to: &Endpoint) -> Result<Connector, ReplicateError> {
     let (class, settings): (_, Settings) = if to.engine.is_search() {
         (
             "io.confluent.connect.elasticsearch.ElasticsearchSinkConnector",
@@ -414,13 +428,20 @@ fn sink(args: &ReplicateArgs, from: Engine, to: &Endpoint) -> Result<Connector, 
             ("topics", copy::topic(&args.name)),
         ]);
         sink.add(args.keep_dropped.then_some(("copy.keep.dropped", "true")));
+        sink.add((!args.casts.is_empty()).then(|| (copy::CASTS, args.casts.join(","))));
+        if [from.engine, to.engine] != [Engine::Postgres; 2] {
+            sink.add([(copy::DEFAULT_SCHEMA, from.default_schema())]);
+        }
+        if to.engine.is_search() && !to.path.is_empty() {
+            sink.add([(targets::INDEX_PREFIX, &to.path)]);
+        }
         return Ok(sink);
     }
     sink.add([
         ("tasks.max", args.tasks.to_string()),
         // Only the topics of tables have two more parts.
         ("topics.regex", format!(r"{}\..+\..+", args.name)),
-        target_format(from, to),
+        target_format(from.engine, to),
     ]);
     sink.add_fixed(&[settings, SINK, BOTH], SINK_CLIENTS);
     Ok(sink)

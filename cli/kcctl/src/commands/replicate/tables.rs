@@ -72,6 +72,14 @@ impl Selection {
         });
     }
 
+    /// Excludes the tables whose names start with `prefix`, in all schemas.
+    pub(super) fn exclude_prefix(&mut self, prefix: &str) {
+        self.excluded.push(Glob {
+            schema: ANY_TEXT.to_owned(),
+            table: literal(prefix) + ANY_TEXT,
+        });
+    }
+
     /// Excludes [`MIGRATION_TABLES`], except from the globs whose table name starts with `_`.
     pub(super) fn exclude_migration_tables(&mut self) {
         self.excludes_migration_tables = true;

@@ -54,7 +54,7 @@ pub(super) fn warning(from: Engine, to: Engine, tables: &[Table], types: &[Strin
     (!groups.is_empty()).then(|| {
         format!(
             "the target's types cannot store {}. The first such value turns its column into text or bytes; to keep the \
-             type, change such values in the source",
+             type, use `--ordered`, which has cast rules for such values",
             groups.join(", or ")
         )
     })

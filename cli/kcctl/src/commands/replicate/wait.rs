@@ -135,7 +135,7 @@ impl<'a> Waiting<'a> {
     }
 
     async fn step(&mut self, pausing: &Mutex<()>) -> Result<Step, CommandError> {
-        let (session, sink) = (self.session, &self.pipeline.sink.name);
+        let (session, sink) = (self.session, &self.pipeline.sink().name);
         let source_problem = self.problem_of(&self.pipeline.source.name).await?;
         let sink_problem = self.problem_of(sink).await?;
         // In this order, the offset is older than the progress.
@@ -264,7 +264,7 @@ impl<'a> Waiting<'a> {
     }
 
     async fn has_committed_goal(&self) -> Result<bool, ApiError> {
-        let sink = &self.pipeline.sink.name;
+        let sink = &self.pipeline.sink().name;
         let committed = topics::committed(self.session, sink).await?;
         let done = |partition| committed.get(partition).copied().unwrap_or(0);
         let behind = || {
@@ -292,7 +292,7 @@ impl<'a> Waiting<'a> {
         if self.tables.is_none() || Instant::now() < self.next_commit {
             return Ok(());
         }
-        let (cluster, name) = (&self.session.cluster, &self.pipeline.sink.name);
+        let (cluster, name) = (&self.session.cluster, &self.pipeline.sink().name);
         let (interval, limit) = PAUSE_POLL;
         let end = Instant::now() + limit;
         let is_running =
@@ -315,7 +315,7 @@ impl<'a> Waiting<'a> {
         if self.format != Format::Table {
             return Ok(());
         }
-        let (session, sink) = (self.session, &self.pipeline.sink.name);
+        let (session, sink) = (self.session, &self.pipeline.sink().name);
         let written = self.by_table(&topics::committed(session, sink).await?);
         for (table, read) in self.by_table(&topics::ends(session, sink).await?) {
             let written = written.get(&table).copied().unwrap_or(0);

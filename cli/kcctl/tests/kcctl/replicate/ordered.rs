@@ -2,10 +2,13 @@
 
 use serde_json::{Value, json};
 
-use super::{CREATED, Cluster, FROM, JDBC, POSTGRES, TO, assert_reports, validation, validation_of};
+use super::{
+    CREATED, Cluster, FROM, JDBC, POSTGRES, SEARCH, TO, assert_has, assert_reports, validation, validation_of,
+};
 use crate::kcctl::Kcctl;
 
 const STATUS: &str = "GET /connectors/shop-sink/copy";
+const INDEXES: &str = "opensearch://es/shop-";
 
 fn checked(script: &str) -> Value {
     let mut infos = validation(&["public.orders"], &[], &[]);
@@ -65,6 +68,30 @@ fn ordered_sink_is_checked_against_the_source_and_stores_few_settings() {
 }
 
 #[test]
+fn ordered_usage_errors_send_no_request() {
+    for (options, reason) in [
+        ("--to=mysql://u@db/copy", "only with `--ordered`"),
+        (
+            "--ordered --to=postgresql://u@COPY:5433/copy",
+            "same target twice",
+        ),
+        ("--ordered --to=postgres://u@db/shop", "onto itself"),
+        ("--ordered --tasks=2", "`--tasks` must be 1"),
+        ("--cast=binary=text", "--ordered"),
+        ("--keep-dropped", "--ordered"),
+        ("--sink-config=copy.ordered=true", "`--ordered`"),
+    ] {
+        let mut cluster = Cluster::new();
+        assert_reports(
+            &cluster.run(FROM, TO, &Vec::from_iter(options.split(' '))),
+            2,
+            &[reason],
+        );
+        assert!(cluster.0.asked().is_empty());
+    }
+}
+
+#[test]
 fn ordered_refusals_change_nothing() {
     let old_workers = cluster_with(&validation(&[], &[], &[]));
     let keyless = [(
@@ -72,48 +99,141 @@ fn ordered_refusals_change_nothing() {
         "it has no key; name unique columns in `message.key.columns`",
     )];
     let keyless = cluster_with(&validation(&["public.log"], &[], &keyless));
-    for (mut cluster, to, options, code, reason) in [
-        (
-            Cluster::new(),
-            "mysql://u@db/copy",
-            "--ordered",
-            2,
-            "only from PostgreSQL",
-        ),
-        (
-            Cluster::new(),
-            TO,
-            "--ordered --tasks=2",
-            2,
-            "`--tasks` must be 1",
-        ),
-        (Cluster::new(), TO, "--keep-dropped", 2, "--ordered"),
-        (
-            Cluster::new(),
-            TO,
-            "--sink-config=copy.ordered=true",
-            2,
-            "`--ordered`",
-        ),
-        (Cluster::new(), TO, "--ordered", 1, "an older Towpath"),
-        (old_workers, TO, "--ordered", 1, "upgrade them"),
+    for (mut cluster, to, options, reason) in [
+        (Cluster::new(), TO, "--ordered", "an older Towpath"),
+        (old_workers, TO, "--ordered", "upgrade them"),
         (
             Cluster::with_pipeline(),
             TO,
             "--ordered --dry-run",
-            1,
             "created without",
         ),
-        (running(), TO, "--wait", 1, "hint: add `--ordered`"),
-        (keyless, TO, "--wait", 1, "hint: `--ordered`"),
+        (running(), TO, "--wait", "hint: add `--ordered`"),
+        (
+            running(),
+            INDEXES,
+            "--ordered --tables=other",
+            "differs in `table.include.list`",
+        ),
+        (keyless, INDEXES, "--wait", "hint: `--ordered`"),
     ] {
         let output = cluster.run(FROM, to, &Vec::from_iter(options.split(' ')));
-        assert_reports(&output, code, &[reason]);
+        assert_reports(&output, 1, &[reason]);
         assert!(
             output.stdout.is_empty() && cluster.0.changes().is_empty(),
             "{output:?}"
         );
     }
+}
+
+/// A running pipeline to which [`INDEXES`] can be added, if the new sink's offsets are reset with this status.
+fn extensible(reset_status: u16) -> Cluster {
+    let (mut cluster, path) = (running(), "/connectors/shop-sink-2");
+    cluster
+        .validates(POSTGRES, &checked(""))
+        .validates(SEARCH, &checked(""));
+    cluster.answer(&format!("GET {path}/offsets"), 200, &json!({"offsets": []}));
+    cluster.answer(
+        &format!("DELETE {path}/offsets"),
+        reset_status,
+        &json!({"message": "reset"}),
+    );
+    for request in [format!("PUT {path}/resume"), format!("DELETE {path}")] {
+        cluster.answer(&request, 200, &json!({}));
+    }
+    cluster.has_status("shop-sink-2", "STOPPED", None);
+    cluster.answer(
+        &format!("GET {path}/copy"),
+        404,
+        &json!({"message": "Connector shop-sink-2 not found"}),
+    );
+    cluster
+}
+
+#[test]
+fn added_target_leaves_the_other_connectors_alone_even_if_it_fails() {
+    for (reset_status, code, last) in [
+        (200, 0, "PUT /connectors/shop-sink-2/resume"),
+        (400, 1, "DELETE /connectors/shop-sink-2"),
+    ] {
+        let mut cluster = extensible(reset_status);
+        assert_reports(&cluster.run(FROM, INDEXES, &["--ordered", "--to", TO]), code, &[]);
+        assert_eq!(
+            cluster.0.changes(),
+            ["POST /connectors", "DELETE /connectors/shop-sink-2/offsets", last]
+        );
+        assert!(cluster.bodies(&validation_of(JDBC)).is_empty());
+        let expected = json!({"copy.source": "shop-source", "copy.index.prefix": "shop-", "copy.default.schema": "public"});
+        assert_has(&cluster.bodies("POST /connectors")[0]["config"], &expected);
+    }
+}
+
+#[test]
+fn repeated_command_adds_cast_rules_but_removes_none() {
+    const PATCH: &str = "PATCH /connectors/shop-sink/config";
+    let mut first = cluster_with(&checked(""));
+    first
+        .run(FROM, TO, &["--ordered", "--cast=t.a=text"])
+        .succeeds(CREATED);
+    let mut cluster = first.with_created();
+    cluster
+        .validates(POSTGRES, &checked(""))
+        .validates(JDBC, &checked(""));
+    cluster
+        .answer(STATUS, 200, &status(0, "LIVE", 3))
+        .answer(PATCH, 200, &json!({}));
+    assert_reports(
+        &cluster.run(FROM, TO, &["--ordered", "--cast=t.b=null"]),
+        1,
+        &["differs in `copy.casts`"],
+    );
+    let output = cluster.run(FROM, TO, &["--ordered", "--cast=t.a=text", "--cast=t.b=null"]);
+    assert!(
+        output.stdout.contains("Updated connector shop-sink"),
+        "{output:?}"
+    );
+    assert_eq!(cluster.0.changes(), [PATCH]);
+    assert_eq!(
+        cluster.bodies(PATCH),
+        [json!({"copy.casts": "t.a=text,t.b=null"})]
+    );
+}
+
+#[test]
+fn ordered_wait_ignores_live_tables_of_a_replayed_history() {
+    let mut cluster = running();
+    for (lag_ms, rows) in [(86_400_000, 3), (0, 5)] {
+        let mut status = status(0, "LIVE", rows);
+        status["tables"].as_array_mut().unwrap().pop();
+        status["lag_ms"] = json!(lag_ms);
+        cluster.answer(STATUS, 200, &status);
+    }
+    let output = cluster.run(FROM, TO, &["--ordered", "--wait"]);
+    assert!(
+        output.code == 0 && output.stdout.contains("public.orders (5 rows)"),
+        "{output:?}"
+    );
+}
+
+#[test]
+fn resync_waits_for_the_other_sinks_after_one_has_failed() {
+    let mut cluster = running();
+    let accepted = json!({"id": 7, "target_state": "RUNNING", "sinks": ["shop-sink", "gone"]});
+    cluster.answer("POST /connectors/shop-source/resync", 202, &accepted);
+    cluster.answer(
+        "GET /connectors/gone/copy",
+        404,
+        &json!({"message": "Connector gone not found"}),
+    );
+    cluster
+        .answer(STATUS, 200, &status(7, "LOADING", 4))
+        .answer(STATUS, 200, &status(7, "LIVE", 5));
+    let output = Kcctl::for_server(&cluster.0).run(&["resync", "shop", "orders", "--wait"]);
+    assert_reports(&output, 1, &["gone"]);
+    assert!(
+        output.stdout.contains("public.orders in shop-sink (5 rows)"),
+        "{output:?}"
+    );
 }
 
 #[test]

@@ -12,8 +12,10 @@ use towpath_cdc::auto_backfill::size_finding;
 use towpath_cdc::validation::listed;
 use towpath_connect::Result;
 use towpath_connect::copy::ORDERED;
+use towpath_copy::keys::CHECK_DEFINITIONS;
 use towpath_copy::messages::user_type::Kind;
 use towpath_copy::messages::{Column, Type, TypeKind, UserType};
+use towpath_copy::translation::encode_definitions;
 use towpath_postgres_wire::Connection;
 
 use super::Findings;
@@ -201,6 +203,7 @@ async fn target_settings(connection: &mut Connection, definitions: &Definitions)
     let tables = definitions.tables.values().map(|definition| &definition.table);
     let names = tables.clone().filter_map(|table| table.name.as_ref());
     let names: Vec<_> = names.map(|name| [&name.schema, &name.name]).collect();
+    let encoded = encode_definitions("postgresql", tables.clone());
     let columns = tables.flat_map(|table| table.columns.iter().chain(table.types.iter().flat_map(fields)));
     let mut extensions: BTreeSet<_> = columns
         .filter_map(|column| Some(column.r#type.as_ref()?.extension.as_str()))
@@ -212,6 +215,7 @@ async fn target_settings(connection: &mut Connection, definitions: &Definitions)
     Ok(json!({
         // With the escape, no name can be taken for a config provider reference.
         "copy.check.tables": json!(names).to_string().replace('$', r"\u0024"),
+        CHECK_DEFINITIONS: encoded,
         "copy.check.extensions": Vec::from_iter(extensions).join(","),
         "copy.check.collation": rows.first().and_then(|row| row.text(0)).unwrap_or_default(),
     }))

@@ -2,6 +2,7 @@
 
 mod recovery;
 mod setup;
+mod targets;
 mod verify;
 
 use serde_json::Value;

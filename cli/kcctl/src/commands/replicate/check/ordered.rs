@@ -1,15 +1,15 @@
-//! The checks of `--ordered`. The source's validation describes its tables, and the sink's checks the target against that.
+//! The checks of `--ordered`. The source's validation describes its tables, and each sink's checks its target against that.
 
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
-use towpath_types::copy::{self, ORDERED};
-use towpath_types::debezium::topics::{CHECK, CHECK_OVERRIDES};
+use towpath_types::copy::ORDERED;
+use towpath_types::debezium::topics::CHECK_OVERRIDES;
 
 use super::{Checker, Severity};
-use crate::api::ApiError;
+use crate::api::{ApiError, ConfigInfos, StoredConnectors, WarningKind};
 use crate::commands::replicate::pipeline::Pipeline;
-use crate::commands::replicate::references;
+use crate::commands::replicate::{create, references};
 use crate::failure::{CheckCause, CommandError};
 
 /// The key of the sink's warnings about names that are taken in the target.
@@ -22,14 +22,19 @@ const ROLE_PLACEHOLDER: char = '\0';
 struct Preparation {
     /// The SQL that the source needs. Empty if it needs none.
     script: String,
-    /// Additional settings for the sink's validation.
+    /// Additional settings for each sink's validation.
     target: BTreeMap<String, String>,
 }
 
 impl Checker<'_> {
-    pub(super) async fn check_ordered(&mut self, pipeline: &mut Pipeline) -> Result<(), CommandError> {
+    pub(super) async fn check_ordered(
+        &mut self,
+        pipeline: &mut Pipeline,
+        stored: &StoredConnectors,
+        if_occupied: Severity,
+    ) -> Result<(), CommandError> {
         // An older control plane would store the connectors, but not relay the sink's requests for loads.
-        let status = self.session.cluster.copy_status(&pipeline.sink.name).await;
+        let status = self.session.cluster.copy_status(&pipeline.sink().name).await;
         if let Err(error @ ApiError::NeedsTowpath { .. }) = status {
             return Err(error.into());
         }
@@ -42,36 +47,56 @@ impl Checker<'_> {
         let role = format!("\"{}\"", user.replace('"', "\"\""));
         self.script = preparation.script.replace(ROLE_PLACEHOLDER, &role);
 
-        let mut config = pipeline.sink.config.clone();
-        for (key, value) in preparation.target {
-            config.insert(key, value);
-        }
-        if let Some(mut infos) = self.validate(&mut pipeline.sink, config, ORDERED).await? {
-            for warning in infos.warnings.extract_if(.., |warning| warning.key == TAKEN) {
-                self.cause = (self.occupied == Severity::Error).then_some(CheckCause::TakenName);
-                self.report_leftover(format!("{}: {}", pipeline.sink.name, warning.message));
+        for sink in &mut pipeline.sinks {
+            self.is_new = !stored.contains_key(&sink.name);
+            // An existing target may be down while another is added. A dry run can lead to a change of any sink.
+            if !create::is_affected(sink, stored) && if_occupied == Severity::Error {
+                continue;
             }
-            self.report(&pipeline.sink.name, &infos);
+            self.occupied = if self.is_new {
+                if_occupied
+            } else {
+                Severity::Ignored
+            };
+            let mut config = sink.config.clone();
+            for (key, value) in &preparation.target {
+                config.insert(key, value);
+            }
+            if let Some(mut infos) = self.validate(sink, config, ORDERED).await? {
+                // Some of these settings are only for a target of the source's engine.
+                infos.warnings.retain(|warning| {
+                    warning.kind != WarningKind::Unknown || !preparation.target.contains_key(&warning.key)
+                });
+                for warning in infos.warnings.extract_if(.., |warning| warning.key == TAKEN) {
+                    self.cause = (self.occupied == Severity::Error).then_some(CheckCause::TakenName);
+                    self.report_leftover(format!("{}: {}", sink.name, warning.message));
+                }
+                self.report_ordered(&sink.name, &mut infos);
+            }
         }
         Ok(())
     }
 
+    fn report_ordered(&mut self, name: &str, infos: &mut ConfigInfos) {
+        if self.is_new {
+            // These warnings name tables that would be parked from the start.
+            let parked = infos.warnings.extract_if(.., |warning| warning.key == ORDERED);
+            self.errors
+                .extend(parked.map(|warning| format!("{name}: {}", warning.message)));
+        }
+        self.report(name, infos);
+    }
+
     async fn check_ordered_source(&mut self, pipeline: &mut Pipeline) -> Result<Preparation, CommandError> {
-        let mut config = pipeline.source.config.clone();
-        config.insert(CHECK, copy::topic(&pipeline.name));
-        let Some(mut infos) = self.validate(&mut pipeline.source, config, ORDERED).await? else {
+        let Some(mut infos) = self.detect_source(pipeline).await? else {
             return Ok(Preparation::default());
         };
         let name = pipeline.source.name.clone();
         infos.warnings.retain(|warning| warning.key != CHECK_OVERRIDES);
         if self.is_new {
             pipeline.adapt(&infos, &[]);
-            // These warnings name tables that would be parked from the start.
-            let withheld = infos.warnings.extract_if(.., |warning| warning.key == ORDERED);
-            self.errors
-                .extend(withheld.map(|warning| format!("{name}: {}", warning.message)));
         }
-        self.report(&name, &infos);
+        self.report_ordered(&name, &mut infos);
         self.check_slot(&name, &infos);
         let preparation = infos.recommended(ORDERED).first();
         let preparation: Option<Preparation> = preparation.and_then(|text| serde_json::from_str(text).ok());

@@ -1,0 +1,103 @@
+//! One MariaDB source with a target of each kind, from the checks to the removal.
+
+use serde_json::json;
+use towpath_testkit::{Service, Services, wait_until_eq};
+
+use crate::cluster::Cluster;
+use crate::news_database::Index;
+use crate::replicate::advice::{advised, await_verdict, fails};
+use crate::replicate::{NO_COMMITS, Postgres, TIMEOUT, succeeds};
+
+/// PostgreSQL reserves the name `xmin`, and has no zero date.
+const TABLES: &str = "SET sql_mode = '';
+    CREATE TABLE users (mail VARCHAR(20) PRIMARY KEY, born DATE, xmin INT);
+    CREATE TABLE visits (mail VARCHAR(20), page VARBINARY(20), FOREIGN KEY (mail) REFERENCES users (mail) ON DELETE CASCADE);
+    INSERT INTO users VALUES ('Ann@x', '0000-00-00', 1), ('bob@x', '2001-02-03', 2);
+    INSERT INTO visits VALUES ('ann@x', 'Locks'), ('ann@x', 'Locks'), ('bob@x', 'Barges')";
+const PAGES: &str = "SELECT page FROM visits ORDER BY 1";
+
+async fn mariadb(services: &Services, database: &str, sql: &str) -> String {
+    services
+        .tool(Service::MariaDb, &["-N", database, "-e", sql])
+        .await
+        .unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ordered_source_feeds_several_targets_and_takes_another_while_one_is_stopped() {
+    let servers = [
+        Service::Kafka,
+        Service::MariaDb,
+        Service::Postgres,
+        Service::OpenSearch,
+    ];
+    let services = Services::require(&servers).await.unwrap();
+    let cluster = Cluster::start_with_lines(services.kafka_bootstrap(), NO_COMMITS.to_owned()).await;
+    let postgres = Postgres::create(&services, "targets").await;
+    let (name, server) = (postgres.name.as_str(), services.mariadb());
+    let copy = format!("{name}_copy");
+    let create = format!("CREATE DATABASE {name}; CREATE DATABASE {copy}; USE {name}; {TABLES}");
+    mariadb(&services, "mysql", &create).await;
+    let (user, password) = (&server.user, &server.password);
+    let from = format!("mysql://{user}:{password}@{}:{}/{name}", server.host, server.port);
+    let search = services.opensearch_url().replace("http", "opensearch");
+    let to = [
+        postgres.url(),
+        format!("{from}_copy"),
+        format!("{search}/{name}-"),
+    ];
+    let sinks = ["sink", "sink-2", "sink-3"].map(|end| format!("{name}-{end}"));
+    let replicate = ["replicate", name, "--ordered", "--wait", "--from", &from];
+
+    let first = [&replicate[..], &["--to", &to[0], "--to", &to[1]]].concat();
+    let refusal = fails(&cluster, &first).await;
+    assert_eq!(cluster.rest.get("/connectors").await, json!([]));
+    let fixed = [first, advised(&refusal, "--cast")].concat();
+    let (_, warnings) = succeeds(&cluster, &fixed).await;
+    let (described, _) = succeeds(&cluster, &["describe", "connector", &sinks[0]]).await;
+    for output in [warnings, described] {
+        assert!(output.contains("changed values: 1 in born"), "{output}");
+    }
+    succeeds(&cluster, &[fixed, vec!["--cast=binary=text"]].concat()).await;
+    assert_eq!(postgres.sql(PAGES).await, "Barges\nLocks\nLocks\n");
+    assert_eq!(mariadb(&services, &copy, PAGES).await, "Barges\nLocks\nLocks\n");
+
+    succeeds(&cluster, &["stop", "connector", &sinks[0]]).await;
+    mariadb(&services, name, "DELETE FROM users WHERE xmin = 1").await;
+    succeeds(&cluster, &[&replicate[..], &["--to", &to[2]]].concat()).await;
+    assert_eq!(Index::new(&services, &format!("{name}-visits")).count().await, 1);
+    let pages = || mariadb(&services, &copy, PAGES);
+    wait_until_eq("the cascade", TIMEOUT, "Barges\n".to_owned(), pages)
+        .await
+        .unwrap();
+    succeeds(&cluster, &["resume", "connector", &sinks[0]]).await;
+
+    postgres.run("UPDATE users SET born = '1999-01-01'").await;
+    succeeds(&cluster, &["resync", name, "users", "--wait"]).await;
+    verify_and_remove(&cluster, &postgres, &sinks).await;
+}
+
+async fn verify_and_remove(cluster: &Cluster, postgres: &Postgres<'_>, sinks: &[String]) {
+    let source = format!("{}-source", postgres.name);
+    let (_, _, hint) = cluster.kcctl(&["verify", &source]).await;
+    for sink in sinks {
+        succeeds(
+            cluster,
+            &advised(&hint, &format!("kcctl verify {source} --sink {sink}")),
+        )
+        .await;
+        await_verdict(cluster, sink, "healthy").await;
+    }
+    succeeds(cluster, &["stop", "connector", &sinks[0]]).await;
+    let (_, left) = succeeds(
+        cluster,
+        &["delete", "connector", &source, &sinks[0], &sinks[1], &sinks[2]],
+    )
+    .await;
+    assert!(
+        left.contains(&format!("topic \"{}.ordered\"", postgres.name)),
+        "{left}"
+    );
+    postgres.run(&advised(&left, "DROP SCHEMA").join(" ")).await;
+    assert_eq!(postgres.sql(PAGES).await, "Barges\n");
+}
