@@ -1,0 +1,67 @@
+//! Runs the main tutorial's commands as they are written, and looks for each line of the output that it shows.
+
+use std::time::Duration;
+
+use towpath_testkit::{Service, Services, wait_until};
+
+use super::{in_repository, read};
+use crate::cluster::Cluster;
+use crate::programs::program;
+use crate::sequence_load::unique_name;
+
+const TIMEOUT: Duration = Duration::from_secs(120);
+/// Replaces the steps that start the servers and Towpath.
+const PROLOGUE: &str =
+    r#"set -e; eval "$(tests/services env)"; kcctl() { "$KCCTL" --cluster "$CLUSTER" "$@"; }"#;
+/// How the steps start that only read, and that a user repeats until the copy has caught up.
+const READS: [&str; 2] = ["kcctl get", "curl -sS \""];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tutorial_commands_print_what_the_page_shows() {
+    let services = Services::require(&[Service::Kafka, Service::MySql, Service::Elasticsearch])
+        .await
+        .unwrap();
+    let cluster = Cluster::start(services.kafka_bootstrap(), 1).await;
+    let mut page = read("docs/start/tutorial.md");
+    for name in ["news", "articles", "authors"] {
+        page = page.replace(name, &unique_name(name).replace('-', "_"));
+    }
+    let (_, steps) = page.split_once("## Create two tables").unwrap();
+    let (steps, _) = steps.split_once("## Clean up").unwrap();
+    let mut blocks = steps.split("```").skip(1).step_by(2).peekable();
+    while let Some(block) = blocks.next() {
+        let commands = block.strip_prefix("sh\n").unwrap();
+        let shown = blocks.next_if(|next| next.starts_with("text\n"));
+        let shown = shown.unwrap_or_default().trim_start_matches("text\n");
+        if READS.iter().any(|start| commands.starts_with(start)) {
+            wait_until("the output", TIMEOUT, || run(&cluster, commands, shown))
+                .await
+                .unwrap();
+        } else {
+            run(&cluster, commands, shown).await.unwrap();
+        }
+    }
+}
+
+async fn run(cluster: &Cluster, commands: &str, shown: &str) -> Result<(), String> {
+    let output = tokio::process::Command::new("bash")
+        .args(["-c", &format!("{PROLOGUE}\n{commands}")])
+        .current_dir(in_repository(""))
+        .env("KCCTL", program("kcctl").get_program())
+        .env("CLUSTER", &cluster.rest.base)
+        .kill_on_drop(true)
+        .output();
+    let output = tokio::time::timeout(TIMEOUT, output)
+        .await
+        .expect(commands)
+        .unwrap();
+    // The unique names change the widths of columns.
+    let words = |text: &str| Vec::from_iter(text.split_whitespace()).join(" ");
+    let printed = words(&String::from_utf8_lossy(&output.stdout));
+    let has_status = output.status.code() == Some(i32::from(shown.contains("Different:")));
+    if has_status && shown.lines().all(|line| printed.contains(&words(line))) {
+        Ok(())
+    } else {
+        Err(format!("{commands}{output:?}"))
+    }
+}
