@@ -1,0 +1,94 @@
+//! What a sink connector needs to offer ordered copies in addition to its default format.
+
+use std::fmt;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use prost::Message;
+use towpath_connect::{
+    ConfigMap, ConnectorError, Finding, Result, SinkRecord, SinkTask, SinkTaskContext, TopicPartition,
+    TopicPartitionOffsets,
+};
+
+use super::Stored;
+use crate::messages::StreamState;
+
+/// Becomes an ordered copy's task if it is started with `copy.ordered`. The runtime creates a task before it has
+/// the configuration.
+pub struct FormatTask {
+    task: Box<dyn SinkTask>,
+    ordered: fn(&ConfigMap) -> Box<dyn SinkTask>,
+}
+
+impl FormatTask {
+    /// Takes the task of the default format, and a function that creates the other.
+    pub fn new(task: Box<dyn SinkTask>, ordered: fn(&ConfigMap) -> Box<dyn SinkTask>) -> Self {
+        Self { task, ordered }
+    }
+}
+
+impl fmt::Debug for FormatTask {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("FormatTask").finish_non_exhaustive()
+    }
+}
+
+#[async_trait]
+impl SinkTask for FormatTask {
+    async fn start(&mut self, context: SinkTaskContext, config: &ConfigMap) -> Result<()> {
+        if config.is_ordered_copy() {
+            self.task = (self.ordered)(config);
+        }
+        self.task.start(context, config).await
+    }
+
+    async fn open(&mut self, partitions: &[TopicPartition]) -> Result<()> {
+        self.task.open(partitions).await
+    }
+
+    async fn put(&mut self, records: &[SinkRecord]) -> Result<()> {
+        self.task.put(records).await
+    }
+
+    async fn pre_commit(&mut self, delivered: &TopicPartitionOffsets) -> Result<TopicPartitionOffsets> {
+        self.task.pre_commit(delivered).await
+    }
+
+    fn findings(&self) -> Vec<Finding> {
+        self.task.findings()
+    }
+
+    async fn close(&mut self, partitions: &[TopicPartition]) {
+        self.task.close(partitions).await;
+    }
+
+    async fn stop(&mut self) {
+        self.task.stop().await;
+    }
+}
+
+impl Stored {
+    /// Returns the `stream` to store when the sink's offsets are altered. It forgets the position and the source, but not
+    /// which tables are the sink's.
+    ///
+    /// # Errors
+    /// If the request is not a reset, or the state cannot be read.
+    pub fn reset_stream(&self, offsets: &[(TopicPartition, Option<i64>)]) -> Result<Bytes> {
+        if offsets.iter().any(|(_, offset)| offset.is_some()) {
+            return Err(ConnectorError::config(
+                "the offset of an ordered copy can only be reset; use `kcctl resync` to load tables again, or \
+                 `copy.skip.offsets` to skip a damaged record",
+            ));
+        }
+        let StreamState {
+            format, last_number, ..
+        } = self.decode()?.stream;
+        Ok(StreamState {
+            format,
+            last_number,
+            ..StreamState::default()
+        }
+        .encode_to_vec()
+        .into())
+    }
+}
