@@ -4,13 +4,15 @@
 use async_trait::async_trait;
 use towpath_connect::config_def::{ConfigWarning, KeyResult};
 use towpath_connect::verify::TargetReader;
-use towpath_connect::{ConfigMap, ConnectorContext, Result, SinkConnector, SinkTask};
+use towpath_connect::{ConfigMap, ConnectorContext, Result, SinkConnector, SinkTask, TopicPartition};
 use towpath_connector_kit::SettingError;
+use towpath_copy::sink::{CopyTask, FormatTask};
 
 use crate::config::{self, Settings, check};
 use crate::events::targets;
 use crate::flavour::Flavour;
 use crate::live::{self, ValidationError};
+use crate::ordered::{self, SearchTarget};
 use crate::task::ElasticsearchSinkTask;
 use crate::verify::Reader;
 
@@ -39,7 +41,12 @@ impl SinkConnector for ElasticsearchSinkConnector {
     }
 
     async fn task_configs(&mut self, max_tasks: usize) -> Result<Vec<ConfigMap>> {
-        Ok(vec![self.config.clone(); max_tasks])
+        let count = if self.config.is_ordered_copy() {
+            1
+        } else {
+            max_tasks
+        };
+        Ok(vec![self.config.clone(); count])
     }
 
     async fn validate(&self, config: &ConfigMap, results: &mut Vec<KeyResult>) {
@@ -68,6 +75,9 @@ impl SinkConnector for ElasticsearchSinkConnector {
     ) -> Vec<ConfigWarning> {
         self.validate(config, results).await;
         let is_valid = results.iter().all(|result| result.errors.is_empty());
+        if is_valid && config.is_ordered_copy() {
+            return ordered::validation::warnings(config).await;
+        }
         match Settings::read(self.flavour, config) {
             Ok(Settings {
                 events: Some(events),
@@ -86,10 +96,31 @@ impl SinkConnector for ElasticsearchSinkConnector {
         Ok(Some(Box::new(Reader::new(settings, config.get("name"))?)))
     }
 
+    async fn copy_reader(&self, config: &ConfigMap) -> Result<Option<Box<dyn std::any::Any + Send>>> {
+        config
+            .is_ordered_copy()
+            .then(|| ordered::verify::open(config))
+            .transpose()
+    }
+
+    async fn alter_offsets(
+        &mut self,
+        config: &ConfigMap,
+        offsets: &[(TopicPartition, Option<i64>)],
+    ) -> Result<bool> {
+        if config.is_ordered_copy() {
+            ordered::state::reset(config, offsets).await?;
+        }
+        Ok(config.is_ordered_copy())
+    }
+
     async fn stop(&mut self) {}
 
     fn new_task(&self) -> Box<dyn SinkTask> {
-        Box::new(ElasticsearchSinkTask::new(self.flavour))
+        let task = Box::new(ElasticsearchSinkTask::new(self.flavour));
+        Box::new(FormatTask::new(task, |_| {
+            Box::<CopyTask<SearchTarget>>::default()
+        }))
     }
 
     fn task_class(&self) -> &'static str {

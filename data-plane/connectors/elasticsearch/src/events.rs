@@ -5,17 +5,17 @@
 //! therefore count writes, not offsets: they only keep a slow request from overwriting a later one.
 
 mod aliases;
-mod api;
+pub(crate) mod api;
 mod array_text;
-mod form;
-mod index;
+pub(crate) mod form;
+pub(crate) mod index;
 mod indexes;
-mod json;
-mod kind;
-mod layout;
-mod names;
+pub(crate) mod json;
+pub(crate) mod kind;
+pub(crate) mod layout;
+pub(crate) mod names;
 pub(crate) mod preview;
-mod row;
+pub(crate) mod row;
 pub(crate) mod targets;
 mod temporal;
 mod watch;

@@ -18,6 +18,16 @@ pub(crate) enum Flavour {
 }
 
 impl Flavour {
+    /// Derives the flavour from `connector.class`, which may be an alias.
+    pub(crate) fn from_config(config: &ConfigMap) -> Self {
+        let class = config.get("connector.class").unwrap_or_default();
+        if class.to_ascii_lowercase().contains("opensearch") {
+            Self::OpenSearch
+        } else {
+            Self::Confluent
+        }
+    }
+
     pub(crate) fn task_class(self) -> &'static str {
         match self {
             Self::Confluent => "io.confluent.connect.elasticsearch.ElasticsearchSinkTask",

@@ -14,6 +14,7 @@ mod identity;
 mod live;
 mod mapping;
 mod naming;
+mod ordered;
 mod payload;
 mod prepare;
 mod reason;
@@ -21,6 +22,7 @@ mod rejections;
 mod repeats;
 mod requests;
 mod retry;
+mod scroll;
 mod stalls;
 mod targets;
 mod task;
@@ -30,6 +32,7 @@ mod versions;
 mod writer;
 
 pub use connector::ElasticsearchSinkConnector;
+pub use ordered::SearchTarget;
 pub use task::ElasticsearchSinkTask;
 
 use towpath_connect::{Plugin, PluginFactory};

@@ -3,7 +3,6 @@
 
 pub(crate) mod cells;
 pub(crate) mod definitions;
-mod scroll;
 
 use std::sync::Arc;
 
@@ -14,8 +13,7 @@ use towpath_connect::verify::{RowKey, TargetChange, TargetReader, TargetRow};
 use towpath_connect::{ConnectorError, Result, SinkRecord};
 
 use self::cells::stored_row;
-use self::definitions::Definitions;
-use self::scroll::Scroll;
+use self::definitions::{Definitions, unverifiable_index};
 use crate::admin::Admin;
 use crate::client::Client;
 use crate::config::{IdWithoutKey, Ignored, Routing, Settings};
@@ -23,6 +21,7 @@ use crate::document;
 use crate::events::preview::Preview;
 use crate::naming::Naming;
 use crate::requests::{self, Document};
+use crate::scroll::{Hit, Scroll};
 use crate::targets::Targets;
 
 /// The number of documents that one `_mget` reads. They may be large, so this bounds the response.
@@ -128,7 +127,8 @@ impl TargetReader for Reader {
         let Some(scroll) = &mut self.scroll else {
             return Ok(Vec::new());
         };
-        let mut rows = scroll.next_page().await?;
+        let hits = scroll.next_page().await?.into_iter();
+        let mut rows: Vec<_> = hits.map(|hit| scanned_row(target, hit)).collect::<Result<_>>()?;
         if rows.is_empty() {
             self.close().await;
         }
@@ -205,4 +205,15 @@ fn exists(index: &str, document: &Document) -> Result<bool> {
             "cannot read a document of index \"{index}\": {error}; check the index's health and the user's permissions"
         ))),
     }
+}
+
+fn scanned_row(index: &str, hit: Hit) -> Result<TargetRow> {
+    // A lookup by ID would miss this document, or find another one with the same ID.
+    if hit.routing.is_some_and(|routing| routing != hit.id) {
+        return Err(unverifiable_index(
+            index,
+            "it has a document whose routing is not its ID",
+        ));
+    }
+    stored_row(index, vec![hit.id], hit.source.as_deref())
 }

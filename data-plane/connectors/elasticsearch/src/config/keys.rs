@@ -7,6 +7,7 @@ use towpath_connector_kit::key::{DefineAll, choice, flag, list, optional, text};
 use super::groups::{aws, batching, connection, conversion, external, legacy, proxy, tls};
 use super::{events, unsupported, valid};
 use crate::flavour::Flavour;
+use crate::ordered;
 
 /// The values of the `behavior.on.*` keys for rejected records. Keys that Confluent defines have their own lists.
 const REFUSED: &[&str] = &["ignore", "warn", "fail", "report"];
@@ -47,7 +48,7 @@ pub(crate) fn confluent() -> ConfigDef {
             .doc("Kerberos is not supported."),
     ]);
     let def = events::define(legacy(external(confluent_data_streams(def))));
-    unsupported::declare(def, flavour)
+    unsupported::declare(ordered::settings::define(def, flavour), flavour)
 }
 
 fn confluent_data_streams(def: ConfigDef) -> ConfigDef {
@@ -97,7 +98,7 @@ pub(crate) fn opensearch() -> ConfigDef {
             .doc("Accept any server certificate. Use this only for testing."),
     );
     let def = legacy(aws(opensearch_targets(tls(def, flavour.tls_prefix()))));
-    unsupported::declare(events::define(def), flavour)
+    unsupported::declare(ordered::settings::define(events::define(def), flavour), flavour)
 }
 
 fn opensearch_targets(def: ConfigDef) -> ConfigDef {

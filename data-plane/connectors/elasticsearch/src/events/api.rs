@@ -220,7 +220,7 @@ impl Api {
 }
 
 /// Appends the first line of a bulk entry. An equal version is accepted, so that the entry can be retried.
-pub(super) fn action_line(out: &mut Text, action: Action, index: &str, id: &str, version: i64) {
+pub(crate) fn action_line(out: &mut Text, action: Action, index: &str, id: &str, version: i64) {
     out.push(b"{\"");
     out.push(action.name().as_bytes());
     out.push(b"\":{\"_index\":");
@@ -232,7 +232,7 @@ pub(super) fn action_line(out: &mut Text, action: Action, index: &str, id: &str,
     out.push(b"}}\n");
 }
 
-fn source(index: &str, document: Document) -> Result<Option<Vec<u8>>> {
+pub(crate) fn source(index: &str, document: Document) -> Result<Option<Vec<u8>>> {
     let message = |reason: &str| format!("cannot read an unchanged value from index \"{index}\": {reason}");
     match (document.error, document.source) {
         (Some(error), _) if PERMANENT_READ_ERRORS.contains(&error.kind.as_str()) => {
@@ -247,7 +247,7 @@ fn source(index: &str, document: Document) -> Result<Option<Vec<u8>>> {
 }
 
 /// A change that not all nodes have acknowledged may be missing on the node that gets the next document.
-fn acknowledged(answer: &HttpResponse, action: &str, name: &str) -> Result<()> {
+pub(crate) fn acknowledged(answer: &HttpResponse, action: &str, name: &str) -> Result<()> {
     if parsed::<Json>(answer, action, name)?["acknowledged"] == true {
         return Ok(());
     }

@@ -11,7 +11,7 @@ use super::{array_text, json};
 /// The schema parameter in which `lossy.type.handling.mode=string` names the source column's type.
 const SOURCE_TYPE: &str = "__towpath.source.column.type";
 /// The search engines' parser rejects a longer number.
-const MAX_NUMBER_BYTES: usize = 1000;
+pub(crate) const MAX_NUMBER_BYTES: usize = 1000;
 /// The format of structs and maps, such as geometries.
 const OBJECTS: Format = Format {
     decimals: DecimalFormat::Numeric,
@@ -246,7 +246,7 @@ fn write_array(
 }
 
 /// Appends the text as a number if it can be one, and otherwise, as for NaN, as a string.
-fn number(out: &mut Text, text: &str) {
+pub(crate) fn number(out: &mut Text, text: &str) {
     if text.len() <= MAX_NUMBER_BYTES && text.parse::<serde_json::Number>().is_ok() {
         out.push(text.as_bytes());
     } else {

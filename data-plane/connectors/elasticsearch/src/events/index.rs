@@ -124,7 +124,7 @@ pub(super) struct Update {
 }
 
 /// Returns text that changes when the index is recreated, or restored from a snapshot.
-pub(super) fn identity(definition: &Json) -> String {
+pub(crate) fn identity(definition: &Json) -> String {
     let settings = &definition["settings"]["index"];
     [&settings["uuid"], &settings["history"]["uuid"]]
         .map(|id| id.as_str().unwrap_or_default())

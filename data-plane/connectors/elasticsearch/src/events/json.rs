@@ -13,13 +13,13 @@ const MAX_LEADING_ARRAYS: usize = 10;
 const MAX_NAME_BYTES: usize = 50_000;
 
 /// Whether the search engines accept the cursor's text as a JSON value. Databases accept more, such as duplicate keys.
-pub(super) fn is_acceptable(mut cursor: Cursor<'_>) -> bool {
+pub(crate) fn is_acceptable(mut cursor: Cursor<'_>) -> bool {
     let has_byte_order_mark = cursor.position() > 0;
     !has_byte_order_mark && check(&mut cursor, 0, true).is_ok() && cursor.is_blank()
 }
 
 /// Appends valid JSON on one line, as a bulk request needs it. Line breaks cannot occur inside its strings.
-pub(super) fn append(out: &mut Text, json: &str) {
+pub(crate) fn append(out: &mut Text, json: &str) {
     for line in json.split(['\n', '\r']) {
         out.push(line.as_bytes());
     }

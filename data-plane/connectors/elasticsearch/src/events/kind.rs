@@ -11,7 +11,7 @@ const TIME_FORMATS: &str =
 /// A family of types with one mapping. The serialized names are stored in the indexes' `_meta`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     Boolean,
     Integer,
     Float,
@@ -40,7 +40,7 @@ impl Kind {
     }
 
     /// `ignore_malformed` keeps values such as NaN and infinity in `_source`, although they cannot be indexed.
-    pub(super) fn mapping(self) -> Json {
+    pub(crate) fn mapping(self) -> Json {
         let keyword = json!({ "keyword": { "type": "keyword", "ignore_above": KEYWORD_LENGTH } });
         match self {
             Self::Boolean => json!({ "type": "boolean" }),

@@ -14,7 +14,7 @@ use super::{RECOVERY_ADVICE, partition_of};
 use crate::config::events::{INDEX_FORMAT, TOPIC_PLACEHOLDER};
 
 /// The metadata fields that Elasticsearch or OpenSearch does not accept in a document.
-const RESERVED_NAMES: [&str; 15] = [
+pub(crate) const RESERVED_NAMES: [&str; 15] = [
     "_data_stream_timestamp",
     "_doc_count",
     "_feature",

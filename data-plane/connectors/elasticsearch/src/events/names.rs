@@ -6,7 +6,7 @@ const FORBIDDEN: [char; 12] = ['\\', '/', '*', '?', '"', '<', '>', '|', ' ', ','
 const FORBIDDEN_FIRST: [char; 4] = ['_', '-', '+', '.'];
 
 /// Different names can have the same result. The index's `_meta` detects that.
-pub(super) fn valid_index_name(name: &str) -> String {
+pub(crate) fn valid_index_name(name: &str) -> String {
     let name = name.to_lowercase();
     let name = name.replace(|c: char| c.is_control() || FORBIDDEN.contains(&c), "_");
     let mut name = name.trim_start_matches(FORBIDDEN_FIRST).to_owned();

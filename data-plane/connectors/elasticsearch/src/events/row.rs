@@ -81,7 +81,7 @@ fn array_with_bounds<'v>(column: &Column, value: &'v Value) -> Option<&'v str> {
     value.as_str().filter(has_bounds)
 }
 
-fn usable_id(text: String) -> String {
+pub(crate) fn usable_id(text: String) -> String {
     if text.is_empty() || text.len() > MAX_ID_BYTES || text.starts_with(HASHED) {
         return format!("{HASHED}{:x}", Sha256::digest(text));
     }

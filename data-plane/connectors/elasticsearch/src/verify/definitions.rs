@@ -81,7 +81,7 @@ fn incomparable_reason(response: &Json) -> Option<&'static str> {
 }
 
 /// A synthetic or derived `_source` is rebuilt from the indexed values, which changes their format and order.
-fn stores_source(mapping: &Json, settings: &Json) -> bool {
+pub(crate) fn stores_source(mapping: &Json, settings: &Json) -> bool {
     let has_filter = |list: &str| {
         mapping[list]
             .as_array()

@@ -1,4 +1,4 @@
-//! Reads all documents of an index, as of one moment. It uses a scroll, because Elasticsearch and OpenSearch have
+//! Reads the documents of an index, as of one moment. It uses a scroll, because Elasticsearch and OpenSearch have
 //! different APIs for a point in time.
 
 use reqwest::Method;
@@ -6,12 +6,9 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value as Json, json};
 use towpath_connect::error::Chain;
-use towpath_connect::verify::TargetRow;
 use towpath_connect::{ConnectorError, Result};
 use tracing::debug;
 
-use super::cells::stored_row;
-use super::definitions::unverifiable_index;
 use crate::admin::Admin;
 use crate::requests::{self, parsed, path};
 
@@ -53,20 +50,22 @@ struct Total {
 }
 
 #[derive(Deserialize)]
-struct Hit {
+pub(crate) struct Hit {
     #[serde(rename = "_id")]
-    id: String,
+    pub(crate) id: String,
     #[serde(rename = "_routing")]
-    routing: Option<String>,
+    pub(crate) routing: Option<String>,
     #[serde(rename = "_source")]
-    source: Option<Box<RawValue>>,
+    pub(crate) source: Option<Box<RawValue>>,
 }
 
 #[derive(Debug)]
-pub(super) struct Scroll {
+pub(crate) struct Scroll {
     admin: Admin,
     index: String,
-    /// `None` before the first page.
+    /// `None` for all documents.
+    query: Option<Json>,
+    /// `None` before the first page, and if that was the only one.
     id: Option<String>,
     /// The number of documents, according to the first page.
     total: Option<usize>,
@@ -74,27 +73,39 @@ pub(super) struct Scroll {
 }
 
 impl Scroll {
-    pub(super) fn new(admin: Admin, index: &str) -> Self {
+    pub(crate) fn new(admin: Admin, index: &str) -> Self {
         Self {
             admin,
             index: index.to_owned(),
+            query: None,
             id: None,
             total: None,
             returned: 0,
         }
     }
 
-    pub(super) fn index(&self) -> &str {
+    pub(crate) fn matching(mut self, query: Json) -> Self {
+        self.query = Some(query);
+        self
+    }
+
+    /// The number of documents, once a page has been read.
+    pub(crate) fn total(&self) -> usize {
+        self.total.unwrap_or_default()
+    }
+
+    pub(crate) fn index(&self) -> &str {
         &self.index
     }
 
-    /// Returns no rows at the end.
-    pub(super) async fn next_page(&mut self) -> Result<Vec<TargetRow>> {
+    /// Returns no documents at the end.
+    pub(crate) async fn next_page(&mut self) -> Result<Vec<Hit>> {
         let page = match &self.id {
             Some(id) => {
                 let body = json!({ "scroll": KEEP_ALIVE, "scroll_id": id });
                 self.request(SCROLL_PATH, &body).await?
             }
+            None if self.total == Some(self.returned) => return Ok(Vec::new()),
             None => self.first_page().await?,
         };
         self.id = page.scroll_id.or(self.id.take());
@@ -109,12 +120,11 @@ impl Scroll {
                 self.index
             )));
         }
-        let rows: Vec<TargetRow> = hits.into_iter().map(|hit| self.row(hit)).collect::<Result<_>>()?;
-        self.returned += rows.len();
-        Ok(rows)
+        self.returned += hits.len();
+        Ok(hits)
     }
 
-    pub(super) async fn free(self) {
+    pub(crate) async fn free(self) {
         let Some(id) = &self.id else {
             return;
         };
@@ -134,31 +144,31 @@ impl Scroll {
             ConnectorError::new(cause.kind(), message).with_source(cause)
         })?;
         let search = path(&self.index, "/_search?allow_partial_search_results=false");
-        let body = json!({ "size": self.page_size(&search).await?, "sort": ["_doc"] });
-        self.request(&format!("{search}&scroll={KEEP_ALIVE}"), &body)
-            .await
-    }
-
-    async fn page_size(&self, search: &str) -> Result<usize> {
-        let sample = self.request(search, &json!({ "size": SAMPLE_DOCUMENTS })).await?;
+        let query = self.query.clone().unwrap_or_else(|| json!({ "match_all": {} }));
+        let sample = self
+            .request(&search, &json!({ "size": SAMPLE_DOCUMENTS, "query": query }))
+            .await?;
+        // Most lookups find a few documents.
+        if self.query.is_some() && sample.hits.total.value == sample.hits.hits.len() {
+            return Ok(sample);
+        }
         let sources = sample.hits.hits.iter().filter_map(|hit| hit.source.as_deref());
         let largest = sources.map(|source| source.get().len()).fold(1, usize::max);
-        Ok((PAGE_BYTES / largest).clamp(1, MAX_PAGE_DOCUMENTS))
+        let mut size = (PAGE_BYTES / largest).clamp(1, MAX_PAGE_DOCUMENTS);
+        let search = format!("{search}&scroll={KEEP_ALIVE}");
+        loop {
+            let body = json!({ "size": size, "query": query, "sort": ["_doc"] });
+            let answer = self.admin.ask(&Method::POST, &search, Some(&body)).await?;
+            // The sample's query was accepted, so a bad request means that the size exceeds `index.max_result_window`.
+            if answer.status != 400 || size <= SAMPLE_DOCUMENTS {
+                return parsed(&answer, "scanning", &self.index);
+            }
+            size /= 2;
+        }
     }
 
     async fn request(&self, url_path: &str, body: &Json) -> Result<Page> {
         let answer = self.admin.ask(&Method::POST, url_path, Some(body)).await?;
         parsed(&answer, "scanning", &self.index)
-    }
-
-    fn row(&self, hit: Hit) -> Result<TargetRow> {
-        // A lookup by ID would miss this document, or find another one with the same ID.
-        if hit.routing.is_some_and(|routing| routing != hit.id) {
-            return Err(unverifiable_index(
-                &self.index,
-                "it has a document whose routing is not its ID",
-            ));
-        }
-        stored_row(&self.index, vec![hit.id], hit.source.as_deref())
     }
 }

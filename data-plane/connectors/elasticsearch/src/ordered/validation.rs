@@ -1,0 +1,119 @@
+//! Checks that the search engine can take the source's tables, without changing it.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use reqwest::Method;
+use towpath_connect::error::Chain;
+use towpath_connect::{ConfigMap, ConfigWarning, Result};
+use towpath_copy::keys::ORDERED;
+use towpath_copy::translation::Translator;
+
+use super::cluster::{Cluster, object};
+use super::errors::SHARD_FIX;
+use super::indexes::free_name_advice;
+use super::names::alias_of;
+use super::settings::CHECK_TABLES;
+
+/// The time limit for all checks, because a user is waiting.
+const DEADLINE: Duration = Duration::from_secs(8);
+const SHARD_LIMIT: &str = "/_cluster/settings?include_defaults=true&flat_settings=true";
+/// The first version that has `require_alias`. All versions of OpenSearch have it.
+const MIN_ELASTICSEARCH: [u32; 2] = [7, 10];
+
+pub(crate) async fn warnings(config: &ConfigMap) -> Vec<ConfigWarning> {
+    let mut warnings = Vec::new();
+    let reason = match tokio::time::timeout(DEADLINE, check(config, &mut warnings)).await {
+        Ok(Ok(())) => return warnings,
+        Ok(Err(error)) => Chain(&error).to_string(),
+        Err(_elapsed) => format!("the check took more than {} s", DEADLINE.as_secs()),
+    };
+    warnings.push(ConfigWarning::new(
+        CHECK_TABLES,
+        format!("cannot check the target's indexes: {reason}"),
+    ));
+    warnings
+}
+
+async fn check(config: &ConfigMap, warnings: &mut Vec<ConfigWarning>) -> Result<()> {
+    let cluster = Cluster::from_config(config)?;
+    let version = &cluster.optional(&Method::GET, "/").await?["version"];
+    if let (Some(number), None) = (version["number"].as_str(), version["distribution"].as_str())
+        && number
+            .split('.')
+            .map_while(|part| part.parse::<u32>().ok())
+            .lt(MIN_ELASTICSEARCH)
+    {
+        let message =
+            format!("the target is Elasticsearch {number}, but an ordered copy needs 7.10 or later");
+        warnings.push(ConfigWarning::blocking(ORDERED, message));
+        return Ok(());
+    }
+    let checked = Translator::from_config(cluster.names.clone(), config)?.check(config);
+    warnings.extend(checked.warnings);
+    if checked.tables.is_empty() {
+        return Ok(());
+    }
+    // This includes the indexes of an earlier sink with the same name, which may have copied another source.
+    let mut holders = HashMap::new();
+    for (index, found) in cluster
+        .list(
+            &cluster.names.prefix_pattern(),
+            "/_alias?expand_wildcards=open,closed",
+        )
+        .await?
+    {
+        holders.extend(
+            object(&found["aliases"])
+                .into_iter()
+                .map(|(alias, _)| (alias, index.clone())),
+        );
+        holders.insert(index.clone(), index);
+    }
+    let mut new_indexes = 0;
+    for name in checked.tables.iter().map(alias_of) {
+        let Some(holder) = holders.get(name) else {
+            new_indexes += 1;
+            continue;
+        };
+        let message = format!(
+            "index \"{name}\" already exists, but a new copy writes only to indexes that it creates; {}",
+            free_name_advice(holder, name)
+        );
+        warnings.push(ConfigWarning::new(CHECK_TABLES, message));
+    }
+    if let Some(free) = free_shards(&cluster)
+        .await?
+        .filter(|free| *free < 2 * new_indexes)
+    {
+        let message = format!(
+            "the cluster has room for {free} more shards, but each of {new_indexes} tables needs two by default, and two \
+             more during a reload; {SHARD_FIX}"
+        );
+        warnings.push(ConfigWarning::new("connection.url", message));
+    }
+    Ok(())
+}
+
+/// Returns `None` if the user may not monitor the cluster.
+async fn free_shards(cluster: &Cluster) -> Result<Option<u64>> {
+    let settings = cluster.optional(&Method::GET, SHARD_LIMIT).await?;
+    let health = cluster.optional(&Method::GET, "/_cluster/health").await?;
+    let limit = |level: &str| {
+        settings[level]["cluster.max_shards_per_node"]
+            .as_str()?
+            .parse::<u64>()
+            .ok()
+    };
+    let limit = ["transient", "persistent", "defaults"]
+        .into_iter()
+        .find_map(limit);
+    let counts = ["active_shards", "initializing_shards", "unassigned_shards"];
+    let used: u64 = counts
+        .into_iter()
+        .filter_map(|count| health[count].as_u64())
+        .sum();
+    Ok(limit
+        .zip(health["number_of_data_nodes"].as_u64())
+        .map(|(limit, nodes)| (limit * nodes).saturating_sub(used)))
+}
