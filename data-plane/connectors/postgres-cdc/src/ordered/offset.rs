@@ -3,18 +3,15 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use serde_json::Value as Json;
 use towpath_cdc::requests::SIGNALS;
-use towpath_connect::{ConfigMap, ConnectorError, OffsetMap, OffsetValue, Result};
+use towpath_connect::{ConfigMap, OffsetMap, OffsetValue, Result};
+use towpath_copy::connector::offset::{self, Resync, VERSION, VERSION_KEY, invalid, not_copied, text};
 use towpath_postgres_wire::{Connection, Lsn};
 
 use super::tables;
 use crate::auto_backfill::Survey;
 use crate::position::Run;
 use crate::settings::Settings;
-
-const VERSION_KEY: &str = "towpath_ordered";
-const VERSION: i64 = 1;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Offset {
@@ -37,13 +34,6 @@ pub(crate) struct Offset {
     pub(super) tables: Arc<str>,
 }
 
-/// A request of `kcctl resync`, which the leader has added to the offset.
-pub(super) struct Resync {
-    pub(super) id: u64,
-    /// Empty for all.
-    pub(super) tables: Vec<String>,
-}
-
 impl Offset {
     pub(crate) fn is_ordered(offset: &OffsetMap) -> bool {
         offset.get(VERSION_KEY).is_some()
@@ -51,20 +41,10 @@ impl Offset {
 
     /// An offset of the default format counts as none, because no ordered sink has its rows.
     pub(super) fn parse(offset: &OffsetMap) -> Result<Self> {
-        if !Self::is_ordered(offset) {
+        if !offset::is_readable(offset)? {
             return Ok(Self::default());
         }
-        if offset.get_long(VERSION_KEY) != Some(VERSION) {
-            return Err(ConnectorError::config(format!(
-                "`{VERSION_KEY}` in the offset is not {VERSION}, so a later release wrote it; upgrade this worker"
-            )));
-        }
-        let number = |key| {
-            offset
-                .get_long(key)
-                .map(i64::cast_unsigned)
-                .ok_or_else(|| invalid(key))
-        };
+        let number = |key| offset::number(offset, key);
         let server = offset
             .get_long("timeline")
             .zip(offset.get_long("server_start_ms"));
@@ -106,33 +86,10 @@ impl Offset {
     }
 }
 
-impl Resync {
-    pub(super) fn parse_all(offset: &OffsetMap) -> Result<Vec<Self>> {
-        let Some(json) = text(offset, SIGNALS) else {
-            return Ok(Vec::new());
-        };
-        let signals: Vec<Json> = serde_json::from_str(&json).map_err(|_| invalid(SIGNALS))?;
-        let parse = |signal: &Json| {
-            Some(Self {
-                id: signal["data"]["request"].as_u64()?,
-                tables: serde_json::from_value(signal["data"]["tables"].clone()).ok()?,
-            })
-        };
-        let requests = signals.iter().filter(|signal| signal["type"] == "resync");
-        requests
-            .map(|signal| parse(signal).ok_or_else(|| invalid(SIGNALS)))
-            .collect()
-    }
-}
-
 /// Fails if an altered offset is malformed, or its newest request names a table that is not copied.
 pub(crate) async fn check_offset(config: &ConfigMap, offset: &OffsetMap) -> Result<()> {
     Offset::parse(offset)?;
-    let request = Resync::parse_all(offset)?.pop();
-    if request.is_none() && !Offset::is_ordered(offset) {
-        return Err(invalid(VERSION_KEY));
-    }
-    let Some(request) = request.filter(|request| !request.tables.is_empty()) else {
+    let Some(request) = Resync::with_tables(offset, SIGNALS)? else {
         return Ok(());
     };
     let settings = Settings::parse(config)?;
@@ -142,26 +99,6 @@ pub(crate) async fn check_offset(config: &ConfigMap, offset: &OffsetMap) -> Resu
     let copied: BTreeSet<_> = survey.tables.iter().map(|table| &table.name).collect();
     let unknown = request.tables.iter().find(|name| !copied.contains(name));
     unknown.map_or(Ok(()), |name| Err(not_copied(name)))
-}
-
-pub(super) fn not_copied(table: &str) -> ConnectorError {
-    ConnectorError::config(format!(
-        "table \"{table}\" is not copied; name it as `schema.table`, and check `table.include.list`"
-    ))
-}
-
-fn text(offset: &OffsetMap, key: &str) -> Option<Arc<str>> {
-    match offset.get(key)? {
-        OffsetValue::String(text) => Some(Arc::clone(text)),
-        _ => None,
-    }
-}
-
-fn invalid(key: &str) -> ConnectorError {
-    ConnectorError::config(format!(
-        "`{key}` in the offset of this ordered copy is missing or malformed; stop the connector and reset its offsets, \
-         which reloads all tables"
-    ))
 }
 
 #[cfg(test)]

@@ -5,15 +5,15 @@ mod catalog;
 mod changes;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::time::Instant;
 use towpath_cdc::EventCounts;
-use towpath_cdc::auto_backfill::{incomplete_copy, size_finding};
+use towpath_cdc::auto_backfill::size_finding;
 use towpath_cdc::validation::listed;
-use towpath_connect::copy::{CopyReport, LoadState, TableReport, TableState};
 use towpath_connect::source::SourceActivity;
 use towpath_connect::{ConnectorError, Finding, Result, SourceRecord, SourceTaskContext};
+use towpath_copy::connector::offset::Resync;
+use towpath_copy::connector::{ScheduledRun, withheld_findings};
 use towpath_copy::messages::Start;
 use towpath_copy::source::Writer;
 use towpath_postgres_wire::{Connection, Error, Lsn};
@@ -21,18 +21,12 @@ use towpath_postgres_wire::{Connection, Error, Lsn};
 use self::changes::Relations;
 use super::checks::Checks;
 use super::loads::Loads;
-use super::offset::{Offset, Resync};
+use super::offset::Offset;
 use super::prunes::Bounds;
 use super::tables::Tables;
 use super::{OrderedSettings, prepare_session};
 use crate::database::{Database, UNDEFINED_OBJECT};
 use crate::stream::{Feed, explain};
-
-/// How long a scheduled run waits for a first report, before it ends without a sink. A sink on the same schedule
-/// must first join its consumer group.
-const REPORT_WAIT: Duration = Duration::from_secs(10);
-/// The tables that get a finding of their own.
-const MAX_FINDINGS: usize = 5;
 
 pub(super) struct Session {
     feed: Feed,
@@ -56,17 +50,6 @@ pub(super) struct Session {
     pub(super) commit_time: i64,
     /// See [`super::connect::SlotSetup::is_unreadable`].
     pub(super) is_slot_unreadable: bool,
-}
-
-/// A run of the connector's schedule, as opposed to a run of the stream.
-struct ScheduledRun {
-    number: u64,
-    began: Instant,
-    /// The server's time at its start.
-    time: i64,
-    /// Whether the stream has passed a check since then.
-    is_reached: bool,
-    is_complete: bool,
 }
 
 impl Session {
@@ -152,7 +135,7 @@ impl Session {
         }
         self.needs_maintenance |= tokio::select! {
             has_input = self.feed.wait(deadline) => !has_input?,
-            () = self.loads.ready(), if self.writer.has_load_room() => true,
+            () = self.loads.readers.ready(), if self.writer.has_load_room() => true,
             () = context.copy_reports_changed() => true,
         };
         Ok(())
@@ -169,14 +152,7 @@ impl Session {
         self.send_catalog(self.writer.unknown_tables(), false);
         if let Some(number) = context.current_run().filter(|_| self.scheduled.is_none()) {
             self.checks.run().await?;
-            let (began, time) = (Instant::now(), self.checks.moment.time);
-            self.scheduled = Some(ScheduledRun {
-                number,
-                began,
-                time,
-                is_reached: false,
-                is_complete: false,
-            });
+            self.scheduled = Some(ScheduledRun::new(number, self.checks.moment.time));
         }
         if !self.checks.is_pending {
             self.loads
@@ -187,39 +163,11 @@ impl Session {
             self.checks.run().await?;
         }
         self.settle_if_reached().await?;
-        self.counts.read += self.loads.pump(&mut self.writer);
-        Ok(self.complete_scheduled_run(&reports))
-    }
-
-    fn complete_scheduled_run(&mut self, reports: &[CopyReport]) -> bool {
-        let Some(run) = self
+        self.counts.read += self.loads.readers.pump(&mut self.writer);
+        Ok(self
             .scheduled
             .as_mut()
-            .filter(|run| run.is_reached && !run.is_complete)
-        else {
-            return false;
-        };
-        let writer = &self.writer;
-        let needs_load = |table: &TableReport| {
-            (table.state == TableState::Loading || table.load != LoadState::None)
-                && writer
-                    .table(table.id)
-                    .is_some_and(|table| table.withheld.is_none())
-        };
-        // Only a sink that has read this far knows which loads it needs.
-        let is_served = |report: &CopyReport| {
-            report.run == writer.run()
-                && report.has_catalog
-                && report.commit_time >= run.time
-                && !report.tables.iter().any(needs_load)
-        };
-        run.is_complete = !writer.has_loads()
-            && reports.iter().all(is_served)
-            && (!reports.is_empty() || run.began.elapsed() >= REPORT_WAIT);
-        if run.is_complete {
-            self.writer.flush();
-        }
-        run.is_complete
+            .is_some_and(|run| run.complete(&mut self.writer, &reports)))
     }
 
     #[cold]
@@ -259,37 +207,15 @@ impl Session {
     }
 
     pub(super) fn activity(&self) -> SourceActivity {
-        match &self.scheduled {
-            Some(run) if run.is_complete && !self.writer.has_output() && !self.writer.is_in_transaction() => {
-                SourceActivity::CaughtUp { run: run.number }
-            }
-            Some(run) if run.is_reached => SourceActivity::Busy("waiting for the sink and its loads"),
-            _ => SourceActivity::Busy("reading the write-ahead log"),
-        }
+        self.scheduled
+            .as_ref()
+            .and_then(|run| run.activity(&self.writer))
+            .unwrap_or(SourceActivity::Busy("reading the write-ahead log"))
     }
 
     pub(super) fn findings(&self) -> Vec<Finding> {
-        let mut withheld = self
-            .writer
-            .tables()
-            .filter_map(|table| table.name.as_ref().zip(table.withheld.as_ref()));
-        let first = withheld.by_ref().take(MAX_FINDINGS);
-        let mut findings: Vec<_> = first
-            .map(|(name, problem)| {
-                incomplete_copy(
-                    format!("table \"{name}\" is not copied: {}", problem.reason),
-                    &problem.fix,
-                )
-            })
-            .collect();
-        let others: Vec<_> = withheld.map(|(name, _)| name.to_string()).collect();
-        if !others.is_empty() {
-            findings.push(incomplete_copy(
-                format!("more tables are not copied: {}", listed(&others)),
-                "their fixes appear as the others are fixed",
-            ));
-        }
-        findings.extend(self.loads.findings(&self.tables).take(MAX_FINDINGS));
+        let mut findings = withheld_findings(&self.writer, listed);
+        findings.extend(self.loads.delays.findings(&self.writer));
         findings.extend(size_finding(self.offset.tables.len()));
         findings.extend(self.tables.reading.inheritance.clone());
         findings

@@ -9,13 +9,13 @@ use towpath_connect::config_def::{ConfigWarning, Validator};
 use towpath_connect::{ConfigKey, ConfigMap, ConnectorError};
 use towpath_connector_kit::key::{flag, long};
 use towpath_connector_kit::{SettingError, Values};
+use towpath_copy::connector::{CHECK_INTERVAL, KeyRules};
 use towpath_copy::keys::{ORDERED, topic, writer_keys};
 
 use crate::auto_backfill::fingerprint::{digest, hash};
 use crate::keys::{Postgres, definition};
 use crate::settings::Settings;
 
-const CHECK_INTERVAL: &str = "copy.catalog.interval.ms";
 const PUBLICATION_MODE: &str = "publication.autocreate.mode";
 
 /// The beginnings of the keys that an ordered source shares with the default format.
@@ -57,6 +57,12 @@ const IMPLIED: [(&str, &str); 4] = [
     ("snapshot.mode", "initial"),
 ];
 
+const RULES: KeyRules = KeyRules {
+    shared: &SHARED,
+    refused: &REFUSED,
+    implied: &IMPLIED,
+};
+
 #[derive(Clone)]
 pub(crate) struct OrderedSettings {
     pub(super) writer: towpath_copy::source::Settings,
@@ -87,19 +93,9 @@ pub(crate) fn read_settings(values: &Values<'_, Postgres>) -> Result<Settings, S
              replica identity; remove it",
         ));
     }
-    let mut config = ConfigMap::from_iter(IMPLIED);
-    config.insert(PUBLICATION_MODE, "filtered");
-    for (key, value) in values.given.iter() {
-        match value {
-            Some(value) if is_shared(key) => config.insert(key, value),
-            Some(value) if REFUSED.contains(&key) && !is_neutral(key, value) && value != "false" => {
-                return Err(SettingError::new(
-                    key,
-                    "cannot be combined with `copy.ordered`, which copies every row and change; remove it",
-                ));
-            }
-            _ => {}
-        }
+    let mut config = RULES.effective(values.given)?;
+    if config.get(PUBLICATION_MODE).is_none() {
+        config.insert(PUBLICATION_MODE, "filtered");
     }
     let invalid = |error: ConnectorError| SettingError::new(ORDERED, error.message());
     let mut settings = Settings::read(&Values::parse(Postgres, &config).map_err(invalid)?)?;
@@ -121,32 +117,7 @@ pub(crate) fn read_settings(values: &Values<'_, Postgres>) -> Result<Settings, S
 
 /// Warns about the keys of the format that is not in use.
 pub(crate) fn key_warnings(config: &ConfigMap) -> Vec<ConfigWarning> {
-    let (is_ordered, known) = (config.is_ordered_copy(), definition());
-    let is_ignored = |&(key, value): &(&str, Option<&str>)| {
-        key != ORDERED
-            && key.starts_with("copy.") != is_ordered
-            && !is_shared(key)
-            && (known.key(key).is_some() || known.passes_through(key))
-            && value.is_some_and(|value| !is_neutral(key, value))
-    };
-    let relation = if is_ordered { "with" } else { "without" };
-    let ignored = config.iter().filter(is_ignored);
-    ignored
-        .map(|(key, _)| {
-            ConfigWarning::new(
-                key,
-                format!("it has no effect {relation} `{ORDERED}=true`; remove it"),
-            )
-        })
-        .collect()
-}
-
-fn is_shared(key: &str) -> bool {
-    SHARED.iter().any(|prefix| key.starts_with(prefix))
-}
-
-fn is_neutral(key: &str, value: &str) -> bool {
-    value.trim().is_empty() || IMPLIED.contains(&(key, value.trim()))
+    RULES.warnings(config, &definition())
 }
 
 #[cfg(test)]

@@ -6,33 +6,26 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use tokio::time::{Instant, sleep_until};
+use towpath_cdc::requests::SIGNALS;
 use towpath_cdc::validation::ServerFindings;
 use towpath_cdc::{EventCounts, Metrics, shell_word};
 use towpath_connect::metrics::SourceMetrics;
 use towpath_connect::source::SourceActivity;
 use towpath_connect::verify::Repair;
 use towpath_connect::{
-    ConfigMap, ConnectorError, Finding, FindingKind, OffsetMap, Result, Severity, SourceRecord, SourceTask,
-    SourceTaskContext,
+    ConfigMap, ConnectorError, Finding, OffsetMap, Result, SourceRecord, SourceTask, SourceTaskContext,
 };
+use towpath_copy::connector::offset::Resync;
+use towpath_copy::connector::{CommitRequests, HOLD_INTERVAL, MAX_POLL, hold_finding};
 
 use super::connect::{SlotSetup, find_loss};
-use super::offset::{Offset, Resync};
+use super::offset::Offset;
 use super::session::Session;
 use super::{OrderedSettings, prepare_session};
 use crate::database::Database;
 use crate::settings::Settings;
 use crate::task::backlog::Backlog;
 use crate::validation;
-
-/// The longest poll, which bounds the delay of idle commits and of retried loads.
-const MAX_POLL: Duration = Duration::from_millis(100);
-/// How often offsets are committed while rows change, so that replays are short.
-const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
-/// The same while definitions change, because a replay of those can cost a reload.
-const PROMPT_COMMIT_INTERVAL: Duration = Duration::from_millis(100);
-/// How often a holding task looks whether the right server is back.
-const HOLD_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(crate) struct OrderedTask(Option<Source>);
@@ -49,8 +42,7 @@ struct Source {
     session: Option<Box<Session>>,
     /// Why the task sends nothing until the operator decides, and when that was last checked.
     hold: Option<(String, Instant)>,
-    /// The offset and the time of the last commit request.
-    requested: (Offset, Instant),
+    commits: CommitRequests,
     has_unstored_gap: bool,
     counts: EventCounts,
     metrics: Arc<Metrics>,
@@ -77,7 +69,7 @@ impl Source {
         ));
         Ok(Self {
             offset: Offset::parse(&stored)?,
-            resyncs: Resync::parse_all(&stored)?,
+            resyncs: Resync::parse_all(&stored, SIGNALS)?,
             backlog: Backlog::watch(
                 Arc::clone(&settings),
                 config.clone(),
@@ -87,7 +79,7 @@ impl Source {
             slot: SlotSetup::default(),
             session: None,
             hold: None,
-            requested: (Offset::default(), Instant::now()),
+            commits: CommitRequests::default(),
             has_unstored_gap: false,
             counts: EventCounts::default(),
             context,
@@ -152,37 +144,21 @@ impl Source {
         self.counts = session.counts;
         self.metrics.set_events(self.counts, session.commit_time / 1000);
         let records = session.take_records(&mut self.offset);
-        self.request_commit_if_due();
+        self.commits.request_if_due(
+            &self.context,
+            self.offset.run,
+            &self.offset.tables,
+            self.offset.changed.0,
+        );
         Ok(records)
-    }
-
-    fn request_commit_if_due(&mut self) {
-        let ((last, time), offset) = (&self.requested, &self.offset);
-        let is_redefined = !Arc::ptr_eq(&last.tables, &offset.tables);
-        if last.run != offset.run
-            || (is_redefined && time.elapsed() >= PROMPT_COMMIT_INTERVAL)
-            || (last.changed != offset.changed && time.elapsed() >= COMMIT_INTERVAL)
-        {
-            self.context.request_commit();
-            self.requested = (offset.clone(), Instant::now());
-        }
     }
 
     fn hold_finding(&self) -> Option<Finding> {
         let (reason, _) = self.hold.as_ref()?;
-        let message = format!(
-            "database {} was restored or replaced, so the copy is kept as it is: {reason}",
-            self.settings.connection
-        );
-        let fix = format!(
-            "check `database.hostname`. To overwrite the copy with this database's rows, run `kcctl resync {}`",
-            shell_word(self.context.connector())
-        );
-        Some(Finding::new(
-            FindingKind::IncompleteCopy,
-            Severity::Failing,
-            message,
-            fix,
+        Some(hold_finding(
+            &self.settings.connection,
+            reason,
+            &shell_word(self.context.connector()),
         ))
     }
 }

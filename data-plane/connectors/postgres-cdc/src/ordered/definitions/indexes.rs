@@ -50,7 +50,7 @@ pub(super) async fn read(connection: &mut Connection, tables: &str) -> Result<Ha
         has_nulls_first: is_true(row, 3),
         collation: name_at(row, 4),
         operator_class: name_at(row, 6),
-        expression: String::new(),
+        ..IndexPart::default()
     };
     let mut parts = grouped(connection, &sql, part).await?;
     let sql = format!(

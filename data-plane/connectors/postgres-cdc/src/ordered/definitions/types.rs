@@ -202,6 +202,7 @@ impl Types {
                 modifiers: member.modifiers.clone(),
                 is_array: element.is_some(),
                 extension: row.map(|row| row.extension.clone()).unwrap_or_default(),
+                labels: Vec::new(),
             }),
             collation: member.collation.clone(),
             is_nullable: true,

@@ -1,36 +1,16 @@
-//! Reads the tables of one snapshot. It runs in its own Tokio task, so that it releases its locks for the application even
-//! while the source task is paused or blocked. Dropping its [`Reader`] stops it.
+//! Reads the tables of one snapshot, until they are in the application's way.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::Duration;
 
-use bytes::Bytes;
-use tokio::sync::mpsc;
-use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
+use towpath_copy::connector::readers::{
+    Chunks, Event, Reader, STALL_TIMEOUT, Stalled, WATCH_INTERVAL, unreadable,
+};
 use towpath_copy::source::LoadId;
 use towpath_postgres_wire::{Connection, Error, Fetched};
 
 use crate::ordered::rows::RowEncoder;
 use crate::settings::Settings;
-
-/// The chunks that are read ahead.
-const QUEUE_LENGTH: usize = 2;
-/// About the longest that the application waits for a load's lock.
-const WATCH_INTERVAL: Duration = Duration::from_millis(250);
-/// A snapshot holds back vacuum, so it is closed after this time without progress. A sink can be busy with another
-/// table's indexes for long.
-const STALL_TIMEOUT: Duration = Duration::from_secs(3600);
-
-/// Each event concerns the first table that is not finished.
-pub(super) enum Event {
-    Rows(u32, Bytes),
-    Finished,
-    /// Another session waited for a lock of the snapshot.
-    Yielded,
-    Failed(Error),
-}
 
 pub(super) struct Scan {
     pub(super) id: LoadId,
@@ -38,80 +18,51 @@ pub(super) struct Scan {
     pub(super) encoder: RowEncoder,
 }
 
-pub(super) struct Reader {
-    pub(super) remaining: VecDeque<LoadId>,
-    pub(super) events: mpsc::Receiver<Vec<Event>>,
-    /// The events that have been received but not handled.
-    pub(super) received: VecDeque<Event>,
-    _task: JoinSet<()>,
-}
-
-impl Reader {
-    /// `connection` has the snapshot and the locks.
-    pub(super) fn start(
-        mut connection: Connection,
-        scans: Vec<Scan>,
-        settings: Arc<Settings>,
-        chunk_bytes: usize,
-    ) -> Self {
-        let (sender, events) = mpsc::channel(QUEUE_LENGTH);
-        let (remaining, mut task) = (scans.iter().map(|scan| scan.id).collect(), JoinSet::new());
-        task.spawn(async move {
-            let mut unsent = Vec::new();
+/// `connection` has the snapshot and the locks.
+pub(super) fn start(
+    mut connection: Connection,
+    scans: Vec<Scan>,
+    settings: Arc<Settings>,
+    chunk_bytes: usize,
+) -> Reader {
+    Reader::spawn(
+        scans.iter().map(|scan| scan.id).collect(),
+        chunk_bytes,
+        |mut chunks| async move {
             let outcome = async {
                 let rows = connection.query("SELECT pg_backend_pid()").await?;
-                let process = rows.first().and_then(|row| crate::database::parsed(row, 0)).unwrap_or_default();
+                let process = rows
+                    .first()
+                    .and_then(|row| crate::database::parsed(row, 0))
+                    .unwrap_or_default();
                 tokio::select! {
-                    outcome = read(&mut connection, &scans, &sender, &mut unsent, chunk_bytes) => outcome.map(|()| None),
+                    outcome = read(&mut connection, &scans, &mut chunks) => outcome.map(|()| None),
                     outcome = wait_until_blocking(&settings, process) => outcome.map(|()| Some(Event::Yielded)),
                 }
             };
-            let last = outcome.await.unwrap_or_else(|error| Some(Event::Failed(error)));
-            unsent.extend(last);
+            let last = outcome
+                .await
+                .unwrap_or_else(|error| Some(Event::Failed(unreadable(&error))));
             connection.close().await;
-            drop(sender.send(unsent).await);
-        });
-        Self {
-            remaining,
-            events,
-            received: VecDeque::new(),
-            _task: task,
-        }
-    }
+            chunks.close(last).await;
+        },
+    )
 }
 
-/// Sends events when they have a chunk of rows, and leaves the last ones in `unsent`. Small tables thus share a record,
-/// and with it the sink's transaction and report.
-async fn read(
-    connection: &mut Connection,
-    scans: &[Scan],
-    events: &mpsc::Sender<Vec<Event>>,
-    unsent: &mut Vec<Event>,
-    chunk_bytes: usize,
-) -> Result<(), Error> {
-    let stalled = || Error::transient("the load made no progress for an hour");
-    let mut bytes = 0;
+async fn read(connection: &mut Connection, scans: &[Scan], chunks: &mut Chunks) -> Result<(), Error> {
+    let stalled = || Error::transient(Stalled.to_string());
     for scan in scans {
         connection.start_query(&scan.select).await?;
-        let (mut rows, mut count) = (Vec::new(), 0);
         loop {
             match connection.try_next_row()? {
                 Fetched::Row(row) => {
-                    if bytes > 0 && bytes + row.byte_len() > chunk_bytes {
-                        let full = std::mem::replace(&mut rows, Vec::with_capacity(chunk_bytes));
-                        unsent.push(Event::Rows(count, full.into()));
-                        let room = timeout(STALL_TIMEOUT, events.reserve())
-                            .await
-                            .ok()
-                            .and_then(Result::ok);
-                        room.ok_or_else(stalled)?.send(std::mem::take(unsent));
-                        (count, bytes) = (0, 0);
+                    if !chunks.has_room(row.byte_len()) {
+                        chunks.send().await.map_err(|_| stalled())?;
                     }
-                    let before = rows.len();
-                    rows.reserve(row.byte_len());
-                    scan.encoder.encode(row.cells(), &mut rows);
-                    // A row without columns has no bytes.
-                    (count, bytes) = (count + 1, bytes + (rows.len() - before).max(1));
+                    chunks.push(|rows| {
+                        rows.reserve(row.byte_len());
+                        scan.encoder.encode(row.cells(), rows);
+                    });
                 }
                 Fetched::Pending => timeout(STALL_TIMEOUT, connection.fill())
                     .await
@@ -119,7 +70,7 @@ async fn read(
                 Fetched::End => break,
             }
         }
-        unsent.extend([Event::Rows(count, rows.into()), Event::Finished]);
+        chunks.finish_table();
     }
     connection.query("COMMIT").await.map(drop)
 }

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use towpath_connect::Result;
+use towpath_copy::connector::offset::{Resync, not_copied};
 use towpath_copy::messages::{Catalog, Prune};
 use towpath_postgres_wire::Lsn;
 
 use super::Session;
 use crate::auto_backfill::probes::is_file_empty;
-use crate::ordered::offset::{Resync, not_copied};
 use crate::ordered::tables::Need;
 
 const REQUESTED: &str = "a resync was requested";
