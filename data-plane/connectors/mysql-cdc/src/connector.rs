@@ -13,6 +13,7 @@ use crate::auto_backfill::cascades::Cascades;
 use crate::auto_backfill::{Prepared, Published};
 use crate::keys::Class;
 use crate::on_demand::check_backfills;
+use crate::ordered::{self, OrderedTask};
 use crate::restores::Restores;
 use crate::settings::Settings;
 use crate::task::BinlogTask;
@@ -74,6 +75,10 @@ impl SourceConnector for BinlogConnector {
         for (partition, offset) in offsets {
             let Some(offset) = offset else { continue };
             Polls::check_partition(partition.as_ref())?;
+            if config.is_ordered_copy() {
+                Box::pin(ordered::check_offset(self.class, config, offset)).await?;
+                continue;
+            }
             Published::from_offset(offset)?;
             Cascades::from_offset(offset)?;
             Prepared::from_offset(offset)?;
@@ -87,10 +92,18 @@ impl SourceConnector for BinlogConnector {
         Box::pin(row_reader::open(self.class, config)).await.map(Some)
     }
 
+    async fn copy_reader(&self, config: &ConfigMap) -> Result<Option<Box<dyn std::any::Any + Send>>> {
+        Box::pin(ordered::verify::open(self.class, config)).await
+    }
+
     async fn stop(&mut self) {}
 
     fn new_task(&self) -> Box<dyn SourceTask> {
-        Box::new(CaptureTask::<BinlogTask>::new(self.class))
+        let ordered: fn() -> Box<dyn SourceTask> = match self.class {
+            Class::MySql => || Box::new(OrderedTask::new(Class::MySql)),
+            Class::MariaDb => || Box::new(OrderedTask::new(Class::MariaDb)),
+        };
+        Box::new(CaptureTask::<BinlogTask>::new(self.class).or_ordered(ordered))
     }
 
     fn task_class(&self) -> &'static str {

@@ -47,6 +47,8 @@ impl ConnectorClass for Class {
         let definition = towpath_mysql_history::define_keys(definition)
             .define_all(replication())
             .define_all(content())
+            .define_all(crate::ordered::keys())
+            .warn_with(crate::ordered::key_warnings)
             .pass_through("database.")
             .pass_through("driver.")
             .claim_with(crate::claims::claims)

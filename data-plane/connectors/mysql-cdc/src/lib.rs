@@ -11,6 +11,7 @@ mod database;
 mod hash;
 mod keys;
 mod on_demand;
+mod ordered;
 mod position;
 mod records;
 mod restores;

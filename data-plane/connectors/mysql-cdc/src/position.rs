@@ -7,6 +7,7 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use towpath_connect::{ConnectorError, OffsetMap, OffsetValue, Result};
+use towpath_copy::connector::offset::VERSION_KEY;
 use towpath_mysql_history::GTID_SETBACKS;
 use towpath_mysql_wire::{Flavor, GtidSet, LogPosition};
 
@@ -77,6 +78,11 @@ impl Position {
     }
 
     pub(crate) fn from_offset(flavor: Flavor, offset: &OffsetMap) -> Result<Self> {
+        if offset.get(VERSION_KEY).is_some() {
+            return Err(ConnectorError::config(
+                "the offset belongs to an ordered copy; set `copy.ordered=true`, or reset the connector's offsets",
+            ));
+        }
         let text = |key| match offset.get(key) {
             Some(OffsetValue::String(text)) => Some(Arc::clone(text)),
             _ => None,

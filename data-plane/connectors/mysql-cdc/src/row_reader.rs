@@ -1,7 +1,7 @@
 //! The queries with which `kcctl verify` reads the captured tables, on a connection of its own. The definitions come from
 //! the server, so it needs neither the schema history nor a server id.
 
-mod hidden;
+pub(crate) mod hidden;
 
 use std::collections::{BTreeSet, HashMap};
 use std::mem;

@@ -13,6 +13,7 @@ use towpath_mysql_history::HistorySettings;
 use towpath_mysql_types::TypeOptions;
 
 use crate::keys::Class;
+use crate::ordered::{self, OrderedSettings};
 use crate::snapshot::lock::Locking;
 
 const BUILTIN_DATABASES: [&str; 4] = ["mysql", "performance_schema", "sys", "information_schema"];
@@ -23,6 +24,8 @@ pub(crate) struct Settings {
     pub(crate) behavior_version: u32,
     pub(crate) common: CommonSettings,
     pub(crate) connection: towpath_mysql_wire::Settings,
+    /// Set with `copy.ordered`.
+    pub(crate) ordered: Option<OrderedSettings>,
     pub(crate) history: HistorySettings,
     pub(crate) types: TypeOptions,
     pub(crate) gtids: GtidSettings,
@@ -73,12 +76,16 @@ impl Settings {
     }
 
     pub(crate) fn read(values: &Values<'_, Class>) -> Result<Self, SettingError> {
+        if values.given.is_ordered_copy() {
+            return ordered::read_settings(values);
+        }
         let common = CommonSettings::read(values, "database")?;
         refuse_unsupported(values, &common)?;
         let connection = towpath_mysql_wire::Settings::from_config(values.given)?;
         Ok(Self {
             class: values.flavour,
             behavior_version: values.given.behavior_version(),
+            ordered: None,
             history: HistorySettings::read(values, &common)?,
             types: TypeOptions {
                 modes: common.modes.clone(),

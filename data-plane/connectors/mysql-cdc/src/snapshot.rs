@@ -9,7 +9,7 @@ pub(crate) mod keys;
 pub(crate) mod lock;
 mod plan;
 pub(crate) mod tables;
-mod view;
+pub(crate) mod view;
 
 use std::collections::VecDeque;
 

@@ -46,6 +46,10 @@ impl StaleTables {
         self.times.contains_key(name) || self.times.contains_key(OTHERS)
     }
 
+    pub(crate) fn names(&self) -> Vec<String> {
+        self.times.keys().cloned().collect()
+    }
+
     pub(crate) fn latest(&self) -> i64 {
         self.times.values().copied().max().unwrap_or_default()
     }

@@ -2,7 +2,7 @@
 
 mod decoder;
 mod lookups;
-mod rollbacks;
+pub(crate) mod rollbacks;
 mod rows;
 pub(crate) mod start;
 mod tables;
@@ -20,7 +20,7 @@ use towpath_mysql_wire::{BinlogReader, Body, Connection, DumpRequest, Event, Gti
 
 use self::decoder::Decoder;
 use self::start::Gap;
-pub(crate) use self::tables::Tables;
+pub(crate) use self::tables::{Tables, table_id};
 use crate::database::Database;
 use crate::records::Records;
 use crate::settings::Settings;
@@ -28,9 +28,9 @@ use crate::snapshot::barrier::compare;
 
 /// The pause after a read that emptied the socket. Without it, a busy stream would cost a system call and a poll for every
 /// transaction.
-const READ_PAUSE: Duration = Duration::from_millis(4);
+pub(crate) const READ_PAUSE: Duration = Duration::from_millis(4);
 /// The server's error for a position that it cannot send.
-const FATAL_ERROR_READING_BINLOG: u16 = 1236;
+pub(crate) const FATAL_ERROR_READING_BINLOG: u16 = 1236;
 
 /// What a stream changes, and what remains after it is closed.
 pub(crate) struct State<'a> {
@@ -240,11 +240,7 @@ impl Stream {
         self.silence += began.elapsed();
         let settings = &self.settings;
         if self.silence >= settings.replication_timeout {
-            return Err(ConnectorError::retriable(format!(
-                "the server {} sent nothing within `connect.keep.alive.interval.ms` ({} ms); reconnecting",
-                settings.connection,
-                settings.replication_timeout.as_millis()
-            )));
+            return Err(silence_error(settings));
         }
         Ok(false)
     }
@@ -260,4 +256,12 @@ fn as_gap(error: towpath_mysql_wire::Error) -> Result<Gap> {
         return Ok(Gap(error.to_string()));
     }
     Err(error.into())
+}
+
+pub(crate) fn silence_error(settings: &Settings) -> ConnectorError {
+    ConnectorError::retriable(format!(
+        "the server {} sent nothing within `connect.keep.alive.interval.ms` ({} ms); reconnecting",
+        settings.connection,
+        settings.replication_timeout.as_millis()
+    ))
 }

@@ -1,6 +1,6 @@
 //! A running task: its [`Capture`], the measurement of its lag, and its findings.
 
-mod backlog;
+pub(crate) mod backlog;
 mod capture;
 
 use std::sync::Arc;

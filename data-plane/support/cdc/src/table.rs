@@ -5,7 +5,9 @@ use std::fmt;
 use towpath_connect::SchemaRef;
 
 /// The qualified name of a table. `Display` gives the form that filters match, without quotes.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(
+    Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Default, serde::Serialize, serde::Deserialize,
+)]
 pub struct TableId {
     /// The schema in PostgreSQL, and the database in MySQL.
     pub namespace: String,

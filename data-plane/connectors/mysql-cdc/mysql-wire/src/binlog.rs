@@ -54,6 +54,8 @@ pub enum Body {
         opens_transaction: bool,
         /// Whether the statement only announces or revokes an `ALTER TABLE` (MariaDB's `binlog_alter_two_phase`).
         is_void: bool,
+        /// Whether the event also stands for MariaDB's `XA START`.
+        opens_xa: bool,
     },
     Query {
         thread: u32,

@@ -91,6 +91,30 @@ impl Gtid {
         }
     }
 
+    /// Whether this is the next transaction of the server that wrote `previous`.
+    pub fn follows(&self, previous: &Self) -> bool {
+        match (&self.0, &previous.0) {
+            (
+                Identifier::MySql { origin, number },
+                Identifier::MySql {
+                    origin: other,
+                    number: earlier,
+                },
+            ) => origin == other && *number == earlier + 1,
+            (
+                Identifier::MariaDb { domain, last },
+                Identifier::MariaDb {
+                    domain: other,
+                    last: earlier,
+                },
+            ) => {
+                (domain, last.server, last.sequence)
+                    == (other, earlier.server, earlier.sequence.wrapping_add(1))
+            }
+            _ => false,
+        }
+    }
+
     /// What `gtid.source.includes` matches: the UUID, or MariaDB's `domain-server`.
     pub fn source(&self) -> String {
         match &self.0 {

@@ -255,6 +255,11 @@ impl BinlogReader {
         }
     }
 
+    /// The file and position up to which events have been returned, or omitted by the server.
+    pub fn position(&self) -> (&str, u64) {
+        self.decoder.position()
+    }
+
     /// Waits for more data from the server. Cancel-safe.
     pub async fn fill(&mut self) -> Result<(), Error> {
         self.transport.fill().await

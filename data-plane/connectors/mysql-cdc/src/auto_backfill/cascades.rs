@@ -209,7 +209,7 @@ impl Cascades {
         self.stale.finding(
             "cascade",
             "the server does not log what a foreign key's `CASCADE` or `SET NULL` changes",
-            "each later delete or key update in a parent table needs another repair",
+            "each later delete or key update in a parent table needs another repair, unless the pipeline is created with `--ordered`",
         )
     }
 

@@ -14,16 +14,16 @@ use crate::snapshot::tables::{is_table_missing, lock_definition, quoted};
 use crate::validation::is_denied;
 
 /// Stands for all tables of a database. A query for it is denied unless the user may read the whole database.
-const ANY_TABLE: &str = "*";
+pub(crate) const ANY_TABLE: &str = "*";
 
 /// An entry of an include list. `None` stands for a pattern.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Included {
+pub(crate) struct Included {
     database: Option<String>,
     table: Option<String>,
 }
 
-pub(super) fn included(config: &ConfigMap) -> Vec<Included> {
+pub(crate) fn included(config: &ConfigMap) -> Vec<Included> {
     let entries = |key| {
         config
             .get(key)
@@ -84,7 +84,7 @@ fn literal(expression: &str) -> Option<String> {
 }
 
 /// The included names that `visible` does not account for. The include lists ignore case.
-pub(super) fn candidates(included: &[Included], visible: &[TableId]) -> BTreeSet<TableId> {
+pub(crate) fn candidates(included: &[Included], visible: &[TableId]) -> BTreeSet<TableId> {
     let databases: BTreeSet<&String> = visible.iter().map(|id| &id.namespace).collect();
     let known: BTreeSet<String> = visible.iter().map(|id| id.to_string().to_lowercase()).collect();
     let mut found = BTreeSet::new();

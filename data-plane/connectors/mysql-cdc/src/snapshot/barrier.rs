@@ -137,7 +137,7 @@ pub(super) async fn prepared_transactions(connection: &mut Connection) -> Result
 }
 
 /// The position up to which MariaDB shows transactions to new queries.
-async fn visible_position(connection: &mut Connection) -> Result<(String, u64)> {
+pub(crate) async fn visible_position(connection: &mut Connection) -> Result<(String, u64)> {
     let rows = connection
         .query("SHOW SESSION STATUS LIKE 'binlog_snapshot_%'")
         .await?;

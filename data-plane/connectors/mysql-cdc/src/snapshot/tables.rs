@@ -116,7 +116,7 @@ pub(super) async fn creation_time(connection: &mut Connection, id: &TableId) -> 
 }
 
 /// The captured tables by name, each with the value of an expression on `information_schema.tables`.
-pub(super) async fn list_tables(database: &mut Database, expression: &str) -> Result<Vec<(TableId, i64)>> {
+pub(crate) async fn list_tables(database: &mut Database, expression: &str) -> Result<Vec<(TableId, i64)>> {
     let (settings, connection) = (&database.settings, &mut database.connection);
     let databases = connection.query("SHOW DATABASES").await?;
     let is_wanted =

@@ -17,7 +17,7 @@ use crate::database::Database;
 
 pub(crate) const REPEATABLE_READ: &str = "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ";
 /// Releases the metadata locks of the tables that have been read, which would block DDL until the snapshot ends.
-pub(super) const RELEASE_TABLES: &str = "ROLLBACK TO SAVEPOINT unlocked";
+pub(crate) const RELEASE_TABLES: &str = "ROLLBACK TO SAVEPOINT unlocked";
 
 /// Connections whose transactions see everything before the stream's position.
 pub(crate) struct View {

@@ -109,6 +109,7 @@ impl Decoder {
                 commit_time_us,
                 opens_transaction,
                 is_void,
+                ..
             } => {
                 (self.is_void, self.is_in_group) = (is_void, true);
                 self.start_group(gtid, commit_time_us, records);

@@ -23,12 +23,12 @@ pub(super) struct Changed {
 }
 
 /// The id in an `XA` statement, which the server always logs in the same notation.
-pub(super) fn xa_id(sql: &str) -> &str {
+pub(crate) fn xa_id(sql: &str) -> &str {
     sql.split_whitespace().nth(2).unwrap_or_default()
 }
 
 /// The name in a statement, which the server always logs as `SAVEPOINT name` or `ROLLBACK TO name`.
-fn savepoint_name(sql: &str) -> Option<String> {
+pub(crate) fn savepoint_name(sql: &str) -> Option<String> {
     let name = sql
         .strip_prefix("SAVEPOINT ")
         .or_else(|| sql.strip_prefix("ROLLBACK TO "));

@@ -220,7 +220,7 @@ impl Tables {
     }
 }
 
-pub(super) fn table_id(map: &TableMap) -> TableId {
+pub(crate) fn table_id(map: &TableMap) -> TableId {
     TableId {
         namespace: map.database.clone(),
         name: map.table.clone(),

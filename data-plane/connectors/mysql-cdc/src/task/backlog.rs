@@ -23,7 +23,7 @@ const INTERVAL: Duration = Duration::from_secs(10);
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Measures until it is dropped.
-pub(super) struct Backlog {
+pub(crate) struct Backlog {
     committed: watch::Sender<OffsetMap>,
     listed_at: watch::Receiver<Option<LogPosition>>,
     listings: watch::Receiver<Option<Listing>>,
@@ -32,7 +32,7 @@ pub(super) struct Backlog {
 }
 
 impl Backlog {
-    pub(super) fn watch(
+    pub(crate) fn watch(
         settings: Arc<Settings>,
         config: ConfigMap,
         metrics: Arc<Metrics>,
@@ -86,17 +86,17 @@ impl Backlog {
     }
 
     /// Whether the first checks have ended, even if they failed.
-    pub(super) fn has_checked(&self) -> bool {
+    pub(crate) fn has_checked(&self) -> bool {
         *self.has_checked.borrow()
     }
 
     /// Returns the latest listing, unless it has been taken before.
-    pub(super) fn take_listing(&mut self) -> Option<Listing> {
+    pub(crate) fn take_listing(&mut self) -> Option<Listing> {
         let latest = self.listings.borrow_and_update();
         latest.as_ref().filter(|_| latest.has_changed()).cloned()
     }
 
-    pub(super) fn commit(&self, offset: &OffsetMap) {
+    pub(crate) fn commit(&self, offset: &OffsetMap) {
         self.committed.send_replace(offset.clone());
     }
 }

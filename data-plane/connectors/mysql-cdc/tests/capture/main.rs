@@ -10,6 +10,7 @@ mod findings;
 mod formats;
 mod keys;
 mod mariadb;
+mod ordered;
 mod private_servers;
 mod restarts;
 mod restores;

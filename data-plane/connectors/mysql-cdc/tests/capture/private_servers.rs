@@ -2,6 +2,7 @@
 
 mod failover;
 mod logs;
+mod ordered;
 
 use std::sync::Arc;
 
@@ -33,6 +34,10 @@ async fn with_one_server(flavor: Flavor) {
             logs::compressed_events_are_read(&services).await;
         }
     }
+    Box::pin(ordered::purged_binlog_reloads_and_reset_binlog_holds(
+        &services, flavor,
+    ))
+    .await;
     if std::env::var_os("TOWPATH_LARGE_BINLOG").is_some() {
         logs::a_task_resumes_beyond_4_gib(&services, flavor).await;
     }
@@ -58,6 +63,10 @@ async fn with_a_replica(flavor: Flavor, replica: Service) {
     };
     validation::the_id_of_a_replica_gives_a_warning(&services, flavor).await;
     failover::a_lagging_replica_is_awaited_only_while_it_is_read_only(&services, flavor, &address).await;
+    Box::pin(ordered::failover_continues_and_is_reported_while_behind_the_sink(
+        &services, flavor, &address,
+    ))
+    .await;
     failover::a_promoted_replica_continues_without_a_gap(&services, flavor, &address).await;
     let mut services = Arc::into_inner(services).unwrap();
     validation::a_replica_must_log_what_it_replicates(&mut services, flavor, replica, &address).await;

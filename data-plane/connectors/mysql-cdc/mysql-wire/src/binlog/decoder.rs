@@ -98,6 +98,8 @@ pub struct Decoder {
     file: String,
     /// The end of the last event.
     position: u64,
+    /// The position in the last heartbeat for this file.
+    heartbeat_position: u64,
     /// While this is set, events are dropped until that position of the first file is reached.
     skip_target: Option<u64>,
     layouts: BTreeMap<u64, Arc<Layout>>,
@@ -122,6 +124,7 @@ impl Decoder {
             wants_queries: true,
             file: String::new(),
             position: 0,
+            heartbeat_position: 0,
             skip_target: None,
             layouts: BTreeMap::new(),
             payload: Payload::default(),
@@ -133,6 +136,14 @@ impl Decoder {
     pub(crate) fn with_queries(mut self, wants_queries: bool) -> Self {
         self.wants_queries = wants_queries;
         self
+    }
+
+    pub(crate) fn position(&self) -> (&str, u64) {
+        (
+            &self.file,
+            self.skip_target
+                .unwrap_or(self.position.max(self.heartbeat_position)),
+        )
     }
 
     /// Makes a stream from the start of a file look like one from `position`.
@@ -278,10 +289,16 @@ impl Decoder {
             ROTATE => {
                 let (file, position) = events::rotate(&body)?;
                 (self.file, self.position) = (file.clone(), position);
+                self.heartbeat_position = 0;
                 Body::Rotate { file, position }
             }
             FORMAT_DESCRIPTION => Body::Other,
-            HEARTBEAT => Body::Heartbeat,
+            HEARTBEAT => {
+                if *body == *self.file.as_bytes() {
+                    self.heartbeat_position = header.end.into();
+                }
+                Body::Heartbeat
+            }
             HEARTBEAT_V2 => {
                 // It has all 64 bits of the position, however much the server has omitted.
                 let (file, position) = events::heartbeat(&body)?;

@@ -205,18 +205,20 @@ fn mysql_gtid(origin: Option<Origin>, number: u64, time: u64) -> Result<Body, De
         commit_time_us: i64::try_from(time).ok().filter(|time| *time != 0),
         opens_transaction: false,
         is_void: false,
+        opens_xa: false,
     })
 }
 
 pub(super) fn mariadb_gtid(body: &[u8], server: u32) -> Result<Body, DecodeError> {
     const STANDALONE: u8 = 1;
     const HAS_COMMIT_ID: u8 = 2;
+    const PREPARED_XA: u8 = 64;
     const START_ALTER: u8 = 2;
     const ROLLBACK_ALTER: u8 = 8;
     let mut cursor = Cursor(body);
     let (sequence, domain, flags) = (cursor.u64()?, cursor.u32()?, cursor.u8()?);
     // The extra flags follow the optional commit id. An XA id comes before them too, but never with an `ALTER TABLE`.
-    const IS_XA: u8 = 64 | 128;
+    const IS_XA: u8 = PREPARED_XA | 128;
     let extra_flags = cursor.0.get(if flags & HAS_COMMIT_ID == 0 { 0 } else { 8 });
     let extra_flags = extra_flags
         .filter(|_| flags & IS_XA == 0)
@@ -228,5 +230,6 @@ pub(super) fn mariadb_gtid(body: &[u8], server: u32) -> Result<Body, DecodeError
         commit_time_us: None,
         opens_transaction: flags & STANDALONE == 0,
         is_void: extra_flags & (START_ALTER | ROLLBACK_ALTER) != 0,
+        opens_xa: flags & PREPARED_XA != 0,
     })
 }

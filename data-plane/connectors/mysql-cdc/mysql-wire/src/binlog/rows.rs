@@ -12,6 +12,9 @@ use crate::error::Error;
 
 /// The bit of an image's options which says that a bitmap of partial JSON values follows.
 const PARTIAL_JSON: u64 = 1;
+/// An event's flags follow its table ID.
+const FLAGS_INDEX: usize = 6;
+const NO_FOREIGN_KEY_CHECKS: u8 = 2;
 
 /// What happened to the rows of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -116,6 +119,7 @@ pub struct Rows {
     data: Bytes,
     expects_after_image: bool,
     assumes_whole_seconds: bool,
+    checks_foreign_keys: bool,
 }
 
 /// Omits the values, which may be confidential.
@@ -136,6 +140,7 @@ impl Rows {
     pub(super) fn parse(format: Format, layout: &Arc<Layout>, mut body: Bytes) -> Result<Self, DecodeError> {
         let mut cursor = Cursor(&body);
         let width = format.read_width(&mut cursor)?;
+        let checks_foreign_keys = body[FLAGS_INDEX] & NO_FOREIGN_KEY_CHECKS == 0;
         let first = Presence::read(&mut cursor, &body, width)?;
         let second = match format.kind {
             RowsKind::Update => Some(Presence::read(&mut cursor, &body, width)?),
@@ -155,6 +160,7 @@ impl Rows {
             data: body,
             expects_after_image: false,
             assumes_whole_seconds: false,
+            checks_foreign_keys,
         })
     }
 
@@ -170,6 +176,16 @@ impl Rows {
     #[inline]
     pub fn kind(&self) -> RowsKind {
         self.format.kind
+    }
+
+    /// Whether the session had `foreign_key_checks` on. Otherwise the changes did not cascade.
+    pub fn checks_foreign_keys(&self) -> bool {
+        self.checks_foreign_keys
+    }
+
+    /// The size of the images that have not been returned yet.
+    pub fn byte_len(&self) -> usize {
+        self.data.len()
     }
 
     /// Declares that no column of the types `TIME`, `DATETIME` and `TIMESTAMP` (as opposed to `TIME2` and so on) has

@@ -1,0 +1,249 @@
+//! Decides where a run starts: at the offset, in a new log, or not at all because the server lacks what was copied.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use towpath_connect::{ConnectorError, Result};
+use towpath_mysql_wire::{BinlogReader, DumpRequest, Error, Flavor, GtidSet, Start};
+use tracing::warn;
+
+use super::offset::Offset;
+use crate::database::Database;
+use crate::hash::stable_hash;
+use crate::keys::Class;
+use crate::restores::{Restores, ServerTime};
+use crate::settings::Settings;
+use crate::snapshot::barrier::compare;
+use crate::stream::FATAL_ERROR_READING_BINLOG;
+use crate::stream::start::{self, Gap};
+
+/// A stream that starts by GTID on an idle server learns its file position only from a heartbeat.
+const HEARTBEAT: Duration = Duration::from_millis(250);
+
+/// The server of a run. File positions are valid only there, although its address may lead to another one later.
+#[derive(Clone)]
+pub(super) struct Server {
+    /// With the class that fits the server.
+    pub(super) settings: Arc<Settings>,
+    pub(super) id: u64,
+}
+
+enum Resumption {
+    Resumed(Box<BinlogReader>),
+    /// The server has the copied transactions, but no longer all later ones.
+    Purged(String),
+    /// The copy may have transactions that the server lacks.
+    Lost(String),
+}
+
+impl Server {
+    pub(super) async fn identify(settings: &Arc<Settings>) -> Result<(Self, Database)> {
+        let mut database = Database::open(settings).await?;
+        database.complete_settings().await?;
+        if database.connection.flavor() == Flavor::MariaDb {
+            Arc::make_mut(&mut database.settings).class = Class::MariaDb;
+        }
+        let id = identity(&mut database).await?;
+        Ok((
+            Self {
+                settings: Arc::clone(&database.settings),
+                id,
+            },
+            database,
+        ))
+    }
+
+    /// Opens a connection that waits at most a second for a table.
+    pub(super) async fn connect(&self) -> Result<Database> {
+        self.prepare(Box::pin(Database::open(&self.settings)).await?)
+            .await
+    }
+
+    /// Replaces a connection, because only a new one notices global grants and a changed address. The old one stays if
+    /// the server accepts no more.
+    pub(super) async fn renew(&self, database: &mut Database) -> Result<()> {
+        if let Ok(opened) = Box::pin(Database::open(&self.settings)).await {
+            std::mem::replace(database, self.prepare(opened).await?)
+                .connection
+                .close()
+                .await;
+        }
+        Ok(())
+    }
+
+    async fn prepare(&self, mut database: Database) -> Result<Database> {
+        if identity(&mut database).await? != self.id {
+            return Err(ConnectorError::retriable(format!(
+                "{} now leads to another server; unless this is a failover, set `database.hostname` to a single server",
+                self.settings.connection
+            )));
+        }
+        database.connection.query("SET lock_wait_timeout = 1").await?;
+        Ok(database)
+    }
+
+    /// Starts to read the binlog, and makes the offset belong to this server. Returns why the copy may have data that
+    /// the server lacks instead, unless the operator has accepted that.
+    pub(super) async fn open_log(
+        &self,
+        database: &mut Database,
+        offset: &mut Offset,
+        is_accepted: bool,
+    ) -> Result<Result<BinlogReader, String>> {
+        database.check_row_logging().await?;
+        let restores = Restores::starting_at(ServerTime::read(&mut database.connection).await?);
+        if offset.log != 0 {
+            match self.resume(database, offset).await? {
+                Resumption::Resumed(reader) => {
+                    if is_accepted {
+                        (offset.unlogged, offset.restores) = (None, restores);
+                    }
+                    if offset.server != self.id {
+                        (offset.server, offset.file) = (self.id, Arc::default());
+                    }
+                    offset.loss = None;
+                    return Ok(Ok(*reader));
+                }
+                Resumption::Lost(reason) if !is_accepted => {
+                    if offset.server == self.id {
+                        offset.loss = Some(format!("{} {reason}", self.settings.connection).into());
+                    }
+                    return Ok(Err(reason));
+                }
+                Resumption::Lost(_) => offset.origin = Arc::default(),
+                Resumption::Purged(reason) => {
+                    warn!(reason, "the binlog was purged; all tables will be reloaded");
+                }
+            }
+        }
+        if offset.origin.is_empty() {
+            offset.origin = self.id.to_string().into();
+        }
+        let end = database.snapshot_position().await?;
+        // MySQL's GTIDs can lag behind the file position. MariaDB would search the file for its own.
+        let start = match end.gtids.clone().filter(|set| set.flavor() == Flavor::MySql) {
+            Some(gtids) => Start::Gtids(gtids),
+            None => Start::File {
+                name: end.file.clone(),
+                position: end.position,
+            },
+        };
+        *offset = Offset {
+            engine: self.settings.class.name().into(),
+            origin: Arc::clone(&offset.origin),
+            run: offset.run,
+            position: 1,
+            lineage: 1,
+            server: self.id,
+            file: end.file.into(),
+            pos: end.position,
+            gtids: end.gtids,
+            restores,
+            resync: offset.resync,
+            request: offset.request,
+            tables: Arc::clone(&offset.tables),
+            ..Offset::default()
+        };
+        Ok(Ok(self.request(start).await?.map_err(stream_error)?))
+    }
+
+    async fn resume(&self, database: &mut Database, offset: &mut Offset) -> Result<Resumption> {
+        let is_same = offset.server == self.id;
+        let address = format!("{} ", self.settings.connection);
+        if let Some(loss) = offset
+            .loss
+            .as_ref()
+            .filter(|_| is_same)
+            .and_then(|loss| loss.strip_prefix(&address))
+        {
+            return Ok(Resumption::Lost(loss.to_string()));
+        }
+        if *offset.engine != *self.settings.class.name() {
+            return Ok(Resumption::Lost(format!(
+                "the copy is from a {} server",
+                offset.engine
+            )));
+        }
+        let mut purged = None;
+        if self.settings.class == Class::MySql {
+            let all = GtidSet::parse(Flavor::MySql, &database.variable("gtid_purged").await?)?;
+            purged = start::unread(&all, &offset.binlog(), &self.settings);
+        }
+        let mut position = offset.binlog();
+        if let (Some(gtids), Some(purged)) = (&mut position.gtids, &purged) {
+            *gtids = gtids.union(purged);
+        }
+        let start = match start::find(database, &position).await? {
+            Ok(start) => start,
+            Err(Gap(reason)) => {
+                return Ok(Resumption::Lost(format!(
+                    "it was copied up to {position}, but {reason}"
+                )));
+            }
+        };
+        if matches!(start, Start::File { .. })
+            && (!is_same || compare(&offset.file, offset.pos, &database.log_end().await?).is_gt())
+        {
+            return Ok(Resumption::Lost(format!(
+                "it was copied without GTIDs up to {position} of another binlog"
+            )));
+        }
+        if let Some(purged) = purged {
+            let files = database.connection.query("SHOW BINARY LOGS").await?;
+            if !is_same || files.iter().all(|row| row.text(0) != Some(&*offset.file)) {
+                return Ok(Resumption::Purged(format!("it lacks the transactions {purged}")));
+            }
+            offset.pass_unlogged(&purged);
+        }
+        match self.request(start).await? {
+            Ok(reader) => Ok(Resumption::Resumed(Box::new(reader))),
+            Err(error) if is_unavailable(&error) => {
+                // The server has one error code for all causes.
+                let purges = ["have been purged", "purged required", "Could not find first log"];
+                let text = error.to_string();
+                let reason = text.split(" (error ").next().unwrap_or_default().to_owned();
+                Ok(if purges.iter().any(|words| reason.contains(words)) {
+                    Resumption::Purged(reason)
+                } else {
+                    Resumption::Lost(reason)
+                })
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// The inner error is the server's answer.
+    async fn request(&self, start: Start) -> Result<Result<BinlogReader, Error>> {
+        let request = DumpRequest {
+            server_id: self.settings.server_id,
+            start,
+            heartbeat: HEARTBEAT,
+            wants_queries: false,
+        };
+        let connection = self.connect().await?.connection;
+        Ok(Box::pin(connection.start_replication(&request)).await)
+    }
+}
+
+/// Hashes the variable that tells servers apart. MariaDB has no UUID.
+async fn identity(database: &mut Database) -> Result<u64> {
+    let name = match database.connection.flavor() {
+        Flavor::MySql => "server_uuid",
+        Flavor::MariaDb => "server_id",
+    };
+    Ok(stable_hash([&*database.variable(name).await?]) >> 11)
+}
+
+/// Whether the server cannot send a part of its binlog. The same code with a key reports a duplicate server ID.
+fn is_unavailable(error: &Error) -> bool {
+    error.code() == Some(FATAL_ERROR_READING_BINLOG) && !error.is_transient() && error.key().is_none()
+}
+
+/// Makes an unavailable binlog retriable, because the next connection finds out why it is.
+pub(super) fn stream_error(error: Error) -> ConnectorError {
+    if is_unavailable(&error) {
+        ConnectorError::retriable(error.to_string())
+    } else {
+        error.into()
+    }
+}

@@ -1,0 +1,287 @@
+//! Opens snapshots for the loads that sinks want. A load begins only when the stream has passed its snapshot, because
+//! until then the server may have another definition of the table.
+
+mod reader;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use futures::FutureExt;
+use tokio::sync::oneshot;
+use towpath_cdc::TableId;
+use towpath_connect::Result;
+use towpath_copy::connector::Delays;
+use towpath_copy::connector::readers::{Reader, Readers, unreadable};
+use towpath_copy::messages::Transaction;
+use towpath_copy::source::{LoadId, MAX_LOADS, Snapshot, Writer};
+use towpath_mysql_wire::{LogPosition, quote_literal};
+
+use self::reader::{OpenError, Opened, Plan};
+use super::connect::Server;
+use super::schema::{Definition, Schema};
+use super::snapshot::precedes;
+use crate::database::Database;
+
+/// No further family joins a snapshot with this many estimated bytes.
+const MAX_GROUP_BYTES: u64 = 16 << 20;
+
+/// Tables that must share a snapshot.
+struct Family {
+    ids: Vec<u64>,
+    definitions: Vec<Arc<Definition>>,
+    /// The members, and the tables whose changes can cascade into them.
+    watched: BTreeSet<TableId>,
+    estimated_rows: Vec<u64>,
+    bytes: u64,
+    loads: Vec<LoadId>,
+}
+
+/// A snapshot whose loads have been prepared, but not begun.
+struct Opening {
+    families: Vec<Family>,
+    reader: Reader,
+    receiver: oneshot::Receiver<Result<Opened, OpenError>>,
+    outcome: Option<Result<Opened, OpenError>>,
+}
+
+pub(super) struct Loads {
+    pub(super) readers: Readers,
+    pub(super) delays: Delays,
+    opening: Option<Opening>,
+}
+
+impl Opening {
+    fn loads(&self) -> impl Iterator<Item = LoadId> {
+        self.families
+            .iter()
+            .flat_map(|family| family.loads.iter().copied())
+    }
+
+    /// Waits until the snapshot has been opened, unless that is known already. Cancel-safe.
+    async fn receive(opening: &mut Option<Self>) {
+        let Some(opening) = opening.as_mut().filter(|opening| opening.outcome.is_none()) else {
+            return std::future::pending().await;
+        };
+        let received = (&mut opening.receiver).await;
+        opening.outcome = Some(received.unwrap_or_else(|_| Err(unreadable("the reader has stopped").into())));
+    }
+}
+
+impl Loads {
+    pub(super) fn new(chunk_bytes: usize) -> Self {
+        Self {
+            readers: Readers::new(chunk_bytes),
+            delays: Delays::default(),
+            opening: None,
+        }
+    }
+
+    /// Opens a snapshot for the next wanted tables, the smallest first.
+    pub(super) async fn open(&mut self, writer: &mut Writer, schema: &Schema, server: &Server) {
+        if self.opening.is_some() || !self.readers.has_room(writer) {
+            return;
+        }
+        let mut families = self.candidates(writer, schema);
+        if families.is_empty() {
+            return;
+        }
+        let database = match Box::pin(estimate(server, &mut families)).await {
+            Ok(database) => database,
+            Err(error) => {
+                for id in families.iter().flat_map(|family| &family.ids) {
+                    self.delays.insert(*id, unreadable(error.message()));
+                }
+                return;
+            }
+        };
+        families.sort_by_key(|family| family.bytes);
+        let mut bytes = 0;
+        families.retain_mut(|family| {
+            if bytes < MAX_GROUP_BYTES {
+                (family.loads, bytes) = (writer.prepare_family(&family.ids), bytes + family.bytes);
+            }
+            !family.loads.is_empty()
+        });
+        if families.is_empty() {
+            return database.connection.close().await;
+        }
+        let plan = Plan {
+            server: server.clone(),
+            definitions: families
+                .iter()
+                .flat_map(|family| family.definitions.clone())
+                .collect(),
+            watched: families
+                .iter()
+                .flat_map(|family| family.watched.clone())
+                .collect(),
+            is_alone: families.len() == 1,
+        };
+        let (sender, receiver) = oneshot::channel();
+        let loads = families.iter().flat_map(|family| family.loads.clone()).collect();
+        let reader = Reader::spawn(loads, self.readers.chunk_bytes, |chunks| {
+            plan.run(database, sender, chunks)
+        });
+        self.opening = Some(Opening {
+            families,
+            reader,
+            receiver,
+            outcome: None,
+        });
+    }
+
+    /// Returns families that can share a snapshot. One that has failed before comes last, and alone.
+    fn candidates(&mut self, writer: &Writer, schema: &Schema) -> Vec<Family> {
+        let mut wanted = writer.wanted_families();
+        self.delays.retain(&wanted.iter().flatten().copied().collect());
+        wanted.retain(|ids| !ids.iter().any(|id| self.delays.is_waiting(*id)));
+        let retry_at = |ids: &[u64]| ids.iter().filter_map(|id| self.delays.retry_at(*id)).max();
+        wanted.sort_by_key(|ids| retry_at(ids));
+        let mut families: Vec<Family> = Vec::new();
+        for ids in wanted {
+            let Some(definitions) = ids
+                .iter()
+                .map(|id| schema.definition(*id))
+                .collect::<Option<Vec<_>>>()
+            else {
+                continue;
+            };
+            if families.len() >= MAX_LOADS || (retry_at(&ids).is_some() && !families.is_empty()) {
+                break;
+            }
+            if families
+                .first()
+                .is_none_or(|first| first.definitions[0].is_transactional && definitions[0].is_transactional)
+            {
+                let mut watched = BTreeSet::from_iter(ids.iter().flat_map(|id| schema.ancestors(*id)));
+                watched.extend(definitions.iter().map(|definition| definition.name.clone()));
+                families.push(Family {
+                    ids,
+                    definitions,
+                    watched,
+                    estimated_rows: Vec::new(),
+                    bytes: 0,
+                    loads: Vec::new(),
+                });
+            }
+        }
+        families
+    }
+
+    /// Begins the loads of the opened snapshot if the stream has passed it, or delays those that have failed.
+    pub(super) fn begin(
+        &mut self,
+        writer: &mut Writer,
+        schema: &mut Schema,
+        has_read: &dyn Fn(&LogPosition) -> bool,
+    ) {
+        Opening::receive(&mut self.opening).now_or_never();
+        let Some(mut opening) = self.opening.take() else {
+            return;
+        };
+        let is_wanted = opening.loads().all(|id| writer.is_loading(id));
+        match opening.outcome.take().filter(|_| is_wanted) {
+            Some(Ok(Opened { place, end })) if has_read(&end) => {
+                let snapshot = Snapshot::new(writer.position(), move |transaction: &Transaction| {
+                    precedes(transaction.id, place)
+                });
+                let rows = opening.families.iter().flat_map(|family| &family.estimated_rows);
+                for (id, rows) in opening.loads().zip(rows) {
+                    writer.begin_load(id, snapshot.clone(), *rows);
+                    self.delays.remove(id.table());
+                }
+                return self.readers.push(opening.reader);
+            }
+            Some(Err(OpenError {
+                tables,
+                problem,
+                is_permanent,
+            })) => {
+                let failed = opening
+                    .families
+                    .iter()
+                    .filter(|family| tables.is_empty() || !family.watched.is_disjoint(&tables));
+                for id in failed.flat_map(|family| &family.loads) {
+                    // A table that the stream is about to drop or alter also fails, but only once.
+                    let parks = is_permanent && self.delays.retry_at(id.table()).is_some();
+                    writer.abort_load(*id, parks.then(|| problem.clone()));
+                    self.delays.insert(id.table(), problem.clone());
+                    if is_permanent {
+                        schema.recheck(id.table());
+                    }
+                }
+            }
+            outcome if is_wanted => {
+                self.opening = Some(Opening { outcome, ..opening });
+                return;
+            }
+            _ => {}
+        }
+        opening.loads().for_each(|id| writer.abort_load(id, None));
+    }
+
+    /// Gives up a snapshot that may have been opened during a statement on one of these tables.
+    pub(super) fn follow_statement(&mut self, writer: &mut Writer, tables: &[TableId]) {
+        let is_named = |own: &TableId| {
+            tables
+                .iter()
+                .any(|id| id.to_string().to_lowercase() == own.to_string().to_lowercase())
+        };
+        let is_affected = |opening: &mut Opening| {
+            opening
+                .families
+                .iter()
+                .flat_map(|family| &family.watched)
+                .any(is_named)
+        };
+        if let Some(opening) = self.opening.take_if(is_affected) {
+            opening.loads().for_each(|id| writer.abort_load(id, None));
+        }
+    }
+
+    /// The position that an opened snapshot waits for.
+    pub(super) fn awaited(&self) -> Option<&LogPosition> {
+        Some(&self.opening.as_ref()?.outcome.as_ref()?.as_ref().ok()?.end)
+    }
+
+    /// Waits until a snapshot is open, or has rows for which the writer has room. Cancel-safe.
+    pub(super) async fn ready(&mut self, has_room: bool) {
+        tokio::select! {
+            () = Opening::receive(&mut self.opening) => {}
+            () = self.readers.ready(), if has_room => {}
+        }
+    }
+}
+
+/// Reads the families' sizes, and returns the connection.
+async fn estimate(server: &Server, families: &mut [Family]) -> Result<Database> {
+    let query = |definition: &Arc<Definition>| {
+        format!(
+            "SELECT table_rows, data_length FROM information_schema.tables WHERE table_schema = {} AND table_name = {}",
+            quote_literal(&definition.name.namespace),
+            quote_literal(&definition.name.name)
+        )
+    };
+    let queries = Vec::from_iter(families.iter().flat_map(|family| &family.definitions).map(query));
+    let mut database = server.connect().await?;
+    // A locked table must not fail the others.
+    let mut results = database
+        .connection
+        .query_all(&queries)
+        .await
+        .unwrap_or_default()
+        .into_iter();
+    for family in families {
+        for _ in &family.ids {
+            let rows = results.next().and_then(Result::ok).unwrap_or_default();
+            let [count, bytes] = [0, 1].map(|index| {
+                rows.first()
+                    .and_then(|row| row.text(index)?.parse::<u64>().ok())
+                    .unwrap_or_default()
+            });
+            family.estimated_rows.push(count);
+            family.bytes += bytes;
+        }
+    }
+    Ok(database)
+}

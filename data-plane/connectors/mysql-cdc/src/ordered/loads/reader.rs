@@ -1,0 +1,232 @@
+//! Opens one snapshot and reads its tables, until they are in the application's way.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use tokio::sync::oneshot;
+use tokio::time::sleep;
+use towpath_cdc::TableId;
+use towpath_connect::ConnectorError;
+use towpath_copy::connector::readers::{Chunks, Event, WATCH_INTERVAL, unreadable};
+use towpath_copy::messages::Problem;
+use towpath_mysql_wire::{Connection, Error, LogPosition, quote_identifier};
+
+use crate::database::Database;
+use crate::ordered::connect::Server;
+use crate::ordered::scan::{Scan, is_awaited};
+use crate::ordered::schema::Definition;
+use crate::ordered::snapshot::{BRIEF_TIME, lock};
+use crate::snapshot::lock::{LOCK_WAIT_TIMEOUT, Locking};
+use crate::validation::is_denied;
+
+const ALLOW_LOCKS: &str = "wait for a pause in its writes, or set `snapshot.locking.mode=extended`, whose brief locks can \
+    make transactions of the application fail with a deadlock";
+const NO_SNAPSHOTS: &str = "its storage engine has no snapshots, and the connector may not lock it";
+
+/// A table without transactions is alone, because locking several can deadlock with the application.
+pub(super) struct Plan {
+    pub(super) server: Server,
+    pub(super) definitions: Vec<Arc<Definition>>,
+    pub(super) watched: BTreeSet<TableId>,
+    /// Whether the tables are one family. Otherwise busy ones are postponed instead of locked.
+    pub(super) is_alone: bool,
+}
+
+pub(super) struct Opened {
+    /// The rows include exactly the transactions before this place.
+    pub(super) place: u64,
+    /// The end of the binlog once the definitions were locked.
+    pub(super) end: LogPosition,
+}
+
+pub(super) struct OpenError {
+    /// Empty if it concerns all.
+    pub(super) tables: BTreeSet<TableId>,
+    pub(super) problem: Problem,
+    pub(super) is_permanent: bool,
+}
+
+impl From<Problem> for OpenError {
+    fn from(problem: Problem) -> Self {
+        Self {
+            tables: BTreeSet::new(),
+            problem,
+            is_permanent: false,
+        }
+    }
+}
+
+impl From<ConnectorError> for OpenError {
+    fn from(error: ConnectorError) -> Self {
+        unreadable(error.message()).into()
+    }
+}
+
+impl From<Error> for OpenError {
+    fn from(error: Error) -> Self {
+        let problem = match error.code() {
+            Some(LOCK_WAIT_TIMEOUT) => Problem::new(
+                "another session has locked it",
+                "end that session; `SHOW PROCESSLIST` shows it",
+            ),
+            _ => unreadable(&error),
+        };
+        Self {
+            is_permanent: !error.is_transient(),
+            ..problem.into()
+        }
+    }
+}
+
+impl Plan {
+    pub(super) async fn run(
+        self,
+        mut database: Database,
+        opened: oneshot::Sender<Result<Opened, OpenError>>,
+        mut chunks: Chunks,
+    ) {
+        let is_transactional = self.definitions[0].is_transactional;
+        let outcome = if is_transactional {
+            Box::pin(self.open_snapshot(&mut database)).await
+        } else {
+            self.lock_tables(&mut database).await
+        };
+        if outcome.is_err() {
+            // The receiver stops this task, and closing must first cancel a waiting lock.
+            database.connection.close().await;
+            return drop(opened.send(outcome));
+        }
+        drop(opened.send(outcome));
+        let mut watcher = None;
+        let last = tokio::select! {
+            outcome = self.read(&mut database.connection, &mut chunks) => outcome.err().map(Event::Failed),
+            outcome = self.wait_until_blocking(&mut watcher), if is_transactional => Some(outcome.map_or_else(Event::Failed, |()| Event::Yielded)),
+        };
+        database.connection.close().await;
+        if let Some(watcher) = watcher {
+            watcher.close().await;
+        }
+        chunks.close(last).await;
+    }
+
+    async fn open_snapshot(&self, database: &mut Database) -> Result<Opened, OpenError> {
+        let view = if self.is_alone {
+            self.server.exact_snapshot(database, &self.watched).await?
+        } else {
+            self.server.snapshot(database, &self.watched, BRIEF_TIME).await?
+        };
+        if let Some(busy) = view.busy.first() {
+            let reason = format!("\"{busy}\" changes too often for a snapshot without a lock");
+            let fix = if self.server.settings.locking == Locking::Extended {
+                format!(
+                    "end its long transactions, and {}",
+                    self.lock_advice(&mut database.connection, busy).await?
+                )
+            } else {
+                ALLOW_LOCKS.to_owned()
+            };
+            return Err(OpenError {
+                tables: view.busy,
+                ..Problem::new(reason, fix).into()
+            });
+        }
+        for definition in &self.definitions {
+            let locked = database
+                .connection
+                .query(&format!("{} LIMIT 0", definition.select()))
+                .await;
+            locked.map_err(|error| OpenError {
+                tables: [definition.name.clone()].into(),
+                ..error.into()
+            })?;
+        }
+        Ok(Opened {
+            place: view.earliest,
+            end: database.log_end().await?,
+        })
+    }
+
+    async fn lock_tables(&self, database: &mut Database) -> Result<Opened, OpenError> {
+        let tables = Vec::from_iter(self.definitions.iter().map(|definition| &definition.name));
+        if self.server.settings.locking != Locking::None {
+            match lock(&mut database.connection, &tables, "READ").await {
+                Ok(()) => {
+                    let end = database.log_end().await?;
+                    return Ok(Opened {
+                        place: self.server.place(&end),
+                        end,
+                    });
+                }
+                Err(error) if is_denied(&error) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        let fix = self.lock_advice(&mut database.connection, tables[0]).await?;
+        Err(OpenError {
+            is_permanent: true,
+            ..Problem::new(NO_SNAPSHOTS, fix).into()
+        })
+    }
+
+    async fn lock_advice(&self, connection: &mut Connection, table: &TableId) -> Result<String, Error> {
+        if self.server.settings.locking == Locking::None {
+            return Ok("set `snapshot.locking.mode=minimal`".to_owned());
+        }
+        let account = connection
+            .query_value("SELECT CURRENT_USER()")
+            .await?
+            .unwrap_or_default();
+        let (user, host) = account.rsplit_once('@').unwrap_or_default();
+        let [database, user, host] = [&*table.namespace, user, host].map(quote_identifier);
+        Ok(format!(
+            "run in the source: GRANT LOCK TABLES ON {database}.* TO {user}@{host};"
+        ))
+    }
+
+    async fn read(&self, connection: &mut Connection, chunks: &mut Chunks) -> Result<(), Problem> {
+        let mut row = Vec::new();
+        for definition in &self.definitions {
+            let mut scan = Scan::start(connection, definition).await?;
+            if !definition.is_transactional {
+                // The application's writes must not wait for a sink.
+                connection.query("UNLOCK TABLES").await.map_err(unreadable)?;
+            }
+            while scan.next(connection, &mut row).await? {
+                if !chunks.has_room(row.len()) {
+                    chunks.send().await.map_err(unreadable)?;
+                }
+                chunks.push(|rows| {
+                    // A row that exceeds a chunk is moved, not copied.
+                    if rows.is_empty() && row.len() > rows.capacity() {
+                        std::mem::swap(rows, &mut row);
+                    } else {
+                        rows.extend_from_slice(&row);
+                    }
+                });
+            }
+            chunks.finish_table();
+        }
+        Ok(())
+    }
+
+    async fn wait_until_blocking(&self, watcher: &mut Option<Connection>) -> Result<(), Problem> {
+        sleep(WATCH_INTERVAL).await;
+        let database = self
+            .server
+            .connect()
+            .await
+            .map_err(|error| unreadable(error.message()))?;
+        let connection = watcher.insert(database.connection);
+        loop {
+            for definition in &self.definitions {
+                if is_awaited(connection, &definition.name)
+                    .await
+                    .map_err(unreadable)?
+                {
+                    return Ok(());
+                }
+            }
+            sleep(WATCH_INTERVAL).await;
+        }
+    }
+}

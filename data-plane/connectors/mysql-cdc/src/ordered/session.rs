@@ -1,0 +1,252 @@
+//! One connection's run: interleaves the binlog with checks and loads. After an error it is discarded, with whatever it
+//! has not emitted.
+
+mod events;
+mod upkeep;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::FutureExt;
+use tokio::time::{Instant, sleep_until};
+use towpath_cdc::EventCounts;
+use towpath_connect::source::SourceActivity;
+use towpath_connect::{ConfigMap, Finding, OffsetMap, Result, SourceRecord, SourceTaskContext};
+use towpath_copy::connector::ScheduledRun;
+use towpath_copy::connector::offset::Resync;
+use towpath_copy::messages::Start;
+use towpath_copy::source::Writer;
+use towpath_mysql_wire::{BinlogReader, LogPosition};
+
+use super::checks::{Checks, server_time};
+use super::connect::{Server, stream_error};
+use super::group::{Group, HeldRows};
+use super::loads::Loads;
+use super::offset::Offset;
+use super::schema::Schema;
+use crate::database::Database;
+use crate::snapshot::barrier::compare;
+use crate::stream::{READ_PAUSE, silence_error};
+
+pub(super) struct Session {
+    server: Server,
+    reader: BinlogReader,
+    writer: Writer,
+    schema: Schema,
+    checks: Checks,
+    loads: Loads,
+    /// The state after the last group.
+    pub(super) offset: Offset,
+    group: Option<Group>,
+    /// The rows of the XA transactions that were prepared during this session.
+    prepared: BTreeMap<String, HeldRows>,
+    /// Whether the server may still be passing over transactions that the offset has.
+    is_seeking: bool,
+    /// Whether a sink may be ahead of the stream, and must then be able to compare its lineage.
+    is_replaying: bool,
+    /// Whether a sink has more transactions than the server had at the last check.
+    is_behind_sink: bool,
+    /// The tables that wait for a refresh, because a sink is still loading them.
+    stale: Vec<String>,
+    /// Why the binlog last lacked a change's rows, and when.
+    unreadable: Option<(Finding, Instant)>,
+    /// Whether [`Self::maintain`] is due at the end of the current group.
+    needs_maintenance: bool,
+    scheduled: Option<ScheduledRun>,
+    last_read: Instant,
+    /// How long the task has waited since the server last sent anything. Time between polls does not count.
+    silence: Duration,
+    pub(super) counts: EventCounts,
+    /// The time of the last change, in microseconds since 1970.
+    pub(super) commit_time: i64,
+}
+
+impl Session {
+    pub(super) async fn start(
+        server: Server,
+        mut database: Database,
+        reader: BinlogReader,
+        config: &ConfigMap,
+        mut offset: Offset,
+        resyncs: &[Resync],
+    ) -> Result<Self> {
+        let ordered = server
+            .settings
+            .ordered
+            .clone()
+            .expect("this task is chosen by `copy.ordered`");
+        // The server has ended any other task's stream by now, so none can start a run with a later time.
+        let time = server_time(&mut database.connection).await?;
+        offset.run = time.unsigned_abs().max(offset.run + 1);
+        let mut schema = Schema::open(
+            &mut database.connection,
+            &server.settings,
+            config,
+            &offset.tables,
+            offset.run,
+        )
+        .await?;
+        if offset.log == 0 {
+            offset.log = offset.run;
+            schema.forget();
+        }
+        for Resync { id, tables } in resyncs {
+            offset.request = offset.request.max(*id);
+            offset.resync = if tables.is_empty() { *id } else { offset.resync };
+        }
+        let start = Start {
+            engine: offset.engine.to_string(),
+            origin: offset.origin.to_string(),
+            log: offset.log,
+            position: offset.position,
+            resync: offset.resync,
+            request: offset.request,
+        };
+        let mut session = Self {
+            loads: Loads::new(ordered.writer.load_chunk_bytes()),
+            writer: Writer::new(ordered.writer, offset.run, start),
+            checks: Checks::new(server.clone(), database, time, ordered.check_interval),
+            server,
+            reader,
+            schema,
+            offset,
+            group: None,
+            prepared: BTreeMap::new(),
+            is_seeking: true,
+            is_replaying: true,
+            is_behind_sink: false,
+            stale: Vec::new(),
+            unreadable: None,
+            needs_maintenance: true,
+            scheduled: None,
+            last_read: Instant::now(),
+            silence: Duration::ZERO,
+            counts: EventCounts::default(),
+            commit_time: 0,
+        };
+        session.writer.set_lineage(session.offset.lineage);
+        for request in resyncs {
+            session.resync(&request.tables);
+        }
+        session.send_catalog().await?;
+        session.offset.tables = session.schema.stored();
+        Ok(session)
+    }
+
+    /// Works until there are records to take, or until `deadline`.
+    pub(super) async fn read(&mut self, context: &SourceTaskContext, deadline: Instant) -> Result<()> {
+        self.needs_maintenance = true;
+        self.scheduled
+            .take_if(|run| Some(run.number) != context.current_run());
+        self.send_catalog().await?;
+        let mut has_read = false;
+        while !self.writer.is_full() {
+            if let Some(rows) = self.group.as_mut().and_then(Group::release) {
+                self.send_rows(rows).await?;
+            } else if self.group.as_ref().is_some_and(|group| group.has_ended) {
+                self.commit().await?;
+            } else if self.group.is_none() && std::mem::take(&mut self.needs_maintenance) {
+                if Box::pin(self.maintain(context)).await? {
+                    break;
+                }
+            } else if let Some(event) = self.reader.try_next().map_err(stream_error)? {
+                self.receive(event).await?;
+            } else if has_read && Instant::now() >= deadline {
+                break;
+            } else if let Some(filled) = self.reader.fill().now_or_never() {
+                filled?;
+                (self.last_read, self.silence, has_read) = (Instant::now(), Duration::ZERO, true);
+            } else if self.writer.has_output() {
+                break;
+            } else {
+                self.wait(context, deadline).await?;
+                has_read = true;
+            }
+        }
+        Ok(())
+    }
+
+    async fn wait(&mut self, context: &SourceTaskContext, deadline: Instant) -> Result<()> {
+        let (began, has_room) = (
+            Instant::now(),
+            self.group.is_none() && self.writer.has_load_room(),
+        );
+        let (reader, read_at) = (&mut self.reader, self.last_read + READ_PAUSE);
+        let input = async move {
+            sleep_until(read_at).await;
+            reader.fill().await
+        };
+        tokio::select! {
+            filled = input => {
+                (self.last_read, self.silence) = (Instant::now(), Duration::ZERO);
+                return Ok(filled?);
+            }
+            checked = self.checks.receive() => checked?,
+            () = self.loads.ready(has_room) => {}
+            () = context.copy_reports_changed() => {}
+            () = sleep_until(deadline) => {}
+        }
+        (self.needs_maintenance, self.silence) = (true, self.silence + began.elapsed());
+        if self.silence >= self.server.settings.replication_timeout {
+            return Err(silence_error(&self.server.settings));
+        }
+        Ok(())
+    }
+
+    /// Sends what has changed in the definitions. It must follow every change, before any further row.
+    async fn send_catalog(&mut self) -> Result<()> {
+        if self.schema.lacks_foldings() {
+            Box::pin(self.read_foldings()).await?;
+        }
+        if let Some(mut catalog) = self.schema.take_catalog() {
+            if catalog.is_complete {
+                self.server
+                    .settings
+                    .common
+                    .check_table_count(catalog.tables.len())?;
+            }
+            catalog.position = self.offset.position + u64::from(self.writer.is_in_transaction());
+            self.writer.catalog(catalog);
+        }
+        Ok(())
+    }
+
+    async fn read_foldings(&mut self) -> Result<()> {
+        let mut connection = self.server.connect().await?.connection;
+        self.schema.read_foldings(&mut connection).await?;
+        connection.close().await;
+        Ok(())
+    }
+
+    /// Returns the records of a poll, and sets `emitted` to their offset if they have one.
+    pub(super) fn take_records(&mut self, emitted: &mut OffsetMap) -> Vec<SourceRecord> {
+        // An offset must not reflect a statement that a restart would repeat.
+        if !self.group.as_ref().is_some_and(|group| group.has_statement) {
+            self.offset.tables = self.schema.stored();
+            return self.writer.take_records(Instant::now(), |_| {
+                *emitted = self.offset.to_map();
+                emitted.clone()
+            });
+        }
+        self.writer.take_records(Instant::now(), |_| emitted.clone())
+    }
+
+    pub(super) fn activity(&self) -> SourceActivity {
+        self.scheduled
+            .as_ref()
+            .and_then(|run| run.activity(&self.writer))
+            .unwrap_or(SourceActivity::Busy("reading the binlog"))
+    }
+
+    pub(super) async fn close(self) {
+        drop(self.loads);
+        self.reader.close().await;
+        self.checks.close().await;
+    }
+}
+
+/// Whether the stream has passed a position. Call it between groups.
+fn has_read(reader: &BinlogReader, end: &LogPosition) -> bool {
+    let (file, position) = reader.position();
+    compare(file, position, end).is_ge()
+}

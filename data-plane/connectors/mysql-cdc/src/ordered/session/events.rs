@@ -1,0 +1,336 @@
+//! Writes the binlog's transactions to the stream.
+
+use std::mem;
+
+use tokio::time::Instant;
+use towpath_cdc::TableId;
+use towpath_cdc::auto_backfill::incomplete_copy;
+use towpath_connect::{ConnectorError, Result};
+use towpath_copy::messages::Problem;
+use towpath_copy::source::RowChange;
+use towpath_mysql_ddl::{
+    self as ddl, StatementKind, classify, emptied_table, mentioned_tables, rebuilt_tables,
+};
+use towpath_mysql_wire::{Body, Event, Rows, charset_of_collation};
+
+use super::{Session, has_read};
+use crate::ordered::group::{Group, HeldRows, MAX_XA_BYTES};
+use crate::ordered::schema::Reload;
+use crate::ordered::snapshot::place;
+use crate::stream::rollbacks::xa_id;
+
+impl Session {
+    pub(super) async fn receive(&mut self, event: Event) -> Result<()> {
+        let is_first = match event.body {
+            Body::Gtid { .. } => true,
+            // MySQL 5.6 has no event for an anonymous GTID.
+            Body::Query { .. } => self.group.is_none(),
+            _ => false,
+        };
+        if is_first {
+            if self.writer.is_in_transaction() {
+                return Err(ConnectorError::external(format!(
+                    "the transaction after {} in the binlog has no end; reset the connector's offsets, which reloads all tables",
+                    self.offset.binlog()
+                )));
+            }
+            let id = place(self.server.id, self.reader.position().0, event.position);
+            self.group = Some(Group {
+                id,
+                time: i64::from(event.time) * 1_000_000,
+                ..Group::default()
+            });
+            self.is_seeking = false;
+        }
+        match (event.body, &mut self.group) {
+            (
+                Body::Gtid {
+                    gtid,
+                    commit_time_us,
+                    opens_transaction,
+                    is_void,
+                    opens_xa,
+                },
+                Some(group),
+            ) => {
+                (group.gtid, group.time) = (gtid, commit_time_us.unwrap_or(group.time));
+                (group.is_transaction, group.is_void) = (opens_transaction, is_void);
+                group.xa = opens_xa.then(String::new);
+            }
+            (
+                Body::Query {
+                    database,
+                    sql,
+                    sql_mode,
+                    server_collation,
+                    ..
+                },
+                _,
+            ) => {
+                let session = ddl::Session {
+                    database: &database,
+                    sql_mode,
+                    server_charset: server_collation.and_then(charset_of_collation),
+                };
+                self.execute(sql.trim(), session, event.time).await?;
+            }
+            (Body::Rows(rows), Some(group)) => group.push(rows),
+            (Body::Rows(_), None) => {
+                return Err(ConnectorError::external(
+                    "the server sent rows outside a transaction",
+                ));
+            }
+            (Body::Xid, Some(group)) => group.has_ended = true,
+            (Body::XaPrepare, Some(_)) => self.prepare_xa(),
+            (Body::Incident(message), _) => self.follow_incident(&message).await?,
+            (_, Some(_)) => {}
+            (_, None) => self.note_boundary(),
+        }
+        Ok(())
+    }
+
+    fn group(&mut self) -> &mut Group {
+        self.group
+            .as_mut()
+            .expect("a GTID or a statement has opened the group")
+    }
+
+    /// Whether the server is passing over a part of its binlog that an earlier run has read.
+    fn is_before_offset(&self) -> bool {
+        let ((file, position), offset) = (self.reader.position(), &self.offset);
+        self.is_seeking && (file.len(), file, position) <= (offset.file.len(), &*offset.file, offset.pos)
+    }
+
+    /// Moves the offset's file position to a place between groups.
+    fn note_boundary(&mut self) {
+        if !self.is_before_offset() {
+            let (file, position) = self.reader.position();
+            if *self.offset.file != *file {
+                self.offset.file = file.into();
+            }
+            self.offset.pos = position;
+        }
+        let mut awaited = self
+            .checks
+            .pending
+            .iter()
+            .map(|check| &check.end)
+            .chain(self.loads.awaited());
+        self.needs_maintenance |= awaited.any(|end| has_read(&self.reader, end));
+    }
+
+    async fn follow_incident(&mut self, message: &str) -> Result<()> {
+        if self.is_before_offset() {
+            return Ok(());
+        }
+        tracing::warn!(
+            reason = message,
+            "changes are missing from the binlog; all tables will be reloaded"
+        );
+        self.schema.forget();
+        match &mut self.group {
+            Some(group) => group.has_ended = !group.is_transaction,
+            None => self.note_boundary(),
+        }
+        self.send_catalog().await
+    }
+
+    async fn execute(&mut self, sql: &str, session: ddl::Session<'_>, time: u32) -> Result<()> {
+        let group = self.group();
+        group.has_ended = !group.is_transaction;
+        match classify(sql) {
+            kind @ (StatementKind::Begin | StatementKind::XaStart) => {
+                (group.is_transaction, group.has_ended) = (true, false);
+                group.xa = (kind == StatementKind::XaStart).then(String::new);
+            }
+            StatementKind::Commit => group.has_ended = true,
+            StatementKind::Rollback => {
+                // It does not undo the changes of tables without transactions.
+                group.held.abandon();
+                group.has_ended = true;
+            }
+            StatementKind::Savepoint => group.held.set_savepoint(sql),
+            StatementKind::RollbackToSavepoint => group.held.roll_back_to(sql),
+            StatementKind::XaEnd => group.xa = Some(xa_id(sql).to_owned()),
+            StatementKind::XaCommit if group.xa.is_some() => group.has_ended = true,
+            StatementKind::XaCommit => self.commit_xa(xa_id(sql)),
+            StatementKind::XaRollback => {
+                (group.has_ended, group.held) = (true, HeldRows::default());
+                self.prepared.remove(xa_id(sql));
+                self.offset.prepared.remove(xa_id(sql));
+            }
+            StatementKind::Dml => self.follow_write(sql, session),
+            StatementKind::Other if group.is_void => {}
+            StatementKind::Other => Box::pin(self.define(sql, session, time)).await?,
+        }
+        Ok(())
+    }
+
+    async fn define(&mut self, sql: &str, session: ddl::Session<'_>, time: u32) -> Result<()> {
+        let (rebuilt, settings) = (rebuilt_tables(sql, session), &self.server.settings);
+        self.offset
+            .restores
+            .follow_statement(&rebuilt, time.into(), &|id| settings.captures(id));
+        self.loads.follow_statement(&mut self.writer, &rebuilt);
+        self.begin()?;
+        self.group().has_statement = true;
+        let truncated = self.schema.apply(sql, session);
+        self.send_catalog().await?;
+        if let Some(layout) = truncated {
+            self.writer
+                .change(&layout, RowChange::Truncate)
+                .expect("a truncation has no row");
+        }
+        Ok(())
+    }
+
+    /// Handles a write that was logged as a statement.
+    fn follow_write(&mut self, sql: &str, session: ddl::Session<'_>) {
+        let mut tables = mentioned_tables(sql, session);
+        // Older servers log such a `DELETE` for each `MEMORY` table after a restart.
+        let emptied = emptied_table(sql, session);
+        let is_routine = self
+            .schema
+            .definitions()
+            .any(|one| !one.is_transactional && Some(&one.name) == emptied.as_ref());
+        // Triggers, views and functions can write to the database's other tables.
+        let is_reached = |database: &String| match &tables[..] {
+            [] => {
+                session.database == database || sql.contains(&towpath_mysql_wire::quote_identifier(database))
+            }
+            named => named
+                .iter()
+                .any(|id| id.namespace.eq_ignore_ascii_case(database) && self.server.settings.captures(id)),
+        };
+        let mut reached = self.copied_tables();
+        reached.retain(|id| !is_routine && is_reached(&id.namespace));
+        if let Some(first) = reached.first() {
+            let problem = Problem::new(
+                "a session logged a statement instead of its rows",
+                "set `binlog_format=ROW` for every session",
+            );
+            self.report_unreadable(&format!("database \"{}\"", first.namespace), &problem);
+        }
+        tables.extend(reached);
+        self.group().held.unknown.extend(tables);
+    }
+
+    fn copied_tables(&self) -> Vec<TableId> {
+        self.schema
+            .definitions()
+            .map(|definition| definition.name.clone())
+            .collect()
+    }
+
+    fn report_unreadable(&mut self, subject: &str, problem: &Problem) {
+        let message = format!("{subject} is reloaded, because {}", problem.reason);
+        self.unreadable = Some((incomplete_copy(message, &problem.fix), Instant::now()));
+    }
+
+    fn prepare_xa(&mut self) {
+        let group = self.group();
+        group.has_ended = true;
+        let (id, held) = (group.xa.take().unwrap_or_default(), mem::take(&mut group.held));
+        let tables = held.tables().into_iter().map(|id| (id.namespace, id.name));
+        self.offset.prepared.insert(id.clone(), tables.collect());
+        if self
+            .prepared
+            .values()
+            .chain([&held])
+            .map(|held| held.bytes)
+            .sum::<usize>()
+            <= MAX_XA_BYTES
+        {
+            self.prepared.insert(id, held);
+        }
+    }
+
+    fn commit_xa(&mut self, id: &str) {
+        let held = match (self.prepared.remove(id), self.offset.prepared.remove(id)) {
+            (Some(held), _) => held,
+            (None, Some(tables)) => HeldRows::from_unknown(
+                tables
+                    .into_iter()
+                    .map(|(namespace, name)| TableId { namespace, name }),
+            ),
+            // It was prepared before this log began.
+            (None, None) => HeldRows::from_unknown(self.copied_tables()),
+        };
+        let group = self.group();
+        (group.held, group.has_ended, group.has_statement) = (held, true, true);
+    }
+
+    /// Opens the writer's transaction for the current group, unless it is open.
+    fn begin(&mut self) -> Result<()> {
+        let Some(group) = self.group.as_ref().filter(|_| !self.writer.is_in_transaction()) else {
+            return Ok(());
+        };
+        let lineage = self.offset.next_lineage(group.gtid.as_ref());
+        if lineage != self.offset.lineage {
+            if self.is_replaying {
+                self.writer.seal();
+            }
+            self.writer.set_lineage(lineage);
+        }
+        self.writer.begin(self.offset.position + 1, group.id)
+    }
+
+    pub(super) async fn send_rows(&mut self, rows: Rows) -> Result<()> {
+        self.begin()?;
+        if !self.schema.follows(rows.table()) {
+            self.counts.filtered += 1;
+            return self.send_catalog().await;
+        }
+        self.commit_time = self.group().time;
+        let (writer, counts, mut too_large) = (&mut self.writer, &mut self.counts, None);
+        let checks_foreign_keys = rows.checks_foreign_keys();
+        let outcome = self
+            .schema
+            .changes(rows, checks_foreign_keys, &mut |layout, change| {
+                match change {
+                    RowChange::Insert(_) => counts.created += 1,
+                    RowChange::Update { .. } => counts.updated += 1,
+                    RowChange::Delete(_) => counts.deleted += 1,
+                    RowChange::Truncate | RowChange::Cascade { .. } => {}
+                }
+                counts.streamed += 1;
+                if writer.change(layout, change).is_err() {
+                    too_large = Some(layout.table);
+                }
+            });
+        // The table's loads then fail with the reason, for as long as such a row exists.
+        if let Some(table) = too_large {
+            self.schema
+                .reload(table, Reload::Generation, "a row is too large");
+        }
+        if let Err(error) = outcome {
+            self.schema
+                .reload(error.table, Reload::Generation, &error.problem.reason);
+            if let Some(name) = self
+                .writer
+                .table(error.table)
+                .and_then(|table| table.name.clone())
+            {
+                self.report_unreadable(&format!("table \"{name}\""), &error.problem);
+            }
+        }
+        self.send_catalog().await
+    }
+
+    /// Ends a group whose rows have all been sent.
+    pub(super) async fn commit(&mut self) -> Result<()> {
+        self.begin()?;
+        let Group { gtid, time, held, .. } = self.group.take().unwrap_or_default();
+        if !held.unknown.is_empty() {
+            self.schema.distrust(&Vec::from_iter(held.unknown));
+            self.send_catalog().await?;
+        }
+        self.offset.pass(gtid);
+        // A session can set any time for its statements.
+        self.writer
+            .commit(self.offset.position, time.min(self.checks.time));
+        self.counts.transactions += 1;
+        self.note_boundary();
+        Ok(())
+    }
+}

@@ -1,0 +1,226 @@
+//! The work between transactions: reports, checks, reloads and findings.
+
+use std::mem;
+use std::time::Duration;
+
+use futures::FutureExt;
+use tokio::time::Instant;
+use towpath_cdc::auto_backfill::{incomplete_copy, size_finding};
+use towpath_cdc::validation::listed;
+use towpath_connect::copy::{CopyReport, LoadState, TableState};
+use towpath_connect::{Finding, Result, Severity, SourceTaskContext};
+use towpath_copy::connector::{ScheduledRun, hold_finding, withheld_findings};
+use towpath_copy::messages::Catalog;
+
+use super::{Session, has_read};
+use crate::ordered::checks::{Check, server_time};
+use crate::ordered::schema::Reload;
+use crate::stream::start::unread;
+
+/// A sink that is this many microseconds behind another does not delay a refresh.
+const MAX_SINK_SPREAD: i64 = 60_000_000;
+/// How long the cause of a reload is reported. A session that repeats it keeps the finding.
+const UNREADABLE_REPORT_TIME: Duration = Duration::from_secs(10);
+
+impl Session {
+    /// Returns whether a scheduled run has just been completed.
+    pub(super) async fn maintain(&mut self, context: &SourceTaskContext) -> Result<bool> {
+        let reports = context.copy_reports();
+        self.writer.observe(&reports, Instant::now());
+        if let Some(lowest) = self.writer.wanted_run() {
+            self.offset.run = lowest.max(self.checks.time.unsigned_abs());
+            self.writer.restart(self.offset.run);
+        }
+        let unknown = self.writer.unknown_tables();
+        if !unknown.is_empty() {
+            let (dropped, released) = unknown.into_iter().partition(|id| self.schema.was_dropped(*id));
+            self.writer.catalog(Catalog {
+                dropped,
+                released,
+                ..Catalog::default()
+            });
+        }
+        if let Some(number) = context.current_run().filter(|_| self.scheduled.is_none()) {
+            let mut connection = self.server.connect().await?.connection;
+            self.scheduled = Some(ScheduledRun::new(number, server_time(&mut connection).await?));
+            connection.close().await;
+        }
+        self.check_restores();
+        self.checks.receive().now_or_never().transpose()?;
+        if let Some(check) = self
+            .checks
+            .pending
+            .take_if(|check| has_read(&self.reader, &check.end))
+        {
+            self.settle(check, &reports).await?;
+        }
+        self.loads.begin(&mut self.writer, &mut self.schema, &|end| {
+            has_read(&self.reader, end)
+        });
+        self.send_catalog().await?;
+        self.counts.read += self.loads.readers.pump(&mut self.writer);
+        // A snapshot would stay open for as long as the stream lags.
+        if self.checks.pending.is_none() {
+            self.loads
+                .open(&mut self.writer, &self.schema, &self.server)
+                .await;
+        }
+        self.checks.start_if_due(&mut self.schema);
+        Ok(self
+            .scheduled
+            .as_mut()
+            .is_some_and(|run| run.complete(&mut self.writer, &reports)))
+    }
+
+    /// Acts on a check that the stream has passed.
+    async fn settle(&mut self, Check { time, survey, .. }: Check, reports: &[CopyReport]) -> Result<()> {
+        let is_surveyed = survey.is_some() || !self.schema.wants_survey();
+        if let Some(survey) = survey {
+            self.schema.adopt(survey);
+        }
+        let sinks = Vec::from_iter(
+            reports
+                .iter()
+                .filter(|report| report.run == self.offset.run && report.has_catalog),
+        );
+        self.is_behind_sink = sinks.iter().any(|sink| sink.position > self.offset.position);
+        self.is_replaying = self.is_behind_sink || sinks.len() < reports.len().max(1);
+        self.refresh_stale(&sinks);
+        self.send_catalog().await?;
+        if is_surveyed && self.schema.is_defined() {
+            if let Some(run) = &mut self.scheduled {
+                run.is_reached |= time >= run.time && self.stale.is_empty();
+            }
+            self.writer.advance(self.offset.position, time);
+            self.writer.set_catalog_position(time.unsigned_abs());
+            self.writer.flush();
+        }
+        Ok(())
+    }
+
+    /// Refreshes the tables whose cascades no sink can follow. A refresh discards the load of the previous one, so it waits
+    /// for that.
+    fn refresh_stale(&mut self, sinks: &[&CopyReport]) {
+        let newest = sinks
+            .iter()
+            .map(|sink| sink.commit_time)
+            .max()
+            .unwrap_or_default();
+        self.stale.clear();
+        for id in self.schema.stale() {
+            let Some(table) = self.writer.table(id) else {
+                continue;
+            };
+            let current = sinks
+                .iter()
+                .filter(|sink| sink.commit_time + MAX_SINK_SPREAD >= newest);
+            let mut copies = current
+                .flat_map(|sink| sink.tables.iter())
+                .filter(|copy| copy.id == id);
+            let is_loading = copies.any(|copy| match copy.state {
+                TableState::Loading => true,
+                TableState::Live => copy.refresh != table.refresh,
+                TableState::Parked => copy.load == LoadState::Receiving,
+            });
+            if is_loading {
+                self.stale.extend(table.name.as_ref().map(ToString::to_string));
+            } else {
+                self.schema.reload(
+                    id,
+                    Reload::Refresh,
+                    "a cascade that the sink cannot follow has reached it",
+                );
+            }
+        }
+    }
+
+    fn check_restores(&mut self) {
+        if self.offset.restores.is_waiting() {
+            let (position, restores) = (self.offset.binlog(), &mut self.offset.restores);
+            restores.compare(&|end| has_read(&self.reader, end), &|purged| {
+                unread(purged, &position, &self.server.settings)
+            });
+            if let Some(missed) = restores.missed.take() {
+                self.offset.pass_unlogged(&missed);
+            }
+        }
+        // A restore can reorder columns or labels, which the binlog's rows do not reveal.
+        if mem::take(&mut self.offset.restores.has_unchecked_definitions) {
+            for id in self.find_tables(|name| self.offset.restores.recreated.may_contain(name)) {
+                self.schema.recheck(id);
+            }
+        }
+    }
+
+    fn find_tables(&self, is_match: impl Fn(&str) -> bool) -> Vec<u64> {
+        let found = self
+            .schema
+            .copied()
+            .filter(|(_, name)| is_match(&name.to_string()));
+        found.map(|(id, _)| id).collect()
+    }
+
+    /// Reloads these tables, or all if there are none. Returns whether any is copied.
+    pub(crate) fn resync(&mut self, tables: &[String]) -> bool {
+        let is_named = |name: &str| tables.is_empty() || tables.iter().any(|table| table == name);
+        self.offset.restores.recreated.retain(|name, _| !is_named(name));
+        let ids = self.find_tables(is_named);
+        for &id in &ids {
+            self.schema.reload(id, Reload::Refresh, "a resync was requested");
+            self.schema.recheck(id);
+        }
+        !ids.is_empty()
+    }
+
+    /// `connector` is quoted for a shell.
+    pub(crate) fn findings(&self, connector: &str) -> Vec<Finding> {
+        let mut findings = withheld_findings(&self.writer, listed);
+        findings.extend(self.loads.delays.findings(&self.writer));
+        findings.extend(size_finding(self.offset.tables.len()));
+        let recent = self
+            .unreadable
+            .iter()
+            .filter(|(_, time)| time.elapsed() < UNREADABLE_REPORT_TIME);
+        findings.extend(recent.map(|(finding, _)| finding.clone()));
+        if self.is_behind_sink {
+            findings.push(hold_finding(
+                &self.server.settings.connection,
+                "it has fewer transactions than a sink has applied",
+                connector,
+            ));
+        }
+        if !self.stale.is_empty() {
+            let message = format!(
+                "the copies of {} wait for another reload, because the sink cannot follow a cascade into them",
+                listed(&self.stale)
+            );
+            findings.push(incomplete_copy(
+                message,
+                "validate the connector to see which foreign keys cause this",
+            ));
+        }
+        let restores = &self.offset.restores;
+        let restored = match (&restores.recreated.names()[..], &self.offset.unlogged) {
+            ([], None) => None,
+            ([], Some(gtids)) => Some(format!(
+                "the copy may be stale, because the transactions {gtids} were applied"
+            )),
+            (names, _) => Some(format!(
+                "the copies of {} may be stale, because they were recreated or altered",
+                listed(names)
+            )),
+        };
+        findings.extend(restored.map(|message| {
+            incomplete_copy(
+                format!("{message} without being logged, as by a restore with `SQL_LOG_BIN=0`"),
+                &format!("when the restore has finished, run `kcctl resync {connector}`"),
+            )
+        }));
+        findings.extend(
+            restores
+                .findings()
+                .filter(|finding| finding.severity == Severity::Notice),
+        );
+        findings
+    }
+}

@@ -1,0 +1,237 @@
+//! Reads the copied tables for `kcctl verify`, on connections of its own and without a binlog stream.
+
+use std::any::Any;
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use towpath_cdc::TableId;
+use towpath_connect::{ConfigMap, ConnectorError, Result};
+use towpath_copy::cells::{Cell, Cells};
+use towpath_copy::messages::{Problem, Table};
+use towpath_copy::verify::{
+    RowConsumer, SnapshotReader, SourceReader, SourceSnapshot, SourceTable, Uncertainty,
+};
+
+use super::checks::server_time;
+use super::connect::Server;
+use super::scan::{Scan, is_awaited};
+use super::schema::{Definition, Schema};
+use super::snapshot::{LOCK_FREE_TIME, precedes};
+use crate::database::Database;
+use crate::keys::Class;
+use crate::settings::Settings;
+use crate::snapshot::tables::{CREATION_TIME, list_tables};
+use crate::snapshot::view::RELEASE_TABLES;
+
+struct Reader {
+    server: Server,
+    config: ConfigMap,
+    /// For queries outside the snapshot. `None` once the reader is closed.
+    database: Option<Database>,
+    snapshot: Option<Database>,
+    /// The result of the last listing.
+    definitions: Vec<Arc<Definition>>,
+    /// The tables whose changes can cascade.
+    ancestors: BTreeSet<TableId>,
+    table: Option<OpenTable>,
+    /// The place from which the snapshot sees no transaction.
+    latest: u64,
+    /// The same for the scan of each table without snapshots.
+    scanned_at: BTreeMap<u64, u64>,
+}
+
+struct OpenTable {
+    definition: Arc<Definition>,
+    scan: Scan,
+    /// The indexes of the requested cells.
+    columns: Vec<usize>,
+}
+
+pub(crate) async fn open(class: Class, config: &ConfigMap) -> Result<Option<Box<dyn Any + Send>>> {
+    if !config.is_ordered_copy() {
+        return Ok(None);
+    }
+    let (server, database) = Server::identify(&Arc::new(Settings::parse(class, config)?)).await?;
+    let reader: Box<dyn SourceReader> = Box::new(Reader {
+        server,
+        config: config.clone(),
+        database: Some(database),
+        snapshot: None,
+        definitions: Vec::new(),
+        ancestors: BTreeSet::new(),
+        table: None,
+        latest: 0,
+        scanned_at: BTreeMap::new(),
+    });
+    Ok(Some(Box::new(reader)))
+}
+
+fn opened<T>(part: &mut Option<T>) -> Result<&mut T> {
+    part.as_mut()
+        .ok_or_else(|| ConnectorError::bug("the reader, its snapshot or its table is not open"))
+}
+
+fn failure(problem: Problem) -> ConnectorError {
+    ConnectorError::retriable(format!("{}; {}", problem.reason, problem.fix))
+}
+
+#[async_trait]
+impl SnapshotReader for Reader {
+    async fn open(&mut self, table: &Table) -> Result<()> {
+        let unlisted = || ConnectorError::retriable("it was altered meanwhile");
+        let definition = self
+            .definitions
+            .iter()
+            .find(|one| one.table.name == table.name)
+            .cloned()
+            .ok_or_else(unlisted)?;
+        let own = &definition.table.columns;
+        let columns = table
+            .columns
+            .iter()
+            .map(|column| own.iter().position(|own| own.name == column.name))
+            .collect::<Option<_>>()
+            .ok_or_else(unlisted)?;
+        let snapshot = opened(&mut self.snapshot)?;
+        snapshot.connection.query(RELEASE_TABLES).await?;
+        let scan = Scan::start(&mut snapshot.connection, &definition)
+            .await
+            .map_err(failure)?;
+        if !definition.is_transactional {
+            snapshot.connection.query(RELEASE_TABLES).await?;
+            self.scanned_at
+                .insert(table.id, self.server.place(&snapshot.log_end().await?));
+        }
+        self.table = Some(OpenTable {
+            definition,
+            scan,
+            columns,
+        });
+        Ok(())
+    }
+
+    async fn read(&mut self, limit: usize, consumer: &mut dyn RowConsumer) -> Result<usize> {
+        let (snapshot, table) = (opened(&mut self.snapshot)?, opened(&mut self.table)?);
+        let (mut count, mut row) = (0, Vec::new());
+        while count < limit
+            && table
+                .scan
+                .next(&mut snapshot.connection, &mut row)
+                .await
+                .map_err(failure)?
+        {
+            let cells = Vec::from_iter(Cells::new(&row).map(Cell::value));
+            consumer.take(&Vec::from_iter(table.columns.iter().map(|index| cells[*index])));
+            count += 1;
+        }
+        Ok(count)
+    }
+
+    async fn is_blocking(&mut self) -> Result<bool> {
+        let Some(table) = self
+            .table
+            .as_ref()
+            .filter(|table| table.definition.is_transactional)
+        else {
+            return Ok(false);
+        };
+        Ok(is_awaited(
+            &mut opened(&mut self.database)?.connection,
+            &table.definition.name,
+        )
+        .await?)
+    }
+
+    /// Only closing the connection ends its query.
+    async fn end(&mut self) -> Result<()> {
+        self.table = None;
+        if let Some(snapshot) = self.snapshot.take() {
+            snapshot.connection.close().await;
+        }
+        Ok(())
+    }
+
+    async fn close(&mut self) {
+        for database in self.snapshot.take().into_iter().chain(self.database.take()) {
+            database.connection.close().await;
+        }
+    }
+}
+
+#[async_trait]
+impl SourceReader for Reader {
+    fn topic(&self) -> String {
+        towpath_connect::copy::topic(&self.server.settings.common.naming.prefix)
+    }
+
+    fn has_stream_ids(&self) -> bool {
+        false
+    }
+
+    async fn tables(&mut self) -> Result<Vec<SourceTable>> {
+        let database = opened(&mut self.database)?;
+        database.connection.query("SET lock_wait_timeout = 1").await?;
+        let schema = Schema::current(&mut database.connection, &self.server.settings, &self.config).await?;
+        self.definitions = schema.definitions().cloned().collect();
+        self.ancestors = schema
+            .definitions()
+            .flat_map(|one| schema.ancestors(one.table.id))
+            .collect();
+        let created = BTreeMap::from_iter(list_tables(database, CREATION_TIME).await?);
+        let describe = |one: &Arc<Definition>| SourceTable {
+            definition: Table {
+                id: one.table.id,
+                name: one.table.name.clone(),
+                columns: one.table.columns.clone(),
+                key: one.table.key.clone(),
+                ..Table::default()
+            },
+            storage: created.get(&one.name).map(i64::to_string).unwrap_or_default(),
+        };
+        Ok(self.definitions.iter().map(describe).collect())
+    }
+
+    /// Changes of rows with a key can be applied twice, so only a busy keyless table is worth a lock.
+    async fn begin(&mut self) -> Result<SourceSnapshot> {
+        let keyless = BTreeSet::from_iter(
+            self.definitions
+                .iter()
+                .filter(|one| one.table.key.is_empty() && one.is_transactional)
+                .map(|one| one.name.clone()),
+        );
+        let snapshot = self.snapshot.insert(self.server.connect().await?);
+        let mut view = self
+            .server
+            .snapshot(snapshot, &(&keyless | &self.ancestors), LOCK_FREE_TIME)
+            .await?;
+        if !view.busy.is_disjoint(&keyless) {
+            view = self.server.exact_snapshot(snapshot, &keyless).await?;
+        }
+        // The timeouts release the locks of a worker that has frozen.
+        snapshot
+            .connection
+            .query("SET wait_timeout = 600, net_write_timeout = 600")
+            .await?;
+        snapshot.connection.query("SAVEPOINT unlocked").await?;
+        self.latest = view.latest;
+        Ok(SourceSnapshot {
+            position: server_time(&mut snapshot.connection).await?.unsigned_abs(),
+            sees: Box::new(move |transaction| precedes(transaction.id, view.earliest)),
+            doubts: BTreeMap::new(),
+        })
+    }
+
+    async fn uncertainty(&mut self) -> Result<Option<Uncertainty>> {
+        let (latest, scanned_at) = (self.latest, mem::take(&mut self.scanned_at));
+        Ok(Some(Uncertainty {
+            position: server_time(&mut opened(&mut self.database)?.connection)
+                .await?
+                .unsigned_abs(),
+            may_see: Box::new(move |table, transaction| {
+                precedes(transaction.id, *scanned_at.get(&table).unwrap_or(&latest))
+            }),
+        }))
+    }
+}
