@@ -17,7 +17,7 @@ use crate::sink::state::{TableCopy, name_of};
 use crate::sink::target::{FaultKind, Place, Role, TableFault};
 use crate::translation::{Converted, table_collision};
 
-const OTHER_CONVERSION: &str = "a column's values are now cast differently";
+const OTHER_CONVERSION: &str = "a column's type or cast rule has changed";
 
 /// The numbers of changed values, by column ID.
 type Counts = BTreeMap<u32, u64>;
