@@ -74,9 +74,12 @@ fn matches_query(table: &str, fields: &[Field<'_>], rows: &[(Vec<Cell<'_>>, u64)
         if is_long || matches!(field.form, Form::Json | Form::Opaque | Form::Enum) {
             continue;
         }
-        sql.push(" AND (").push(&field.name).push(" IN (");
-        sql.list(cells(), ",", |sql, cell| sql.value(field, cell))
-            .push(")");
+        // With a null in the list, MySQL does not find a time that has a fraction.
+        let values = Vec::from_iter(cells().filter(|cell| *cell != Cell::Null).map(|cell| vec![cell]));
+        sql.push(" AND (FALSE");
+        if !values.is_empty() {
+            sql.push(" OR ").any_of(std::slice::from_ref(field), &values);
+        }
         if cells().any(|cell| cell == Cell::Null) {
             sql.push(" OR ").push(&field.name).push(" IS NULL");
         }

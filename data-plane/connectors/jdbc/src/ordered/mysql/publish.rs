@@ -22,6 +22,10 @@ struct Member<'a> {
     old_name: Option<String>,
     /// What users have added to that table, and the staging table lacks.
     additions: Vec<Element>,
+    /// The quoted names of users' columns that hold values of their own.
+    user_columns: Vec<String>,
+    /// The quoted names of the columns that an earlier attempt carried over, and that users have dropped since.
+    withdrawn: Vec<String>,
     can_merge: bool,
 }
 
@@ -103,6 +107,8 @@ impl Session {
                 },
                 old_name: None,
                 additions: Vec::new(),
+                user_columns: Vec::new(),
+                withdrawn: Vec::new(),
                 can_merge: false,
             };
             self.examine(&mut member, &model, &mut listing)
@@ -170,8 +176,20 @@ impl Session {
             holder == Some(Some(number)) && old == new && !member.visible.definition.columns.is_empty();
         let identity = |element: &Element| (element.is_column(), element.name().to_lowercase());
         elements.retain(|element| {
-            !element.is_own() && !model.iter().any(|new| identity(new) == identity(element))
+            !element.is_own()
+                && !model
+                    .iter()
+                    .any(|new| new.is_own() && identity(new) == identity(element))
         });
+        let stored = elements
+            .iter()
+            .filter(|element| element.is_column() && !element.0.contains(" GENERATED ALWAYS "));
+        member.user_columns = stored.map(|element| element.name().to_owned()).collect();
+        let carried = model.iter().filter(|new| new.is_column() && !new.is_own());
+        let withdrawn =
+            carried.filter(|new| !elements.iter().any(|element| identity(new) == identity(element)));
+        member.withdrawn = withdrawn.map(|new| new.name().to_owned()).collect();
+        elements.retain(|element| !model.iter().any(|new| identity(new) == identity(element)));
         member.additions = elements;
         Ok(())
     }
@@ -187,6 +205,9 @@ impl Session {
         let mut clauses = self
             .link
             .ownership(staging.number, &self.link.name_of(&member.visible));
+        for name in &member.withdrawn {
+            clauses += &format!(", DROP {name}");
+        }
         if let Some(old_name) = &member.old_name {
             self.require_no_dependents(old_name).await?;
             // An older snapshot would see a part of the load. With a rebuilt table, it gets an error that asks for a retry.
@@ -220,7 +241,43 @@ impl Session {
                 &format!("ALTER TABLE {table} DROP {kind} {name}"),
             ));
         }
-        Ok(())
+        self.keep_user_values(member).await
+    }
+
+    /// Copies the values of users' columns to the rows with the same keys. Keyless rows have no identity to go by.
+    async fn keep_user_values(&mut self, member: &Member<'_>) -> Result<()> {
+        let (publication, columns, table) = (
+            member.publication,
+            &member.user_columns,
+            &member.visible.definition,
+        );
+        let Some(old_name) = member
+            .old_name
+            .as_ref()
+            .filter(|_| !columns.is_empty() && !table.key.is_empty())
+        else {
+            return Ok(());
+        };
+        let old = publication.visible.as_ref().filter(|_| !publication.is_inherited);
+        let (mut conditions, old_table) = (Vec::new(), self.link.qualified(old_name));
+        for Field { column, name, .. } in Field::with_ids(table, &table.key) {
+            let before = old.and_then(|old| old.column(column.id)).unwrap_or(column);
+            conditions.push(format!("s.{name} = t.{}", quoted(&before.name)));
+        }
+        let sql = format!(
+            "UPDATE {} s JOIN {old_table} t ON {} SET {}",
+            self.link.table(&publication.staging),
+            conditions.join(" AND "),
+            joined(columns.iter().map(|name| format!("s.{name} = t.{name}")), ", ")
+        );
+        match refusal(self.link.run(&sql).await)? {
+            None => Ok(self.link.run("COMMIT").await.map(drop)?),
+            Some(error) if is_conflict(&error) => Err(error.into()),
+            Some(error) => Err(obstacle(
+                &format!("cannot keep the values of added columns: {}", describe(&error)),
+                &format!("ALTER TABLE {old_table} DROP {}", columns.join(", DROP ")),
+            )),
+        }
     }
 
     async fn alter_staging(&mut self, staging: &Place, clauses: &str) -> Result<(), DbError> {

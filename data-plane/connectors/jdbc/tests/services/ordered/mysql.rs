@@ -135,6 +135,44 @@ async fn reloads_keep_what_users_have_added() {
 }
 
 #[tokio::test]
+async fn swaps_keep_the_values_of_added_columns_or_park() {
+    let mut table = table(1, "t", &["id int!", "a int"]);
+    let (db, config, mut stream) = loaded("mysql", &[&table], &["1|1", "2|2"]).await;
+    db.run("ALTER TABLE t ADD note text; UPDATE t SET note = CONCAT('n', id)")
+        .await;
+    table.columns = vec![typed(1, "k int!"), typed(2, "a text")];
+    stream.reload(&mut table, &["2|b", "3|c"]).await;
+    assert_eq!(
+        db.text("SELECT GROUP_CONCAT(a, note) FROM t").await.unwrap(),
+        "bn2"
+    );
+
+    (table.columns[0], table.key, table.indexes, table.generation) =
+        (typed(3, "other int!"), vec![3], Vec::new(), 9);
+    stream.define(&[&table], &[]).commit().await;
+    stream.stage(&table, &["4|d"]).await;
+    db.run(advice(&stream.parked(&table).await.fix)).await;
+    stream.live(&table).await;
+    assert_eq!(copied(&config, &table).await, ["4|d"]);
+}
+
+#[tokio::test]
+async fn keyless_deletes_match_nulls_and_fractional_times_together() {
+    let table = table(1, "t", &["a time(6)", "b int"]);
+    let (_db, config, mut stream) = loaded(
+        "mysql",
+        &[&table],
+        &["NULL|NULL", "12:34:56.789012|NULL", "NULL|1"],
+    )
+    .await;
+    stream
+        .change(&table, &["-NULL|NULL", "-12:34:56.789012|NULL"])
+        .follow(&table)
+        .await;
+    assert_eq!(copied(&config, &table).await, ["NULL|1"]);
+}
+
+#[tokio::test]
 async fn locked_table_leaves_its_cohort_and_resumes_without_another_load() {
     let (free, locked) = (table(1, "a", &["id int!"]), table(2, "b", &["id int!"]));
     let (db, config, mut stream) = loaded("mysql", &[&free, &locked], &["1"]).await;
