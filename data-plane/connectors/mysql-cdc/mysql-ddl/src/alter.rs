@@ -225,7 +225,7 @@ impl Editor {
         parts
             .iter()
             .flatten()
-            .map(|name| find(&self.new_names, name))
+            .map(|part| find(&self.new_names, &part.column))
             .collect()
     }
 
@@ -259,7 +259,7 @@ impl Editor {
         let key = self.key_slots(parts).unwrap_or_default();
         if let Some(Some(first)) = parts.first().filter(|_| key.len() == parts.len()) {
             let can_be_key = key.iter().all(is_required);
-            let name = name.unwrap_or_else(|| self.keys.default_name(first));
+            let name = name.unwrap_or_else(|| self.keys.default_name(&first.column));
             self.keys.add_unique(name, key, can_be_key);
         }
     }
@@ -268,7 +268,7 @@ impl Editor {
         let bound = self.lay_out(&clauses)?;
         // These clauses name indexes of the old definition, wherever they stand.
         for clause in &clauses {
-            if let Clause::DropIndex(name) = clause {
+            if let Clause::DropIndex(name) | Clause::DropConstraint(name) = clause {
                 self.keys.rename(name, None)?;
             }
         }
@@ -309,6 +309,45 @@ impl Editor {
     }
 }
 
+/// A column of an altered table.
+pub(crate) struct Placed<'a> {
+    pub(crate) name: String,
+    /// Its index among the old columns, or a higher number if it is added.
+    pub(crate) origin: usize,
+    pub(crate) actions: Vec<&'a Action>,
+}
+
+/// The columns after an alteration, in order.
+pub(crate) fn place(names: Vec<String>, clauses: &[Clause], keeps_first: bool) -> Option<Vec<Placed<'_>>> {
+    let columns = names.into_iter().map(|name| ColumnDef {
+        name,
+        ..ColumnDef::default()
+    });
+    let mut editor = Editor::new(&TableDef {
+        columns: columns.collect(),
+        ..TableDef::default()
+    });
+    let bound = editor.lay_out(clauses)?;
+    if keeps_first {
+        editor.restore_first_column();
+    }
+    let placed = |&origin: &usize| {
+        let actions = clauses
+            .iter()
+            .zip(&bound)
+            .filter_map(|(clause, slot)| match clause {
+                Clause::Column { action, .. } if *slot == Some(origin) => Some(action),
+                _ => None,
+            });
+        Some(Placed {
+            name: editor.slots.get(origin)?.name.clone(),
+            origin,
+            actions: actions.collect(),
+        })
+    };
+    editor.order.iter().map(placed).collect()
+}
+
 fn find(names: &Names, name: &str) -> Option<usize> {
     names.get(&name.to_lowercase()).copied()
 }
@@ -333,6 +372,7 @@ pub(crate) fn apply(
         clauses,
         options,
         conversion,
+        ..
     } = alteration;
     let mut editor = Editor::new(table);
     editor.apply(clauses)?;

@@ -6,6 +6,7 @@ use crate::column::{self, Column};
 use crate::cursor::Cursor;
 use crate::default_value::{self, DefaultValue};
 use crate::element::{self, Charset, Element, KeyParts, TableOptions};
+use crate::shape::{ForeignKey, IndexKind};
 
 #[derive(Clone, Debug)]
 pub(crate) enum Place {
@@ -45,8 +46,17 @@ pub(crate) enum Clause {
         name: Option<String>,
         parts: KeyParts,
     },
+    Index {
+        name: Option<String>,
+        parts: KeyParts,
+        kind: IndexKind,
+    },
+    ForeignKey(ForeignKey),
     DropPrimaryKey,
     DropIndex(String),
+    DropForeignKey(String),
+    /// Drops a foreign key, a unique index or a check.
+    DropConstraint(String),
     RenameIndex {
         name: String,
         new: String,
@@ -67,6 +77,8 @@ impl Clause {
             }
             Element::PrimaryKey { parts, if_not_exists } => Self::PrimaryKey { parts, if_not_exists },
             Element::Unique { name, parts } => Self::Unique { name, parts },
+            Element::Index { name, parts, kind } => Self::Index { name, parts, kind },
+            Element::ForeignKey(key) => Self::ForeignKey(key),
             Element::Other => Self::Other,
         }
     }
@@ -85,6 +97,7 @@ pub(crate) struct Alteration {
     pub(crate) options: TableOptions,
     /// `CONVERT TO CHARACTER SET`.
     pub(crate) conversion: Option<Charset>,
+    pub(crate) converted_collation: Option<String>,
 }
 
 /// The other tables that an `ALTER TABLE` creates or removes.
@@ -205,14 +218,20 @@ fn drop(cursor: &mut Cursor<'_>) -> Option<Clause> {
         return Some(Clause::DropPrimaryKey);
     } else if cursor.eat("SYSTEM VERSIONING") {
         return Some(Clause::Other);
-    } else if cursor.eat_any(&["PERIOD FOR", "PERIOD IF EXISTS FOR", "FOREIGN KEY", "CHECK"]) {
+    } else if cursor.eat("FOREIGN KEY") {
+        cursor.eat("IF EXISTS");
+        return cursor.column_name().map(Clause::DropForeignKey);
+    } else if cursor.eat_any(&["PERIOD FOR", "PERIOD IF EXISTS FOR", "CHECK"]) {
         cursor.eat("IF EXISTS");
         return cursor.column_name().map(|_| Clause::Other);
-    } else if cursor.eat_any(&["KEY", "INDEX", "CONSTRAINT"]) {
+    } else if cursor.is_at_any(&["KEY", "INDEX", "CONSTRAINT"]) {
+        let is_constraint = cursor.advance()?.is("CONSTRAINT");
         cursor.eat("IF EXISTS");
         let name = cursor.name()?;
         return Some(if name.eq_ignore_ascii_case("PRIMARY") {
             Clause::DropPrimaryKey
+        } else if is_constraint {
+            Clause::DropConstraint(name)
         } else {
             Clause::DropIndex(name)
         });
@@ -317,7 +336,7 @@ impl Alteration {
         cursor.eat_charset_keyword().then_some(())?;
         self.conversion = Some(Charset::parse(cursor)?);
         if cursor.eat("COLLATE") {
-            cursor.name_or_string()?;
+            self.converted_collation = Some(cursor.name_or_string()?);
         }
         Some(())
     }

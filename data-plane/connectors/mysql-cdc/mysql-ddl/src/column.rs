@@ -1,15 +1,16 @@
 //! The definition of a column: its type and its attributes.
 
 use crate::cursor::Cursor;
-use crate::default_value::{self, DefaultValue};
+use crate::default_value::{self, Constant, DefaultValue};
 use crate::dialect::collation_prefix;
-use crate::lexer::Kind;
-use crate::{ColumnDef, data_type, text};
+use crate::lexer::{Kind, Token};
+use crate::shape::ForeignKey;
+use crate::{ColumnDef, data_type, element, text};
 
 const TIME_FUNCTIONS: [&str; 4] = ["CURRENT_TIMESTAMP", "NOW", "LOCALTIME", "LOCALTIMESTAMP"];
 
 /// A column as a statement declares it.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Column {
     pub(crate) definition: ColumnDef,
     pub(crate) is_primary_key: bool,
@@ -23,6 +24,14 @@ pub(crate) struct Column {
     pub(crate) is_computed: bool,
     /// Whether it has `AUTO_INCREMENT` or a default other than `NULL`, even one that the model lacks.
     pub(crate) fills_rows: bool,
+    /// The default, if it is one plain literal.
+    pub(crate) constant: Option<Constant>,
+    pub(crate) collation: Option<String>,
+    /// The names in its expression, which include those of functions.
+    pub(crate) inputs: Vec<String>,
+    /// Whether it has the check with which MariaDB marks a `JSON` column.
+    pub(crate) is_checked_json: bool,
+    pub(crate) foreign_key: Option<ForeignKey>,
 }
 
 impl Column {
@@ -45,7 +54,9 @@ impl Column {
 
     fn read_default(&mut self, cursor: &mut Cursor<'_>) -> Option<()> {
         let is_time = cursor.is_at_any(&TIME_FUNCTIONS);
+        let start = cursor.at;
         let value = default_value::parse(cursor)?;
+        self.constant = Constant::from_tokens(cursor.since(start), cursor.dialect);
         self.fills_rows |= !matches!(value, DefaultValue::Null);
         if !matches!(value, DefaultValue::Null | DefaultValue::Ignored) {
             self.definition.has_default = true;
@@ -71,6 +82,7 @@ impl Column {
         } else {
             cursor.dialect.charset_of_collation(&collation).or(declared)
         };
+        self.collation = Some(collation);
         Some(())
     }
 
@@ -105,28 +117,22 @@ impl Column {
         } else if cursor.eat_any(&["GENERATED ALWAYS AS", "AS"]) {
             self.is_computed = true;
             if !cursor.eat_any(&["ROW START", "ROW END"]) {
+                let start = cursor.at;
                 cursor.skip_parentheses()?;
+                self.inputs = cursor.since(start).iter().filter_map(Token::name).collect();
             }
+        } else if cursor.eat("CHECK") {
+            let (start, calls_function) = (cursor.at, cursor.is_at("( JSON_VALID ("));
+            cursor.skip_parentheses()?;
+            self.is_checked_json |= calls_function
+                && matches!(cursor.since(start), [_, _, _, argument, _, _] if argument.name().as_ref() == Some(&self.definition.name));
+        } else if cursor.eat("REFERENCES") {
+            self.foreign_key = Some(element::reference(cursor, vec![self.definition.name.clone()])?);
         } else {
             return Some(false);
         }
         Some(true)
     }
-}
-
-/// Skips what follows `REFERENCES`.
-pub(crate) fn skip_reference(cursor: &mut Cursor<'_>) -> Option<()> {
-    cursor.table()?;
-    if cursor.is_at("(") {
-        cursor.skip_parentheses()?;
-    }
-    cursor.eat_any(&["MATCH FULL", "MATCH PARTIAL", "MATCH SIMPLE"]);
-    while cursor.eat_any(&["ON DELETE", "ON UPDATE"]) {
-        cursor
-            .eat_any(&["RESTRICT", "CASCADE", "SET NULL", "SET DEFAULT", "NO ACTION"])
-            .then_some(())?;
-    }
-    Some(())
 }
 
 /// Skips an attribute that the model does not have. Returns whether there was one.
@@ -156,10 +162,6 @@ fn skip_attribute(cursor: &mut Cursor<'_>) -> Option<bool> {
             cursor.name()?;
         }
         cursor.is_at_any(&["CHECK", "REFERENCES"]).then_some(())?;
-    } else if cursor.eat("CHECK") {
-        cursor.skip_parentheses()?;
-    } else if cursor.eat("REFERENCES") {
-        skip_reference(cursor)?;
     } else if cursor.eat_any(&FLAGS) || data_type::eat_compression(cursor) {
         return Some(true);
     } else if cursor.eat_any(&OPTIONS) {
@@ -181,13 +183,8 @@ pub(crate) fn parse(cursor: &mut Cursor<'_>) -> Option<Column> {
     let is_serial = definition.type_name == "SERIAL";
     let mut column = Column {
         definition,
-        is_primary_key: false,
-        is_unique: false,
-        is_invisible: false,
-        declared_optional: None,
         is_serial,
-        is_computed: false,
-        fills_rows: false,
+        ..Column::default()
     };
     if is_serial {
         column.definition.type_name = "BIGINT UNSIGNED".to_owned();

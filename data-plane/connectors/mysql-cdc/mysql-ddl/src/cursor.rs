@@ -85,12 +85,7 @@ impl<'a> Cursor<'a> {
     }
 
     pub(crate) fn name(&mut self) -> Option<String> {
-        let token = self.take(&[Kind::Word, Kind::QuotedName])?;
-        Some(if token.kind == Kind::Word {
-            token.text.to_owned()
-        } else {
-            unescape(token.text, false)
-        })
+        self.take(&[Kind::Word, Kind::QuotedName])?.name()
     }
 
     /// Reads a name that may also be written as a string, like that of a character set.

@@ -1,7 +1,8 @@
 //! The value after `DEFAULT`, in the form that Debezium records.
 
 use crate::cursor::Cursor;
-use crate::lexer::{Kind, Token, without_quotes};
+use crate::dialect::Dialect;
+use crate::lexer::{Kind, Token, unescape, without_quotes};
 use crate::text;
 
 /// Debezium's default for a column whose default is the current time.
@@ -21,6 +22,28 @@ impl DefaultValue {
     pub(crate) fn into_expression(self) -> Option<String> {
         match self {
             Self::Literal(text) => Some(text),
+            _ => None,
+        }
+    }
+}
+
+/// A literal with the value that the server gives it.
+#[derive(Clone, Debug)]
+pub(crate) enum Constant {
+    Number(String),
+    Text(String),
+}
+
+impl Constant {
+    pub(crate) fn from_tokens(tokens: &[Token<'_>], dialect: Dialect) -> Option<Self> {
+        match tokens {
+            [text] if text.kind == Kind::String && !dialect.has_null_for_empty_string() => {
+                Some(Self::Text(unescape(text.text, dialect.has_backslash_escapes())))
+            }
+            [word] if word.is_any(&["TRUE", "FALSE"]) => {
+                Some(Self::Number(u8::from(word.is("TRUE")).to_string()))
+            }
+            [.., last] if last.kind == Kind::Number => Some(Self::Number(joined(tokens))),
             _ => None,
         }
     }

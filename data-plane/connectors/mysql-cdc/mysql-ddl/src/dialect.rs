@@ -9,6 +9,7 @@ const MAXDB: u64 = 1 << 12;
 const NO_BACKSLASH_ESCAPES: u64 = 1 << 20;
 /// `STRICT_TRANS_TABLES` and `STRICT_ALL_TABLES`.
 const STRICT: u64 = 0b11 << 21;
+const EMPTY_STRING_IS_NULL: u64 = 1 << 32;
 
 /// Every dialect accepts the syntax of both servers. Dialects differ in the model that a statement gives.
 #[derive(Clone, Copy, Debug, Default)]
@@ -56,6 +57,10 @@ impl Dialect {
 
     pub(crate) fn is_strict(self) -> bool {
         self.sql_mode & STRICT != 0
+    }
+
+    pub(crate) fn has_null_for_empty_string(self) -> bool {
+        self.is_mariadb && self.sql_mode & EMPTY_STRING_IS_NULL != 0
     }
 
     pub(crate) fn has_oracle_types(self) -> bool {

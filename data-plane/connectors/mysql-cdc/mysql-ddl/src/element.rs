@@ -2,17 +2,18 @@
 
 use crate::column::{self, Column};
 use crate::cursor::Cursor;
-use crate::lexer::Kind;
+use crate::lexer::{Kind, Token};
+use crate::shape::{ForeignKey, IndexKind, Part, Reaction};
 use crate::text::{self, is_listed};
 
 /// Table options that the model does not have. MariaDB's engines define more, which always have a `=`.
 const OTHER_OPTIONS: &str = "AUTOEXTEND_SIZE AUTO_INCREMENT AVG_ROW_LENGTH CHECKSUM COMPRESSION CONNECTION \
-    DELAY_KEY_WRITE ENCRYPTION ENGINE ENGINE_ATTRIBUTE INSERT_METHOD KEY_BLOCK_SIZE MAX_ROWS MIN_ROWS PACK_KEYS \
+    DELAY_KEY_WRITE ENCRYPTION ENGINE_ATTRIBUTE INSERT_METHOD KEY_BLOCK_SIZE MAX_ROWS MIN_ROWS PACK_KEYS \
     PAGE_CHECKSUM PASSWORD ROW_FORMAT SECONDARY_ENGINE SECONDARY_ENGINE_ATTRIBUTE SEQUENCE STATS_AUTO_RECALC \
     STATS_PERSISTENT STATS_SAMPLE_PAGES STORAGE TABLESPACE TABLE_CHECKSUM TRANSACTIONAL";
 
 /// The columns of an index. `None` stands for an expression or a period.
-pub(crate) type KeyParts = Vec<Option<String>>;
+pub(crate) type KeyParts = Vec<Option<Part>>;
 
 #[derive(Clone, Debug)]
 pub(crate) enum Element {
@@ -25,7 +26,13 @@ pub(crate) enum Element {
         name: Option<String>,
         parts: KeyParts,
     },
-    /// Another index, a constraint or a period.
+    Index {
+        name: Option<String>,
+        parts: KeyParts,
+        kind: IndexKind,
+    },
+    ForeignKey(ForeignKey),
+    /// A vector index, a check or a period.
     Other,
 }
 
@@ -34,12 +41,21 @@ pub(crate) fn key_parts(cursor: &mut Cursor<'_>) -> Option<KeyParts> {
     cursor.expect("(")?;
     loop {
         let name = cursor.name();
+        let start = cursor.at;
         if name.is_none() || cursor.is_at("(") {
             cursor.skip_parentheses()?;
         }
+        let prefix = cursor
+            .since(start)
+            .get(1)
+            .and_then(|length| length.text.parse().ok());
         let is_period = cursor.eat("WITHOUT OVERLAPS");
-        parts.push(name.filter(|_| !is_period));
-        cursor.eat_any(&["ASC", "DESC"]);
+        let is_descending = !cursor.eat("ASC") && cursor.eat("DESC");
+        parts.push(name.filter(|_| !is_period).map(|column| Part {
+            column,
+            prefix: prefix.unwrap_or(0),
+            is_descending,
+        }));
         if !cursor.eat(",") {
             cursor.expect(")")?;
             return Some(parts);
@@ -75,6 +91,44 @@ fn index(cursor: &mut Cursor<'_>) -> Option<(Option<String>, KeyParts)> {
             && !cursor.eat_assignment()
         {
             return Some((name, parts));
+        }
+    }
+}
+
+/// Reads what follows `REFERENCES`. The key has no name, and its parent has a database only if one is named.
+pub(crate) fn reference(cursor: &mut Cursor<'_>, columns: Vec<String>) -> Option<ForeignKey> {
+    let database = std::mem::take(&mut cursor.database);
+    let parent = cursor.table();
+    cursor.database = database;
+    let (mut key, start) = (
+        ForeignKey {
+            columns,
+            parent: parent?,
+            ..ForeignKey::default()
+        },
+        cursor.at,
+    );
+    if cursor.is_at("(") {
+        cursor.skip_parentheses()?;
+        key.parent_columns = cursor.since(start).iter().filter_map(Token::name).collect();
+    }
+    cursor.eat_any(&["MATCH FULL", "MATCH PARTIAL", "MATCH SIMPLE"]);
+    loop {
+        let reaction = if cursor.eat("ON DELETE") {
+            &mut key.on_delete
+        } else if cursor.eat("ON UPDATE") {
+            &mut key.on_update
+        } else {
+            return Some(key);
+        };
+        if cursor.eat("CASCADE") {
+            *reaction = Some(Reaction::Cascade);
+        } else if cursor.eat("SET NULL") {
+            *reaction = Some(Reaction::SetNull);
+        } else {
+            cursor
+                .eat_any(&["RESTRICT", "SET DEFAULT", "NO ACTION"])
+                .then_some(())?;
         }
     }
 }
@@ -121,9 +175,17 @@ pub(crate) fn parse(cursor: &mut Cursor<'_>) -> Option<Element> {
         let name = name.or(constraint);
         return Some(Element::Unique { name, parts });
     } else if cursor.eat("FOREIGN KEY") {
-        index(cursor)?;
+        let (name, parts) = index(cursor)?;
         cursor.expect("REFERENCES")?;
-        column::skip_reference(cursor)?;
+        let key = reference(
+            cursor,
+            parts.into_iter().flatten().map(|part| part.column).collect(),
+        )?;
+        // Only MariaDB names a constraint after its index.
+        let name = constraint
+            .or(name.filter(|_| cursor.dialect.is_mariadb))
+            .unwrap_or_default();
+        return Some(Element::ForeignKey(ForeignKey { name, ..key }));
     } else if cursor.eat("CHECK") {
         cursor.skip_parentheses()?;
         cursor.eat_any(&["ENFORCED", "NOT ENFORCED"]);
@@ -131,9 +193,16 @@ pub(crate) fn parse(cursor: &mut Cursor<'_>) -> Option<Element> {
         cursor.name()?;
         cursor.skip_parentheses()?;
     } else {
-        let is_special = cursor.eat_any(&["FULLTEXT", "SPATIAL", "VECTOR"]);
-        (cursor.eat_any(&["KEY", "INDEX"]) || is_special).then_some(())?;
-        index(cursor)?;
+        let kind = if cursor.eat("FULLTEXT") {
+            Some(IndexKind::Fulltext)
+        } else if cursor.eat("SPATIAL") {
+            Some(IndexKind::Spatial)
+        } else {
+            (!cursor.eat("VECTOR")).then_some(IndexKind::Plain)
+        };
+        (cursor.eat_any(&["KEY", "INDEX"]) || kind != Some(IndexKind::Plain)).then_some(())?;
+        let (name, parts) = index(cursor)?;
+        return Some(kind.map_or(Element::Other, |kind| Element::Index { name, parts, kind }));
     }
     Some(Element::Other)
 }
@@ -177,6 +246,8 @@ impl Charset {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TableOptions {
     pub(crate) charset: Option<Charset>,
+    pub(crate) collation: Option<String>,
+    pub(crate) engine: Option<String>,
     pub(crate) comment: Option<String>,
 }
 
@@ -188,7 +259,8 @@ impl TableOptions {
             self.charset = Some(Charset::parse(cursor)?);
         } else if cursor.eat("COLLATE") {
             cursor.eat("=");
-            if let Some(charset) = cursor.dialect.charset_of_collation(&cursor.name_or_string()?) {
+            let collation = self.collation.insert(cursor.name_or_string()?);
+            if let Some(charset) = cursor.dialect.charset_of_collation(collation) {
                 self.charset = Some(Charset::Named(charset));
             }
         } else if has_default {
@@ -196,6 +268,9 @@ impl TableOptions {
         } else if cursor.eat("COMMENT") {
             cursor.eat("=");
             self.comment = text::comment(cursor.take(&[Kind::String])?, cursor.dialect);
+        } else if cursor.eat("ENGINE") {
+            cursor.eat("=");
+            self.engine = Some(cursor.name_or_string()?);
         } else if cursor.eat("UNION") {
             cursor.eat("=");
             cursor.skip_parentheses()?;

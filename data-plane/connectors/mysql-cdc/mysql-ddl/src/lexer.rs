@@ -39,6 +39,15 @@ impl Token<'_> {
         self.text.eq_ignore_ascii_case(word)
     }
 
+    /// The value of an identifier.
+    pub(crate) fn name(&self) -> Option<String> {
+        match self.kind {
+            Kind::Word => Some(self.text.to_owned()),
+            Kind::QuotedName => Some(unescape(self.text, false)),
+            _ => None,
+        }
+    }
+
     pub(crate) fn is_any(&self, words: &[&str]) -> bool {
         words.iter().any(|word| self.is(word))
     }

@@ -3,6 +3,8 @@
 //! The model equals Debezium's, because it is written to the schema history and to schema change events. It differs
 //! only where Debezium's would give wrong values or keys. Only table and database statements are parsed. If one of them is
 //! not fully understood, its table becomes [`Known::Unknown`]; all other statements have no effect.
+//!
+//! Ordered copies use the same parser with the server's own model, which is in [`shape`].
 
 mod alter;
 mod cascades;
@@ -20,6 +22,7 @@ mod element;
 mod keys;
 mod lexer;
 mod model;
+pub mod shape;
 mod statement;
 #[cfg(test)]
 mod tests;

@@ -34,7 +34,7 @@ pub mod jdbc {
 }
 
 /// A table. Debezium's `attributes` are always empty for these databases.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TableDef {
     pub id: TableId,
     /// The default for columns that are added later, in the letter case of the statement.

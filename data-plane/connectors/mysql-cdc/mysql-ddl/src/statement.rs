@@ -19,6 +19,7 @@ pub(crate) struct Rename {
 pub(crate) struct Database {
     pub(crate) name: String,
     pub(crate) charset: Option<Charset>,
+    pub(crate) collation: Option<String>,
     /// Whether the character set is in a versioned comment.
     pub(crate) has_versioned_charset: bool,
 }
@@ -98,23 +99,25 @@ pub(crate) const FIRST_WORDS: [&str; 7] = ["CREATE", "ALTER", "DROP", "RENAME", 
 
 /// Finds the character set among a database's options. No other option can affect it.
 fn database(cursor: &mut Cursor<'_>, name: String) -> Database {
-    let (mut declared, mut implied, mut has_versioned_charset) = (None, None, false);
+    let (mut declared, mut collation, mut has_versioned_charset) = (None, None, false);
     while let Some(token) = cursor.peek() {
         if cursor.eat_charset_keyword() {
             declared = Charset::parse(cursor);
         } else if cursor.eat("COLLATE") {
             cursor.eat("=");
-            implied = cursor
-                .name_or_string()
-                .and_then(|name| cursor.dialect.charset_of_collation(&name));
+            collation = cursor.name_or_string();
         } else {
             cursor.advance();
             continue;
         }
         has_versioned_charset |= token.is_versioned;
     }
+    let implied = collation
+        .as_ref()
+        .and_then(|name| cursor.dialect.charset_of_collation(name));
     Database {
         name,
+        collation,
         charset: declared.or(implied.map(Charset::Named)),
         has_versioned_charset,
     }

@@ -82,17 +82,7 @@ impl Catalog {
     }
 
     /// The changes of an `ALTER TABLE` that renames its table, or that moves partitions or tablespaces.
-    fn moved_rows(&self, id: &TableId, mut cursor: Cursor<'_>) -> Vec<(TableId, Unlogged)> {
-        const REPLACEMENTS: [&str; 8] = [
-            "DROP PARTITION",
-            "TRUNCATE PARTITION",
-            "EXCHANGE PARTITION",
-            "CONVERT PARTITION",
-            "DISCARD PARTITION",
-            "IMPORT PARTITION",
-            "DISCARD TABLESPACE",
-            "IMPORT TABLESPACE",
-        ];
+    fn moved_rows(&self, id: &TableId, cursor: Cursor<'_>) -> Vec<(TableId, Unlogged)> {
         let (others, mut changes) = (OtherTables::find(cursor), Vec::new());
         if let Some(new_name) = others.new_name.filter(|name| self.key(name) != self.key(id)) {
             changes.extend([(id.clone(), Unlogged::Removed), (new_name, Unlogged::Replaced)]);
@@ -101,23 +91,48 @@ impl Catalog {
         if let Some(attached) = others.attached {
             changes.extend([(attached, Unlogged::Removed), (id.clone(), Unlogged::Extended)]);
         }
-        let mut is_reorganized = false;
-        while !cursor.is_at_end() {
-            is_reorganized |= cursor.eat("REORGANIZE PARTITION");
-            // A reorganization deletes the rows whose values are in none of the new lists.
-            if cursor.eat_any(&REPLACEMENTS) || (is_reorganized && cursor.eat("VALUES IN")) {
-                changes.push((id.clone(), Unlogged::Replaced));
-            } else if cursor.eat("WITH TABLE") {
-                changes.extend(cursor.table().map(|table| (table, Unlogged::Replaced)));
-            } else {
-                cursor.advance();
-            }
-        }
+        changes.extend(
+            repartitioned(id, cursor)
+                .into_iter()
+                .map(|table| (table, Unlogged::Replaced)),
+        );
         changes
     }
 }
 
-fn is_same_name(first: &str, second: &str) -> bool {
+/// The tables whose rows the partition and tablespace clauses of an `ALTER TABLE` may replace.
+pub(crate) fn repartitioned(id: &TableId, mut cursor: Cursor<'_>) -> Vec<TableId> {
+    const REPLACEMENTS: [&str; 8] = [
+        "DROP PARTITION",
+        "TRUNCATE PARTITION",
+        "EXCHANGE PARTITION",
+        "CONVERT PARTITION",
+        "DISCARD PARTITION",
+        "IMPORT PARTITION",
+        "DISCARD TABLESPACE",
+        "IMPORT TABLESPACE",
+    ];
+    let mut tables = Vec::new();
+    let mut is_reorganized = false;
+    while !cursor.is_at_end() {
+        is_reorganized |= cursor.eat("REORGANIZE PARTITION");
+        // A reorganization deletes the rows whose values are in none of the new lists.
+        if cursor.eat_any(&REPLACEMENTS) || (is_reorganized && cursor.eat("VALUES IN")) {
+            tables.push(id.clone());
+        } else if cursor.eat("WITH TABLE") {
+            tables.extend(cursor.table());
+        } else {
+            cursor.advance();
+        }
+    }
+    tables
+}
+
+/// Compares the names of two columns, indexes or constraints.
+pub fn is_same_name(first: &str, second: &str) -> bool {
+    if first.is_ascii() && second.is_ascii() {
+        return first.eq_ignore_ascii_case(second);
+    }
     first.to_lowercase() == second.to_lowercase()
 }
 
@@ -130,7 +145,7 @@ fn find<'a>(table: &'a TableDef, name: &str) -> Option<&'a ColumnDef> {
 
 /// Whether the server may replace NULL with the current time, which it does even in strict mode. Without
 /// `explicit_defaults_for_timestamp`, such a column is `NOT NULL` unless it is declared `NULL`.
-fn replaces_nulls(column: &Column) -> bool {
+pub(crate) fn replaces_nulls(column: &Column) -> bool {
     column.definition.jdbc_type == jdbc::TIMESTAMP_WITH_TIMEZONE && column.declared_optional != Some(true)
 }
 

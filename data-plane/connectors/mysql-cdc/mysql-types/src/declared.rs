@@ -1,6 +1,7 @@
 //! Spells a column's type as `information_schema.COLUMNS.COLUMN_TYPE` does, but without display widths. All synonyms
 //! give the same text, so a table's DDL and the server's definition of it agree.
 
+use towpath_mysql_ddl::shape::max_character_bytes;
 use towpath_mysql_ddl::{ColumnDef, TableDef, jdbc};
 
 use crate::mapping::{Kind, is_character, split_name};
@@ -77,15 +78,6 @@ fn string(table: &TableDef, column: &ColumnDef, base: &str) -> String {
             format!("{small}({length})")
         }
         _ => format!("var{small}({length})"),
-    }
-}
-
-fn max_character_bytes(charset: &str) -> i64 {
-    match charset.to_ascii_lowercase().as_str() {
-        "utf8mb4" | "utf16" | "utf16le" | "utf32" | "gb18030" => 4,
-        "utf8" | "utf8mb3" | "ujis" | "eucjpms" => 3,
-        "ucs2" | "big5" | "gbk" | "gb2312" | "sjis" | "cp932" | "euckr" => 2,
-        _ => 1,
     }
 }
 

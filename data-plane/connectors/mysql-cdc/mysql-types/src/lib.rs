@@ -13,10 +13,12 @@ mod number;
 mod storage;
 mod string;
 mod temporal;
+mod text;
 
 pub use column::{Described, describe, describe_mariadb};
 pub use converter::Converter;
 pub use error::ValueError;
+pub use text::TextCodec;
 
 use towpath_cdc::filter::Patterns;
 use towpath_cdc::modes::ValueModes;
