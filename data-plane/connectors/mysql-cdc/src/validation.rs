@@ -6,6 +6,7 @@
 mod columns;
 mod copies;
 mod history;
+mod ordered;
 mod privileges;
 mod server;
 mod tables;
@@ -20,8 +21,9 @@ use towpath_connector_kit::Values;
 use towpath_mysql_ddl::Options;
 use towpath_mysql_wire::{Connection, Error, Flavor, LogPosition, TextRow};
 
+use self::ordered::Script;
 use self::privileges::Account;
-pub(crate) use self::privileges::is_denied;
+pub(crate) use self::privileges::{is_denied, quote_account};
 use self::server::Server;
 use crate::keys::Class;
 use crate::restores::Listing;
@@ -39,6 +41,7 @@ struct Checker<'a> {
     settings: &'a Settings,
     config: &'a ConfigMap,
     findings: &'a mut Findings,
+    script: Script,
 }
 
 /// The checks that a running task repeats.
@@ -60,6 +63,7 @@ impl RunningChecks<'_> {
             settings: self.settings,
             config: self.config,
             findings,
+            script: Script::default(),
         })
     }
 }
@@ -95,13 +99,15 @@ impl Checks for RunningChecks<'_> {
 
     async fn check_settings(&mut self, findings: &mut Findings) -> Result<(), ConnectorError> {
         let mut checker = self.checker(findings).await?;
-        Ok(checker.check_all(MAX_TABLES_AT_START, Purpose::Running).await?)
+        Ok(checker.check_all(Purpose::Running).await?)
     }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Purpose {
     Validation,
+    /// A task logs the findings when it starts.
+    Start,
     /// Omits the checks of binlog access and of the copies, whose problems the running task reports itself.
     Running,
 }
@@ -120,7 +126,7 @@ pub(crate) async fn validate(
     let settings = Settings::read(&Values::from_results(class, config, results));
     match settings {
         Ok(settings) => {
-            let server = Box::pin(check(&settings, config, u64::MAX, &mut findings));
+            let server = Box::pin(check(&settings, config, Purpose::Validation, &mut findings));
             if let ((), Err(error)) = tokio::join!(server, history::check_brokers(&settings.history)) {
                 findings.error(&error.key, error.message);
             }
@@ -133,7 +139,7 @@ pub(crate) async fn validate(
 /// Logs the findings when a task starts, because the server may have changed since the validation.
 pub(crate) async fn log_findings(settings: &Settings, config: &ConfigMap) -> ServerFindings {
     let mut findings = Findings::default();
-    let checked = Box::pin(check(settings, config, MAX_TABLES_AT_START, &mut findings));
+    let checked = Box::pin(check(settings, config, Purpose::Start, &mut findings));
     // After a timeout, the findings up to that point are logged.
     limit_start_checks(checked).await;
     findings.log()
@@ -148,7 +154,7 @@ pub(crate) fn property_warnings(config: &ConfigMap) -> Vec<ConfigWarning> {
     ignored.unwrap_or_default().into_iter().map(warning).collect()
 }
 
-async fn check(settings: &Settings, config: &ConfigMap, max_tables: u64, findings: &mut Findings) {
+async fn check(settings: &Settings, config: &ConfigMap, purpose: Purpose, findings: &mut Findings) {
     let mut connection = match Connection::open(&settings.connection).await {
         Ok(connection) => connection,
         Err(error) => return findings.error(error.key().unwrap_or(HOSTNAME), error.to_string()),
@@ -158,8 +164,9 @@ async fn check(settings: &Settings, config: &ConfigMap, max_tables: u64, finding
         settings,
         config,
         findings,
+        script: Script::default(),
     };
-    if let Err(error) = checker.check_all(max_tables, Purpose::Validation).await {
+    if let Err(error) = checker.check_all(purpose).await {
         let message = format!("the server's settings and privileges could not be checked: {error}");
         findings.warning(HOSTNAME, message);
     }
@@ -167,7 +174,7 @@ async fn check(settings: &Settings, config: &ConfigMap, max_tables: u64, finding
 }
 
 impl Checker<'_> {
-    async fn check_all(&mut self, max_tables: u64, purpose: Purpose) -> Result<(), Error> {
+    async fn check_all(&mut self, purpose: Purpose) -> Result<(), Error> {
         self.check_class();
         let (server, account) = (
             Server::read(self.connection).await?,
@@ -175,28 +182,38 @@ impl Checker<'_> {
         );
         self.check_logging(&server);
         let streams = self.settings.common.snapshot.mode.streams;
-        if purpose == Purpose::Validation && (streams || server.get("log_bin") != Some("OFF")) {
+        if purpose != Purpose::Running && (streams || server.get("log_bin") != Some("OFF")) {
             self.check_log_access(&account).await?;
         }
-        self.check_locking(&account);
-        self.check_time_zone().await?;
-        self.check_xa_recovery(&account).await?;
+        if self.settings.ordered.is_none() {
+            self.check_locking(&account);
+            self.check_time_zone().await?;
+            self.check_xa_recovery(&account).await?;
+        }
         if streams {
             self.check_topology(&server).await?;
         }
+        let max_tables = if purpose == Purpose::Validation {
+            u64::MAX
+        } else {
+            MAX_TABLES_AT_START
+        };
         let Some(tables) = self.captured_tables(max_tables).await? else {
             return Ok(());
         };
-        if purpose == Purpose::Validation {
+        if purpose != Purpose::Running {
             self.findings
                 .recommend_captured(tables.iter(), &self.settings.common);
         }
         if streams {
             self.check_log_filters(&tables).await?;
         }
+        if self.settings.ordered.is_some() {
+            return self.check_ordered(&tables, &account, purpose).await;
+        }
         self.check_tables(&tables, &account).await?;
         if self.settings.common.auto_backfill.is_some() {
-            if purpose == Purpose::Validation {
+            if purpose != Purpose::Running {
                 self.check_copies(&tables).await?;
             }
             self.check_visibility(&tables, &account);
@@ -219,6 +236,10 @@ impl Checker<'_> {
             (Class::MariaDb, Flavor::MySql) => self.findings.error(
                 HOSTNAME,
                 "the server is MySQL; set `connector.class=io.debezium.connector.mysql.MySqlConnector`".to_owned(),
+            ),
+            (Class::MySql, Flavor::MariaDb) if self.settings.ordered.is_some() => self.findings.validation_only(
+                HOSTNAME,
+                "the server is MariaDB; for a new connector, set `connector.class=io.debezium.connector.mariadb.MariaDbConnector`".to_owned(),
             ),
             (Class::MySql, Flavor::MariaDb) => self.findings.warning(
                 HOSTNAME,

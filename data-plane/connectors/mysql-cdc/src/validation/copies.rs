@@ -92,8 +92,8 @@ impl Checker<'_> {
         if !names.is_empty() {
             let message = format!(
                 "these tables have foreign keys with `CASCADE` or `SET NULL`, whose changes the server does not log, so \
-                 a copy misses them: {}; the verdict then shows how to repair the copy. MySQL 9.6 and later log \
-                 them with `innodb_native_foreign_keys=OFF`",
+                 a copy misses them: {}; the verdict then shows how to repair the copy. `kcctl replicate --ordered` \
+                 follows them. MySQL 9.6 and later log them with `innodb_native_foreign_keys=OFF`",
                 listed(&names)
             );
             self.findings.warning(TABLES, message);

@@ -14,6 +14,12 @@ pub(crate) fn is_denied(error: &Error) -> bool {
     matches!(error.code(), Some(1044 | 1045 | 1142 | 1143 | 1227))
 }
 
+/// Quotes the result of `CURRENT_USER()` for `GRANT`.
+pub(crate) fn quote_account(name: &str) -> String {
+    let (user, host) = name.rsplit_once('@').unwrap_or((name, "%"));
+    format!("'{}'@'{}'", user.replace('\'', "''"), host.replace('\'', "''"))
+}
+
 pub(super) struct Account {
     /// The name of the account for `GRANT`.
     pub(super) quoted: String,
@@ -25,10 +31,9 @@ impl Account {
     pub(super) async fn read(connection: &mut Connection) -> Result<Self, Error> {
         let rows = connection.query("SELECT CURRENT_USER()").await?;
         let name = rows.first().map(|row| text(row, 0)).unwrap_or_default();
-        let (user, host) = name.rsplit_once('@').unwrap_or((name, "%"));
         let grants = connection.query("SHOW GRANTS").await?;
         Ok(Self {
-            quoted: format!("'{}'@'{}'", user.replace('\'', "''"), host.replace('\'', "''")),
+            quoted: quote_account(name),
             grants: grants.iter().map(|row| text(row, 0).to_owned()).collect(),
         })
     }
@@ -64,6 +69,7 @@ impl Checker<'_> {
                 account.quoted
             );
             self.findings.error(USER, message);
+            self.script.grants.insert(format!("{privilege} ON *.*"));
         };
         let end = match self.connection.log_end().await {
             Err(error) if is_denied(&error) => {

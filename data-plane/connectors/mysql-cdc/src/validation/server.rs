@@ -71,6 +71,7 @@ impl Checker<'_> {
                 let finding = Finding::new(FindingKind::Setting, Severity::Degraded, &message, "");
                 self.findings.running_only(finding.with_key(HOSTNAME));
                 self.findings.error(HOSTNAME, message);
+                self.script.variables.push(format!("{name} = '{}'", accepted[0]));
             }
         }
         if let Some(seconds) = server.retention().filter(|seconds| *seconds < MIN_RETENTION) {
@@ -161,6 +162,12 @@ impl Checker<'_> {
             .await?;
         let Some(row) = status.first() else { return Ok(()) };
         let (logged, ignored) = (text(row, 2), text(row, 3));
+        if self.settings.ordered.is_some() && !(logged.is_empty() && ignored.is_empty()) {
+            let message = "the server has `binlog_do_db` or `binlog_ignore_db`, so a copy misses `TRUNCATE` and other DDL \
+                           from sessions whose default database is not logged; remove the option, or run `kcctl resync` \
+                           after such a statement";
+            self.findings.warning(HOSTNAME, message.to_owned());
+        }
         // The server disregards the second list if the first is set.
         let is_hidden = |name: &&String| match logged {
             "" => ignored.split(',').any(|entry| entry == *name),

@@ -1,0 +1,264 @@
+//! Decides which foreign keys a sink can follow, and which tables the others make stale.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use towpath_cdc::TableId;
+use towpath_copy::messages::{self, Layout, Reference};
+use towpath_mysql_ddl::shape::{Column, ColumnType, ForeignKey, Reaction, is_same_name};
+
+use super::Schema;
+use super::state::Entry;
+
+/// What has happened to a parent row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Event {
+    Delete,
+    Update,
+}
+
+/// What one event in a parent causes through one foreign key.
+pub(super) struct Trigger {
+    pub(super) event: Event,
+    /// The positions of the referenced columns, or of none if one is missing.
+    pub(super) positions: Vec<usize>,
+    /// The child and its reference, if the sink can follow that.
+    pub(super) address: Option<(Layout, u32)>,
+    /// The copied tables that the sink cannot reach, each with the reason.
+    pub(super) stale: BTreeMap<TableId, &'static str>,
+}
+
+impl Event {
+    fn reaction(self, key: &ForeignKey) -> Option<Reaction> {
+        match self {
+            Self::Delete => key.on_delete,
+            Self::Update => key.on_update,
+        }
+    }
+
+    /// What happens to the child rows.
+    fn next(self, key: &ForeignKey) -> Option<Self> {
+        Some(match self.reaction(key)? {
+            Reaction::Cascade => self,
+            Reaction::SetNull => Self::Update,
+        })
+    }
+}
+
+impl Schema {
+    /// The tables, copied or not, whose changes can cascade into this one.
+    pub(crate) fn ancestors(&self, id: u64) -> BTreeSet<TableId> {
+        self.ancestors_of(self.key_of(id).iter())
+    }
+
+    /// The tables that some cascades make stale, each with a reason.
+    pub(crate) fn unfollowed_cascades(&self) -> BTreeMap<TableId, &'static str> {
+        let triggers = self.children.keys().flat_map(|parent| self.triggers(parent));
+        triggers.flat_map(|trigger| trigger.stale).collect()
+    }
+
+    pub(super) fn ancestors_of<'a>(&'a self, keys: impl Iterator<Item = &'a TableId>) -> BTreeSet<TableId> {
+        reachable(keys.collect(), |key| {
+            let shape = self.state.entries.get(key).map(|entry| &entry.shape);
+            shape
+                .into_iter()
+                .flat_map(|shape| self.scope.unlogged_keys(shape))
+                .map(|key| &key.parent)
+                .collect()
+        })
+    }
+
+    pub(super) fn descendants(&self, key: &TableId) -> BTreeSet<TableId> {
+        reachable(vec![key], |key| {
+            self.children.get(key).into_iter().flatten().collect()
+        })
+    }
+
+    pub(super) fn mark_stale<'a>(&mut self, keys: impl IntoIterator<Item = &'a TableId>) {
+        for key in keys {
+            if let Some(entry) = self.state.entries.get_mut(key).filter(|entry| !entry.is_stale) {
+                (entry.is_stale, self.stored) = (true, None);
+            }
+        }
+    }
+
+    pub(super) fn references(&self, child: &Entry) -> Vec<Reference> {
+        let reference = |key: &ForeignKey| {
+            let [on_delete, on_update] = [Event::Delete, Event::Update].map(|event| {
+                let reaction = match event.reaction(key)? {
+                    Reaction::Cascade => messages::Reaction::Cascade,
+                    Reaction::SetNull => messages::Reaction::SetNull,
+                };
+                Some((i32::from(reaction), self.follow(child, key, event).ok()?))
+            });
+            let ids = |entry: &Entry, names: &[String]| {
+                Vec::from_iter(names.iter().filter_map(|name| Some(entry.shape.column(name)?.id)))
+            };
+            let parent = self
+                .state
+                .entries
+                .get(&key.parent)
+                .filter(|parent| parent.id != 0);
+            Some(Reference {
+                id: key.id,
+                name: key.name.clone(),
+                columns: ids(child, &key.columns),
+                parent: parent.map(|parent| parent.id),
+                parent_columns: parent
+                    .map(|parent| ids(parent, &key.parent_columns))
+                    .unwrap_or_default(),
+                on_delete: on_delete.as_ref().map_or(0, |followed| followed.0),
+                on_update: on_update.as_ref().map_or(0, |followed| followed.0),
+                foldings: on_delete.or(on_update)?.1,
+            })
+        };
+        self.scope
+            .unlogged_keys(&child.shape)
+            .filter_map(reference)
+            .collect()
+    }
+
+    /// In the order of the constraints' names, as in InnoDB.
+    pub(super) fn triggers(&self, parent: &TableId) -> Vec<Trigger> {
+        let Some(entry) = self.state.entries.get(parent).filter(|entry| entry.is_known()) else {
+            return Vec::new();
+        };
+        let (mut keys, mut triggers) = (self.keys_into(parent), Vec::new());
+        keys.sort_by_key(|&(child, _, key)| (&child.namespace, &key.name));
+        for (name, child, key) in keys {
+            let positions: Option<Vec<usize>> = key
+                .parent_columns
+                .iter()
+                .map(|name| entry.shape.position(name))
+                .collect();
+            for event in [Event::Delete, Event::Update]
+                .into_iter()
+                .filter(|event| event.reaction(key).is_some())
+            {
+                let definition = self
+                    .sent
+                    .get(&child.id)
+                    .filter(|_| self.follow(child, key, event).is_ok());
+                triggers.push(Trigger {
+                    event,
+                    positions: positions.clone().unwrap_or_default(),
+                    address: definition.map(|definition| (definition.table.layout(), key.id)),
+                    stale: self.unreached((name, child, key), event),
+                });
+            }
+        }
+        triggers
+    }
+
+    fn keys_into(&self, parent: &TableId) -> Vec<(&TableId, &Entry, &ForeignKey)> {
+        let children = self
+            .children
+            .get(parent)
+            .into_iter()
+            .flatten()
+            .filter_map(|key| self.state.entries.get_key_value(key));
+        let keys = children
+            .flat_map(|(name, child)| child.shape.cascading_keys().map(move |key| (name, child, key)));
+        keys.filter(|(.., key)| key.parent == *parent).collect()
+    }
+
+    /// The copied tables that a cascade reaches at or after a foreign key that the sink cannot follow.
+    fn unreached(
+        &self,
+        first: (&TableId, &Entry, &ForeignKey),
+        event: Event,
+    ) -> BTreeMap<TableId, &'static str> {
+        let (mut queue, mut seen, mut found) = (vec![(first, event, None)], BTreeSet::new(), BTreeMap::new());
+        while let Some(((name, child, key), event, reason)) = queue.pop() {
+            let Some(next) = event
+                .next(key)
+                .filter(|_| seen.insert((name, key.id, event, reason)))
+            else {
+                continue;
+            };
+            let reason: Option<&'static str> = reason.or_else(|| self.follow(child, key, event).err());
+            found.extend(
+                reason
+                    .filter(|_| child.id != 0)
+                    .map(|reason| (name.clone(), reason)),
+            );
+            let is_updated = |column: &String| key.columns.iter().any(|own| is_same_name(own, column));
+            let keys = self.keys_into(name).into_iter();
+            let reached = keys.filter(|(.., further)| {
+                next == Event::Delete || further.parent_columns.iter().any(is_updated)
+            });
+            queue.extend(reached.map(|further| (further, next, reason)));
+        }
+        found
+    }
+
+    /// Returns the folding of each column, or why the sink cannot apply the key's reaction to this event.
+    fn follow(&self, child: &Entry, key: &ForeignKey, event: Event) -> Result<Vec<String>, &'static str> {
+        if child.id == 0 {
+            return Err("passes through a table that is not copied");
+        }
+        if event.next(key) == Some(Event::Update)
+            && !child.shape.computed_from(key.columns.clone()).is_empty()
+        {
+            return Err("changes a generated column");
+        }
+        let copies_values = event == Event::Update && key.on_update == Some(Reaction::Cascade);
+        let folding = |(index, name): (usize, &String)| {
+            let parent = self
+                .state
+                .entries
+                .get(&key.parent)
+                .zip(key.parent_columns.get(index));
+            let columns = child
+                .verbatim(name)
+                .zip(parent.and_then(|(parent, name)| parent.verbatim(name)));
+            let (own, referenced) = columns.ok_or("uses a masked or excluded column")?;
+            self.folding_between(&own.r#type, &referenced.r#type, copies_values)
+        };
+        key.columns.iter().enumerate().map(folding).collect()
+    }
+
+    /// InnoDB compares and copies stored bytes, which must have the same text in both columns.
+    fn folding_between(
+        &self,
+        child: &ColumnType,
+        parent: &ColumnType,
+        copies_values: bool,
+    ) -> Result<String, &'static str> {
+        const UNLIKE: &str = "links columns of different types";
+        if !child.name.ends_with("char") {
+            let is_alike = child.name == parent.name && (child.widens_to(parent) || parent.widens_to(child));
+            return is_alike.then(String::new).ok_or(UNLIKE);
+        }
+        let folding = self.foldings.get(&child.collation).and_then(Option::as_ref);
+        let folding = folding.ok_or("compares text in a collation with contractions or several levels")?;
+        // A `CHAR` is stored with its padding.
+        if child.collation != parent.collation
+            || (child.name != parent.name && (copies_values || !folding.pads))
+        {
+            return Err(UNLIKE);
+        }
+        Ok(if folding.pads || !folding.characters.is_empty() {
+            folding.name.clone()
+        } else {
+            String::new()
+        })
+    }
+}
+
+impl Entry {
+    fn verbatim(&self, name: &str) -> Option<&Column> {
+        self.shape.column(name).filter(|column| column.hidden_by == 0)
+    }
+}
+
+/// The tables that one or more steps lead to.
+fn reachable<'a>(
+    mut queue: Vec<&'a TableId>,
+    step: impl Fn(&TableId) -> Vec<&'a TableId>,
+) -> BTreeSet<TableId> {
+    let mut found = BTreeSet::new();
+    while let Some(key) = queue.pop() {
+        queue.extend(step(key).into_iter().filter(|next| found.insert(*next)));
+    }
+    found.into_iter().cloned().collect()
+}

@@ -1,0 +1,349 @@
+//! A table as the stream shows it, after column filters and masks.
+
+use std::sync::Arc;
+
+use towpath_cdc::{CommonSettings, TableId, TextMask};
+use towpath_copy::cells::Cell;
+use towpath_copy::messages::{Column, Index, IndexPart, Name, Problem, Table, Type, TypeKind};
+use towpath_mysql_ddl::shape::{self, ColumnType, IndexKind, Part, Shape};
+use towpath_mysql_types::{TextCodec, ValueError};
+use towpath_mysql_wire::{TextRow, quote_identifier};
+
+use super::Reload;
+use super::state::Entry;
+use crate::hash::stable_hash;
+use crate::snapshot::tables::quoted;
+
+/// The `hidden_by` of a column that the filters exclude.
+pub(super) const EXCLUDED: u64 = 1;
+/// The longest mask whose column is a `varchar`, which a MySQL target can index without a prefix.
+const MAX_SHORT_MASK: usize = 255;
+
+pub(crate) struct Definition {
+    pub(crate) table: Table,
+    pub(crate) name: TableId,
+    /// Whether its engine has snapshots.
+    pub(crate) is_transactional: bool,
+    pub(super) view: Arc<View>,
+}
+
+/// What depends only on a table's own shape and name.
+pub(super) struct View {
+    /// Whether the table filters select it.
+    pub(super) is_admitted: bool,
+    pub(super) is_shadow: bool,
+    /// One for each column of the shape.
+    pub(super) fields: Vec<Field>,
+    /// The columns, the key and the indexes, and a problem with them.
+    pub(super) table: Table,
+}
+
+pub(super) struct Field {
+    pub(super) name: String,
+    pub(super) codec: TextCodec,
+    pub(super) treatment: Treatment,
+    /// Whether the stream's old rows need its value.
+    pub(super) identifies: bool,
+}
+
+pub(super) enum Treatment {
+    Keep,
+    Skip,
+    Mask(TextMask),
+}
+
+impl Definition {
+    /// The query for the rows that [`Self::encode`] takes.
+    pub(crate) fn select(&self) -> String {
+        let columns = Vec::from_iter(
+            self.fields()
+                .map(|field| field.codec.select(&quote_identifier(&field.name))),
+        );
+        format!("SELECT {} FROM {}", columns.join(", "), quoted(&self.name))
+    }
+
+    /// Appends the cells of the table's layout.
+    pub(crate) fn encode(&self, row: &TextRow, out: &mut Vec<u8>) -> Result<(), Problem> {
+        let mut buffer = Vec::new();
+        for (field, cell) in self.fields().zip(row.cells()) {
+            let text = cell
+                .map(|cell| field.codec.print_queried(cell, &mut buffer))
+                .transpose();
+            field.write(text.map_err(|error| field.problem(error))?, out);
+        }
+        Ok(())
+    }
+
+    fn fields(&self) -> impl Iterator<Item = &Field> {
+        self.view.fields.iter().filter(|field| field.is_copied())
+    }
+}
+
+impl Field {
+    pub(super) fn is_copied(&self) -> bool {
+        !matches!(self.treatment, Treatment::Skip)
+    }
+
+    #[inline]
+    pub(super) fn write(&self, text: Option<&[u8]>, out: &mut Vec<u8>) {
+        match &self.treatment {
+            Treatment::Keep => Cell::from(text).write(out),
+            Treatment::Mask(mask) => Cell::from(mask.apply(text).as_deref()).write(out),
+            Treatment::Skip => {}
+        }
+    }
+
+    pub(super) fn problem(&self, error: ValueError) -> Problem {
+        let message = match error {
+            ValueError::NoPlaceholder => "the binlog omits its value; set `binlog_row_image` to FULL in the server and in every session".to_owned(),
+            _ => error.to_string(),
+        };
+        let (reason, fix) = message
+            .split_once("; ")
+            .unwrap_or((&message, "add the column to the source's `column.exclude.list`"));
+        Problem::new(format!("column \"{}\" cannot be read: {reason}", self.name), fix)
+    }
+}
+
+impl Treatment {
+    fn new(common: &CommonSettings, table: &TableId, column: &shape::Column) -> Self {
+        if common.filters.admits_column(table, &column.name) {
+            Self::from_masks(common, table, column)
+        } else {
+            Self::Skip
+        }
+    }
+
+    fn from_masks(common: &CommonSettings, table: &TableId, column: &shape::Column) -> Self {
+        match (common.text_mask(table, &column.name), kind(&column.r#type)) {
+            (Some(TextMask::Truncate(bytes)), TypeKind::Binary) => {
+                Self::Mask(TextMask::Truncate(bytes.saturating_add(1).saturating_mul(2)))
+            }
+            (Some(TextMask::Truncate(_)), kind) if kind != TypeKind::Text => Self::Keep,
+            (mask, _) => mask.map_or(Self::Keep, Self::Mask),
+        }
+    }
+
+    fn digest(&self) -> u64 {
+        match self {
+            Self::Keep => 0,
+            Self::Skip => EXCLUDED,
+            Self::Mask(mask) => stable_hash([mask.signature().as_str()]),
+        }
+    }
+}
+
+impl Entry {
+    /// Ends the protection of the columns that no rule hides, because the operator has changed the rules.
+    pub(super) fn reveal_columns(&mut self, common: &CommonSettings) {
+        let mut is_revealed = false;
+        for column in self
+            .shape
+            .columns
+            .iter_mut()
+            .filter(|column| column.hidden_by != 0)
+        {
+            if Treatment::new(common, &self.name, column).digest() == 0 {
+                (column.hidden_by, is_revealed) = (0, true);
+            }
+        }
+        if is_revealed {
+            self.reload(Reload::Generation, "a column is no longer masked or excluded");
+        }
+    }
+
+    /// `original` is the table whose rules apply to a shadow table.
+    pub(super) fn build_view(
+        &mut self,
+        common: &CommonSettings,
+        is_admitted: bool,
+        original: Option<&TableId>,
+    ) -> View {
+        let (mut fields, mut exposed, mut is_remasked) = (Vec::new(), Vec::new(), false);
+        for column in &mut self.shape.columns {
+            // `column.include.list` has no reason to name the columns of a parent that is not copied.
+            let mut treatment = match original.or(is_admitted.then_some(&self.name)) {
+                Some(table) => Treatment::new(common, table, column),
+                None => Treatment::from_masks(common, &self.name, column),
+            };
+            match treatment.digest() {
+                digest if digest == column.hidden_by => {}
+                0 => {
+                    exposed.push(format!("`{}.{}`", self.name, column.name));
+                    treatment = Treatment::Skip;
+                }
+                digest => {
+                    is_remasked |= digest != EXCLUDED;
+                    column.hidden_by = digest;
+                }
+            }
+            fields.push(Field {
+                name: column.name.clone(),
+                codec: TextCodec::new(&column.r#type),
+                treatment,
+                identifies: true,
+            });
+        }
+        let mut table = describe(&self.shape, &fields);
+        for (field, column) in fields.iter_mut().zip(&self.shape.columns) {
+            field.identifies = table.key.is_empty() || table.key.contains(&column.id);
+        }
+        if is_remasked || table.key != self.key {
+            self.key.clone_from(&table.key);
+            self.reload(Reload::Generation, "its key or a mask has changed");
+        }
+        if !exposed.is_empty() {
+            let fix = format!(
+                "make the masks or column filters cover {}. Do so for all such tables at once, because any change of a \
+                 `column.*` setting ends this protection",
+                exposed.join(", ")
+            );
+            table.withheld = Some(Problem::new(
+                "a masked or excluded column has a new qualified name, which no rule hides",
+                fix,
+            ));
+        } else if table.columns.is_empty() {
+            table.withheld = Some(Problem::new(
+                "the column filters exclude all its columns",
+                "include a column, or exclude the table",
+            ));
+        }
+        View {
+            is_admitted,
+            is_shadow: original.is_some(),
+            fields,
+            table,
+        }
+    }
+}
+
+fn describe(shape: &Shape, fields: &[Field]) -> Table {
+    let columns = shape
+        .columns
+        .iter()
+        .zip(fields)
+        .filter(|(_, field)| field.is_copied());
+    let mut table = Table {
+        columns: columns
+            .map(|(column, field)| describe_column(column, &field.treatment))
+            .collect(),
+        ..Table::default()
+    };
+    for index in &shape.indexes {
+        let method = match index.kind {
+            IndexKind::Primary | IndexKind::Unique | IndexKind::Plain => "btree",
+            IndexKind::Fulltext => "fulltext",
+            IndexKind::Spatial => "spatial",
+        };
+        let part = |part: &Part| {
+            let position = shape.position(&part.column)?;
+            let prefix_length = match fields[position].treatment {
+                Treatment::Keep => part.prefix,
+                Treatment::Mask(TextMask::Hash(_)) if method == "btree" => 0,
+                Treatment::Mask(_) | Treatment::Skip => return None,
+            };
+            Some(IndexPart {
+                column: shape.columns[position].id,
+                prefix_length,
+                is_descending: part.is_descending,
+                ..IndexPart::default()
+            })
+        };
+        let Some(parts) = index.parts.iter().map(part).collect::<Option<Vec<_>>>() else {
+            continue;
+        };
+        let is_unique = index.kind <= IndexKind::Unique;
+        let is_required = |part: &IndexPart| {
+            table
+                .column(part.column)
+                .is_some_and(|column| !column.is_nullable)
+        };
+        if table.key.is_empty() && is_unique && parts.iter().all(is_required) {
+            table.key = parts.iter().map(|part| part.column).collect();
+        }
+        table.indexes.push(Index {
+            name: index.name.clone(),
+            method: method.to_owned(),
+            parts,
+            is_unique,
+            is_primary: index.kind == IndexKind::Primary,
+            ..Index::default()
+        });
+    }
+    table
+}
+
+fn describe_column(column: &shape::Column, treatment: &Treatment) -> Column {
+    let (r#type, fill) = match treatment {
+        Treatment::Mask(mask) => (masked_type(&column.r#type, mask), None),
+        Treatment::Keep | Treatment::Skip => (column.r#type.clone(), column.fill.clone()),
+    };
+    Column {
+        id: column.id,
+        name: column.name.clone(),
+        collation: (!r#type.collation.is_empty()).then(|| Name::new("", &r#type.collation)),
+        r#type: Some(Type {
+            kind: kind(&r#type).into(),
+            name: Some(Name::new(
+                "",
+                r#type.name + if r#type.is_unsigned { " unsigned" } else { "" },
+            )),
+            modifiers: r#type.modifiers.iter().map(u32::to_string).collect(),
+            labels: r#type.labels,
+            ..Type::default()
+        }),
+        is_nullable: column.is_nullable,
+        fill: fill.map(Into::into),
+        ..Column::default()
+    }
+}
+
+fn masked_type(original: &ColumnType, mask: &TextMask) -> ColumnType {
+    let length = match mask {
+        TextMask::Truncate(_) if kind(original) == TypeKind::Binary => {
+            return ColumnType {
+                name: "longblob".to_owned(),
+                ..ColumnType::default()
+            };
+        }
+        TextMask::Truncate(length) | TextMask::Asterisks(length) => *length,
+        TextMask::Hash(_) => mask.signature().len(),
+    };
+    let short = u32::try_from(length.max(1))
+        .ok()
+        .filter(|_| length <= MAX_SHORT_MASK);
+    ColumnType {
+        name: short.map_or("longtext", |_| "varchar").to_owned(),
+        modifiers: Vec::from_iter(short),
+        collation: "utf8mb4_bin".to_owned(),
+        ..ColumnType::default()
+    }
+}
+
+/// The smallest kind that holds all values of the type.
+fn kind(column: &ColumnType) -> TypeKind {
+    let integer = |value_bits: u32| match value_bits {
+        ..16 => TypeKind::Int16,
+        16..32 => TypeKind::Int32,
+        32..64 => TypeKind::Int64,
+        _ => TypeKind::Decimal,
+    };
+    match column.name.as_str() {
+        "bit" => integer(column.modifier(0)),
+        "year" => TypeKind::Int16,
+        "float" => TypeKind::Float32,
+        "double" => TypeKind::Float64,
+        "decimal" => TypeKind::Decimal,
+        "date" => TypeKind::Date,
+        "time" => TypeKind::Duration,
+        "datetime" => TypeKind::Timestamp,
+        "timestamp" => TypeKind::Instant,
+        "json" => TypeKind::Json,
+        "uuid" => TypeKind::Uuid,
+        "inet4" | "inet6" => TypeKind::Text,
+        _ if !column.collation.is_empty() => TypeKind::Text,
+        _ => column.integer_bytes().map_or(TypeKind::Binary, |bytes| {
+            integer(8 * u32::from(bytes) - u32::from(!column.is_unsigned))
+        }),
+    }
+}

@@ -1,0 +1,211 @@
+//! Derives a collation's folding from the weights that the server gives its characters.
+//!
+//! This is exact if two texts are equal whenever their characters' weights, one after another, are. That excludes collations
+//! with contractions or with several levels.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::{Mutex, PoisonError};
+
+use towpath_connect::Result;
+use towpath_copy::messages::Folding;
+use towpath_mysql_ddl::shape::charset_of;
+use towpath_mysql_wire::{Connection, Error, quote_identifier};
+
+use super::Schema;
+
+/// The suitable collations of the Unicode Collation Algorithm that distinguish characters above U+FFFF.
+const FULL_UCA: [&str; 2] = ["unicode_520_ci", "0900_ai_ci"];
+const BASIC_UCA: &str = "unicode_ci";
+/// The collations with one weight for each character. All those of `latin1` are suitable too.
+const SIMPLE: [&str; 3] = ["general_ci", "general_cs", "general_mysql500_ci"];
+/// In the algorithm, a weight that starts with this byte continues in the next one.
+const IMPLICIT_WEIGHT: u8 = 0xfb;
+/// The start of a plane without characters. They stand for the weights that only occur in expansions.
+const FIRST_SPARE: char = '\u{d0000}';
+/// A folding of the full algorithm has tens of thousands of characters.
+const MAX_CACHED: usize = 16;
+
+/// The latest foldings, by server, version and collation. It outlives tasks, because one can take 200,000 rows to derive.
+static CACHE: Mutex<Vec<(String, Option<Folding>)>> = Mutex::new(Vec::new());
+
+impl Schema {
+    pub(crate) fn lacks_foldings(&self) -> bool {
+        self.is_changed && !self.missing_foldings().is_empty()
+    }
+
+    pub(crate) async fn read_foldings(&mut self, connection: &mut Connection) -> Result<()> {
+        for collation in self.missing_foldings() {
+            let mut folding = outline(&collation);
+            if let Some(outline) = folding.take_if(|_| !collation.ends_with("_bin")) {
+                folding = match self.complete(connection, outline).await {
+                    Ok(folding) => folding,
+                    Err(error) if error.is_transient() || error.code().is_none() => return Err(error.into()),
+                    Err(error) => {
+                        tracing::warn!(collation, %error, "cannot read a collation's weights, so its cascades cause reloads");
+                        None
+                    }
+                };
+            }
+            self.foldings.insert(collation, folding);
+            self.is_changed = true;
+        }
+        Ok(())
+    }
+
+    async fn complete(
+        &self,
+        connection: &mut Connection,
+        outline: Folding,
+    ) -> Result<Option<Folding>, Error> {
+        let cache = || CACHE.lock().unwrap_or_else(PoisonError::into_inner);
+        let key = format!(
+            "{} {} {}",
+            self.scope.settings.connection, self.scope.server.version, outline.name
+        );
+        if let Some((_, folding)) = cache().iter().find(|(other, _)| *other == key) {
+            return Ok(folding.clone());
+        }
+        let weights = read_weights(connection, &outline.name).await?;
+        let folding = derive(outline, &weights);
+        let mut cache = cache();
+        cache.insert(0, (key, folding.clone()));
+        cache.truncate(MAX_CACHED);
+        Ok(folding)
+    }
+
+    /// Decides only which collations have a folding.
+    pub(super) fn assume_foldings(&mut self) {
+        let missing = self.missing_foldings().into_iter();
+        self.foldings
+            .extend(missing.map(|collation| (collation.clone(), outline(&collation))));
+    }
+
+    fn missing_foldings(&self) -> BTreeSet<String> {
+        let columns = self.state.entries.values().flat_map(|entry| {
+            let names = self
+                .scope
+                .unlogged_keys(&entry.shape)
+                .flat_map(|key| &key.columns);
+            names.filter_map(|name| entry.shape.column(name))
+        });
+        let collations = columns
+            .filter(|column| column.r#type.name.ends_with("char"))
+            .map(|column| &column.r#type.collation);
+        collations
+            .filter(|name| !self.foldings.contains_key(*name))
+            .cloned()
+            .collect()
+    }
+}
+
+/// A collation's name without its character set and its padding.
+fn family(collation: &str) -> String {
+    collation
+        .split_once('_')
+        .unwrap_or_default()
+        .1
+        .replace("nopad_", "")
+}
+
+/// A folding without characters, if the collation can have one.
+fn outline(collation: &str) -> Option<Folding> {
+    let family = family(collation);
+    let is_listed = FULL_UCA
+        .iter()
+        .chain(&SIMPLE)
+        .chain(&[BASIC_UCA, "bin", "0900_bin"])
+        .any(|name| *name == family);
+    (is_listed || charset_of(collation) == "latin1").then(|| Folding {
+        name: collation.to_owned(),
+        pads: !collation.contains("_nopad_") && !collation.contains("_0900_"),
+        ..Folding::default()
+    })
+}
+
+/// The weights of the character set's characters, in their order. Each ends with that of an `a`, which keeps the server
+/// from trimming it.
+async fn read_weights(connection: &mut Connection, collation: &str) -> Result<Vec<(char, Box<[u8]>)>, Error> {
+    let (charset, name) = (
+        quote_identifier(charset_of(collation)),
+        quote_identifier(collation),
+    );
+    // Blocks of 4096 code points. In the other planes, each has a weight of its own, or all have the same.
+    let is_full = FULL_UCA.contains(&family(collation).as_str());
+    let blocks = if is_full {
+        (0..0x30).chain([0xe0])
+    } else {
+        (0..0x10).chain([0x10])
+    };
+    let digits =
+        |count: u8| Vec::from_iter((0..count).map(|digit| format!("SELECT {digit} n"))).join(" UNION ALL ");
+    let mut weights = Vec::new();
+    for block in blocks {
+        // After a surrogate, MySQL returns null for valid characters too.
+        let (high, low) = (digits(if block == 0xd { 32 } else { 64 }), digits(64));
+        let number = format!("{block} * 4096 + high.n * 64 + low.n");
+        let character = format!("CONVERT(CHAR({number} USING utf32) USING {charset})");
+        let sql = format!(
+            "SELECT {number}, WEIGHT_STRING(CONCAT({character}, 'a') COLLATE {name}) FROM ({high}) high, ({low}) low \
+             WHERE HEX(CONVERT({character} USING utf32)) = LPAD(HEX({number}), 8, '0')"
+        );
+        let rows = connection.query(&sql).await?;
+        weights.extend(rows.iter().filter_map(|row| {
+            Some((
+                char::from_u32(row.text(0)?.parse().ok()?)?,
+                Box::from(row.cells().nth(1)??),
+            ))
+        }));
+    }
+    weights.sort_unstable_by_key(|(character, _)| *character);
+    Ok(weights)
+}
+
+/// Folds each character to the representatives of its weights. Returns `None` if printable ASCII would fold to anything but
+/// its lower case, which targets rely on.
+fn derive(mut folding: Folding, weights: &[(char, Box<[u8]>)]) -> Option<Folding> {
+    let family = family(&folding.name);
+    let is_full = FULL_UCA.contains(&family.as_str());
+    let is_uca = is_full || family == BASIC_UCA;
+    let width = weights
+        .iter()
+        .find(|(character, _)| *character == 'a')
+        .map(|(_, weight)| weight.len() / 2)
+        .filter(|width| *width > 0)?;
+    let weights = weights
+        .iter()
+        .map(|(character, weight)| (*character, &weight[..weight.len().saturating_sub(width)]));
+    let is_printable = |character: char| matches!(character, ' '..='~');
+    let preferred = weights
+        .clone()
+        .filter(|(character, _)| is_printable(*character) && !character.is_ascii_uppercase());
+    let (mut representatives, mut spare) = (HashMap::new(), FIRST_SPARE..);
+    for (character, weight) in preferred.chain(weights.clone()) {
+        representatives.entry(weight).or_insert(character);
+    }
+    for (character, mut weight) in weights {
+        let mut folded = String::new();
+        while let Some(&first) = weight.first() {
+            let length = if is_uca && first == IMPLICIT_WEIGHT {
+                2 * width
+            } else {
+                width
+            };
+            let unit = weight.split_off(..length.min(weight.len()))?;
+            folded.push(
+                *representatives
+                    .entry(unit)
+                    .or_insert_with(|| spare.next().unwrap_or_default()),
+            );
+        }
+        if character > '\u{ffff}' && !is_full {
+            folding.supplementary = folded;
+        } else if folded.chars().ne([character]) {
+            if is_printable(character) && folded.chars().ne([character.to_ascii_lowercase()]) {
+                return None;
+            }
+            folding.characters.push(character);
+            folding.replacements.push(folded);
+        }
+    }
+    Some(folding)
+}

@@ -1,0 +1,308 @@
+//! Turns the binlog's rows into the stream's changes and cascades.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use towpath_cdc::TableId;
+use towpath_copy::cells;
+use towpath_copy::messages::{Layout, Problem};
+use towpath_copy::source::RowChange;
+use towpath_mysql_ddl::shape::{IndexKind, is_same_name};
+use towpath_mysql_types::{TextCodec, ValueError};
+use towpath_mysql_wire::column_type::LONGLONG;
+use towpath_mysql_wire::{Cell, Image, Rows, RowsKind, TableMap};
+
+use super::cascades::{Event, Trigger};
+use super::definition::View;
+use super::state::Entry;
+use super::{Schema, Unreadable};
+
+/// The most table maps that are remembered. The server assigns a new ID whenever it reopens a table.
+const MAX_MAPS: usize = 1 << 15;
+
+/// By the ID of a table map. `None` if its rows are skipped.
+pub(super) type Maps = HashMap<u64, (Arc<TableMap>, Option<Arc<Mapped>>)>;
+type Emit<'a> = &'a mut dyn FnMut(&Layout, RowChange);
+
+/// A table whose rows are copied, or cause cascades.
+pub(super) struct Mapped {
+    key: TableId,
+    map: Arc<TableMap>,
+    view: Arc<View>,
+    /// Absent unless its own changes are sent.
+    layout: Option<Layout>,
+    triggers: Vec<Trigger>,
+}
+
+/// The cells of one change. An insert has no old ones, and a delete no new ones.
+#[derive(Clone, Copy)]
+struct Row<'a> {
+    old: &'a [Cell<'a>],
+    new: &'a [Cell<'a>],
+}
+
+#[derive(Debug)]
+enum RowError {
+    UnknownLabel,
+    Other(Problem),
+}
+
+impl Schema {
+    /// Whether [`Self::changes`] needs the table's rows.
+    pub(crate) fn follows(&mut self, map: &Arc<TableMap>) -> bool {
+        self.mapped(map).is_some()
+    }
+
+    /// Emits each row's change, followed by its cascades.
+    pub(crate) fn changes(
+        &mut self,
+        rows: Rows,
+        checks_foreign_keys: bool,
+        emit: Emit<'_>,
+    ) -> Result<(), Unreadable> {
+        let Some(mapped) = self.mapped(rows.table()) else {
+            return Ok(());
+        };
+        let cascades = checks_foreign_keys && rows.kind() != RowsKind::Write;
+        match self.emit_rows(&mapped, rows, cascades, emit) {
+            Ok(()) => {}
+            Err(RowError::UnknownLabel) => {
+                self.lose(&mapped.key, "a row has a label that its definition lacks");
+            }
+            Err(RowError::Other(problem)) => {
+                if cascades {
+                    self.mark_stale(&self.descendants(&mapped.key));
+                }
+                if let Some(Layout { table, .. }) = mapped.layout {
+                    return Err(Unreadable { table, problem });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn emit_rows(
+        &mut self,
+        mapped: &Mapped,
+        mut rows: Rows,
+        cascades: bool,
+        emit: Emit<'_>,
+    ) -> Result<(), RowError> {
+        // A table map fits only if its columns in the old temporal formats have no fractional digits.
+        rows.assume_whole_seconds();
+        let (kind, mut buffer) = (rows.kind(), Vec::new());
+        let mut next = || {
+            rows.next_image()
+                .map_err(|error| RowError::Other(Problem::new(error.to_string(), "exclude the table")))
+        };
+        while let Some(first) = next()? {
+            let (old, new) = match kind {
+                RowsKind::Write => (None, Some(first)),
+                RowsKind::Update => (Some(first), next()?),
+                RowsKind::Delete => (Some(first), None),
+            };
+            let [old, new] = [&old, &new].map(|image| mapped.cells(image.as_ref()));
+            let row = Row { old: &old, new: &new };
+            if let Some(layout) = &mapped.layout {
+                emit(layout, mapped.change(row, &mut buffer)?);
+            }
+            if cascades {
+                self.emit_cascades(mapped, row, emit)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn emit_cascades(&mut self, mapped: &Mapped, row: Row<'_>, emit: Emit<'_>) -> Result<(), RowError> {
+        let event = if row.new.is_empty() {
+            Event::Delete
+        } else {
+            Event::Update
+        };
+        for trigger in mapped.triggers.iter().filter(|trigger| trigger.event == event) {
+            let positions = || trigger.positions.iter().copied();
+            let is_changed = event == Event::Delete
+                || trigger.positions.is_empty()
+                || positions().any(|position| row.changes(position));
+            if !is_changed || positions().any(|position| row.old[position] == Cell::Null) {
+                continue;
+            }
+            self.mark_stale(trigger.stale.keys());
+            if let Some((layout, reference)) = &trigger.address {
+                let encode = |row| mapped.encode(row, positions().map(Some), &mut Vec::new());
+                let (old, new) = (
+                    encode(row.before())?,
+                    (event == Event::Update).then(|| encode(row)).transpose()?,
+                );
+                emit(
+                    layout,
+                    RowChange::Cascade {
+                        reference: *reference,
+                        old,
+                        new,
+                    },
+                );
+            }
+        }
+        Ok(())
+    }
+
+    fn mapped(&mut self, map: &Arc<TableMap>) -> Option<Arc<Mapped>> {
+        if let Some((_, mapped)) = self
+            .maps
+            .get(&map.id)
+            .filter(|(known, _)| Arc::ptr_eq(known, map))
+        {
+            return mapped.clone();
+        }
+        let mapped = self.map(map).map(Arc::new);
+        if self.maps.len() >= MAX_MAPS {
+            self.maps.clear();
+        }
+        self.maps.insert(map.id, (Arc::clone(map), mapped.clone()));
+        mapped
+    }
+
+    fn map(&mut self, map: &Arc<TableMap>) -> Option<Mapped> {
+        let name = TableId {
+            namespace: map.database.clone(),
+            name: map.table.clone(),
+        };
+        let key = self.scope.key(&name);
+        let Some(entry) = self.state.entries.get(&key) else {
+            // The table is hidden from the connector's user, or was created without a statement in the binlog.
+            if self.has_listed && self.scope.admits(&name) {
+                self.touch(&name);
+            }
+            return None;
+        };
+        let definition = self
+            .sent
+            .get(&entry.id)
+            .filter(|definition| definition.table.withheld.is_none());
+        if entry.is_unknown || (definition.is_none() && !self.children.contains_key(&key)) {
+            return None;
+        }
+        let view = entry.view.clone().filter(|view| self.fits(entry, view, map));
+        let Some(view) = view else {
+            self.lose(&name, "its rows in the binlog do not fit its definition");
+            return None;
+        };
+        Some(Mapped {
+            layout: definition.map(|definition| definition.table.layout()),
+            triggers: self.triggers(&key),
+            map: Arc::clone(map),
+            key,
+            view,
+        })
+    }
+
+    fn fits(&self, entry: &Entry, view: &View, map: &TableMap) -> bool {
+        let columns = &entry.shape.columns;
+        // MariaDB logs a hidden hash for each unique index on a long value.
+        let hashes = entry
+            .shape
+            .indexes
+            .iter()
+            .filter(|index| self.scope.server.is_mariadb && index.kind == IndexKind::Unique);
+        let extra = map.columns.get(columns.len()..);
+        entry.is_known()
+            && extra.is_some_and(|extra| {
+                extra.len() <= hashes.count() && extra.iter().all(|column| column.kind == LONGLONG)
+            })
+            && map
+                .names
+                .iter()
+                .flatten()
+                .zip(columns)
+                .all(|(name, column)| is_same_name(name, &column.name))
+            && view
+                .fields
+                .iter()
+                .enumerate()
+                .all(|(index, field)| field.codec.fits(map.columns[index], map.attributes[index]))
+    }
+}
+
+impl Row<'_> {
+    fn changes(self, position: usize) -> bool {
+        self.new[position] != Cell::Absent && self.new[position] != self.old[position]
+    }
+
+    /// The row whose new cells are this one's old cells.
+    fn before(self) -> Self {
+        Self {
+            old: &[],
+            new: self.old,
+        }
+    }
+}
+
+impl Mapped {
+    fn cells<'a>(&self, image: Option<&'a Image>) -> Vec<Cell<'a>> {
+        let mut cells = Vec::with_capacity(image.map_or(0, |_| self.map.columns.len()));
+        cells.extend(image.into_iter().flat_map(Image::cells));
+        cells
+    }
+
+    fn change(&self, row: Row<'_>, buffer: &mut Vec<u8>) -> Result<RowChange, RowError> {
+        let copied = || {
+            self.view
+                .fields
+                .iter()
+                .enumerate()
+                .filter(|(_, field)| field.is_copied())
+        };
+        let identity = || copied().map(|(position, field)| field.identifies.then_some(position));
+        if row.new.is_empty() {
+            return self
+                .encode(row.before(), identity(), buffer)
+                .map(RowChange::Delete);
+        }
+        let new = self.encode(row, copied().map(|(position, _)| Some(position)), buffer)?;
+        if row.old.is_empty() {
+            return Ok(RowChange::Insert(new));
+        }
+        let needs_old =
+            self.view.table.key.is_empty() || identity().flatten().any(|position| row.changes(position));
+        let old = needs_old
+            .then(|| self.encode(row.before(), identity(), buffer))
+            .transpose()?;
+        Ok(RowChange::Update { old, new })
+    }
+
+    /// Encodes the new cells at these positions, and a null for each `None`.
+    fn encode(
+        &self,
+        row: Row<'_>,
+        positions: impl Iterator<Item = Option<usize>>,
+        buffer: &mut Vec<u8>,
+    ) -> Result<Bytes, RowError> {
+        let mut out = Vec::with_capacity(16 * row.new.len());
+        for position in positions {
+            let Some(position) = position else {
+                cells::Cell::Null.write(&mut out);
+                continue;
+            };
+            let field = &self.view.fields[position];
+            let text = match (row.new[position], row.old.get(position).copied()) {
+                (Cell::Null, _) | (Cell::Absent, Some(Cell::Null)) => Ok(None),
+                (Cell::Value(value), _) | (Cell::Absent, Some(Cell::Value(value))) => field
+                    .codec
+                    .print_logged(self.map.columns[position], value, buffer)
+                    .map(Some),
+                (Cell::JsonDiff(diff), Some(Cell::Value(old))) => {
+                    TextCodec::print_patched(old, diff, buffer).map(Some)
+                }
+                (Cell::Absent | Cell::JsonDiff(_), _) => Err(ValueError::NoPlaceholder),
+            };
+            match text {
+                Ok(text) => field.write(text, &mut out),
+                Err(ValueError::UnknownLabel) => return Err(RowError::UnknownLabel),
+                Err(error) => return Err(RowError::Other(field.problem(error))),
+            }
+        }
+        Ok(out.into())
+    }
+}

@@ -1,0 +1,186 @@
+//! What the offset remembers of each table. It is stored as JSON, compressed with zstd and encoded in Base64.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD_NO_PAD;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use towpath_cdc::TableId;
+use towpath_mysql_ddl::shape::Shape;
+use tracing::info;
+
+use super::Reload;
+use super::definition::View;
+
+/// How many dropped tables are remembered for a sink that has missed their catalog. It keeps its copies of older ones.
+const MAX_DROPPED: usize = 256;
+
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct State {
+    /// The copied tables, their ancestors and their shadow tables, by `Scope::key`.
+    #[serde(serialize_with = "to_pairs", deserialize_with = "from_pairs")]
+    pub(super) entries: BTreeMap<TableId, Entry>,
+    /// The default collations of the copied tables' databases.
+    pub(super) collations: BTreeMap<String, String>,
+    /// Whether any run has listed the server's tables.
+    pub(super) is_complete: bool,
+    /// The last generation or refresh. It counts up from the run's number, which is a time in microseconds.
+    pub(super) token: u64,
+    /// Counts the drops, so that a recreated table gets another ID, and the same one in a replay.
+    pub(super) drop_count: u64,
+    pub(super) dropped: VecDeque<u64>,
+    /// A digest of the column filters and masks.
+    pub(super) column_rules: u64,
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Entry {
+    pub(super) name: TableId,
+    /// 0 unless the table is copied.
+    pub(super) id: u64,
+    /// 0 until the next catalog assigns a new one. The same holds for `refresh`.
+    pub(super) generation: u64,
+    pub(super) refresh: u64,
+    /// It has no columns if there is no such table.
+    pub(super) shape: Shape,
+    /// The key in the last catalog.
+    pub(super) key: Vec<u32>,
+    pub(super) flaw: Option<Flaw>,
+    /// Whether `shape` is outdated, so that rows cannot be read.
+    pub(super) is_unknown: bool,
+    /// Whether it needs a survey.
+    pub(super) is_unconfirmed: bool,
+    /// Whether an ancestor is unknown, so that cascades are missed.
+    pub(super) is_blocked: bool,
+    pub(super) is_stale: bool,
+    pub(super) is_withheld: bool,
+    /// Whether the name is that of a view or a sequence.
+    pub(super) is_other_object: bool,
+    /// Whether statements with its name may be about a temporary table.
+    pub(super) is_ambiguous: bool,
+    /// Set while the name is free for its shadow table: when a survey first saw that, or 0 before.
+    pub(super) vacated_at: Option<i64>,
+    #[serde(skip)]
+    pub(super) view: Option<Arc<View>>,
+}
+
+/// Why a survey has no usable definition.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Flaw {
+    Denied,
+    Vanished,
+    /// The text continues "it".
+    Unsupported(String),
+}
+
+impl State {
+    pub(super) fn encode(&self) -> String {
+        let json = serde_json::to_vec(self).expect("the state has only strings as keys");
+        STANDARD_NO_PAD.encode(zstd::bulk::compress(&json, 0).expect("compression into memory succeeds"))
+    }
+
+    pub(super) fn decode(text: &str) -> Option<Self> {
+        if text.is_empty() {
+            return Some(Self::default());
+        }
+        let compressed = STANDARD_NO_PAD.decode(text).ok()?;
+        serde_json::from_slice(&zstd::decode_all(compressed.as_slice()).ok()?).ok()
+    }
+
+    pub(super) fn note_dropped(&mut self, id: u64) {
+        if id != 0 {
+            self.drop_count += 1;
+            self.dropped.push_front(id);
+        }
+    }
+
+    pub(super) fn trim_dropped(&mut self) {
+        self.dropped.truncate(MAX_DROPPED);
+    }
+}
+
+impl Entry {
+    pub(super) fn absent(name: TableId) -> Self {
+        Self {
+            name,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn unknown(name: TableId) -> Self {
+        Self {
+            is_unknown: true,
+            is_unconfirmed: true,
+            ..Self::absent(name)
+        }
+    }
+
+    pub(super) fn has_columns(&self) -> bool {
+        !self.shape.columns.is_empty()
+    }
+
+    /// Whether the table exists, and has this shape.
+    pub(super) fn is_known(&self) -> bool {
+        self.has_columns() && !self.is_unknown && self.vacated_at.is_none()
+    }
+
+    pub(super) fn is_pending(&self) -> bool {
+        self.is_unknown && self.flaw.is_none() || self.vacated_at.is_some()
+    }
+
+    pub(super) fn reload(&mut self, how: Reload, reason: &str) {
+        if self.id != 0 && self.generation != 0 {
+            info!(table = %self.name, reason, "the table needs a reload");
+        }
+        match how {
+            Reload::Refresh => self.refresh = 0,
+            Reload::Generation => self.generation = 0,
+        }
+        self.is_stale = false;
+    }
+
+    /// Takes a shape whose columns can be matched with the old ones only by name, and returns the old shape.
+    pub(super) fn replace_shape(&mut self, mut new: Shape) -> Shape {
+        let mut old = std::mem::take(&mut self.shape);
+        // A hidden column that is gone may have any of the new names.
+        let gone = old
+            .columns
+            .iter()
+            .filter(|column| new.column(&column.name).is_none());
+        let suspected = gone.map(|column| column.hidden_by).max().unwrap_or(0);
+        for column in &mut new.columns {
+            let before = old.column(&column.name).cloned();
+            if column.hidden_by == 0 {
+                column.hidden_by = before.as_ref().map_or(suspected, |before| before.hidden_by);
+            }
+            column.id = before.as_ref().map_or_else(|| old.next_id(), |before| before.id);
+            if let Some(before) = before {
+                column.fill = before.fill.filter(|_| before.r#type.widens_to(&column.r#type));
+            }
+        }
+        for key in &mut new.foreign_keys {
+            let before = old
+                .foreign_keys
+                .iter()
+                .find(|before| before.name == key.name && before.columns == key.columns);
+            key.id = before.map(|before| before.id).unwrap_or_else(|| old.next_id());
+        }
+        self.shape = Shape {
+            last_id: old.last_id,
+            ..new
+        };
+        (self.is_unknown, self.is_other_object) = (false, false);
+        (self.flaw, self.vacated_at, self.view) = (None, None, None);
+        old
+    }
+}
+
+fn to_pairs<S: Serializer>(entries: &BTreeMap<TableId, Entry>, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(entries)
+}
+
+fn from_pairs<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<TableId, Entry>, D::Error> {
+    Vec::<(TableId, Entry)>::deserialize(deserializer).map(BTreeMap::from_iter)
+}

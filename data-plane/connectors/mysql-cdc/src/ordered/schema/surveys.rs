@@ -1,0 +1,184 @@
+//! Compares the predicted definitions with the server's.
+//!
+//! A survey begins after the stream's position, and ends before the position at which it is adopted. So it has the
+//! definition at that position of each table that no statement in between has mentioned.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use towpath_cdc::TableId;
+use towpath_mysql_ddl::shape::{Column, ForeignKey, Shape};
+
+use super::server::Request;
+use super::state::{Entry, Flaw};
+use super::{Reload, Schema};
+
+/// How long a dropped table's name waits for its shadow table. The tools rename that at once, unless they have failed.
+const SUCCESSOR_TIMEOUT_MS: i64 = 10_000;
+const MISPREDICTED: &str = "the server has another definition than the binlog explains";
+
+pub(crate) struct Survey {
+    pub(super) tables: BTreeMap<TableId, Shown>,
+    /// Whether it has all tables that were not tracked yet.
+    pub(super) is_listing: bool,
+    pub(super) time_ms: i64,
+}
+
+pub(super) enum Shown {
+    Table(Shape),
+    OtherObject,
+    Missing,
+    Flawed(Flaw),
+    Locked,
+}
+
+impl Schema {
+    pub(crate) fn wants_survey(&self) -> bool {
+        self.wants_survey
+    }
+
+    /// Begins a survey. Without [`Self::wants_survey`], it looks for tables that have appeared or vanished.
+    pub(crate) fn request_survey(&mut self) -> Request {
+        self.mentioned = Some(BTreeSet::new());
+        let entries = &self.state.entries;
+        let wanted = entries
+            .values()
+            .filter(|entry| entry.is_unconfirmed || entry.flaw.is_some());
+        let copied = entries
+            .iter()
+            .filter(|(_, entry)| entry.id != 0)
+            .map(|(key, _)| key.clone());
+        Request {
+            scope: Arc::clone(&self.scope),
+            wanted: wanted.map(|entry| entry.name.clone()).collect(),
+            tracked: entries.keys().cloned().collect(),
+            expected: (!self.has_listed || !self.wants_survey).then(|| copied.collect()),
+        }
+    }
+
+    /// Call this once the stream has passed the position that the binlog had after the survey.
+    pub(crate) fn adopt(&mut self, survey: Survey) {
+        let Some(mentioned) = self.mentioned.take() else {
+            return;
+        };
+        if survey.is_listing && !self.has_listed {
+            (self.has_listed, self.state.is_complete, self.is_changed) = (true, true, true);
+        }
+        for (name, shown) in survey.tables {
+            let key = self.scope.key(&name);
+            let database = TableId {
+                name: String::new(),
+                ..key.clone()
+            };
+            // A statement about a parent can change its children's foreign keys.
+            let has_new_parent = matches!(&shown, Shown::Table(shape) if shape.cascading_keys().any(|key| mentioned.contains(&key.parent)));
+            if has_new_parent || mentioned.contains(&key) || mentioned.contains(&database) {
+                self.touch(&name);
+            } else {
+                self.adopt_table(name, shown, survey.time_ms);
+            }
+        }
+    }
+
+    fn adopt_table(&mut self, name: TableId, shown: Shown, time_ms: i64) {
+        let key = self.scope.key(&name);
+        let entry = self
+            .state
+            .entries
+            .entry(key.clone())
+            .or_insert_with(|| Entry::unknown(name));
+        self.is_changed = true;
+        let was_unconfirmed = std::mem::take(&mut entry.is_unconfirmed);
+        match (shown, entry.vacated_at) {
+            (Shown::Table(shape), _) => {
+                if !entry.confirm(shape) {
+                    for descendant in self.descendants(&key) {
+                        self.state.entries.entry(descendant).and_modify(|entry| {
+                            entry.reload(Reload::Refresh, "cascades into it may have been missed");
+                        });
+                    }
+                }
+            }
+            (Shown::Locked, _) => entry.is_unconfirmed = was_unconfirmed,
+            (Shown::Flawed(flaw), _) => {
+                // A parent's rows stay readable without a privilege.
+                entry.is_unknown |= flaw != Flaw::Denied;
+                (entry.flaw, entry.vacated_at) = (Some(flaw), None);
+            }
+            (Shown::Missing, Some(0)) => (entry.vacated_at, entry.is_unconfirmed) = (Some(time_ms), true),
+            (Shown::Missing, Some(since)) if time_ms - since < SUCCESSOR_TIMEOUT_MS => {
+                entry.is_unconfirmed = true;
+            }
+            // The copy may have the only rows that are left.
+            (Shown::Missing, _) if !was_unconfirmed && entry.id != 0 && entry.has_columns() => {
+                entry.flaw = Some(Flaw::Vanished);
+            }
+            (Shown::Missing, _) => self.remove(&key),
+            (Shown::OtherObject, _) => {
+                self.remove(&key);
+                self.state
+                    .entries
+                    .entry(key)
+                    .and_modify(|entry| entry.is_other_object = true);
+            }
+        }
+    }
+}
+
+impl Entry {
+    /// Takes the server's shape, and returns whether the rows and cascades so far were read correctly.
+    fn confirm(&mut self, mut shown: Shape) -> bool {
+        let was_known = self.is_known();
+        for (old, Column { r#type: new, .. }) in self
+            .shape
+            .columns
+            .iter()
+            .zip(&mut shown.columns)
+            .filter(|_| was_known)
+        {
+            // A statement has the labels that the server cannot show.
+            new.unclear_labels.retain(|index| {
+                let known = old
+                    .r#type
+                    .labels
+                    .get(*index)
+                    .filter(|_| !old.r#type.unclear_labels.contains(index))
+                    .filter(|label| label.chars().count() == new.labels[*index].chars().count());
+                known
+                    .inspect(|label| new.labels[*index].clone_from(label))
+                    .is_none()
+            });
+        }
+        let old = self.replace_shape(shown);
+        let fits = |(old, new): (&Column, &Column)| old.id == new.id && old.r#type.widens_to(&new.r#type);
+        if !was_known
+            || old.columns.len() != self.shape.columns.len()
+            || !old.columns.iter().zip(&self.shape.columns).all(fits)
+        {
+            self.reload(Reload::Generation, MISPREDICTED);
+            return false;
+        }
+        let has_same_keys = effects(&old) == effects(&self.shape);
+        if !has_same_keys {
+            self.reload(Reload::Refresh, MISPREDICTED);
+        }
+        has_same_keys
+    }
+}
+
+/// All that decides the cascades into a table.
+fn effects(shape: &Shape) -> BTreeSet<impl Ord + use<>> {
+    let effect = |key: &ForeignKey| {
+        let columns = key.columns.iter().filter_map(|name| shape.column(name));
+        let columns = Vec::from_iter(columns.map(|column| (column.id, column.r#type.collation.clone())));
+        let referenced = Vec::from_iter(key.parent_columns.iter().map(|name| name.to_lowercase()));
+        (
+            columns,
+            key.parent.clone(),
+            referenced,
+            key.on_delete,
+            key.on_update,
+        )
+    };
+    shape.cascading_keys().map(effect).collect()
+}

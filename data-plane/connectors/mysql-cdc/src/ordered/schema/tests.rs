@@ -1,0 +1,413 @@
+//! Tests what statements, surveys and foreign keys mean for the copies, without a server.
+
+use towpath_copy::messages::{Catalog, Table};
+use towpath_mysql_ddl::Session;
+use towpath_mysql_ddl::shape::Server;
+
+use super::state::Flaw;
+use super::surveys::Shown;
+use super::*;
+use crate::keys::Class;
+
+const STRICT: u64 = 1 << 21;
+const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, a varchar(5), b int, e enum('x'))";
+const MASK: (&str, &str) = ("column.mask.with.3.chars", r"db\.t\.a");
+
+fn name(name: &str) -> TableId {
+    TableId {
+        namespace: "db".to_owned(),
+        name: name.to_owned(),
+    }
+}
+
+/// Tables whose names start with `x` are not copied.
+fn open(stored: &str, entries: &[(&str, &str)]) -> Schema {
+    let base = [
+        ("copy.ordered", "true"),
+        ("database.hostname", "db"),
+        ("database.user", "u"),
+        ("database.server.id", "7"),
+        ("topic.prefix", "db"),
+        ("table.exclude.list", r"db\.x.*"),
+    ];
+    let config = ConfigMap::from_iter(base.iter().chain(entries).copied());
+    let server = Server {
+        version: 80_400,
+        collation: "utf8mb4_0900_ai_ci".to_owned(),
+        engine: "InnoDB".to_owned(),
+        default_collations: [("latin1".to_owned(), "latin1_swedish_ci".to_owned())].into(),
+        ..Server::default()
+    };
+    let settings = Arc::new(Settings::parse(Class::MySql, &config).unwrap());
+    let scope = Scope {
+        settings,
+        server,
+        lower_case_names: 1,
+        logs_cascades: false,
+        account: "u".to_owned(),
+        collations: BTreeMap::new(),
+    };
+    let mut schema = Schema::new(scope, &config, stored, 1).unwrap();
+    schema.publish();
+    schema
+}
+
+fn surveyed(tables: &str, entries: &[(&str, &str)]) -> Schema {
+    let mut schema = open("", entries);
+    schema.request_survey();
+    schema.finish_survey(tables);
+    schema
+}
+
+impl Schema {
+    fn publish(&mut self) -> Catalog {
+        self.assume_foldings();
+        self.take_catalog().unwrap_or_default()
+    }
+
+    /// Returns the last statement's catalog.
+    fn run(&mut self, statements: &str) -> Catalog {
+        let mut catalog = Catalog::default();
+        for sql in statements.split("; ") {
+            self.apply(
+                sql,
+                Session {
+                    database: "db",
+                    sql_mode: STRICT,
+                    server_charset: None,
+                },
+            );
+            catalog = self.publish();
+        }
+        catalog
+    }
+
+    fn finish_survey(&mut self, tables: &str) {
+        let tables = tables
+            .split("; ")
+            .map(|sql| (name(sql.split(' ').nth(2).unwrap()), self.scope.parse("db", sql)))
+            .collect();
+        self.adopt(Survey {
+            tables,
+            is_listing: true,
+            time_ms: 1,
+        });
+        self.publish();
+    }
+
+    fn show(&mut self, table: &str, shown: Shown, time_ms: i64) -> Catalog {
+        self.request_survey();
+        self.adopt(Survey {
+            tables: [(name(table), shown)].into(),
+            is_listing: true,
+            time_ms,
+        });
+        self.publish()
+    }
+
+    #[track_caller]
+    fn table(&self, table: &str) -> Table {
+        self.definitions()
+            .find(|definition| definition.name == name(table))
+            .unwrap()
+            .table
+            .clone()
+    }
+
+    /// What has become of a table, and then its name and its columns with their IDs.
+    fn fate(&self, old: &Table) -> String {
+        let Some(Definition { table, name, .. }) = self.sent.get(&old.id).map(Arc::as_ref) else {
+            return if self.was_dropped(old.id) {
+                "dropped"
+            } else {
+                "released"
+            }
+            .to_owned();
+        };
+        let states = [
+            (table.withheld.is_some(), "withheld"),
+            (self.definition(old.id).is_none(), "waiting"),
+            (table.generation != old.generation, "generation"),
+            (table.refresh != old.refresh, "refresh"),
+        ];
+        let columns = Vec::from_iter(
+            table
+                .columns
+                .iter()
+                .map(|column| format!("{}{}", column.name, column.id)),
+        );
+        format!(
+            "{} {}({})",
+            states
+                .iter()
+                .find(|state| state.0)
+                .map_or("kept", |state| state.1),
+            name.name,
+            columns.join(" ")
+        )
+    }
+}
+
+/// Asserts what each list of statements does to `TABLE`, also after a restart.
+fn assert_fates(cases: &[(&str, &str)]) {
+    for (sql, expected) in cases {
+        let mut schema = surveyed(TABLE, &[]);
+        let old = schema.table("t");
+        schema.run(sql);
+        assert!(
+            schema.fate(&old).starts_with(expected),
+            "{sql}: {}",
+            schema.fate(&old)
+        );
+        assert!(schema.sent.len() <= 1, "{sql}");
+        assert_eq!(open(&schema.stored(), &[]).fate(&old), schema.fate(&old), "{sql}");
+    }
+}
+
+#[test]
+fn statements_reload_only_what_they_may_have_changed() {
+    assert_fates(&[
+        (
+            "ALTER TABLE T CHANGE a b text, RENAME COLUMN b TO a, RENAME U",
+            "kept u(id1 b2 a3 e4)",
+        ),
+        (
+            "ALTER TABLE t DROP b, ADD b int NOT NULL DEFAULT 7 FIRST",
+            "kept t(b5 id1 a2 e4)",
+        ),
+        (
+            "ALTER TABLE t MODIFY b bigint NOT NULL, MODIFY e enum('x','y'), ADD KEY (a)",
+            "kept",
+        ),
+        ("CREATE TABLE IF NOT EXISTS t (other int)", "kept"),
+        (
+            "ALTER TABLE t ADD PARTITION (PARTITION p VALUES LESS THAN (5))",
+            "kept",
+        ),
+        ("ALTER TABLE t DROP PARTITION p", "refresh"),
+        ("ALTER TABLE x EXCHANGE PARTITION p WITH TABLE t", "refresh"),
+        ("ALTER IGNORE TABLE t ADD UNIQUE (b)", "refresh"),
+        ("ALTER IGNORE TABLE t MODIFY b int NOT NULL", "generation"),
+        ("ALTER TABLE t MODIFY a varchar(4)", "generation"),
+        ("ALTER TABLE t MODIFY a blob", "generation"),
+        ("ALTER TABLE t MODIFY b int unsigned", "generation"),
+        ("ALTER TABLE t MODIFY e enum('y','x')", "generation"),
+        ("ALTER TABLE t MODIFY id int AUTO_INCREMENT", "generation"),
+        ("ALTER TABLE t CONVERT TO CHARSET latin1", "generation"),
+        ("ALTER TABLE t ADD c datetime DEFAULT now()", "generation"),
+        ("ALTER TABLE t ADD c decimal(3,1) DEFAULT 0.25", "generation"),
+        ("ALTER TABLE t ADD c int AS (b + 1)", "generation"),
+        ("DROP INDEX `PRIMARY` ON t", "generation"),
+        ("CREATE OR REPLACE TABLE t (b int)", "generation t(b3)"),
+        ("ALTER TABLE t FROBNICATE", "waiting"),
+        ("CREATE TEMPORARY TABLE t (n int); TRUNCATE t", "waiting"),
+        ("ALTER TABLE t RENAME u, ALGORITHM=COPY", "waiting"),
+        ("DROP SEQUENCE IF EXISTS t; REPAIR TABLE t", "kept"),
+        ("ALTER TABLE t ENGINE MyISAM; REPAIR TABLE t", "refresh"),
+        ("ALTER TABLE t ADD c text DEFAULT ''", "generation"),
+        (r"ALTER TABLE t ADD c char(1) DEFAULT 'a\n'", "generation"),
+        (
+            "ALTER TABLE t MODIFY e enum('x') COLLATE utf8mb4_bin",
+            "generation",
+        ),
+        ("RENAME TABLE t TO x, x2 TO t", "waiting"),
+        ("RENAME TABLE t TO u, u TO t", "kept"),
+        ("RENAME TABLE t TO x", "released"),
+        ("DROP TABLE t; CREATE TABLE t (id int)", "dropped"),
+        ("DROP DATABASE db", "dropped"),
+        (
+            "CREATE TABLE u LIKE t; RENAME TABLE t TO x, u TO t",
+            "generation t(",
+        ),
+    ]);
+}
+
+#[test]
+fn online_schema_changes_keep_the_copy_following_if_the_columns_allow() {
+    let shadow = |clauses: &str, swap: &str| {
+        format!("CREATE TABLE _t_new LIKE t; ALTER TABLE _t_new {clauses}; {swap}")
+    };
+    let swap = "RENAME TABLE t TO _t_old, _t_new TO t";
+    assert_fates(&[
+        (&shadow("ADD c int FIRST", swap), "refresh t(c5 id1 a2 b3 e4)"),
+        (
+            &shadow("DROP b", "DROP TABLE t; RENAME TABLE _t_new TO t"),
+            "refresh t(id1 a2 e4)",
+        ),
+        (
+            &shadow(
+                "FORCE",
+                "ALTER TABLE t RENAME _t_20240101120000_del; ALTER TABLE _t_new RENAME t",
+            ),
+            "refresh t(",
+        ),
+        (&shadow("RENAME COLUMN b TO c", swap), "generation t("),
+        (&shadow("MODIFY b text", swap), "generation t("),
+    ]);
+}
+
+#[test]
+fn surveys_correct_predictions_unless_a_statement_overtakes_them() {
+    for (meanwhile, shown, expected) in [
+        ("DROP TABLE x", TABLE.replace("b int", "b int, KEY (b)"), "kept"),
+        (
+            "DROP TABLE x",
+            TABLE.replace("b int", "c int"),
+            "generation t(id1 a2 c5 e4)",
+        ),
+        ("DROP TABLE x", format!("{TABLE} CHARSET latin1"), "generation"),
+        (
+            "DROP TABLE x",
+            TABLE.replace(
+                "b int",
+                "b int, FOREIGN KEY (b) REFERENCES t (id) ON DELETE CASCADE",
+            ),
+            "refresh",
+        ),
+        ("DROP TABLE x", format!("{TABLE} ENGINE BLACKHOLE"), "withheld"),
+        ("ALTER TABLE t DROP b", TABLE.to_owned(), "kept t(id1 a2 e4)"),
+        ("DROP DATABASE db", TABLE.to_owned(), "dropped"),
+    ] {
+        let mut schema = surveyed(TABLE, &[]);
+        let old = schema.table("t");
+        schema.request_survey();
+        schema.run(meanwhile);
+        schema.finish_survey(&shown);
+        assert!(
+            schema.fate(&old).starts_with(expected),
+            "{shown}: {}",
+            schema.fate(&old)
+        );
+        assert_eq!(schema.wants_survey(), meanwhile != "DROP TABLE x", "{meanwhile}");
+    }
+}
+
+#[test]
+fn missing_table_is_dropped_only_after_a_resync_or_a_failed_cut_over() {
+    let mut schema = surveyed(TABLE, &[]);
+    let old = schema.table("t");
+    assert!(schema.show("t", Shown::Missing, 1).tables[0].withheld.is_some());
+    schema.recheck(old.id);
+    assert_eq!(schema.show("t", Shown::Missing, 2).dropped, [old.id]);
+
+    let mut schema = surveyed(TABLE, &[]);
+    assert_eq!(
+        schema.run("CREATE TABLE _t_gho LIKE t; DROP TABLE t"),
+        Catalog::default()
+    );
+    assert_eq!(
+        [1, 2, 60_000].map(|time| schema.show("t", Shown::Missing, time).dropped.len()),
+        [0, 0, 1]
+    );
+}
+
+#[test]
+fn hidden_column_stays_hidden_under_a_new_name_until_the_rules_change() {
+    for (sql, table) in [
+        ("ALTER TABLE t RENAME COLUMN a TO c", "t"),
+        ("RENAME TABLE t TO u", "u"),
+        ("RENAME TABLE t TO x; RENAME TABLE x TO u", "u"),
+        (
+            "CREATE TABLE u LIKE t; ALTER TABLE t EXCHANGE PARTITION p WITH TABLE u",
+            "u",
+        ),
+        ("ALTER TABLE t CONVERT PARTITION p TO TABLE u", "u"),
+        (
+            "CREATE TABLE _t_gho LIKE t; ALTER TABLE _t_gho CHANGE a c text, ADD a text; RENAME TABLE t TO _t_del, _t_gho TO t",
+            "t",
+        ),
+        ("ALTER TABLE t FROBNICATE", "t"),
+    ] {
+        for rule in [MASK, ("column.exclude.list", MASK.1)] {
+            let mut schema = surveyed(TABLE, &[rule]);
+            schema.run(sql);
+            if !schema.is_defined() {
+                schema.request_survey();
+                schema.finish_survey(&TABLE.replace("a varchar", "c varchar"));
+            }
+            let (stored, withheld) = (schema.stored(), schema.table(table));
+            let fix = open(&stored, &[rule]).table(table).withheld.expect(sql).fix;
+            for columns in [fix.split('`').nth(1).unwrap(), "none"] {
+                assert!(
+                    open(&stored, &[(rule.0, columns)])
+                        .fate(&withheld)
+                        .starts_with("generation"),
+                    "{sql}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn key_is_a_unique_index_of_required_columns_that_stay_distinct() {
+    let table = "CREATE TABLE t (a char(5) PRIMARY KEY, b int UNIQUE, c int NOT NULL UNIQUE)";
+    for (rule, key) in [
+        (("column.mask.hash.v2.MD5.with.salt.s", MASK.1), &[1][..]),
+        (MASK, &[3]),
+        (("column.include.list", "db.t.b"), &[]),
+    ] {
+        assert_eq!(surveyed(table, &[rule]).table("t").key, key);
+    }
+}
+
+#[test]
+fn cascades_that_a_sink_cannot_follow_make_their_descendants_stale() {
+    let (delete, update) = ("ON DELETE CASCADE", "ON UPDATE CASCADE");
+    let (varchar, padded) = ("varchar(5) CHARSET latin1", "char(5) CHARSET latin1");
+    for (middle, types, reaction, stale) in [
+        ("m", ["int", "int"], delete, ""),
+        ("xm", ["int", "int"], delete, "c"),
+        ("xm", ["int", "int"], "ON DELETE SET NULL", ""),
+        ("t", ["int", "int"], delete, "c t"),
+        ("m", ["int", "int, g int AS (a)"], delete, ""),
+        ("m", ["int", "int, g int AS (a)"], update, "m"),
+        ("m", ["binary(2)", "binary(3)"], delete, "c m"),
+        ("m", ["enum('a','b')", "enum('b','a')"], delete, "c m"),
+        ("m", [varchar, padded], delete, ""),
+        ("m", [varchar, padded], update, "m"),
+        ("m", ["varchar(5)", "char(5)"], delete, "c m"),
+        ("m", ["char(5) COLLATE utf8mb4_czech_ci"; 2], delete, "c m"),
+    ] {
+        let [parent, child] = types;
+        let tables = format!(
+            "CREATE TABLE x (a {parent}); CREATE TABLE {middle} (id int, a {child}, FOREIGN KEY (a) REFERENCES x (a) {reaction}); \
+             CREATE TABLE c (m int, FOREIGN KEY (m) REFERENCES {middle} (id) {delete} {update})"
+        );
+        let found = surveyed(&tables, &[MASK]).unfollowed_cascades();
+        assert_eq!(
+            Vec::from_iter(found.into_keys().map(|table| table.name)).join(" "),
+            stale,
+            "{tables}"
+        );
+    }
+}
+
+#[test]
+fn references_follow_renames_and_wait_for_unknown_parents() {
+    let mut schema = surveyed(
+        &format!("{TABLE}; CREATE TABLE c (t int, FOREIGN KEY (t) REFERENCES t (id) ON DELETE CASCADE)"),
+        &[],
+    );
+    let child = schema.table("c");
+    assert_eq!(child.references[0].parent, Some(schema.table("t").id));
+    schema.run("ALTER TABLE t RENAME COLUMN id TO n, RENAME p");
+    assert_eq!(schema.table("c"), child);
+    assert_eq!(
+        schema
+            .run("RENAME TABLE c TO d; ALTER TABLE d DROP FOREIGN KEY d_ibfk_1")
+            .tables[0]
+            .references,
+        []
+    );
+    assert_eq!(schema.fate(&child), "kept d(t1)");
+
+    schema.run("ALTER TABLE d ADD FOREIGN KEY (t) REFERENCES x (id) ON DELETE CASCADE");
+    assert_eq!(schema.fate(&child), "waiting d(t1)");
+    schema.show("x", Shown::Flawed(Flaw::Denied), 1);
+    assert_eq!(schema.fate(&child), "withheld d(t1)");
+    schema.request_survey();
+    schema.finish_survey("CREATE TABLE x (id int)");
+    assert_eq!(schema.fate(&child), "generation d(t1)");
+    assert_ne!(schema.table("d").references[0].id, child.references[0].id);
+}

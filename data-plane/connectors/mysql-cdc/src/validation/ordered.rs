@@ -1,0 +1,308 @@
+//! The checks of an ordered copy's tables. They report what the task would withhold, and what no copy has.
+//!
+//! The recommended value of `copy.ordered` is a JSON object for `kcctl replicate`: `script` has the SQL that the source
+//! needs, and `target` the settings with which a sink checks its target.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde_json::json;
+use towpath_cdc::auto_backfill::size_finding;
+use towpath_cdc::validation::listed;
+use towpath_cdc::{TableId, TextMask};
+use towpath_copy::keys::{CHECK_DEFINITIONS, ORDERED};
+use towpath_copy::messages::{Type, TypeKind};
+use towpath_copy::translation::encode_definitions;
+use towpath_mysql_wire::{Error, Flavor, quote_identifier};
+
+use super::privileges::Account;
+use super::tables::{expressions, table_id};
+use super::{Checker, Purpose, USER, is_denied, text};
+use crate::ordered::schema::Schema;
+use crate::row_reader::hidden::{ANY_TABLE, candidates, included};
+use crate::snapshot::lock::Locking;
+use crate::snapshot::tables::quoted;
+
+const TABLES: &str = "table.include.list";
+const FIX: &str = "run the SQL script that `kcctl replicate --ordered` prints";
+const HEADER: &str = "-- Prepares the source of an ordered copy. Run it in the source as an administrator.";
+const FOOTER: &str = "-- End of script";
+/// kcctl replaces this with `database.user`, which a response must not reveal if it comes from a config provider.
+const USER_PLACEHOLDER: &str = "\0";
+const DATABASE_DENIED: u16 = 1044;
+
+/// The statements that the source needs. They are only printed, never run.
+#[derive(Default)]
+pub(super) struct Script {
+    /// Each is `PRIVILEGE ON OBJECT`.
+    pub(super) grants: BTreeSet<String>,
+    /// Each is `VARIABLE = VALUE`.
+    pub(super) variables: Vec<String>,
+}
+
+impl Script {
+    /// Empty if the source needs nothing.
+    fn text(&self, account: &str) -> String {
+        let mut lines = Vec::from_iter(
+            self.grants
+                .iter()
+                .map(|grant| format!("GRANT {grant} TO {account};")),
+        );
+        if !self.variables.is_empty() {
+            lines.push("-- Also put these settings in the server's configuration file, and reconnect the applications.".to_owned());
+            lines.extend(
+                self.variables
+                    .iter()
+                    .map(|assignment| format!("SET GLOBAL {assignment};")),
+            );
+        }
+        if lines.is_empty() {
+            String::new()
+        } else {
+            [HEADER, &lines.join("\n"), FOOTER].join("\n")
+        }
+    }
+}
+
+impl Checker<'_> {
+    /// A table's problem is only a warning, because the task copies the other tables.
+    pub(super) async fn check_ordered(
+        &mut self,
+        tables: &BTreeSet<TableId>,
+        account: &Account,
+        purpose: Purpose,
+    ) -> Result<(), Error> {
+        if self.check_table_expressions(tables) {
+            let rows = self.describe(tables, "column_name", "columns").await?;
+            let columns = Vec::from_iter(
+                rows.iter()
+                    .map(|row| format!("{}.{}", table_id(row), text(row, 2))),
+            );
+            expressions(self.settings, self.config).check_columns(&columns, self.findings);
+        }
+        self.check_visibility(tables, account);
+        // The task reads the definitions itself.
+        if purpose != Purpose::Validation {
+            return Ok(());
+        }
+        let settings = Arc::new(self.settings.clone());
+        let schema = Box::pin(Schema::current(self.connection, &settings, self.config)).await;
+        let mut schema = schema.map_err(|error| Error::transient(error.message().to_owned()))?;
+        if let Some(finding) = size_finding(schema.stored().len()) {
+            self.findings
+                .error(TABLES, format!("{}; {}", finding.message, finding.fix));
+        }
+        let unreadable = self.check_reading(&schema, tables).await?;
+        self.check_table_locks(&schema, &unreadable, account).await?;
+        self.check_definitions(&schema);
+
+        let user = format!(
+            "'{}'@",
+            self.config
+                .get(USER)
+                .unwrap_or_default()
+                .trim()
+                .replace('\'', "''")
+        );
+        let account = account.quoted.strip_prefix(&user).map_or_else(
+            || account.quoted.clone(),
+            |host| format!("{USER_PLACEHOLDER}@{host}"),
+        );
+        let engine = if self.connection.flavor() == Flavor::MariaDb {
+            "mariadb"
+        } else {
+            "mysql"
+        };
+        let definitions = encode_definitions(
+            engine,
+            schema
+                .definitions()
+                .map(|definition| &definition.table)
+                .filter(|table| table.withheld.is_none()),
+        );
+        let preparation =
+            json!({"script": self.script.text(&account), "target": {CHECK_DEFINITIONS: definitions}});
+        self.findings.recommend(ORDERED, vec![preparation.to_string()]);
+        self.findings.recommend(
+            TABLES,
+            schema.copied().map(|(_, name)| name.to_string()).collect(),
+        );
+        Ok(())
+    }
+
+    /// Returns the names that the user may not read. The server hides some of them, but checks the privilege for any name.
+    async fn check_reading(
+        &mut self,
+        schema: &Schema,
+        visible: &BTreeSet<TableId>,
+    ) -> Result<BTreeSet<TableId>, Error> {
+        let mut hidden = candidates(&included(self.config), &Vec::from_iter(visible.iter().cloned()));
+        // A user who may read single tables has been warned about the others.
+        hidden.retain(|name| match name.name.as_str() {
+            ANY_TABLE => {
+                self.settings.captures_database(&name.namespace)
+                    && visible.iter().all(|table| table.namespace != name.namespace)
+            }
+            _ => self.settings.captures(name),
+        });
+        let copied = schema
+            .definitions()
+            .filter(|definition| definition.table.withheld.is_none());
+        let mut probes =
+            BTreeMap::from_iter(copied.map(|definition| (&definition.name, definition.select())));
+        probes.extend(
+            hidden
+                .iter()
+                .map(|name| (name, format!("SELECT * FROM {}", quoted(name)))),
+        );
+        let statements = Vec::from_iter(probes.values().map(|query| format!("{query} LIMIT 0")));
+        let outcomes = probes.keys().zip(self.connection.query_all(&statements).await?);
+        let denied = outcomes
+            .filter(|(_, outcome)| outcome.as_ref().is_err_and(is_denied))
+            .map(|(name, _)| *name);
+        let denied = BTreeSet::from_iter(denied.chain(schema.denied_tables()).cloned());
+        for name in &denied {
+            let object = if name.name == ANY_TABLE {
+                format!("{}.*", quote_identifier(&name.namespace))
+            } else {
+                quoted(name)
+            };
+            self.script.grants.insert(format!("SELECT ON {object}"));
+        }
+        if !denied.is_empty() {
+            self.findings.validation_only(
+                ORDERED,
+                format!(
+                    "{} does not exist or cannot be read by the connector's user; {FIX}",
+                    names(&denied)
+                ),
+            );
+        }
+        Ok(denied)
+    }
+
+    /// Loads lock the tables that have no snapshots, and with `extended` also MySQL's busy InnoDB tables.
+    async fn check_table_locks(
+        &mut self,
+        schema: &Schema,
+        unreadable: &BTreeSet<TableId>,
+        account: &Account,
+    ) -> Result<(), Error> {
+        if self.settings.locking == Locking::None {
+            let unlocked = schema
+                .definitions()
+                .filter(|one| !one.is_transactional && one.table.withheld.is_none());
+            let names = names(&BTreeSet::from_iter(unlocked.map(|definition| &definition.name)));
+            if !names.is_empty() {
+                let message =
+                    format!("{names} cannot be loaded without a lock; set `snapshot.locking.mode=minimal`");
+                self.findings.validation_only(ORDERED, message);
+            }
+            return Ok(());
+        }
+        let locks_all =
+            self.connection.flavor() == Flavor::MySql && self.settings.locking == Locking::Extended;
+        let mut databases = BTreeSet::from_iter(
+            unreadable
+                .iter()
+                .filter(|_| locks_all)
+                .map(|name| name.namespace.clone()),
+        );
+        for definition in schema
+            .definitions()
+            .filter(|definition| locks_all || !definition.is_transactional)
+        {
+            databases.insert(definition.name.namespace.clone());
+            databases.extend(
+                schema
+                    .ancestors(definition.table.id)
+                    .into_iter()
+                    .map(|name| name.namespace),
+            );
+        }
+        for database in databases {
+            // There is no such table, so this locks nothing.
+            let name = quote_identifier(&database);
+            match self
+                .connection
+                .query(&format!("LOCK TABLES {name}._towpath_probe READ"))
+                .await
+            {
+                Err(error) if error.code() == Some(DATABASE_DENIED) => {}
+                Err(error) if error.is_transient() => return Err(error),
+                Ok(_) | Err(_) => continue,
+            }
+            let grant = format!("LOCK TABLES ON {name}.*");
+            let message = format!(
+                "database \"{database}\" has tables whose loads need a lock; run `GRANT {grant} TO {};`",
+                account.quoted
+            );
+            self.findings.validation_only(ORDERED, message);
+            self.script.grants.insert(grant);
+        }
+        Ok(())
+    }
+
+    fn check_definitions(&mut self, schema: &Schema) {
+        // By the key and by the rest of the message, its subjects.
+        let mut warnings: BTreeMap<(String, String), BTreeSet<String>> = BTreeMap::new();
+        let mut warn = |key: &str, subject: String, rest: String| {
+            warnings
+                .entry((key.to_owned(), rest))
+                .or_default()
+                .insert(subject)
+        };
+        let denied = BTreeSet::from_iter(schema.denied_tables());
+        for definition in schema
+            .definitions()
+            .filter(|definition| !denied.contains(&definition.name))
+        {
+            let name = &definition.name;
+            if let Some(problem) = &definition.table.withheld {
+                warn(
+                    ORDERED,
+                    name.to_string(),
+                    format!("cannot be copied: {}; {}", problem.reason, problem.fix),
+                );
+            }
+            for column in &definition.table.columns {
+                if let Some(TextMask::Truncate(length)) = self.settings.common.text_mask(name, &column.name)
+                    && !matches!(
+                        column.r#type.as_ref().map(Type::kind),
+                        Some(TypeKind::Text | TypeKind::Binary)
+                    )
+                {
+                    let rest = "will not be truncated, because this setting applies only to text and binary types; use a mask or a column filter";
+                    warn(
+                        &format!("column.truncate.to.{length}.chars"),
+                        format!("{name}.{}", column.name),
+                        rest.to_owned(),
+                    );
+                }
+            }
+        }
+        for (name, reason) in schema.unfollowed_cascades() {
+            warn(
+                TABLES,
+                name.to_string(),
+                format!("will be reloaded after each cascade that {reason}"),
+            );
+        }
+        for name in schema.shadow_tables() {
+            let rest = "will not be copied, because pt-online-schema-change and gh-ost use such names; to copy one, name it without a pattern";
+            warn(TABLES, name.to_string(), rest.to_owned());
+        }
+        for ((key, rest), subjects) in warnings {
+            self.findings
+                .validation_only(&key, format!("{} {rest}", names(&subjects)));
+        }
+        if schema.definitions().next().is_some() {
+            let message = "a copy is for reading, and has no column defaults, foreign keys, checks, triggers, views or routines";
+            self.findings.validation_only(TABLES, message.to_owned());
+        }
+    }
+}
+
+fn names(subjects: &BTreeSet<impl ToString>) -> String {
+    listed(&Vec::from_iter(subjects.iter().map(ToString::to_string)))
+}
