@@ -34,10 +34,9 @@ fn check(batch: &Batch) {
         for change in changes {
             let has_new = matches!(change.operation(), Operation::Insert | Operation::Update);
             for row in change.old.iter().chain(has_new.then_some(&change.new)) {
-                assert_eq!(
-                    Cells::new(row).count(),
-                    batch.layouts[change.layout as usize].columns.len()
-                );
+                let width = batch.layouts[change.layout as usize].columns.len();
+                // A cascade has only the cells of its foreign key.
+                assert!(change.operation() == Operation::Cascade || Cells::new(row).count() == width);
                 assert_eq!(towpath_copy::cells::encode(Cells::new(row)), row);
             }
         }
