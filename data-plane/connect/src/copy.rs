@@ -12,8 +12,6 @@ pub use towpath_types::copy::{CASTS, DEFAULT_SCHEMA, ORDERED, SOURCE, topic};
 /// The state of a sink. Cheap to clone. Its texts must not contain a secret or a value of a row.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CopyReport {
-    /// The name of the sink connector. The runtime sets it for the source, so a sink leaves it empty.
-    pub sink: Arc<str>,
     /// The highest run of the source that the sink has seen, or 0.
     pub run: u64,
     /// The number of that run's records that the sink has processed.

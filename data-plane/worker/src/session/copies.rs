@@ -71,11 +71,9 @@ impl CopyRelay {
         let tables = relayed
             .tables
             .map(|list| list.tables.into_iter().map(decode_table).collect());
-        let sink = Arc::from(relayed.sink.as_str());
         self.exchange.receive(&relayed.source, relayed.sink, |previous| {
             let progress = relayed.progress?;
             Some(CopyReport {
-                sink,
                 run: progress.run,
                 sequence: progress.sequence,
                 wants_start: progress.wants_start,

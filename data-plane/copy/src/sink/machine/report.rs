@@ -133,7 +133,6 @@ impl Machine {
                 .is_unfinished
                 .then(|| "applying a large transaction".to_owned()),
             tables: Arc::clone(tables),
-            ..CopyReport::default()
         };
         reporting.last.clone()
     }
