@@ -103,7 +103,10 @@ pub(crate) enum CommandError {
     #[error("Connector {name} not found. The following connector(s) are available:")]
     ConnectorNotFound { name: String, available: String },
     #[error("Specified class isn't a valid connector type. The following connector type(s) are available:")]
-    UnknownClass { available: String },
+    UnknownClass {
+        available: String,
+        advice: Option<String>,
+    },
     /// The operation failed for one connector. If several were selected, `progress` lists which ones were processed.
     #[error("connector \"{name}\" was not {past}")]
     NotDone {
@@ -228,7 +231,7 @@ impl CommandError {
     /// Returns the lines to print below the message: the available alternatives, or which connectors were processed.
     pub(crate) fn details(&self) -> Vec<String> {
         match self {
-            Self::ConnectorNotFound { available, .. } | Self::UnknownClass { available } => {
+            Self::ConnectorNotFound { available, .. } | Self::UnknownClass { available, .. } => {
                 vec![available.clone()]
             }
             Self::Apply(ApplyError::Summary { done, .. }) if !done.is_empty() => vec![done.clone()],
@@ -263,6 +266,7 @@ impl CommandError {
             Self::Verify(error) => Some(error.hint()),
             Self::NotCompared(failure) => failure.hint(),
             Self::History(HistoryError::NotRestored { revision, .. }) => Some(format!("to try again, pass `--to {revision}`: if this attempt did take effect, a plain `rollback` would undo it")),
+            Self::UnknownClass { advice: Some(advice), .. } => Some(advice.clone()),
             Self::UnknownClass { .. } => Some(
                 "to add a connector, put it on each worker's `plugin.path`; with Towpath, `towpath plugin install` \
                  downloads and installs one"

@@ -102,6 +102,17 @@ impl ApiError {
         matches!(self, Self::Refused { message, .. } if message.contains(UNKNOWN_CLASS))
     }
 
+    /// The end of Towpath's unknown-class error: how to install the class, or why it was not loaded.
+    pub(crate) fn class_advice(&self) -> Option<String> {
+        let Self::Refused { message, .. } = self else {
+            return None;
+        };
+        let (_, advice) = message
+            .split_once("classpath'}. ")
+            .or_else(|| message.split_once("`plugin.path`. "))?;
+        Some(crate::untrusted_text::sanitize_line(advice))
+    }
+
     pub(crate) fn hint(&self) -> Option<String> {
         match self {
             Self::Connect { cause, .. } if cause.contains(NOT_TLS) => {

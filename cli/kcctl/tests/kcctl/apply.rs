@@ -379,3 +379,17 @@ fn dry_run_reports_why_a_config_cannot_be_validated() {
     );
     assert_eq!(output.code, 1);
 }
+
+#[test]
+fn unknown_class_hint_is_the_advice_of_the_server() {
+    let server = RestServer::golden(&[Recorded::NoConnectors, Recorded::Plugins]);
+    let message = "Failed to find any class that implements Connector and which name matches X, available connectors \
+                   are: PluginDesc{location='classpath'}. X needs Java 25.";
+    server.answer("POST /connectors", 500, &format!(r#"{{"message":"{message}"}}"#));
+    let output = Kcctl::for_server(&server).run_with(
+        &["apply", "-f", "-"],
+        "name: x\nconfig: {connector.class: X}",
+        &[],
+    );
+    assert!(output.stderr.ends_with("hint: X needs Java 25.\n"), "{output:?}");
+}

@@ -226,6 +226,7 @@ pub(super) async fn explained(session: &Session<'_>, error: ApiError) -> Command
             plugins.sort_by(|a, b| (&a.kind, &a.class).cmp(&(&b.kind, &b.class)));
             CommandError::UnknownClass {
                 available: format!("\n{}\n", plugin_table(&plugins)),
+                advice: error.class_advice(),
             }
         }
         Err(_) => error.into(),

@@ -42,9 +42,10 @@ pub(super) async fn check(
     let mut here = match sides.towpath.cluster.validate(class, validated).await {
         Ok(here) => here,
         Err(error) if error.is_unknown_class() => {
-            return Ok(refused(format!(
-                "class `{class}` is missing: put its jars on `plugin.path` of Towpath's workers, or run `towpath plugin install` there"
-            )));
+            let advice = error.class_advice().unwrap_or_else(|| {
+                "put its jars on `plugin.path` of Towpath's workers, or run `towpath plugin install` there".to_owned()
+            });
+            return Ok(refused(format!("class `{class}` is missing: {advice}")));
         }
         Err(ApiError::Refused {
             status: 400 | 500,
