@@ -24,6 +24,7 @@ mod members;
 mod migrate;
 mod names;
 mod offsets;
+mod operator;
 mod patch;
 mod placement;
 mod plugin;

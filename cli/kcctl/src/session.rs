@@ -1,6 +1,6 @@
 //! The connection to a cluster, which every command that needs one receives.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -24,6 +24,9 @@ pub(crate) struct Session<'a> {
     pub(crate) timeout: Duration,
     /// Set when a command first needs to know.
     pub(crate) is_towpath: OnceCell<bool>,
+    /// False from the start with a password or token: the operator cannot use a cluster with logins, whose audit log
+    /// would record a tenant's attempt to list the workers.
+    pub(crate) should_look_for_operator: Cell<bool>,
     /// The configuration warnings that the command has printed, by connector.
     pub(crate) printed_warnings: RefCell<BTreeMap<String, Vec<ConfigWarning>>>,
 }
@@ -41,6 +44,7 @@ impl<'a> Session<'a> {
             url: target.shown,
             timeout,
             is_towpath: OnceCell::new(),
+            should_look_for_operator: Cell::new(target.authorization.is_none()),
             printed_warnings: RefCell::default(),
         })
     }

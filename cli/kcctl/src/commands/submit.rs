@@ -14,6 +14,7 @@ const PLACEHOLDER: &str = "dummy-name";
 
 impl Session<'_> {
     pub(super) async fn create(&self, connector: &NewConnector) -> Result<(), ApiError> {
+        self.warn_of_operator().await;
         let invalid_keys = self.preflight(&connector.name, &connector.config).await;
         let result = self.cluster.create(connector).await;
         result.map_err(|error| with_keys(error, &invalid_keys))
@@ -73,7 +74,7 @@ impl Session<'_> {
     }
 
     /// Whether validation returns warnings. Kafka Connect's does not, so it is spared a second, possibly slow validation.
-    async fn has_warnings(&self) -> bool {
+    pub(super) async fn has_warnings(&self) -> bool {
         let is_towpath = || async {
             match &self.cluster {
                 Cluster::Grpc(_) => true,

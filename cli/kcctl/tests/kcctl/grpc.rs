@@ -121,6 +121,7 @@ fn documents_are_applied_over_grpc() {
         server.asked(),
         [
             "list",
+            "list workers",
             "validate X",
             "create new TARGET_STATE_PAUSED",
             "validate X",

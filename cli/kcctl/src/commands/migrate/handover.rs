@@ -112,6 +112,7 @@ impl Handover<'_> {
                 config,
                 initial_state: Some(TargetState::Stopped),
             };
+            self.sides.session(to).warn_of_operator().await;
             cluster.create(&connector).await?;
             return Ok(shared);
         };
