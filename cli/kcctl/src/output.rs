@@ -1,6 +1,7 @@
 //! The output formats of `-o`: tables and sentences, JSON, or YAML.
 
 mod java_json;
+pub(crate) mod quoted_yaml;
 
 use clap::ValueEnum;
 use serde::Serialize;

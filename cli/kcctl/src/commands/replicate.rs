@@ -8,6 +8,7 @@ mod files;
 mod parameters;
 mod pipeline;
 mod references;
+mod strimzi;
 mod tables;
 mod targets;
 mod topics;
@@ -18,6 +19,7 @@ use clap::Args;
 use serde_json::json;
 
 use self::pipeline::Pipeline;
+use self::strimzi::KafkaConnect;
 use super::copy::{Goal, verify_command};
 use crate::api::StoredConnectors;
 use crate::args::OutputArgs;
@@ -32,11 +34,12 @@ pub(crate) struct ReplicateArgs {
     /// Name of the pipeline, and prefix of its topics: letters, digits, `-` and `_`
     #[arg(value_name = "NAME")]
     name: String,
-    /// The source: postgresql://, mysql:// or mariadb://USER[:PASSWORD]@HOST[:PORT]/DATABASE
+    /// The source: postgresql://, mysql:// or mariadb://USER[:PASSWORD]@HOST[:PORT]/DATABASE, with ?auth=iam for RDS IAM
     #[arg(long, value_name = "URL")]
     from: String,
-    /// The target: a database URL, or elasticsearch:// or opensearch://HOST[:PORT][/INDEX_PREFIX], with +https for TLS.
-    /// With --ordered, repeat it for several targets, or repeat the command to add one
+    /// The target: a database URL, or elasticsearch:// or opensearch://HOST[:PORT][/INDEX_PREFIX], with +https for TLS,
+    /// and ?api-key=KEY or ?aws-region=REGION for those logins. With --ordered, repeat it for several targets, or
+    /// repeat the command to add one
     #[arg(long, value_name = "URL", required = true)]
     to: Vec<String>,
     /// The tables to copy, as comma-separated globs such as 'public.*,sales.orders' [default: all tables of the schema
@@ -53,10 +56,10 @@ pub(crate) struct ReplicateArgs {
     /// With --ordered, rename the copies of dropped tables instead of dropping them
     #[arg(long, requires = "ordered")]
     keep_dropped: bool,
-    /// With --ordered, a rule for a type or column, as in 'tinyint(1)=boolean' or 'pages.body=text'. RULE is a type
-    /// (text, binary, boolean, keep), what to do with values that the target cannot hold (null, park), or rename:NAME.
-    /// Can be repeated
-    #[arg(long = "cast", value_name = "TYPE-OR-COLUMN=RULE", requires = "ordered")]
+    /// With --ordered, a rule for a type, column or table, as in 'tinyint(1)=boolean' or 'pages.body=text'. RULE is a type
+    /// (text, binary, boolean, keep), what to do with values that the target cannot hold (null, park), rename:NAME for a
+    /// column, or rename-table:NAME. Can be repeated; to add a rule to a pipeline, also repeat its existing ones
+    #[arg(long = "cast", value_name = "SELECTOR=RULE", requires = "ordered")]
     casts: Vec<String>,
     /// The number of sink tasks. Each table is written by one task. Must be 1 with --ordered
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
@@ -70,6 +73,10 @@ pub(crate) struct ReplicateArgs {
     /// Only run the checks, and print the connectors as a file for `kcctl apply`
     #[arg(long)]
     dry_run: bool,
+    /// Create nothing, and print the connectors as resources of this Strimzi `KafkaConnect`, for `kubectl apply`. With
+    /// --dry-run, a target that has data or an existing slot is only a warning
+    #[arg(long, value_name = "NAMESPACE/NAME", conflicts_with = "wait")]
+    strimzi: Option<String>,
     /// Wait until the existing rows have been copied. --timeout limits only how long the pipeline may be blocked
     #[arg(long, conflicts_with = "dry_run")]
     wait: bool,
@@ -93,6 +100,11 @@ pub(super) async fn run(session: &Session<'_>, args: &ReplicateArgs) -> Result<(
 
 async fn replicate(session: &Session<'_>, args: &ReplicateArgs) -> Result<(), CommandError> {
     let mut pipeline = Pipeline::from_args(args)?;
+    let strimzi = args
+        .strimzi
+        .as_deref()
+        .map(|text| KafkaConnect::parse(text, &pipeline));
+    let strimzi = strimzi.transpose()?;
     session.printer.hide(pipeline.secrets());
     for warning in &pipeline.warnings {
         session.printer.warning(warning);
@@ -102,32 +114,43 @@ async fn replicate(session: &Session<'_>, args: &ReplicateArgs) -> Result<(), Co
     pipeline.keep_identity(&stored);
     pipeline.name_sinks(&stored);
     let differences = create::differences(&pipeline, &stored);
-    if args.dry_run {
-        check::run(session, &mut pipeline, &stored, true).await?;
+    if strimzi.is_none() && has_changes(&pipeline, &stored) {
+        session.warn_of_operator().await;
+    }
+    if args.dry_run || strimzi.is_some() {
+        check::run(session, &mut pipeline, &stored, args.dry_run).await?;
         if !differences.is_empty() {
             let text = format!("the pipeline exists, but {}", differences.join(", and "));
             session.printer.warning(&text);
         }
-        files::print(session.printer, &pipeline, args.output.format());
+        match strimzi {
+            Some(cluster) => cluster.print(session.printer, &pipeline, args.output.format()),
+            None => files::print(session.printer, &pipeline, args.output.format()),
+        }
         return Ok(());
     }
     if !differences.is_empty() {
         let name = pipeline.name;
         return Err(ReplicateError::Differs { name, differences }.into());
     }
-    let has_idle = create::warn_of_idle(session, &pipeline, &stored);
+    Box::pin(create_and_wait(session, args, pipeline, &stored)).await
+}
+
+async fn create_and_wait(
+    session: &Session<'_>,
+    args: &ReplicateArgs,
+    mut pipeline: Pipeline,
+    stored: &StoredConnectors,
+) -> Result<(), CommandError> {
+    let has_idle = create::warn_of_idle(session, &pipeline, stored);
     let mut tables = None;
-    if pipeline
-        .sinks
-        .iter()
-        .any(|sink| create::is_affected(sink, &stored))
-    {
-        tables = Some(check::run(session, &mut pipeline, &stored, false).await?);
-        create::run(session, &pipeline, &stored).await?;
+    if has_changes(&pipeline, stored) {
+        tables = Some(check::run(session, &mut pipeline, stored, false).await?);
+        create::run(session, &pipeline, stored).await?;
     }
-    let casts = Box::pin(create::add_casts(session, &pipeline, &stored)).await?;
+    let casts = Box::pin(create::add_casts(session, &pipeline, stored)).await?;
     let mut outcomes = Outcomes::new(session.printer, args.output.format());
-    list_connectors(&pipeline, &stored, &mut outcomes);
+    list_connectors(&pipeline, stored, &mut outcomes);
     let source = &pipeline.source.name;
     let sinks = Vec::from_iter(pipeline.sinks.iter().map(|sink| sink.name.clone()));
     let mut result = Ok(());
@@ -153,6 +176,13 @@ async fn replicate(session: &Session<'_>, args: &ReplicateArgs) -> Result<(), Co
         }
     }
     result
+}
+
+fn has_changes(pipeline: &Pipeline, stored: &StoredConnectors) -> bool {
+    pipeline
+        .sinks
+        .iter()
+        .any(|sink| create::is_affected(sink, stored))
 }
 
 fn list_connectors(pipeline: &Pipeline, stored: &StoredConnectors, outcomes: &mut Outcomes<'_>) {

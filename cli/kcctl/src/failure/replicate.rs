@@ -13,6 +13,14 @@ pub(crate) enum ReplicateError {
         "NAME must start with a letter or digit, and have at most {0} ASCII letters, digits, `-` and `_`"
     )]
     Name(usize),
+    #[error(
+        "with `--strimzi`, NAME can have only lower-case letters, digits and `-`, because it names the resources"
+    )]
+    ResourceName,
+    #[error(
+        "`--strimzi` needs the namespace and the name of a `KafkaConnect` resource, as in `kafka/my-connect`"
+    )]
+    KafkaConnect,
     #[error("the URL of `--from` cannot be used")]
     From(#[source] UrlError),
     #[error("the URL of `--to` cannot be used")]
@@ -120,6 +128,10 @@ pub(crate) enum UrlError {
     TlsMode,
     #[error("`ssl-ca` needs a scheme with `+https`")]
     NeedsHttps,
+    #[error(
+        "an IAM login needs `auth=iam` and no password; for a password login, remove `auth` and the `aws-` parameters"
+    )]
+    Iam,
 }
 
 /// A cause of failed checks for which the command has advice of its own.
@@ -136,8 +148,8 @@ pub(crate) enum CheckCause {
 impl CheckCause {
     fn hint(self) -> String {
         const CONTINUE: &str = "To continue a deleted pipeline of this NAME instead, keep its targets, topics and any \
-            slot, add `--dry-run`, and pass the output to `kcctl apply`; if its URLs have changed, also set its \
-            `slot.name` and `publication.name` with `--source-config`";
+            slot, add `--dry-run`, and pass the output to `kcctl apply` (with `--strimzi`, to `kubectl apply`); if \
+            its URLs have changed, also set its `slot.name` and `publication.name` with `--source-config`";
         match self {
             Self::OccupiedTarget => format!(
                 "a pipeline deletes what its targets contain; empty or drop them first, or choose another database or \
@@ -156,6 +168,8 @@ impl ReplicateError {
         matches!(
             self,
             Self::Name(_)
+                | Self::ResourceName
+                | Self::KafkaConnect
                 | Self::From(_)
                 | Self::To(_)
                 | Self::Glob(_)

@@ -1,7 +1,9 @@
 //! `replicate`.
 
 mod adapt;
+mod logins;
 mod ordered;
+mod strimzi;
 mod wait;
 
 use serde_json::{Value, json};
@@ -13,6 +15,7 @@ const POSTGRES: &str = "io.debezium.connector.postgresql.PostgresConnector";
 const MARIADB: &str = "io.debezium.connector.mariadb.MariaDbConnector";
 const JDBC: &str = "io.confluent.connect.jdbc.JdbcSinkConnector";
 const SEARCH: &str = "io.confluent.connect.elasticsearch.ElasticsearchSinkConnector";
+const OPENSEARCH: &str = "io.aiven.kafka.connect.opensearch.OpenSearchSinkConnector";
 const STORED: &str = "GET /connectors?expand=info&expand=target_state";
 const TAP: &str = "GET /connectors/shop-sink/records?topic=&limit=1&after=";
 const FROM: &str = "postgresql://cdc:hunter%402@db/shop";
@@ -47,7 +50,9 @@ impl Cluster {
             (TAP.to_owned(), tapped("")),
             ("GET /load".to_owned(), load(4, &Value::Null)),
         ];
-        defaults.extend([POSTGRES, MARIADB, JDBC, SEARCH].map(|class| (validation_of(class), valid.clone())));
+        defaults.extend(
+            [POSTGRES, MARIADB, JDBC, SEARCH, OPENSEARCH].map(|class| (validation_of(class), valid.clone())),
+        );
         for path in ["/connectors/shop-source", "/connectors/shop-sink"] {
             defaults.push((format!("GET {path}/offsets"), json!({"offsets": []})));
             defaults.push((format!("PATCH {path}/offsets"), json!({"message": "altered"})));

@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 use towpath_rest::health::Verdict;
+use towpath_rest::shell_word;
 use towpath_types::copy::CASTS;
 use towpath_types::secrets::HIDDEN;
 use towpath_types::{ConnectorConfig, TargetState};
 
-use super::pipeline::{Connector, Pipeline};
+use super::pipeline::{Connector, Pipeline, TASKS};
+use super::strimzi::SECRET_REFERENCE;
 use super::topics;
 use crate::api::{
     ApiError, Change, NewConnector, Offset, Offsets, StoredConnector, StoredConnectors, if_found,
@@ -77,17 +79,27 @@ pub(super) fn require_same_format(
     })
 }
 
-fn differing_keys(wanted: &Connector, stored: &StoredConnector) -> Vec<String> {
+pub(super) fn differing_keys(wanted: &Connector, stored: &StoredConnector) -> Vec<String> {
     let keys: BTreeSet<_> = wanted.config.keys().chain(stored.config.keys()).collect();
     let is_optional = |key: &str| wanted.optional.iter().any(|client| client.key == key);
+    let is_secret = |key: &str| wanted.secrets().any(|(secret, _)| secret == key);
     let differs = |key: &&str| match stored.config.get(key) {
         _ if ["name", SOURCE_KEY].contains(key) => false,
         _ if *key == CASTS && extended_casts(wanted, stored).is_some() => false,
         None => wanted.config.contains_key(key) && !is_optional(key),
+        // The resources of `--strimzi` spell out this default, and have references instead of passwords.
+        Some("1") if *key == TASKS && !wanted.config.contains_key(key) => false,
+        Some(value) if value.starts_with(SECRET_REFERENCE) && is_secret(key) => false,
         Some(HIDDEN) => !wanted.config.contains_key(key),
         value => value != wanted.config.get(key),
     };
-    let quoted = |key| format!("`{}`", sanitize_line(key));
+    let quoted = |key: &str| match stored.config.get(key) {
+        Some(rules) if key == CASTS && !["", HIDDEN].contains(&rules) => {
+            let rules = sanitize_line(&shell_word(rules));
+            format!("`{key}` (to keep its rules, add `--cast {rules}` before any new ones)")
+        }
+        _ => format!("`{}`", sanitize_line(key)),
+    };
     keys.into_iter().filter(differs).map(quoted).collect()
 }
 

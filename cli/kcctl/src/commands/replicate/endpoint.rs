@@ -98,6 +98,7 @@ impl Endpoint {
         if !engine.is_search() && endpoint.property(parameters::USER).is_none() {
             return Err(UrlError::NoUser);
         }
+        endpoint.check_iam()?;
         Ok(endpoint)
     }
 
@@ -129,14 +130,14 @@ impl Endpoint {
             rest = after;
             let (written, value) = pair.split_once('=').unwrap_or((pair, ""));
             let name = parameters::find(self.engine, written).ok_or_else(|| UrlError::Parameter {
-                // Text after an unencoded `&` may be a part of the password.
-                name: (!follows_secret && pair.contains('=')).then(|| written.to_owned()),
+                // Text after an unencoded `&` may be a part of the password, and text that ends in `=` a key.
+                name: (!follows_secret && !matches!(value, "" | "=")).then(|| written.to_owned()),
                 known: parameters::names(self.engine),
             })?;
             if value.is_empty() || self.property(name).is_some() {
                 return Err(UrlError::Value(written.to_owned()));
             }
-            follows_secret |= name.contains(parameters::PASSWORD);
+            follows_secret |= parameters::is_password(name);
             self.properties.push((name, decode(value)?));
         }
         Ok(())

@@ -20,12 +20,16 @@ pub(super) fn print(printer: &Printer, pipeline: &Pipeline, format: Format) {
     }
 }
 
+/// The name of the environment variable for a secret setting.
+pub(super) fn variable(connector: &Connector, key: &str) -> String {
+    let name = format!("{}_{key}", connector.name).to_ascii_uppercase();
+    name.replace(|c: char| !c.is_ascii_alphanumeric(), "_")
+}
+
 fn document(printer: &Printer, connector: &Connector) -> Value {
     let (name, mut config) = (&connector.name, connector.config.clone());
     for (key, _) in connector.secrets() {
-        let in_variable = |c: char| if c.is_ascii_alphanumeric() { c } else { '_' };
-        let variable: String = format!("{name}_{key}").chars().map(in_variable).collect();
-        let reference = format!("${{env:{}}}", variable.to_ascii_uppercase());
+        let reference = format!("${{env:{}}}", variable(connector, key));
         printer.warning(&format!(
             "{name}: `{key}` is printed as `{reference}`; before you apply the file, set that variable and the `env` \
              config provider on the workers, or write another reference"

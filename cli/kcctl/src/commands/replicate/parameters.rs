@@ -1,6 +1,7 @@
 //! The query parameters of a URL, and the connection settings that an endpoint gives each connector.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use towpath_types::secrets::is_password_key;
 
 use super::endpoint::{Endpoint, Engine};
 use crate::failure::UrlError;
@@ -9,6 +10,9 @@ pub(super) const USER: &str = "user";
 pub(super) const PASSWORD: &str = "password";
 const TLS_MODE: &str = "sslMode";
 const AUTHORITY: &str = "sslrootcert";
+const AUTH: &str = "wrapperPlugins";
+pub(super) const SEARCH_REGION: &str = "aws.region";
+const API_KEY: &str = "api.key.value";
 
 /// The characters to percent-encode in the database of a JDBC URL.
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
@@ -41,6 +45,21 @@ const MYSQL: &[Parameter] = &[
     ("sessionVariables", "sessionVariables"),
 ];
 const SEARCH: &[Parameter] = &[(USER, USER), (PASSWORD, PASSWORD), ("ssl-ca", AUTHORITY)];
+const RDS_LOGIN: &[Parameter] = &[
+    ("auth", AUTH),
+    ("aws-region", "iamRegion"),
+    ("aws-role-arn", "iamRoleArn"),
+    ("aws-access-key-id", "accessKeyId"),
+    ("aws-secret-access-key", "secretKey"),
+];
+/// These properties are keys of the search sink.
+const SEARCH_LOGINS: &[Parameter] = &[
+    ("api-key", API_KEY),
+    ("aws-region", SEARCH_REGION),
+    ("aws-role-arn", "aws.sts.role.arn"),
+    ("aws-access-key-id", "aws.access_key_id"),
+    ("aws-secret-access-key", "aws.secret_access_key"),
+];
 
 /// Each TLS mode in the words of the MySQL and of the MariaDB connector.
 const TLS_MODES: [(&str, Option<&str>); 5] = [
@@ -51,28 +70,30 @@ const TLS_MODES: [(&str, Option<&str>); 5] = [
     ("verify_identity", Some("verify-full")),
 ];
 
-fn known(engine: Engine) -> &'static [Parameter] {
+fn known(engine: Engine) -> impl Iterator<Item = &'static Parameter> {
     match engine {
-        Engine::Postgres => POSTGRES,
-        Engine::MySql | Engine::MariaDb => MYSQL,
-        Engine::Search { .. } => SEARCH,
+        Engine::Postgres => POSTGRES.iter().chain(RDS_LOGIN),
+        Engine::MySql | Engine::MariaDb => MYSQL.iter().chain(RDS_LOGIN),
+        Engine::Search { .. } => SEARCH.iter().chain(SEARCH_LOGINS),
     }
 }
 
 /// Returns the property for a parameter in either spelling.
 pub(super) fn find(engine: Engine, written: &str) -> Option<&'static str> {
     let is_named = |name: &str| name.eq_ignore_ascii_case(written);
-    let mut all = known(engine).iter();
-    all.find(|(name, property)| is_named(name) || is_named(property))
+    known(engine)
+        .find(|(name, property)| is_named(name) || is_named(property))
         .map(|(_, property)| *property)
 }
 
 pub(super) fn names(engine: Engine) -> String {
-    let names: Vec<_> = known(engine)
-        .iter()
-        .map(|(name, _)| format!("`{name}`"))
-        .collect();
+    let names: Vec<_> = known(engine).map(|(name, _)| format!("`{name}`")).collect();
     names.join(", ")
+}
+
+/// Whether a property or a connector's key holds a password or a secret key.
+pub(super) fn is_password(key: &str) -> bool {
+    key == API_KEY || is_password_key(key)
 }
 
 /// Returns a TLS mode in the words of the engine's connector, if it has that mode.
@@ -89,6 +110,19 @@ pub(super) fn tls_mode_for(engine: Engine, written: &str) -> Option<&'static str
 }
 
 impl Endpoint {
+    /// Rejects IAM parameters that the connectors would not use. A password would take precedence over them.
+    pub(super) fn check_iam(&self) -> Result<(), UrlError> {
+        let is_requested = RDS_LOGIN.iter().any(|(_, name)| self.property(name).is_some());
+        if is_requested && (self.property(AUTH) != Some("iam") || self.property(PASSWORD).is_some()) {
+            return Err(UrlError::Iam);
+        }
+        let is_signed = self.properties.iter().any(|(name, _)| name.starts_with("aws."));
+        if is_signed && self.property(SEARCH_REGION).is_none() {
+            return Err(UrlError::Value("aws-region".to_owned()));
+        }
+        Ok(())
+    }
+
     /// The connection settings of a CDC source.
     pub(super) fn source_settings(&self) -> Result<Settings, UrlError> {
         if self.engine.is_search() {
@@ -135,15 +169,25 @@ impl Endpoint {
         }
         let scheme = if is_https { "https" } else { "http" };
         let url = format!("{scheme}://{}:{}", self.host, self.port);
+        let is_aiven = self.property(SEARCH_REGION).is_some();
+        let truststore = if is_aiven {
+            "connection.ssl.truststore.location"
+        } else {
+            "elastic.https.ssl.truststore.location"
+        };
         let settings = [
             ("connection.url", Some(url.as_str())),
             ("connection.username", self.property(USER)),
             ("connection.password", self.property(PASSWORD)),
-            ("elastic.security.protocol", is_https.then_some("SSL")),
-            ("elastic.https.ssl.truststore.location", authority),
+            (
+                "elastic.security.protocol",
+                (is_https && !is_aiven).then_some("SSL"),
+            ),
+            (truststore, authority),
         ];
         let given = |(key, value): (&str, Option<&str>)| Some((key.to_owned(), value?.to_owned()));
-        Ok(settings.into_iter().filter_map(given).collect())
+        let logins = SEARCH_LOGINS.iter().map(|(_, key)| (*key, self.property(key)));
+        Ok(settings.into_iter().chain(logins).filter_map(given).collect())
     }
 
     fn prefixed(&self, prefix: &str) -> Settings {
@@ -156,6 +200,8 @@ impl Endpoint {
     /// The TLS mode of MySQL or MariaDB. As in their clients, a CA without a mode means that the server is verified.
     fn tls_mode(&self) -> Result<Option<String>, UrlError> {
         let implied = self.property(AUTHORITY).map(|_| "verify_ca");
+        // An IAM token needs TLS, which MariaDB's connectors do not use by default.
+        let implied = implied.or(self.property(AUTH).map(|_| "required"));
         let written = self.property(TLS_MODE).or(implied);
         let Some(written) = written.filter(|_| self.engine.is_mysql()) else {
             return Ok(None);

@@ -3,15 +3,16 @@
 use std::collections::BTreeSet;
 
 use towpath_types::debezium::topics;
-use towpath_types::secrets::{is_password_key, is_secret};
+use towpath_types::secrets::is_secret;
 use towpath_types::{ConnectorConfig, copy};
 
 use super::endpoint::{Endpoint, Engine};
 use super::tables::{Selection, Table};
-use super::{ReplicateArgs, references, targets};
+use super::{ReplicateArgs, parameters, references, targets};
 use crate::failure::ReplicateError;
 use crate::untrusted_text::sanitize_line;
 
+pub(super) const TASKS: &str = "tasks.max";
 const MAX_NAME_LENGTH: usize = 64;
 /// How much of the name fits into a slot name, which PostgreSQL limits to 63 bytes.
 const SLOT_NAME_PART: usize = 40;
@@ -74,6 +75,11 @@ const JDBC_SINK: Settings = &[
     ("change.events.evolve", "true"),
     ("change.events.source.types", "true"),
     ("offsets.table", OFFSETS_TABLE),
+];
+/// The defaults of Confluent's search sink, so that the login does not change how a copy behaves.
+const AIVEN_SINK: Settings = &[
+    ("behavior.on.version.conflict", "warn"),
+    ("flush.timeout.ms", "180000"),
 ];
 const SOURCE_CLIENTS: &[ClientSetting] = &[
     ClientSetting {
@@ -311,7 +317,7 @@ impl Connector {
         let settings = self.config.iter().filter_map(|(key, value)| Some((key, value?)));
         settings.filter(|(key, value)| {
             let is_custom_url = self.custom.contains(*key) && value.contains("://");
-            let is_password = is_password_key(key) || (is_custom_url && is_secret("", value));
+            let is_password = parameters::is_password(key) || (is_custom_url && is_secret("", value));
             is_password && !value.is_empty() && !references::is_reference(value)
         })
     }
@@ -411,7 +417,13 @@ fn source(
 }
 
 fn sink(args: &ReplicateArgs, from: &Endpoint, to: &Endpoint) -> Result<Connector, ReplicateError> {
-    let (class, settings): (_, Settings) = if to.engine.is_search() {
+    let (class, settings): (_, Settings) = if to.property(parameters::SEARCH_REGION).is_some() {
+        // Only this class signs requests.
+        (
+            "io.aiven.kafka.connect.opensearch.OpenSearchSinkConnector",
+            AIVEN_SINK,
+        )
+    } else if to.engine.is_search() {
         (
             "io.confluent.connect.elasticsearch.ElasticsearchSinkConnector",
             &[],
@@ -438,7 +450,7 @@ fn sink(args: &ReplicateArgs, from: &Endpoint, to: &Endpoint) -> Result<Connecto
         return Ok(sink);
     }
     sink.add([
-        ("tasks.max", args.tasks.to_string()),
+        (TASKS, args.tasks.to_string()),
         // Only the topics of tables have two more parts.
         ("topics.regex", format!(r"{}\..+\..+", args.name)),
         target_format(from.engine, to),

@@ -169,6 +169,31 @@ fn added_target_leaves_the_other_connectors_alone_even_if_it_fails() {
 }
 
 #[test]
+fn strimzi_resources_keep_the_names_of_existing_sinks_and_check_a_changed_one() {
+    let mut cluster = extensible(200);
+    cluster.validates(JDBC, &checked(""));
+    let options = [
+        "--ordered",
+        "--to",
+        TO,
+        "--keep-dropped",
+        "--strimzi=kafka/main",
+        "-ojson",
+    ];
+    let output = cluster.run(FROM, &format!("{INDEXES}?api-key=hunter2"), &options);
+    assert_reports(&output, 0, &["shop-sink-2-login --from-literal=api.key.value="]);
+    let list: Value = serde_json::from_str(&output.stdout).unwrap();
+    let names = [0, 1, 2].map(|index| &list["items"][index]["metadata"]["name"]);
+    assert_eq!(
+        names,
+        ["shop-source", "shop-sink-2", "shop-sink"]
+            .map(Value::from)
+            .each_ref()
+    );
+    assert_eq!(cluster.bodies(&validation_of(JDBC)).len(), 1);
+}
+
+#[test]
 fn repeated_command_adds_cast_rules_but_removes_none() {
     const PATCH: &str = "PATCH /connectors/shop-sink/config";
     let mut first = cluster_with(&checked(""));
@@ -185,7 +210,7 @@ fn repeated_command_adds_cast_rules_but_removes_none() {
     assert_reports(
         &cluster.run(FROM, TO, &["--ordered", "--cast=t.b=null"]),
         1,
-        &["differs in `copy.casts`"],
+        &["differs in `copy.casts`", "add `--cast 't.a=text'`"],
     );
     let output = cluster.run(FROM, TO, &["--ordered", "--cast=t.a=text", "--cast=t.b=null"]);
     assert!(

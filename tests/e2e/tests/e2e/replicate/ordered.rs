@@ -1,6 +1,7 @@
 //! `kcctl replicate --ordered`, with the source and the sink on different workers.
 
 mod recovery;
+mod resources;
 mod setup;
 mod targets;
 mod verify;

@@ -49,8 +49,11 @@ impl Checker<'_> {
 
         for sink in &mut pipeline.sinks {
             self.is_new = !stored.contains_key(&sink.name);
+            let is_same = |old| create::differing_keys(sink, old).is_empty();
+            let is_unchanged =
+                stored.get(&sink.name).is_some_and(is_same) && !create::is_affected(sink, stored);
             // An existing target may be down while another is added. A dry run can lead to a change of any sink.
-            if !create::is_affected(sink, stored) && if_occupied == Severity::Error {
+            if is_unchanged && if_occupied == Severity::Error {
                 continue;
             }
             self.occupied = if self.is_new {

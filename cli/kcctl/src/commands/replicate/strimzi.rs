@@ -1,0 +1,132 @@
+//! `replicate --strimzi`: prints the connectors as `KafkaConnector` resources, and the commands that create their Secrets.
+
+use serde_json::{Value, json};
+
+use super::files;
+use super::pipeline::{Connector, Pipeline, TASKS};
+use crate::failure::ReplicateError;
+use crate::output::{self, Format, quoted_yaml};
+use crate::printer::Printer;
+
+/// Starts a reference to a Secret. The operator declares this provider for every `KafkaConnect`.
+pub(super) const SECRET_REFERENCE: &str = "${strimzisecrets:";
+const MAX_LABEL_LENGTH: usize = 63;
+
+/// The `KafkaConnect` resource whose workers run the pipeline.
+pub(super) struct KafkaConnect<'a> {
+    namespace: &'a str,
+    name: &'a str,
+}
+
+impl<'a> KafkaConnect<'a> {
+    /// Also checks the pipeline's name. It cannot be adjusted, because a resource's name is its connector's.
+    pub(super) fn parse(text: &'a str, pipeline: &Pipeline) -> Result<Self, ReplicateError> {
+        if !is_resource_name(&pipeline.source.name) {
+            return Err(ReplicateError::ResourceName);
+        }
+        let is_label = |part: &str| is_resource_name(part) && part.len() <= MAX_LABEL_LENGTH;
+        match text.split_once('/') {
+            Some((namespace, name)) if is_label(namespace) && is_label(name) => Ok(Self { namespace, name }),
+            _ => Err(ReplicateError::KafkaConnect),
+        }
+    }
+
+    pub(super) fn print(&self, printer: &Printer, pipeline: &Pipeline, format: Format) {
+        let resources = Vec::from_iter(pipeline.connectors().map(|connector| self.resource(connector)));
+        if format == Format::Json {
+            let list = json!({"apiVersion": "v1", "kind": "List", "items": resources});
+            output::print(printer, format, &list);
+        } else {
+            for resource in &resources {
+                printer.line("---");
+                printer.lines(&quoted_yaml::lines(resource));
+            }
+        }
+        let commands = Vec::from_iter(
+            pipeline
+                .connectors()
+                .filter_map(|connector| self.secret_commands(connector)),
+        );
+        if !commands.is_empty() {
+            // The commands have only names. Masking one that equals a password would break them, and reveal it.
+            printer.hide(Vec::new());
+            printer.status(
+                "The resources refer to Secrets. To create them and let the workers read them, set each shell variable \
+                 below to its password or key, without percent-encoding, and run:",
+            );
+            printer.status(&commands.join("\n"));
+        }
+    }
+
+    fn resource(&self, connector: &Connector) -> Value {
+        let Self { namespace, name } = self;
+        let (mut config, secret) = (connector.config.clone(), secret_name(connector));
+        for (key, _) in connector.secrets() {
+            config.insert(
+                key,
+                format!("{SECRET_REFERENCE}{namespace}/{secret}:{}}}", secret_key(key)),
+            );
+        }
+        // The operator ignores these keys in `config`.
+        let mut take = |key: &str| {
+            config.remove(key);
+            connector.config.get(key).map(str::trim)
+        };
+        let tasks = take(TASKS).unwrap_or("1");
+        let tasks = tasks.parse::<u32>().map_or_else(|_| json!(tasks), Value::from);
+        let mut spec = json!({"class": take("connector.class"), "tasksMax": tasks});
+        if let Some(version) = take("connector.plugin.version") {
+            spec["version"] = json!(version);
+        }
+        spec["config"] = json!(config);
+        json!({
+            "apiVersion": "kafka.strimzi.io/v1",
+            "kind": "KafkaConnector",
+            "metadata": {"name": connector.name, "namespace": namespace, "labels": {"strimzi.io/cluster": name}},
+            "spec": spec,
+        })
+    }
+
+    fn secret_commands(&self, connector: &Connector) -> Option<String> {
+        let Self { namespace, name } = self;
+        let option = |(key, _): (&str, &str)| {
+            let variable = files::variable(connector, key);
+            // A shell variable cannot start with a digit.
+            let prefix = if variable.starts_with(char::is_numeric) {
+                "_"
+            } else {
+                ""
+            };
+            format!(
+                " --from-literal={}=\"${{{prefix}{variable}:?}}\"",
+                secret_key(key)
+            )
+        };
+        let options: String = connector.secrets().map(option).collect();
+        let (create, secret) = (format!("kubectl -n {namespace} create"), secret_name(connector));
+        (!options.is_empty()).then(|| {
+            format!(
+                "{create} secret generic {secret}{options}\n\
+                 {create} role {secret} --verb=get --resource=secrets --resource-name={secret}\n\
+                 {create} rolebinding {secret} --role={secret} --serviceaccount={namespace}:{name}-connect"
+            )
+        })
+    }
+}
+
+fn is_resource_name(name: &str) -> bool {
+    let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
+    name.starts_with(is_plain) && name.ends_with(is_plain) && name.chars().all(|c| is_plain(c) || c == '-')
+}
+
+/// Each connector has its own Secret, so that adding a target changes no existing object.
+fn secret_name(connector: &Connector) -> String {
+    format!("{}-login", connector.name)
+}
+
+fn secret_key(setting: &str) -> String {
+    setting.replace(
+        |c: char| !c.is_ascii_alphanumeric() && !matches!(c, '.' | '-'),
+        "_",
+    )
+}
