@@ -21,6 +21,8 @@ pub const DEFAULT_REST_PORT: &str = "8083";
 pub const CLUSTER_TOPICS: [&str; 2] = ["config.storage.topic", "status.storage.topic"];
 /// The name of the root logger in [`Merged::log_levels`].
 pub const ROOT_LOGGER: &str = "root";
+/// The file to which Debezium's image applies its variables. Confluent's image overwrites its file instead.
+pub const DEBEZIUM_FILE: &str = "/kafka/config/connect-distributed.properties";
 
 const CONFLUENT_DEFAULTS: [(&str, &str); 1] = [(
     "plugin.path",
@@ -64,7 +66,7 @@ pub struct Merged {
     pub config: ConfigMap,
     /// Whether the image's defaults apply, which they do unless the file sets `bootstrap.servers`.
     pub has_defaults: bool,
-    /// The keys that variables set.
+    /// The keys that variables or [`DEBEZIUM_FILE`] set.
     pub from_variables: Vec<String>,
     /// The keys that have the image's default.
     pub from_defaults: Vec<String>,
@@ -78,7 +80,7 @@ pub struct Merged {
     pub log_levels: BTreeMap<String, String>,
 }
 
-/// A key's value, and the variable that it came from. An image default has no variable.
+/// A key's value, and the variable or mounted key that it came from. An image default has no variable.
 struct Setting {
     variable: Option<String>,
     value: String,
@@ -87,6 +89,11 @@ struct Setting {
 /// Completes `file` from the variables; the file takes precedence. Returns `None` if they follow no image's
 /// conventions, and then the file must be used as it is.
 pub fn merge(file: &ConfigMap, variables: &Variables) -> Option<Merged> {
+    merge_with_mounted(file, variables, &ConfigMap::default())
+}
+
+/// Like [`merge`]. Under Debezium's conventions, the variables apply on top of `mounted`, the keys of [`DEBEZIUM_FILE`].
+pub fn merge_with_mounted(file: &ConfigMap, variables: &Variables, mounted: &ConfigMap) -> Option<Merged> {
     let has_defaults = !file.contains_key(BOOTSTRAP_SERVERS);
     // A complete file may use any name in a `${env:NAME}` reference, with a meaning of its own.
     let is_own = |name: &str| !has_defaults && is_referenced(file, name);
@@ -108,7 +115,10 @@ pub fn merge(file: &ConfigMap, variables: &Variables) -> Option<Merged> {
     match image {
         Image::Confluent if has_defaults => add_defaults(&mut settings, &CONFLUENT_DEFAULTS),
         Image::Confluent => {}
-        Image::Debezium => debezium::complete(&mut merged, &mut settings, &usable, variables),
+        Image::Debezium => {
+            debezium::complete(&mut merged, &mut settings, &usable, variables);
+            debezium::add_mounted(&mut merged, &mut settings, mounted);
+        }
     }
     let has_listeners = file.contains_key(LISTENERS) || settings.contains_key(LISTENERS);
     for (key, setting) in settings {

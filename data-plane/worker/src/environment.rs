@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use tempfile::{NamedTempFile, TempPath};
 use towpath_config::environment::{
-    DEFAULT_REST_PORT, Merged, Variables, convert_rest_keys, merge, to_properties,
+    DEBEZIUM_FILE, DEFAULT_REST_PORT, Image, Merged, Variables, convert_rest_keys, merge, merge_with_mounted,
+    to_properties,
 };
 use towpath_connect::{ConfigMap, ConnectorError};
 use tracing::{info, warn};
@@ -42,9 +43,10 @@ pub(crate) struct FromEnvironment {
 /// follows no image's conventions.
 pub(crate) fn complete(
     config: &mut ConfigMap,
+    mounted: &ConfigMap,
     role: Role,
 ) -> Result<Option<FromEnvironment>, ConnectorError> {
-    let merged = merge(config, &variables());
+    let merged = merge_with_mounted(config, &variables(), mounted);
     if let Some(merged) = &merged {
         report(merged, role);
         let has_own_path = config.contains_key(PLUGIN_PATH);
@@ -74,6 +76,23 @@ pub(crate) fn complete(
         log_levels: merged.log_levels,
         file: write_copy(config).map(Arc::new),
     }))
+}
+
+/// Returns the file that Debezium's image would apply the variables to, if it is mounted.
+pub(crate) fn mounted_file() -> Option<&'static Path> {
+    let (image, file) = (
+        merge(&ConfigMap::default(), &variables())?.image,
+        Path::new(DEBEZIUM_FILE),
+    );
+    // A file in an unreadable folder must cause an error, so only a missing file is skipped.
+    if image != Image::Debezium || matches!(file.try_exists(), Ok(false)) {
+        return None;
+    }
+    info!(
+        file = DEBEZIUM_FILE,
+        "applying the variables on top of a mounted file"
+    );
+    Some(file)
 }
 
 /// Whether the environment configures a worker that has no file.

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::{Merged, ROOT_LOGGER, Setting, Variables, add_defaults, value_of};
+use towpath_connect::ConfigMap;
+
+use super::{DEBEZIUM_FILE, Merged, ROOT_LOGGER, Setting, Variables, add_defaults, value_of};
 use crate::worker_config::keys::BOOTSTRAP_SERVERS;
 
 const JSON_CONVERTER: &str = "org.apache.kafka.connect.json.JsonConverter";
@@ -81,6 +83,29 @@ pub(super) fn complete(
     if let Some(level) = value_of(variables, "LOG_LEVEL") {
         let level = level.trim().to_ascii_uppercase();
         merged.log_levels.insert(ROOT_LOGGER.to_owned(), level);
+    }
+}
+
+/// Adds the keys of a mounted file to the complete `settings`, except those that the image's start script replaces.
+pub(super) fn add_mounted(
+    merged: &mut Merged,
+    settings: &mut BTreeMap<String, Setting>,
+    mounted: &ConfigMap,
+) {
+    for (key, value) in mounted.iter() {
+        let (origin, value) = (format!("{key} in {DEBEZIUM_FILE}"), value.unwrap_or_default());
+        let is_named = NAMED.iter().any(|(_, named, _)| *named == key);
+        let is_always_replaced = key == "plugin.path" || (is_named && key != "status.storage.topic");
+        let current = settings.get(key);
+        if !is_always_replaced && current.is_none_or(|current| current.variable.is_none()) {
+            let setting = Setting {
+                variable: Some(origin),
+                value: value.to_owned(),
+            };
+            settings.insert(key.to_owned(), setting);
+        } else if current.is_none_or(|current| current.value != value) {
+            merged.overridden.push(origin);
+        }
     }
 }
 

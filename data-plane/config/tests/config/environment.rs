@@ -2,7 +2,9 @@
 
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
-use towpath_config::environment::{Image, Merged, convert_rest_keys, merge, to_properties};
+use towpath_config::environment::{
+    DEBEZIUM_FILE, Image, Merged, convert_rest_keys, merge, merge_with_mounted, to_properties,
+};
 use towpath_connect::{ConfigMap, properties};
 
 const CONFLUENT: (&str, &str) = ("CONNECT_BOOTSTRAP_SERVERS", "broker:29092");
@@ -72,6 +74,34 @@ fn file_takes_precedence_and_turns_off_the_defaults_if_it_names_the_brokers() {
     );
     assert_eq!(complete.config.get("key.converter"), None);
     assert!(complete.from_defaults.is_empty());
+}
+
+#[test]
+fn mounted_file_applies_where_debeziums_start_script_keeps_it() {
+    let variables = [TOPICS[0], TOPICS[1], ("CONNECT_CLIENT_ID", "variable")];
+    let variables = variables
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .into();
+    for (key, value, expected) in [
+        ("value.converter.schemas.enable", "false", Some("false")),
+        ("ssl.key.password", "a\\b", Some("a\\b")),
+        ("offset.storage.replication.factor", "3", Some("3")),
+        ("status.storage.topic", "s", Some("s")),
+        ("key.converter", JSON, Some(JSON)),
+        ("client.id", "file", Some("variable")),
+        ("value.converter", "StringConverter", Some(JSON)),
+        ("group.id", "connect-cluster", Some("1")),
+        ("plugin.path", "/plugins", Some("/kafka/connect")),
+        // The script leaves the previous container's address in the file.
+        ("rest.host.name", "172.17.0.5", None),
+    ] {
+        let mut mounted = ConfigMap::default();
+        mounted.insert(key, value);
+        let merged = merge_with_mounted(&ConfigMap::default(), &variables, &mounted).unwrap();
+        assert_eq!(merged.config.get(key), expected, "{key}");
+        let is_reported = merged.overridden.contains(&format!("{key} in {DEBEZIUM_FILE}"));
+        assert_eq!(is_reported, expected != Some(value), "{key}");
+    }
 }
 
 #[test]
