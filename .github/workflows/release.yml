@@ -16,7 +16,7 @@ jobs:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
     # The programs need the C library that they were built with, or a newer one. That of Ubuntu 22.04 (glibc 2.35) is
-    # older than that of Debian 12, on which the image is based. The runner mounts its Docker socket into the container.
+    # older than that of Debian 12 and of the image. The runner mounts its Docker socket into the container.
     container: ubuntu:22.04
     steps:
       - name: Install the build tools

@@ -17,21 +17,26 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/root/.m2 \
     deploy/stage /programs/bin /staged
 
-FROM debian:bookworm-slim
+# Debian 13 has Java 21. Programs built on Debian 12 run on it.
+FROM debian:trixie-slim
 # Set it to nothing for a smaller image that cannot run Java plugins.
 ARG JAVA=default-jre-headless
 # The certificates are for public brokers and token servers. Java's package needs the folder for manual pages.
 # Strimzi's `spec.build` runs curl and unzip in this image.
+# A new volume inherits the permissions of /var/lib/towpath, and OpenShift runs any UID in group 0.
 RUN mkdir -p /usr/share/man/man1 /usr/share/towpath/plugins /opt/kafka/plugins \
+    && groupadd --system --gid 999 towpath \
+    && useradd --system --uid 999 --gid 999 --home-dir /var/lib/towpath --shell /usr/sbin/nologin towpath \
+    && install --directory --owner 999 --group 0 --mode 775 /var/lib/towpath \
     && apt-get update \
     && apt-get install --yes --no-install-recommends ca-certificates curl libsasl2-modules-gssapi-mit unzip $JAVA \
     && apt-get clean \
-    && rm -rf /var/lib/apt/lists/* \
-    && groupadd --system --gid 999 towpath \
-    && useradd --system --uid 999 --gid 999 --home-dir /var/lib/towpath --create-home --shell /usr/sbin/nologin towpath
+    && rm -rf /var/lib/apt/lists/*
 COPY --from=build /staged/ /usr/local/
-COPY deploy/docker/towpath-start /usr/local/bin/
+COPY deploy/docker/towpath-health deploy/docker/towpath-start /usr/local/bin/
 COPY deploy/strimzi/kafka_connect_run.sh /opt/kafka/
+# The JVM takes the encoding of file names from the locale.
+ENV LANG=C.UTF-8
 # The control plane listens on 127.0.0.1 unless told otherwise, which nobody outside a container can reach.
 ENV TOWPATH_REST_ADDRESS=0.0.0.0:8083 \
     TOWPATH_GRPC_ADDRESS=0.0.0.0:7083 \
@@ -44,5 +49,6 @@ USER 999:999
 WORKDIR /var/lib/towpath
 VOLUME /var/lib/towpath
 EXPOSE 8083 8084 7083
+HEALTHCHECK --interval=10s --retries=9 --start-period=5m CMD ["towpath-health"]
 # Programs stop in order on SIGTERM, Docker's default.
 CMD ["towpath-start"]
