@@ -1,4 +1,4 @@
-# Runs the gate on each push, and tries new seeds every night.
+# Runs the gate and the image test on each push, and tries new seeds every night.
 name: test
 
 on:
@@ -39,6 +39,10 @@ jobs:
       - name: Run the gate
         if: github.event_name != 'schedule'
         run: .ci/run
+      - name: Test the image
+        if: github.event_name != 'schedule'
+        # The layers are too large for the cache.
+        run: .ci/run image && rm -rf ~/.cache/towpath/images
       - name: Try new seeds
         if: github.event_name == 'schedule'
         run: .ci/run explore --minutes 60
@@ -49,4 +53,5 @@ jobs:
           path: |
             target/nextest/default/junit.xml
             target/server-logs
+            target/image/*/*.log
             target/fuzz/found-*
