@@ -10,6 +10,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use sha2::{Digest as _, Sha256};
+use tar::EntryType;
 use tempfile::TempDir;
 use towpath_testkit::http::{Mock, Response, reply};
 use towpath_testkit::{Process, wait_until};
@@ -194,6 +195,25 @@ async fn plugin_install_from_maven_prefers_a_self_contained_file() {
 }
 
 #[tokio::test]
+async fn plugin_install_from_maven_tolerates_403_for_missing_files() {
+    let jar = zip_with("Sink.class", "");
+    let checksum = format!("--checksum={:x}", Sha256::digest(&jar));
+    let server = Mock::start(move |request| match request.uri.path() {
+        "/g/a/1/a-1-all.jar" => reply(200, &jar),
+        _ => reply(403, ""),
+    });
+    let (user, repository) = (User::new(), format!("--repository={}", server.url));
+    let error = user.install(&["g:a:2", &repository]).await.unwrap_err();
+    assert!(
+        error.contains("a-2.jar: the server responded with 403"),
+        "{error}"
+    );
+    let error = user.install(&["g:a:1", &repository]).await.unwrap_err();
+    assert!(error.contains("pass `--checksum`"), "{error}");
+    user.install(&["g:a:1", &repository, &checksum]).await.unwrap();
+}
+
+#[tokio::test]
 async fn plugin_install_that_fails_leaves_nothing_behind() {
     let jar = zip_with("Sink.class", "");
     let (server, url) = serve([
@@ -260,4 +280,34 @@ async fn plugin_install_that_is_interrupted_leaves_nothing_behind() {
     assert!(signalled.unwrap().success());
     assert_eq!(process.wait(TIMEOUT).await.unwrap().code(), Some(1));
     user.assert_home_is_empty();
+}
+
+#[tokio::test]
+async fn plugin_install_limits_tar_headers_but_not_content() {
+    let user = User::new();
+    let large = vec![b'a'; 2 << 20];
+    for kind in [
+        EntryType::Regular,
+        EntryType::GNULongName,
+        EntryType::GNULongLink,
+        EntryType::XHeader,
+    ] {
+        let mut tar = tar::Builder::new(Vec::new());
+        for (name, kind) in [("._a.jar", EntryType::Regular), ("b.jar", kind)] {
+            let mut header = tar::Header::new_gnu();
+            header.set_entry_type(kind);
+            header.set_mode(0o644);
+            header.set_size(large.len() as u64);
+            tar.append_data(&mut header, name, &large[..]).unwrap();
+        }
+        let file = user.logs.path().join("acme.tar");
+        fs::write(&file, tar.into_inner().unwrap()).unwrap();
+        match user.install(&[file.to_str().unwrap()]).await {
+            Ok(output) => assert!(kind.is_file(), "{output}"),
+            Err(error) => assert!(
+                !kind.is_file() && error.contains("a tar header is larger"),
+                "{error}"
+            ),
+        }
+    }
 }

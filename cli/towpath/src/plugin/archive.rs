@@ -1,6 +1,7 @@
 //! Unpacks a ZIP archive or a tarball, or copies a jar. The content decides the format. Only files and folders are
 //! created, never links, so checking an entry's name is enough to keep it inside the folder.
 
+use std::cell::Cell;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -20,6 +21,8 @@ pub(super) const LIMITS: Limits = Limits {
 const TAR_MAGIC_OFFSET: usize = 257;
 /// How much may follow a tarball's last entry.
 const MAX_PADDING_BYTES: u64 = 16 << 20;
+/// How much may precede an entry's content. The `tar` crate buffers long names and PAX headers in memory.
+const MAX_HEADER_BYTES: u64 = 1 << 20;
 
 #[derive(Clone, Copy)]
 pub(super) struct Limits {
@@ -60,6 +63,22 @@ struct Extractor<'a> {
     used: Limits,
     has_jar: bool,
     stop: &'a CancellationToken,
+}
+
+/// Limits how much is read while the `tar` crate looks for the next entry.
+struct HeaderLimit<'a, R> {
+    reader: R,
+    remaining: &'a Cell<u64>,
+}
+
+impl<R: Read> Read for HeaderLimit<'_, R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.reader.read(buffer)?;
+        let too_large = || io::Error::other(format!("a tar header is larger than {MAX_HEADER_BYTES} bytes"));
+        let remaining = self.remaining.get().checked_sub(count as u64);
+        self.remaining.set(remaining.ok_or_else(too_large)?);
+        Ok(count)
+    }
 }
 
 /// Unpacks `file` into the new `folder`. A jar is copied to `NAME.jar`. Returns the plugin's root, which is the archive's
@@ -129,20 +148,28 @@ impl Extractor<'_> {
     }
 
     fn extract_tar(&mut self, reader: impl Read) -> Result<(), ArchiveError> {
-        let mut tar = tar::Archive::new(reader);
+        let remaining = &Cell::new(MAX_HEADER_BYTES);
+        let mut tar = tar::Archive::new(HeaderLimit { reader, remaining });
         for entry in tar.entries()? {
-            let entry = entry?;
+            let mut entry = entry?;
+            remaining.set(u64::MAX);
             let name = entry.path()?.into_owned();
             match entry.header().entry_type() {
                 EntryType::Directory => self.add_folder(&name)?,
-                EntryType::Regular => self.add_file(&name, entry.header().mode()?, entry)?,
+                EntryType::Regular => self.add_file(&name, entry.header().mode()?, &mut entry)?,
                 // `git archive` stores the commit in such an entry.
                 EntryType::XGlobalHeader => {}
                 _ => return Err(ArchiveError::Special(name)),
             }
+            // The content of a skipped entry is not part of the next header.
+            io::copy(&mut entry.take(MAX_PADDING_BYTES), &mut io::sink())?;
+            remaining.set(MAX_HEADER_BYTES);
         }
         // gzip verifies its checksum only at the end of the stream.
-        io::copy(&mut tar.into_inner().take(MAX_PADDING_BYTES), &mut io::sink())?;
+        io::copy(
+            &mut tar.into_inner().reader.take(MAX_PADDING_BYTES),
+            &mut io::sink(),
+        )?;
         Ok(())
     }
 

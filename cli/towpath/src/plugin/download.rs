@@ -83,6 +83,11 @@ impl Downloader {
                         return Ok(Some(found));
                     }
                 }
+                // Some repositories respond with 403 for a missing file.
+                Err(InstallError::Status {
+                    status: StatusCode::FORBIDDEN,
+                    ..
+                }) => {}
                 Err(error) => outcome = Err(error),
             }
         }

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use reqwest::Url;
+use reqwest::{StatusCode, Url};
 use tokio_util::sync::CancellationToken;
 
 use super::download::{Downloader, shown};
@@ -67,10 +67,23 @@ impl Repository {
                 bundles.into_iter().chain([plain_jar.clone()]).collect()
             }
         };
+        let mut forbidden = None;
         for name in &names {
             let url = self.url(&coordinates, &format!("{version}/{name}"));
-            if !downloader.save(&url, &file, printer).await? {
-                continue;
+            match downloader.save(&url, &file, printer).await {
+                Ok(true) => {}
+                Ok(false) => continue,
+                // Some repositories, such as S3 buckets, respond with 403 for a missing file.
+                Err(
+                    error @ InstallError::Status {
+                        status: StatusCode::FORBIDDEN,
+                        ..
+                    },
+                ) => {
+                    forbidden = Some(error);
+                    continue;
+                }
+                Err(error) => return Err(error),
             }
             let needs_dependencies = coordinates.extension.is_none() && *name == plain_jar;
             coordinates.version = Some(version);
@@ -82,7 +95,8 @@ impl Repository {
             });
         }
         let name = names.last().unwrap_or(&plain_jar);
-        Err(self.lacks(format!("file `{name}` in the group `{}`", coordinates.group)))
+        Err(forbidden
+            .unwrap_or_else(|| self.lacks(format!("file `{name}` in the group `{}`", coordinates.group))))
     }
 
     /// Creates `folder` with the verified `jar` and its runtime dependencies. Maven's files go into `scratch`.
