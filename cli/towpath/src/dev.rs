@@ -116,8 +116,12 @@ pub(crate) async fn run(
     }
     let settings = WorkerSettings::new(config, WorkerKind::Distributed)?;
     let clients = kafka::clients(&settings.config);
+    let protection = Protection {
+        cors: settings.security.cors.clone(),
+        ..Protection::default()
+    };
     let planes = Planes::start(PlanesOptions {
-        rest_listeners: vec![(format!("127.0.0.1:{}", args.rest_port), Protection::default())],
+        rest_listeners: vec![(format!("127.0.0.1:{}", args.rest_port), protection)],
         grpc_address: format!("127.0.0.1:{}", args.grpc_port),
         settings,
         clients,

@@ -129,6 +129,7 @@ impl Security {
             tls: self.tls.clone(),
             allows_plain_text: self.allows_plain_text,
             passwords: None,
+            cors: None,
         }
     }
 

@@ -7,12 +7,13 @@ mod ssl;
 mod tests;
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use towpath_config::validation::OverridePolicy;
 use towpath_config::worker_config::{Listener, Membership, Scheme, WorkerConfig};
 use towpath_connect::ConfigMap;
 use towpath_connect::hosts::{ALLOWED_HOSTS, AllowedHosts};
-use towpath_transport::{Dialer, PasswordFile, Protection, SettingError, Tls};
+use towpath_transport::{Cors, Dialer, PasswordFile, Protection, SettingError, Tls};
 
 use crate::WorkerSettings;
 
@@ -24,6 +25,8 @@ pub struct WorkerSecurity {
     pub dialer: Dialer,
     https: Option<Tls>,
     passwords: Option<PasswordFile>,
+    /// The origins that may call the REST API from a browser.
+    pub cors: Option<Arc<Cors>>,
     /// Why the TLS or authentication settings of `listeners` cannot be applied. If set, the listeners are not opened.
     pub unmet: Option<SettingError>,
 }
@@ -55,13 +58,14 @@ impl WorkerSecurity {
                 "is not supported with https: remove it, and use roles to limit who may change log levels",
             ));
         }
-        let file = config.file();
+        let (file, headers) = (config.file(), &config.http_headers);
         let java_options = std::env::var_os("KAFKA_OPTS").unwrap_or_default();
         Ok(Self {
             https: has_https(&config.listeners)
                 .then(|| ssl::for_listeners(file))
                 .transpose()?,
             passwords: basic_auth::passwords(file, &java_options.to_string_lossy())?,
+            cors: Cors::new(&headers.allow_origin, &headers.allow_methods).map(Arc::new),
             ..Self::default()
         })
     }
@@ -72,6 +76,7 @@ impl WorkerSecurity {
             tls: self.https.clone().filter(|_| scheme == Scheme::Https),
             allows_plain_text: false,
             passwords: self.passwords.clone(),
+            cors: self.cors.clone(),
         }
     }
 }

@@ -39,9 +39,9 @@ pub(super) fn configure(
     let protection = |listener: &Listener| worker.security.protection(listener.scheme);
     config.rest_listeners = listeners.iter().map(|at| (address(at), protection(at))).collect();
     if listeners.is_empty() {
-        // `listeners` has its default here, which may still need a login.
+        // `listeners` has its default here, which may still need a login or CORS.
         let login = worker.listeners.first().map(protection);
-        let login = login.filter(|login| !login.is_open());
+        let login = login.filter(|login| !login.is_open() || login.cors.is_some());
         config
             .rest_listeners
             .extend(login.map(|login| (config.rest_address.clone(), login)));
@@ -110,6 +110,7 @@ fn use_node_tls(config: &mut Config, worker: &WorkerSettings) -> Result<(), Sett
             tls: security.tls.clone(),
             allows_plain_text: security.allows_plain_text,
             passwords: None,
+            cors: worker.security.cors.clone(),
         };
     }
     Ok(())

@@ -2,7 +2,7 @@
 
 use super::{Membership, WorkerConfig, WorkerKind, config_providers, keys, providers_of};
 
-/// The reason why the HTTP header keys have no effect.
+/// The reason why `response.http.headers.config` has no effect.
 const NO_HEADERS: &str = "the REST API sets no such headers: put a proxy in front of it that does";
 
 impl WorkerConfig {
@@ -65,13 +65,12 @@ impl WorkerConfig {
             keys::ADMIN_LISTENERS => {
                 Some("the logger endpoints are served on the same listeners as the rest of the REST API")
             }
-            "access.control.allow.origin"
-            | "access.control.allow.methods"
-            | "response.http.headers.config"
-                if !value.is_empty() =>
+            "access.control.allow.methods"
+                if !value.is_empty() && self.http_headers.allow_origin.is_empty() =>
             {
-                Some(NO_HEADERS)
+                Some("it applies only together with `access.control.allow.origin`")
             }
+            "response.http.headers.config" if !value.is_empty() => Some(NO_HEADERS),
             "topic.tracking.allow.reset" if !self.topic_tracking_reset => {
                 Some("the topics of a connector can always be reset: have a proxy refuse `/topics/reset`")
             }

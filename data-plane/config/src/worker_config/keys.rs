@@ -20,6 +20,7 @@ pub(super) const OVERRIDE_ALLOWLIST: &str = "connector.client.config.override.al
 pub(crate) const LISTENERS: &str = "listeners";
 pub(super) const ADMIN_LISTENERS: &str = "admin.listeners";
 pub(super) const REST_EXTENSIONS: &str = "rest.extension.classes";
+pub(super) const FAILED_AFTER: &str = "status.failed.after.ms";
 pub(super) const LABELS: &str = "worker.labels";
 pub(super) const MEMORY_BUDGET: &str = "worker.memory.budget.bytes";
 /// The key for the directory of a verification's temporary files.
@@ -174,11 +175,7 @@ fn topics() -> [ConfigKey; 4] {
 }
 
 fn rest() -> [ConfigKey; 9] {
-    let header = |name| {
-        ConfigKey::string(name)
-            .default("")
-            .doc("No effect. To set CORS or other response headers, use a proxy.")
-    };
+    let header = |name| ConfigKey::string(name).default("");
     [
         ConfigKey::list(LISTENERS)
             .default("http://:8083")
@@ -202,9 +199,11 @@ fn rest() -> [ConfigKey; 9] {
             .default_null()
             .valid(Validator::Custom(scheme))
             .doc("Which of `listeners` the default worker ID is taken from: `http` or `https`."),
-        header("access.control.allow.origin"),
-        header("access.control.allow.methods"),
-        header("response.http.headers.config"),
+        header("access.control.allow.origin").doc(
+            "The origins whose web pages may call the REST API (CORS): comma-separated origins or patterns, or `*` for all.",
+        ),
+        header("access.control.allow.methods").doc("The methods that CORS requests may use. Empty means `GET,POST,HEAD`."),
+        header("response.http.headers.config").doc("No effect. To set response headers, use a proxy."),
         ConfigKey::list(REST_EXTENSIONS)
             .default("")
             .valid(Validator::UniqueItems)
@@ -213,7 +212,7 @@ fn rest() -> [ConfigKey; 9] {
     .map(ConfigKey::low)
 }
 
-fn distributed() -> [ConfigKey; 9] {
+fn distributed() -> [ConfigKey; 10] {
     [
         ConfigKey::int(OFFSETS_PARTITIONS)
             .default("25")
@@ -255,6 +254,14 @@ fn distributed() -> [ConfigKey; 9] {
             .valid(Validator::Custom(socket_address))
             .low()
             .doc("The IP address and port of `/health` and `/metrics`. An empty value disables it. Towpath only."),
+        ConfigKey::long(FAILED_AFTER)
+            .default("-1")
+            .valid(Validator::AtLeast(-1))
+            .low()
+            .doc(
+                "How long a connector's verdict may be `failing` before its tasks are reported as FAILED, although \
+                 they keep retrying; -1 for never. The smallest value enabled on any worker applies. Towpath only.",
+            ),
         ConfigKey::string("lease.lost.policy")
             .default("stop")
             .valid(Validator::OneOf(&["stop", "continue"]))

@@ -97,7 +97,7 @@ const USED: [&str; 24] = [
     "rest.advertised.host.name=h",
     "rest.advertised.port=1",
     "rest.advertised.listener=http",
-    "access.control.allow.origin=",
+    "access.control.allow.origin=*",
     "response.http.headers.config=",
     "exactly.once.source.support=disabled",
     "control.plane.endpoints=http://a:1",
@@ -198,8 +198,10 @@ fn unsupported_rest_settings_are_reported_with_the_reason() {
     let headers = "the REST API sets no such headers: put a proxy in front of it that does";
     let loggers = "the logger endpoints are served on the same listeners as the rest of the REST API";
     for (line, reason) in [
-        ("access.control.allow.origin=*", headers),
-        ("access.control.allow.methods=GET", headers),
+        (
+            "access.control.allow.methods=GET",
+            "it applies only together with `access.control.allow.origin`",
+        ),
         ("response.http.headers.config=add X-A:b", headers),
         ("admin.listeners=", loggers),
         ("admin.listeners=http://:1", loggers),

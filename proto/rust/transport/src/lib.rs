@@ -2,6 +2,7 @@
 //! [`Server`] serves every port, with or without TLS. Authorization is left to the control plane.
 
 mod authority;
+mod cors;
 mod dial;
 mod join_token;
 mod passwords;
@@ -14,6 +15,7 @@ mod tls;
 mod upload;
 
 pub use authority::{Authority, AuthorityError, CertificateRequest, PrivateKey};
+pub use cors::Cors;
 pub use dial::{Dialer, MemoryNetwork, is_not_grpc};
 pub use join_token::{JoinToken, JoinTokenError};
 pub use passwords::{BasicLogin, PasswordFile};

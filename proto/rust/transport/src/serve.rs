@@ -26,7 +26,7 @@ use tower::{Service, ServiceExt as _};
 
 use crate::route::Route;
 use crate::stream::{Stream, Verified};
-use crate::{BasicLogin, PasswordFile, Subject, Tls};
+use crate::{BasicLogin, Cors, PasswordFile, Subject, Tls};
 
 /// Maximum connections per port. Further clients wait in the kernel's backlog.
 const MAX_CONNECTIONS: usize = 8_192;
@@ -54,6 +54,8 @@ pub struct Protection {
     /// The password file. If set, every request needs credentials from it, as with Kafka Connect's basic-auth
     /// extension.
     pub passwords: Option<PasswordFile>,
+    /// The other origins that may call this port from a browser.
+    pub cors: Option<Arc<Cors>>,
 }
 
 /// The connection on which a request arrived. It is added to the extensions of every request.
@@ -244,13 +246,8 @@ impl Server {
             .max_concurrent_streams(MAX_STREAMS);
         let is_used = Arc::new(AtomicBool::new(false));
         let (server, used) = (self.clone(), Arc::clone(&is_used));
-        let service = hyper::service::service_fn(move |mut request: Request<Incoming>| -> Answer {
-            if let Some(refusal) = server.refusal(&from, request.headers()) {
-                return Box::pin(std::future::ready(Ok(refusal)));
-            }
-            used.store(true, Ordering::Relaxed);
-            request.extensions_mut().insert(from.clone());
-            Box::pin(server.service.clone().oneshot(request))
+        let service = hyper::service::service_fn(move |request: Request<Incoming>| {
+            server.answer(request, &from, &used)
         });
         let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
         let unused = async {
@@ -268,6 +265,32 @@ impl Server {
         if timeout(LINGER, connection.as_mut()).await.is_err() && is_used.load(Ordering::Relaxed) {
             let _ended = connection.await;
         }
+    }
+
+    fn answer(&self, mut request: Request<Incoming>, from: &Connection, is_used: &AtomicBool) -> Answer {
+        let is_accepted = from.is_tls || self.protection.accepts_plain_text();
+        let cors = self.protection.cors.as_ref().filter(|_| is_accepted);
+        let cors = cors.map(|cors| cors.respond(&request));
+        // Browsers send a preflight without credentials, so it is answered before any login.
+        let answer: Answer = if cors.as_ref().is_some_and(|cors| cors.is_preflight) {
+            Box::pin(std::future::ready(Ok(Response::new(Body::empty()))))
+        } else if let Some(refusal) = self.refusal(from, request.headers()) {
+            Box::pin(std::future::ready(Ok(refusal)))
+        } else {
+            is_used.store(true, Ordering::Relaxed);
+            request.extensions_mut().insert(from.clone());
+            Box::pin(self.service.clone().oneshot(request))
+        };
+        let Some(cors) = cors else {
+            return answer;
+        };
+        Box::pin(async move {
+            let Ok(mut response) = answer.await;
+            for (name, value) in &cors.headers {
+                response.headers_mut().append(name, value.clone());
+            }
+            Ok(response)
+        })
     }
 
     fn refusal(&self, from: &Connection, headers: &HeaderMap) -> Option<Response<Body>> {

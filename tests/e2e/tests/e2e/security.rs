@@ -52,6 +52,7 @@ impl Shell {
             .current_dir(&self.folder)
             .envs([LONG_LEASE])
             .env("HOME", self.folder.path())
+            .env("AWS_EC2_METADATA_DISABLED", "true")
             .env("no_proxy", "*");
         command
     }
@@ -180,6 +181,7 @@ async fn standalone_worker_honors_kafka_connect_tls_and_basic_auth_settings() {
          listeners.https.ssl.keystore.location=certs/worker-w1.pem listeners.https.ssl.truststore.location=certs/ca.pem \
          listeners.https.ssl.client.auth=required listeners.https.ssl.enabled.protocols=TLSv1.3 \
          listeners.https.ssl.cipher.suites=TLS_AES_128_GCM_SHA256 \
+         access.control.allow.origin=https://ui.test access.control.allow.methods=GET,PUT \
          rest.extension.classes=org.apache.kafka.connect.rest.basic.auth.extension.BasicAuthSecurityRestExtension"));
     let mut alone = shell.start(
         "alone",
@@ -193,6 +195,22 @@ async fn standalone_worker_honors_kafka_connect_tls_and_basic_auth_settings() {
         &format!("{certified} -u ann:wrong"),
         "User cannot access the resource.",
     );
+    // Only a CORS preflight needs no login, and the page can read a refusal.
+    for (arguments, expected) in [
+        ("-X OPTIONS -H Access-Control-Request-Method:PUT", " 200"),
+        (
+            "-X OPTIONS -H Access-Control-Request-Method:PUT",
+            "allow-methods: GET,PUT",
+        ),
+        ("-H Access-Control-Request-Method:PUT", "User cannot access"),
+        ("-u ann:wrong", "allow-origin: https://ui.test"),
+        ("-u ann:s3cret", "allow-origin: https://ui.test"),
+    ] {
+        shell.prints(
+            &format!("{certified} -i -H Origin:https://ui.test {arguments}"),
+            expected,
+        );
+    }
     shell.fails(&format!("{certified} -u ann:s3cret --tls-max 1.2"), "curl: (35)");
     shell.fails(&format!("{curl} -u ann:s3cret"), "curl: (");
     shell.fails(
