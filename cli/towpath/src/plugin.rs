@@ -141,7 +141,7 @@ async fn install(
     if let Some(host) = host.as_mut().filter(|_| is_java) {
         host.build(printer, stop).await?;
         if existing.is_none() {
-            classes = host.list_classes(&staged_folder)?;
+            classes = host.list_classes(&staged_folder, printer)?;
         }
         error::check_stop(stop)?;
         host.publish()?;

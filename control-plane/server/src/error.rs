@@ -64,9 +64,13 @@ pub(crate) enum ApiError {
     TypeMismatch { included: String, requested: String },
     #[error(
         "Failed to find any class that implements Connector and which name matches {class}, available connectors \
-         are: {available}. To add a connector, run `towpath plugin install` on each worker, or put it on `plugin.path`."
+         are: {available}. {advice}"
     )]
-    ClassNotFound { class: String, available: String },
+    ClassNotFound {
+        class: String,
+        available: String,
+        advice: String,
+    },
     #[error(
         "Connector configuration is invalid and contains the following {count} error(s):\n{}\n\
          You can also find the above list of errors at the endpoint `/connector-plugins/{{connectorType}}/config/validate`",

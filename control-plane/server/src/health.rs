@@ -4,17 +4,19 @@
 mod copies;
 mod differences;
 mod observations;
+mod overlay;
 #[cfg(test)]
 mod tests;
 mod text;
+mod tracker;
 mod verdict;
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use tokio::time::Instant;
-use towpath_state::{ClusterState, Unit, WithoutKafka};
+use towpath_state::{ClusterState, PlacementError, Unit, WithoutKafka};
 use towpath_telemetry::metrics::{Kind, Samples};
 use towpath_types::{ConnectorName, UnitId, WorkerId};
 use towpath_wire::v1;
@@ -23,12 +25,15 @@ use self::copies::Resync;
 use self::differences::Unresolved;
 use self::observations::Observed;
 pub(crate) use self::observations::{MAX_TEXT_BYTES, Observations};
+pub(crate) use self::overlay::Overlay;
 pub(crate) use self::text::truncated;
+pub(crate) use self::tracker::track;
 use self::verdict::{Evidence, UnitEvidence, verdict};
 pub(crate) use self::verdict::{UNAVAILABLE, UNRESOLVED_REFERENCE};
 use crate::clock::now_ms;
 use crate::conflicts::Conflict;
 use crate::losses::Pipelines;
+use crate::missing_class;
 use crate::sessions::{Directory, LiveSession};
 
 /// The cluster as the leader knows it now. Create one for each request, so that listing many connectors stays linear.
@@ -101,6 +106,17 @@ impl<'a> Verdicts<'a> {
             stored,
             now: self.now,
         });
+        if let Some(reason) = health
+            .reasons
+            .iter_mut()
+            .find(|reason| reason.code == verdict::UNASSIGNED)
+            && let Some(
+                PlacementError::NoPlugin { class, draining: 0 }
+                | PlacementError::NoJar { class, draining: 0 },
+            ) = obstacle()
+        {
+            reason.fix = missing_class::advice(self.sessions.values(), &class);
+        }
         health.is_partial |= resync == Resync::Unknown && health.verdict() == v1::Verdict::Healthy;
         Some(health)
     }
@@ -116,20 +132,23 @@ impl<'a> Verdicts<'a> {
     }
 }
 
-/// Writes one series for each connector. Only the leader has the findings.
+/// Writes one series for each connector, unless it is scraped from a worker. Only the leader has the findings.
 pub(crate) fn write_metrics(out: &mut dyn Samples, state: &ClusterState, directory: &Directory) {
     out.family(
         "towpath_connector_health",
         Kind::Gauge,
-        "The health verdict: 0 healthy, 1 degraded, 2 failing; reported only by the leader",
+        "The health verdict: 0 healthy, 1 degraded, 2 failing",
     );
     let verdicts = Verdicts::new(state, directory);
-    for health in state.list().filter_map(|name| verdicts.get(name, |_| false)) {
-        let value = match health.verdict() {
-            v1::Verdict::Healthy => 0.0,
-            v1::Verdict::Degraded | v1::Verdict::Unspecified => 1.0,
-            v1::Verdict::Failing => 2.0,
-        };
+    let overlay = directory.overlay();
+    let exported: HashSet<&str> = (verdicts.sessions.iter())
+        .filter(|(_, session)| session.is_scraped())
+        .filter_map(|(worker, _)| overlay.workers.get(worker))
+        .flat_map(|sent| sent.connectors.iter().map(|health| health.name.as_str()))
+        .collect();
+    let names = state.list().filter(|name| !exported.contains(name.as_str()));
+    for health in names.filter_map(|name| verdicts.get(name, |_| false)) {
+        let value = health.verdict().to_gauge();
         out.sample(&[("connector", Cow::Owned(health.name))], value);
     }
 }

@@ -21,6 +21,7 @@ mod hop;
 mod leader;
 mod losses;
 mod metrics;
+mod missing_class;
 mod placement;
 mod program;
 mod reconcile;

@@ -9,6 +9,3 @@ pub mod tenant;
 pub mod validation;
 pub mod worker_config;
 pub mod written_files;
-
-/// Appended to Kafka Connect's error for an unknown transform, predicate or converter class.
-const INSTALL_ADVICE: &str = "Install it with `towpath plugin install`, or put it on `plugin.path`.";

@@ -14,7 +14,6 @@ use towpath_connect::{ConfigMap, ConnectorError, LookupError, ParsedConfig, Plug
 use towpath_plugin_catalog::InstalledPlugins;
 use towpath_types::{Labels, parse_labels};
 
-use crate::INSTALL_ADVICE;
 use crate::validation::{Mode, OverridePolicy, WorkerDefaults};
 
 pub use cluster::{ClusterSettings, ExactlyOnceSource, LeaseLost, OffsetsInKafka};
@@ -77,19 +76,20 @@ impl ProviderSettings {
     }
 }
 
-/// CORS and response header settings for the REST API. They have no effect, because the control plane serves that API.
+/// CORS and response header settings for the REST API.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HttpHeaders {
     /// `access.control.allow.origin`; empty for none.
     pub allow_origin: String,
     /// `access.control.allow.methods`; empty for the default.
     pub allow_methods: String,
-    /// `response.http.headers.config`, as written.
+    /// `response.http.headers.config`, which has no effect.
     pub response_headers: String,
 }
 
 /// Whether the worker belongs to a cluster or is standalone.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::large_enum_variant, reason = "a worker has only one")]
 pub enum Membership {
     Cluster(ClusterSettings),
     /// A standalone worker, which stores source offsets in a file.
@@ -288,7 +288,8 @@ fn defaults(
         match plugins.find(kind, class) {
             Ok(plugin) => Ok(plugin.class.to_owned()),
             Err(unknown @ LookupError::NotFound { .. }) => Err(WorkerConfigError::Converter(format!(
-                "Invalid value {class} for configuration {key}: {unknown} {INSTALL_ADVICE}"
+                "Invalid value {class} for configuration {key}: {}",
+                plugins.explain(&unknown)
             ))),
             Err(other) => Err(WorkerConfigError::Converter(other.to_string())),
         }

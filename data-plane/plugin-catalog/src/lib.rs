@@ -5,6 +5,7 @@ mod connector_instance;
 pub mod debezium;
 mod exception;
 pub mod folders;
+mod installed;
 pub mod stages;
 pub mod versions;
 
@@ -19,16 +20,14 @@ use tokio::sync::watch;
 use towpath_connect::plugin_set::NamedPlugin;
 use towpath_connect::{
     ConfigDef, ConfigMap, ConnectorError, Converter, ConverterRole, HeaderConverter, LookupError, Plugin,
-    PluginFactory, PluginKind, PluginSet, Predicate, Result, SinkConnector, SourceConnector, Transform,
+    PluginFactory, PluginKind, Predicate, Result, SinkConnector, SourceConnector, Transform,
 };
 use towpath_types::{Implementation, compare_versions};
 
 pub use connector_instance::ConnectorInstance;
 pub use exception::PluginException;
+pub use installed::InstalledPlugins;
 use stages::StageHost;
-
-/// Every plugin of a worker.
-pub type InstalledPlugins = PluginSet<InstalledPlugin>;
 
 /// The key that names a connector's class.
 pub const CONNECTOR_CLASS: &str = "connector.class";
@@ -102,7 +101,10 @@ pub fn find_hosted<'p>(
     let newest = listed.rfind(|plugin| plugin.is_hosted() && plugin.class == class);
     newest.ok_or_else(|| LookupError::NotFound {
         name: format!("{class} in Java"),
-        connectors: Some("those in the folders of the worker's `plugin.path`".to_owned()),
+        connectors: Some(format!(
+            "those in the folders of the worker's `plugin.path`. {}",
+            plugins.advice(class)
+        )),
     })
 }
 

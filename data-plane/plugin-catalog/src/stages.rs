@@ -4,8 +4,8 @@ use std::fmt;
 use std::sync::{Arc, LazyLock};
 
 use towpath_connect::{
-    ConfigMap, ConnectRecord, ConnectorError, LookupError, Result, SchemaBuilder, SchemaRef, SinkRecord,
-    SinkTask, SourceTask, Type, Value,
+    ConfigMap, ConnectRecord, ConnectorError, Result, SchemaBuilder, SchemaRef, SinkRecord, SinkTask,
+    SourceTask, Type, Value,
 };
 
 use crate::InstalledPlugin;
@@ -188,7 +188,7 @@ pub enum PipelineError {
         key: String,
         /// The cause.
         #[source]
-        source: LookupError,
+        source: Box<dyn std::error::Error + Send + Sync>,
     },
     /// The requested version of the plugin is not installed.
     #[error("the requested version of the plugin that `{key}` names is not installed")]

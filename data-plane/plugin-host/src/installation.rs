@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use towpath_connect::ConfigMap;
 use towpath_connect::error::Chain;
 pub use towpath_plugin_catalog::folders::MANIFEST;
+use towpath_types::missing_class::LoadFailures;
 
 use crate::java;
 use crate::messages::HostedKind;
@@ -79,14 +80,17 @@ pub fn program_exists(program: &Path) -> bool {
 }
 
 /// Runs the Java host in the folder `host`, and blocks until it has listed the plugins in `folder`. Omits those
-/// that lack a dependency.
+/// that lack a dependency. Also returns the classes that failed to load.
 ///
 /// # Errors
 /// A message that says why the host did not start.
-pub fn list_classes(host: &Path, folder: &Path) -> Result<Vec<PluginClass>, String> {
+pub fn list_classes(host: &Path, folder: &Path) -> Result<(Vec<PluginClass>, LoadFailures), String> {
     let program = java::program(&ConfigMap::default(), host, &folder.display().to_string());
-    let (_, plugins) = Host::discover(program).map_err(|error| Chain(&error).to_string())?;
-    let usable = plugins.into_iter().filter(|plugin| !plugin.lacks_dependencies);
+    let (_, listing) = Host::discover(program).map_err(|error| Chain(&error).to_string())?;
+    let usable = listing
+        .plugins
+        .into_iter()
+        .filter(|plugin| !plugin.lacks_dependencies);
     let classes = usable.map(|plugin| PluginClass {
         kind: match plugin.kind {
             HostedKind::Source => "source",
@@ -99,7 +103,7 @@ pub fn list_classes(host: &Path, folder: &Path) -> Result<Vec<PluginClass>, Stri
         },
         name: plugin.class,
     });
-    Ok(classes.collect())
+    Ok((classes.collect(), listing.load_failures))
 }
 
 pub(crate) fn in_java_home(home: Option<OsString>, name: &str) -> PathBuf {

@@ -11,6 +11,7 @@ use towpath_connect::error::Chain;
 use towpath_plugin_catalog::JAVA_OPTIONS;
 use tracing::{info, warn};
 
+use crate::charset::CharsetDefaults;
 use crate::installation::{self, is_host};
 use crate::plugin_path::{self, Contents, PLUGIN_PATH};
 use crate::process::{Host, Program, opens_port};
@@ -88,13 +89,19 @@ pub(crate) fn hosted(file: &ConfigMap, contents: &Contents) -> Hosted {
         })
     });
     match asked {
-        Ok((host, mut plugins)) => {
-            if plugins.is_empty() {
+        Ok((host, listing)) => {
+            let mut plugins = listing.plugins;
+            hosted.load_failures = listing.load_failures;
+            if plugins.is_empty() && hosted.load_failures.is_empty() {
                 warn!(
                     "no plugin was found on `{PLUGIN_PATH}`; if it names a plugin's own folder, name the parent instead"
                 );
             } else {
-                info!(plugins = plugins.len(), "found Java plugins");
+                info!(
+                    plugins = plugins.len(),
+                    failed = hosted.load_failures.len(),
+                    "found Java plugins"
+                );
             }
             // A copy on `plugin.path` replaces the bundled one, even if it is older.
             bundled.retain(|bundled| plugins.iter().all(|plugin| plugin.class != bundled.class));
@@ -120,6 +127,8 @@ pub(crate) fn program(file: &ConfigMap, host: &Path, plugin_path: &str) -> Progr
         options.split_whitespace().partition(|option| opens_port(option));
     let mut command = vec![java(file).display().to_string()];
     command.extend(OPTIONS.map(str::to_owned));
+    let charset = CharsetDefaults::from_environment(|name| std::env::var_os(name));
+    command.extend(charset.option.map(str::to_owned));
     let options_end = command.len();
     let class_path = class_path(host, std::env::var_os("CLASSPATH"));
     command.extend(["-cp".to_owned(), class_path, MAIN_CLASS.to_owned()]);
@@ -131,6 +140,7 @@ pub(crate) fn program(file: &ConfigMap, host: &Path, plugin_path: &str) -> Progr
         port_options: port_options.join(" "),
         plugin_path: plugin_path::entries(plugin_path).collect::<Vec<_>>().join(","),
         known: Vec::new(),
+        variables: charset.variables,
         folder: None,
         stuck_after: Some(crate::process::monitor::configure(file)),
     }

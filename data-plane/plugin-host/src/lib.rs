@@ -4,6 +4,7 @@
 
 mod blocking;
 mod bundled;
+mod charset;
 mod connector;
 mod definition;
 mod failure;
@@ -30,8 +31,9 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use towpath_builtins::config_providers::ConfigProvider;
-use towpath_connect::{ConfigMap, ConverterRole, Result};
+use towpath_connect::{ConfigMap, ConnectorError, ConverterRole, Result};
 use towpath_plugin_catalog::{Constructor, InstalledPlugin};
+use towpath_types::missing_class::{LoadFailures, load_failure};
 
 use connector::HostedConnector;
 use messages::{DescribedPlugin, HostedKind};
@@ -54,6 +56,8 @@ const CONVERTER_TYPE: &str = "converter.type";
 pub struct Hosted {
     /// The plugins that a connector configuration can name.
     pub plugins: Vec<InstalledPlugin>,
+    /// The Java classes that are installed but failed to load.
+    pub load_failures: LoadFailures,
     config_providers: Vec<HostedPlugin>,
     /// Whether there are jars that no JVM could scan.
     lacks_java: bool,
@@ -69,7 +73,7 @@ impl Hosted {
     /// Starts the config provider of this class. Returns `None` if there is none.
     ///
     /// # Errors
-    /// When the provider cannot be configured with `params`.
+    /// When the provider failed to load, or cannot be configured with `params`.
     pub fn config_provider(
         &self,
         class: &str,
@@ -79,6 +83,9 @@ impl Hosted {
             .config_providers
             .iter()
             .find(|plugin| *plugin.class == *class);
+        if let (None, Some(failure)) = (found, load_failure(&self.load_failures, class)) {
+            return Err(ConnectorError::config(failure));
+        }
         let started = found.map(|plugin| HostedConfigProvider::start(plugin.clone(), params));
         Ok(started.transpose()?.map(|provider| Box::new(provider) as _))
     }

@@ -49,10 +49,11 @@ fn add_folder(folder: &Path, manifest: &[u8], hosted: &mut Hosted) {
         plugin_path: folder.display().to_string(),
         known: Vec::new(),
         folder: Some(folder.to_owned()),
+        variables: Vec::new(),
         stuck_after: None,
     };
     match Host::discover(program) {
-        Ok((host, plugins)) => hosted.add(host, plugins, Language::Other),
+        Ok((host, listing)) => hosted.add(host, listing.plugins, Language::Other),
         Err(error) => {
             warn!(error = %Chain(&error), folder = %shown, "the plugins of this folder cannot be used");
         }

@@ -6,6 +6,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use towpath_connect::error::Chain;
 use towpath_connect::{ConfigMap, ConnectorError, OffsetMap, TopicPartition, TransactionEnd};
+use towpath_types::missing_class::LoadFailures;
 
 use crate::stages::messages::{DescribedStage, PipelineLink};
 
@@ -190,9 +191,7 @@ impl<'a> PluginSpec<'a> {
 #[derive(Debug, Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub(crate) enum FromHost {
-    Plugins {
-        plugins: Vec<DescribedPlugin>,
-    },
+    Plugins(Listing),
     Validated {
         /// The result for each key. If empty and not `is_complete`, the worker checks the key definitions itself.
         #[serde(default)]
@@ -322,6 +321,14 @@ pub(crate) enum HostedKind {
     Converter,
     HeaderConverter,
     ConfigProvider,
+}
+
+/// The result of a host's scan.
+#[derive(Debug, Deserialize)]
+pub(crate) struct Listing {
+    pub(crate) plugins: Vec<DescribedPlugin>,
+    #[serde(default)]
+    pub(crate) load_failures: LoadFailures,
 }
 
 #[derive(Debug, Deserialize)]

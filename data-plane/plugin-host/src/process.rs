@@ -7,6 +7,7 @@ mod ports;
 pub(crate) mod running;
 
 use std::collections::HashMap;
+use std::ffi::OsString;
 use std::fs::{DirBuilder, remove_dir_all};
 use std::io;
 use std::os::fd::OwnedFd;
@@ -30,7 +31,7 @@ use self::running::Listed;
 use crate::blocking::run_blocking;
 use crate::failure;
 use crate::link::{self, Frame, Link, LinkError};
-use crate::messages::{DescribedPlugin, FromHost, KnownPlugin, PROTOCOL, ToHost};
+use crate::messages::{DescribedPlugin, FromHost, KnownPlugin, Listing, PROTOCOL, ToHost};
 
 /// The startup timeout, long enough to load all plugins on a busy machine.
 const START_TIMEOUT: Duration = Duration::from_secs(180);
@@ -50,6 +51,8 @@ pub(crate) struct Program {
     pub(crate) plugin_path: String,
     /// The plugins that [`Host::discover`] found on `plugin_path`, and the bundled ones.
     pub(crate) known: Vec<KnownPlugin>,
+    /// Variables that are set in addition to the worker's environment.
+    pub(crate) variables: Vec<(&'static str, OsString)>,
     /// The working directory. `None` uses the worker's.
     pub(crate) folder: Option<PathBuf>,
     /// How long a ping may go unanswered before the process is killed. `None` disables pings.
@@ -152,9 +155,9 @@ impl Drop for SocketFolder {
 
 impl Host {
     /// Runs the program briefly to list its plugins. The process is started again when a plugin is needed.
-    pub(crate) fn discover(program: Program) -> Result<(Self, Vec<DescribedPlugin>), HostError> {
-        let (_process, plugins) = Process::start(&program.with_options(program.quick_options))?;
-        Ok((Self::new(program).with_known(&plugins), plugins))
+    pub(crate) fn discover(program: Program) -> Result<(Self, Listing), HostError> {
+        let (_process, listing) = Process::start(&program.with_options(program.quick_options))?;
+        Ok((Self::new(program).with_known(&listing.plugins), listing))
     }
 
     /// Adds plugins that the process loads from their locations, without a scan.
@@ -267,7 +270,7 @@ impl Host {
 
 impl Process {
     /// Starts the process and blocks until it has listed its plugins.
-    fn start(program: &Program) -> Result<(Self, Vec<DescribedPlugin>), HostError> {
+    fn start(program: &Program) -> Result<(Self, Listing), HostError> {
         let (name, arguments) = program
             .command
             .split_first()
@@ -283,6 +286,7 @@ impl Process {
         let mut command = Command::new(name);
         command
             .args(arguments)
+            .envs(program.variables.iter().cloned())
             // Use a separate process group, so that Ctrl-C does not kill the process before the tasks have stopped.
             .process_group(0)
             .stdin(OwnedFd::from(listener))
@@ -315,7 +319,7 @@ impl Process {
     }
 }
 
-fn handshake(mut stream: UnixStream, program: &Program) -> Result<Vec<DescribedPlugin>, LinkError> {
+fn handshake(mut stream: UnixStream, program: &Program) -> Result<Listing, LinkError> {
     stream.set_read_timeout(Some(START_TIMEOUT))?;
     let hello = ToHost::Hello {
         protocol: PROTOCOL,
@@ -323,7 +327,7 @@ fn handshake(mut stream: UnixStream, program: &Program) -> Result<Vec<DescribedP
         known: &program.known,
     };
     match link::ask(&mut stream, &hello)? {
-        Frame::Message(FromHost::Plugins { plugins }) => Ok(plugins),
+        Frame::Message(FromHost::Plugins(listing)) => Ok(listing),
         Frame::Message(FromHost::Error(thrown)) => {
             Err(LinkError::Malformed(failure::thrown(thrown).to_string()))
         }

@@ -51,7 +51,9 @@ pub(crate) async fn follow(mut settings: WorkerSettings, stop: CancellationToken
         let mut plugins = settings.plugins.current().list(false).to_vec();
         plugins.retain(|plugin| plugin.implementation == Some(Implementation::Native));
         plugins.extend(hosted.plugins);
-        settings.plugins.replace(InstalledPlugins::of(plugins));
+        let mut plugins = InstalledPlugins::of(plugins);
+        plugins.load_failures = hosted.load_failures;
+        settings.plugins.replace(plugins);
     }
 }
 

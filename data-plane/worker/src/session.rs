@@ -31,7 +31,7 @@ use towpath_wire::v1::worker_message::Message as FromWorker;
 use tracing::{debug, info, warn};
 
 use crate::answers::Answers;
-use crate::metrics::Membership;
+use crate::metrics::{Membership, Verdicts};
 use crate::outbox::Outbox;
 use crate::reconcile::{Departure, Wanted};
 pub(crate) use assigned::Assigned;
@@ -90,12 +90,14 @@ pub(crate) struct SessionOutputs {
     pub(crate) control_plane: watch::Sender<Option<Channel>>,
     /// The membership metrics, which the session updates.
     pub(crate) membership: Arc<Membership>,
+    pub(crate) verdicts: Arc<Verdicts>,
 }
 
 pub(crate) struct Session {
     pub(crate) endpoints: Vec<String>,
     pub(crate) dialer: Dialer,
     pub(crate) identity: Identity,
+    pub(crate) failed_after_ms: Option<u64>,
     pub(crate) plugins: watch::Receiver<Arc<InstalledPlugins>>,
     pub(crate) outbox: Arc<Outbox>,
     pub(crate) departure: Departure,
@@ -175,6 +177,7 @@ impl Session {
             let address = self.endpoints[endpoint % self.endpoints.len()].clone();
             let served = self.serve(&address, &stop).await;
             self.copies.end_session();
+            self.outputs.verdicts.replace(v1::WorkerVerdicts::default());
             let ended = match served {
                 Ok(Ended::Left) => break,
                 Ok(Ended::PluginsChanged) => {
@@ -272,7 +275,9 @@ impl Session {
     async fn serve(&mut self, endpoint: &str, stop: &CancellationToken) -> Result<Ended, SessionError> {
         let (outgoing, receiver) = mpsc::channel(OUTGOING_LIMIT);
         let held = self.outbox.begin_session();
-        let register = FromWorker::Register(encode::register(&self.identity, &held));
+        let failures = self.plugins.borrow().load_failures.clone();
+        let register = encode::register(&self.identity, failures, &held, self.failed_after_ms);
+        let register = FromWorker::Register(register);
         let first_sent = Instant::now();
         let open::Opened {
             channel,
@@ -350,6 +355,9 @@ impl Session {
 
     fn heartbeat(&self, stream: &mut Stream) {
         stream.heartbeat(self.identity.kafka_cluster_id.get().cloned().unwrap_or_default());
+        if self.outputs.verdicts.take_scraped() {
+            stream.enqueue(FromWorker::VerdictsScraped(v1::VerdictsScraped {}));
+        }
     }
 
     /// The gaps are sent first, so that they are stored before the offsets past them.
@@ -386,6 +394,7 @@ impl Session {
             FromControlPlane::RateShares(shares) => self.limits.apply(shares),
             FromControlPlane::GapReportHandled(response) => gaps.handle(response)?,
             FromControlPlane::CopyReport(report) => self.copies.receive(report),
+            FromControlPlane::Verdicts(verdicts) => self.outputs.verdicts.replace(verdicts),
             FromControlPlane::HeartbeatAck(ack) => {
                 self.outputs.membership.heartbeat_acknowledged();
                 if stream.heartbeat_answered(ack.sequence) {

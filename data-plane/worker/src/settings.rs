@@ -61,6 +61,8 @@ pub struct WorkerSettings {
     /// Where `/health` is served, or `None` to disable the admin port.
     pub admin_listener: Option<SocketAddr>,
     pub lease_lost_policy: LeaseLost,
+    /// `status.failed.after.ms`, if it is enabled.
+    pub(crate) failed_after_ms: Option<u64>,
     /// Settings for source offsets in Kafka. `None` in standalone mode.
     pub offsets_in_kafka: Option<Arc<OffsetsInKafka>>,
     /// Where `towpath standalone` serves the REST API.
@@ -124,7 +126,10 @@ impl WorkerSettings {
     /// If there is neither, if the file cannot be read, or if there are invalid settings, all of which are listed.
     pub fn load(file: Option<&Path>, role: Role, plugins: Vec<Plugin>) -> Result<Self, SettingsError> {
         let mut properties = file.map(read_properties).transpose()?.unwrap_or_default();
-        let environment = environment::complete(&mut properties, role).map_err(WorkerConfigError::Keys)?;
+        let mounted = file.is_none().then(environment::mounted_file).flatten();
+        let mounted = mounted.map(read_properties).transpose()?.unwrap_or_default();
+        let environment =
+            environment::complete(&mut properties, &mounted, role).map_err(WorkerConfigError::Keys)?;
         if file.is_none() && environment.is_none() {
             return Err(WorkerConfigError::Keys(ConnectorError::config(
                 "no worker configuration was given: pass a properties file, or set the variables of Confluent's image \
@@ -141,6 +146,11 @@ impl WorkerSettings {
         let expected: &[&str] = if has_topics { &CLUSTER_TOPICS } else { &[] };
         let mut settings = Self::with_plugins(properties, WorkerKind::Distributed, plugins, expected)?;
         settings.environment = environment;
+        if role == Role::Worker && settings.rest_listeners.is_empty() && settings.security.cors.is_some() {
+            tracing::warn!(
+                "`access.control.allow.origin` has no effect, because this worker serves no `listeners`"
+            );
+        }
         Ok(settings)
     }
 
@@ -168,7 +178,8 @@ impl WorkerSettings {
         // Scan for plugins before resolving references, because a config provider may be a Java plugin.
         let (plugin_watch, hosted) = PluginWatch::scan(&file);
         let resolve = providers::resolver(&file, &hosted).map_err(SettingsError::Providers)?;
-        let plugins = registry::with_hosted(plugins, hosted.plugins);
+        let mut plugins = registry::with_hosted(plugins, hosted.plugins);
+        plugins.load_failures = hosted.load_failures;
         towpath_telemetry::mask_log_with(masked);
         let file = Resolved::new(&file, &*resolve, &plugins).map_err(SettingsError::Providers)?;
         let config = WorkerConfig::parse(file.config, kind, &plugins)?;
@@ -185,6 +196,7 @@ impl WorkerSettings {
             control_plane_endpoints: Vec::new(),
             admin_listener: None,
             lease_lost_policy: LeaseLost::Stop,
+            failed_after_ms: None,
             offsets_in_kafka: None,
             listeners: config.listeners.clone(),
             rest_listeners: Vec::new(),
@@ -209,6 +221,7 @@ impl WorkerSettings {
                 .clone_from(&cluster.control_plane_endpoints);
             settings.admin_listener = cluster.admin_listener;
             settings.lease_lost_policy = cluster.lease_lost;
+            settings.failed_after_ms = cluster.failed_after_ms;
             settings.offsets_in_kafka = Some(Arc::new(cluster.offsets_in_kafka()));
             if let Some(id) = &cluster.worker_id {
                 settings.worker_id.clone_from(id);

@@ -96,9 +96,17 @@ impl JavaHost {
     }
 
     /// Lists the classes in a folder of plugins. Fails if there are none.
-    pub(super) fn list_classes(&self, plugins: &Path) -> Result<Vec<PluginClass>, InstallError> {
+    pub(super) fn list_classes(
+        &self,
+        plugins: &Path,
+        printer: &mut Printer,
+    ) -> Result<Vec<PluginClass>, InstallError> {
         let host = self.staging.as_ref().map_or(self.folder.as_path(), Staging::path);
-        let classes = installation::list_classes(host, plugins).map_err(InstallError::Listing)?;
+        let (classes, failures) = installation::list_classes(host, plugins).map_err(InstallError::Listing)?;
+        let staging = format!("{}/", plugins.display());
+        for failure in failures.values().take(super::SHOWN_CLASSES) {
+            printer.error(&format!("warning: {}", failure.replace(&staging, "")));
+        }
         if classes.is_empty() {
             return Err(InstallError::NoClasses);
         }

@@ -14,6 +14,7 @@ use towpath_wire::v1::worker_request::Request;
 
 use super::{App, REQUEST_DEADLINE};
 use crate::error::ApiError;
+use crate::missing_class;
 use crate::sessions::{AskError, LiveSession};
 
 /// How often to poll while waiting for a worker, even without a change notification.
@@ -57,6 +58,7 @@ impl App {
             return Err(ApiError::ClassNotFound {
                 class: class.to_owned(),
                 available: available(&others),
+                advice: missing_class::advice(&others, class),
             });
         }
         // Prefer workers that have the JAR, because they can validate either implementation.

@@ -18,7 +18,7 @@ pub(crate) const UNRESOLVED_REFERENCE: &str = "unresolved-reference";
 const FAILED: &str = "failed";
 pub(super) const MISSING_INPUT: &str = "missing-input";
 const RUN_FAILED: &str = "run-failed";
-const UNASSIGNED: &str = "unassigned";
+pub(super) const UNASSIGNED: &str = "unassigned";
 
 /// The order among reasons of one severity: causes come before their effects. Other codes follow.
 const CODE_ORDER: [&str; 6] = [

@@ -2,10 +2,12 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use serde_json::value::RawValue;
 use towpath_state::{HeldUnit, Plugin, Registration, Replaces, Reporter};
 use towpath_types::copy::ORDERED;
+use towpath_types::missing_class::LoadFailures;
 use towpath_types::{Epoch, Implementation, PluginKind, ProcessId, SessionId, UnitId, WorkerId};
 use towpath_wire::convert::{WireError, required_unit};
 use towpath_wire::v1;
@@ -47,6 +49,7 @@ pub(crate) enum RegistrationError {
 #[derive(Debug)]
 pub(crate) struct Offer {
     pub(crate) plugins: Vec<OfferedPlugin>,
+    pub(crate) load_failures: LoadFailures,
     /// Whether the worker supports assignment deltas.
     pub(crate) takes_changes: bool,
     /// The ports at which the worker claims to listen.
@@ -55,6 +58,8 @@ pub(crate) struct Offer {
     pub(super) group_id: String,
     /// The optional features that the worker supports, from [`towpath_wire::features`].
     pub(super) features: Vec<String>,
+    /// The worker's `status.failed.after.ms`, if it is enabled.
+    pub(crate) failed_after: Option<Duration>,
 }
 
 impl Offer {
@@ -138,9 +143,11 @@ pub(crate) fn read(
         registration,
         offer: Offer {
             plugins,
+            load_failures: register.load_failures.into_iter().collect(),
             takes_changes: register.takes_changes,
             group_id: register.group_id,
             features: register.features,
+            failed_after: register.failed_after_ms.map(Duration::from_millis),
             ports: register
                 .ports
                 .into_iter()

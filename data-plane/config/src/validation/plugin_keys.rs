@@ -6,7 +6,6 @@ use towpath_plugin_catalog::versions::{self, VersionError};
 use towpath_plugin_catalog::{InstalledPlugin, InstalledPlugins};
 
 use super::report::evaluate;
-use crate::INSTALL_ADVICE;
 
 /// The validation result for a key that names a plugin.
 pub(super) struct Named<'p> {
@@ -43,8 +42,9 @@ pub(super) fn look_up<'p>(
             result.value = ConfigValue::Null;
             let text = config.get(&key.name).unwrap_or_default();
             let problem = format!(
-                "Invalid value {text} for configuration {}: Class {text} could not be found. {INSTALL_ADVICE}",
-                key.name
+                "Invalid value {text} for configuration {}: Class {text} could not be found. {}",
+                key.name,
+                plugins.advice(text.trim())
             );
             (None, Some(problem))
         }

@@ -252,7 +252,10 @@ impl Plugins {
         let plugins = self.set.current();
         let newest = plugins
             .find(kind, name.trim())
-            .map_err(|source| PipelineError::Plugin { key: key(), source })?;
+            .map_err(|error| PipelineError::Plugin {
+                key: key(),
+                source: plugins.explain(&error).into(),
+            })?;
         let version = own.get(PLUGIN_VERSION);
         let plugin = versions::select(&plugins, newest, version)
             .map_err(|source| PipelineError::Version { key: key(), source })?;

@@ -9,6 +9,7 @@ use towpath_runtime::offsets::saved::SavedTopic;
 use towpath_runtime::offsets::{KafkaOffsetMarks, KeptOffsets, OffsetCommit};
 use towpath_runtime::unit::{AssignedRun, FenceOrder, TaskConfigsReport, UnitReport, UnitSpec};
 use towpath_telemetry::{PropagatedContext, SpanContext};
+use towpath_types::missing_class::LoadFailures;
 use towpath_types::{ConnectorKind, Epoch, Revision, TargetState, UnitId};
 use towpath_wire::convert::{WireError, required_unit};
 use towpath_wire::parts::parts;
@@ -34,12 +35,18 @@ const FEATURES: &[&str] = &[
     towpath_wire::features::VERIFY,
 ];
 
-pub(super) fn register(identity: &Identity, held: &HashMap<UnitId, Epoch>) -> v1::Register {
+pub(super) fn register(
+    identity: &Identity,
+    load_failures: LoadFailures,
+    held: &HashMap<UnitId, Epoch>,
+    failed_after_ms: Option<u64>,
+) -> v1::Register {
     v1::Register {
         worker_id: identity.worker_id.clone(),
         version: identity.version.clone(),
         labels: identity.labels.clone(),
         plugins: identity.plugins.clone(),
+        load_failures: load_failures.into_iter().collect(),
         kafka_cluster_id: identity.kafka_cluster_id.get().cloned().unwrap_or_default(),
         running: held
             .iter()
@@ -53,6 +60,7 @@ pub(super) fn register(identity: &Identity, held: &HashMap<UnitId, Epoch>) -> v1
         confirms: true,
         takes_changes: true,
         ports: identity.ports.clone(),
+        failed_after_ms,
         features: FEATURES.iter().map(|&feature| feature.to_owned()).collect(),
     }
 }
@@ -286,6 +294,7 @@ pub(crate) fn tenant(rules: v1::TenantRules) -> Arc<Tenant> {
             files: allow.files,
             hosts: allow.hosts,
             client_overrides: allow.client_overrides,
+            identities: allow.identities,
         },
     })
 }

@@ -8,6 +8,7 @@ pub mod debezium;
 mod ids;
 mod labels;
 mod log_levels;
+pub mod missing_class;
 mod name;
 mod patterns;
 mod rate_limit;

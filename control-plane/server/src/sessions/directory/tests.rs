@@ -30,11 +30,13 @@ fn reporter(worker: &str, session: &str) -> Reporter {
 fn session(worker: &str, session: &str) -> Arc<LiveSession> {
     let (outbound, _): (Outbound, _) = mpsc::channel(1);
     let offer = Offer {
+        load_failures: towpath_types::missing_class::LoadFailures::new(),
         plugins: Vec::new(),
         takes_changes: true,
         ports: Vec::new(),
         group_id: String::new(),
         features: Vec::new(),
+        failed_after: None,
     };
     Arc::new(LiveSession::new(reporter(worker, session), None, offer, outbound))
 }

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use towpath_testkit::{Service, Services, repository_root, wait_until_eq};
 
-use super::{STRING, TIMEOUT, kill_java, refusal, start};
+use super::{STRING, TIMEOUT, kill_java, refusal, start, worker_lines};
 use crate::cluster::Cluster;
 use crate::news_database::merge;
 use crate::sequence_load::{Arrivals, Numbers, connector, unique_name};
@@ -49,6 +49,8 @@ impl Workshop {
                 "-J-XX:TieredStopAtLevel=1",
                 "-Xlint:all,-path,-processing",
                 "-Werror",
+                "-encoding",
+                "UTF-8",
                 "-cp",
             ])
             .arg(self.host.join("lib/*"))
@@ -196,6 +198,63 @@ async fn transform_loads_from_the_connector_folder_unless_a_version_is_pinned() 
     let pinned = with(signed, json!({ "transforms.sign.plugin.version": "1.10" }));
     cluster.rest.create("pinned", pinned).await;
     expect_lines(&cluster, &output, &["1.9", "1.10"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn plugin_that_failed_to_load_is_rejected_with_the_cause() {
+    let services = Services::require(&[Service::Kafka]).await.unwrap();
+    let shop = Workshop::new(&services).await;
+    shop.compile(
+        "plugins/groß",
+        &[
+            "new/Words",
+            "Greeter",
+            "JdbcSourceConnector",
+            "Shout",
+            "Unlicensed",
+        ],
+    );
+    let at = |name: &str| shop.at("plugins/groß").join(name);
+    // Mark the transform as compiled for Java 99.
+    let mut class = fs::read(at("acme/Shout.class")).unwrap();
+    class[7] = 44 + 99;
+    fs::write(at("acme/Shout.class"), class).unwrap();
+    // Move the JDBC connector's superclass to another plugin, and mark it in the same way.
+    let mut class = fs::read(at("acme/Greeter.class")).unwrap();
+    class[7] = 44 + 98;
+    fs::create_dir_all(shop.at("plugins/other/acme")).unwrap();
+    fs::write(shop.at("plugins/other/acme/Greeter.class"), class).unwrap();
+    fs::remove_file(at("acme/Greeter.class")).unwrap();
+    fs::create_dir_all(at("META-INF/services")).unwrap();
+    let manifest = at("META-INF/services/org.apache.kafka.connect.source.SourceConnector");
+    fs::write(manifest, format!("{JDBC} # comment")).unwrap();
+
+    let lines =
+        worker_lines(&services, &[]).await + &format!("plugin.path={}\n", shop.at("plugins").display());
+    let no_locale = ["LC_ALL", "LC_CTYPE", "LANG"].map(|name| (name, String::new()));
+    let cluster = Cluster::launch_in(no_locale.to_vec(), services.kafka_bootstrap(), 1, &[], lines).await;
+    assert_eq!(listed(&cluster, GREETER, "version").await, json!([]));
+    let source = connector("FileStreamSource", &cluster.file("in.txt"), ("topic", "unused"));
+    for (more, expected) in [
+        (shout(), "groß, but failed to load: it needs Java 99"),
+        (json!({ "connector.class": "Greeter" }), "it needs Java 98"),
+        (
+            json!({ "value.converter": "acme.Unlicensed" }),
+            "no license for Müller",
+        ),
+        (
+            json!({ "connector.class": JDBC, "java.host": "shared" }),
+            "acme.Greeter). Add its jar",
+        ),
+    ] {
+        let refused = refusal(
+            &cluster,
+            &json!({ "name": "a", "config": with(source.clone(), more) }),
+        )
+        .await;
+        assert!(refused.contains(expected), "{expected}: {refused}");
+    }
+    assert!(!cluster.logs().contains("name the parent"));
 }
 
 /// Waits until the connector runs with `implementation`. The reported version comes from the code that actually runs.

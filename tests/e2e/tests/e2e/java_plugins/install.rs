@@ -79,7 +79,11 @@ async fn installed_mongodb_connector_moves_records_without_a_worker_restart() {
         "value.converter": STRING,
     });
     let message = refusal(&cluster, &json!({ "name": "orders", "config": source })).await;
-    assert!(message.contains("`towpath plugin install`"), "{message}");
+    let (artifact, _version) = COORDINATES.rsplit_once(':').unwrap();
+    assert!(
+        message.contains(&format!("`towpath plugin install {artifact}`")),
+        "{message}"
+    );
 
     let log = cluster.file("install.log");
     let output = install(&services, log, environment.clone(), COORDINATES).await;

@@ -31,6 +31,9 @@ final class Logging extends Handler {
     private Logging() {}
 
     static void install() {
+        // The worker reads both streams as UTF-8, whatever the locale is.
+        System.setOut(new PrintStream(System.out, true, StandardCharsets.UTF_8));
+        System.setErr(new PrintStream(System.err, true, StandardCharsets.UTF_8));
         LogManager.getLogManager().reset();
         Logger.getLogger("").addHandler(new Logging());
         setLevel("org.apache.kafka.connect.runtime.isolation", "warn");

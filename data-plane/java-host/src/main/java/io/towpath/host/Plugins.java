@@ -3,9 +3,10 @@ package io.towpath.host;
 import com.fasterxml.jackson.databind.JsonNode;
 import com.fasterxml.jackson.databind.node.ArrayNode;
 import com.fasterxml.jackson.databind.node.ObjectNode;
-import com.fasterxml.jackson.databind.node.ObjectNode;
 import java.io.IOException;
+import java.io.InputStream;
 import java.net.URL;
+import java.nio.charset.StandardCharsets;
 import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.Collections;
@@ -14,7 +15,7 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
-import java.util.ServiceConfigurationError;
+import java.util.Set;
 import java.util.TreeSet;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
@@ -35,11 +36,14 @@ final class Plugins {
     private static final Logger LOG = LoggerFactory.getLogger(Plugins.class);
     private static final String SERVICES = "META-INF/services/";
     private static final String STAGING_PREFIX = ".towpath-install-";
+    /** The worker sends all failures to the control plane in one message. */
+    private static final int MAX_FAILURES = 500;
 
     private final DelegatingClassLoader shared = new DelegatingClassLoader(new WithoutServices());
     private final List<PluginDesc<?>> found = new ArrayList<>();
     /** What a search has found, for the worker. Empty if the worker knew the plugins already. */
     private final ArrayNode described = Connection.MAPPER.createArrayNode();
+    private final ObjectNode failures = Connection.MAPPER.createObjectNode();
 
     Plugins(JsonNode hello) {
         if (hello.has("known")) {
@@ -104,10 +108,29 @@ final class Plugins {
             }
         }
         try (LoaderSwap swap = swap(source.loader())) {
-            for (String name : heads.below(Plugins::isPluginType)) {
+            Set<String> declared = declaredClasses(source);
+            for (String name : heads.below(type -> declared.contains(type) || isPluginType(type))) {
                 examine(name, source);
             }
         }
+    }
+
+    /** Reads the service manifests, which also reveal a plugin whose superclass is in a missing jar. */
+    private static Set<String> declaredClasses(PluginSource source) {
+        Set<String> names = new TreeSet<>();
+        for (Kind kind : Kind.values()) {
+            try {
+                for (URL manifest : Collections.list(source.loader().getResources(SERVICES + kind.type.getName()))) {
+                    try (InputStream in = manifest.openStream()) {
+                        new String(in.readAllBytes(), StandardCharsets.UTF_8).lines()
+                                .forEach(line -> names.add(line.split("#", 2)[0].strip()));
+                    }
+                }
+            } catch (IOException | RuntimeException e) {
+                LOG.warn("a service manifest in {} cannot be read", source.location(), e);
+            }
+        }
+        return names;
     }
 
     /** Whether this is one of Kafka's plugin interfaces, or one of its classes that implements one, such as JsonConverter. */
@@ -144,8 +167,12 @@ final class Plugins {
             }
         } catch (NoSuchMethodException e) {
             LOG.debug("{} in {} is no plugin: it has no constructor without arguments", name, source.location());
-        } catch (Exception | LinkageError | ServiceConfigurationError e) {
-            LOG.warn("plugin {} in {} cannot be used and is left out", name, source.location(), e);
+        } catch (Exception | Error e) {
+            String failure = LoadFailure.describe(name, source.location(), e);
+            LOG.warn("{}", failure, e);
+            if (failures.size() < MAX_FAILURES) {
+                failures.put(name, failure);
+            }
         }
     }
 
@@ -180,7 +207,7 @@ final class Plugins {
 
     /** The answer to `hello`. */
     ObjectNode describe() {
-        return Connection.message("plugins").set("plugins", described);
+        return Connection.message("plugins").<ObjectNode>set("plugins", described).set("load_failures", failures);
     }
 
     PluginDesc<?> find(String className, String version) {

@@ -1,0 +1,71 @@
+//! Explains why a plugin class is unavailable: it failed to load, or belongs to a well-known plugin that is not installed.
+
+use std::collections::BTreeMap;
+
+/// Java packages, and the Maven Central coordinates of their plugins.
+#[rustfmt::skip]
+const WELL_KNOWN: [(&str, &str); 11] = [
+    ("com.mongodb.kafka.connect.", "org.mongodb.kafka:mongo-kafka-connect"),
+    ("com.snowflake.kafka.connector.", "com.snowflake:snowflake-kafka-connector"),
+    ("io.debezium.connector.cockroachdb.", "io.debezium:debezium-connector-cockroachdb"),
+    ("io.debezium.connector.db2.", "io.debezium:debezium-connector-db2"),
+    ("io.debezium.connector.db2as400.", "io.debezium:debezium-connector-ibmi"),
+    ("io.debezium.connector.informix.", "io.debezium:debezium-connector-informix"),
+    ("io.debezium.connector.mongodb.", "io.debezium:debezium-connector-mongodb"),
+    ("io.debezium.connector.oracle.", "io.debezium:debezium-connector-oracle"),
+    ("io.debezium.connector.spanner.", "io.debezium:debezium-connector-spanner"),
+    ("io.debezium.connector.sqlserver.", "io.debezium:debezium-connector-sqlserver"),
+    ("io.debezium.connector.vitess.", "io.debezium:debezium-connector-vitess"),
+];
+
+/// The installed classes that a worker could not load, each with sentences that give the cause and the fix.
+pub type LoadFailures = BTreeMap<String, String>;
+
+/// Returns the failure of the class with this full or short name.
+pub fn load_failure<'a>(failures: &'a LoadFailures, name: &str) -> Option<&'a str> {
+    let found = failures.iter().find(|(class, _)| {
+        let simple = class.rsplit(['.', '$']).next().unwrap_or_default();
+        *class == name
+            || matches!(
+                simple.strip_prefix(name),
+                Some("" | "Connector" | "Converter" | "HeaderConverter" | "Transformation" | "Predicate")
+            )
+    });
+    found.map(|(_, failure)| failure.as_str())
+}
+
+/// Returns a sentence with the command that installs a well-known class.
+pub fn install_advice(class: &str) -> Option<String> {
+    let (_, coordinates) = WELL_KNOWN
+        .iter()
+        .find(|(package, _)| class.starts_with(package))?;
+    Some(format!(
+        "Run `towpath plugin install {coordinates}` on each worker; append `:VERSION` for a release other than the newest."
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn load_failure_is_found_by_full_and_short_names_only() {
+        let failures = LoadFailures::from([("a.ShopConnector".to_owned(), "cause".to_owned())]);
+        for name in ["a.ShopConnector", "ShopConnector", "Shop"] {
+            assert_eq!(load_failure(&failures, name), Some("cause"), "{name}");
+        }
+        for name in ["b.ShopConnector", "a.Shop", "Sho", ""] {
+            assert_eq!(load_failure(&failures, name), None, "{name}");
+        }
+    }
+
+    #[test]
+    fn install_advice_matches_whole_package_names() {
+        let advice = install_advice("io.debezium.connector.db2as400.As400RpcConnector").unwrap();
+        assert!(
+            advice.contains("io.debezium:debezium-connector-ibmi`"),
+            "{advice}"
+        );
+        assert_eq!(install_advice("io.debezium.connector.oracles.Source"), None);
+    }
+}
