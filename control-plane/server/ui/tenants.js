@@ -29,6 +29,7 @@ const ALLOWLISTS = {
   files: "Files",
   hosts: "Hosts",
   client_overrides: "Client overrides",
+  identities: "Cloud identities",
 };
 
 const NEARLY_FULL = 0.9;
@@ -68,7 +69,7 @@ const definition = (title, content) => h("div", h("dt.muted", title), h("dd", co
 function allowlists(allow) {
   if (!allow) return h("p.muted", "No allowlists: only the quotas apply to this tenant.");
   const lists = Object.entries(ALLOWLISTS).map(([key, title]) =>
-    definition(title, h("div.tags", allow[key].length ? tags(allow[key]) : h("span.muted", "None"))),
+    definition(title, h("div.tags", allow[key]?.length ? tags(allow[key]) : h("span.muted", "None"))),
   );
   return [h("h3.allowed", "Allowlists"), h("dl.allowlists", lists)];
 }

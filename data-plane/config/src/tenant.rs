@@ -24,6 +24,7 @@ pub struct Allowlists {
     pub files: Vec<String>,
     pub hosts: Vec<String>,
     pub client_overrides: Vec<String>,
+    pub identities: Vec<String>,
 }
 
 /// A group of connectors that may use only what its allowlists name.
@@ -132,6 +133,14 @@ impl Tenant {
             return Ok(());
         }
         Err(ForbiddenHost::for_tenant(&self.name, host, port))
+    }
+
+    pub(crate) fn check_identity(&self, name: &str) -> Result<(), String> {
+        if matches_any(&self.allow.identities, name) {
+            return Ok(());
+        }
+        let action = format!("use the worker's credentials for the identity `{name}`");
+        Err(format!("is not allowed: {}", self.denial(&action, "identities")))
     }
 
     fn hosts(&self) -> Result<AllowedHosts> {

@@ -13,6 +13,8 @@ pub mod data;
 pub mod error;
 pub mod finding;
 pub mod hosts;
+#[doc(hidden)]
+pub mod identities;
 pub mod metrics;
 pub mod offset;
 pub mod plugin;

@@ -46,6 +46,7 @@ struct Allowlists {
     files: Vec<String>,
     hosts: Vec<String>,
     client_overrides: Vec<String>,
+    identities: Vec<String>,
 }
 
 fn present<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<Allowlists>, D::Error> {
@@ -118,6 +119,7 @@ impl Tenant {
                 files: allow.files,
                 hosts: allow.hosts,
                 client_overrides: allow.client_overrides,
+                identities: allow.identities,
             }),
         })
     }

@@ -1,11 +1,12 @@
 //! Limits masking to the secrets of one connector or request. Masking one connector's secret in another connector's
 //! message would reveal the secret to that message's reader. A scope also carries the connector's tenant to the host
-//! check, which plugins call without any context.
+//! and identity checks, which plugins call without any context.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use towpath_connect::hosts::{self, ForbiddenHost};
+use towpath_connect::identities;
 
 use crate::tenant::Tenant;
 
@@ -52,10 +53,11 @@ impl SecretScope {
         Self(Owner::Request(NEXT.fetch_add(1, Ordering::Relaxed)), None)
     }
 
-    /// Limits the hosts that plugins may reach in this scope to those of `tenant`.
+    /// Limits the hosts and cloud identities that plugins may use in this scope to those of `tenant`.
     #[must_use]
     pub fn with_tenant(self, tenant: Option<&Arc<Tenant>>) -> Self {
         hosts::enforce_for_tenants(check_host);
+        identities::enforce_for_tenants(check_identity);
         Self(self.0, tenant.cloned())
     }
 
@@ -77,4 +79,9 @@ impl SecretScope {
 fn check_host(host: &str, port: u16) -> Result<(), ForbiddenHost> {
     let tenant = SecretScope::current().and_then(|scope| scope.1);
     tenant.map_or(Ok(()), |tenant| tenant.check_host(host, port))
+}
+
+fn check_identity(name: &str) -> Result<(), String> {
+    let tenant = SecretScope::current().and_then(|scope| scope.1);
+    tenant.map_or(Ok(()), |tenant| tenant.check_identity(name))
 }

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use towpath_config::secrets::SecretScope;
 use towpath_config::tenant::{Allowlists, Tenant};
 use towpath_config::validation::{Options, Request, WorkerContext, validate_with};
-use towpath_connect::{ConfigDef, ConfigMap, Pattern, PluginKind, hosts};
+use towpath_connect::{ConfigDef, ConfigMap, Pattern, PluginKind, hosts, identities};
 use towpath_kafka_api::Subscription;
 use towpath_plugin_catalog::{InstalledPlugin, InstalledPlugins};
 
@@ -27,6 +27,7 @@ fn orders() -> Tenant {
             files: list(&["/orders/*"]),
             hosts: list(&["db:5432"]),
             client_overrides: list(&["ssl.truststore.*"]),
+            identities: list(&["arn:aws:iam::1:role/orders-*"]),
         },
     }
 }
@@ -224,4 +225,18 @@ fn hosts_are_limited_only_in_the_tenants_scope() {
             .enter(|| hosts::check(Some("other"), Some(5432)))
             .is_ok()
     );
+}
+
+#[test]
+fn cloud_identities_are_limited_only_in_the_tenants_scope() {
+    let scope = || SecretScope::request().with_tenant(Some(&Arc::new(orders())));
+    assert_eq!(
+        scope().enter(|| identities::check("arn:aws:iam::1:role/orders-cdc")),
+        Ok(())
+    );
+    for name in ["aws", "google", "arn:aws:iam::1:role/billing"] {
+        let denied = scope().enter(|| identities::check(name)).unwrap_err();
+        assert!(denied.contains("`tenants.orders.allow.identities`"), "{denied}");
+        assert_eq!(SecretScope::request().enter(|| identities::check(name)), Ok(()));
+    }
 }
