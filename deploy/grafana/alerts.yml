@@ -112,7 +112,7 @@ groups:
             shows what the task is waiting for. It resumes automatically when the system recovers.
 
       - alert: TaskWaits
-        # Sources have no lag, and a sink has none if it holds all the records that wait.
+        # Sources have no lag, and a sink has none if its plugin buffers all the records that wait.
         expr: max by (cluster, connector, task) (towpath_task_waiting_seconds) > 600
         labels: { severity: critical }
         annotations:

@@ -189,8 +189,11 @@ impl SinkLoop {
     async fn housekeep(&mut self) -> Result<()> {
         self.follow_target().await?;
         self.apply_requests().await?;
-        self.consumer
-            .report_status(&self.context.history, self.side_output.stall())?;
+        self.consumer.report_status(
+            &self.context.history,
+            self.side_output.stall(),
+            self.batch.waiting_records(),
+        )?;
         self.retry_notes().await;
         self.check_health();
         if Instant::now() >= self.commit_due_at {
@@ -335,6 +338,8 @@ impl SinkLoop {
             return Ok(());
         }
         self.report_recreated(&start, LossCause::UnknownTopicEnd);
+        // The task may have read its state in `open`, and its first `put` can take long.
+        self.collect_plugin_findings();
         // A task that stores its own offsets seeks to them in `open`.
         let sought = self.task.requests.take_seeks(partitions);
         self.consumer.assignment.record_seeks(&sought);

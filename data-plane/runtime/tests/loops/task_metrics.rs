@@ -78,6 +78,25 @@ async fn paused_sink_reports_its_lag() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn sink_lag_includes_the_records_that_await_a_retry() {
+    let mut harness = Harness::new("waiting-lag");
+    let errors = (0..6).map(|_| towpath_connect::ConnectorError::retriable("connection refused"));
+    harness.script.with(|s| s.put_errors.extend(errors));
+    harness.kafka.append("in", "0");
+    harness.start_sink();
+    let read_and_lag = |h: &Harness| (activity(h).meter.read.get(), activity(h).meter.stats().lag);
+    harness
+        .until("the record waits", |h| {
+            activity(h).meter.repeats.get() > 2 && read_and_lag(h) == (1, Some(1))
+        })
+        .await;
+    harness
+        .until("it is delivered", |h| read_and_lag(h) == (1, Some(0)))
+        .await;
+    harness.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn source_progress_is_reported_until_the_task_fails() {
     for mut harness in [Harness::new("progress"), Harness::exactly_once("progress-eos")] {
         harness.start_source(&[("restart.policy", "none")]);

@@ -71,6 +71,12 @@ impl Batch {
         matches!(self.state, State::Waiting { .. })
     }
 
+    /// Returns the number of records that wait for a retry.
+    pub(super) fn waiting_records(&self) -> u64 {
+        let held = self.records.len() + usize::from(self.failed.is_some()) + self.unconverted.len();
+        if self.is_waiting() { held as u64 } else { 0 }
+    }
+
     /// Returns the records that have been consumed but not yet converted.
     pub(super) fn consumed(&self) -> &[ConsumedRecord] {
         &self.consumed

@@ -114,13 +114,19 @@ impl Consumer {
     ///
     /// # Errors
     /// When retrying cannot restore the connection.
-    pub(super) fn report_status(&mut self, history: &UnitHistory, write_stall: Option<String>) -> Result<()> {
+    pub(super) fn report_status(
+        &mut self,
+        history: &UnitHistory,
+        write_stall: Option<String>,
+        waiting_records: u64,
+    ) -> Result<()> {
         let meter = &history.meter;
         meter.set_partitions(self.assignment.count());
         meter.set_active(self.assignment.uncommitted());
         let failure = self.client.connection_failure();
+        let lag = self.client.lag().map(|lag| lag + waiting_records);
         // While Kafka is unreachable the end offsets are stale, so a lag of zero is meaningless.
-        meter.set_lag(self.client.lag().filter(|lag| *lag > 0 || failure.is_none()));
+        meter.set_lag(lag.filter(|lag| *lag > 0 || failure.is_none()));
         let stall = write_stall.or_else(|| self.client.stall());
         self.connection.check(failure, stall, history)
     }
