@@ -1,5 +1,6 @@
-//! Finds AWS credentials as the Java SDK does, for the S3 sink and the MSK login.
+//! Finds AWS credentials as the Java SDK does, and caches them.
 
+mod cache;
 mod instance;
 
 use reqsign_aws_v4 as aws;
@@ -8,6 +9,7 @@ use reqsign_core::{
     ProvideCredentialChain,
 };
 
+pub use cache::Cache;
 pub use instance::InstanceRole;
 
 /// The default provider chain, in the Java SDK's order: environment, web identity, profile, container, EC2 instance.

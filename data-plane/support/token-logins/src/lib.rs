@@ -3,9 +3,12 @@
 //! [`TokenLogin::read`] interprets the settings of a Java client. [`TokenLogin::tokens`] returns the login's cache, which
 //! the whole process shares and a background thread refreshes.
 //!
+//! [`aws::Identity`] signs the logins of connectors to other AWS services.
+//!
 //! Errors and log lines never contain a token, a secret or the body of a response.
 
 mod assertion;
+pub mod aws;
 mod cache;
 mod endpoint;
 mod google;
@@ -14,6 +17,7 @@ mod kafka;
 mod msk;
 mod options;
 mod requests;
+pub mod sigv4;
 mod strimzi;
 
 use std::fmt;
@@ -45,6 +49,8 @@ enum Source {
     Endpoint(endpoint::Endpoint),
     Stored(endpoint::Stored),
     Google,
+    /// Plain access tokens from the credentials at this path.
+    GoogleFile(String),
     Msk(msk::Msk),
 }
 
@@ -90,6 +96,17 @@ impl TokenLogin {
         let source = kafka::read_endpoint(&mut Options::new(&|_| None, jaas, Context::new()), url)?;
         let extensions = Vec::new();
         Ok(Self { source, extensions })
+    }
+
+    /// Reads a login for Google's APIs from a credentials file, by default the worker's. Returns `None` unless the
+    /// credentials are federated or impersonated.
+    ///
+    /// # Errors
+    /// If they are, but are incomplete or not supported.
+    pub fn google_exchange(path: Option<&str>) -> Result<Option<Self>, LoginError> {
+        let source = google::read_exchanged(path, &Context::new().with_env(OsEnv))?;
+        let extensions = Vec::new();
+        Ok(source.map(|source| Self { source, extensions }))
     }
 
     fn from_options(mut options: Options<'_>) -> Result<(Self, Vec<Finding>), Finding> {
@@ -145,7 +162,7 @@ impl Source {
         match self {
             Self::Endpoint(_) => "OAuth",
             Self::Stored(_) => "stored token",
-            Self::Google => "Google",
+            Self::Google | Self::GoogleFile(_) => "Google",
             Self::Msk(_) => "MSK IAM",
         }
     }
@@ -156,6 +173,7 @@ impl Source {
             Self::Endpoint(endpoint) => endpoint.fetch().await?,
             Self::Stored(stored) => stored.fetch()?,
             Self::Google => google::fetch(environment).await?,
+            Self::GoogleFile(path) => google::fetch_access_token(path, environment).await?,
             Self::Msk(msk) => msk.fetch(environment, identity).await?,
         };
         if !token.value.expose().bytes().all(|byte| byte.is_ascii_graphic()) {

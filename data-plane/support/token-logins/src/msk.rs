@@ -1,20 +1,19 @@
 //! The IAM login of Amazon MSK, with the JAAS options of `aws-msk-iam-auth`.
 
 mod presign;
-mod transport;
 
 use reqsign_aws_v4 as aws;
+use reqsign_core::Context;
 use reqsign_core::time::Timestamp;
-use reqsign_core::{Context, ProvideCredential, Signer};
 use serde::{Deserialize, Serialize};
-use towpath_aws_credentials::{DefaultChain, LocalSystem};
-use towpath_connect::error::Chain;
+use towpath_aws_credentials::DefaultChain;
 
+use crate::aws::lookup::{Lookup, Role};
 use crate::options::{Finding, Options};
 use crate::{LoginError, Source, Token};
-use transport::Transport;
 
-pub(crate) use presign::{region_in, token};
+pub(crate) use crate::aws::lookup::region_in;
+pub(crate) use presign::token;
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Msk {
@@ -24,17 +23,6 @@ pub(crate) struct Msk {
     broker_region: Option<String>,
     /// Whether `broker_region` takes precedence over the worker's region, as it does for `AWS_MSK_IAM`.
     prefers_broker_region: bool,
-}
-
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct Role {
-    arn: String,
-    session_name: String,
-    external_id: Option<String>,
-    sts_region: Option<String>,
-    /// The access key ID and the secret that assume the role, instead of the default chain.
-    key: Option<(String, String)>,
-    session_token: Option<String>,
 }
 
 /// Which credentials a login uses. Like the Java library, it falls back to the default chain if its profile or role is
@@ -61,6 +49,7 @@ pub(crate) fn read(options: &mut Options<'_>, prefers_broker_region: bool) -> Re
             session_name: options
                 .option("awsRoleSessionName")
                 .unwrap_or_else(|| "aws-msk-iam-auth".to_owned()),
+            session_seconds: None,
             external_id: options.option("awsRoleExternalId"),
             sts_region: options
                 .option("awsStsRegion")
@@ -87,28 +76,13 @@ impl Msk {
         environment: &Context,
         identity: &mut Identity,
     ) -> Result<Token, LoginError> {
-        let transport = Transport::new(environment);
-        let context = environment
-            .clone()
-            .with_file_read(LocalSystem)
-            .with_command_execute(LocalSystem)
-            .with_http_send(transport.clone());
-        let region = self.region(&context, &transport).await?;
-        let lookup = Lookup { context, transport };
+        let lookup = Lookup::new(environment);
+        let region = match self.broker_region.clone() {
+            Some(region) if self.prefers_broker_region => region,
+            fallback => lookup.region().await.or_else(|error| fallback.ok_or(error))?,
+        };
         let credential = self.credential(&lookup, identity).await?;
         Ok(token(&credential, &region, Timestamp::now()))
-    }
-
-    async fn region(&self, context: &Context, transport: &Transport) -> Result<String, LoginError> {
-        if let Some(region) = self.broker_region.clone().filter(|_| self.prefers_broker_region) {
-            return Ok(region);
-        }
-        let config = aws::SharedConfig::new().with_imds(aws::IMDSv2RegionProvider::new());
-        let found = config.resolve_region(context).await;
-        let is_transient = found.is_err();
-        transport.take_failure();
-        let region = found.ok().flatten().or_else(|| self.broker_region.clone());
-        region.ok_or_else(|| LoginError::new("found no AWS region; set `AWS_REGION`", is_transient))
     }
 
     async fn credential(
@@ -149,60 +123,7 @@ impl Msk {
                 return Some(found);
             }
         }
-        let provider = self.role.as_ref()?.provider(&lookup.context);
+        let provider = self.role.as_ref()?.provider(lookup);
         Some(lookup.find("`awsRoleArn`", provider).await)
-    }
-}
-
-impl Role {
-    fn provider(&self, context: &Context) -> aws::AssumeRoleCredentialProvider {
-        // Requests to the global STS endpoint are signed for us-east-1.
-        let signer = aws::RequestSigner::new("sts", self.sts_region.as_deref().unwrap_or("us-east-1"));
-        let signer = match &self.key {
-            Some((id, secret)) => {
-                let mut key = aws::StaticCredentialProvider::new(id, secret);
-                if let Some(token) = &self.session_token {
-                    key = key.with_session_token(token);
-                }
-                Signer::new(context.clone(), key, signer)
-            }
-            None => Signer::new(context.clone(), DefaultChain::default(), signer),
-        };
-        let mut provider = aws::AssumeRoleCredentialProvider::new(self.arn.clone(), signer)
-            .with_role_session_name(self.session_name.clone());
-        if let Some(region) = &self.sts_region {
-            provider = provider.with_region(region.clone()).with_regional_sts_endpoint();
-        }
-        if let Some(id) = &self.external_id {
-            provider = provider.with_external_id(id.clone());
-        }
-        provider
-    }
-}
-
-/// Runs credential providers. `context` sends its requests through `transport`.
-struct Lookup {
-    context: Context,
-    transport: Transport,
-}
-
-impl Lookup {
-    /// `source` names the provider in errors.
-    async fn find(
-        &self,
-        source: &str,
-        provider: impl ProvideCredential<Credential = aws::Credential>,
-    ) -> Result<aws::Credential, LoginError> {
-        let found = provider.provide_credential(&self.context).await;
-        let cause = match (found, self.transport.take_failure()) {
-            // A chain skips a provider whose service is down, and the next provider may have another identity.
-            (Ok(Some(_)), Some(failure)) if failure.is_transient => failure,
-            (Ok(Some(credential)), _) => return Ok(credential),
-            (_, Some(failure)) => failure,
-            (Ok(None), None) => LoginError::permanent("none are configured"),
-            (Err(cause), None) => LoginError::permanent(Chain(&cause).to_string()),
-        };
-        let message = format!("got no AWS credentials from {source}: {cause}");
-        Err(LoginError::new(message, cause.is_transient))
     }
 }

@@ -1,6 +1,8 @@
 //! Runs the logins against a local mock, with a made-up environment that points every cloud service at that mock.
 
 mod cloud;
+mod federation;
+mod identity;
 mod oauth;
 
 use std::sync::Mutex;

@@ -1,23 +1,18 @@
 //! Loads AWS credentials from the configured source, optionally assumes a role with them, and renews them.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use async_trait::async_trait;
 use object_store::CredentialProvider;
 use object_store::aws::AwsCredential;
 use reqsign_aws_v4 as aws;
-use reqsign_core::time::Timestamp;
-use reqsign_core::{Context, ProvideCredentialDyn, Signer, SigningCredential};
-use tokio::sync::Mutex;
-use tokio::time::Instant;
-use towpath_aws_credentials::{DefaultChain, InstanceRole};
+use reqsign_core::{Context, ProvideCredentialDyn, Signer};
+use towpath_aws_credentials::{Cache, DefaultChain, InstanceRole};
 use towpath_connect::ConfigKey;
 use towpath_connect::config_def::Validator;
 use towpath_connect::error::Chain;
 use towpath_connector_kit::SettingError;
 use towpath_connector_kit::key::{long, secret, text};
-use tracing::warn;
 
 use crate::keys::Flavour;
 use crate::settings::{Values, class_name};
@@ -25,12 +20,6 @@ use crate::settings::{Values, class_name};
 const ID: &str = "aws.access.key.id";
 const SECRET: &str = "aws.secret.access.key";
 const ASSUME_ROLE: &str = "AwsAssumeRoleCredentialsProvider";
-/// How long to cache credentials without an expiry time, since the file that they came from may be replaced.
-const MAX_AGE: Duration = Duration::from_secs(300);
-/// Temporary credentials are renewed this long before they expire, so that a short outage of their source goes unnoticed.
-const RENEWAL_MARGIN: Duration = Duration::from_secs(300);
-/// The retry interval while renewals fail or return credentials that are about to expire.
-const RENEWAL_PAUSE: Duration = Duration::from_secs(15);
 const STS_REGION: &str = "s3.credentials.provider.sts.region";
 
 type Provider = Arc<dyn ProvideCredentialDyn<Credential = aws::Credential>>;
@@ -39,14 +28,7 @@ type Provider = Arc<dyn ProvideCredentialDyn<Credential = aws::Credential>>;
 pub(super) struct Credentials {
     provider: Provider,
     context: Context,
-    latest: Mutex<Option<Cached>>,
-}
-
-#[derive(Debug)]
-struct Cached {
-    credential: aws::Credential,
-    /// Until this instant the credential is reused without a refresh, unless it expires first.
-    fresh_until: Instant,
+    cache: Cache,
 }
 
 fn class_key(flavour: Flavour) -> &'static str {
@@ -131,29 +113,7 @@ impl Credentials {
         Ok(Self {
             provider,
             context,
-            latest: Mutex::default(),
-        })
-    }
-
-    /// Fetches new credentials. If that fails, keeps the `old` ones for as long as they are valid.
-    async fn renew(&self, old: Option<aws::Credential>) -> Result<Cached, String> {
-        let (credential, lifetime) = match self.find().await {
-            Ok(found) if found.expires_in.is_none() => (found, MAX_AGE),
-            Ok(found) => (found, RENEWAL_PAUSE),
-            Err(error) => {
-                let Some(old) = old.filter(|old| old.is_valid_at(Timestamp::now())) else {
-                    return Err(error);
-                };
-                warn!(
-                    error,
-                    "the AWS credentials were not renewed; using the previous ones"
-                );
-                (old, RENEWAL_PAUSE)
-            }
-        };
-        Ok(Cached {
-            credential,
-            fresh_until: Instant::now() + lifetime,
+            cache: Cache::default(),
         })
     }
 
@@ -167,17 +127,6 @@ impl Credentials {
                 "found no credentials; set `{ID}` and `{SECRET}`, or give the worker a role"
             )),
             Err(cause) => Err(format!("could not get credentials: {}", Chain(&cause))),
-        }
-    }
-}
-
-impl Cached {
-    fn needs_renewal(&self) -> bool {
-        let now = Timestamp::now();
-        let is_fresh = Instant::now() < self.fresh_until;
-        match self.credential.expires_in {
-            Some(end) => end <= now || (!is_fresh && end <= now + RENEWAL_MARGIN),
-            None => !is_fresh,
         }
     }
 }
@@ -216,19 +165,11 @@ impl CredentialProvider for Credentials {
     type Credential = AwsCredential;
 
     async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
-        let mut latest = self.latest.lock().await;
         let unavailable = |reason: String| object_store::Error::Generic {
             store: "S3",
             source: reason.into(),
         };
-        let current = match latest.take() {
-            Some(cached) if !cached.needs_renewal() => cached,
-            old => self
-                .renew(old.map(|old| old.credential))
-                .await
-                .map_err(unavailable)?,
-        };
-        let found = latest.insert(current).credential.clone();
+        let found = self.cache.get(self.find()).await.map_err(unavailable)?;
         Ok(Arc::new(AwsCredential {
             key_id: found.access_key_id,
             secret_key: found.secret_access_key,

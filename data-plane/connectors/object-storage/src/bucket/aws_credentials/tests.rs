@@ -1,9 +1,12 @@
 //! The credential chain with a made-up environment and a mock in place of the network.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
+use reqsign_core::time::Timestamp;
 use reqsign_core::{Error, HttpSend, StaticEnv};
+use tokio::sync::Mutex;
 use towpath_aws_credentials::LocalSystem;
 use towpath_connect::ConfigMap;
 
@@ -62,7 +65,7 @@ async fn role_is_assumed_with_profile_credentials_and_renewed_before_expiry() {
             credentials.get_credential().await.unwrap().token.as_deref(),
             Some(token)
         );
-        tokio::time::advance(MAX_AGE).await;
+        tokio::time::advance(Duration::from_secs(300)).await;
     }
     let request = &sts.0.lock().await[0];
     assert!(
@@ -176,7 +179,7 @@ async fn unexpired_credentials_are_kept_when_renewal_fails() {
     };
     let credentials = mocked(&[], &[], Box::new(answer));
     credentials.get_credential().await.unwrap();
-    tokio::time::advance(RENEWAL_PAUSE).await;
+    tokio::time::advance(Duration::from_secs(15)).await;
     assert_eq!(credentials.get_credential().await.unwrap().key_id, "INSTANCE");
     assert!(requests.load(Ordering::Relaxed) > 3);
 }
