@@ -46,6 +46,19 @@ java_options() {
     echo "${options//$'\n'/ }"
 }
 
+# Adds the labels from which kcctl learns that an operator manages the connectors. The user's own take precedence.
+worker_labels() {
+    local labels label added=(kind=KafkaConnect)
+    labels=$(setting worker.labels)
+    if [[ -n ${KAFKA_MIRRORMAKER_2_CLUSTERS:-} ]]; then added=(kind=KafkaMirrorMaker2); fi
+    if [[ ${ADVERTISED_HOSTNAME%%.*} =~ ^(.+)-(connect|mirrormaker2)-[0-9]+$ ]]; then added+=("cluster=${BASH_REMATCH[1]}"); fi
+    if [[ $ADVERTISED_HOSTNAME =~ \.([^.]+)\.svc$ ]]; then added+=("namespace=${BASH_REMATCH[1]}"); fi
+    for label in "${added[@]}"; do
+        if [[ $labels != *strimzi.io/${label%%=*}* ]]; then labels+=${labels:+,}strimzi.io/$label; fi
+    done
+    echo "$labels"
+}
+
 # The operator's keys follow the defaults, so `spec.config` overrides them.
 worker_configuration() {
     local metrics any_address=0.0.0.0
@@ -55,9 +68,12 @@ worker_configuration() {
     echo "listeners=http://:$(setting rest.advertised.port)"
     echo "worker.admin.listener=$any_address:${metrics:-9404}"
     echo "java.options=$(java_options)"
+    # With the time to detect an outage and a two-minute reconciliation, a resource is NotReady within three minutes.
+    echo "status.failed.after.ms=20000"
     sed -E '/^((admin|consumer|producer)\.)?(metric\.reporters=|prometheus\.metrics\.reporter\.)/d' "$generated"
     # Replaces the operator's reference to the variable, which would mask the worker's id in logs like a secret.
     echo "rest.advertised.host.name=$ADVERTISED_HOSTNAME"
+    echo "worker.labels=$(worker_labels)"
 }
 
 [[ -r $generated ]] || fail "cannot read $generated; this script needs Strimzi 0.47 or newer"

@@ -67,11 +67,13 @@ impl Scheduler {
     /// Runs the reconcile loop until it is stopped.
     pub async fn run(self) {
         let sampler = Sampler::new(Arc::clone(&self.sessions.store), self.directory());
-        // The reconcile loop also ends when the store closes, and the sampler must then end with it.
+        let tracking = crate::health::track(Arc::clone(&self.sessions.store), self.directory());
+        // The reconcile loop also ends when the store closes, and the other loops must then end with it.
         tokio::select! {
             biased;
             () = self.reconciler.run(self.sessions.stop) => {}
             never = sampler.run() => match never {},
+            never = tracking => match never {},
         }
     }
 }

@@ -127,7 +127,7 @@ impl Worker {
     pub fn start(self) -> Result<RunningWorker, WorkerError> {
         let ports = Ports::open(&self.settings)?;
         let thread = SessionThread::start().map_err(WorkerError::Thread)?;
-        let outbox = Arc::new(Outbox::default());
+        let (outbox, departure) = (Arc::new(Outbox::default()), Departure::default());
         let (settings, runtime) = (&self.settings, &thread.runtime);
         let environment = self.environment(&outbox);
         let cluster_id = Arc::new(OnceLock::new());
@@ -136,7 +136,6 @@ impl Worker {
         let (registered_sender, registered) = watch::channel(false);
         let (kafka_error_sender, kafka_error) = watch::channel(None);
         let (control_plane_sender, control_plane) = watch::channel(None);
-        let departure = Departure::default();
         let reconciler = Reconciler::new(
             environment.clone(),
             Arc::clone(&outbox),
@@ -147,15 +146,15 @@ impl Worker {
         );
         let membership = reconciler.membership();
         let metrics = self.metrics(&environment, membership, &registered, &cluster_id, &kafka_error);
-        let answers = self.answers(environment, &outbox);
         let session = Session {
             endpoints: settings.control_plane_endpoints.clone(),
             dialer: settings.security.dialer.clone(),
             identity: self.identity(&cluster_id, &ports),
             plugins: settings.plugins.subscribe(),
+            failed_after_ms: settings.failed_after_ms,
+            answers: self.answers(environment, &outbox),
             outbox,
             departure,
-            answers,
             limits: LimitReports::new(Arc::clone(&metrics.limits)),
             health: HealthReporter::new(Arc::clone(&metrics.diagnostics)),
             copies: CopyRelay::new(Arc::clone(metrics.diagnostics.copies())),
@@ -167,6 +166,7 @@ impl Worker {
                 registered: registered_sender,
                 control_plane: control_plane_sender,
                 membership: Arc::clone(&metrics.membership),
+                verdicts: Arc::clone(&metrics.verdicts),
             },
         };
         let (stop_units, stop_session) = (CancellationToken::new(), CancellationToken::new());
@@ -238,6 +238,7 @@ impl Worker {
             limits: Arc::clone(&environment.limits),
             clients: Arc::clone(&self.clients),
             membership,
+            verdicts: Arc::default(),
             registered: registered.clone(),
             kafka_error: kafka_error.clone(),
             kafka_cluster_id: Arc::clone(cluster_id),

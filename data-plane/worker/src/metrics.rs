@@ -11,6 +11,7 @@ mod process;
 mod tasks;
 #[cfg(test)]
 mod tests;
+mod verdicts;
 mod workers;
 
 use std::sync::{Arc, OnceLock};
@@ -27,6 +28,7 @@ pub(crate) use membership::Membership;
 pub(crate) use names::Names;
 #[cfg(test)]
 pub(crate) use tests::test_metrics;
+pub(crate) use verdicts::Verdicts;
 use workers::Worker;
 
 /// The sources of the worker's metrics.
@@ -38,6 +40,7 @@ pub(crate) struct Metrics {
     pub(crate) limits: Arc<Limits>,
     pub(crate) clients: Arc<dyn KafkaClients>,
     pub(crate) membership: Arc<Membership>,
+    pub(crate) verdicts: Arc<Verdicts>,
     pub(crate) registered: watch::Receiver<bool>,
     /// Why Kafka is unavailable, if it is.
     pub(crate) kafka_error: watch::Receiver<Option<String>>,
@@ -51,6 +54,8 @@ impl Metrics {
     pub(crate) fn write(&self, names: Names, out: &mut dyn Samples) {
         let mut units = self.diagnostics.activities();
         units.sort_unstable_by(|one, other| one.unit.cmp(&other.unit));
+        self.verdicts.mark_failed(&mut units);
+        self.verdicts.write(out);
         let tasks = units
             .iter()
             .filter(|unit| unit.unit.task_number().is_some())

@@ -51,12 +51,15 @@ impl App {
         self.read(|state| {
             let overdue = self.node.directory.overdue(state);
             let without_kafka = self.node.directory.without_kafka();
+            let overlay = self.node.directory.overlay();
             let listed = state
                 .list()
                 .filter(|name| self.permit.may_view(name.as_str()))
                 .map(|name| {
                     let mut listed = ListedConnector::from_state(state, name, expansion, &without_kafka);
-                    listed.status = listed.status.map(|status| status.without(&overdue, state));
+                    listed.status = listed
+                        .status
+                        .map(|status| overlay.apply(status.without(&overdue, state), state));
                     self.visible_in_list(listed)
                 });
             listed.collect()

@@ -118,7 +118,9 @@ impl App {
             if let Detail::Restarting(units) = &detail {
                 status.show_restarting(units);
             }
-            status
+            // Strimzi's operator takes the resource's readiness from this response after an automatic restart.
+            let overlay = self.node.directory.overlay();
+            self.node.store.read_local(|state| overlay.apply(status, state))
         }))
     }
 

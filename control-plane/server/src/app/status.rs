@@ -26,7 +26,8 @@ impl App {
     async fn current_status(&self, name: &str) -> Result<Option<StatusView>, ApiError> {
         self.read(|state| {
             let status = StatusView::from_state(state, name, &self.node.directory.without_kafka())?;
-            Some(status.without(&self.node.directory.overdue(state), state))
+            let status = status.without(&self.node.directory.overdue(state), state);
+            Some(self.node.directory.overlay().apply(status, state))
         })
         .await
     }

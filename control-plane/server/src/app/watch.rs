@@ -12,6 +12,7 @@ use towpath_types::{ConnectorName, Revision, WorkerId};
 
 use super::{App, Expansion, ListedConnector};
 use crate::clock::sleep_until;
+use crate::health::Overlay;
 
 /// Changes within this interval are sent together.
 const MIN_INTERVAL: Duration = Duration::from_millis(50);
@@ -32,6 +33,7 @@ pub(crate) struct Watcher {
     app: App,
     changes: watch::Receiver<Revision>,
     workers: watch::Receiver<()>,
+    overlays: watch::Receiver<Arc<Overlay>>,
     metrics: watch::Receiver<StoreMetrics>,
     /// The connectors to watch. Empty means all.
     names: BTreeSet<String>,
@@ -44,6 +46,7 @@ impl App {
             app: self.clone(),
             changes: self.node.store.subscribe(),
             workers: self.node.directory.changes(),
+            overlays: self.node.directory.overlays.subscribe(),
             metrics: self.node.store.metrics(),
             names: names.into_iter().collect(),
             shown: BTreeMap::new(),
@@ -75,6 +78,7 @@ impl Watcher {
                 _ = self.metrics.wait_for(|metrics| !metrics.is_leader()) => return None,
                 changed = self.changes.changed() => changed.ok()?,
                 changed = self.workers.changed() => changed.ok()?,
+                changed = self.overlays.changed() => changed.ok()?,
                 () = sleep_until(lease_ends) => {}
             }
             tokio::time::sleep(MIN_INTERVAL).await;
@@ -84,13 +88,16 @@ impl Watcher {
     fn compare(&mut self, state: &ClusterState, overdue: &BTreeSet<WorkerId>) -> (Revision, Vec<Event>) {
         let mut events = Vec::new();
         let without_kafka = self.app.node.directory.without_kafka();
+        let overlay = Arc::clone(&self.overlays.borrow_and_update());
         for name in state
             .list()
             .filter(|name| self.names.is_empty() || self.names.contains(name.as_str()))
             .filter(|name| self.app.permit.may_view(name.as_str()))
         {
             let mut now = ListedConnector::from_state(state, name, EVERYTHING, &without_kafka);
-            now.status = now.status.map(|status| status.without(overdue, state));
+            now.status = now
+                .status
+                .map(|status| overlay.apply(status.without(overdue, state), state));
             if self.shown.get(name) != Some(&now) {
                 self.shown.insert(name.clone(), now.clone());
                 events.push(Event::Updated(Box::new(self.app.visible_in_list(now))));

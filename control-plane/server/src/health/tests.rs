@@ -26,7 +26,7 @@ fn name() -> ConnectorName {
 }
 
 /// Returns a state in which the instance of connector `c` is assigned to worker `w`.
-fn assigned() -> ClusterState {
+pub(super) fn assigned() -> ClusterState {
     let commands = [
         Command::RegisterWorker(Registration {
             worker: WorkerId::new("w"),

@@ -18,6 +18,7 @@ use super::rate_limits::RateLimits;
 use super::registration::OfferedPlugin;
 use crate::conflicts::Claims;
 use crate::copies::CopyReports;
+use crate::health::Overlay;
 use crate::placement::Placement;
 use crate::tenants::Tenants;
 use crate::traces::TracedChanges;
@@ -54,6 +55,7 @@ pub(crate) struct Directory {
     pub(crate) placement: Placement,
     pub(crate) claims: Claims,
     pub(crate) copies: CopyReports,
+    pub(crate) overlays: watch::Sender<Arc<Overlay>>,
     /// Held from reading the cluster's identity until the change is written, so that two workers cannot both set it.
     pub(crate) identity_change: tokio::sync::Mutex<()>,
 }
@@ -104,12 +106,17 @@ impl Directory {
             placement: Placement::default(),
             claims: Claims::default(),
             copies: CopyReports::default(),
+            overlays: watch::Sender::new(Arc::default()),
             identity_change: tokio::sync::Mutex::default(),
         }
     }
 
     pub(crate) fn lease(&self) -> Lease {
         self.lease
+    }
+
+    pub(crate) fn overlay(&self) -> Arc<Overlay> {
+        Arc::clone(&self.overlays.borrow())
     }
 
     pub(crate) fn notify(&self) {

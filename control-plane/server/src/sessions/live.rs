@@ -1,10 +1,11 @@
 //! The handle through which other code uses a connected worker's session.
 
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::{Notify, Semaphore, mpsc};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use towpath_state::Reporter;
@@ -25,6 +26,8 @@ pub(crate) type Outbound = mpsc::Sender<Result<v1::ControlMessage, Status>>;
 const MAX_RUN_CHECKS: usize = 64;
 /// The same for background requests for which the worker opens Kafka clients.
 const MAX_KAFKA_CHECKS: usize = 16;
+/// How long a worker counts as scraped. Prometheus's default interval is one minute.
+const SCRAPED_FOR: Duration = Duration::from_secs(90);
 
 #[derive(Debug)]
 pub(crate) struct LiveSession {
@@ -44,6 +47,8 @@ pub(crate) struct LiveSession {
     /// The port at which the worker responded to a probe.
     port: OnceLock<WorkerPort>,
     is_kafka_verified: AtomicBool,
+    /// When the worker's verdicts were last scraped. A std mutex: never held across an await.
+    scraped_at: Mutex<Option<Instant>>,
 }
 
 impl LiveSession {
@@ -66,6 +71,7 @@ impl LiveSession {
             kafka_checks: Semaphore::new(MAX_KAFKA_CHECKS),
             port: OnceLock::new(),
             is_kafka_verified: AtomicBool::new(false),
+            scraped_at: Mutex::default(),
         }
     }
 
@@ -78,6 +84,15 @@ impl LiveSession {
     /// worker, which has no group and so cannot take another worker's tasks.
     pub(super) fn awaits_kafka(&self) -> bool {
         !self.offer.group_id.is_empty() && !self.is_kafka_verified.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn mark_scraped(&self) {
+        *self.scraped_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+    }
+
+    pub(crate) fn is_scraped(&self) -> bool {
+        let scraped_at = self.scraped_at.lock().unwrap_or_else(PoisonError::into_inner);
+        scraped_at.is_some_and(|at| at.elapsed() < SCRAPED_FOR)
     }
 
     pub(super) fn note_port(&self, port: WorkerPort) {

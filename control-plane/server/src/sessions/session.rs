@@ -210,6 +210,7 @@ async fn serve(sessions: &Sessions, session: &LiveSession, inbound: Inbound) -> 
         ending = task_sets::write(log, parts) => ending,
         ending = assignments::tell(sessions, session) => ending,
         ending = copy_relay::relay(sessions, session) => ending,
+        ending = Box::pin(send_verdicts(sessions, session)) => ending,
         ending = ports::find(sessions, session) => ending,
         () = session.over.cancelled() => SessionEnd::Over,
         () = sessions.stop.cancelled() => SessionEnd::Stopping,
@@ -222,6 +223,29 @@ async fn serve(sessions: &Sessions, session: &LiveSession, inbound: Inbound) -> 
         tracing::warn!(worker = %session.reporter.worker, "timed out writing the worker's last reports");
     }
     ending
+}
+
+async fn send_verdicts(sessions: &Sessions, session: &LiveSession) -> SessionEnd {
+    let (mut overlays, mut sent) = (
+        sessions.directory.overlays.subscribe(),
+        v1::WorkerVerdicts::default(),
+    );
+    loop {
+        let due = overlays
+            .borrow_and_update()
+            .workers
+            .get(&session.reporter.worker)
+            .cloned();
+        if let Some(due) = due.filter(|due| session.offer.failed_after.is_some() && *due != sent) {
+            sent.clone_from(&due);
+            if session.send(ToWorker::Verdicts(due)).await.is_err() {
+                return SessionEnd::Closed;
+            }
+        }
+        if overlays.changed().await.is_err() {
+            return SessionEnd::Stopping;
+        }
+    }
 }
 
 fn millis(duration: Duration) -> u32 {
@@ -298,6 +322,10 @@ async fn hear(
         }
         Some(FromWorker::CopyReport(report)) => {
             store.read_local(|state| sessions.directory.copies.note(state, &session.reporter, report));
+            return Ok(());
+        }
+        Some(FromWorker::VerdictsScraped(_)) => {
+            session.mark_scraped();
             return Ok(());
         }
         Some(FromWorker::GapReport(report)) => Report::Gaps(report),

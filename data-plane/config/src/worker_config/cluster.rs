@@ -90,6 +90,8 @@ pub struct ClusterSettings {
     /// The address of the metrics and health endpoints. `None` disables them.
     pub admin_listener: Option<SocketAddr>,
     pub lease_lost: LeaseLost,
+    /// `status.failed.after.ms`, if it is enabled.
+    pub failed_after_ms: Option<u64>,
 }
 
 impl ClusterSettings {
@@ -128,6 +130,9 @@ pub(super) fn settings_from(
         control_plane_endpoints: parsed.list("control.plane.endpoints").to_vec(),
         worker_id: parsed.optional_string("worker.id").map(str::to_owned),
         admin_listener: parsed.string("worker.admin.listener").parse().ok(),
+        failed_after_ms: parsed
+            .optional_long(keys::FAILED_AFTER)
+            .and_then(|ms| u64::try_from(ms).ok()),
         lease_lost: if is("lease.lost.policy", "continue") {
             LeaseLost::Continue
         } else {

@@ -98,6 +98,7 @@ fn worker_config_has_the_kafka_connect_and_towpath_defaults() {
     assert_eq!(
         cluster(""),
         ClusterSettings {
+            failed_after_ms: None,
             group_id: "connect-cluster".to_owned(),
             exactly_once_source: ExactlyOnceSource::Disabled,
             offsets_topic: Some(NewTopic {

@@ -18,6 +18,7 @@ pub(crate) fn test_metrics(
         limits: Arc::default(),
         clients: Arc::new(MemoryKafka::new()),
         membership: Arc::default(),
+        verdicts: Arc::default(),
         registered: registered.subscribe(),
         kafka_error: kafka_error.subscribe(),
         kafka_cluster_id: Arc::new("kafka".to_owned().into()),

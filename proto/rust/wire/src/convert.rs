@@ -76,6 +76,17 @@ pub fn required_unit(unit: Option<v1::UnitId>) -> Result<UnitId, WireError> {
     unit.ok_or(WireError::Missing { member: "unit" })?.try_into()
 }
 
+impl v1::Verdict {
+    /// Returns the value of the health metric.
+    pub fn to_gauge(self) -> f64 {
+        match self {
+            Self::Healthy => 0.0,
+            Self::Degraded | Self::Unspecified => 1.0,
+            Self::Failing => 2.0,
+        }
+    }
+}
+
 impl From<TargetState> for v1::TargetState {
     fn from(state: TargetState) -> Self {
         match state {

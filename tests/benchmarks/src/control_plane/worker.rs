@@ -213,6 +213,7 @@ async fn follow(
                 | Inbound::OffsetsFound(_)
                 | Inbound::RateShares(_)
                 | Inbound::GapReportHandled(_)
+                | Inbound::Verdicts(_)
                 | Inbound::CopyReport(_)
                 | Inbound::AssignmentChange(_),
             )

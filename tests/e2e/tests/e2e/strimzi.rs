@@ -1,6 +1,8 @@
 //! Tests the image's start script with the files and variables that Strimzi's operator gives a pod. A temporary folder
 //! stands in for `/opt/kafka`, and a mock for the Kubernetes API.
 
+mod operator;
+
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -125,6 +127,8 @@ async fn the_start_script_runs_a_worker_for_a_tls_and_scram_cluster() {
     assert!(metrics.contains("kafka_connect_source_task_source_record_poll_total{connector=\"source\""));
     // Strimzi's network policy opens the metrics port to everyone.
     assert_eq!(metrics_server.call(Method::GET, "/connectors", None).await.0, 404);
+
+    operator::reconcile_failing_connector(&rest, &metrics_server, &cluster.rest, &home).await;
 
     let worker = &cluster.workers[0];
     assert!(children_of(worker.id()).is_empty() && !leftover.exists());

@@ -260,6 +260,7 @@ impl Process {
                 Inbound::AssignmentChange(_)
                 | Inbound::RateShares(_)
                 | Inbound::GapReportHandled(_)
+                | Inbound::Verdicts(_)
                 | Inbound::CopyReport(_),
             )
             | None => {}
