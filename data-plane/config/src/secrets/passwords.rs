@@ -62,6 +62,7 @@ fn in_options(value: &str) -> impl Iterator<Item = &str> {
         "Pwd=",
         "PWD=",
         "Secret=",
+        "secretKey=",
         "Bearer ",
         "bearer ",
         "password = ",

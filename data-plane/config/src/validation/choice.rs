@@ -61,6 +61,9 @@ async fn choose(context: Context<'_>) -> Result<Validation, ValidationError> {
         None if sets_java_only_key(&context, plugin) || keeps_debezium_jar(&context, plugin) => {
             java.validate().await
         }
+        None if needs_aws_driver(context.config) && native_only_keys(&context).is_empty() => {
+            java.validate().await
+        }
         None => match context.validate().await? {
             native if native.infos.error_count == 0 || !native_only_keys(&context).is_empty() => Ok(native),
             // The host is not allowed. Do not fall back to Java, which would connect anyway.
@@ -208,6 +211,30 @@ fn sets_java_only_key(native: &Context<'_>, java: &InstalledPlugin) -> bool {
         .keys()
         .iter()
         .any(|key| native.config.contains_key(&key.name) && !is_known(&key.name))
+}
+
+/// Whether the configuration logs in through a Java driver's AWS plugin. An installed JAR keeps running it, because that
+/// plugin has more options and credential sources than the native RDS IAM login.
+fn needs_aws_driver(config: &ConfigMap) -> bool {
+    let set = config
+        .iter()
+        .filter_map(|(key, value)| Some((key, value.filter(|value| !value.is_empty())?)));
+    let settings: Vec<_> = set
+        .map(|(key, value)| format!("{key}={value}").to_ascii_lowercase())
+        .collect();
+    let has = |texts: &[&str]| {
+        settings
+            .iter()
+            .any(|setting| texts.iter().any(|text| setting.contains(text)))
+    };
+    has(&["connection.url=jdbc:aws-wrapper:"])
+        || (has(&["credentialtype=aws-iam", ".postgresawsiamconnectionfactory"])
+            && !has(&[
+                "database.password=",
+                "connection.password=",
+                "?password=",
+                "&password=",
+            ]))
 }
 
 /// Appends a hint about `java.host` to the first error among the connector's own keys.

@@ -299,6 +299,27 @@ async fn new_connector_with_a_blocking_key_falls_back_to_the_java_plugin() {
     );
 }
 
+#[tokio::test]
+async fn aws_login_of_a_java_driver_keeps_the_installed_jar() {
+    for (url, is_java) in [
+        ("jdbc:aws-wrapper:mysql://h/d?wrapperPlugins=iam&password=x", true),
+        (
+            "jdbc:mariadb://h/d?credentialType=AWS-IAM&trustStorePassword=x",
+            true,
+        ),
+        ("jdbc:mariadb://h/d?credentialType=AWS-IAM&password=x", false),
+        ("jdbc:mysql://h/d?wrapperPlugins=iam", false),
+    ] {
+        let object = json!({"name": "x", "connector.class": "test.Both", "connection.url": url});
+        let found = validate(&object, Options::default()).await;
+        assert_eq!(
+            found.implementation == Some(Implementation::Java),
+            is_java,
+            "{url}"
+        );
+    }
+}
+
 #[test]
 fn the_workers_converter_is_checked_only_for_a_connector_that_uses_it() {
     let worker = json!({"value.converter": "test.Format", "value.converter.cache.size": "1", "value.converter.encrypt": "true"});

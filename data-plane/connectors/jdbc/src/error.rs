@@ -2,6 +2,7 @@
 
 use tokio::time::error::Elapsed;
 use towpath_connect::ConnectorError;
+use towpath_database::iam::TokenError;
 use towpath_database::lookup::is_unknown_host;
 use towpath_database::properties::PropertyError;
 
@@ -38,6 +39,8 @@ pub(crate) enum DbError {
         #[source]
         source: BoxError,
     },
+    #[error("could not create an IAM token for the database")]
+    Token(#[source] TokenError),
     #[error("lost the connection to {database}")]
     Lost {
         database: String,
@@ -141,6 +144,7 @@ impl DbError {
     pub(crate) fn is_transient_at_start(&self) -> bool {
         match self {
             Self::Unreachable { .. } | Self::Lost { .. } | Self::Busy(_) => true,
+            Self::Token(error) => error.is_transient,
             Self::NotFound { .. }
             | Self::Refused { .. }
             | Self::Statement(_)
@@ -157,7 +161,9 @@ impl DbError {
         match self {
             Self::Unreachable { .. } | Self::NotFound { .. } | Self::Lost { .. } => Remedy::Reconnect,
             Self::Busy(_) => Remedy::Retry,
+            Self::Token(error) if error.is_transient => Remedy::Reconnect,
             Self::Refused { .. }
+            | Self::Token(_)
             | Self::Statement(_)
             | Self::Field { .. }
             | Self::Row(_)

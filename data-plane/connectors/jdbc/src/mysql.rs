@@ -33,6 +33,7 @@ use crate::table::TableId;
 use clocks::{Clocks, ReadZone};
 use decode::MySqlRow;
 use options::Behaviour;
+use towpath_database::iam::IamLogin;
 use towpath_database::tls::{self, TlsMode};
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -41,6 +42,7 @@ pub(crate) struct MySqlSession {
     /// The connection. `None` only while the session is being closed.
     conn: Option<Conn>,
     opts: Opts,
+    iam: Option<IamLogin>,
     behaviour: Behaviour,
     /// The hosts and database name, for error messages.
     display_url: String,
@@ -64,6 +66,7 @@ impl MySqlSession {
                     let mut session = Self {
                         conn: Some(conn),
                         opts,
+                        iam: connection.iam()?.cloned(),
                         behaviour: Behaviour::from_connection(connection),
                         display_url,
                         database: connection.url.name.clone(),
@@ -81,7 +84,7 @@ impl MySqlSession {
         Err(errors::while_connecting(
             error,
             &display_url,
-            connection.user.as_deref(),
+            connection.rejection_advice(),
         ))
     }
 
@@ -152,7 +155,12 @@ impl MySqlSession {
     /// Kills a connection in the middle of a read. Otherwise the client would have to drain all remaining rows first.
     async fn kill(&self, id: u32) {
         let killed = async {
-            let mut conn = Conn::new(self.opts.clone()).await?;
+            let mut opts = mysql_async::OptsBuilder::from_opts(self.opts.clone());
+            if let Some(iam) = &self.iam {
+                let token = Box::pin(iam.token()).await.map_err(std::io::Error::other)?;
+                opts = opts.pass(Some(token.expose()));
+            }
+            let mut conn = Conn::new(opts).await?;
             conn.query_drop(format!("KILL CONNECTION {id}")).await?;
             conn.disconnect().await
         };

@@ -66,6 +66,9 @@ impl PostgresSession {
         let display_url = connection.url.to_string();
         let settings = options::tls(connection)?;
         let mut config = options::config(connection, settings.mode)?;
+        if let Some(password) = connection.login_password().await? {
+            config.password(password.expose());
+        }
         let tls = match settings.mode {
             TlsMode::Off => None,
             _ => Some(options::tls_connector(&settings).await?),
@@ -79,7 +82,7 @@ impl PostgresSession {
             result = connect(&config, tls.clone(), &mut driver).await;
         }
         let client = result
-            .map_err(|error| errors::while_connecting(error, &display_url, connection.user.as_deref()))?;
+            .map_err(|error| errors::while_connecting(error, &display_url, connection.rejection_advice()))?;
         let mut session = Self {
             client,
             tls,

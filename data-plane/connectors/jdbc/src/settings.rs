@@ -2,6 +2,7 @@
 
 pub(crate) mod checks;
 pub(crate) mod columns;
+mod login;
 
 use std::time::Duration;
 
@@ -22,7 +23,8 @@ use crate::url::JdbcUrl;
 use checks::KeyError;
 pub(crate) use checks::problems;
 use columns::ColumnChoice;
-use towpath_database::properties::Properties;
+use towpath_database::iam::IamLogin;
+use towpath_database::properties::{Properties, PropertyError};
 
 /// How to reach the database.
 #[derive(Clone, Debug)]
@@ -30,6 +32,8 @@ pub(crate) struct Connection {
     pub(crate) url: JdbcUrl,
     pub(crate) user: Option<String>,
     pub(crate) password: Option<Password>,
+    /// An error is reported by validation, and by every attempt to connect.
+    iam: Result<Option<IamLogin>, PropertyError>,
     pub(crate) properties: Properties,
     pub(crate) isolation: Isolation,
     /// The number of connection attempts when a connector or task starts.
@@ -194,8 +198,10 @@ pub(crate) fn connection(parsed: &ParsedConfig, config: &ConfigMap) -> Option<Co
         Some(password) if !password.expose().is_empty() => Some(password),
         empty => password_in_url.or(empty),
     };
+    let user = user.or(user_in_url).filter(|user| !user.is_empty());
     Some(Connection {
-        user: user.or(user_in_url).filter(|user| !user.is_empty()),
+        iam: login::take_iam(&mut properties, &url, user.as_deref(), password.as_ref()),
+        user,
         password,
         url,
         properties,

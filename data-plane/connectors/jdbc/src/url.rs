@@ -55,6 +55,8 @@ pub(crate) struct JdbcUrl {
     pub(crate) database: Database,
     /// Whether the scheme is `mariadb`. That driver has different defaults.
     pub(crate) is_mariadb: bool,
+    /// Whether the URL is for the AWS Advanced JDBC Wrapper.
+    pub(crate) is_wrapped: bool,
     /// The hosts, in the order they are tried. Empty for SQLite.
     pub(crate) hosts: Vec<Host>,
     /// The database name, or the file path for SQLite.
@@ -72,15 +74,19 @@ impl JdbcUrl {
             return Err(UrlError::Missing);
         }
         let rest = strip_prefix_ignoring_case(url, "jdbc:").ok_or(UrlError::NoJdbc)?;
-        let (name, rest) = rest.split_once(':').ok_or(UrlError::NoJdbc)?;
-        match name.to_ascii_lowercase().as_str() {
+        let wrapped = strip_prefix_ignoring_case(rest, "aws-wrapper:");
+        let is_wrapped = wrapped.is_some();
+        let (name, rest) = wrapped.unwrap_or(rest).split_once(':').ok_or(UrlError::NoJdbc)?;
+        let url = match name.to_ascii_lowercase().as_str() {
             "mysql" => parse_mysql(rest, false),
             "mariadb" => parse_mysql(rest, true),
             "postgresql" => parse_postgres(rest),
+            _ if is_wrapped => Err(UrlError::Unsupported("aws-wrapper".to_owned())),
             "sqlite" => parse_sqlite(rest),
             "" => Err(UrlError::NoJdbc),
             other => Err(UrlError::Unsupported(other.to_owned())),
-        }
+        }?;
+        Ok(Self { is_wrapped, ..url })
     }
 }
 
@@ -150,6 +156,7 @@ fn parse_network(database: Database, rest: &str, default_port: u16) -> Result<Jd
     Ok(JdbcUrl {
         database,
         is_mariadb: false,
+        is_wrapped: false,
         hosts: parse_hosts(hosts, default_port)?,
         name: Some(decode(name)?).filter(|name| !name.is_empty()),
         user,
@@ -202,6 +209,7 @@ fn parse_sqlite(rest: &str) -> Result<JdbcUrl, UrlError> {
     Ok(JdbcUrl {
         database: Database::Sqlite,
         is_mariadb: false,
+        is_wrapped: false,
         hosts: Vec::new(),
         name: Some(path.to_owned()),
         user: None,

@@ -4,6 +4,8 @@ use std::fmt::Display;
 
 use towpath_connect::{ConnectorError, ErrorKind};
 
+use crate::iam::TokenError;
+
 /// An error from the server, the network or the decoder. The message contains no password. `C` is the
 /// type of the server's error codes.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -101,5 +103,15 @@ impl<C> ClientError<C> {
 impl<C> From<ClientError<C>> for ConnectorError {
     fn from(error: ClientError<C>) -> Self {
         Self::new(error.0.kind, error.0.message)
+    }
+}
+
+impl<C> From<TokenError> for ClientError<C> {
+    fn from(error: TokenError) -> Self {
+        if error.is_transient {
+            Self::transient(error.to_string())
+        } else {
+            Self::setting("database.user", error.to_string())
+        }
     }
 }

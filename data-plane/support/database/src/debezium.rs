@@ -5,7 +5,9 @@ use std::time::Duration;
 use towpath_connect::ConfigMap;
 use towpath_connector_kit::SettingError;
 
-use crate::properties::Properties;
+use crate::iam::{Account, IamLogin};
+use crate::properties::{Properties, PropertyError};
+use crate::tls::TlsMode;
 
 /// Later prefixes take precedence.
 const PREFIXES: [&str; 2] = ["database.", "driver."];
@@ -40,6 +42,32 @@ pub fn key_of(config: &ConfigMap, property: &str) -> String {
 pub fn required<'a>(properties: &'a Properties, name: &str) -> Result<&'a str, SettingError> {
     let value = properties.get(name).filter(|value| !value.is_empty());
     value.ok_or_else(|| SettingError::new(&format!("database.{name}"), "is required"))
+}
+
+/// Reads the RDS IAM login, if there is one, and makes `tls_mode` suitable for it. `tls_property` sets that mode.
+pub fn iam_login(
+    properties: &mut Properties,
+    hosts: &[(&str, u16)],
+    tls_mode: &mut TlsMode,
+    tls_property: &'static str,
+) -> Result<Option<IamLogin>, SettingError> {
+    // Validation has no results for driver properties, so errors are reported on a declared key.
+    let invalid = |name: &str, error: PropertyError| SettingError {
+        key: format!("database.{name}"),
+        message: error.message,
+    };
+    let user = required(properties, "user")?.to_owned();
+    let account = Account {
+        hosts,
+        user: Some(&user),
+        has_password: properties.get("password").is_some(),
+    };
+    let login = IamLogin::take(properties, account).map_err(|error| invalid("user", error))?;
+    if login.is_some() {
+        *tls_mode =
+            IamLogin::tls_mode(*tls_mode, tls_property).map_err(|error| invalid(tls_property, error))?;
+    }
+    Ok(login)
 }
 
 /// Reads `database.query.timeout.ms`. `None` means no limit.

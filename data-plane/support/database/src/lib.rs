@@ -4,6 +4,7 @@
 mod client_error;
 mod cursor;
 pub mod debezium;
+pub mod iam;
 pub mod lookup;
 pub mod mysql;
 pub mod postgres;

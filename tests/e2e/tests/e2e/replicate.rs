@@ -3,6 +3,7 @@
 mod advice;
 mod changes;
 mod ordered;
+mod rds_iam;
 
 use std::time::Duration;
 

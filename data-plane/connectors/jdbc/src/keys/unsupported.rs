@@ -1,11 +1,12 @@
 //! Warnings about Java connector settings and JDBC driver properties that have no effect in Towpath.
 
 use towpath_connect::{ConfigDef, ConfigKey, ConfigMap, ConfigWarning, UnsupportedKey};
+use towpath_database::iam;
 use towpath_java_time::zone::{UTC, Zone};
 
 use super::debezium::NEEDS_JAVA;
 use super::sink::{HOLDLOCK, TRIM_LOG};
-use super::{ATTEMPTS, BACKOFF, CONNECTION_PREFIX, TIMEZONE, URL};
+use super::{ATTEMPTS, BACKOFF, CONNECTION_PREFIX, PASSWORD, TIMEZONE, URL};
 use crate::database::Database;
 use crate::mysql::options::ZONE_PROPERTIES;
 use crate::settings::{self, Connection};
@@ -52,6 +53,7 @@ pub(super) fn declare_for_sink(definition: ConfigDef, flavour: Flavour) -> Confi
 fn connection(config: &ConfigMap) -> Option<Connection> {
     let parsed = ConfigDef::new()
         .define(ConfigKey::string(URL))
+        .define(ConfigKey::password(PASSWORD).default_null())
         .parse(config)
         .ok()?;
     settings::connection(&parsed, config)
@@ -72,7 +74,10 @@ fn unknown_properties(connection: &Connection, config: &ConfigMap) -> Vec<Config
         let database = connection.url.database;
         let message =
             format!("the connection property `{name}` is not supported for {database} and is ignored");
-        ConfigWarning::new(key_of(&name, config), message)
+        ConfigWarning::new(
+            key_of(&name, config),
+            iam::unused_reason(&name).unwrap_or(message),
+        )
     });
     unknown.collect()
 }
@@ -91,7 +96,10 @@ fn check_properties(config: &ConfigMap) -> Vec<ConfigWarning> {
 /// Debezium's class reads driver properties only from its URL, and has no `db.timezone`.
 pub(super) fn check_debezium_url(config: &ConfigMap) -> Vec<ConfigWarning> {
     const UNSHIFTED: [&str; 6] = ["", "LOCAL", "DISABLE", "DISABLED", "GMT", "Etc/UTC"];
-    let config = [(URL, config.get(URL).unwrap_or_default())].into_iter().collect();
+    let config = [URL, PASSWORD]
+        .into_iter()
+        .map(|key| (key, config.get(key).unwrap_or_default()))
+        .collect();
     let Some(connection) =
         connection(&config).filter(|connection| connection.url.database == Database::MySql)
     else {

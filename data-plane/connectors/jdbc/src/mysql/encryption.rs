@@ -8,7 +8,8 @@ use crate::error::DbError;
 use crate::settings::Connection;
 
 pub(super) fn settings(connection: &Connection) -> Result<TlsSettings, DbError> {
-    Ok(options::tls(&connection.properties, connection.url.is_mariadb)?)
+    let tls = options::tls(&connection.properties, connection.url.is_mariadb)?;
+    connection.secured(tls, "sslMode")
 }
 
 pub(super) async fn opts(tls: &TlsSettings) -> Result<SslOpts, DbError> {

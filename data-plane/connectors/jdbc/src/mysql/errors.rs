@@ -4,14 +4,14 @@ use mysql_async::{DriverError, Error, IoError};
 use towpath_database::mysql::codes::{is_disconnected, is_transient};
 use towpath_database::tls;
 
-use crate::error::{BoxError, DbError, access_denied};
+use crate::error::{BoxError, DbError};
 
-/// Classifies an error that occurred while connecting.
-pub(super) fn while_connecting(error: Error, database: &str, user: Option<&str>) -> DbError {
+/// Classifies an error that occurred while connecting. `denied` is the advice for a rejected login.
+pub(super) fn while_connecting(error: Error, database: &str, denied: String) -> DbError {
     let advice = match &error {
         Error::Server(server) => match server.code {
             // Variants of "access denied", and "password required".
-            1044 | 1045 | 1698 | 3118 | 4151 => Some(access_denied(user)),
+            1044 | 1045 | 1698 | 3118 | 4151 => Some(denied),
             1049 => Some("it has no such database; check `connection.url`".to_owned()),
             1298 => Some(
                 "the server does not know the session time zone; load its time zone tables (`mariadb-tzinfo-to-sql`, \
@@ -138,10 +138,11 @@ mod tests {
             (1040, "08004", Remedy::Reconnect),
             (1053, "08S01", Remedy::Reconnect),
         ] {
-            let error = while_connecting(server(code, state), "d", Some("u"));
+            let error = while_connecting(server(code, state), "d", String::new());
             assert_eq!(error.remedy(), remedy, "{code}");
         }
-        let message = while_connecting(server(1045, "28000"), "mysql://h:1/d", Some("app")).to_string();
+        let denied = crate::error::access_denied(Some("app"));
+        let message = while_connecting(server(1045, "28000"), "mysql://h:1/d", denied).to_string();
         assert_eq!(
             message,
             "could not connect to mysql://h:1/d: access was denied for user \"app\"; check `connection.user` and \

@@ -77,8 +77,8 @@ pub(crate) async fn opts(connection: &Connection, host: &Host) -> Result<Opts, D
         _ => Some(encryption::opts(&tls).await?),
     };
     let password = connection
-        .password
-        .as_ref()
+        .login_password()
+        .await?
         .map(|password| password.expose().to_owned());
     let builder = OptsBuilder::default()
         .ip_or_hostname(host.name.as_str())

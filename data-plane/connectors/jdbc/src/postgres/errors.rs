@@ -4,12 +4,12 @@ use tokio_postgres::Error;
 use towpath_database::postgres::sqlstate::{is_disconnected, is_transient};
 use towpath_database::tls;
 
-use crate::error::{BoxError, DbError, access_denied};
+use crate::error::{BoxError, DbError};
 
-/// Classifies an error that occurred while connecting.
-pub(super) fn while_connecting(error: Error, database: &str, user: Option<&str>) -> DbError {
+/// Classifies an error that occurred while connecting. `denied` is the advice for a rejected login.
+pub(super) fn while_connecting(error: Error, database: &str, denied: String) -> DbError {
     let advice = match error.code().map(tokio_postgres::error::SqlState::code) {
-        Some(state) if state.starts_with("28") => Some(access_denied(user)),
+        Some(state) if state.starts_with("28") => Some(denied),
         Some(state) if state.starts_with("3D") => {
             Some("it has no such database; check `connection.url`".to_owned())
         }

@@ -18,7 +18,7 @@ pub(crate) fn check(connection: &Connection) -> Result<(), DbError> {
 }
 
 pub(crate) fn tls(connection: &Connection) -> Result<TlsSettings, DbError> {
-    Ok(pgjdbc::tls(&connection.properties)?)
+    connection.secured(pgjdbc::tls(&connection.properties)?, "sslmode")
 }
 
 pub(crate) async fn tls_connector(settings: &TlsSettings) -> Result<MakeTlsConnector, DbError> {
@@ -81,9 +81,6 @@ pub(crate) fn config(connection: &Connection, mode: TlsMode) -> Result<Config, D
             TlsMode::Prefer => SslMode::Prefer,
             TlsMode::Require | TlsMode::VerifyAuthority | TlsMode::VerifyHost => SslMode::Require,
         });
-    if let Some(password) = &connection.password {
-        config.password(password.expose());
-    }
     if let Some(options) = pgjdbc::server_options(properties) {
         config.options(options);
     }

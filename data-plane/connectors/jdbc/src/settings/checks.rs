@@ -36,7 +36,8 @@ pub(crate) fn check_connection(parsed: &ParsedConfig, config: &ConfigMap, proble
             keys::CREDENTIALS_PROVIDER,
             format!(
                 "`{provider}` is a Java class and cannot be loaded here; use `connection.user` and \
-                 `connection.password`, with a config provider if the secret is kept elsewhere"
+                 `connection.password`, with a config provider if the secret is kept elsewhere, or \
+                 `connection.wrapperPlugins=iam` for RDS IAM tokens"
             ),
         ));
     }

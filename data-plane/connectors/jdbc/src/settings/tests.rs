@@ -252,3 +252,28 @@ fn aiven_connector_has_its_own_defaults() {
     assert!(!settings.qualify && settings.quote && settings.unset_bad_fields);
     assert!(!settings.progress.conservative && !settings.mapping.precision_parameter);
 }
+
+#[test]
+fn iam_login_replaces_a_password_only_in_an_aws_wrapper_url() {
+    for (url, uses_iam) in [
+        (
+            "jdbc:aws-wrapper:mysql://h/d?user=u&password=x&wrapperPlugins=iam",
+            true,
+        ),
+        ("jdbc:mysql://h/d?user=u&password=x&wrapperPlugins=iam", false),
+        ("jdbc:mariadb://u@h/d?credentialType=AWS-IAM&sslMode=trust", true),
+    ] {
+        let connection = settings(&[("connection.url", url)]).connection;
+        assert_eq!(connection.iam().unwrap().is_some(), uses_iam, "{url}");
+    }
+    for url in [
+        "jdbc:aws-wrapper:postgresql://u@h/d",
+        "jdbc:aws-wrapper:sqlite:/a.db",
+        "jdbc:postgresql://u@h/d?wrapperPlugins=iam&sslmode=disable",
+        "jdbc:postgresql://u@a,b/d?wrapperPlugins=iam",
+        "jdbc:mariadb://u@h/d?credentialType=AWS-IAM",
+    ] {
+        let config = config(&[("connection.url", url)]);
+        assert!(Settings::parse(Flavour::Confluent, &config).is_err(), "{url}");
+    }
+}

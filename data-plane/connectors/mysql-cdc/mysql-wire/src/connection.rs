@@ -315,7 +315,8 @@ impl Connection {
     async fn cancel(&mut self) {
         let (settings, address, id) = (&self.settings, self.session.address, self.session.id);
         let request = async {
-            let mut transport = login::open_address(settings, address).await?.transport;
+            let settings = Box::pin(settings.for_login()).await?;
+            let mut transport = login::open_address(&settings, address).await?.transport;
             transport.queue(0, &[&[COM_QUERY], format!("KILL QUERY {id}").as_bytes()].concat());
             transport.queue(0, &[COM_QUIT]);
             transport.flush().await?;

@@ -3,6 +3,7 @@
 use std::io;
 
 use towpath_database::ClientError;
+use towpath_database::iam::IamLogin;
 use towpath_database::mysql::codes;
 use towpath_database::properties::PropertyError;
 use towpath_database::socket::HandshakeError;
@@ -47,7 +48,12 @@ pub(crate) fn from_packet(packet: &[u8]) -> Error {
 }
 
 /// Adds advice to an error that the server reported during login.
-pub(crate) fn during_login(error: Error) -> Error {
+pub(crate) fn during_login(error: Error, iam: Option<&IamLogin>) -> Error {
+    if let Some(iam) = iam.filter(|_| matches!(error.code(), Some(1045 | 1698))) {
+        return error
+            .into_setting("database.user")
+            .with_advice(&iam.rejection_advice());
+    }
     let (key, advice) = match error.code().unwrap_or_default() {
         1045 | 1698 => (
             "database.password",

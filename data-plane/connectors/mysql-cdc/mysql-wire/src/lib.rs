@@ -29,6 +29,7 @@ pub use quote::{quote_identifier, quote_literal};
 pub use replication::{BinlogReader, DumpRequest, LogPosition, Start};
 pub use row::TextRow;
 pub use settings::Settings;
+pub use towpath_database::iam;
 
 /// The kind of server. The two differ in their GTIDs and in some events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -56,12 +56,13 @@ pub(crate) async fn open(settings: &Settings) -> Result<Session, Error> {
         }
         Err(error) => return Err(unreachable_server(&error)),
     };
+    let settings = &Box::pin(settings.for_login()).await?;
     let mut failure = Error::transient("the host name has no address");
     for address in addresses {
         let attempt = Box::pin(open_address(settings, address));
         failure = match timeout(settings.connect_timeout, attempt).await {
             Ok(Err(error)) if error.is_transient() && error.code().is_none() => error,
-            Ok(result) => return result.map_err(error::during_login),
+            Ok(result) => return result.map_err(|error| error::during_login(error, settings.iam.as_ref())),
             Err(_) => unreachable_server(&format_args!(
                 "no answer within {} ms (`connect.timeout.ms`)",
                 settings.connect_timeout.as_millis()

@@ -6,7 +6,8 @@ use std::time::Duration;
 use towpath_connect::config::Password;
 use towpath_connect::{ConfigMap, hosts};
 use towpath_connector_kit::SettingError;
-use towpath_database::debezium::{key_of, properties, query_timeout, required, split_statements};
+use towpath_database::debezium::{iam_login, key_of, properties, query_timeout, required, split_statements};
+use towpath_database::iam::{IamLogin, TokenError};
 use towpath_database::mysql::options;
 use towpath_database::properties::Properties;
 use towpath_database::tls::{self, TlsMode, TlsSettings};
@@ -66,6 +67,7 @@ pub struct Settings {
     pub(crate) port: u16,
     user: String,
     pub(crate) password: Password,
+    pub(crate) iam: Option<IamLogin>,
     pub(crate) tls: TlsSettings,
     pub(crate) connect_timeout: Duration,
     pub(crate) query_timeout: Option<Duration>,
@@ -81,15 +83,23 @@ impl Settings {
     /// If a required key is missing, a value is invalid, or the worker's `connector.allowed.hosts` excludes the host.
     pub fn from_config(config: &ConfigMap) -> Result<Self, SettingError> {
         let mut properties = properties(config);
+        let (host, port) = address(&properties)?;
+        let mut tls = tls_settings(config, &properties)?;
+        let iam = iam_login(
+            &mut properties,
+            &[(host.as_str(), port)],
+            &mut tls.mode,
+            "ssl.mode",
+        )?;
         // Unlike `get`, `take` keeps surrounding whitespace.
         let password = Password::new(properties.take("password").unwrap_or_default());
-        let (host, port) = address(&properties)?;
         Ok(Self {
             host,
             port,
             user: required(&properties, "user")?.to_owned(),
             password,
-            tls: tls_settings(config, &properties)?,
+            iam,
+            tls,
             connect_timeout: connect_timeout(config)?,
             query_timeout: query_timeout(&properties)?,
             initial_statements: split_statements(properties.get("initial.statements").unwrap_or_default()),
@@ -100,6 +110,15 @@ impl Settings {
 
     pub fn user(&self) -> &str {
         &self.user
+    }
+
+    /// Returns the settings for one new connection. With IAM authentication, their password is a new token.
+    pub(crate) async fn for_login(&self) -> Result<Self, TokenError> {
+        let mut settings = self.clone();
+        if let Some(iam) = &self.iam {
+            settings.password = iam.token().await?;
+        }
+        Ok(settings)
     }
 
     /// The keys of the properties that are set but have no effect.

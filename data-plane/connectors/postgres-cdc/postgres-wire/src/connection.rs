@@ -131,6 +131,7 @@ impl Connection {
                     .map_err(error::from_property)?,
             ),
         };
+        let settings = &Box::pin(settings.for_login()).await?;
         let mut failure = Error::transient("the host name has no address");
         for address in transport::resolve(host, settings).await? {
             let route = Route {
@@ -141,7 +142,8 @@ impl Connection {
                 has_keepalive: settings.has_keepalive,
             };
             let attempt = async {
-                let session = login::open(settings, route, is_replication).await?;
+                let session = login::open(settings, route, is_replication).await;
+                let session = session.map_err(|error| error::during_login(error, settings.iam.as_ref()))?;
                 Self::new(session, settings).of_kind(kind).await
             };
             failure = match timeout(settings.connect_timeout, attempt).await {

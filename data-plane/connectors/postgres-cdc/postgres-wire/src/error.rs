@@ -3,6 +3,7 @@
 use std::io;
 
 use towpath_database::ClientError;
+use towpath_database::iam::IamLogin;
 use towpath_database::postgres::sqlstate;
 use towpath_database::properties::PropertyError;
 use towpath_database::tls;
@@ -32,7 +33,12 @@ pub(crate) fn from_io(error: &io::Error) -> Error {
 }
 
 /// Adds advice to an error that the server reported during login.
-pub(crate) fn during_login(error: Error) -> Error {
+pub(crate) fn during_login(error: Error, iam: Option<&IamLogin>) -> Error {
+    if let Some(iam) = iam.filter(|_| matches!(error.code(), Some("28000" | "28P01"))) {
+        return error
+            .into_setting("database.user")
+            .with_advice(&iam.rejection_advice());
+    }
     // PgBouncer reports all of its errors as protocol violations.
     let is_from_pooler = |words| error.code() == Some("08P01") && error.to_string().contains(words);
     let (key, advice) = match error.code().unwrap_or_default() {

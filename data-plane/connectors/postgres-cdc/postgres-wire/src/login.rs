@@ -119,7 +119,7 @@ async fn next(transport: &mut Transport) -> Result<(u8, Bytes), Error> {
     loop {
         let frame = transport.next().await?;
         match frame.tag {
-            b'E' => return Err(error::during_login(Report::parse(&frame.body).into())),
+            b'E' => return Err(Report::parse(&frame.body).into()),
             b'N' => Report::parse(&frame.body).log(),
             tag => return Ok((tag, frame.body)),
         }

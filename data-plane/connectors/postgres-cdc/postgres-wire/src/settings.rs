@@ -7,7 +7,8 @@ use towpath_connect::config::Password;
 use towpath_connect::config_def::ConfigWarning;
 use towpath_connect::{ConfigMap, hosts};
 use towpath_connector_kit::SettingError;
-use towpath_database::debezium::{key_of, properties, query_timeout, required, split_statements};
+use towpath_database::debezium::{iam_login, key_of, properties, query_timeout, required, split_statements};
+use towpath_database::iam::{self, IamLogin};
 use towpath_database::postgres::options::{self as pgjdbc, ChannelBinding, ServerKind};
 use towpath_database::properties::{Properties, PropertyError};
 use towpath_database::tls::{TlsMode, TlsSettings};
@@ -36,6 +37,7 @@ pub struct Settings {
     database: String,
     user: String,
     pub(crate) password: Option<Password>,
+    pub(crate) iam: Option<IamLogin>,
     pub(crate) tls: TlsSettings,
     /// Whether `sslmode` is `allow`: TLS is used only if the server insists.
     pub(crate) prefers_plaintext: bool,
@@ -70,14 +72,19 @@ impl Settings {
         if tls.mode == TlsMode::Require && has_factory(&properties, &VERIFYING_FACTORIES) {
             tls.mode = TlsMode::VerifyAuthority;
         }
+        let hosts = parse_hosts(&properties)?;
+        let database = required(&properties, "dbname")?.to_owned();
+        let addresses: Vec<_> = hosts.iter().map(|host| (host.name.as_str(), host.port)).collect();
+        let iam = iam_login(&mut properties, &addresses, &mut tls.mode, "sslmode")?;
         Ok(Self {
-            hosts: parse_hosts(&properties)?,
-            database: required(&properties, "dbname")?.to_owned(),
+            hosts,
+            database,
             user: required(&properties, "user")?.to_owned(),
             tls,
             prefers_plaintext: properties
                 .get("sslmode")
-                .is_some_and(|mode| mode.eq_ignore_ascii_case("allow")),
+                .is_some_and(|mode| mode.eq_ignore_ascii_case("allow") && iam.is_none()),
+            iam,
             channel_binding: pgjdbc::channel_binding(&properties).map_err(invalid)?,
             server_kinds: pgjdbc::servers(&properties).map_err(invalid)?,
             application_name: properties.get("ApplicationName").unwrap_or("towpath").to_owned(),
@@ -98,6 +105,15 @@ impl Settings {
 
     pub fn user(&self) -> &str {
         &self.user
+    }
+
+    /// Returns the settings for one new connection. With IAM authentication, their password is a new token.
+    pub(crate) async fn for_login(&self) -> Result<Self, iam::TokenError> {
+        let mut settings = self.clone();
+        if let Some(iam) = &self.iam {
+            settings.password = Some(iam.token().await?);
+        }
+        Ok(settings)
     }
 
     /// One warning for each property that is set but has no effect.
@@ -175,7 +191,9 @@ fn warnings(config: &ConfigMap, properties: &Properties) -> Vec<ConfigWarning> {
     let [supported, _tuning] = pgjdbc::KNOWN;
     for name in properties.unknown_names(&[&CONNECTOR_KEYS, supported, &["tcpKeepAlive", "gssEncMode"]]) {
         // Configurations copied from MySQL often have `database.history.*`, which Debezium ignores too.
-        if !name.starts_with("history") {
+        if let Some(reason) = iam::unused_reason(&name) {
+            warn(&name, &reason);
+        } else if !name.starts_with("history") {
             warn(
                 &name,
                 "the native connector does not support this driver property",
