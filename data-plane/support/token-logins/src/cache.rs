@@ -228,13 +228,13 @@ impl Tokens {
                     Some(Err(_)) | None => now_ms..now_ms + AFTER_OUTAGE_MS,
                 };
                 if state.error.take().is_some() {
-                    tracing::info!(login, "got a token for Kafka again");
+                    tracing::info!(login, "got a login token again");
                 }
                 state.token = Some(token);
             }
             Err(error) => {
                 if state.error.as_ref() != Some(&error) {
-                    tracing::warn!(login, %error, "cannot get a token for Kafka; retrying");
+                    tracing::warn!(login, %error, "cannot get a login token; retrying");
                 }
                 state.error = Some(error);
             }

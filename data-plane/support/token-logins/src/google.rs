@@ -1,5 +1,8 @@
 //! The login of Google's `GcpLoginCallbackHandler`: an access token from the application default credentials (ADC),
-//! wrapped in the format that Managed Service for Apache Kafka expects.
+//! wrapped in the format that Managed Service for Apache Kafka expects. The GCS sink uses the plain access token.
+
+mod federation;
+mod impersonation;
 
 use std::path::PathBuf;
 
@@ -9,26 +12,37 @@ use serde_json::{Value as Json, json};
 use towpath_http_client::oauth::TokenError;
 use towpath_key_stores::private_key;
 
+use self::federation::Subject;
+use self::impersonation::Impersonation;
 use crate::endpoint::{JWT_BEARER_GRANT, http_url};
 use crate::options::{Finding, HANDLER, Options};
 use crate::{LoginError, Source, Token, jwt, read_file, requests};
 
 const FILE_VARIABLE: &str = "GOOGLE_APPLICATION_CREDENTIALS";
 const PRINCIPAL_VARIABLE: &str = "GOOGLE_MANAGED_KAFKA_AUTH_PRINCIPAL";
+const EXTERNAL: &str = "external_account";
+const IMPERSONATED: &str = "impersonated_service_account";
 const TOKEN_URL: &str = "https://oauth2.googleapis.com/token";
 const SCOPE: &str = "https://www.googleapis.com/auth/cloud-platform";
 
-/// The application default credentials. The files are JSON.
+/// Credentials, and the service accounts that are impersonated with them in turn.
+struct Account {
+    credentials: Credentials,
+    impersonations: Vec<Impersonation>,
+}
+
+/// The source of the first access token. The files are JSON.
 enum Credentials {
     ServiceAccount(Json),
     User(Json),
+    External(Json, Subject),
     /// The URL of the default service account on the metadata server.
     Metadata(String),
 }
 
 /// Checks that the worker has credentials of a supported type.
 pub(crate) fn read(options: &Options<'_>) -> Result<Source, Finding> {
-    match Credentials::find(&options.environment) {
+    match Account::find(&options.environment) {
         Ok(_) => Ok(Source::Google),
         Err(error) => Err(Finding::new(
             HANDLER,
@@ -38,29 +52,51 @@ pub(crate) fn read(options: &Options<'_>) -> Result<Source, Finding> {
 }
 
 pub(crate) async fn fetch(environment: &Context) -> Result<Token, LoginError> {
-    let credentials = Credentials::find(environment)?;
-    let (url, response) = credentials.request_token().await?;
-    let response: Json = serde_json::from_slice(&response).unwrap_or_default();
-    let access_token = response["access_token"]
-        .as_str()
-        .ok_or_else(|| requests::failure(&url, TokenError::NoToken))?;
-    let lifetime_ms = jwt::seconds_as_ms(&response["expires_in"])
-        .ok_or_else(|| requests::failure(&url, TokenError::NoToken))?;
+    let account = Account::find(environment)?;
     let now_ms = towpath_clock::now_ms();
-    let principal = match variable(environment, PRINCIPAL_VARIABLE) {
-        Some(principal) => principal,
-        None => credentials.email(&response).await?,
+    let (token, response) = Box::pin(account.access_token(environment, now_ms)).await?;
+    let principal = match (
+        variable(environment, PRINCIPAL_VARIABLE),
+        account.impersonations.last(),
+    ) {
+        (Some(principal), _) => principal,
+        (None, Some(impersonation)) => impersonation.account.clone(),
+        (None, None) => account.credentials.email(&response).await?,
     };
-    let expiry = now_ms.saturating_add(lifetime_ms) / 1000;
+    let (access_token, expiry) = (token.value.expose(), token.expires_at_ms / 1000);
     let header = json!({"typ": "JWT", "alg": "GOOG_OAUTH2_TOKEN"});
     let claims = json!({"exp": expiry, "iat": now_ms / 1000, "scope": "kafka", "sub": principal});
     let parts = [header.to_string(), claims.to_string(), access_token.to_owned()];
     Ok(Token::new(parts.map(jwt::encode).join("."), expiry * 1000))
 }
 
-impl Credentials {
+/// Returns the source of plain access tokens if the file, by default the worker's, is federated or impersonated.
+pub(crate) fn read_exchanged(
+    path: Option<&str>,
+    environment: &Context,
+) -> Result<Option<Source>, LoginError> {
+    let Some(path) = path.map(str::to_owned).or_else(|| default_file(environment)) else {
+        return Ok(None);
+    };
+    let file = read_json(&path).unwrap_or_default();
+    if file["type"] != EXTERNAL && file["type"] != IMPERSONATED {
+        return Ok(None);
+    }
+    Account::parse(&path, &file).map(|_| Some(Source::GoogleFile(path)))
+}
+
+pub(crate) async fn fetch_access_token(path: &str, environment: &Context) -> Result<Token, LoginError> {
+    let account = Account::parse(path, &read_json(path)?)?;
+    Ok(
+        Box::pin(account.access_token(environment, towpath_clock::now_ms()))
+            .await?
+            .0,
+    )
+}
+
+impl Account {
     fn find(environment: &Context) -> Result<Self, LoginError> {
-        let Some(path) = variable(environment, FILE_VARIABLE).or_else(|| gcloud_file(environment)) else {
+        let Some(path) = default_file(environment) else {
             if variable(environment, "NO_GCE_CHECK").is_some_and(|value| value.eq_ignore_ascii_case("true")) {
                 let message =
                     format!("`{FILE_VARIABLE}` is not set, and `NO_GCE_CHECK` excludes the metadata server");
@@ -68,26 +104,66 @@ impl Credentials {
             }
             let host = variable(environment, "GCE_METADATA_HOST");
             let host = host.as_deref().unwrap_or("metadata.google.internal");
-            return Ok(Self::Metadata(format!(
-                "http://{host}/computeMetadata/v1/instance/service-accounts/default"
-            )));
+            let url = format!("http://{host}/computeMetadata/v1/instance/service-accounts/default");
+            return Ok(Self::new(Credentials::Metadata(url)));
         };
-        let file: Json = serde_json::from_slice(&read_file(&path)?).unwrap_or_default();
-        match file["type"].as_str() {
-            Some("service_account") => Ok(Self::ServiceAccount(file)),
-            Some("authorized_user") => Ok(Self::User(file)),
-            Some(other) => Err(LoginError::permanent(format!(
-                "`{path}` has the type `{other}`; only `service_account` and `authorized_user` are supported"
-            ))),
-            None => Err(LoginError::permanent(format!(
-                "`{path}` is not a credentials file"
-            ))),
+        Self::parse(&path, &read_json(&path)?)
+    }
+
+    fn new(credentials: Credentials) -> Self {
+        Self {
+            credentials,
+            impersonations: Vec::new(),
         }
     }
 
+    fn parse(path: &str, file: &Json) -> Result<Self, LoginError> {
+        let mut account = match file["type"].as_str() {
+            Some("service_account") => return Ok(Self::new(Credentials::ServiceAccount(file.clone()))),
+            Some("authorized_user") => return Ok(Self::new(Credentials::User(file.clone()))),
+            Some(EXTERNAL) => Self::new(Credentials::External(
+                file.clone(),
+                Subject::parse(&file["credential_source"])?,
+            )),
+            Some(IMPERSONATED) => Self::parse(path, &file["source_credentials"])?,
+            Some(other) => {
+                return Err(LoginError::permanent(format!(
+                    "`{path}` has the type `{other}`; use `service_account`, `authorized_user`, `{EXTERNAL}` or `{IMPERSONATED}`"
+                )));
+            }
+            None => {
+                return Err(LoginError::permanent(format!(
+                    "`{path}` is not a credentials file"
+                )));
+            }
+        };
+        if file["type"] == IMPERSONATED || file[impersonation::URL].is_string() {
+            account.impersonations.push(Impersonation::parse(file)?);
+        }
+        Ok(account)
+    }
+
+    /// Also returns the response that had the first token.
+    async fn access_token(&self, environment: &Context, now_ms: i64) -> Result<(Token, Json), LoginError> {
+        let (url, response) = self.credentials.request_token(environment).await?;
+        let response: Json = serde_json::from_slice(&response).unwrap_or_default();
+        let (value, lifetime_ms) = response["access_token"]
+            .as_str()
+            .zip(jwt::seconds_as_ms(&response["expires_in"]))
+            .ok_or_else(|| requests::failure(&url, TokenError::NoToken))?;
+        let mut token = Token::new(value, now_ms.saturating_add(lifetime_ms));
+        for impersonation in &self.impersonations {
+            token = impersonation.exchange(&token).await?;
+        }
+        Ok((token, response))
+    }
+}
+
+impl Credentials {
     /// Returns the URL that was asked, and its response.
-    async fn request_token(&self) -> Result<(Url, Vec<u8>), LoginError> {
+    async fn request_token(&self, environment: &Context) -> Result<(Url, Vec<u8>), LoginError> {
         match self {
+            Self::External(file, subject) => subject.exchange(file, environment).await,
             Self::Metadata(account) => metadata(&format!("{account}/token?scopes={SCOPE}")).await,
             Self::ServiceAccount(file) => {
                 let assertion = assertion(file)?;
@@ -115,14 +191,14 @@ impl Credentials {
                 let (_, email) = metadata(&format!("{account}/email")).await?;
                 Ok(String::from_utf8_lossy(&email).trim().to_owned())
             }
-            Self::User(_) => {
+            Self::User(_) | Self::External(..) => {
                 let claims = response["id_token"]
                     .as_str()
                     .and_then(jwt::claims)
                     .unwrap_or_default();
                 claims["email"].as_str().map(str::to_owned).ok_or_else(|| {
                     LoginError::permanent(format!(
-                        "Google did not name the user; set `{PRINCIPAL_VARIABLE}`"
+                        "Google did not name the account; set `{PRINCIPAL_VARIABLE}`"
                     ))
                 })
             }
@@ -132,6 +208,14 @@ impl Credentials {
 
 fn variable(environment: &Context, name: &str) -> Option<String> {
     environment.env_var(name).filter(|value| !value.is_empty())
+}
+
+fn default_file(environment: &Context) -> Option<String> {
+    variable(environment, FILE_VARIABLE).or_else(|| gcloud_file(environment))
+}
+
+fn read_json(path: &str) -> Result<Json, LoginError> {
+    Ok(serde_json::from_slice(&read_file(path)?).unwrap_or_default())
 }
 
 /// The file that `gcloud auth application-default login` writes, if it exists.
@@ -145,6 +229,12 @@ fn gcloud_file(environment: &Context) -> Option<String> {
 fn field<'a>(file: &'a Json, name: &str) -> Result<&'a str, LoginError> {
     let value = file[name].as_str();
     value.ok_or_else(|| LoginError::permanent(format!("the Google credentials file has no `{name}`")))
+}
+
+fn url_field(file: &Json, name: &str) -> Result<Url, LoginError> {
+    http_url(field(file, name)?).ok_or_else(|| {
+        LoginError::permanent(format!("`{name}` in the Google credentials file must be a URL"))
+    })
 }
 
 fn assertion(file: &Json) -> Result<String, LoginError> {

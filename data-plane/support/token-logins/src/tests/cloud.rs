@@ -188,9 +188,9 @@ async fn google_service_account_login_yields_a_managed_kafka_token() {
 #[test]
 fn unsupported_google_credentials_are_named_in_the_error() {
     let mock = Mock::start();
-    mock.write("google.json", r#"{"type": "external_account"}"#);
+    mock.write("google.json", r#"{"type": "gdch_service_account"}"#);
     for (variable, expected) in [
-        (GOOGLE_FILE, "`external_account`"),
+        (GOOGLE_FILE, "`gdch_service_account`"),
         (("NO_GCE_CHECK", "true"), "`NO_GCE_CHECK`"),
     ] {
         let error = mock.read("", GOOGLE, &[variable]).unwrap_err();
