@@ -15,12 +15,13 @@ use reqwest::Method;
 use reqwest::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use towpath_connect::error::Chain;
 use towpath_connect::{ConnectorError, Result};
-use towpath_http_client::{Credentials, RequestTrace, check_host};
+use towpath_http_client::{RequestTrace, check_host};
 use tracing::{info, warn};
 use url::Url;
 
 use crate::config::Connection;
-use crate::reason::EngineError;
+use crate::login::Login;
+use crate::reason::{EngineError, TOO_MANY_FIELDS};
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Request<'a> {
@@ -46,6 +47,8 @@ pub(crate) enum Body<'a> {
 pub(crate) struct HttpResponse {
     pub(crate) status: u16,
     pub(crate) body: Vec<u8>,
+    /// What to do if the status is 401 or 403.
+    pub(crate) login_advice: &'static str,
 }
 
 /// The client for all requests of a task. Connections are pooled and kept alive.
@@ -53,7 +56,7 @@ pub(crate) struct HttpResponse {
 pub(crate) struct Client {
     http: reqwest::Client,
     urls: Vec<Url>,
-    credentials: Option<Credentials>,
+    login: Login,
     compression: bool,
     /// The round-robin counter that selects the next URL.
     next_url: AtomicUsize,
@@ -77,7 +80,7 @@ impl Client {
         Ok(Self {
             http,
             urls: connection.urls.clone(),
-            credentials: connection.credentials.clone(),
+            login: connection.login.clone(),
             compression: connection.compression,
             next_url: AtomicUsize::new(0),
             unreachable_since: Mutex::new(None),
@@ -110,32 +113,51 @@ impl Client {
         request: Request<'_>,
     ) -> Result<HttpResponse, TransportError> {
         let address = format!("{}{}", url.as_str().trim_end_matches('/'), request.path);
-        let mut builder = self
-            .http
-            .request(request.method.clone(), address)
-            .timeout(request.timeout);
-        if let Some(Credentials { user, password }) = &self.credentials {
-            builder = builder.basic_auth(user, Some(password.expose()));
-        }
+        let mut address = Url::parse(&address).map_err(|_| TransportError::no_address())?;
         let (kind, body) = match request.body {
             Body::None => ("", &[][..]),
             Body::Json(body) => ("application/json", body),
             Body::Lines(body) => ("application/x-ndjson", body),
         };
+        let is_compressed = self.compression && !body.is_empty();
+        let body = if is_compressed { gzip(body) } else { body.to_vec() };
+        let headers = self.login.headers(request.method, &mut address, &body).await;
+        let headers = headers.map_err(|error| TransportError::Login {
+            message: format!("cannot sign the request for AWS: {error}"),
+            is_transient: error.is_transient,
+        })?;
+        let mut builder = self
+            .http
+            .request(request.method.clone(), address)
+            .headers(headers)
+            .timeout(request.timeout);
+        if is_compressed {
+            builder = builder.header(CONTENT_ENCODING, "gzip");
+        }
         if !body.is_empty() {
-            builder = builder.header(CONTENT_TYPE, kind);
-            builder = if self.compression {
-                builder.header(CONTENT_ENCODING, "gzip").body(gzip(body))
-            } else {
-                builder.body(body.to_vec())
-            };
+            builder = builder.header(CONTENT_TYPE, kind).body(body);
         }
         let failure = |error| TransportError::from_reqwest(shown(url), error);
         let sent = towpath_http_client::send(builder, request.trace).await;
         let response = sent.map_err(failure)?;
         let status = response.status().as_u16();
         let body = response.bytes().await.map_err(failure)?.to_vec();
-        Ok(HttpResponse { status, body })
+        if status == 403 && matches!(self.login, Login::Aws { .. }) {
+            let error = EngineError::from_body(&body);
+            if error.is_expired_signature() {
+                return Err(TransportError::Login {
+                    message: format!(
+                        "AWS rejected the signature: {error}; renew the AWS credentials, or correct the worker's clock"
+                    ),
+                    is_transient: true,
+                });
+            }
+        }
+        Ok(HttpResponse {
+            status,
+            body,
+            login_advice: self.login.advice(),
+        })
     }
 
     pub(crate) fn urls(&self) -> &[Url] {
@@ -190,8 +212,11 @@ pub(crate) fn rejection_error(what: &str, answer: &HttpResponse) -> ConnectorErr
     };
     let message = format!("{what} was refused with status {}{why}", answer.status);
     match answer.status {
-        401 | 403 => ConnectorError::external(format!(
-            "{message}; check `connection.username`, `connection.password` and the user's permissions"
+        401 | 403 if !why.contains("cluster_block_exception") => {
+            ConnectorError::external(format!("{message}; {}", answer.login_advice))
+        }
+        _ if why.contains(TOO_MANY_FIELDS) => ConnectorError::external(format!(
+            "{message}; raise the index setting `index.mapping.total_fields.limit`"
         )),
         _ => ConnectorError::external(message),
     }

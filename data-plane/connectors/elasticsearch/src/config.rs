@@ -13,17 +13,18 @@ use std::time::Duration;
 
 use towpath_connect::config_def::KeyResult;
 use towpath_connect::{ConfigDef, ConfigMap, ConnectorError, Result};
-use towpath_http_client::{Credentials, Proxy, Tls};
+use towpath_http_client::{Proxy, Tls};
 use url::Url;
 
 use self::events::EventSettings;
 use crate::flavour::Flavour;
+use crate::login::Login;
 use crate::naming::Naming;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Connection {
     pub(crate) urls: Vec<Url>,
-    pub(crate) credentials: Option<Credentials>,
+    pub(crate) login: Login,
     pub(crate) proxy: Proxy,
     pub(crate) tls: Tls,
     pub(crate) compression: bool,

@@ -12,6 +12,7 @@ mod events;
 mod flavour;
 mod identity;
 mod live;
+mod login;
 mod mapping;
 mod naming;
 mod ordered;

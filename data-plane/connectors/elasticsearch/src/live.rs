@@ -7,6 +7,8 @@ use towpath_connect::error::Chain;
 
 use crate::client::{Body, Client, HttpResponse, Request, TransportError, shown};
 use crate::config::Settings;
+use crate::login::Login;
+use crate::reason::EngineError;
 
 /// The time limit for the whole check, which runs while a user waits.
 const DEADLINE: Duration = Duration::from_secs(8);
@@ -59,6 +61,9 @@ async fn ask_each(client: &Client, settings: &Settings) -> Result<(), Validation
     for url in client.urls() {
         match client.send_to(url, request).await {
             Ok(answer) => return judge(&shown(url), &answer, settings),
+            Err(TransportError::Login { message, .. }) => {
+                return Err(ValidationError::new(settings.connection.login.keys(), message));
+            }
             Err(failure) if failure.is_untrusted() => return Err(untrusted(&failure)),
             Err(failure) => unreachable.push(Chain(&failure).to_string()),
         }
@@ -80,20 +85,27 @@ fn untrusted(failure: &TransportError) -> ValidationError {
 }
 
 fn judge(address: &str, answer: &HttpResponse, settings: &Settings) -> Result<(), ValidationError> {
-    match (answer.status, &settings.connection.credentials) {
+    let (login, error) = (&settings.connection.login, EngineError::from_body(&answer.body));
+    let rejected = |problem: &str| {
+        Err(ValidationError::new(
+            login.keys(),
+            format!("{address} {problem}; {}", login.advice()),
+        ))
+    };
+    match (answer.status, login) {
+        (403, Login::Aws { .. }) if error.is_wrong_signature() => {
+            rejected(&format!("rejected the signature: {error}"))
+        }
         // 403 means that the user is authenticated but may not read `/`, which the connector does not need.
         (200..=299 | 403, _) => version(answer, settings),
-        (401, Some(login)) => Err(ValidationError::new(
-            &["connection.username", "connection.password"],
-            format!(
-                "{address} rejected the login of user `{}` with this password; check `connection.username` and `connection.password`",
-                login.user
-            ),
+        // OpenSearch Serverless has no `/`.
+        (404, _) if login.is_aoss() => Ok(()),
+        (401, Login::None) => rejected("requires authentication"),
+        (401, Login::Basic(basic)) => rejected(&format!(
+            "rejected the login of user `{}` with this password",
+            basic.user
         )),
-        (401, None) => Err(ValidationError::new(
-            &["connection.username", "connection.password"],
-            format!("{address} requires authentication; set `connection.username` and `connection.password`"),
-        )),
+        (401, _) => rejected(&format!("rejected the login: {error}")),
         (status, _) => Err(ValidationError::new(
             &["connection.url"],
             format!(

@@ -116,7 +116,11 @@ impl Preparation {
             Creation::Index => ("index", Method::HEAD, format!("/{name}")),
             Creation::DataStream { .. } => ("data stream", Method::GET, format!("/_data_stream/{name}")),
         };
-        let looked_up = self.admin.ask(&look_up, &path, None).await?;
+        let mut looked_up = self.admin.ask(&look_up, &path, None).await?;
+        // The response to HEAD has no body, and so no reason.
+        if look_up == Method::HEAD && matches!(looked_up.status, 401 | 403) {
+            looked_up = self.admin.ask(&Method::GET, &path, None).await?;
+        }
         match looked_up.status {
             200..=299 => return Ok(()),
             // If the name is invalid, the create request below reports why.

@@ -16,6 +16,9 @@ const BEFORE_DATA: &[&str] = &[
 ];
 /// Cluster blocks that are lifted once disk space is available: the index write block and the index creation block.
 const DISK_BLOCKS: &[&str] = &["/12/", "/10/cluster create-index"];
+pub(crate) const TOO_MANY_FIELDS: &str = "Limit of total fields";
+/// The text after this marker in a message from AWS repeats the request's headers, including the session token.
+const BEFORE_HEADERS: &str = "The Canonical String";
 
 /// The `error` object of a response or of one bulk item.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -26,6 +29,8 @@ pub(crate) struct EngineError {
     pub(crate) reason: String,
     #[serde(default)]
     caused_by: Option<Box<EngineError>>,
+    /// Why Elasticsearch rejected an API key.
+    additional_unsuccessful_credentials: Option<Box<serde_json::Value>>,
 }
 
 /// The `error` field of a response: an object, or a plain string in older releases and in some responses of newer ones.
@@ -38,7 +43,10 @@ enum Error {
 
 #[derive(Deserialize)]
 struct Body {
-    error: Error,
+    error: Option<Error>,
+    /// The error of an AWS endpoint.
+    #[serde(alias = "Message")]
+    message: Option<String>,
 }
 
 impl EngineError {
@@ -46,17 +54,26 @@ impl EngineError {
     pub(crate) fn from_body(body: &[u8]) -> Self {
         match serde_json::from_slice::<Body>(body) {
             Ok(Body {
-                error: Error::Full(error),
+                error: Some(Error::Full(error)),
+                ..
             }) => error,
             Ok(Body {
-                error: Error::Text(reason),
+                error: Some(Error::Text(reason)),
+                ..
             }) => Self {
                 reason,
                 ..Self::default()
             },
+            Ok(Body {
+                message: Some(message),
+                ..
+            }) => Self {
+                reason: message.split(BEFORE_HEADERS).take(1).map(str::trim).collect(),
+                ..Self::default()
+            },
             // An HTML error page from a proxy adds nothing to the status code.
             Err(_) if body.trim_ascii_start().starts_with(b"<") => Self::default(),
-            Err(_) => Self {
+            Ok(_) | Err(_) => Self {
                 reason: String::from_utf8_lossy(body).trim().to_owned(),
                 ..Self::default()
             },
@@ -68,8 +85,33 @@ impl EngineError {
         self.kind == "cluster_block_exception" && DISK_BLOCKS.iter().any(|block| self.reason.contains(block))
     }
 
+    /// Whether AWS rejected a signature because of its time, or the age of its credentials.
+    pub(crate) fn is_expired_signature(&self) -> bool {
+        [
+            "request is expired",
+            "Signature expired",
+            "Signature not yet current",
+        ]
+        .iter()
+        .any(|text| self.reason.contains(text))
+    }
+
+    /// Whether AWS could not authenticate a request. It uses status 403 for a missing permission too.
+    pub(crate) fn is_wrong_signature(&self) -> bool {
+        [
+            "request is invalid",
+            "request signature",
+            "Credential should be scoped",
+        ]
+        .iter()
+        .any(|text| self.reason.contains(text))
+    }
+
     /// Returns the `caused_by` reason if it adds detail. The top-level reason often names at most the field.
     fn cause(&self) -> Option<String> {
+        if let Some(detail) = &self.additional_unsuccessful_credentials {
+            return detail.as_str().map(without_data);
+        }
         let cause = self.caused_by.as_deref()?;
         let first_line = cause.reason.lines().next()?;
         // Include the out-of-range number, because the field name alone is not enough to find it.
@@ -197,7 +239,7 @@ mod tests {
         let block = |reason: &str| EngineError {
             kind: "cluster_block_exception".to_owned(),
             reason: reason.to_owned(),
-            caused_by: None,
+            ..EngineError::default()
         };
         assert!(block("index [i] blocked by: [TOO_MANY_REQUESTS/12/disk usage exceeded flood-stage watermark, index has read-only-allow-delete block];").is_full_disk());
         assert!(

@@ -66,7 +66,10 @@ pub(crate) async fn owned_by_other_records(
         timeout,
         trace: None,
     };
-    let HttpResponse { status: 200, body } = client.send(request).await? else {
+    let HttpResponse {
+        status: 200, body, ..
+    } = client.send(request).await?
+    else {
         return Ok(Vec::new());
     };
     let Ok(found) = serde_json::from_slice::<Found>(&body) else {

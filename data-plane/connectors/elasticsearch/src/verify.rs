@@ -180,6 +180,9 @@ fn unverifiable_sink(reason: &str) -> ConnectorError {
 
 fn check_settings(settings: &Settings) -> Result<()> {
     let rules = &settings.documents;
+    if settings.connection.login.is_aoss() {
+        return Err(unverifiable_sink(crate::login::AOSS_LIMITS));
+    }
     if settings.naming.uses_data_streams() {
         return Err(unverifiable_sink(
             "it writes to data streams, which never replace or delete a document",

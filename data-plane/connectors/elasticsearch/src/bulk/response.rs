@@ -112,6 +112,9 @@ fn verdict(outcome: Outcome, operation: &Operation) -> Verdict {
             match status {
                 429 | 502..=504 => Verdict::Retriable(RetryCause::Busy, text),
                 _ if error.is_full_disk() => Verdict::Retriable(RetryCause::Busy, text),
+                _ if error.reason.starts_with("Document ID is not supported") => Verdict::Refused(format!(
+                    "{text}; use a collection of the type Search, or set `key.ignore=true` and `key.ignore.id.strategy=none`"
+                )),
                 _ if is_index_fault(&error) => Verdict::UnusableIndex(text),
                 _ if MALFORMED.contains(&error.kind.as_str()) => Verdict::Malformed(text),
                 500..=599 => Verdict::Retriable(RetryCause::ServerError, text),

@@ -1,23 +1,28 @@
-//! Errors for requests that get no response.
+//! Errors for requests that get no response from the search engine.
 
 use towpath_connect::ConnectorError;
 use towpath_http_client::FailureKind;
 
 /// The reason a request got no response.
 #[derive(Debug, thiserror::Error)]
-#[error("search engine {address} {problem}")]
-pub(crate) struct TransportError {
-    address: String,
-    problem: &'static str,
-    kind: FailureKind,
-    #[source]
-    source: Option<reqwest::Error>,
+pub(crate) enum TransportError {
+    #[error("search engine {address} {problem}")]
+    Connection {
+        address: String,
+        problem: &'static str,
+        kind: FailureKind,
+        #[source]
+        source: Option<reqwest::Error>,
+    },
+    /// The AWS credentials are unavailable or have expired.
+    #[error("{message}")]
+    Login { message: String, is_transient: bool },
 }
 
 impl TransportError {
     pub(super) fn from_reqwest(address: String, error: reqwest::Error) -> Self {
         let kind = FailureKind::from_error(&error);
-        Self {
+        Self::Connection {
             address,
             problem: kind.description(),
             kind,
@@ -27,7 +32,7 @@ impl TransportError {
     }
 
     pub(super) fn no_address() -> Self {
-        Self {
+        Self::Connection {
             address: String::new(),
             problem: "has no address",
             kind: FailureKind::InvalidRequest,
@@ -36,23 +41,40 @@ impl TransportError {
     }
 
     pub(crate) fn is_transient(&self) -> bool {
-        self.kind.is_transient()
+        match self {
+            Self::Connection { kind, .. } => kind.is_transient(),
+            Self::Login { is_transient, .. } => *is_transient,
+        }
     }
 
     /// Whether the request was sent but timed out. A retry then needs a longer timeout.
     pub(crate) fn is_timeout(&self) -> bool {
-        self.kind == FailureKind::TimedOut
+        matches!(
+            self,
+            Self::Connection {
+                kind: FailureKind::TimedOut,
+                ..
+            }
+        )
     }
 
     /// Whether the server certificate was rejected.
     pub(crate) fn is_untrusted(&self) -> bool {
-        self.kind == FailureKind::Untrusted
+        matches!(
+            self,
+            Self::Connection {
+                kind: FailureKind::Untrusted,
+                ..
+            }
+        )
     }
 
     /// Converts the error for callers that do not retry on their own.
     pub(crate) fn into_error(self) -> ConnectorError {
         let message = if self.is_transient() {
             return ConnectorError::retriable("the search engine cannot be reached").with_source(self);
+        } else if matches!(self, Self::Login { .. }) {
+            "cannot log in to the search engine"
         } else if self.is_untrusted() {
             "cannot verify the search engine's identity; check its certificate and the TLS settings"
         } else {

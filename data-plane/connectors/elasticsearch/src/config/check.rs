@@ -6,6 +6,7 @@ use towpath_connector_kit::SettingError;
 
 use super::tls;
 use crate::flavour::Flavour;
+use crate::login::Login;
 
 pub(super) type Values<'a> = towpath_connector_kit::Values<'a, Flavour>;
 
@@ -44,6 +45,7 @@ fn problems(flavour: Flavour, topics: &[String], values: &Values<'_>) -> Vec<Set
     };
     existing_resources(&existing, topics, values, &mut found);
     found.extend(super::events::conflicts(values));
+    found.extend(Login::read(flavour, values.given).err());
     found.extend(tls::read(flavour, values.given).err());
     found
 }
@@ -288,22 +290,6 @@ fn too_many_mappings(values: &Values<'_>, found: &mut Vec<SettingError>) {
 }
 
 fn opensearch_only(values: &Values<'_>, found: &mut Vec<SettingError>) {
-    for key in [
-        "aws.access_key_id",
-        "aws.secret_access_key",
-        "aws.region",
-        "aws.sts.role.arn",
-    ] {
-        if values.optional(key).is_some() {
-            on_each(
-                &[key],
-                &format!(
-                    "signing requests for AWS is not supported; remove `{key}` and use `connection.username` and `connection.password`"
-                ),
-                found,
-            );
-        }
-    }
     let streams = values.flag("data.stream.enabled")
         || ["data_stream", "data_stream_alias"]
             .iter()

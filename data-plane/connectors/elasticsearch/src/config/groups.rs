@@ -5,6 +5,7 @@ use towpath_connect::{ConfigDef, ConfigKey};
 use towpath_connector_kit::key::{DefineAll, flag, int, list, long, optional, secret, text};
 
 use super::valid;
+use crate::login;
 
 const DAY_MS: i64 = 86_400_000;
 const WEEK_MS: i64 = 7 * DAY_MS;
@@ -17,6 +18,7 @@ pub(super) fn connection(def: ConfigDef) -> ConfigDef {
             .doc("The addresses of the search engine. If one is unreachable, the next one is tried."),
         optional("connection.username").doc("The username for authentication."),
         secret("connection.password").doc("The password for authentication."),
+        secret(login::API_KEY).doc("An Elasticsearch API key: its encoded value, or `ID:KEY`."),
         flag("connection.compression", false)
             .low()
             .doc("Send request bodies compressed with gzip."),
@@ -226,11 +228,28 @@ pub(super) fn legacy(def: ConfigDef) -> ConfigDef {
 }
 
 pub(super) fn aws(def: ConfigDef) -> ConfigDef {
-    let unsupported = "Signing requests for AWS is not supported.";
     def.define_all([
-        optional("aws.access_key_id").low().doc(unsupported),
-        secret("aws.secret_access_key").low().doc(unsupported),
-        optional("aws.region").low().doc(unsupported),
-        optional("aws.sts.role.arn").low().doc(unsupported),
+        optional(login::REGION)
+            .low()
+            .doc("The AWS region. If set, requests are signed with SigV4."),
+        optional(login::SERVICE)
+            .low()
+            .doc("`es`, or `aoss` for OpenSearch Serverless. By default, the host name decides."),
+        optional(login::KEY_ID)
+            .low()
+            .doc("The ID of an access key. By default, the worker's credentials are used."),
+        secret(login::SECRET_KEY)
+            .low()
+            .doc("The secret of the access key."),
+        optional(login::ROLE).low().doc("An IAM role to assume."),
+        secret(login::EXTERNAL_ID)
+            .low()
+            .doc("The external ID that the role requires."),
+        optional(login::SESSION_NAME)
+            .low()
+            .doc("The name of the role's session."),
+        text(login::SESSION_SECONDS, "3600")
+            .low()
+            .doc("The lifetime of the role's sessions, in seconds."),
     ])
 }

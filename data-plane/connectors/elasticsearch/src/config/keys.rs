@@ -7,7 +7,7 @@ use towpath_connector_kit::key::{DefineAll, choice, flag, list, optional, text};
 use super::groups::{aws, batching, connection, conversion, external, legacy, proxy, tls};
 use super::{events, unsupported, valid};
 use crate::flavour::Flavour;
-use crate::ordered;
+use crate::{login, ordered};
 
 /// The values of the `behavior.on.*` keys for rejected records. Keys that Confluent defines have their own lists.
 const REFUSED: &[&str] = &["ignore", "warn", "fail", "report"];
@@ -48,6 +48,7 @@ pub(crate) fn confluent() -> ConfigDef {
             .doc("Kerberos is not supported."),
     ]);
     let def = events::define(legacy(external(confluent_data_streams(def))));
+    let def = def.warn_with(|config| login::warnings(Flavour::Confluent, config));
     unsupported::declare(ordered::settings::define(def, flavour), flavour)
 }
 
@@ -98,6 +99,7 @@ pub(crate) fn opensearch() -> ConfigDef {
             .doc("Accept any server certificate. Use this only for testing."),
     );
     let def = legacy(aws(opensearch_targets(tls(def, flavour.tls_prefix()))));
+    let def = def.warn_with(|config| login::warnings(Flavour::OpenSearch, config));
     unsupported::declare(ordered::settings::define(events::define(def), flavour), flavour)
 }
 

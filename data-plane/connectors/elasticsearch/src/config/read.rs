@@ -5,18 +5,18 @@ use std::time::Duration;
 
 use towpath_connect::{ConfigMap, ConnectorError, ParsedConfig, Result};
 use towpath_http_client::{Credentials, Proxy, ProxyServer};
-use url::Url;
 
 use super::{
     Batching, Connection, Documents, IdWithoutKey, Ignored, NullValues, OnRejection, Routing, WriteMethod,
     tls,
 };
 use crate::flavour::Flavour;
+use crate::login::Login;
 use crate::naming::{DataStreams, Existing, Naming};
 
 pub(super) fn connection(flavour: Flavour, config: &ConfigMap, parsed: &ParsedConfig) -> Result<Connection> {
     let url = |text: &String| {
-        Url::parse(text.trim_end_matches('/')).map_err(|cause| {
+        super::valid::parse_url(text.trim_end_matches('/')).map_err(|cause| {
             ConnectorError::config("`connection.url` contains an invalid URL").with_source(cause)
         })
     };
@@ -41,7 +41,7 @@ pub(super) fn connection(flavour: Flavour, config: &ConfigMap, parsed: &ParsedCo
             .iter()
             .map(url)
             .collect::<Result<_>>()?,
-        credentials: credentials(parsed, "connection.username", "connection.password"),
+        login: Login::read(flavour, config)?,
         proxy,
         tls: tls::read(flavour, config)?,
         compression: parsed.boolean("connection.compression"),

@@ -256,7 +256,7 @@ fn secrets_are_omitted_from_errors_and_debug_output() {
         ("connection.password", "s3cret"),
     ];
     let settings = Settings::read(Flavour::Confluent, &config(&good)).unwrap();
-    assert!(!format!("{:?}", settings.connection.credentials).contains("s3cret"));
+    assert!(!format!("{:?}", settings.connection.login).contains("s3cret"));
     assert_eq!(crate::client::shown(&settings.connection.urls[0]), "http://h:1");
 }
 
@@ -307,7 +307,7 @@ fn jks_pkcs12_and_pem_stores_are_loaded() {
 fn unsupported_or_incomplete_aiven_settings_are_rejected() {
     let found = problems(
         Flavour::OpenSearch,
-        &[("aws.region", "eu-west-1"), ("routing.type", "value")],
+        &[("aws.access_key_id", "a"), ("routing.type", "value")],
     );
     assert_eq!(found.len(), 2, "{found:?}");
 }
@@ -344,4 +344,13 @@ fn change_event_keys_without_unwrap_give_a_warning() {
     let warnings = keys::confluent().warnings(&config(&[("change.events.reload", "true")]));
     assert_eq!(warnings.len(), 1);
     assert_eq!(warnings[0].key, "change.events.unwrap");
+}
+
+#[test]
+fn aws_endpoint_needs_no_scheme_or_signing_name() {
+    let host = "made-up.eu-west-1.aoss.amazonaws.com";
+    let keys = config(&[("connection.url", host), ("aws.region", "eu-west-1")]);
+    let connection = Settings::read(Flavour::OpenSearch, &keys).unwrap().connection;
+    assert_eq!(connection.urls[0].as_str(), format!("https://{host}/"));
+    assert!(connection.login.is_aoss());
 }

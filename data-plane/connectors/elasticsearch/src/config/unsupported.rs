@@ -1,4 +1,4 @@
-//! Java connector settings that have no effect in Towpath. Kerberos and AWS credentials are rejected in `check`.
+//! Java connector settings that have no effect in Towpath. Kerberos is rejected in `check`.
 
 use towpath_connect::ConfigDef;
 use towpath_connect::config_def::UnsupportedKey;
@@ -14,6 +14,8 @@ pub(super) fn declare(def: ConfigDef, flavour: Flavour) -> ConfigDef {
             "an index is created for its first record",
         )
         .unless(&["false"]),
+        UnsupportedKey::ignored("auth.type", "the credentials that are set choose the login")
+            .unless(&["BASIC", "API_KEY"]),
         UnsupportedKey::blocking(tls("engine.factory.class"), "use a trust store and a key store"),
     ];
     keys.extend(["protocol", "enabled.protocols"].map(|name| {
@@ -29,13 +31,5 @@ pub(super) fn declare(def: ConfigDef, flavour: Flavour) -> ConfigDef {
     ];
     let advice = "the TLS library's own algorithms and cipher suites are used";
     keys.extend(algorithms.map(|name| UnsupportedKey::ignored(tls(name), advice)));
-    if flavour == Flavour::OpenSearch {
-        let signing = [
-            "aws.sts.role.external.id",
-            "aws.sts.role.session.*",
-            "aws.service.signing.name",
-        ];
-        keys.extend(signing.map(|name| UnsupportedKey::ignored(name, "requests are not signed for AWS")));
-    }
     keys.into_iter().fold(def, ConfigDef::unsupported)
 }

@@ -11,7 +11,7 @@ pub(super) fn urls(key: &str, value: &ConfigValue) -> Result<(), String> {
         return Err(invalid(key, value, "Empty list"));
     }
     let is_good = |url: &String| {
-        url::Url::parse(url).is_ok_and(|url| matches!(url.scheme(), "http" | "https") && url.has_host())
+        parse_url(url).is_ok_and(|url| matches!(url.scheme(), "http" | "https") && url.has_host())
     };
     if urls.iter().all(is_good) {
         return Ok(());
@@ -22,6 +22,19 @@ pub(super) fn urls(key: &str, value: &ConfigValue) -> Result<(), String> {
         &shown,
         "each URL must look like http://host:9200 or https://host:9200",
     ))
+}
+
+/// Also accepts an AWS endpoint without a scheme, which Aiven's connector requires for signed requests.
+pub(super) fn parse_url(text: &str) -> Result<url::Url, url::ParseError> {
+    let is_aws = [".amazonaws.com", ".amazonaws.com.cn", ".on.aws"]
+        .iter()
+        .any(|domain| text.ends_with(domain));
+    let scheme = if is_aws && !text.contains("://") {
+        "https://"
+    } else {
+        ""
+    };
+    url::Url::parse(&format!("{scheme}{text}"))
 }
 
 /// Masks the credentials in a URL. Works on the raw text, because an invalid URL cannot be parsed but may still contain

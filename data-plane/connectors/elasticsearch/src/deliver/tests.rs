@@ -84,6 +84,7 @@ fn answer(status: u16, body: &str) -> HttpResponse {
     HttpResponse {
         status,
         body: body.as_bytes().to_vec(),
+        login_advice: "",
     }
 }
 

@@ -14,10 +14,11 @@ use towpath_json::Text;
 use tracing::info;
 
 use super::index::{Index, identity};
+use super::kind::room_for_columns;
 use crate::admin::{Admin, encoded};
 use crate::bulk::Action;
 use crate::client::{Body, HttpResponse};
-use crate::reason::EngineError;
+use crate::reason::{EngineError, TOO_MANY_FIELDS};
 use crate::requests::{self, Document, check, from_all_shards, parsed, path};
 
 /// The number of documents that one request deletes. Half of the default `index.max_result_window`.
@@ -128,8 +129,29 @@ impl Api {
 
     pub(super) async fn put_mapping(&self, index: &Index, properties: &Object<String, Json>) -> Result<()> {
         let (path, body) = (path(&index.name, "/_mapping"), index.mapping_body(properties));
-        let answer = self.admin.ask(&Method::PUT, &path, Some(&body)).await?;
+        let mut answer = self.admin.ask(&Method::PUT, &path, Some(&body)).await?;
+        if index.is_created_by_sink()
+            && EngineError::from_body(&answer.body)
+                .reason
+                .contains(TOO_MANY_FIELDS)
+        {
+            Box::pin(self.raise_field_limit(&index.name, properties.len())).await?;
+            answer = self.admin.ask(&Method::PUT, &path, Some(&body)).await?;
+        }
         acknowledged(&answer, "updating the mapping of", &index.name)
+    }
+
+    /// A rejection is ignored, because the next update of the mapping reports the limit.
+    async fn raise_field_limit(&self, name: &str, new_columns: usize) -> Result<()> {
+        let found = &requests::definition(&self.admin, name).await?.unwrap_or_default()[name];
+        let columns = found["mappings"]["properties"].as_object().map_or(0, Object::len);
+        let changes = room_for_columns(columns + new_columns, &found["settings"]["index"]);
+        if !changes.is_empty() {
+            self.admin
+                .ask(&Method::PUT, &path(name, "/_settings"), Some(&changes.into()))
+                .await?;
+        }
+        Ok(())
     }
 
     /// Counts the documents, including those that were written since the last refresh.

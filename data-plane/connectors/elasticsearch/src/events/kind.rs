@@ -1,10 +1,12 @@
 //! The mappings of columns. Each covers a whole family of types, so that widening a column needs no new index.
 
 use serde::{Deserialize, Serialize};
-use serde_json::{Value as Json, json};
+use serde_json::{Map, Value as Json, json};
 
 use crate::mapping::KEYWORD_LENGTH;
 
+/// The default of `index.mapping.total_fields.limit`.
+const FIELD_LIMIT: usize = 1000;
 const TIME_FORMATS: &str =
     "strict_hour_minute_second_fraction||strict_hour_minute_second||strict_time||strict_time_no_millis";
 
@@ -80,4 +82,12 @@ impl Kind {
     fn is_number(self) -> bool {
         matches!(self, Self::Integer | Self::Float | Self::Decimal)
     }
+}
+
+/// Returns the setting that raises an index's limit of fields, unless the default is enough or the index has its own.
+pub(crate) fn room_for_columns(columns: usize, settings: &Json) -> Map<String, Json> {
+    // A column has up to two fields. The rest is for templates and later columns.
+    let fields = 2 * columns + FIELD_LIMIT / 2;
+    let is_needed = fields > FIELD_LIMIT && settings["mapping"]["total_fields"]["limit"].is_null();
+    Map::from_iter(is_needed.then(|| ("index.mapping.total_fields.limit".to_owned(), fields.into())))
 }

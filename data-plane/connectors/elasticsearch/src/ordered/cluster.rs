@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use reqwest::Method;
 use serde_json::{Map, Value as Json, json};
-use towpath_connect::{ConfigMap, Result};
+use towpath_connect::{ConfigMap, ConnectorError, Result};
 
-use super::errors::RetryWindow;
+use super::errors::{RetryWindow, SERVERLESS};
 use super::names::Names;
 use super::settings::PREFIX;
 use crate::admin::{Admin, encoded};
@@ -126,7 +126,12 @@ impl Cluster {
     /// Creates an index unless it exists. Returns its definition, which includes what templates have added.
     pub(super) async fn create(&self, name: &str, body: &Json, shown_name: &str) -> Result<Json> {
         let answer = self.admin.ask(&Method::PUT, &path(name, ""), Some(body)).await?;
-        if EngineError::from_body(&answer.body).kind != "resource_already_exists_exception" {
+        let error = EngineError::from_body(&answer.body);
+        // Validation cannot detect this without the privilege `monitor`.
+        if error.reason.contains("serverless mode") {
+            return Err(ConnectorError::config(SERVERLESS));
+        }
+        if error.kind != "resource_already_exists_exception" {
             acknowledged(&answer, "creating", shown_name)?;
         }
         Ok(self.list(name, "").await?.remove(name).unwrap_or_default())

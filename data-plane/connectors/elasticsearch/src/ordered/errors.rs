@@ -16,6 +16,8 @@ const RETRY_DEADLINE: Duration = Duration::from_secs(7);
 
 pub(super) const SHARD_FIX: &str =
     "raise the cluster setting `cluster.max_shards_per_node`, delete unused indexes, or copy fewer tables";
+pub(super) const SERVERLESS: &str = "an ordered copy needs index settings that Elastic Serverless lacks; \
+     use the default format, or an Elastic Cloud Hosted deployment";
 
 pub(super) type Result<T, E = TargetError> = std::result::Result<T, E>;
 
@@ -89,7 +91,7 @@ pub(super) fn refused(place: &Place, reason: String) -> TargetError {
     } else if reason.contains("cluster_block_exception") || reason.contains("index_closed_exception") {
         "open the index, or remove its block"
     } else if reason.contains("security_exception") {
-        "grant the user `read`, `write` and `manage` on all indexes with the copy's prefix"
+        "grant the user or API key `read`, `write` and `manage` on all indexes with the copy's prefix"
     } else {
         "correct the index template or ingest pipeline that applies to the index, or exclude the column"
     };

@@ -14,13 +14,12 @@ use super::names::{alias_of, stem};
 use super::settings::PREFIX;
 use super::state::Index;
 use crate::admin::encoded;
+use crate::events::kind::room_for_columns;
 use crate::scroll::Scroll;
 use crate::verify::definitions::stores_source;
 
 /// All tables wait while an index is rewritten, so a larger one is reloaded instead.
 const MAX_REWRITTEN_DOCUMENTS: usize = 200_000;
-/// The default of `index.mapping.total_fields.limit`.
-const FIELD_LIMIT: usize = 1000;
 
 impl Session {
     pub(super) fn index(&self, place: &Place) -> Result<&Index> {
@@ -84,14 +83,9 @@ impl Session {
             );
             return Err(rejected(place, reason, "remove that from the template"));
         }
-        let mut changes = Object::new();
+        let mut changes = room_for_columns(place.definition.columns.len(), settings);
         if is_hidden {
             changes.insert("index.hidden".to_owned(), true.into());
-        }
-        // A column has up to two fields. The rest is for templates and later columns.
-        let fields = 2 * place.definition.columns.len() + FIELD_LIMIT / 2;
-        if fields > FIELD_LIMIT && settings["mapping"]["total_fields"]["limit"].is_null() {
-            changes.insert("index.mapping.total_fields.limit".to_owned(), fields.into());
         }
         if !changes.is_empty() {
             cluster.update(&name, "/_settings", changes.into()).await?;

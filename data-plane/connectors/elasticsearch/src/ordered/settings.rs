@@ -13,7 +13,9 @@ pub(super) const CHECK_TABLES: &str = "copy.check.tables";
 const MAX_PREFIX_BYTES: usize = 100;
 
 /// The prefixes of the keys that apply.
-const USED: [&str; 10] = [
+const USED: [&str; 12] = [
+    "api.key.",
+    "aws.",
     "copy.",
     "connection.",
     "elastic.",

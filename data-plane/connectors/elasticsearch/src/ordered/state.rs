@@ -20,7 +20,6 @@ use super::cluster::{Cluster, Object, add_alias, object, remove_alias};
 use super::errors::Result;
 use crate::client::{HttpResponse, rejection_error};
 use crate::events::index::identity;
-use crate::reason::EngineError;
 use crate::requests::{parsed, path};
 
 const HEAD: &str = "head";
@@ -437,10 +436,10 @@ impl State {
         }
         // The index may be closed for a restore, or the cluster read-only.
         if answer.status >= 400 {
-            let (status, error) = (answer.status, EngineError::from_body(&answer.body));
-            return Err(ConnectorError::retriable(format!(
-                "{action} index \"{name}\", which has the copy's state, was refused with status {status}: {error}"
-            )));
+            let what = format!("{action} index \"{name}\", which has the copy's state,");
+            return Err(ConnectorError::retriable(
+                rejection_error(&what, answer).to_string(),
+            ));
         }
         let Document::<T> {
             sequence,

@@ -10,7 +10,7 @@ use towpath_copy::keys::ORDERED;
 use towpath_copy::translation::Translator;
 
 use super::cluster::{Cluster, object};
-use super::errors::SHARD_FIX;
+use super::errors::{SERVERLESS, SHARD_FIX};
 use super::indexes::free_name_advice;
 use super::names::alias_of;
 use super::settings::CHECK_TABLES;
@@ -38,6 +38,10 @@ pub(crate) async fn warnings(config: &ConfigMap) -> Vec<ConfigWarning> {
 async fn check(config: &ConfigMap, warnings: &mut Vec<ConfigWarning>) -> Result<()> {
     let cluster = Cluster::from_config(config)?;
     let version = &cluster.optional(&Method::GET, "/").await?["version"];
+    if version["build_flavor"] == "serverless" {
+        warnings.push(ConfigWarning::blocking(ORDERED, SERVERLESS));
+        return Ok(());
+    }
     if let (Some(number), None) = (version["number"].as_str(), version["distribution"].as_str())
         && number
             .split('.')

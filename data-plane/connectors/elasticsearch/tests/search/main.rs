@@ -7,6 +7,7 @@ mod conformance;
 mod events;
 mod failures;
 mod harness;
+mod logins;
 mod ordered;
 mod outage;
 mod tls_and_auth;

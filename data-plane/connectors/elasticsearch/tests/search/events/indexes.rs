@@ -13,6 +13,7 @@ use crate::harness::{CONFLUENT, DEADLINE, Search, Sink, connector, on_both_engin
 
 on_both_engines![
     widened_columns_keep_their_index,
+    wide_table_raises_only_the_default_field_limit,
     changed_type_recreates_the_index_only_with_reload,
     changed_type_never_recreates_an_index_that_the_user_created,
     column_from_before_a_snapshot_does_not_recreate_the_index,
@@ -46,6 +47,24 @@ async fn widened_columns_keep_their_index(search: Search) {
     ];
     apply(&search, &[RELOAD], &log(0, events)).await;
     assert_eq!(search.ids().await, ["1", "1099511627776"]);
+}
+
+async fn wide_table_raises_only_the_default_field_limit(search: Search) {
+    let events = |count: usize| {
+        let names = Vec::from_iter((0..count).map(|number| format!("c{number}")));
+        let columns = Vec::from_iter(names.iter().map(|name| (name.as_str(), text())));
+        log(
+            0,
+            [Table::new(&search, 1, &columns).event("c", &vec![Value::from("x"); count])],
+        )
+    };
+    apply(&search, &[], &events(501)).await;
+    let setting = "index.mapping.total_fields.limit";
+    assert_fails(&search, &[], &events(800), &[setting]).await;
+    let path = format!("/{}/_settings", search.index);
+    search.request("PUT", &path, Some(json!({ setting: 2000 }))).await;
+    apply(&search, &[], &events(800)).await;
+    assert_eq!(search.document("x").await["c799"], "x");
 }
 
 async fn changed_type_recreates_the_index_only_with_reload(search: Search) {
