@@ -6,7 +6,6 @@ mod guard;
 mod import;
 mod kafka;
 mod local;
-mod release;
 mod status_topic;
 mod twins;
 

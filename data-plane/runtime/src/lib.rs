@@ -3,6 +3,7 @@
 pub mod alteration;
 pub mod copy_reports;
 mod dead_letters;
+pub mod debezium;
 pub mod diagnostics;
 pub mod errors;
 pub mod limits;

@@ -15,7 +15,7 @@ use super::config_topic::{Connector, Marker};
 use super::kafka::Kafka;
 use super::local::{Existing, Local};
 use super::status_topic::Statuses;
-use super::{CheckError, TakeoverArgs, release};
+use super::{CheckError, TakeoverArgs};
 
 /// The delay between rounds doubles from the first value to the second.
 const MIN_RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -300,7 +300,7 @@ impl<'a> Importer<'a> {
                 Some(version) => version.to_owned(),
                 None => {
                     let topics = statuses.map_or(&[][..], |statuses| statuses.topics(name));
-                    let found = release::from_records(self.kafka, topics).await;
+                    let found = self.kafka.debezium_version(topics).await;
                     found.ok_or(ImportError::UnknownRelease)?
                 }
             }),

@@ -7,7 +7,10 @@ use std::time::Duration;
 use towpath_config::worker_config::OffsetsInKafka;
 use towpath_connect::ConfigMap;
 use towpath_kafka::{Group, RdKafkaClients};
-use towpath_kafka_api::{ClientError, ClientOwner, CompactedTopic, KafkaClients as _, OutgoingRecord};
+use towpath_kafka_api::{
+    ClientError, ClientOwner, CompactedTopic, KafkaClients as _, OutgoingRecord, ReadAs, Subscription,
+};
+use towpath_runtime::debezium::version_in_topics;
 use towpath_worker::WorkerSettings;
 
 use super::config_topic::{self, Connector, Marker};
@@ -21,6 +24,8 @@ const PRODUCER_LIMITS: [(&str, &str); 4] = [
     ("max.block.ms", "10000"),
 ];
 const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
+/// The most topics of a connector that are searched for its Debezium release.
+const MAX_TOPICS: usize = 200;
 
 pub(super) struct Kafka {
     pub(super) clients: Arc<RdKafkaClients>,
@@ -64,6 +69,16 @@ impl Kafka {
         };
         let records = self.read_if_allowed(topic).await?;
         Ok((!records.is_empty()).then(|| Statuses::parse(values(&records))))
+    }
+
+    /// Returns the Debezium release of the topics' newest records, or `None` if no readable record shows it.
+    pub(super) async fn debezium_version(&self, topics: &[String]) -> Option<String> {
+        let topics = Subscription::Topics(topics.iter().take(MAX_TOPICS).cloned().collect());
+        let found =
+            version_in_topics(Arc::clone(&self.clients) as _, owner(), ReadAs::Consumer, topics).await;
+        found
+            .inspect_err(|error| tracing::debug!(%error, "cannot read Debezium's records"))
+            .ok()?
     }
 
     /// Returns the connectors that an offsets topic knows, including those whose offsets were reset.

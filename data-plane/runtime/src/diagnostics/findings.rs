@@ -214,6 +214,12 @@ impl UnitHistory {
         self.lock().observed.settings = findings;
     }
 
+    /// Adds a notice about a setting, which lasts until the next [`Self::set_warnings`].
+    pub(crate) fn add_notice(&self, key: &str, message: String) {
+        let finding = Finding::new(FindingKind::Setting, Severity::Notice, message, "").with_key(key);
+        self.lock().observed.settings.push((&finding).into());
+    }
+
     pub(crate) fn set_missing_topics(&self, finding: Option<Finding>) {
         continue_with(&mut self.lock().observed.missing_topics, finding);
     }

@@ -9,6 +9,7 @@ mod demand;
 mod dispatch;
 pub(super) mod exactly_once;
 mod following;
+mod format_guard;
 pub(super) mod offsets;
 mod pacing;
 mod parallel;
@@ -25,7 +26,7 @@ use std::sync::Arc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use towpath_clock::now;
-use towpath_connect::{Result, SourceRecord, SourceTask, SourceTaskContext};
+use towpath_connect::{OffsetReader, Result, SourceRecord, SourceTask, SourceTaskContext};
 use towpath_kafka_api::RecordProducer;
 use towpath_plugin_catalog::NewSource;
 use towpath_types::UnitState;
@@ -61,7 +62,11 @@ fn current_run(context: &UnitContext) -> impl Fn() -> Option<u64> + Send + Sync 
     move || history.upgrade()?.catch_up.current_run()
 }
 
-fn task_context(context: &UnitContext, start: &TaskStart, offsets: Arc<SourceOffsets>) -> SourceTaskContext {
+fn task_context(
+    context: &UnitContext,
+    start: &TaskStart,
+    offsets: Arc<dyn OffsetReader>,
+) -> SourceTaskContext {
     let requests = SourceTaskContext::new(Arc::clone(&start.connector), start.number, offsets)
         .with_topic_logs(topic_logs(context, start))
         .with_current_run(current_run(context));
@@ -107,7 +112,7 @@ async fn run_once(
     if !context.retained.is_empty() && context.stop.run_until_cancelled(committed).await.is_none() {
         return Ok(());
     }
-    let start = Arc::new(TaskStart::new(context)?);
+    let mut start = Arc::new(TaskStart::new(context)?);
     let prepared = start_step(Processing::prepare(context, &start), &context.stop).await?;
     let Some(mut processing) = prepared else {
         return Ok(());
@@ -124,13 +129,16 @@ async fn run_once(
         .await
         .map_err(super::client_error)?;
     let offsets = Arc::new(SourceOffsets::new(context, &start));
-    let requests = task_context(context, &start, Arc::clone(&offsets));
-    if start_step(task.start(requests.clone(), &start.task_config), &context.stop)
-        .await?
-        .is_none()
-    {
+    let guarded = format_guard::apply(context, &mut start, &mut processing, Arc::clone(&offsets) as _);
+    let Some(reader) = start_step(guarded, &context.stop).await? else {
+        return Ok(());
+    };
+    let requests = task_context(context, &start, reader);
+    let started = start_step(task.start(requests.clone(), &start.task_config), &context.stop);
+    if started.await?.is_none() {
         return Ok(());
     }
+    format_guard::remember(context, &start);
     processing.begin(&*task);
     let traces = traced::for_task(context, &start);
     let mut acknowledged = Acknowledged::default();

@@ -116,7 +116,7 @@ fn selection() -> Vec<ConfigKey> {
 fn records() -> Vec<ConfigKey> {
     const ADJUSTMENTS: &[&str] = &["none", "avro", "avro_unicode"];
     vec![
-        text(RELEASE_KEY, "3.7").doc("The Debezium release whose records to write, from 2.7 to 3.7, such as `3.1` or `3.1.3.Final`."),
+        text(RELEASE_KEY, "3.7").doc("The Debezium release whose records to write, from 2.7 to 3.7, such as `3.1` or `3.1.3.Final`. If it is not set, a connector keeps the release of its earlier records."),
         flag("tombstones.on.delete", true).doc("Whether a tombstone follows each delete."),
         flag("provide.transaction.metadata", false).doc("Whether to write transaction boundaries and number each transaction's events."),
         flag("extended.headers.enabled", true).low().doc("Whether records have the `__debezium.context.*` headers."),

@@ -6,8 +6,10 @@ use std::time::Duration;
 use tokio::time::Instant;
 use towpath_connect::metrics::SnapshotProgress;
 use towpath_connect::{
-    ConnectorError, ErrorKind, Finding, FindingKind, OffsetMap, Result, Severity, SourceTaskContext,
+    ConnectorError, ErrorKind, Finding, FindingKind, OffsetMap, OffsetValue, Result, Severity,
+    SourceTaskContext,
 };
+use towpath_types::debezium::VERSION_FIELD;
 
 use crate::requests::{Requests, portable_topic_position};
 use crate::signals::SignalSettings;
@@ -25,6 +27,8 @@ pub struct CommonState {
     pub requests: Requests,
     pub notifier: Notifier,
     pub metrics: Arc<Metrics>,
+    /// The value of [`VERSION_FIELD`].
+    version: OffsetValue,
     heartbeats: Option<Heartbeats>,
     signal_topic: Option<SignalTopic>,
     /// Whether the task has been past its initial snapshot and its first check of the tables.
@@ -46,6 +50,7 @@ impl CommonState {
             requests: Requests::default(),
             notifier: Notifier::new(settings)?,
             metrics: Arc::new(metrics),
+            version: settings.version.as_str().into(),
             heartbeats: Heartbeats::new(settings)?,
             signal_topic: None,
             is_settled: false,
@@ -116,9 +121,10 @@ impl CommonState {
         }
     }
 
-    /// Adds the transaction and the requests to the offset of a log position.
+    /// Adds the Debezium release, the transaction and the requests to the offset of a log position.
     #[inline]
-    pub fn offset(&self, position: OffsetMap) -> OffsetMap {
+    pub fn offset(&self, mut position: OffsetMap) -> OffsetMap {
+        position.insert_static(VERSION_FIELD, self.version.clone());
         self.requests.store(&self.emitter, position)
     }
 

@@ -10,9 +10,11 @@ use towpath_connect::verify::{Repair, RowReader, TargetReader};
 use towpath_connect::{ConfigMap, ConnectorError, OffsetMap, Result, TopicPartitionOffsets};
 use towpath_kafka_api::{ClientError, ClientOwner, GroupReader, ReadAs, TopicReader};
 use towpath_plugin_catalog::Constructor;
+use towpath_runtime::debezium::{format_partition, is_default, version_in_offset};
 use towpath_runtime::unit::{Environment, read_from_store};
 use towpath_schema_registry::ScratchRegistry;
 use towpath_types::RECORD_RATE_LIMIT;
+use towpath_types::debezium::DEBEZIUM_VERSION;
 use towpath_verify::{CopyReaders, Decoder, Encoder, Host, Origin, Side};
 
 use super::caller::Caller;
@@ -119,13 +121,21 @@ impl WorkerHost {
         source: Participant,
         sink: Option<Participant>,
     ) -> Result<Self> {
-        Ok(Self {
+        let mut host = Self {
             verification: Arc::clone(verification),
             source: source.resolve(verification, runtime)?,
             sink: sink.map(|sink| sink.resolve(verification, runtime)).transpose()?,
             scratch: ScratchRegistry::default(),
             group: OnceLock::new(),
-        })
+        };
+        // Rows must be converted as the task converts them.
+        if let Some(partition) = format_partition(&host.source.environment, &host.source.resolved.config)
+            && let Some(offset) = host.source_offset(&partition)?
+            && let Some(version) = version_in_offset(&offset).filter(|version| !is_default(version))
+        {
+            host.source.resolved.config.insert(DEBEZIUM_VERSION, version);
+        }
+        Ok(host)
     }
 
     pub(super) fn source_rate_limit(&self) -> Option<u64> {

@@ -9,6 +9,8 @@ pub const DEBEZIUM_VERSION: &str = "debezium.version";
 /// The key that the control plane adds for a native CDC task whose topics have earlier records. Its value is the log
 /// position of the offset that was reset, as a JSON object, which is empty if another connector wrote the records.
 pub const PREVIOUS_POSITION: &str = "towpath.previous.position";
+/// The field of a native CDC source's offset that names the Debezium release whose format its records have.
+pub const VERSION_FIELD: &str = "towpath_debezium_version";
 const PACKAGE: &str = "io.debezium.";
 /// The Debezium connectors that Towpath has natively.
 const NATIVE_CONNECTORS: [&str; 3] = [

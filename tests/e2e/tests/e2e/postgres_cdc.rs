@@ -1,5 +1,6 @@
 //! Change data capture for PostgreSQL under load: switches to and from Debezium, kills, a slow Kafka and a pause.
 
+mod formats;
 pub(crate) mod ledger;
 
 use reqwest::Method;

@@ -28,6 +28,7 @@ use self::copies::Copies;
 use self::open::Opened;
 use self::transaction::{Batch, FIRST_FOLLOWED_TOKEN, Transaction};
 use super::following::Following;
+use super::format_guard;
 use super::parallel::Helpers;
 use super::polling::{MAX_POLL_WAIT, Polling};
 use super::processing::{Processed, Processing, Recovered, Unprocessed};
@@ -89,7 +90,7 @@ pub(in crate::unit) async fn run(context: UnitContext, version: &'static str, ne
 }
 
 async fn run_once(context: &UnitContext, version: &'static str, new: NewSource) -> Result<(), Ended> {
-    let start = Arc::new(TaskStart::new(context)?);
+    let mut start = Arc::new(TaskStart::new(context)?);
     let prepared = start_step(Processing::prepare(context, &start), &context.stop).await?;
     let Some(mut processing) = prepared else {
         return Ok(());
@@ -100,15 +101,15 @@ async fn run_once(context: &UnitContext, version: &'static str, new: NewSource) 
         () = context.stop.cancelled() => return Ok(()),
     };
     let Opened { producer, stored } = opened;
+    let guarded = format_guard::apply(context, &mut start, &mut processing, Arc::clone(&stored) as _);
+    let Some(reader) = start_step(guarded, &context.stop).await? else {
+        return Ok(());
+    };
     let boundary = Boundary::from_config(&start.config, context.environment.settings.offset_flush_interval);
-    let mut requests = SourceTaskContext::new(
-        Arc::clone(&start.connector),
-        start.number,
-        Arc::clone(&stored) as _,
-    )
-    .with_topic_logs(super::topic_logs(context, &start))
-    .with_current_run(super::current_run(context))
-    .with_exactly_once();
+    let mut requests = SourceTaskContext::new(Arc::clone(&start.connector), start.number, reader)
+        .with_topic_logs(super::topic_logs(context, &start))
+        .with_current_run(super::current_run(context))
+        .with_exactly_once();
     if let Boundary::Connector(transactions) = &boundary {
         requests = requests.with_transactions(transactions.clone());
     }
@@ -119,6 +120,7 @@ async fn run_once(context: &UnitContext, version: &'static str, new: NewSource) 
     {
         return Ok(());
     }
+    format_guard::remember(context, &start);
     processing.begin(&*task);
     let (following, traces) = (Following::for_task(&*task), traced::for_task(context, &start));
     let is_observed = following.is_some() || traces.is_some();

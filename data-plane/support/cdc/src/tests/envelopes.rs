@@ -202,6 +202,7 @@ fn transaction_resumes_its_numbering_from_an_offset() {
     let expected = json!({"id": "7:100", "total_order": 8, "data_collection_order": 3});
     assert_eq!(value["transaction"], expected);
     stored["transaction_data_collection_order_s.t"] = json!(3);
+    stored["towpath_debezium_version"] = json!("3.7.1.Final");
     assert_eq!(json!(fixture.state.offset(OffsetMap::new())), stored);
 }
 

@@ -47,7 +47,7 @@ impl Fixture {
     }
 
     fn stored(&self) -> Json {
-        json!(self.state.offset(OffsetMap::new()))
+        json!(self.state.requests.store(&self.state.emitter, OffsetMap::new()))
     }
 
     fn restart(&mut self) {

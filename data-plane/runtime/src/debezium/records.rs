@@ -1,14 +1,10 @@
-//! Finds the Debezium release that wrote a connector's newest records, for Kafka Connect versions that do not record it.
+//! Finds the Debezium release that wrote a connector's newest records.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use towpath_kafka::RdKafkaClients;
-use towpath_kafka_api::{ClientError, KafkaClients as _, Mark, ReadAs, Subscription};
+use towpath_kafka_api::{ClientError, ClientOwner, KafkaClients, Mark, ReadAs, Subscription, TopicReader};
 
-use super::kafka::{Kafka, owner};
-
-const MAX_TOPICS: usize = 200;
 /// The last offsets of a partition may be tombstones or transaction markers.
 const OFFSETS_PER_PARTITION: i64 = 10;
 /// The values of `source.connector`, the field that follows `source.version`.
@@ -17,20 +13,24 @@ const CONNECTORS: [&[u8]; 3] = [b"postgresql", b"mysql", b"mariadb"];
 const JSON_SEPARATOR: &[u8] = br#"","connector":""#;
 const QUALIFIER: &[u8] = b".Final";
 
-/// Returns `source.version` of the newest record that has it, or `None` if there is none that may be read.
-pub(super) async fn from_records(kafka: &Kafka, topics: &[String]) -> Option<String> {
-    if topics.is_empty() {
-        return None;
-    }
-    let clients = Arc::clone(&kafka.clients);
-    let topics = Subscription::Topics(topics.iter().take(MAX_TOPICS).cloned().collect());
-    let found = tokio::task::spawn_blocking(move || newest(&clients, &topics)).await;
-    let logged = |error: &ClientError| tracing::debug!(%error, "cannot read Debezium's records");
-    found.ok()?.inspect_err(logged).ok()?
+/// Returns `source.version` of the newest record that has it. Returns `None` if there is none, or if some partitions
+/// were not read in time.
+///
+/// # Errors
+/// When Kafka is unavailable, or the client may not read a topic.
+pub async fn version_in_topics(
+    clients: Arc<dyn KafkaClients>,
+    owner: ClientOwner,
+    client: ReadAs,
+    topics: Subscription,
+) -> Result<Option<String>, ClientError> {
+    let found = tokio::task::spawn_blocking(move || newest(&*clients.reader(&owner, client)?, &topics));
+    found
+        .await
+        .map_err(|error| ClientError::Fatal(error.to_string()))?
 }
 
-fn newest(clients: &RdKafkaClients, topics: &Subscription) -> Result<Option<String>, ClientError> {
-    let reader = clients.reader(&owner(), ReadAs::Consumer)?;
+fn newest(reader: &dyn TopicReader, topics: &Subscription) -> Result<Option<String>, ClientError> {
     let partitions = reader.partitions(topics)?;
     let starts = reader.offsets(&partitions, Mark::Start)?;
     let ends = reader.offsets(&partitions, Mark::End)?;
@@ -39,14 +39,14 @@ fn newest(clients: &RdKafkaClients, topics: &Subscription) -> Result<Option<Stri
         (start < end).then_some((partition, start..end))
     });
     let mut newest = None;
-    reader.read(ranges.collect(), &mut |record| {
+    let unread = reader.read(ranges.collect(), &mut |record| {
         let version = record.value.as_deref().and_then(version_in);
         newest = newest
             .take()
             .max(version.map(|version| (record.timestamp, version)));
         ControlFlow::Continue(())
     })?;
-    Ok(newest.map(|(_, version)| version))
+    Ok(newest.filter(|_| unread.is_empty()).map(|(_, version)| version))
 }
 
 /// Finds `source.version` without a converter: JSON, Avro and Protobuf all store it as plain text. The last match
