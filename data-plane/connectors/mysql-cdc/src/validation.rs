@@ -6,6 +6,7 @@
 mod columns;
 mod copies;
 mod history;
+mod hosting;
 mod ordered;
 mod privileges;
 mod server;
@@ -150,7 +151,10 @@ pub(crate) fn property_warnings(config: &ConfigMap) -> Vec<ConfigWarning> {
     let settings = towpath_mysql_wire::Settings::from_config(config);
     let ignored = settings.map(|settings| settings.ignored_properties());
     let message = "the native connector has no JDBC driver, and ignores this property; remove it";
-    let warning = |key: String| ConfigWarning::new(&key, message.to_owned());
+    let warning = |key: String| {
+        let reason = towpath_mysql_wire::iam::unused_reason(&key);
+        ConfigWarning::new(&key, reason.unwrap_or_else(|| message.to_owned()))
+    };
     ignored.unwrap_or_default().into_iter().map(warning).collect()
 }
 
@@ -180,7 +184,7 @@ impl Checker<'_> {
             Server::read(self.connection).await?,
             Account::read(self.connection).await?,
         );
-        self.check_logging(&server);
+        self.check_logging(&server, &account).await?;
         let streams = self.settings.common.snapshot.mode.streams;
         if purpose != Purpose::Running && (streams || server.get("log_bin") != Some("OFF")) {
             self.check_log_access(&account).await?;
@@ -212,6 +216,10 @@ impl Checker<'_> {
             return self.check_ordered(&tables, &account, purpose).await;
         }
         self.check_tables(&tables, &account).await?;
+        if purpose != Purpose::Running {
+            self.check_lock_fallback(&tables, &account, server.hosting())
+                .await?;
+        }
         if self.settings.common.auto_backfill.is_some() {
             if purpose != Purpose::Running {
                 self.check_copies(&tables).await?;

@@ -29,7 +29,6 @@ const HEADER: &str = "-- Prepares the source of an ordered copy. Run it in the s
 const FOOTER: &str = "-- End of script";
 /// kcctl replaces this with `database.user`, which a response must not reveal if it comes from a config provider.
 const USER_PLACEHOLDER: &str = "\0";
-const DATABASE_DENIED: u16 = 1044;
 
 /// The statements that the source needs. They are only printed, never run.
 #[derive(Default)]
@@ -221,18 +220,10 @@ impl Checker<'_> {
             );
         }
         for database in databases {
-            // There is no such table, so this locks nothing.
-            let name = quote_identifier(&database);
-            match self
-                .connection
-                .query(&format!("LOCK TABLES {name}._towpath_probe READ"))
-                .await
-            {
-                Err(error) if error.code() == Some(DATABASE_DENIED) => {}
-                Err(error) if error.is_transient() => return Err(error),
-                Ok(_) | Err(_) => continue,
+            if self.may_lock_tables(&database).await? {
+                continue;
             }
-            let grant = format!("LOCK TABLES ON {name}.*");
+            let grant = format!("LOCK TABLES ON {}.*", quote_identifier(&database));
             let message = format!(
                 "database \"{database}\" has tables whose loads need a lock; run `GRANT {grant} TO {};`",
                 account.quoted

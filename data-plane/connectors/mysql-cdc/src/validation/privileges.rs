@@ -1,12 +1,17 @@
 //! Checks the privileges that concern the whole server. Only a refusal by the server is an error, because roles, proxy
 //! users and hosted services make the list of grants an unreliable guide.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use towpath_cdc::TableId;
 use towpath_mysql_wire::{Connection, DumpRequest, Error, LogPosition, Start, quote_identifier};
 
+use super::hosting::Hosting;
 use super::{Checker, USER, text};
+use crate::snapshot::lock::Locking;
 
+const DATABASE_DENIED: u16 = 1044;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Whether the server refused a command for lack of a privilege.
@@ -54,6 +59,14 @@ impl Account {
         self.has("SELECT", &prefix)
             && !self.has("SELECT", &format!("{prefix}*"))
             && !self.has("SELECT", "*.*")
+    }
+
+    fn may_flush(&self) -> bool {
+        self.has("RELOAD", "*.*") || self.has("FLUSH_TABLES", "*.*")
+    }
+
+    fn has_any_lock_privilege(&self) -> bool {
+        self.may_flush() || self.has("LOCK TABLES", "")
     }
 
     pub(super) fn has_everywhere(&self, privilege: &str) -> bool {
@@ -115,17 +128,54 @@ impl Checker<'_> {
 
     /// Only a warning, because the connector takes no snapshot if it has an offset.
     pub(super) fn check_locking(&mut self, account: &Account) {
-        let mode = self.config.get("snapshot.locking.mode").unwrap_or_default();
-        let may_lock = account.has("RELOAD", "*.*")
-            || account.has("FLUSH_TABLES", "*.*")
-            || account.has("LOCK TABLES", "");
-        if !may_lock && !mode.trim().eq_ignore_ascii_case("none") {
+        if !account.has_any_lock_privilege() && self.settings.locking != Locking::None {
             let message = format!(
                 "the user may take neither the global read lock nor table locks for a snapshot; run `GRANT RELOAD, LOCK \
                  TABLES ON *.* TO {};`, or set `snapshot.locking.mode=none`",
                 account.quoted
             );
             self.findings.warning(USER, message);
+        }
+    }
+
+    /// Checks the table locks that a snapshot takes if the global read lock is refused, which Amazon does despite
+    /// `RELOAD`. [`Self::check_locking`] reports a user without any lock privilege.
+    pub(super) async fn check_lock_fallback(
+        &mut self,
+        tables: &BTreeSet<TableId>,
+        account: &Account,
+        hosting: Hosting,
+    ) -> Result<(), Error> {
+        let locks_tables = matches!(self.settings.locking, Locking::Minimal | Locking::Extended)
+            && (hosting == Hosting::Amazon || !account.may_flush());
+        if !locks_tables || !account.has_any_lock_privilege() {
+            return Ok(());
+        }
+        let mut grants = Vec::new();
+        for database in BTreeSet::from_iter(tables.iter().map(|id| &id.namespace)) {
+            if !self.may_lock_tables(database).await? {
+                let name = quote_identifier(database);
+                grants.push(format!("GRANT LOCK TABLES ON {name}.* TO {};", account.quoted));
+            }
+        }
+        if !grants.is_empty() {
+            let message = format!(
+                "without `RELOAD`, and on RDS and Aurora, a snapshot locks the captured tables, which the user may not \
+                 do; run `{}`",
+                grants.join(" ")
+            );
+            self.findings.validation_only(USER, message);
+        }
+        Ok(())
+    }
+
+    pub(super) async fn may_lock_tables(&mut self, database: &str) -> Result<bool, Error> {
+        // There is no such table, so this locks nothing.
+        let probe = format!("LOCK TABLES {}._towpath_probe READ", quote_identifier(database));
+        match self.connection.query(&probe).await {
+            Err(error) if error.code() == Some(DATABASE_DENIED) => Ok(false),
+            Err(error) if error.is_transient() => Err(error),
+            Ok(_) | Err(_) => Ok(true),
         }
     }
 }

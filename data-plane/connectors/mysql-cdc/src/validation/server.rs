@@ -7,17 +7,17 @@ use towpath_cdc::validation::listed;
 use towpath_connect::{Finding, FindingKind, Severity};
 use towpath_mysql_wire::{Connection, Error, Flavor, ORIGINAL_TIME_ZONE};
 
+use super::hosting::Hosting;
+use super::privileges::Account;
 use super::{Checker, HOSTNAME, text};
 
-/// A shorter retention of the binlog, in seconds, gives a warning.
-const MIN_RETENTION: f64 = 86_400.0;
 const SERVER_ID: &str = "database.server.id";
-const ALSO_IN_FILE: &str = "and put the setting in the server's configuration file";
 
 /// Each server version has only some of these.
 const VARIABLES: &str = "SHOW GLOBAL VARIABLES WHERE variable_name IN ('log_bin', 'binlog_format', 'binlog_row_image', \
     'log_replica_updates', 'log_slave_updates', 'server_id', 'binlog_expire_logs_seconds', 'expire_logs_days', \
-    'binlog_expire_logs_auto_purge', 'binlog_rows_query_log_events', 'binlog_annotate_row_events')";
+    'binlog_expire_logs_auto_purge', 'binlog_rows_query_log_events', 'binlog_annotate_row_events', 'version', \
+    'basedir', 'aurora_version', 'aad_auth_only')";
 
 /// The server's global variables, with values in upper case.
 pub(super) struct Server(BTreeMap<String, String>);
@@ -25,10 +25,12 @@ pub(super) struct Server(BTreeMap<String, String>);
 impl Server {
     pub(super) async fn read(connection: &mut Connection) -> Result<Self, Error> {
         let rows = connection.query(VARIABLES).await?;
-        let variables = rows
-            .iter()
-            .map(|row| (text(row, 0).to_owned(), text(row, 1).to_uppercase()));
-        Ok(Self(variables.collect()))
+        Ok(Self::new(rows.iter().map(|row| (text(row, 0), text(row, 1)))))
+    }
+
+    pub(super) fn new<'a>(variables: impl Iterator<Item = (&'a str, &'a str)>) -> Self {
+        let variables = variables.map(|(name, value)| (name.to_owned(), value.to_uppercase()));
+        Self(variables.collect())
     }
 
     pub(super) fn get(&self, name: &str) -> Option<&str> {
@@ -40,54 +42,44 @@ impl Server {
         let name = names.into_iter().find(|name| self.0.contains_key(*name));
         name.filter(|name| self.get(name) == Some("OFF"))
     }
-
-    /// The retention of the binlog in seconds, or `None` if it is unlimited.
-    fn retention(&self) -> Option<f64> {
-        let positive = |name| self.get(name)?.parse::<f64>().ok().filter(|value| *value > 0.0);
-        let seconds =
-            positive("binlog_expire_logs_seconds").or_else(|| Some(positive("expire_logs_days")? * 86_400.0));
-        seconds.filter(|_| self.get("binlog_expire_logs_auto_purge") != Some("OFF"))
-    }
 }
 
 impl Checker<'_> {
-    pub(super) fn check_logging(&mut self, server: &Server) {
+    pub(super) async fn check_logging(&mut self, server: &Server, account: &Account) -> Result<(), Error> {
         if !self.settings.common.snapshot.mode.streams {
-            return;
+            return Ok(());
         }
+        let hosting = server.hosting();
         if server.get("log_bin") == Some("OFF") {
-            let message = "the server has no binlog; set `log_bin=binlog` in its configuration file, remove \
-                           `skip_log_bin`, and restart it";
-            self.findings.error(HOSTNAME, message.to_owned());
+            let message = format!("the server has no binlog; {}", hosting.binlog_advice());
+            self.findings.error(HOSTNAME, message);
         }
         for (name, accepted) in self.settings.row_logging() {
             if let Some(value) = server.get(name).filter(|value| !accepted.contains(value)) {
+                let fix = hosting.advice(name, &format!("'{}'", accepted[0]));
                 let message = format!(
-                    "the server's `{name}` is {value}, so its binlog lacks the rows' values; run `SET GLOBAL {name} = \
-                     '{}';` {ALSO_IN_FILE}. Open sessions keep the old value, so reconnect the applications",
-                    accepted[0]
+                    "the server's `{name}` is {value}, so its binlog lacks the rows' values; {fix}. Open sessions keep \
+                     the old value, so reconnect the applications"
                 );
                 // A task checks this only when it connects, so it keeps running after the variable has changed.
                 let finding = Finding::new(FindingKind::Setting, Severity::Degraded, &message, "");
                 self.findings.running_only(finding.with_key(HOSTNAME));
                 self.findings.error(HOSTNAME, message);
-                self.script.variables.push(format!("{name} = '{}'", accepted[0]));
+                if hosting == Hosting::SelfManaged {
+                    self.script.variables.push(format!("{name} = '{}'", accepted[0]));
+                }
             }
         }
-        if let Some(seconds) = server.retention().filter(|seconds| *seconds < MIN_RETENTION) {
-            let message = format!(
-                "the server deletes its binlog after {seconds:.0} seconds, so a longer outage of the connector requires a \
-                 new snapshot; run `SET GLOBAL binlog_expire_logs_seconds = 604800;` {ALSO_IN_FILE}"
-            );
-            self.findings.warning(HOSTNAME, message);
-        }
+        self.check_retention(server, account).await?;
         let queries = server.first_if_off(["binlog_rows_query_log_events", "binlog_annotate_row_events"]);
         if let Some(name) = queries.filter(|_| self.settings.includes_query) {
             let message = format!(
-                "the server does not log statements, so `source.query` is null; run `SET GLOBAL {name} = ON;` {ALSO_IN_FILE}"
+                "the server does not log statements, so `source.query` is null; {}",
+                hosting.advice(name, "ON")
             );
             self.findings.warning("include.query", message);
         }
+        Ok(())
     }
 
     /// Warns that custom snapshot statements run in UTC, if the server has another time zone in winter or in summer.

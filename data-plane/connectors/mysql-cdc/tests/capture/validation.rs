@@ -1,5 +1,7 @@
 //! Tests validation against real servers: what is an error, what is a warning, and that the suggested SQL works.
 
+mod hosted;
+
 use std::sync::Arc;
 
 use towpath_connect::{ConfigMap, FindingKind, Severity};
