@@ -107,3 +107,15 @@ pub(super) async fn server_time(connection: &mut Connection) -> Result<i64> {
     time.and_then(|text| text.parse().ok())
         .ok_or_else(|| ConnectorError::external("the server did not report its time"))
 }
+
+/// Whether the server may have started after a [`server_time`].
+pub(super) async fn has_restarted_since(connection: &mut Connection, time: u64) -> Result<bool> {
+    let rows = connection.query("SHOW GLOBAL STATUS LIKE 'Uptime'").await?;
+    let seconds: u64 = rows
+        .first()
+        .and_then(|row| row.text(1)?.parse().ok())
+        .unwrap_or_default();
+    let elapsed = server_time(connection).await?.unsigned_abs().saturating_sub(time);
+    // The uptime is a difference of whole seconds, so it can be one too high.
+    Ok(seconds.saturating_sub(1) <= elapsed / 1_000_000)
+}

@@ -217,6 +217,19 @@ impl Schema {
         }
     }
 
+    /// A restart of the server empties `MEMORY` tables, but it logs that only when a session next opens them.
+    pub(crate) fn reload_memory_tables(&mut self) {
+        for entry in self
+            .state
+            .entries
+            .values_mut()
+            .filter(|entry| entry.shape.engine == "memory")
+        {
+            entry.reload(Reload::Refresh, "a restart of the server has emptied it");
+            self.is_changed = true;
+        }
+    }
+
     /// Takes all definitions from the server again, after a gap in the binlog.
     pub(crate) fn forget(&mut self) {
         for key in Vec::from_iter(self.state.entries.keys().cloned()) {

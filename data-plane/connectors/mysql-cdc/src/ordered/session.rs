@@ -18,7 +18,7 @@ use towpath_copy::messages::Start;
 use towpath_copy::source::Writer;
 use towpath_mysql_wire::{BinlogReader, LogPosition};
 
-use super::checks::{Checks, server_time};
+use super::checks::{Checks, has_restarted_since, server_time};
 use super::connect::{Server, stream_error};
 use super::group::{Group, HeldRows};
 use super::loads::Loads;
@@ -77,6 +77,7 @@ impl Session {
             .expect("this task is chosen by `copy.ordered`");
         // The server has ended any other task's stream by now, so none can start a run with a later time.
         let time = server_time(&mut database.connection).await?;
+        let has_restarted = has_restarted_since(&mut database.connection, offset.run).await?;
         offset.run = time.unsigned_abs().max(offset.run + 1);
         let mut schema = Schema::open(
             &mut database.connection,
@@ -89,6 +90,8 @@ impl Session {
         if offset.log == 0 {
             offset.log = offset.run;
             schema.forget();
+        } else if has_restarted {
+            schema.reload_memory_tables();
         }
         for Resync { id, tables } in resyncs {
             offset.request = offset.request.max(*id);

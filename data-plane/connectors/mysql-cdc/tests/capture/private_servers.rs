@@ -38,6 +38,13 @@ async fn with_one_server(flavor: Flavor) {
         &services, flavor,
     ))
     .await;
+    // The check is the same for both servers, and MariaDB restarts faster.
+    if flavor == Flavor::MariaDb {
+        Box::pin(ordered::server_restart_reloads_only_memory_tables(
+            &services, flavor,
+        ))
+        .await;
+    }
     if std::env::var_os("TOWPATH_LARGE_BINLOG").is_some() {
         logs::a_task_resumes_beyond_4_gib(&services, flavor).await;
     }

@@ -8,7 +8,7 @@ use towpath_testkit::Services;
 use towpath_testkit::services::Database as Address;
 
 use crate::ordered::follower::Follower;
-use crate::support::{DEADLINE, Database, TABLE, root};
+use crate::support::{DEADLINE, Database, TABLE, root, service};
 
 const HELD: &str = "restored or replaced";
 
@@ -67,6 +67,20 @@ pub(super) async fn purged_binlog_reloads_and_reset_binlog_holds(services: &Arc<
         })
         .await;
     resync_after(HELD, &mut follower, &mut database).await;
+}
+
+pub(super) async fn server_restart_reloads_only_memory_tables(services: &Arc<Services>, flavor: Flavor) {
+    let create = format!("{TABLE}; CREATE TABLE m (v int) ENGINE=MEMORY; INSERT INTO m VALUES (1)");
+    let mut database = Database::on(Arc::clone(services), flavor, &create).await;
+    let mut follower = Follower::start(&mut database).await;
+    follower.catch_up(&mut database).await;
+    assert_eq!(follower.replica("m").lines(), ["1"]);
+    services.restart(service(flavor)).await.unwrap();
+    database.reconnect().await;
+    follower.catch_up(&mut database).await;
+    assert_eq!(follower.replica("m").lines(), [""; 0]);
+    assert!(follower.replica("m").loads > 1);
+    assert_eq!(follower.replica("t").loads, 1);
 }
 
 pub(super) async fn failover_continues_and_is_reported_while_behind_the_sink(
