@@ -20,12 +20,17 @@ const BASIC_UCA: &str = "unicode_ci";
 const SIMPLE: [&str; 3] = ["general_ci", "general_cs", "general_mysql500_ci"];
 /// In the algorithm, a weight that starts with this byte continues in the next one.
 const IMPLICIT_WEIGHT: u8 = 0xfb;
+/// The blocks of 4096 code points in which Unicode 9 lists weights. In the others, each character has an implicit one.
+const LISTED_BLOCKS: [u32; 22] = [
+    0, 1, 2, 3, 4, 0xa, 0xb, 0xc, 0xd, 0xf, 0x10, 0x11, 0x12, 0x13, 0x14, 0x16, 0x1b, 0x1d, 0x1e, 0x1f, 0x2f,
+    0xe0,
+];
 /// The start of a plane without characters. They stand for the weights that only occur in expansions.
 const FIRST_SPARE: char = '\u{d0000}';
 /// A folding of the full algorithm has tens of thousands of characters.
 const MAX_CACHED: usize = 16;
 
-/// The latest foldings, by server, version and collation. It outlives tasks, because one can take 200,000 rows to derive.
+/// The latest foldings, by server, version and collation. It outlives tasks, because one can take 40,000 rows to derive.
 static CACHE: Mutex<Vec<(String, Option<Folding>)>> = Mutex::new(Vec::new());
 
 impl Schema {
@@ -65,6 +70,10 @@ impl Schema {
         if let Some((_, folding)) = cache().iter().find(|(other, _)| *other == key) {
             return Ok(folding.clone());
         }
+        tracing::info!(
+            collation = outline.name,
+            "reading a collation's weights; the stream waits meanwhile"
+        );
         let weights = read_weights(connection, &outline.name).await?;
         let folding = derive(outline, &weights);
         let mut cache = cache();
@@ -122,42 +131,76 @@ fn outline(collation: &str) -> Option<Folding> {
     })
 }
 
-/// The weights of the character set's characters, in their order. Each ends with that of an `a`, which keeps the server
-/// from trimming it.
+/// The weights of the characters that can equal other texts, in the characters' order. Most of Unicode has implicit weights,
+/// which encode the code point. Such a character is read only if the weight of another one names it.
 async fn read_weights(connection: &mut Connection, collation: &str) -> Result<Vec<(char, Box<[u8]>)>, Error> {
-    let (charset, name) = (
-        quote_identifier(charset_of(collation)),
-        quote_identifier(collation),
-    );
-    // Blocks of 4096 code points. In the other planes, each has a weight of its own, or all have the same.
-    let is_full = FULL_UCA.contains(&family(collation).as_str());
-    let blocks = if is_full {
-        (0..0x30).chain([0xe0])
+    const IS_EXPLICIT: &str = "CAST(CONV(HEX(LEFT(weight, 4)), 16, 10) AS UNSIGNED) & 0xff3fffff \
+        <> (0xfb008000 | (code >> 15 << 16) | (code & 0x7fff))";
+    // Without the full algorithm, all characters above U+FFFF have the same weight.
+    let blocks = if FULL_UCA.contains(&family(collation).as_str()) {
+        LISTED_BLOCKS.to_vec()
     } else {
-        (0..0x10).chain([0x10])
+        Vec::from_iter(0..=0x10)
     };
-    let digits =
-        |count: u8| Vec::from_iter((0..count).map(|digit| format!("SELECT {digit} n"))).join(" UNION ALL ");
     let mut weights = Vec::new();
     for block in blocks {
         // After a surrogate, MySQL returns null for valid characters too.
-        let (high, low) = (digits(if block == 0xd { 32 } else { 64 }), digits(64));
-        let number = format!("{block} * 4096 + high.n * 64 + low.n");
-        let character = format!("CONVERT(CHAR({number} USING utf32) USING {charset})");
-        let sql = format!(
-            "SELECT {number}, WEIGHT_STRING(CONCAT({character}, 'a') COLLATE {name}) FROM ({high}) high, ({low}) low \
-             WHERE HEX(CONVERT({character} USING utf32)) = LPAD(HEX({number}), 8, '0')"
-        );
-        let rows = connection.query(&sql).await?;
-        weights.extend(rows.iter().filter_map(|row| {
-            Some((
-                char::from_u32(row.text(0)?.parse().ok()?)?,
-                Box::from(row.cells().nth(1)??),
-            ))
-        }));
+        let count = if block == 0xd { 2048 } else { 4096 };
+        let code = |index: &str| format!("{block} * 4096 + {index}");
+        weights.extend(query_weights(connection, collation, count, code, IS_EXPLICIT).await?);
     }
-    weights.sort_unstable_by_key(|(character, _)| *character);
+    let units = weights
+        .iter()
+        .flat_map(|(_, weight)| weight.windows(4).step_by(2));
+    let named = BTreeSet::from_iter(units.filter_map(implicit_character));
+    let named = Vec::from_iter(
+        named
+            .into_iter()
+            .map(|character| u32::from(character).to_string()),
+    );
+    if !named.is_empty() {
+        let code = |index: &str| format!("CAST(ELT(1 + {index}, {}) AS UNSIGNED)", named.join(","));
+        weights.extend(query_weights(connection, collation, named.len(), code, "TRUE").await?);
+    }
+    weights.sort_by_key(|(character, _)| *character);
+    weights.dedup_by_key(|(character, _)| *character);
     Ok(weights)
+}
+
+/// The character that an implicit weight encodes.
+fn implicit_character(weight: &[u8]) -> Option<char> {
+    let &[IMPLICIT_WEIGHT, page, high @ 0x80..=0xff, low] = weight else {
+        return None;
+    };
+    char::from_u32((u32::from(page & 0x3f) << 15) | u32::from(u16::from_be_bytes([high & 0x7f, low])))
+}
+
+/// Reads the weights of `count` code points, if the character set has them and they meet `condition`. `code` turns the SQL of
+/// an index into that of its code point. Each weight ends with that of an `a`, which keeps the server from trimming it.
+async fn query_weights(
+    connection: &mut Connection,
+    collation: &str,
+    count: usize,
+    code: impl FnOnce(&str) -> String,
+    condition: &str,
+) -> Result<Vec<(char, Box<[u8]>)>, Error> {
+    let [charset, name] = [charset_of(collation), collation].map(quote_identifier);
+    let [high, low] = [count.div_ceil(64), 64]
+        .map(|count| Vec::from_iter((0..count).map(|digit| format!("SELECT {digit} n"))).join(" UNION ALL "));
+    let code = code("high.n * 64 + low.n");
+    let character = format!("CONVERT(CHAR({code} USING utf32) USING {charset})");
+    let sql = format!(
+        "SELECT {code} code, WEIGHT_STRING(CONCAT({character}, 'a') COLLATE {name}) weight FROM ({high}) high, ({low}) low \
+         WHERE HEX(CONVERT({character} USING utf32)) = LPAD(HEX({code}), 8, '0') HAVING {condition}"
+    );
+    let rows = connection.query(&sql).await?;
+    let weights = rows.iter().filter_map(|row| {
+        Some((
+            char::from_u32(row.text(0)?.parse().ok()?)?,
+            Box::from(row.cells().nth(1)??),
+        ))
+    });
+    Ok(weights.collect())
 }
 
 /// Folds each character to the representatives of its weights. Returns `None` if printable ASCII would fold to anything but
