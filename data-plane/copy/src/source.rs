@@ -4,6 +4,7 @@
 mod batcher;
 mod draft;
 mod loads;
+mod overlap;
 mod settings;
 mod sinks;
 mod spool;
@@ -22,6 +23,7 @@ use self::batcher::Batcher;
 use self::draft::Owner;
 use self::loads::{Family, Load};
 pub use self::loads::{LoadId, MAX_LOADS, Snapshot};
+pub use self::overlap::OverlapError;
 pub use self::settings::Settings;
 use self::sinks::Sinks;
 pub use self::tables::RowTooLarge;

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use foldhash::{HashMap, HashSet};
 
 use super::draft::Owner;
+use super::overlap::{Overlap, OverlapError};
 use super::spool::Spool;
 use super::{FULL_BYTES, Writer, tables};
 use crate::cells::{self, MAX_ROW_BYTES};
@@ -95,6 +96,7 @@ pub(super) struct Family {
     /// `None` until a load has begun.
     snapshot: Option<Snapshot>,
     spool: Spool,
+    overlap: Overlap,
 }
 
 impl Family {
@@ -158,6 +160,7 @@ impl Writer {
                 .flat_map(|&table| self.tables.with_relays(table))
                 .collect(),
             snapshot: None,
+            overlap: Overlap::default(),
             spool: Spool::new(self.settings.max_record_bytes),
         };
         self.families.insert(number, family);
@@ -179,6 +182,30 @@ impl Writer {
         ids
     }
 
+    /// Adapts a prepared load's family to a snapshot that may or may not see some transactions. They must all have been
+    /// written, directly after those that it certainly sees, and the [`Snapshot`] must count them as unseen.
+    ///
+    /// # Errors
+    /// If the loads would not be exact. The source must then abort them.
+    pub fn resolve_overlap(
+        &mut self,
+        id: LoadId,
+        is_uncertain: impl Fn(&Transaction) -> bool,
+    ) -> Result<(), OverlapError> {
+        if self.is_loading(id)
+            && let Some(family) = self.families.get_mut(&id.family)
+        {
+            let mut old = std::mem::replace(&mut family.spool, Spool::new(self.settings.max_record_bytes));
+            family.overlap = Overlap::extract(
+                [&mut old, &mut family.spool],
+                &self.tables,
+                &family.scope,
+                is_uncertain,
+            )?;
+        }
+        Ok(())
+    }
+
     /// Begins a prepared load, whose snapshot is open.
     pub fn begin_load(&mut self, id: LoadId, snapshot: Snapshot, estimated_rows: u64) {
         if let Some(load) = self.loads.get_mut(&id.table).filter(|load| load.id == id)
@@ -197,11 +224,7 @@ impl Writer {
 
     /// Sends `count` rows of the snapshot, in the table's layout. A row that is too large aborts the load.
     pub fn load_rows(&mut self, id: LoadId, count: u32, rows: Bytes) {
-        let Some(table) = self
-            .tables
-            .get(id.table)
-            .filter(|_| count > 0 && self.is_loading(id))
-        else {
+        let Some(table) = self.tables.get(id.table).filter(|_| self.is_loading(id)) else {
             return;
         };
         if rows.len() > MAX_ROW_BYTES {
@@ -211,6 +234,10 @@ impl Writer {
                 self.abort(id.table, Some(error.problem()));
                 return;
             }
+        }
+        let (count, rows) = self.families[&id.family].overlap.filter(id.table, count, rows);
+        if count == 0 {
+            return;
         }
         self.batcher.push(Kind::LoadRows(LoadRows {
             table: id.table,

@@ -1,6 +1,7 @@
 //! Random histories of a [`Pipeline`]. `TOWPATH_COPY_SEEDS=0..100000` selects other seeds, and a single seed, such as
 //! `7..8`, prints its events and the target's actions.
 
+mod overlaps;
 mod references;
 
 use std::ops::Range;
@@ -50,12 +51,16 @@ struct History {
 
 #[tokio::test(start_paused = true)]
 async fn copies_show_only_states_of_the_source_and_end_equal() {
+    for_each_seed(History::run);
+}
+
+fn for_each_seed(run: fn(&mut History)) {
     let seeds = std::env::var_os("TOWPATH_COPY_SEEDS").map_or(DEFAULT_SEEDS, |seeds| {
         let (first, end) = seeds.to_str().unwrap().split_once("..").expect("FIRST..END");
         first.parse().unwrap()..end.parse().unwrap()
     });
     let is_verbose = seeds.start + 1 == seeds.end;
-    let failed = seeds.filter(|seed| catch_unwind(|| History::new(*seed, is_verbose).run()).is_err());
+    let failed = seeds.filter(|seed| catch_unwind(|| run(&mut History::new(*seed, is_verbose))).is_err());
     assert_eq!(Vec::from_iter(failed.take(5)), [0_u64; 0], "these seeds failed");
 }
 

@@ -12,12 +12,13 @@ use towpath_cdc::TableId;
 use towpath_connect::Result;
 use towpath_copy::connector::Delays;
 use towpath_copy::connector::readers::{Reader, Readers, unreadable};
-use towpath_copy::messages::Transaction;
-use towpath_copy::source::{LoadId, MAX_LOADS, Snapshot, Writer};
+use towpath_copy::messages::{Problem, Transaction};
+use towpath_copy::source::{LoadId, MAX_LOADS, OverlapError, Snapshot, Writer};
 use towpath_mysql_wire::{LogPosition, quote_literal};
 
 use self::reader::{OpenError, Opened, Plan};
 use super::connect::Server;
+use super::scan::spill_problem;
 use super::schema::{Definition, Schema};
 use super::snapshot::precedes;
 use crate::database::Database;
@@ -115,7 +116,10 @@ impl Loads {
                 .iter()
                 .flat_map(|family| family.watched.clone())
                 .collect(),
-            is_alone: families.len() == 1,
+            is_retry: families[0]
+                .ids
+                .iter()
+                .any(|id| self.delays.retry_at(*id).is_some()),
         };
         let (sender, receiver) = oneshot::channel();
         let loads = families.iter().flat_map(|family| family.loads.clone()).collect();
@@ -181,9 +185,12 @@ impl Loads {
         };
         let is_wanted = opening.loads().all(|id| writer.is_loading(id));
         match opening.outcome.take().filter(|_| is_wanted) {
-            Some(Ok(Opened { place, end })) if has_read(&end) => {
+            Some(Ok(opened)) if has_read(&opened.end) => {
+                if !self.resolve_overlaps(writer, &opening.families, &opened) {
+                    return opening.loads().for_each(|id| writer.abort_load(id, None));
+                }
                 let snapshot = Snapshot::new(writer.position(), move |transaction: &Transaction| {
-                    precedes(transaction.id, place)
+                    precedes(transaction.id, opened.earliest)
                 });
                 let rows = opening.families.iter().flat_map(|family| &family.estimated_rows);
                 for (id, rows) in opening.loads().zip(rows) {
@@ -218,6 +225,40 @@ impl Loads {
             _ => {}
         }
         opening.loads().for_each(|id| writer.abort_load(id, None));
+    }
+
+    /// Returns whether all families can use the snapshot, and delays those that cannot.
+    fn resolve_overlaps(&mut self, writer: &mut Writer, families: &[Family], opened: &Opened) -> bool {
+        let is_uncertain = |transaction: &Transaction| {
+            !precedes(transaction.id, opened.earliest) && precedes(transaction.id, opened.latest)
+        };
+        let mut is_usable = true;
+        for family in families.iter().filter(|_| opened.earliest != opened.latest) {
+            let Err(error) = writer.resolve_overlap(family.loads[0], is_uncertain) else {
+                continue;
+            };
+            let mut problem = Problem::new(
+                format!("whenever its snapshot begins, {error}"),
+                &opened.overlap_fix,
+            );
+            match error {
+                OverlapError::Keyless(id) => {
+                    if let Some(name) = writer.table(id).and_then(|table| table.name.as_ref()) {
+                        problem.fix = format!(
+                            "give \"{name}\" a primary key that no column rule hides, or {}",
+                            problem.fix
+                        );
+                    }
+                }
+                OverlapError::Spool(error) => problem = spill_problem(error),
+                OverlapError::Cascade | OverlapError::UnknownRows => {}
+            }
+            for id in &family.ids {
+                self.delays.insert(*id, problem.clone());
+            }
+            is_usable = false;
+        }
+        is_usable
     }
 
     /// Gives up a snapshot that may have been opened during a statement on one of these tables.

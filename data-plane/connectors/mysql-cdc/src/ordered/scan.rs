@@ -94,7 +94,7 @@ pub(super) async fn is_awaited(connection: &mut Connection, table: &TableId) -> 
     }
 }
 
-fn spill_problem(error: io::Error) -> Problem {
+pub(super) fn spill_problem(error: io::Error) -> Problem {
     Problem::new(
         format!(
             "its rows cannot be kept in {}: {error}",

@@ -1,7 +1,8 @@
 //! Opens a snapshot whose place in the binlog is known.
 //!
 //! MariaDB reports that place. On MySQL, it lies between two positions that are read before and after the snapshot
-//! begins, which is exact for the tables that did not change in between. A lock on a busy table can deadlock with the
+//! begins, which is exact for the tables that did not change in between. A load takes the changed rows of the others from
+//! the binlog. Where it cannot, it needs a moment without commits, or a lock. A lock on a busy table can deadlock with the
 //! application, whose transaction the server then rolls back, so it needs `snapshot.locking.mode=extended`.
 
 use std::collections::BTreeSet;
@@ -22,8 +23,8 @@ use crate::snapshot::view::REPEATABLE_READ;
 const BEGIN: &str = "START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY";
 /// How long attempts without a lock are repeated.
 pub(super) const LOCK_FREE_TIME: Duration = Duration::from_secs(1);
-/// The same for attempts that delay the application or other loads.
-pub(super) const BRIEF_TIME: Duration = Duration::from_millis(30);
+/// The same for attempts that delay the application.
+const BRIEF_TIME: Duration = Duration::from_millis(30);
 /// The application's statements queue behind a waiting lock.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(250);
 /// How long a snapshot waits for a logged transaction to become visible.
@@ -183,7 +184,8 @@ impl Server {
         }
         if !is_visible {
             return Err(ConnectorError::retriable(
-                "a logged transaction has not committed yet; check whether the server waits for a semi-synchronous replica",
+                "a logged transaction has not committed yet; check whether the server waits for a semi-synchronous replica, \
+                 or has `binlog_order_commits=OFF`",
             ));
         }
         connection.query(BEGIN).await?;
@@ -220,7 +222,9 @@ impl Server {
         watched: &BTreeSet<TableId>,
     ) -> Result<View> {
         let mut busy = watched.clone();
-        if let Some(maps) = table_maps(connection, from, to).await? {
+        if !busy.is_empty()
+            && let Some(maps) = table_maps(connection, from, to).await?
+        {
             busy.retain(|id| maps.contains(&format!("{id})").to_lowercase()));
         }
         Ok(View {

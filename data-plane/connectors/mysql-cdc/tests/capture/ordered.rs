@@ -12,7 +12,7 @@ use towpath_connect::source::SourceActivity;
 use towpath_mysql_wire::Flavor;
 
 use self::follower::Follower;
-use crate::support::{Database, TABLE, advised_setting, flavors};
+use crate::support::{Database, TABLE, advised_setting, flavors, has_mysql};
 
 #[tokio::test]
 async fn loads_and_replays_of_keyless_tables_are_exact_under_writes() {
@@ -53,6 +53,46 @@ async fn loads_and_replays_of_keyless_tables_are_exact_under_writes() {
         follower.assert_equal(&mut database).await;
         assert_eq!(["t", "m"].map(|name| follower.replica(name).loads), [1, 2]);
     }
+}
+
+#[tokio::test]
+async fn loads_of_a_table_whose_commits_never_pause_are_exact_without_locks() {
+    if !has_mysql().await {
+        return;
+    }
+    let mut database = Database::create(Flavor::MySql, TABLE).await;
+    let (is_done, mut writers) = (Arc::new(AtomicBool::new(false)), JoinSet::new());
+    for id in 1..=6 {
+        let (mut connection, is_done) = (database.connect().await, Arc::clone(&is_done));
+        let statements = [
+            format!("INSERT INTO t VALUES ({id}, 0)"),
+            format!("UPDATE t SET v = v + 1 WHERE id = {id}"),
+            format!("DELETE FROM t WHERE id = -{id}"),
+            format!("UPDATE t SET id = -id WHERE id = {id}"),
+        ];
+        writers.spawn(async move {
+            // Gap locks would let the writers deadlock with each other.
+            connection
+                .query("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED")
+                .await
+                .unwrap();
+            while !is_done.load(Ordering::Relaxed) {
+                for outcome in connection.query_all(&statements).await.unwrap() {
+                    outcome.unwrap();
+                }
+            }
+        });
+    }
+    let mut follower = Follower::start(&mut database).await;
+    follower.catch_up(&mut database).await;
+    for _ in 0..5 {
+        follower.resync(&mut database, &[]).await;
+        follower.catch_up(&mut database).await;
+    }
+    is_done.store(true, Ordering::Relaxed);
+    writers.join_all().await;
+    follower.assert_equal(&mut database).await;
+    assert_eq!(follower.replica("t").loads, 6);
 }
 
 #[tokio::test]

@@ -245,6 +245,20 @@ impl Machine {
                 self.finish_rows(number, StagingPhase::Changes);
             }
         }
+        // Rows that changed while the snapshot began arrive as inserts.
+        if let Some(staging) = self.receiver(load.table) {
+            self.tables.update(staging.number, |table| {
+                let rows = &mut table.progress.loaded_rows;
+                for change in &load.changes {
+                    match change.operation() {
+                        Operation::Insert => *rows += 1,
+                        Operation::Delete => *rows = rows.saturating_sub(1),
+                        Operation::Truncate => *rows = 0,
+                        Operation::Unspecified | Operation::Update | Operation::Cascade => {}
+                    }
+                }
+            });
+        }
         self.changes(world, &load.changes, layouts, &mut Vec::new())
     }
 

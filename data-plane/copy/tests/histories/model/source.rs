@@ -20,6 +20,8 @@ pub(crate) struct Source {
     events_read: usize,
     surveyed_at: u64,
     has_polled: bool,
+    /// The tables of each family that has been prepared.
+    pub(crate) prepared: Vec<Vec<u64>>,
     /// Each load's unsent rows, once it has a snapshot. All that lack one get it in the same step, as a family must.
     loads: Vec<(LoadId, Option<Vec<Row>>)>,
 }
@@ -42,6 +44,7 @@ impl Source {
             writer: Writer::new(settings, run, start),
             events_read: 0,
             has_polled: false,
+            prepared: Vec::new(),
             loads: Vec::new(),
         };
         source.writer.catalog(Catalog {
@@ -66,6 +69,7 @@ impl Source {
         for family in self.writer.wanted_families() {
             let ids = self.writer.prepare_family(&family);
             self.loads.extend(ids.into_iter().map(|id| (id, None)));
+            self.prepared.push(family);
         }
         for _ in 1..steps {
             if self.loads.is_empty() || !self.writer.has_load_room() {
@@ -88,6 +92,40 @@ impl Source {
         while self.writer.position() < database.end() {
             self.read_event(database);
         }
+    }
+
+    /// Begins the prepared loads with the rows at `actual`, of which the writer learns only the bounds. Returns the
+    /// families that it accepts.
+    pub(crate) fn open_between(
+        &mut self,
+        database: &Database,
+        earliest: u64,
+        actual: u64,
+        latest: u64,
+    ) -> Vec<Vec<u64>> {
+        assert!(!self.prepared.is_empty());
+        self.catch_up(database);
+        let mut families = std::mem::take(&mut self.prepared);
+        families.retain(|family| {
+            let loads = Vec::from_iter(
+                self.loads
+                    .iter_mut()
+                    .filter(|(id, _)| family.contains(&id.table())),
+            );
+            let outcome = self.writer.resolve_overlap(loads[0].0, |transaction| {
+                (earliest + 1..=latest).contains(&transaction.position)
+            });
+            for (id, unsent) in loads {
+                if outcome.is_ok() {
+                    *unsent = Some(database.at(actual).1[&id.table()].rows.clone());
+                    self.writer.begin_load(*id, Snapshot::new(earliest, |_| true), 0);
+                } else {
+                    self.writer.abort_load(*id, None);
+                }
+            }
+            outcome.is_ok()
+        });
+        families
     }
 
     /// Whether this task has sent a newer catalog than the one with which its successor has yet to begin.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::oneshot;
 use tokio::time::sleep;
@@ -15,7 +16,7 @@ use crate::database::Database;
 use crate::ordered::connect::Server;
 use crate::ordered::scan::{Scan, is_awaited};
 use crate::ordered::schema::Definition;
-use crate::ordered::snapshot::{BRIEF_TIME, lock};
+use crate::ordered::snapshot::lock;
 use crate::snapshot::lock::{LOCK_WAIT_TIMEOUT, Locking};
 use crate::validation::is_denied;
 
@@ -28,13 +29,17 @@ pub(super) struct Plan {
     pub(super) server: Server,
     pub(super) definitions: Vec<Arc<Definition>>,
     pub(super) watched: BTreeSet<TableId>,
-    /// Whether the tables are one family. Otherwise busy ones are postponed instead of locked.
-    pub(super) is_alone: bool,
+    /// Whether the tables are one family whose last snapshot has failed. The next one then tries to avoid an overlap.
+    pub(super) is_retry: bool,
 }
 
 pub(super) struct Opened {
-    /// The rows include exactly the transactions before this place.
-    pub(super) place: u64,
+    /// The rows include every transaction before this place.
+    pub(super) earliest: u64,
+    /// They include none from this place on.
+    pub(super) latest: u64,
+    /// How the operator can prevent transactions between the two.
+    pub(super) overlap_fix: String,
     /// The end of the binlog once the definitions were locked.
     pub(super) end: LogPosition,
 }
@@ -110,26 +115,20 @@ impl Plan {
     }
 
     async fn open_snapshot(&self, database: &mut Database) -> Result<Opened, OpenError> {
-        let view = if self.is_alone {
+        let view = if self.is_retry {
             self.server.exact_snapshot(database, &self.watched).await?
         } else {
-            self.server.snapshot(database, &self.watched, BRIEF_TIME).await?
+            self.server
+                .snapshot(database, &BTreeSet::new(), Duration::ZERO)
+                .await?
         };
-        if let Some(busy) = view.busy.first() {
-            let reason = format!("\"{busy}\" changes too often for a snapshot without a lock");
-            let fix = if self.server.settings.locking == Locking::Extended {
-                format!(
-                    "end its long transactions, and {}",
-                    self.lock_advice(&mut database.connection, busy).await?
-                )
-            } else {
-                ALLOW_LOCKS.to_owned()
-            };
-            return Err(OpenError {
-                tables: view.busy,
-                ..Problem::new(reason, fix).into()
-            });
-        }
+        let overlap_fix = match view.busy.first() {
+            Some(busy) if self.server.settings.locking == Locking::Extended => format!(
+                "end its long transactions, and {}",
+                self.lock_advice(&mut database.connection, busy).await?
+            ),
+            _ => ALLOW_LOCKS.to_owned(),
+        };
         for definition in &self.definitions {
             let locked = database
                 .connection
@@ -141,7 +140,9 @@ impl Plan {
             })?;
         }
         Ok(Opened {
-            place: view.earliest,
+            earliest: view.earliest,
+            latest: view.latest,
+            overlap_fix,
             end: database.log_end().await?,
         })
     }
@@ -153,7 +154,9 @@ impl Plan {
                 Ok(()) => {
                     let end = database.log_end().await?;
                     return Ok(Opened {
-                        place: self.server.place(&end),
+                        earliest: self.server.place(&end),
+                        latest: self.server.place(&end),
+                        overlap_fix: String::new(),
                         end,
                     });
                 }
