@@ -53,6 +53,8 @@ worker_labels() {
     if [[ -n ${KAFKA_MIRRORMAKER_2_CLUSTERS:-} ]]; then added=(kind=KafkaMirrorMaker2); fi
     if [[ ${ADVERTISED_HOSTNAME%%.*} =~ ^(.+)-(connect|mirrormaker2)-[0-9]+$ ]]; then added+=("cluster=${BASH_REMATCH[1]}"); fi
     if [[ $ADVERTISED_HOSTNAME =~ \.([^.]+)\.svc$ ]]; then added+=("namespace=${BASH_REMATCH[1]}"); fi
+    # A reference may resolve to nothing, after which a comma would be invalid.
+    if [[ $labels == \$* && $labels != *=* ]]; then added=(); fi
     for label in "${added[@]}"; do
         if [[ $labels != *strimzi.io/${label%%=*}* ]]; then labels+=${labels:+,}strimzi.io/$label; fi
     done
