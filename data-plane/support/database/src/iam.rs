@@ -102,7 +102,8 @@ impl IamLogin {
         match configured {
             TlsMode::Off => Err(PropertyError::new(
                 property,
-                "must turn TLS on, because IAM tokens are only sent encrypted; set it to `verify-full`",
+                "must turn TLS on, because IAM tokens are only sent encrypted; set it to `verify-full`, or \
+                 `verify_identity` for MySQL",
             )),
             TlsMode::Prefer => Ok(TlsMode::Require),
             TlsMode::Require | TlsMode::VerifyAuthority | TlsMode::VerifyHost => Ok(configured),

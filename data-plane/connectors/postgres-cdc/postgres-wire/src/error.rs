@@ -37,7 +37,8 @@ pub(crate) fn during_login(error: Error, iam: Option<&IamLogin>) -> Error {
     if let Some(iam) = iam.filter(|_| matches!(error.code(), Some("28000" | "28P01"))) {
         return error
             .into_setting("database.user")
-            .with_advice(&iam.rejection_advice());
+            .with_advice(&iam.rejection_advice())
+            .with_advice("replication also needs `rds.iam_auth_for_replication=1` in the parameter group");
     }
     // PgBouncer reports all of its errors as protocol violations.
     let is_from_pooler = |words| error.code() == Some("08P01") && error.to_string().contains(words);

@@ -27,7 +27,8 @@ fn access(own: &str, more_topics: &[&str]) -> String {
         "tenants": {"orders": {"connectors": ["orders-*"], "quotas": {"connectors": 9}, "allow": {
             "topics": topics,
             "read_only_topics": [format!("shared-{own}")],
-            "classes": ["FileStreamSourceConnector", "FileStreamSinkConnector", "Http*", "Jdbc*", "MySql*"],
+            "classes": ["FileStreamSourceConnector", "FileStreamSinkConnector", "Http*", "Jdbc*", "MySql*", "OpenSearch*"],
+            "hosts": ["localhost"],
             "files": ["orders/*"],
             "secrets": ["file:orders/*"],
         }}},
@@ -205,6 +206,37 @@ impl Teams {
         }
     }
 
+    /// The logins name the test's own control plane as their server.
+    fn validation_rejects_the_workers_identity(&self) {
+        let (port, own) = (self.port, &self.own);
+        let jdbc = |query: &str| {
+            let url = format!("jdbc:aws-wrapper:postgresql://localhost:{port}/db?user=u&{query}");
+            json!({"connector.class": "JdbcSink", "topics": own, "connection.url": url})
+        };
+        let cdc = json!({
+            "connector.class": "MySqlConnector", "topic.prefix": own, "database.hostname": "localhost",
+            "database.port": port, "database.user": "u", "database.server.id": 1, "driver.credentialType": "AWS-IAM",
+            "schema.history.internal.kafka.topic": own, "schema.history.internal.kafka.bootstrap.servers": self.shell.kafka,
+        });
+        let search = json!({
+            "connector.class": "io.aiven.kafka.connect.opensearch.OpenSearchSinkConnector", "topics": own,
+            "aws.region": "eu-west-1", "connection.url": format!("https://localhost:{port}"),
+        });
+        for (config, list) in [
+            (jdbc("WRAPPERPLUGINS=%69am"), "identities"),
+            (jdbc("wrapperPlugins=iam&iamHost=127.0.0.1"), "hosts"),
+            (cdc, "identities"),
+            (search, "identities"),
+        ] {
+            let answer = self.send("orders", "PUT", "/connectors/orders-x/config", &config);
+            let expected = format!("tenants.orders.allow.{list}");
+            assert!(
+                answer.contains(&expected) && answer.contains(":400"),
+                "{config}: {answer}"
+            );
+        }
+    }
+
     async fn routing_fails_the_task(&self) {
         let config = with(
             source("orders/in", &self.own),
@@ -353,6 +385,7 @@ impl Teams {
 async fn editor_cannot_access_topics_of_another_tenant() {
     let teams = Teams::start().await;
     teams.validation_rejects_foreign_settings();
+    teams.validation_rejects_the_workers_identity();
     teams.routing_fails_the_task().await;
     teams.a_regex_matches_only_the_tenants_topics().await;
     teams.a_read_only_topic_takes_no_replay().await;
