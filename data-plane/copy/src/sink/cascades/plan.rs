@@ -178,8 +178,13 @@ impl Planner<'_> {
             } else {
                 (reference, rival)
             };
+            // The table's children see the order only if both pass a change on to them.
+            let both_relay = || {
+                overlap(&reader.columns, referenced)
+                    || (reader.on_delete() == Reaction::Cascade && self.is_written_by_deletes(table, writer))
+            };
             let mut columns = writer.columns.clone();
-            columns.retain(|id| reader.columns.contains(id) || referenced.contains(id));
+            columns.retain(|id| reader.columns.contains(id) || (referenced.contains(id) && both_relay()));
             if !columns.is_empty()
                 && unnamed(rival) != unnamed(reference)
                 && (effect != Effect::Delete || self.is_written_by_deletes(table, rival))

@@ -124,6 +124,22 @@ async fn cascade_whose_result_depends_on_the_order_of_keys_causes_a_reload() {
     assert_eq!(pipeline.contents().reloads, 1);
 }
 
+#[tokio::test(start_paused = true)]
+async fn update_through_a_table_with_two_independent_keys_needs_no_reload() {
+    let mut pipeline = tree(|database| {
+        database.refer(B, &[2], A, &[0]);
+        let lower = database.create("e", &[]);
+        database.refer(lower, &[1], B, &[1]);
+        database.insert(lower, 1);
+    });
+    let mut row = pipeline.database.tables[&A].rows[0];
+    row[0] += 50;
+    pipeline.write(|database| database.modify(A, 0, Some(row), Some(&mut Dice(0))));
+    pipeline.settle();
+    assert!(pipeline.database.tables.values().last().unwrap().rows[0].contains(&row[0]));
+    assert_eq!(pipeline.contents().reloads, 0);
+}
+
 #[test]
 fn folder_expands_ignores_and_then_trims() {
     let folder = Folder::new(&Folding {
