@@ -94,7 +94,9 @@ impl Rules {
     /// Tells the user how to add these rules.
     pub(super) fn advice(&self) -> String {
         let rules = shell_word(&self.to_string());
-        format!("add `--cast {rules}` to `kcctl replicate`, or that rule to the sink's `{CASTS}`")
+        format!(
+            "add `--cast {rules}` to `kcctl replicate` and repeat any existing rules, or append it to the sink's `{CASTS}`"
+        )
     }
 }
 

@@ -2,6 +2,7 @@
 
 use mysql_async::ServerError;
 use towpath_connect::ConnectorError;
+use towpath_connect::copy::CASTS;
 use towpath_copy::messages::Problem;
 use towpath_copy::sink::{FaultKind, TargetError};
 
@@ -15,6 +16,9 @@ pub(super) const NO_SUCH_INDEXED_COLUMN: u16 = 1072;
 const NO_SUCH_DATABASE: u16 = 1049;
 const NO_SUCH_COLUMN: u16 = 1054;
 const DUPLICATE_KEY: u16 = 1062;
+const INVALID_GEOMETRY: u16 = 1416;
+/// MariaDB allows more fractional digits than MySQL.
+const SCALE_TOO_LARGE: u16 = 1425;
 /// A lock timeout, a deadlock, and a table that another session has rebuilt during the transaction.
 const CONFLICTS: [u16; 3] = [1205, 1213, 1412];
 /// A file, a tablespace or the binary log cannot be written, as on a full disk.
@@ -80,10 +84,15 @@ pub(super) fn describe(error: &DbError) -> String {
         _ if state.starts_with("45") => "a trigger raises an error",
         _ if QUOTABLE.contains(code) || state.starts_with("42") && *code != SYNTAX_ERROR => message,
         DUPLICATE_KEY => "the key or a unique index already has a row's value",
+        INVALID_GEOMETRY => "a value of a spatial column is not a valid geometry in the target",
         _ if state.starts_with("22") => "a value does not fit its column",
         _ => "the target refuses the statement",
     };
     format!("{what} (error {code})")
+}
+
+fn cast_fix(action: &str) -> String {
+    format!("add the rule `TABLE.COLUMN={action}` for that column to the sink's `{CASTS}`")
 }
 
 impl Session {
@@ -116,6 +125,8 @@ impl Session {
             (NO_SUCH_TABLE | NO_SUCH_COLUMN | DUPLICATE_KEY, Step::Write) | (_, Step::Alter) => {
                 return Ok((FaultKind::Diverged, divergence(reason)));
             }
+            (SCALE_TOO_LARGE, _) => &cast_fix("text"),
+            (INVALID_GEOMETRY, _) => &cast_fix("binary"),
             _ => {
                 "remove the cause in the target, such as an added constraint, trigger or column, or exclude the table"
             }

@@ -252,6 +252,23 @@ async fn manual_changes_and_lost_state_reload_the_table() {
 }
 
 #[tokio::test]
+async fn advised_casts_copy_the_columns_that_the_server_rejects() {
+    let fraction = format!("1|0.{}", "1".repeat(39));
+    for (column, row) in [("a decimal(65,39)", fraction.as_str()), ("a point", "1|\\x00")] {
+        let table = table(1, "t", &["id int!", column]);
+        let db = MariaDb::create().await;
+        let mut config = sink(&db.url());
+        let mut stream = Stream::start_as("mysql", &config, &[&table]).await;
+        stream.stage(&table, &[row]).await;
+        let fix = stream.parked(&table).await.fix;
+        let rule = fix.split('`').nth(1).expect(&fix).replace("TABLE.COLUMN", "t.a");
+        config.insert("copy.casts", rule.as_str());
+        stream.successor(&config).await.load(&table, &[row]).await;
+        assert_eq!(copied(&config, &table).await, [row]);
+    }
+}
+
+#[tokio::test]
 async fn texts_in_the_stream_do_not_become_sql() {
     let mut odd = table(1, "t`; DO 1; --", &["a`\n  `b\\ int!", "e enum(\\',';)", "n int"]);
     odd.indexes.push(index("`\n  KEY", 2, ""));
