@@ -264,6 +264,9 @@ class Graph:
 
     def rename_column(self, table: Table) -> list[str]:
         column = self._random.choice(table.columns())
+        # MySQL 8.4.2 then fails with error 1146, and stops applying the children's foreign keys.
+        if self._model.source == MYSQL and column in table.key[1:]:
+            return []
         old, column.name = column.name, f"k{self._model.serial()}"
         return [f"ALTER TABLE {table.name} RENAME COLUMN {old} TO {column.name}", *self.write(table)]
 

@@ -34,8 +34,10 @@ class Rules:
         is_text = f"{column.declaration}=text" in self.casts or "binary=text" in self.casts
         if column.kind is Kind.BYTES and is_text:
             return ColumnInfo(Kind.TEXT), lambda value: self._text(binary(value).decode(errors="replace"))
+        if column.declaration == "box[]":
+            return ColumnInfo(Kind.TEXT), text
         if column.is_array:
-            return column, boxes if column.declaration == "box[]" else without_bounds
+            return column, without_bounds
         # Documents keep NaN, infinity and distant dates as strings.
         if self.source == self.target or (self.source, self.target) == (POSTGRES, SEARCH):
             return column, lambda value: value
@@ -66,11 +68,6 @@ class Rules:
 
 def without_bounds(array: object) -> str:
     return re.sub(r"^\[[^=]*=", "", text(array))
-
-
-def boxes(array: object) -> list[str]:
-    """Only these arrays separate their elements with semicolons."""
-    return re.findall("[^{};]+", text(array))
 
 
 def finite(value: object) -> object:

@@ -52,6 +52,8 @@ struct History {
 #[tokio::test(start_paused = true)]
 async fn copies_show_only_states_of_the_source_and_end_equal() {
     for_each_seed(History::run);
+    // This one ends within a transaction that the target cannot undo.
+    History::new(6872, false).run();
 }
 
 fn for_each_seed(run: fn(&mut History)) {
@@ -437,11 +439,19 @@ impl History {
     fn remove_causes(&mut self) {
         let pipeline = &mut self.pipeline;
         pipeline.server().failures.clear();
-        pipeline
-            .server()
-            .edit()
-            .visible_mut()
-            .retain(|_, table| table.identity != 0);
+        // An edit ends the sink's session, which can justify a reload.
+        if pipeline
+            .contents()
+            .visible
+            .values()
+            .any(|table| table.identity == 0)
+        {
+            pipeline
+                .server()
+                .edit()
+                .visible_mut()
+                .retain(|_, table| table.identity != 0);
+        }
         for (id, table) in pipeline.database.tables.clone() {
             if table.definition.withheld.is_some() {
                 pipeline.database.alter(id).withheld = None;
