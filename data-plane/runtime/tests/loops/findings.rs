@@ -159,6 +159,22 @@ async fn sink_makes_no_progress_only_while_its_calls_are_very_slow() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn sink_reports_the_findings_of_open_during_a_long_first_put() {
+    let mut harness = Harness::new("finding-open");
+    harness.kafka.append("in", "a");
+    let stale = Finding::new(FindingKind::MissingInput, Degraded, "message", "fix");
+    harness
+        .script
+        .with(|s| (s.open_findings, s.put_duration) = (vec![stale], MINUTE));
+    harness.start_sink();
+    becomes(&harness, &[("missing-input", Degraded)]).await;
+    harness
+        .until("the first put", |h| h.script.with(|s| s.taken.len() == 1))
+        .await;
+    harness.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn sink_that_pauses_itself_makes_no_progress_only_with_a_backlog() {
     let mut harness = Harness::new("finding-backlog");
     harness.script.with(|s| s.pauses = true);

@@ -35,6 +35,8 @@ pub(crate) struct ScriptState {
     pub(crate) transform_threads: HashSet<std::thread::ThreadId>,
     /// The findings of the connector and of its tasks.
     pub(crate) findings: Vec<Finding>,
+    /// What the sink finds in `open`.
+    pub(crate) open_findings: Vec<Finding>,
     pub(crate) keeps_copy: bool,
     /// The contexts of the tasks that started last, if `keeps_contexts` is set.
     pub(crate) source_context: Option<SourceTaskContext>,
@@ -442,6 +444,7 @@ impl SinkTask for ListTask {
     async fn open(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         self.event(format!("open {}", partitions.len()));
         self.script.with(|s| s.open_errors.pop()).map_or(Ok(()), Err)?;
+        self.script.with(|s| s.findings.append(&mut s.open_findings));
         if self.script.with(|s| s.pauses) {
             self.paused = partitions.to_vec();
             self.context.as_ref().unwrap().pause(partitions);
