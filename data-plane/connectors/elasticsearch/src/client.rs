@@ -140,11 +140,14 @@ impl Client {
         let failure = |error| TransportError::from_reqwest(shown(url), error);
         let sent = towpath_http_client::send(builder, request.trace).await;
         let response = sent.map_err(failure)?;
-        let status = response.status().as_u16();
+        let mut status = response.status().as_u16();
         let body = response.bytes().await.map_err(failure)?.to_vec();
-        if status == 403 && matches!(self.login, Login::Aws { .. }) {
+        if status == 403 {
             let error = EngineError::from_body(&body);
-            if error.is_expired_signature() {
+            // Amazon OpenSearch Service throttles with either status, regardless of the login.
+            if error.kind.is_empty() && error.reason.contains("Request throttled") {
+                status = 429;
+            } else if matches!(self.login, Login::Aws { .. }) && error.is_expired_signature() {
                 return Err(TransportError::Login {
                     message: format!(
                         "AWS rejected the signature: {error}; renew the AWS credentials, or correct the worker's clock"

@@ -125,6 +125,18 @@ async fn aws_signature_covers_the_sent_bytes_and_expiry_is_retried() {
 }
 
 #[tokio::test]
+async fn aws_throttling_with_status_403_is_retried() {
+    let mock = Mock::start(|request| match request.uri.path() {
+        "/_bulk" if request.repeats == 0 => reply(403, "403 Request throttled due to too many requests"),
+        _ => written(),
+    });
+    let mut sink = Sink::of_class(AIVEN, &config(&mock, AWS)).await;
+    sink.put(&numbered("t", 0..1)).await.unwrap();
+    sink.finish().await.unwrap();
+    assert_eq!(mock.requests().last().unwrap().repeats, 1);
+}
+
+#[tokio::test]
 async fn serverless_limits_and_conflicting_logins_are_named() {
     let mock = Mock::start(|request| match request.method.as_str() {
         "POST" => reply_json(
