@@ -123,6 +123,13 @@ async fn replicate(session: &Session<'_>, args: &ReplicateArgs) -> Result<(), Co
             let text = format!("the pipeline exists, but {}", differences.join(", and "));
             session.printer.warning(&text);
         }
+        // The API shows offsets and topics only for a connector that exists, so they cannot be checked.
+        if strimzi.is_some() && !stored.contains_key(&pipeline.source.name) {
+            session.printer.warning(
+                "if a deleted pipeline had this NAME, the resources continue from its offsets and topics, and may \
+                 not copy the existing rows; for a new copy, choose an unused NAME",
+            );
+        }
         match strimzi {
             Some(cluster) => cluster.print(session.printer, &pipeline, args.output.format()),
             None => files::print(session.printer, &pipeline, args.output.format()),

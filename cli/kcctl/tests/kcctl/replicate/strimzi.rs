@@ -68,6 +68,7 @@ fn strimzi_resources_for_a_target_with_data_need_a_dry_run() {
     assert_eq!(output.stdout, "");
     let output = cluster.run(FROM, TO, &[STRIMZI, "--dry-run"]);
     assert!(output.stdout.contains("KafkaConnector"), "{output:?}");
+    assert_reports(&output, 0, &["choose an unused NAME"]);
 }
 
 #[test]
