@@ -49,6 +49,16 @@ pub(crate) fn complete(
     let merged = merge_with_mounted(config, &variables(), mounted);
     if let Some(merged) = &merged {
         report(merged, role);
+        // Up to release 7da595d5, the mounted file was ignored.
+        let keys = mounted_converter_keys(mounted, &variables()).join(", ");
+        if !keys.is_empty() {
+            warn!(
+                keys,
+                file = DEBEZIUM_FILE,
+                "a mounted file sets converter options, which can change record formats; move these keys into \
+                 `CONNECT_*` variables, or remove them from the file"
+            );
+        }
         let has_own_path = config.contains_key(PLUGIN_PATH);
         config.clone_from(&merged.config);
         if !has_own_path {
@@ -93,6 +103,20 @@ pub(crate) fn mounted_file() -> Option<&'static Path> {
         "applying the variables on top of a mounted file"
     );
     Some(file)
+}
+
+/// Returns the converter keys whose values would differ without the mounted file.
+fn mounted_converter_keys<'a>(mounted: &'a ConfigMap, variables: &Variables) -> Vec<&'a str> {
+    let empty = ConfigMap::default();
+    let (Some(before), Some(after)) = (
+        merge(&empty, variables),
+        merge_with_mounted(&empty, variables, mounted),
+    ) else {
+        return Vec::new();
+    };
+    let keys = mounted.iter().map(|(key, _)| key);
+    keys.filter(|key| key.contains(".converter") && before.config.get(key) != after.config.get(key))
+        .collect()
 }
 
 /// Whether the environment configures a worker that has no file.
@@ -205,6 +229,26 @@ mod tests {
     use std::fs;
 
     use super::*;
+
+    #[test]
+    fn mounted_converter_keys_are_reported_unless_overridden() {
+        let names = [
+            "CONFIG_STORAGE_TOPIC",
+            "OFFSET_STORAGE_TOPIC",
+            "CONNECT_KEY_CONVERTER_SCHEMAS_ENABLE",
+        ];
+        let variables = Variables::from(names.map(|name| (name.to_owned(), "false".to_owned())));
+        let mounted = ConfigMap::from_iter([
+            ("client.id", "shop"),
+            ("key.converter.schemas.enable", "false"),
+            ("value.converter", "StringConverter"),
+            ("value.converter.schemas.enable", "false"),
+        ]);
+        assert_eq!(
+            mounted_converter_keys(&mounted, &variables),
+            ["value.converter.schemas.enable"]
+        );
+    }
 
     #[test]
     fn system_jar_directory_has_plugins_only_if_a_user_added_to_it() {
