@@ -89,7 +89,12 @@ async fn worker_started_during_a_database_outage_reports_it_and_retries() {
 
     services.start(Service::MariaDb).await.unwrap();
     cluster.rest.wait_running("article-source", 1).await;
-    assert_eq!(cluster.rest.traces("article-source").await.trim(), "");
+    // After a long outage, the instance is shown as RUNNING before its next attempt succeeds.
+    wait_until_eq("the traces", RECOVERY, String::new(), || async {
+        cluster.rest.traces("article-source").await.trim().to_owned()
+    })
+    .await
+    .unwrap();
 }
 
 async fn load(news: &News, services: &Services, rows: u32) -> u32 {
