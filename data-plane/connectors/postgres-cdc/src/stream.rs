@@ -14,7 +14,7 @@ use towpath_connect::{ConnectorError, ErrorKind, Result};
 use towpath_postgres_wire::{Connection, Error, Lsn, Message, Received, Relation, quote_literal};
 
 use self::decoder::Decoder;
-pub(crate) use self::feed::Feed;
+pub(crate) use self::feed::{Feed, silence_error};
 use crate::database::{Database, UNDEFINED_OBJECT};
 use crate::on_demand::visibility::Gate;
 use crate::records::Records;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 use towpath_cdc::requests::SIGNALS;
 use towpath_cdc::validation::ServerFindings;
 use towpath_cdc::{EventCounts, Metrics, shell_word};
@@ -24,6 +24,7 @@ use super::session::Session;
 use super::{OrderedSettings, prepare_session};
 use crate::database::Database;
 use crate::settings::Settings;
+use crate::stream::silence_error;
 use crate::task::backlog::Backlog;
 use crate::validation;
 
@@ -133,7 +134,10 @@ impl Source {
             sleep_until(deadline).await;
             return Ok(Vec::new());
         };
-        let outcome = session.read(&self.context, deadline).await;
+        // The feed cannot notice silence while the session waits for a catalog query.
+        let limit = deadline.saturating_duration_since(Instant::now()) + self.settings.replication_timeout;
+        let outcome = timeout(limit, session.read(&self.context, deadline)).await;
+        let outcome = outcome.unwrap_or_else(|_| Err(silence_error(&self.settings)));
         self.backlog.note_read(false);
         self.metrics.set_connected(outcome.is_ok());
         if let Err(error) = outcome {

@@ -94,13 +94,8 @@ impl Feed {
             return Ok(true);
         }
         self.silence += began.elapsed();
-        let settings = &self.settings;
-        if self.silence >= settings.replication_timeout {
-            return Err(ConnectorError::retriable(format!(
-                "the server {} sent nothing within `replication.timeout.ms` ({} ms); reconnecting",
-                settings.connection,
-                settings.replication_timeout.as_millis()
-            )));
+        if self.silence >= self.settings.replication_timeout {
+            return Err(silence_error(&self.settings));
         }
         Ok(false)
     }
@@ -120,6 +115,14 @@ impl Feed {
         // Closing a socket that has unread data resets the connection, which can discard the last report.
         self.reader.wait_closed().await;
     }
+}
+
+pub(crate) fn silence_error(settings: &Settings) -> ConnectorError {
+    ConnectorError::retriable(format!(
+        "the server {} sent nothing within `replication.timeout.ms` ({} ms); reconnecting",
+        settings.connection,
+        settings.replication_timeout.as_millis()
+    ))
 }
 
 /// Lowers the session's `wal_sender_timeout` if it is disabled or too long, and returns its value.

@@ -7,6 +7,8 @@ use serde_json::json;
 use towpath_connect::copy::LoadState;
 use towpath_connect::source::SourceActivity;
 use towpath_connect::{OffsetMap, Severity};
+use towpath_testkit::link::Link;
+use towpath_testkit::{Service, Services};
 
 use self::follower::Follower;
 use crate::support::{Database, connect, connector, printed_sql};
@@ -159,6 +161,32 @@ async fn source_replays_without_loads_and_reloads_after_a_lost_slot_or_publicati
         (loads(&mut follower), follower.replica("t").rows.len()),
         ([3, 3], 0)
     );
+}
+
+#[tokio::test]
+async fn frozen_connection_times_out_during_a_catalog_check() {
+    let services = Services::require(&[Service::Postgres, Service::Toxiproxy])
+        .await
+        .unwrap();
+    let mut database = Database::on(services, TABLES).await;
+    let server = database.services.postgres();
+    let link = Link::to(&format!("{}:{}", server.host, server.port), &database.services)
+        .await
+        .unwrap();
+    let port = link.address.rsplit(':').next().unwrap();
+    database.set(&[("database.port", port), ("replication.timeout.ms", "3000")]);
+    let mut follower = Follower::start(&mut database).await;
+    follower.assert_equal(&mut database).await;
+    link.freeze().await.unwrap();
+    database.sql("INSERT INTO u VALUES (3)").await;
+    let error = loop {
+        if let Err(error) = follower.poll().await {
+            break error;
+        }
+    };
+    assert!(error.message().contains("`replication.timeout.ms`"), "{error}");
+    link.thaw().await.unwrap();
+    follower.assert_equal(&mut database).await;
 }
 
 #[tokio::test]
