@@ -22,7 +22,7 @@ pub(super) fn while_connecting(error: Error, database: &str, denied: String) -> 
             _ => Some("it refuses the connection".to_owned()),
         },
         Error::Driver(DriverError::NoClientSslFlagFromServer) => {
-            Some("it has no TLS; set the connection property `sslMode` to `DISABLED`".to_owned())
+            Some("it has no TLS; enable it, or with a password login, set the connection property `sslMode` to `DISABLED`".to_owned())
         }
         Error::Driver(DriverError::ConnectionClosed) => None,
         Error::Driver(error) => Some(advice_on_login(error)),

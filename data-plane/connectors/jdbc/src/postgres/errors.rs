@@ -59,7 +59,7 @@ fn advice_on_client(error: &Error) -> Option<String> {
         );
     }
     if words.contains("server does not support TLS") {
-        return Some("it has no TLS; set the connection property `sslmode` to `disable`".to_owned());
+        return Some("it has no TLS; enable it, or with a password login, set the connection property `sslmode` to `disable`".to_owned());
     }
     None
 }

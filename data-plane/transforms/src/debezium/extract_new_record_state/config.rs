@@ -53,8 +53,8 @@ fn unset_mode_warning(config: &ConfigMap) -> Vec<ConfigWarning> {
     if is_old.is_some() || keys.iter().any(|key| config.get(key).is_some()) {
         return Vec::new();
     }
-    let message = "this key is not set, so deletes become tombstones, as in Debezium 3.2 and later; Debezium 3.1 and \
-                   earlier drop them. Set it to `drop` or `tombstone`";
+    let message = "this key is not set, so deletes become tombstones, unless the connector has inherited the format of \
+                   Debezium 3.1 or earlier, which drops them. Set it to `drop` or `tombstone`";
     vec![ConfigWarning::new(DELETE_TOMBSTONE_HANDLING, message)]
 }
 
