@@ -259,7 +259,10 @@ async fn advised_casts_copy_the_columns_that_the_server_rejects() {
         let db = MariaDb::create().await;
         let mut config = sink(&db.url());
         let mut stream = Stream::start_as("mysql", &config, &[&table]).await;
-        stream.stage(&table, &[row]).await;
+        // The decimal's table cannot even be created.
+        if column == "a point" {
+            stream.stage(&table, &[row]).await;
+        }
         let fix = stream.parked(&table).await.fix;
         let rule = fix.split('`').nth(1).expect(&fix).replace("TABLE.COLUMN", "t.a");
         config.insert("copy.casts", rule.as_str());
