@@ -130,6 +130,8 @@ kcctl: kcctl apply (internal)
     towpath-control-plane: towpath.v1.Plugins/Validate (server)
   kcctl: towpath.v1.Verdicts/List (client)
     towpath-control-plane: towpath.v1.Verdicts/List (server)
+  kcctl: towpath.v1.Workers/List (client)
+    towpath-control-plane: towpath.v1.Workers/List (server)
 ";
 
 #[tokio::test(flavor = "multi_thread")]
