@@ -213,8 +213,8 @@ fn sets_java_only_key(native: &Context<'_>, java: &InstalledPlugin) -> bool {
         .any(|key| native.config.contains_key(&key.name) && !is_known(&key.name))
 }
 
-/// Whether the configuration logs in through a Java driver's AWS plugin. An installed JAR keeps running it, because that
-/// plugin has more options and credential sources than the native RDS IAM login.
+/// Whether the configuration logs in through a Java driver's AWS plugin, or signs OpenSearch requests. An installed JAR
+/// keeps running it, because the Java SDK has more options and credential sources than the native logins.
 fn needs_aws_driver(config: &ConfigMap) -> bool {
     let set = config
         .iter()
@@ -222,12 +222,17 @@ fn needs_aws_driver(config: &ConfigMap) -> bool {
     let settings: Vec<_> = set
         .map(|(key, value)| format!("{key}={value}").to_ascii_lowercase())
         .collect();
+    let class = config
+        .get("connector.class")
+        .unwrap_or_default()
+        .to_ascii_lowercase();
     let has = |texts: &[&str]| {
         settings
             .iter()
             .any(|setting| texts.iter().any(|text| setting.contains(text)))
     };
     has(&["connection.url=jdbc:aws-wrapper:"])
+        || (class.contains("opensearch") && settings.iter().any(|setting| setting.starts_with("aws.region=")))
         || (has(&["credentialtype=aws-iam", ".postgresawsiamconnectionfactory"])
             && !has(&[
                 "database.password=",
@@ -249,5 +254,27 @@ fn suggest_java(infos: &mut ConfigInfos, native: &InstalledPlugin) {
         && !error.contains(JAVA_HOST)
     {
         error.push_str(STAYS_NATIVE);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn aws_region_keeps_the_jar_only_of_the_opensearch_sink() {
+        for (class, region, expected) in [
+            (
+                "io.aiven.kafka.connect.opensearch.OpenSearchSinkConnector",
+                "eu-west-1",
+                true,
+            ),
+            ("OpensearchSink", "eu-west-1", true),
+            ("OpensearchSink", "", false),
+            ("S3Sink", "eu-west-1", false),
+        ] {
+            let config = ConfigMap::from_iter([("connector.class", class), ("aws.region", region)]);
+            assert_eq!(needs_aws_driver(&config), expected, "{class} {region}");
+        }
     }
 }
