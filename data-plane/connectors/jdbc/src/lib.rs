@@ -32,6 +32,7 @@ mod types;
 mod unread;
 mod url;
 mod validation;
+mod watchdog;
 mod work;
 
 use towpath_connect::{Plugin, PluginFactory};

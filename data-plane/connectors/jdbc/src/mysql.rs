@@ -8,9 +8,11 @@ mod errors;
 mod metadata;
 pub(crate) mod options;
 pub(crate) mod results;
+mod server;
 mod variables;
 pub(crate) mod write;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -30,10 +32,11 @@ use crate::session::{ColumnFacts, FoundTable, Session};
 use crate::settings::{Connection, Selection};
 use crate::statement::{Bind, Statement};
 use crate::table::TableId;
+use crate::watchdog::Watchdog;
 use clocks::{Clocks, ReadZone};
 use decode::MySqlRow;
 use options::Behaviour;
-use towpath_database::iam::IamLogin;
+use server::Server;
 use towpath_database::tls::{self, TlsMode};
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -41,15 +44,13 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) struct MySqlSession {
     /// The connection. `None` only while the session is being closed.
     conn: Option<Conn>,
-    opts: Opts,
-    iam: Option<IamLogin>,
+    server: Server,
     behaviour: Behaviour,
     /// The hosts and database name, for error messages.
     display_url: String,
     /// The database named in the URL.
     database: Option<String>,
-    /// The timeout for each server response (`socketTimeout`).
-    socket_timeout: Option<Duration>,
+    watchdog: Arc<Watchdog>,
     /// Whether a read is unfinished, so that the connection may still have rows in flight.
     is_reading: bool,
     clocks: Clocks,
@@ -63,14 +64,18 @@ impl MySqlSession {
             let opts = options::opts(connection, host).await?;
             match connect(opts, connection).await {
                 Ok((conn, opts)) => {
+                    let server = Server::new(opts, host, connection.iam()?.cloned()).await;
                     let mut session = Self {
                         conn: Some(conn),
-                        opts,
-                        iam: connection.iam()?.cloned(),
+                        server: server.clone(),
                         behaviour: Behaviour::from_connection(connection),
                         display_url,
                         database: connection.url.name.clone(),
-                        socket_timeout: options::socket_timeout(connection),
+                        watchdog: Watchdog::new(
+                            server,
+                            options::connect_timeout(connection),
+                            options::socket_timeout(connection),
+                        ),
                         is_reading: false,
                         clocks: Clocks::default(),
                     };
@@ -103,19 +108,22 @@ impl MySqlSession {
         Ok(())
     }
 
-    fn conn(&mut self) -> Result<&mut Conn, DbError> {
-        self.conn
-            .as_mut()
-            .ok_or_else(|| DbError::lost(&self.display_url, "it was closed"))
+    fn conn(&mut self) -> Result<(&mut Conn, &Watchdog), DbError> {
+        match &mut self.conn {
+            Some(conn) => Ok((conn, &self.watchdog)),
+            None => Err(DbError::lost(&self.display_url, "it was closed")),
+        }
     }
 
     async fn run(&mut self, sql: &str) -> Result<(), DbError> {
-        let result = self.conn()?.query_drop(sql).await;
+        let (conn, watchdog) = self.conn()?;
+        let result = watched(watchdog, conn.query_drop(sql)).await;
         result.map_err(|error| errors::while_running(error, &self.display_url))
     }
 
     async fn rows(&mut self, sql: &str, binds: Vec<mysql_async::Value>) -> Result<Vec<Row>, DbError> {
-        let result = self.conn()?.exec(sql, binds).await;
+        let (conn, watchdog) = self.conn()?;
+        let result = watched(watchdog, conn.exec(sql, binds)).await;
         result.map_err(|error| errors::while_running(error, &self.display_url))
     }
 
@@ -127,20 +135,15 @@ impl MySqlSession {
         };
         let binds: Vec<_> = statement.binds.iter().map(|bind| bound(*bind, zone)).collect();
         let in_utc = read_zone != ReadZone::Local;
-        let (behaviour, socket_timeout, display_url) =
-            (self.behaviour, self.socket_timeout, self.display_url.clone());
+        let (behaviour, display_url) = (self.behaviour, self.display_url.clone());
         let lost = |error| errors::while_running(error, &display_url);
-        let conn = self.conn()?;
+        let (conn, watchdog) = self.conn()?;
         let stream = conn.exec_stream::<Row, _, _>(statement.sql.as_str(), binds);
-        let mut stream = with_socket_timeout(socket_timeout, stream).await.map_err(lost)?;
+        let mut stream = watched(watchdog, stream).await.map_err(lost)?;
         let columns = stream.columns();
         let kinds = metadata::kinds(&columns, &behaviour, in_utc);
         sink.begin(&metadata::columns(&columns, &kinds))?;
-        // A read has no overall timeout; TCP keepalive detects a dead server.
-        while let Some(row) = with_socket_timeout(socket_timeout, stream.try_next())
-            .await
-            .map_err(lost)?
-        {
+        while let Some(row) = watched(watchdog, stream.try_next()).await.map_err(lost)? {
             let mut row = MySqlRow::new(row, &kinds, &behaviour);
             if let Some(batch) = sink.push(&mut row)? {
                 sink.deliver(batch).await?;
@@ -154,17 +157,7 @@ impl MySqlSession {
 
     /// Kills a connection in the middle of a read. Otherwise the client would have to drain all remaining rows first.
     async fn kill(&self, id: u32) {
-        let killed = async {
-            let mut opts = mysql_async::OptsBuilder::from_opts(self.opts.clone());
-            if let Some(iam) = &self.iam {
-                let token = Box::pin(iam.token()).await.map_err(std::io::Error::other)?;
-                opts = opts.pass(Some(token.expose()));
-            }
-            let mut conn = Conn::new(opts).await?;
-            conn.query_drop(format!("KILL CONNECTION {id}")).await?;
-            conn.disconnect().await
-        };
-        match timeout(CLOSE_TIMEOUT, killed).await {
+        match timeout(CLOSE_TIMEOUT, self.server.kill(id)).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => {
                 tracing::debug!(database = %self.display_url, %error, "could not kill a connection with a read in progress");
@@ -174,17 +167,12 @@ impl MySqlSession {
     }
 }
 
-/// Awaits a server response, applying the socket timeout if one is set.
-async fn with_socket_timeout<T>(
-    socket_timeout: Option<Duration>,
+/// Awaits a server response, unless the socket timeout expires or the server stops responding.
+async fn watched<T>(
+    watchdog: &Watchdog,
     answer: impl Future<Output = Result<T, mysql_async::Error>>,
 ) -> Result<T, mysql_async::Error> {
-    let Some(socket_timeout) = socket_timeout else {
-        return answer.await;
-    };
-    let silent = "the server did not respond within the connection property `socketTimeout`";
-    let answer = timeout(socket_timeout, answer).await;
-    answer.unwrap_or_else(|_| Err(std::io::Error::new(std::io::ErrorKind::TimedOut, silent).into()))
+    watchdog.wait(answer).await?
 }
 
 /// Connects to one host. With `TlsMode::Prefer`, falls back to plaintext if the server has no TLS, or (with a warning)
@@ -236,7 +224,8 @@ fn bound(bind: Bind, zone: Zone) -> mysql_async::Value {
 #[async_trait]
 impl Session for MySqlSession {
     async fn check(&mut self) -> Result<(), DbError> {
-        let result = self.conn()?.ping().await;
+        let (conn, watchdog) = self.conn()?;
+        let result = watched(watchdog, conn.ping()).await;
         result.map_err(|error| errors::lost(error, &self.display_url))
     }
 
@@ -277,7 +266,8 @@ impl Session for MySqlSession {
     }
 
     async fn prepare(&mut self, sql: &str) -> Result<(), DbError> {
-        let result = self.conn()?.prep(sql).await;
+        let (conn, watchdog) = self.conn()?;
+        let result = watched(watchdog, conn.prep(sql)).await;
         result
             .map(drop)
             .map_err(|error| errors::while_running(error, &self.display_url))
@@ -294,6 +284,9 @@ impl Session for MySqlSession {
         let Some(conn) = self.conn.take() else {
             return;
         };
+        if self.watchdog.is_lost() {
+            return self.watchdog.abandon(conn);
+        }
         if self.is_reading {
             self.kill(conn.id()).await;
         }

@@ -7,12 +7,14 @@ mod ahead;
 mod arrays;
 mod decode;
 mod errors;
+mod login;
 mod metadata;
 mod numeric;
 pub(crate) mod options;
 mod shape;
 pub(crate) mod write;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -21,9 +23,9 @@ use postgres_openssl::MakeTlsConnector;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_postgres::types::{ToSql, Type};
-use tokio_postgres::{Client, Config, NoTls, Row, SimpleQueryMessage};
+use tokio_postgres::{Client, NoTls, Row, SimpleQueryMessage};
 use towpath_connect::error::Chain;
-use towpath_database::tls::TlsMode;
+use towpath_database::postgres::options::connect_timeout;
 use towpath_java_time::moment::Moment;
 
 use crate::error::DbError;
@@ -35,6 +37,7 @@ use crate::session::{ColumnFacts, FoundTable, Session};
 use crate::settings::{Connection, Selection};
 use crate::statement::Statement;
 use crate::table::TableId;
+use crate::watchdog::Watchdog;
 use decode::PgRow;
 use shape::{Described, Origin, Shape};
 
@@ -53,8 +56,7 @@ pub(crate) struct PostgresSession {
     driver: JoinSet<()>,
     /// The hosts and database name, for error messages.
     display_url: String,
-    /// The timeout for each server response (`socketTimeout`).
-    socket_timeout: Option<Duration>,
+    watchdog: Arc<Watchdog>,
     /// The SQL that disables timeouts during a read; `None` if there are no timeouts.
     lift_limits: Option<String>,
     /// Whether a read is unfinished, so that the connection may still have rows in flight.
@@ -63,32 +65,18 @@ pub(crate) struct PostgresSession {
 
 impl PostgresSession {
     pub(crate) async fn open(connection: &Connection) -> Result<Self, DbError> {
-        let display_url = connection.url.to_string();
-        let settings = options::tls(connection)?;
-        let mut config = options::config(connection, settings.mode)?;
-        if let Some(password) = connection.login_password().await? {
-            config.password(password.expose());
-        }
-        let tls = match settings.mode {
-            TlsMode::Off => None,
-            _ => Some(options::tls_connector(&settings).await?),
-        };
         let mut driver = JoinSet::new();
-        let (wanted, otherwise) = options::servers(connection)?;
-        config.target_session_attrs(wanted);
-        let mut result = connect(&config, tls.clone(), &mut driver).await;
-        if let (Err(_), Some(otherwise)) = (&result, otherwise) {
-            config.target_session_attrs(otherwise);
-            result = connect(&config, tls.clone(), &mut driver).await;
-        }
-        let client = result
-            .map_err(|error| errors::while_connecting(error, &display_url, connection.rejection_advice()))?;
+        let (client, server) = Box::pin(login::open(connection, &mut driver)).await?;
         let mut session = Self {
             client,
-            tls,
+            tls: server.tls.clone(),
             driver,
-            display_url,
-            socket_timeout: options::socket_timeout(connection),
+            display_url: connection.url.to_string(),
+            watchdog: Watchdog::new(
+                server,
+                connect_timeout(&connection.properties),
+                options::socket_timeout(connection),
+            ),
             lift_limits: None,
             is_reading: false,
         };
@@ -144,14 +132,10 @@ impl PostgresSession {
         rows.map_err(|error| self.running(error))
     }
 
-    /// Awaits a server response, applying the socket timeout if one is set.
+    /// Awaits a server response, unless the socket timeout expires or the server stops responding.
     pub(crate) async fn with_socket_timeout<T>(&self, answer: impl Future<Output = T>) -> Result<T, DbError> {
-        let Some(socket_timeout) = self.socket_timeout else {
-            return Ok(answer.await);
-        };
-        let silent = "the server did not respond within the connection property `socketTimeout`";
-        let answer = timeout(socket_timeout, answer).await;
-        answer.map_err(|_| DbError::lost(&self.display_url, silent))
+        let answer = self.watchdog.wait(answer).await;
+        answer.map_err(|error| DbError::lost(&self.display_url, error))
     }
 
     async fn stream(&mut self, statement: &Statement, sink: &mut RowSink) -> Result<(), DbError> {
@@ -170,7 +154,6 @@ impl PostgresSession {
             .with_socket_timeout(self.client.query_typed_raw(&sql, binds))
             .await?;
         let mut rows = std::pin::pin!(rows.map_err(|error| self.running(error))?);
-        // A read has no overall timeout; TCP keepalive detects a dead server.
         while let Some(row) = self.with_socket_timeout(rows.next()).await? {
             let row = row.map_err(|error| self.running(error))?;
             if let Some(batch) = sink.push(&mut PgRow::new(&row, &shape.kinds))? {
@@ -204,7 +187,7 @@ impl PostgresSession {
     }
 
     async fn shape_of_prepared(&self, sql: &str) -> Result<Shape, DbError> {
-        let prepared = self.client.prepare(sql).await;
+        let prepared = self.with_socket_timeout(self.client.prepare(sql)).await?;
         let prepared = prepared.map_err(|error| self.running(error))?;
         let mut tables: Vec<u32> = prepared
             .columns()
@@ -225,28 +208,8 @@ impl PostgresSession {
     }
 
     async fn run(&self, sql: &str) -> Result<(), DbError> {
-        let result = self.client.batch_execute(sql).await;
+        let result = self.with_socket_timeout(self.client.batch_execute(sql)).await?;
         result.map_err(|error| self.running(error))
-    }
-}
-
-async fn connect(
-    config: &Config,
-    tls: Option<MakeTlsConnector>,
-    driver: &mut JoinSet<()>,
-) -> Result<Client, tokio_postgres::Error> {
-    // The connection's result can be dropped, because errors also surface through the client's requests.
-    match tls {
-        None => {
-            let (client, connection) = config.connect(NoTls).await?;
-            driver.spawn(async move { drop(connection.await) });
-            Ok(client)
-        }
-        Some(tls) => {
-            let (client, connection) = config.connect(tls).await?;
-            driver.spawn(async move { drop(connection.await) });
-            Ok(client)
-        }
     }
 }
 
@@ -271,7 +234,7 @@ async fn cancel(client: &Client, tls: Option<MakeTlsConnector>, display_url: &st
 #[async_trait]
 impl Session for PostgresSession {
     async fn check(&mut self) -> Result<(), DbError> {
-        let result = self.client.simple_query("").await;
+        let result = self.with_socket_timeout(self.client.simple_query("")).await?;
         result
             .map(drop)
             .map_err(|error| DbError::lost(&self.display_url, error))
@@ -325,8 +288,12 @@ impl Session for PostgresSession {
             mut driver,
             display_url,
             is_reading,
+            watchdog,
             ..
         } = *self;
+        if watchdog.is_lost() {
+            return watchdog.abandon((client, driver));
+        }
         if is_reading {
             cancel(&client, tls, &display_url).await;
             // Abort the I/O task, which would otherwise drain the remaining rows before closing.

@@ -98,7 +98,8 @@ fn compare(with_open: &[i64], there: &[i64], last: i64) -> Ahead {
 
 /// Runs a query and returns the values of all rows as one flat list of strings.
 async fn read(session: &mut MySqlSession, sql: &str) -> Result<Vec<Option<String>>, DbError> {
-    let result: Result<Vec<Row>, _> = session.conn()?.query(sql).await;
+    let (conn, watchdog) = session.conn()?;
+    let result: Result<Vec<Row>, _> = super::watched(watchdog, conn.query(sql)).await;
     let rows = result.map_err(|error| errors::while_running(error, &session.display_url))?;
     let text = |value: Value| match value {
         Value::Bytes(bytes) => String::from_utf8(bytes).ok(),

@@ -52,7 +52,8 @@ pub(super) async fn matches_db_timezone(session: &mut MySqlSession, zone: Zone) 
     }
     if session.clocks.own.is_none() {
         let sql = format!("SELECT @@session.time_zone, {}", same_clock(zone));
-        let result = session.conn()?.query_first(sql).await;
+        let (conn, watchdog) = session.conn()?;
+        let result = super::watched(watchdog, conn.query_first(sql)).await;
         let answer: Option<(String, Option<i64>)> =
             result.map_err(|error| errors::while_running(error, &session.display_url))?;
         session.clocks.own = Some(answer.filter(|(_, same)| *same == Some(1)).map(|(own, _)| own));
@@ -146,7 +147,8 @@ async fn are_moments(
     sql: &str,
     timestamps: &[String],
 ) -> Result<Vec<bool>, DbError> {
-    let prepared = session.conn()?.prep(sql).await;
+    let (conn, watchdog) = session.conn()?;
+    let prepared = super::watched(watchdog, conn.prep(sql)).await;
     let prepared = prepared.map_err(|error| errors::while_running(error, &session.display_url))?;
     let columns = prepared.columns();
     let names: Vec<_> = columns.iter().map(Column::name_str).collect();

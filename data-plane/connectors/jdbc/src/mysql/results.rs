@@ -3,7 +3,7 @@
 use mysql_async::prelude::Queryable;
 use mysql_async::{QueryResult, TextProtocol, Value};
 
-use super::{MySqlSession, errors, with_socket_timeout};
+use super::{MySqlSession, errors, watched};
 use crate::error::DbError;
 
 pub(crate) type TextRow = Vec<Option<Vec<u8>>>;
@@ -12,24 +12,23 @@ impl MySqlSession {
     /// Sends one or more statements, after discarding any unread results.
     pub(crate) async fn send(&mut self, sql: &[u8]) -> Result<(), DbError> {
         self.is_reading = true;
-        let sent = with_socket_timeout(self.socket_timeout, self.conn()?.query_iter(sql))
-            .await
-            .map(drop);
+        let (conn, watchdog) = self.conn()?;
+        let sent = watched(watchdog, conn.query_iter(sql)).await.map(drop);
         self.is_reading = !matches!(sent, Err(mysql_async::Error::Server(_)));
         sent.map_err(|error| errors::while_running(error, &self.display_url))
     }
 
     /// The numbers of affected rows and of warnings, if the current statement is not a query.
     pub(crate) fn counts(&mut self) -> Result<(u64, u16), DbError> {
-        let conn = self.conn()?;
+        let (conn, _) = self.conn()?;
         Ok((conn.affected_rows(), conn.get_warnings()))
     }
 
     /// Returns `None` at the end of each statement's result.
     pub(crate) async fn next_row(&mut self) -> Result<Option<TextRow>, DbError> {
-        let socket_timeout = self.socket_timeout;
-        let mut result = QueryResult::<TextProtocol>::new(self.conn()?);
-        let row = with_socket_timeout(socket_timeout, result.next()).await;
+        let (conn, watchdog) = self.conn()?;
+        let mut result = QueryResult::<TextProtocol>::new(conn);
+        let row = watched(watchdog, result.next()).await;
         drop(result);
         self.is_reading = matches!(row, Ok(Some(_)));
         let row = row.map_err(|error| errors::while_running(error, &self.display_url))?;

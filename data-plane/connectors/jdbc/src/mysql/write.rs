@@ -87,7 +87,8 @@ impl MySqlStore {
         let sql = "SELECT @@session.sql_mode, @@max_allowed_packet, \
              IF(@@session.time_zone = 'SYSTEM', @@system_time_zone, @@session.time_zone)";
         let answer: Option<(String, u64, Option<String>)> = {
-            let result = session.conn()?.query_first(sql).await;
+            let (conn, watchdog) = session.conn()?;
+            let result = super::watched(watchdog, conn.query_first(sql)).await;
             result.map_err(|error| errors::while_running(error, &session.display_url))?
         };
         let (mode, packet, zone) = answer.unwrap_or_default();
@@ -135,11 +136,8 @@ impl MySqlStore {
     }
 
     async fn write_text(&mut self, sql: String) -> Result<(), DbError> {
-        let socket_timeout = self.session.socket_timeout;
-        let result = {
-            let conn = self.session.conn()?;
-            super::with_socket_timeout(socket_timeout, conn.query_drop(sql)).await
-        };
+        let (conn, watchdog) = self.session.conn()?;
+        let result = super::watched(watchdog, conn.query_drop(sql)).await;
         result.map_err(|error| refused::while_writing(error, &self.session.display_url))
     }
 }
@@ -159,7 +157,8 @@ impl Store for MySqlStore {
     }
 
     async fn read(&mut self, sql: &str) -> Result<Vec<Vec<String>>, DbError> {
-        let result = self.session.conn()?.query::<mysql_async::Row, _>(sql).await;
+        let (conn, watchdog) = self.session.conn()?;
+        let result = super::watched(watchdog, conn.query::<mysql_async::Row, _>(sql)).await;
         let rows = result.map_err(|error| errors::while_running(error, &self.session.display_url))?;
         let cells = |row: mysql_async::Row| {
             let texts = row.unwrap().into_iter().map(|value| match value {

@@ -58,13 +58,10 @@ pub(crate) fn socket_timeout(connection: &Connection) -> Option<Duration> {
     limit.filter(|limit| !limit.is_zero())
 }
 
-/// Builds the client configuration. Hosts are tried in order, or randomly with `loadBalanceHosts`.
+/// Builds the client configuration, without a host.
 pub(crate) fn config(connection: &Connection, mode: TlsMode) -> Result<Config, DbError> {
     let properties = &connection.properties;
     let mut config = Config::new();
-    for host in &connection.url.hosts {
-        config.host(host.name.as_str()).port(host.port);
-    }
     // The user defaults to the process's account, and the database defaults to the user name.
     if let Some(user) = &connection.user {
         config.user(user);
@@ -85,6 +82,7 @@ pub(crate) fn config(connection: &Connection, mode: TlsMode) -> Result<Config, D
         config.options(options);
     }
     config.channel_binding(channel_binding(connection)?);
+    // This shuffles the addresses of one host.
     if properties.flag("loadBalanceHosts") == Some(true) {
         config.load_balance_hosts(LoadBalanceHosts::Random);
     }
@@ -126,12 +124,10 @@ mod tests {
     }
 
     #[test]
-    fn url_hosts_and_options_are_passed_to_the_client_config() {
+    fn url_options_are_passed_to_the_client_config() {
         let connection =
             connection("user=app&currentSchema=my%20sales,public&options=-c%20x=1&connectTimeout=3");
         let config = config(&connection, TlsMode::Off).unwrap();
-        assert_eq!(config.get_hosts().len(), 2);
-        assert_eq!(config.get_ports(), [5432, 5433]);
         assert_eq!(config.get_user(), Some("app"));
         assert_eq!(
             config.get_options(),

@@ -22,6 +22,7 @@ mod postgres;
 mod postgres_types;
 mod queries;
 mod runs;
+mod silent_servers;
 mod sink_changes;
 mod sink_configurations;
 mod sink_copies;

@@ -9,7 +9,7 @@ use futures::TryStreamExt;
 use mysql_async::Row;
 use mysql_async::prelude::Queryable;
 
-use super::super::{errors, with_socket_timeout};
+use super::super::{errors, watched};
 use super::MySqlStore;
 use crate::database::Database;
 use crate::error::DbError;
@@ -96,14 +96,12 @@ impl TargetSession for MySqlTarget {
 
     async fn read(&mut self, sql: String, types: &[MySqlType], mut page: Page) -> Result<Page, DbError> {
         let session = &mut self.store.session;
-        let (socket_timeout, display_url) = (session.socket_timeout, session.display_url.clone());
+        let display_url = session.display_url.clone();
         let failed = |error| errors::while_running(error, &display_url);
-        let rows = session.conn()?.exec_stream::<Row, _, _>(sql.as_str(), ());
-        let mut rows = with_socket_timeout(socket_timeout, rows).await.map_err(failed)?;
-        while let Some(row) = with_socket_timeout(socket_timeout, rows.try_next())
-            .await
-            .map_err(failed)?
-        {
+        let (conn, watchdog) = session.conn()?;
+        let rows = conn.exec_stream::<Row, _, _>(sql.as_str(), ());
+        let mut rows = watched(watchdog, rows).await.map_err(failed)?;
+        while let Some(row) = watched(watchdog, rows.try_next()).await.map_err(failed)? {
             push(&mut page, row, types);
         }
         Ok(page)
