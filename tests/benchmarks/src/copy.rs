@@ -2,15 +2,14 @@
 //! case measures one stage with Towpath, an older build, Debezium's connectors in Kafka Connect, and the server alone.
 
 mod alone;
-mod cases;
+pub(crate) mod cases;
 mod committed;
 mod config;
-mod progress;
-pub(crate) mod replicate;
-mod results;
+pub(crate) mod progress;
+pub(crate) mod results;
 mod runs;
 mod search;
-mod tables;
+pub(crate) mod tables;
 pub(crate) mod verify;
 
 use std::path::PathBuf;

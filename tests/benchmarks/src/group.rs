@@ -5,10 +5,11 @@ use std::process::Command;
 use std::time::Duration;
 
 use serde_json::Value;
-use towpath_testkit::{Process, binary, free_port, wait_until};
+use towpath_testkit::{Process, free_port, wait_until};
 
 use crate::Outcome;
 use crate::rest::Rest;
+use crate::systems::binary;
 
 /// How long a process may take to become ready.
 const READY: Duration = Duration::from_secs(60);

@@ -5,7 +5,7 @@
 //! - Network: throughput and latency of the same three systems when the brokers are far away.
 //! - CDC: snapshots, backlogs and latency of change data capture, compared with Debezium.
 //! - Copy: each stage of copying whole databases of several shapes, compared with Debezium and an older build.
-//! - Replicate: an ordered copy, compared with PostgreSQL's own replication, and the memory of a large transaction.
+//! - Replicate: whole copies by `kcctl replicate`, compared with the database's own replication and Debezium.
 //! - Verify: the time and memory of a verification, compared with the first copy.
 //! - Cores: how much faster one task is on two cores.
 //! - Replicas: CDC into many partitions with three replicas, including the cost in the brokers.
@@ -29,8 +29,10 @@ mod jdbc_sink;
 mod limits;
 mod network;
 mod placement;
+mod profiler;
 mod quiet;
 mod replicas;
+mod replicate;
 mod report;
 mod rest;
 mod scale;
@@ -39,6 +41,7 @@ mod systems;
 mod tracing_cost;
 mod work;
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
@@ -61,6 +64,9 @@ type Outcome<T> = Result<T, Box<dyn std::error::Error>>;
 struct Args {
     #[command(subcommand)]
     case: Command,
+    /// Measure the kcctl, towpath-worker and towpath-control-plane in this directory, instead of this build's
+    #[arg(long, global = true, value_name = "DIR")]
+    programs: Option<PathBuf>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -83,8 +89,8 @@ enum Command {
     Cdc(cdc::Args),
     /// Copy whole databases from PostgreSQL and MySQL into PostgreSQL and a search index, compared with Debezium
     Copy(copy::Args),
-    /// Run `kcctl replicate --ordered`, compared with PostgreSQL's own subscription, and then one large transaction
-    Replicate(copy::replicate::Args),
+    /// Run `kcctl replicate` in both formats, compared with the database's own replication and Debezium
+    Replicate(replicate::Args),
     /// Copy a PostgreSQL table into PostgreSQL, and then verify the copy
     Verify(copy::verify::Args),
     /// Run one source task on one core and on two, without a database or a broker
@@ -135,7 +141,11 @@ struct Throughput {
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    let measured = match Args::parse().case {
+    let Args { case, programs } = Args::parse();
+    if let Some(programs) = programs {
+        systems::PROGRAMS.get_or_init(|| programs);
+    }
+    let measured = match case {
         Command::Network(args) => network::run(&args).await,
         Command::SourceFile(args) => measure(Case::SourceFile, &args).await,
         Command::SinkFile(args) => measure(Case::SinkFile, &args).await,
@@ -145,7 +155,7 @@ async fn main() -> ExitCode {
         Command::JdbcSink(args) => measure(Case::JdbcSink, &args).await,
         Command::Cdc(args) => cdc::run(&args).await,
         Command::Copy(args) => copy::run(&args).await,
-        Command::Replicate(args) => copy::replicate::run(&args).await,
+        Command::Replicate(args) => Box::pin(replicate::run(&args)).await,
         Command::Verify(args) => copy::verify::run(&args).await,
         Command::Cores(args) => cores::run(&args).await,
         Command::Replicas(args) => replicas::run(&args).await,

@@ -78,7 +78,7 @@ struct Figures {
     produce_requests: f64,
     median_ms: Option<f64>,
     p99_ms: Option<f64>,
-    /// The p99 of the changes that precede the measured ones, while a new connector adapts to the load.
+    /// The p99 of a new connector's first burst, from its first second. The other figures are from the second burst.
     first_p99_ms: Option<f64>,
 }
 

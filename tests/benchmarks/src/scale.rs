@@ -9,13 +9,14 @@ use std::time::{Duration, Instant};
 use rusqlite::Connection;
 use serde::Serialize;
 use serde_json::{Value, json};
-use towpath_testkit::{Service, Services, binary, wait_until};
+use towpath_testkit::{Service, Services, wait_until};
 
 use self::processes::{Meter, megabytes};
 use crate::Outcome;
 use crate::group::{Group, worker_id};
 use crate::report::{note, print_line};
 use crate::rest::Rest;
+use crate::systems::binary;
 
 const NODES: usize = 3;
 const WORKERS: usize = 3;

@@ -3,15 +3,28 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use clap::ValueEnum;
-use towpath_testkit::{Process, binary, free_port, wait_until};
+use towpath_testkit::{Process, free_port, wait_until};
 
 use crate::Outcome;
 use crate::rest::Rest;
 
 const READY: Duration = Duration::from_secs(30);
+
+/// The value of `--programs`, which applies to every benchmark.
+pub(crate) static PROGRAMS: OnceLock<PathBuf> = OnceLock::new();
+
+/// Returns the path of a measured program.
+pub(crate) fn binary(name: &str) -> Outcome<PathBuf> {
+    match PROGRAMS.get().map(|programs| programs.join(name)) {
+        Some(path) if path.is_file() => Ok(path),
+        Some(_) => Err(format!("`--programs` must name a directory that has `{name}`").into()),
+        None => Ok(towpath_testkit::binary(name)?),
+    }
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(crate) enum System {

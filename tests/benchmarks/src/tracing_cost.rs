@@ -8,11 +8,11 @@ use std::process::Command;
 use std::time::Duration;
 
 use serde_json::json;
-use towpath_testkit::{Service, Services, binary, wait_until};
+use towpath_testkit::{Service, Services, wait_until};
 
 use crate::Outcome;
 use crate::report::print_line;
-use crate::systems::Towpath;
+use crate::systems::{Towpath, binary};
 
 /// Warm-up records that start the tasks and are not counted.
 const FIRST_RECORDS: u32 = 20_000;

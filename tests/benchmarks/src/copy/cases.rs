@@ -42,13 +42,13 @@ pub(super) enum Case {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Source {
+pub(crate) enum Source {
     Postgres,
     MySql,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Shape {
+pub(crate) enum Shape {
     Narrow,
     /// This many narrow tables.
     Many(u32),

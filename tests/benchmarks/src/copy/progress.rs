@@ -20,10 +20,10 @@ const FAILURE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// A running Towpath or Kafka Connect.
-pub(super) struct Runtime<'r> {
-    pub(super) rest: &'r Rest,
+pub(crate) struct Runtime<'r> {
+    pub(crate) rest: &'r Rest,
     /// The worker and the control plane, or the JVM.
-    pub(super) pids: Vec<u32>,
+    pub(crate) pids: Vec<u32>,
 }
 
 /// Where a connector writes.
@@ -46,14 +46,14 @@ impl Runtime<'_> {
     }
 
     /// Lowers each process's peak memory to its current value.
-    pub(super) fn reset_peaks(&self) -> std::io::Result<()> {
+    pub(crate) fn reset_peaks(&self) -> std::io::Result<()> {
         self.pids
             .iter()
             .try_for_each(|pid| std::fs::write(format!("/proc/{pid}/clear_refs"), "5"))
     }
 
     /// Fails if a process has exited or a task has failed.
-    pub(super) async fn check(&self, connector: &str) -> Outcome<()> {
+    pub(crate) async fn check(&self, connector: &str) -> Outcome<()> {
         self.usage()?;
         match self.rest.failure(connector).await {
             Some(trace) => Err(format!("the task of connector \"{connector}\" has failed: {trace}").into()),

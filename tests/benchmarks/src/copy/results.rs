@@ -68,7 +68,7 @@ impl Figures {
     }
 }
 
-pub(super) fn megabytes(bytes: u64) -> Outcome<f64> {
+pub(crate) fn megabytes(bytes: u64) -> Outcome<f64> {
     Ok(f64::from(u32::try_from(bytes / 1000)?) / 1000.0)
 }
 

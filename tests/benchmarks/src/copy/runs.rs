@@ -1,12 +1,11 @@
 //! Starts the servers, prepares the input of a case, and measures and verifies one run.
 
 use std::cell::Cell;
-use std::process::Command;
 use std::time::Instant;
 
 use rdkafka::Offset;
 use tempfile::TempDir;
-use towpath_testkit::{Process, Service, Services, wait_until};
+use towpath_testkit::{Service, Services, wait_until};
 
 use super::cases::{Case, Format, Plan, Source, Stage};
 use super::committed;
@@ -19,6 +18,7 @@ use crate::cdc::mysql::{self, MySql};
 use crate::cdc::postgres::Postgres;
 use crate::java_process::CommandLine;
 use crate::network::observer::Observer;
+use crate::profiler::Profiler;
 use crate::report::note;
 use crate::rest::Rest;
 use crate::systems::Towpath;
@@ -264,7 +264,9 @@ impl<'a> Bench<'a> {
         };
         let pid = towpath.worker.id();
         note(&format!("  the worker's process ID is {pid}"));
-        let perf = self.start_perf(run, pid)?;
+        let is_profiled = run.side == Side::Towpath && !run.fills_sink_input();
+        let profiles = self.args.perf.as_deref().filter(|_| is_profiled);
+        let profiler = Profiler::start(profiles, &run.input.tables.prefix, &["-p", &pid.to_string()]).await?;
         let runtime = Runtime {
             rest: &towpath.rest,
             pids: vec![pid, towpath.control_plane.id()],
@@ -277,26 +279,9 @@ impl<'a> Bench<'a> {
             note(&format!("the worker's log ends with:\n{last}"));
         }
         let figures = measured?;
+        profiler.stop().await?;
         towpath.stop().await?;
-        if let Some(mut perf) = perf {
-            perf.wait(STALL_TIMEOUT).await?;
-            note(perf.output()?.trim_end());
-        }
         Ok(figures)
-    }
-
-    /// `perf` ends when the worker does.
-    fn start_perf(&self, run: &Run<'_>, pid: u32) -> Outcome<Option<Process>> {
-        let is_profiled = run.side == Side::Towpath && !run.fills_sink_input();
-        let Some(profiles) = self.args.perf.as_ref().filter(|_| is_profiled) else {
-            return Ok(None);
-        };
-        std::fs::create_dir_all(profiles)?;
-        let mut command = Command::new("perf");
-        command.args(["record", "-g", "-p", &pid.to_string(), "-o"]);
-        command.arg(profiles.join(format!("{}.data", run.input.tables.prefix)));
-        let log = self.folder.path().join(format!("{}-perf.log", run.name));
-        Ok(Some(Process::spawn(command, log)?))
     }
 
     /// Measures a connector from its creation, or its resumption, until its last record has arrived.

@@ -21,14 +21,14 @@ const CHANGE: &str = "quantity = quantity + 1, note = reverse(note)";
 /// Autovacuum would start during a run.
 const STORAGE: &str = "WITH (autovacuum_enabled = false)";
 
-pub(super) struct Tables {
+pub(crate) struct Tables {
     /// The start of each table's name. It also names the publication, and the slot that holds the backlog.
     pub(super) prefix: String,
-    pub(super) names: Vec<String>,
+    pub(crate) names: Vec<String>,
     /// The rows in each table. Their IDs count from 1.
-    pub(super) rows: u32,
+    pub(crate) rows: u32,
     /// The rows in all tables.
-    pub(super) records: u32,
+    pub(crate) records: u32,
     shape: Shape,
     columns: Vec<Column>,
 }
@@ -44,25 +44,30 @@ struct Column {
 impl Tables {
     pub(super) fn new(case: Case, scale: f64) -> Outcome<Self> {
         let plan = case.plan();
-        let count = if let Shape::Many(count) = plan.shape {
-            count
-        } else {
-            1
-        };
-        let scaled: u32 = format!("{:.0}", f64::from(plan.rows) * scale)
+        Self::from_shape(
+            crate::cdc::name(&case).replace('-', "_"),
+            plan.shape,
+            plan.rows,
+            scale,
+        )
+    }
+
+    /// `records` is the number of rows in all tables at scale 1.
+    pub(crate) fn from_shape(prefix: String, shape: Shape, records: u32, scale: f64) -> Outcome<Self> {
+        let count = if let Shape::Many(count) = shape { count } else { 1 };
+        let scaled: u32 = format!("{:.0}", f64::from(records) * scale)
             .parse()
             .map_err(|_| {
                 format!("`--scale` is `{scale}`, but it must be positive and give fewer than 2^32 rows")
             })?;
         let rows = (scaled / count).max(1);
-        let prefix = crate::cdc::name(&case).replace('-', "_");
         Ok(Self {
             names: (0..count).map(|number| format!("{prefix}_{number}")).collect(),
             prefix,
             rows,
             records: rows * count,
-            shape: plan.shape,
-            columns: columns(plan.shape),
+            shape,
+            columns: columns(shape),
         })
     }
 
@@ -83,6 +88,10 @@ impl Tables {
         Vec::from_iter(self.columns.iter().map(fragment)).join(", ")
     }
 
+    pub(crate) fn column_names(&self) -> String {
+        self.list(|column| column.name.clone())
+    }
+
     /// The `SET` list of an upsert.
     pub(super) fn assignments(&self) -> String {
         let assign = |column: &Column| format!("{0} = excluded.{0}", column.name);
@@ -90,13 +99,13 @@ impl Tables {
     }
 
     /// In PostgreSQL's dialect.
-    pub(super) fn create_statement(&self, name: &str) -> String {
+    pub(crate) fn create_statement(&self, name: &str) -> String {
         let definition = self.list(|column| format!("{} {}", column.name, column.kind));
         format!("CREATE TABLE {name} ({definition}) {STORAGE}")
     }
 
     /// In PostgreSQL's dialect.
-    pub(super) fn insert_statement(&self, name: &str, ids: RangeInclusive<u32>) -> String {
+    pub(crate) fn insert_statement(&self, name: &str, ids: RangeInclusive<u32>) -> String {
         let (row, (first, last)) = (self.list(|column| column.value.to_owned()), ids.into_inner());
         format!("INSERT INTO {name} SELECT {row} FROM generate_series({first}, {last}) id")
     }
@@ -122,7 +131,7 @@ impl Tables {
             .await
     }
 
-    pub(super) async fn create_in_mysql(&self, mysql: &MySql<'_>) -> Outcome<()> {
+    pub(crate) async fn create_in_mysql(&self, mysql: &MySql<'_>) -> Outcome<()> {
         let definition =
             self.list(|column| format!("{} {}", column.name, column.kind.replace("timestamp", "datetime")));
         let row = self.list(|column| column.value.to_owned());
@@ -157,25 +166,29 @@ impl Tables {
         )
     }
 
+    /// Updates each row once, in PostgreSQL's dialect.
+    pub(crate) fn update_statement(&self) -> String {
+        let (step, transactions) = self.updates();
+        let (rows, body) = (self.rows, transactions.join("; COMMIT; "));
+        format!("DO $$ BEGIN FOR low IN 1..{rows} BY {step} LOOP {body}; COMMIT; END LOOP; END $$")
+    }
+
     /// Writes the backlog into a new slot, and returns the log position of its end.
     pub(super) async fn update_in_postgres(&self, postgres: &Postgres) -> Outcome<String> {
-        let (slot, rows) = (&self.prefix, self.rows);
+        let slot = &self.prefix;
         postgres
             .execute(&format!(
                 "SELECT pg_create_logical_replication_slot('{slot}', 'pgoutput')"
             ))
             .await?;
-        let (step, transactions) = self.updates();
-        let body = transactions.join("; COMMIT; ");
-        let sql = format!("DO $$ BEGIN FOR low IN 1..{rows} BY {step} LOOP {body}; COMMIT; END LOOP; END $$");
-        postgres.execute(&sql).await?;
+        postgres.execute(&self.update_statement()).await?;
         let end = postgres.log_position().await?;
         // This also writes to the log, so that a reader gets past `end`.
         postgres.execute("VACUUM ANALYZE").await?;
         Ok(end)
     }
 
-    pub(super) async fn update_in_mysql(&self, mysql: &MySql<'_>) -> Outcome<()> {
+    pub(crate) async fn update_in_mysql(&self, mysql: &MySql<'_>) -> Outcome<()> {
         let (step, transactions) = self.updates();
         let body = transactions.join("; COMMIT; START TRANSACTION; ");
         mysql

@@ -77,7 +77,8 @@ impl Cluster {
              listener.security.protocol.map=DIRECT:PLAINTEXT,FAR:PLAINTEXT,TLS:SSL,CONTROLLER:PLAINTEXT\n\
              ssl.keystore.type=PEM\nssl.keystore.location={root}/server.pem\n\
              log.dirs={root}/broker-{id}\nlog.segment.delete.delay.ms=0\nlog.initial.task.delay.ms=0\n\
-             auto.create.topics.enable=false\ngroup.initial.rebalance.delay.ms=0\n\
+             auto.create.topics.enable=false\ndefault.replication.factor={brokers}\n\
+             group.initial.rebalance.delay.ms=0\n\
              offsets.topic.replication.factor={brokers}\noffsets.topic.num.partitions=1\n\
              transaction.state.log.replication.factor={brokers}\ntransaction.state.log.min.isr=1\n\
              transaction.state.log.num.partitions=1\n"
@@ -177,6 +178,11 @@ impl Cluster {
             total += count.ok_or("JmxTool has printed no count")?.1.parse::<f64>()?;
         }
         Ok(total)
+    }
+
+    /// Puts the cluster's proxy in front of another server.
+    pub(crate) async fn link(&self, server: &str) -> Outcome<Link> {
+        Ok(Link::to(server, &self.services).await?)
     }
 
     /// The bootstrap address without a delay.

@@ -20,9 +20,8 @@ use crate::{Outcome, java_plugins, quiet};
 const BROKERS: i32 = 3;
 const BACKLOG_ROWS: u32 = 400_000;
 const TRANSACTION_ROWS: usize = 200;
+/// The length of each of two bursts: the first load of a new connector, and a later one.
 const MEASURED_SECONDS: u32 = 10;
-/// The time for which a new connector gets changes before the measured ones.
-const FIRST_SECONDS: u32 = 6;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const LIMIT: Duration = Duration::from_secs(180);
 
@@ -194,7 +193,8 @@ impl Site {
         changes
             .measure(u32::try_from(shape.size().0)?, Duration::ZERO)
             .await?;
-        let first = changes.measure(per_second * FIRST_SECONDS, pace).await?;
+        quiet::wait().await?;
+        let first = changes.measure(per_second * MEASURED_SECONDS, pace).await?;
         let requests = self.cluster.requests("Produce")?;
         quiet::wait().await?;
         let (before, count) = (self.spent(pid)?, per_second * MEASURED_SECONDS);

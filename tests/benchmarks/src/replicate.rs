@@ -1,0 +1,120 @@
+//! `tests/bench replicate`: whole copies between two servers by the real `kcctl replicate` with its defaults, by the
+//! database's own replication, and by Debezium. Checksums verify each copy after its measurement.
+
+mod brokers;
+mod cases;
+mod latency;
+mod pipeline;
+mod results;
+mod runs;
+mod server;
+mod usage;
+mod workload;
+
+use std::path::PathBuf;
+
+use self::brokers::Brokers;
+use self::cases::{Case, System};
+use self::results::Results;
+use self::runs::Bench;
+use self::server::Server;
+use self::workload::Workload;
+use crate::Outcome;
+use crate::cdc::{name, selected};
+use crate::copy::cases::Source;
+use crate::report::note;
+
+/// The size of the unmeasured copy that warms up the JVMs, relative to the case `narrow`.
+const WARM_UP_SCALE: f64 = 0.05;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Args {
+    /// Print one JSON object per line instead of a table
+    #[arg(long)]
+    json: bool,
+    /// Run only these cases. The default is all but `ten-million`
+    #[arg(long, value_enum, value_delimiter = ',')]
+    only: Vec<Case>,
+    /// The systems to measure
+    #[arg(
+        long,
+        value_enum,
+        value_delimiter = ',',
+        default_value = "native,ordered,default"
+    )]
+    systems: Vec<System>,
+    /// Number of runs per case and system; the median is reported
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
+    runs: u32,
+    /// Multiply the number of rows and changes in each case by this factor
+    #[arg(long, default_value_t = 1.0)]
+    scale: f64,
+    /// Report a measurement as unfinished after this time, and continue with the next system
+    #[arg(long, default_value_t = 300, value_name = "SECONDS")]
+    timeout: u64,
+    /// Profile all processes with `perf record`, and keep the last profile of each measurement here.
+    /// `TOWPATH_PROFILE=dist` builds with symbols
+    #[arg(long, value_name = "DIR")]
+    perf: Option<PathBuf>,
+    /// Keep the logs of Towpath's worker and control plane here
+    #[arg(long, value_name = "DIR")]
+    logs: Option<PathBuf>,
+    /// Do not wait for the machine to be idle before each measurement
+    #[arg(long)]
+    no_wait: bool,
+}
+
+pub(crate) async fn run(args: &Args) -> Outcome<()> {
+    let mut cases = selected(&args.only);
+    cases.retain(|case| args.only.contains(case) || *case != Case::TenMillion);
+    cases.retain(|case| !args.systems_for(*case).is_empty());
+    cases.sort();
+    if cases.is_empty() {
+        return Err("no case in `--only` measures a system in `--systems`; see `--help`".into());
+    }
+    let with_mysql = cases.iter().any(|case| case.plan().engine == Source::MySql);
+    let (source, target) = tokio::try_join!(Server::start(1, with_mysql), Server::start(2, with_mysql))?;
+    let mut results = Results::new(args);
+    for cases in cases.chunk_by(|one, next| one.brokers() == next.brokers()) {
+        let mut brokers = Brokers::start(cases[0].brokers()).await?;
+        for &case in cases {
+            let systems = args.systems_for(case);
+            if systems.contains(&System::Debezium) {
+                brokers.start_connect(&source.services).await?;
+            }
+            let bench = Bench {
+                args,
+                source: &source,
+                target: &target,
+                brokers: &brokers,
+            };
+            if case == cases[0] {
+                note("warming up");
+                let workload = Workload::create(Case::Narrow, args.scale * WARM_UP_SCALE, &source).await?;
+                for &system in systems.iter().filter(|system| **system != System::Native) {
+                    bench.run(&workload, system, None).await?;
+                }
+            }
+            note(&format!("{}: preparing", name(&case)));
+            let workload = Workload::create(case, args.scale, &source).await?;
+            for _ in 0..args.runs {
+                // Interleave the systems so that background noise affects all of them equally.
+                for &system in &systems {
+                    bench.run(&workload, system, Some(&mut results)).await?;
+                }
+            }
+            brokers.connect = None;
+        }
+    }
+    results.finish()
+}
+
+impl Args {
+    fn systems_for(&self, case: Case) -> Vec<System> {
+        case.systems()
+            .iter()
+            .copied()
+            .filter(|system| self.systems.contains(system))
+            .collect()
+    }
+}

@@ -1,0 +1,291 @@
+//! Creates, stops, resumes and removes one system's copy.
+
+use std::time::Duration;
+
+use serde_json::json;
+use tokio::process::Command;
+use towpath_testkit::services::Database as Login;
+
+use super::cases::System;
+use super::runs::Bench;
+use super::server::Session;
+use super::workload::Workload;
+use crate::Outcome;
+use crate::case::merge;
+use crate::cdc::postgres::DATABASE;
+use crate::copy::cases::Source;
+use crate::copy::progress::Runtime;
+use crate::systems::{self, Towpath, binary};
+use crate::{cdc, jdbc_sink};
+
+/// Restores the default.
+const WORKER_LINES: &str = "offset.flush.interval.ms=60000\n";
+const FAR_ROUND_TRIP: Duration = Duration::from_millis(20);
+const FAILURE_CHECK_INTERVAL: Duration = Duration::from_secs(3);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
+/// A status can list thousands of tables.
+const STATUS_CHARACTERS: usize = 1500;
+
+pub(super) struct Pipeline<'p> {
+    pub(super) bench: &'p Bench<'p>,
+    pub(super) workload: &'p Workload,
+    pub(super) system: System,
+    pub(super) name: String,
+    pub(super) source: Session,
+    /// A direct connection, even if the measured system's is delayed.
+    pub(super) target: Session,
+    target_url: String,
+    towpath: Option<Towpath>,
+}
+
+impl<'p> Pipeline<'p> {
+    /// Does everything that precedes the measured command.
+    pub(super) async fn prepare(
+        bench: &'p Bench<'p>,
+        workload: &'p Workload,
+        system: System,
+    ) -> Outcome<Self> {
+        let (engine, brokers) = (workload.engine, bench.brokers);
+        let name = format!("copy_{:08x}", rand::random::<u32>());
+        let (source, ()) = tokio::try_join!(
+            workload.open_source(bench.source, system),
+            bench.target.clear(engine)
+        )?;
+        let target = bench.target.connect(engine).await?;
+        let (mut target_url, mut towpath) = (bench.target.url(engine), None);
+        if workload.case.on_loopback().is_some() {
+            let address = bench.target.address(engine);
+            let link = brokers.cluster.link(&address).await?;
+            link.delay(FAR_ROUND_TRIP).await?;
+            target_url = target_url.replace(&address, &link.address);
+        }
+        if matches!(system, System::Ordered | System::Default) {
+            let logs = bench.args.logs.as_deref().unwrap_or(brokers.folder.path());
+            let folder = logs.join(format!("{}-{}", cdc::name(&workload.case), cdc::name(&system)));
+            std::fs::create_dir_all(&folder)?;
+            towpath = Some(Towpath::start(brokers.cluster.direct(), &folder, WORKER_LINES).await?);
+        } else if let Session::Postgres(postgres) = &target {
+            workload.create_tables(bench.target, postgres).await?;
+            source
+                .execute(&format!("CREATE PUBLICATION {name} FOR ALL TABLES"))
+                .await?;
+        }
+        Ok(Self {
+            bench,
+            workload,
+            system,
+            name,
+            source,
+            target,
+            target_url,
+            towpath,
+        })
+    }
+
+    /// Returns `None` for the database's own replication.
+    pub(super) fn runtime(&self) -> Option<Runtime<'_>> {
+        if let Some(towpath) = &self.towpath {
+            return Some(Runtime {
+                rest: &towpath.rest,
+                pids: vec![towpath.worker.id(), towpath.control_plane.id()],
+            });
+        }
+        let (rest, process) = self
+            .bench
+            .brokers
+            .connect
+            .as_ref()
+            .filter(|_| self.system == System::Debezium)?;
+        Some(Runtime {
+            rest,
+            pids: vec![process.id()],
+        })
+    }
+
+    fn connectors(&self) -> [String; 2] {
+        ["source", "sink"].map(|end| format!("{}-{end}", self.name))
+    }
+
+    pub(super) async fn create(&self) -> Outcome<()> {
+        let (name, from) = (&self.name, self.bench.source.url(self.workload.engine));
+        match (self.runtime(), self.workload.engine) {
+            (Some(runtime), _) if self.system == System::Debezium => self.create_debezium(&runtime).await,
+            (Some(runtime), _) => {
+                let mut command = Command::new(binary("kcctl")?);
+                command.args(["--cluster", &runtime.rest.base, "replicate", name]);
+                command.args(["--from", &from, "--to", &self.target_url]);
+                command.args((self.system == System::Ordered).then_some("--ordered"));
+                run_program(command.env("HOME", self.bench.brokers.folder.path())).await
+            }
+            (None, Source::Postgres) => {
+                let sql = format!("CREATE SUBSCRIPTION {name} CONNECTION '{from}' PUBLICATION {name}");
+                self.target.execute(&sql).await
+            }
+            (None, Source::MySql) => self.create_replica().await,
+        }
+    }
+
+    async fn create_debezium(&self, runtime: &Runtime<'_>) -> Outcome<()> {
+        let (name, table) = (&self.name, &self.workload.tables.names[0]);
+        let topics = [format!("{name}.public.{table}")];
+        self.bench.brokers.observer.create(&topics, 1, 1).await?;
+        let mut source = self.source.postgres()?.streaming_config(name, name);
+        merge(
+            &mut source,
+            json!({ "topic.prefix": name, "snapshot.mode": "initial" }),
+        );
+        let services = &self.bench.target.services;
+        let mut sink =
+            jdbc_sink::Database::Postgres.config(services, systems::System::KafkaConnect, &topics[0]);
+        merge(
+            &mut sink,
+            json!({ "collection.name.format": table, "primary.key.mode": "record_key" }),
+        );
+        merge(&mut sink, json!({ "delete.enabled": "true" }));
+        for (connector, config) in self.connectors().iter().zip([source, sink]) {
+            runtime.rest.create(connector, &config).await?;
+        }
+        Ok(())
+    }
+
+    /// A replica cannot copy existing rows, so it starts from a dump.
+    async fn create_replica(&self) -> Outcome<()> {
+        let Login { host, port, .. } = self.bench.source.login(Source::MySql);
+        let target_port = self.bench.target.login(Source::MySql).port;
+        let options = format!("--no-defaults -h {host} -u root {DATABASE}");
+        let script = format!(
+            "bin/mysqldump {options} -P {port} --single-transaction | bin/mysql {options} -P {target_port}"
+        );
+        let mut command = Command::new("bash");
+        command.current_dir(self.source.text("SELECT @@basedir").await?);
+        run_program(command.args(["-o", "pipefail", "-c", &script])).await?;
+        let sql = format!(
+            "CHANGE REPLICATION SOURCE TO SOURCE_HOST = '{host}', SOURCE_PORT = {port}, SOURCE_USER = 'root', \
+             SOURCE_AUTO_POSITION = 1, GET_SOURCE_PUBLIC_KEY = 1"
+        );
+        self.target.execute(&sql).await?;
+        self.resume_source().await
+    }
+
+    /// Waits until the first copy is over for the system too, and changes flow.
+    pub(super) async fn await_streaming(&self) -> Outcome<()> {
+        let mut queries = self.workload.mark(&self.source, self.system, &self.name).await?;
+        if (self.system, self.workload.engine) == (System::Native, Source::Postgres) {
+            queries.push("SELECT 1 FROM pg_subscription_rel HAVING bool_and(srsubstate = 'r')".to_owned());
+        }
+        self.await_rows(&queries).await
+    }
+
+    pub(super) async fn await_rows(&self, queries: &[String]) -> Outcome<()> {
+        for query in queries {
+            self.target.await_row(query).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn stop_source(&self) -> Outcome<()> {
+        match (self.runtime(), self.workload.engine) {
+            (Some(runtime), _) => runtime.rest.stop(&self.connectors()[0], self.timeout()).await?,
+            (None, Source::Postgres) => {
+                self.target
+                    .execute(&format!("ALTER SUBSCRIPTION {} DISABLE", self.name))
+                    .await?;
+            }
+            (None, Source::MySql) => self.target.execute("STOP REPLICA").await?,
+        }
+        if self.workload.engine == Source::Postgres {
+            self.source
+                .await_row("SELECT 1 FROM pg_replication_slots HAVING NOT bool_or(active)")
+                .await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn resume_source(&self) -> Outcome<()> {
+        match (self.runtime(), self.workload.engine) {
+            (Some(runtime), _) => runtime.rest.set_state(&self.connectors()[0], "resume").await,
+            (None, Source::Postgres) => {
+                self.target
+                    .execute(&format!("ALTER SUBSCRIPTION {} ENABLE", self.name))
+                    .await
+            }
+            (None, Source::MySql) => self.target.execute("START REPLICA").await,
+        }
+    }
+
+    fn timeout(&self) -> Duration {
+        Duration::from_secs(self.bench.args.timeout)
+    }
+
+    /// Runs `step` until it ends, a task fails or `--timeout` expires.
+    pub(super) async fn supervise<T>(&self, step: impl Future<Output = Outcome<T>>) -> Outcome<T> {
+        let failure = async {
+            loop {
+                tokio::time::sleep(FAILURE_CHECK_INTERVAL).await;
+                if let Some(runtime) = self.runtime() {
+                    for connector in self.connectors() {
+                        runtime.check(&connector).await?;
+                    }
+                }
+            }
+        };
+        tokio::select! {
+            outcome = step => outcome,
+            outcome = failure => outcome,
+            () = tokio::time::sleep(self.timeout()) => Err(format!("unfinished after {:?}", self.timeout()).into()),
+        }
+    }
+
+    /// The status of each connector that has one.
+    pub(super) async fn statuses(&self) -> Vec<String> {
+        let mut statuses = Vec::new();
+        let Some(runtime) = self.runtime() else {
+            return statuses;
+        };
+        for connector in self.connectors() {
+            let path = format!("/connectors/{connector}/status");
+            if let Ok(Some(status)) = tokio::time::timeout(STATUS_TIMEOUT, runtime.rest.get(&path)).await {
+                statuses.push(status.to_string().chars().take(STATUS_CHARACTERS).collect());
+            }
+        }
+        statuses
+    }
+
+    pub(super) async fn remove(mut self) -> Outcome<()> {
+        // Killing the processes also works if they hang.
+        self.towpath = None;
+        if let Some(runtime) = self.runtime() {
+            for connector in self.connectors() {
+                runtime
+                    .rest
+                    .call(reqwest::Method::DELETE, &format!("/connectors/{connector}"), None)
+                    .await?;
+            }
+        } else if self.system == System::Native {
+            let sql = match self.workload.engine {
+                Source::Postgres => &format!("DROP SUBSCRIPTION IF EXISTS {}", self.name),
+                Source::MySql => "STOP REPLICA; RESET REPLICA ALL",
+            };
+            // A timeout may have interrupted a statement of the existing session.
+            self.bench
+                .target
+                .connect(self.workload.engine)
+                .await?
+                .execute(sql)
+                .await?;
+        }
+        self.bench.brokers.delete_topics(&self.name).await
+    }
+}
+
+/// Runs a program, and shows its output only if it fails.
+pub(super) async fn run_program(command: &mut Command) -> Outcome<()> {
+    let program = command.as_std().get_program().to_string_lossy().into_owned();
+    let output = command.kill_on_drop(true).output().await;
+    let output = output.map_err(|error| format!("cannot run {program}: {error}"))?;
+    if output.status.success() {
+        return Ok(());
+    }
+    let printed = [output.stderr, output.stdout].concat();
+    Err(format!("{program} failed: {}", String::from_utf8_lossy(&printed)).into())
+}
