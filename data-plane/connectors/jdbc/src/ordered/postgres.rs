@@ -14,6 +14,7 @@ mod labels;
 mod link;
 mod load;
 mod lookup;
+mod pipeline;
 mod publish;
 mod sql;
 pub(super) mod state;
@@ -23,6 +24,7 @@ pub(super) mod validation;
 pub(super) mod verify;
 
 use std::collections::HashMap;
+use std::mem::discriminant;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -57,7 +59,7 @@ struct Session {
     token: i64,
     /// The scope of the IDs of types.
     origin: String,
-    /// The columns of tables that have taken rows since the last DDL or rollback.
+    /// The columns of tables that have taken rows since their last DDL and the last rollback.
     columns: HashMap<(u64, Role), Vec<ActualColumn>>,
     /// The enums that got labels in the open transaction, which cannot use those.
     extended_enums: Vec<UserType>,
@@ -114,8 +116,9 @@ impl Target for PostgresTarget {
 
     async fn execute(&mut self, actions: &[Action]) -> Result<(), TargetError> {
         let session = self.session()?;
-        for action in actions {
-            if let Err(error) = session.perform(action).await {
+        let runs = Vec::from_iter(actions.chunk_by(|one, next| discriminant(one) == discriminant(next)));
+        for run in runs {
+            if let Err(error) = session.perform(run).await {
                 return Err(session.recover(error).await);
             }
         }
@@ -154,47 +157,53 @@ impl PostgresTarget {
 }
 
 impl Session {
-    async fn perform(&mut self, action: &Action) -> Result<(), ActionError> {
-        if !matches!(
-            action,
-            Action::Begin { .. } | Action::Load(..) | Action::Write(_) | Action::Commit(_)
-        ) {
-            // A renamed type also changes the statements of other tables.
-            self.columns.clear();
-            self.may_have_unused_types = true;
-        }
-        match action {
-            Action::Begin {
-                expected,
-                token,
-                origin,
-                ..
-            } => {
-                self.origin.clone_from(origin);
-                self.begin(*expected, *token).await
+    /// Performs actions of one kind. Those of a first copy are collected, so that their tables share round trips.
+    async fn perform(&mut self, run: &[Action]) -> Result<(), ActionError> {
+        let (mut created, mut loaded, mut indexed, mut published) =
+            (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        for action in run {
+            self.may_have_unused_types |= matches!(
+                action,
+                Action::Create(_) | Action::Alter(_) | Action::Publish(_) | Action::Drop(_)
+            );
+            if matches!(
+                action,
+                Action::Alter(_) | Action::Rename(..) | Action::Drop(_) | Action::SetAside(_)
+            ) {
+                // A renamed type also changes the statements of other tables.
+                self.columns.clear();
             }
-            Action::Create(place) => self.create(place).await.during(Step::Create, place),
-            Action::Load(place, loads) => self.load(place, loads).await,
-            Action::Index { staging, is_reload } => {
-                let scope = if *is_reload && !staging.definition.key.is_empty() {
-                    Scope::for_changes(&staging.definition)
-                } else {
-                    Scope::All
-                };
-                self.build_indexes(staging, scope)
-                    .await
-                    .map(drop)
-                    .during(Step::Index, staging)
+            match action {
+                Action::Begin {
+                    expected,
+                    token,
+                    origin,
+                    ..
+                } => {
+                    self.origin.clone_from(origin);
+                    self.begin(*expected, *token).await?;
+                }
+                Action::Create(place) => created.push(place),
+                Action::Load(place, loads) => loaded.push((place, loads.as_slice())),
+                Action::Index { staging, is_reload } => {
+                    indexed.push((staging, Scope::after_load(&staging.definition, *is_reload)));
+                }
+                Action::Publish(publication) => published.push(publication),
+                Action::Write(sets) => self.write(sets).await?,
+                Action::Prune(place, predicate) => {
+                    self.prune(place, predicate).await.during(Step::Prune, place)?;
+                }
+                Action::Alter(alterations) => self.alter(alterations).await?,
+                Action::Rename(place, name) => self.rename(place, name).await.during(Step::Rename, place)?,
+                Action::Drop(place) => self.drop_table(place).await.during(Step::Drop, place)?,
+                Action::SetAside(place) => self.set_aside(place).await.during(Step::Rename, place)?,
+                Action::Commit(checkpoint) => self.commit(checkpoint).await?,
+                Action::Rollback => self.rollback().await?,
             }
-            Action::Write(sets) => self.write(sets).await,
-            Action::Prune(place, predicate) => self.prune(place, predicate).await.during(Step::Prune, place),
-            Action::Alter(alterations) => self.alter(alterations).await,
-            Action::Rename(place, name) => self.rename(place, name).await.during(Step::Rename, place),
-            Action::Publish(publication) => self.publish(publication).await,
-            Action::Drop(place) => self.drop_table(place).await.during(Step::Drop, place),
-            Action::SetAside(place) => self.set_aside(place).await.during(Step::Rename, place),
-            Action::Commit(checkpoint) => Ok(self.commit(checkpoint).await?),
-            Action::Rollback => Ok(self.rollback().await?),
         }
+        self.create(&created).await?;
+        self.load(&loaded).await?;
+        self.index_loads(&indexed).await?;
+        self.publish(&published).await
     }
 }

@@ -4,6 +4,7 @@
 mod engines;
 mod mysql;
 mod recovery;
+mod round_trips;
 mod rows;
 mod schemas;
 
@@ -378,6 +379,10 @@ impl Stream {
     /// Sends a load once the sink asks for it.
     async fn stage(&mut self, table: &Table, rows: &[&str]) {
         self.until(table, |report| report.load == LoadState::Wanted).await;
+        self.push_load(table, rows).commit().await;
+    }
+
+    fn push_load(&mut self, table: &Table, rows: &[&str]) -> &mut Self {
         let count = u32::try_from(rows.len()).unwrap();
         self.push(Kind::LoadBegin(LoadBegin {
             layout: Some(table.layout()),
@@ -392,8 +397,6 @@ impl Stream {
             table: table.id,
             ..LoadEnd::default()
         }))
-        .commit()
-        .await;
     }
 
     async fn load(&mut self, table: &Table, rows: &[&str]) {

@@ -5,74 +5,41 @@
 
 use std::collections::BTreeMap;
 
-use bytes::BytesMut;
-use futures::FutureExt;
-use futures::future::maybe_done;
-use tokio_postgres::types::{IsNull, ToSql, Type, to_sql_checked};
+use bytes::Bytes;
 use towpath_copy::cells::{Cell, Cells};
-use towpath_copy::sink::{Deletion, Place, RowSet};
+use towpath_copy::sink::{Deletion, RowSet};
 
 use super::Session;
 use super::columns::ActualColumn;
 use super::dialect::{digest_of, has_digest_key};
-use super::publish::{column_list, row_text};
+use super::pipeline::{Pipeline, SCAN_BYTES, STATEMENT_BYTES, Statement};
+use super::publish::row_text;
 use super::sql::quoted;
-use crate::error::BoxError;
-use crate::ordered::faults::{ActionError, During, Result, Step, TableError, check_count};
+use crate::ordered::faults::{ActionError, During, Result, Step, TableError};
 use crate::ordered::names::joined;
 
-/// From this size on, inserts are worth the round trips of a `COPY`.
-const COPY_BYTES: usize = 128 << 10;
-/// The most values that a statement takes, unless they are one row's. The server's limit is 1 GB.
-const STATEMENT_BYTES: usize = 16 << 20;
-
-/// A value that only the server checks for its encoding.
-#[derive(Debug)]
-pub(super) struct Text<'a>(pub(super) &'a [u8]);
-
-impl ToSql for Text<'_> {
-    fn to_sql(&self, _: &Type, out: &mut BytesMut) -> Result<IsNull, BoxError> {
-        out.extend_from_slice(self.0);
-        Ok(IsNull::No)
-    }
-
-    fn accepts(kind: &Type) -> bool {
-        *kind == Type::TEXT
-    }
-
-    to_sql_checked!();
-}
-
-struct Statement<'a> {
-    place: &'a Place,
-    sql: String,
-    /// The parameters from `$2` on.
-    columns: Vec<Vec<Option<Text<'a>>>>,
-    /// `$1`: how many of the table's rows each row must affect. Empty for a statement without parameters.
-    counts: Vec<i64>,
-    bytes: usize,
-}
-
-impl<'a> Statement<'a> {
-    fn new(place: &'a Place, sql: impl Into<String>) -> Self {
-        Self {
-            place,
-            sql: sql.into(),
-            columns: Vec::new(),
-            counts: Vec::new(),
-            bytes: 0,
-        }
-    }
-}
+/// The usual types of keys, which are neither arrays nor domains.
+const SCALAR_TYPES: [&str; 6] = [
+    "smallint",
+    "integer",
+    "bigint",
+    "uuid",
+    "text",
+    "character varying",
+];
 
 /// The relation `r` of the parameters, with the columns `n`, `c0`, `c1` and so on.
-fn parameters(width: usize) -> String {
+pub(super) fn parameters(width: usize) -> String {
     let columns = (0..width).map(|index| format!(", unnest(${}) AS c{index}", index + 2));
     format!("(SELECT unnest($1) AS n{}) r", joined(columns, ""))
 }
 
 pub(super) fn value(index: usize, column: &ActualColumn) -> String {
-    format!("r.c{index}::{}", column.cast)
+    match column.cast.as_str() {
+        // Unlike `COPY`, the cast from `text` rejects the number that a dropped table leaves.
+        "regclass" => format!("regclassin(r.c{index}::cstring)"),
+        cast => format!("r.c{index}::{cast}"),
+    }
 }
 
 /// Compares a column of `k` with a parameter. `CASE` turns a domain into its base type, without which a domain over an
@@ -137,33 +104,42 @@ impl<'a> Plan<'a> {
         })
     }
 
-    fn run(&mut self, sql: impl Into<String>) {
-        self.statements.push(Statement::new(&self.set.place, sql));
+    fn run(&mut self, sql: &str) {
+        self.statements.push(Statement::new(sql));
     }
 
     fn run_with<R>(&mut self, sql: &str, rows: impl IntoIterator<Item = (R, u64)>)
     where
         R: Iterator<Item = Cell<'a>>,
     {
-        let mut rows = rows.into_iter().peekable();
-        while rows.peek().is_some() {
-            let mut statement = Statement::new(&self.set.place, sql);
-            while let Some((cells, count)) = rows.next_if(|_| statement.bytes < STATEMENT_BYTES) {
-                statement.counts.push(count.cast_signed());
-                for (index, value) in cells.map(Cell::value).enumerate() {
-                    if index == statement.columns.len() {
-                        statement.columns.push(Vec::new());
-                    }
-                    statement.bytes += value.map_or(0, <[u8]>::len);
-                    statement.columns[index].push(value.map(Text));
-                }
-            }
+        let limit = if self.key.is_empty() {
+            SCAN_BYTES
+        } else {
+            STATEMENT_BYTES
+        };
+        let mut rows = rows.into_iter();
+        while let Some(statement) = Statement::with_rows(sql, &mut rows, limit) {
             self.statements.push(statement);
         }
     }
 
     /// Joins `t` with the parameters, by one index lookup each. `positions` are those of the key among the parameters.
-    fn lookup(&self, width: usize, positions: impl Iterator<Item = usize>) -> String {
+    fn lookup(&self, width: usize, mut positions: impl Iterator<Item = usize>) -> String {
+        if let [at] = self.key[..]
+            && SCALAR_TYPES.contains(&self.columns[at].cast.as_str())
+            && !has_digest_key(&self.set.place.definition)
+            && let Some(index) = positions.next()
+        {
+            // This saves the second fetch, by `ctid`. A plain equality would also allow joins that read the whole index.
+            let column = &self.columns[at];
+            return format!(
+                "{} WHERE t.{} {} ANY(ARRAY[{}])",
+                parameters(width),
+                quoted(&column.name),
+                column.equals,
+                value(index, column)
+            );
+        }
         let conditions = positions.zip(&self.key).map(|(index, at)| {
             let column = &self.columns[*at];
             if !has_digest_key(&self.set.place.definition) {
@@ -186,7 +162,7 @@ impl<'a> Plan<'a> {
         let set = self.set;
         // `TRUNCATE` would wait for readers, and show an empty table to older snapshots.
         if set.truncates {
-            self.run(format!("DELETE FROM ONLY {}", self.table));
+            self.run(&format!("DELETE FROM ONLY {}", self.table));
         }
         if set.deletes.is_empty() {
             return;
@@ -267,22 +243,11 @@ impl<'a> Plan<'a> {
         }
     }
 
-    fn insert(&mut self) {
-        let set = self.set;
-        let values = joined(
-            self.columns
-                .iter()
-                .enumerate()
-                .map(|(at, column)| value(at, column)),
-            ", ",
-        );
-        let sql = format!(
-            "INSERT INTO {} {} SELECT {values} FROM {}",
-            self.table,
-            column_list(&set.place),
-            parameters(self.columns.len())
-        );
-        self.run_with(&sql, set.inserts.iter().map(|row| (Cells::new(row), 1)));
+    async fn send(&mut self, pipeline: &mut Pipeline<'a>) -> Result<(), ActionError> {
+        for statement in std::mem::take(&mut self.statements) {
+            pipeline.write(&self.set.place, statement).await?;
+        }
+        Ok(())
     }
 
     fn change_keys(&mut self) {
@@ -318,72 +283,25 @@ impl Session {
                 .await
                 .during(Step::Write, &set.place)?;
         }
-        let mut statements = vec![Statement::new(&first.place, "SET LOCAL enable_seqscan = off")];
+        let total_bytes: usize = sets.iter().flat_map(|set| &set.inserts).map(Bytes::len).sum();
+        let mut pipeline = Pipeline::new(&self.link, Step::Write);
+        pipeline
+            .run(&first.place, "SET LOCAL enable_seqscan = off")
+            .await?;
         for set in sets {
             let mut plan = Plan::new(self, set).during(Step::Write, &set.place)?;
             plan.delete();
             plan.update();
+            plan.send(&mut pipeline).await?;
             let inserts = Vec::from_iter(set.inserts.iter().map(|row| &row[..]));
-            if inserts.iter().map(|row| row.len()).sum::<usize>() >= COPY_BYTES {
-                statements.append(&mut plan.statements);
-                self.pipeline(&std::mem::take(&mut statements)).await?;
-                self.copy(&set.place, &inserts)
-                    .await
-                    .during(Step::Write, &set.place)?;
-            } else if !inserts.is_empty() {
-                plan.insert();
-            }
+            self.append(&mut pipeline, &set.place, &inserts, total_bytes)
+                .await?;
             plan.change_keys();
-            statements.append(&mut plan.statements);
+            plan.send(&mut pipeline).await?;
         }
-        statements.push(Statement::new(&first.place, "SET LOCAL enable_seqscan = on"));
-        self.pipeline(&statements).await
-    }
-
-    async fn pipeline(&self, statements: &[Statement<'_>]) -> Result<(), ActionError> {
-        let mut sent = Vec::with_capacity(statements.len());
-        for statement in statements {
-            let mut request = Box::pin(maybe_done(self.send(statement)));
-            // The client sends a request on its first poll, so this keeps the statements in order.
-            request.as_mut().now_or_never();
-            sent.push(request);
-        }
-        for (statement, mut request) in statements.iter().zip(sent) {
-            let answer = async {
-                request.as_mut().await;
-                request
-                    .as_mut()
-                    .take_output()
-                    .expect("a finished request has its output")
-            };
-            let count = self
-                .link
-                .wait(answer)
-                .await
-                .during(Step::Write, statement.place)?;
-            if !statement.counts.is_empty() {
-                let expected: i64 = statement.counts.iter().sum();
-                check_count(expected.cast_unsigned(), count).during(Step::Write, statement.place)?;
-            }
-        }
-        Ok(())
-    }
-
-    async fn send(&self, statement: &Statement<'_>) -> Result<u64, tokio_postgres::Error> {
-        // The client's buffers never shrink.
-        if statement.bytes > 2 * STATEMENT_BYTES {
-            self.link.retire();
-        }
-        let mut parameters: Vec<(&(dyn ToSql + Sync), Type)> = Vec::new();
-        if !statement.counts.is_empty() {
-            parameters.push((&statement.counts, Type::INT8_ARRAY));
-        }
-        for column in &statement.columns {
-            parameters.push((column, Type::TEXT_ARRAY));
-        }
-        self.link
-            .client()
-            .execute_typed(&statement.sql, &parameters)
-            .await
+        pipeline
+            .run(&first.place, "SET LOCAL enable_seqscan = on")
+            .await?;
+        pipeline.finish().await
     }
 }

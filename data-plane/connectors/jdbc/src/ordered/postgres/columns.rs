@@ -3,17 +3,25 @@
 //! A definition can be ahead of its rows or behind them. So `NOT NULL` is set only once the rows allow it, and is dropped
 //! before a row that needs that.
 
-use towpath_copy::messages::{Column, Problem, Table};
-use towpath_copy::sink::{FaultKind, Place};
+use std::collections::HashMap;
+
+use towpath_copy::messages::{Column, Name, Problem, Table};
+use towpath_copy::sink::{FaultKind, Place, Role};
 
 use super::Session;
 use super::errors::{NOT_SUPPORTED, is_permanent, sqlstate};
 use super::indexes::Scope;
 use super::sql::{self, literal, quoted};
-use super::tables::FULL_IDENTITY;
+use super::tables::{FULL_IDENTITY, registration};
 use crate::error::DbError;
-use crate::ordered::faults::{Result, TableError, malformed};
+use crate::ordered::faults::{ActionError, During, Result, Step, TableError, VANISHED, malformed};
 use crate::ordered::names::{PREFIX, joined};
+
+/// Limits the size of an answer when the columns of many tables are read.
+const TABLES_PER_QUERY: usize = 250;
+/// Reads a generated column's expression, which waits for a lock on its table.
+const EXPRESSION: &str = "(SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef \
+    WHERE adrelid = a.attrelid AND adnum = a.attnum AND a.attgenerated <> '')";
 
 /// A column in the target. All texts but the name are SQL that the server has printed.
 #[derive(Clone, Debug)]
@@ -30,6 +38,19 @@ pub(super) struct ActualColumn {
     pub(super) equals: String,
 }
 
+impl ActualColumn {
+    fn from_row([name, declared, cast, expression, is_required, equals]: [String; 6]) -> Self {
+        Self {
+            name,
+            declared,
+            cast,
+            expression,
+            is_required: is_required == "t",
+            equals,
+        }
+    }
+}
+
 /// What happens to the rows of a table whose columns change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Rows {
@@ -40,12 +61,10 @@ pub(super) enum Rows {
 }
 
 /// The query for the columns of the table with this OID.
-fn columns_query(oid: &str) -> String {
+fn columns_query(oid: &str, expression: &str) -> String {
     format!(
         "SELECT a.attname, concat(format_type(a.atttypid, a.atttypmod), ' COLLATE ' || NULLIF(a.attcollation, 0)::regcollation), \
-         format_type(a.atttypid, -1), \
-         (SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef WHERE adrelid = a.attrelid AND adnum = a.attnum AND a.attgenerated <> ''), \
-         a.attnotnull, \
+         format_type(a.atttypid, -1), {expression}, a.attnotnull, \
          (SELECT concat('COLLATE ' || NULLIF(i.indcollation[k], 0)::regcollation, e.operator) \
          FROM pg_index i, generate_series(0, i.indnkeyatts - 1) k, LATERAL (SELECT \
          (SELECT format(' OPERATOR(%s.%s)', oprnamespace::regnamespace, oprname) FROM pg_operator WHERE oid = \
@@ -62,8 +81,21 @@ pub(super) fn find<'a>(columns: &'a [ActualColumn], name: &str) -> Option<&'a Ac
     columns.iter().find(|column| column.name == name)
 }
 
-pub(super) fn changed(column: &str) -> TableError {
+fn changed(column: &str) -> TableError {
     TableError::diverged(format!("its column \"{column}\" was changed in the target"))
+}
+
+/// Selects the columns that a table's rows have, in their order.
+fn streamed(table: &Table, actual: Option<&Vec<ActualColumn>>) -> Result<Vec<ActualColumn>> {
+    let actual = actual.ok_or_else(|| TableError::diverged(VANISHED))?;
+    table
+        .streamed_columns()
+        .map(|column| {
+            find(actual, &column.name)
+                .cloned()
+                .ok_or_else(|| changed(&column.name))
+        })
+        .collect()
 }
 
 fn add_column(table: &str, column: &Column, model: &ActualColumn) -> Result<String> {
@@ -90,7 +122,7 @@ fn add_column(table: &str, column: &Column, model: &ActualColumn) -> Result<Stri
 impl Session {
     /// Empty if the table has vanished.
     pub(super) async fn actual_columns(&self, place: &Place) -> Result<Vec<ActualColumn>, DbError> {
-        self.read_columns(&columns_query(&self.registered_oid(place)))
+        self.read_columns(&columns_query(&self.registered_oid(place), EXPRESSION))
             .await
     }
 
@@ -100,24 +132,54 @@ impl Session {
         table: &str,
         create: &str,
     ) -> Result<Vec<ActualColumn>, DbError> {
-        let query = columns_query(&format!("{}::regclass", literal(table)));
+        let query = columns_query(&format!("{}::regclass", literal(table)), EXPRESSION);
         self.read_columns(&sql::probe(&format!("{create}; {query}")))
             .await
     }
 
     async fn read_columns(&self, sql: &str) -> Result<Vec<ActualColumn>, DbError> {
         let rows = self.link.rows(sql).await?.into_iter();
-        let columns = rows.map(
-            |[name, declared, cast, expression, is_required, equals]| ActualColumn {
-                name,
-                declared,
-                cast,
-                expression,
-                is_required: is_required == "t",
-                equals,
-            },
-        );
-        Ok(columns.collect())
+        Ok(rows.map(ActualColumn::from_row).collect())
+    }
+
+    /// Reads the streamed columns of the tables that are not cached yet, in one round trip and without locking them.
+    pub(super) async fn cache_columns(&mut self, mut places: Vec<&Place>) -> Result<(), ActionError> {
+        places.retain(|place| !self.columns.contains_key(&(place.number, place.role)));
+        let mut answers = Vec::new();
+        for places in places.chunks(TABLES_PER_QUERY) {
+            let sql = format!(
+                "SELECT r.number, t.*, a.* FROM {}.relations r, LATERAL (SELECT (SELECT nspname FROM pg_namespace \
+                 WHERE oid = relnamespace), relname FROM pg_class WHERE oid = r.relation OFFSET 0) t \
+                 LEFT JOIN LATERAL ({}) a ON true WHERE {}",
+                self.own,
+                columns_query("r.relation", "NULL"),
+                registration(places)
+            );
+            answers.push((places, self.link.rows::<9>(&sql)));
+        }
+        for (places, answer) in answers {
+            let mut tables = HashMap::<_, Vec<_>>::new();
+            for [number, schema, name, column @ ..] in answer.await.during(Step::Write, places[0])? {
+                let columns = tables.entry((number, Name { schema, name })).or_default();
+                columns.push(ActualColumn::from_row(column));
+            }
+            for place in places {
+                let actual = tables.get(&(place.number.to_string(), self.name_of(place)));
+                let columns = streamed(&place.definition, actual).during(Step::Write, place)?;
+                self.columns.insert((place.number, place.role), columns);
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn cached_columns(&self, place: &Place) -> &[ActualColumn] {
+        &self.columns[&(place.number, place.role)]
+    }
+
+    /// Removes the cached columns of a visible table and its staging table.
+    pub(super) fn forget_columns(&mut self, number: u64) {
+        self.columns.remove(&(number, Role::Visible));
+        self.columns.remove(&(number, Role::Staging));
     }
 
     /// Gives a table with the definition `old` the model's columns, and drops its outdated indexes. Columns that users

@@ -3,6 +3,7 @@
 //! An index is built under an *alias*, and gets the source's name once its table is visible and the name is free. Indexes
 //! with other names are the users'.
 
+use futures::future::join_all;
 use towpath_copy::messages::{Index, IndexPart, Name, Problem, Table};
 use towpath_copy::sink::{Place, Role};
 
@@ -10,9 +11,11 @@ use super::Session;
 use super::columns::Rows;
 use super::dialect::is_digest;
 use super::errors::describe;
+use super::pipeline::Pipeline;
 use super::sql::{self, literal, qualified, quoted};
+use super::tables::registration;
 use crate::error::DbError;
-use crate::ordered::faults::{Result, Step, TableError};
+use crate::ordered::faults::{ActionError, During, Result, Step, TableError};
 use crate::ordered::names::{PREFIX, joined, present, suffixed};
 
 /// A selection of a table's indexes.
@@ -28,6 +31,15 @@ impl Scope {
     pub(super) fn for_changes(table: &Table) -> Self {
         if table.references.is_empty() {
             Self::Key
+        } else {
+            Self::All
+        }
+    }
+
+    /// The indexes to build after a load. A reload's staging table never becomes visible.
+    pub(super) fn after_load(table: &Table, is_reload: bool) -> Self {
+        if is_reload && !table.key.is_empty() {
+            Self::for_changes(table)
         } else {
             Self::All
         }
@@ -108,7 +120,7 @@ impl Session {
         actual.name == index.name || actual.name == self.alias(place, &index.name)
     }
 
-    fn rename_index(&self, place: &Place, from: &str, to: &str) -> String {
+    pub(super) fn rename_index(&self, place: &Place, from: &str, to: &str) -> String {
         format!(
             "ALTER INDEX {}.{} RENAME TO {};",
             quoted(&self.name_of(place).schema),
@@ -217,6 +229,50 @@ impl Session {
         );
         let rows = self.link.attempt(&sql::probe(&sql)).await?;
         Ok(rows.unwrap_or_default().concat().into_iter().nth(1))
+    }
+
+    /// Builds the indexes of staging tables. The publication retries those that are not essential.
+    pub(super) async fn index_loads(&mut self, loads: &[(&Place, Scope)]) -> Result<(), ActionError> {
+        let places = Vec::from_iter(loads.iter().map(|(place, _)| *place));
+        let Some(&first) = places.first() else {
+            return Ok(());
+        };
+        let surveys = self
+            .survey(&registration(&places))
+            .await
+            .during(Step::Index, first)?;
+        let mut missing = Vec::new();
+        for &(place, scope) in loads {
+            self.forget_columns(place.number);
+            let survey = self.intact(place, &surveys).map_err(TableError::diverged);
+            let built = &survey.during(Step::Index, place)?.indexes;
+            for index in wanted(&place.definition) {
+                let alias = self.alias(place, &index.name);
+                if scope.includes(&index) && !built.contains(&alias) {
+                    missing.push((place, self.table(place), alias, index));
+                }
+            }
+        }
+        let mut statements = Vec::new();
+        for (place, table, alias, index) in &missing {
+            statements.push(self.create_index(table, alias, &place.definition, index));
+        }
+        // Errors are checked before anything is built, because a failed query has aborted the transaction.
+        let mut builds = Vec::new();
+        for (sql, (place, .., index)) in join_all(statements).await.into_iter().zip(&missing) {
+            if index.is_unique || !matches!(sql, Err(TableError::Explained(..))) {
+                builds.push((*place, index.is_unique, sql.during(Step::Index, place)?));
+            }
+        }
+        let mut pipeline = Pipeline::new(&self.link, Step::Index);
+        for (place, is_essential, sql) in builds {
+            if is_essential {
+                pipeline.run(place, &sql).await?;
+            } else {
+                pipeline.attempt(place, &sql).await?;
+            }
+        }
+        pipeline.finish().await
     }
 
     /// Builds the missing indexes in the scope, and names those of a visible table. Only the key's index is essential;

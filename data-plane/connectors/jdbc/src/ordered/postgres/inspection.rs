@@ -17,11 +17,11 @@ use crate::ordered::faults::{ActionError, During, Result, Step, TableError, VANI
 
 /// A registered table as it is now.
 #[derive(Debug)]
-struct Survey {
+pub(super) struct Survey {
     name: Name,
     /// Why the table must be loaded again. Empty if it is intact.
     damage: String,
-    indexes: Vec<String>,
+    pub(super) indexes: Vec<String>,
     required: Vec<String>,
 }
 
@@ -30,7 +30,11 @@ impl Survey {
         indexes::wanted(&place.definition)
             .iter()
             .all(|index| self.indexes.contains(&index.name))
-            && required_columns(&place.definition).all(|name| self.required.iter().any(|other| other == name))
+            && self.has_required_columns(place)
+    }
+
+    pub(super) fn has_required_columns(&self, place: &Place) -> bool {
+        required_columns(&place.definition).all(|name| self.required.iter().any(|other| other == name))
     }
 }
 
@@ -38,7 +42,7 @@ type Surveys = HashMap<(u64, Role), Survey>;
 
 impl Session {
     /// Takes no lock on the tables. The catalog does not tell `TRUNCATE` from `VACUUM FULL`: both give a table a new file.
-    async fn survey(&self, condition: &str) -> Result<Surveys, DbError> {
+    pub(super) async fn survey(&self, condition: &str) -> Result<Surveys, DbError> {
         let sql = format!(
             "SELECT r.number, r.is_staging, (SELECT nspname FROM pg_namespace WHERE oid = c.relnamespace), c.relname, \
              CASE WHEN NOT r.columns <@ COALESCE(a.columns, '{{}}') THEN 'its columns were changed in the target' \
@@ -73,7 +77,7 @@ impl Session {
     }
 
     /// Returns the table's survey, or why the table must be loaded again.
-    fn intact<'a>(&self, place: &Place, surveys: &'a Surveys) -> Result<&'a Survey, &'a str> {
+    pub(super) fn intact<'a>(&self, place: &Place, surveys: &'a Surveys) -> Result<&'a Survey, &'a str> {
         let survey = surveys.get(&(place.number, place.role));
         let survey = survey
             .filter(|survey| survey.name == self.name_of(place))
@@ -87,7 +91,7 @@ impl Session {
 
     /// Call this before a table is registered again, which would hide its damage.
     pub(super) async fn require_intact(&self, place: &Place) -> Result<()> {
-        let surveys = self.survey(&registration(place)).await?;
+        let surveys = self.survey(&registration(&[place])).await?;
         self.intact(place, &surveys)
             .map(drop)
             .map_err(TableError::diverged)

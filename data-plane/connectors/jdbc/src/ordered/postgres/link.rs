@@ -2,8 +2,10 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use futures::FutureExt;
+use futures::future::{BoxFuture, ready};
 use tokio::time::timeout;
-use tokio_postgres::Client;
+use tokio_postgres::{Client, SimpleQueryMessage};
 
 use super::errors::is_permanent;
 use crate::error::DbError;
@@ -21,6 +23,10 @@ const SETTINGS: &str = "SET LOCAL search_path = pg_catalog; SET LOCAL DateStyle 
 
 /// Releases the locks of a frozen sink whose successor may not terminate it, because it logs in as another role.
 const IDLE_TIMEOUT: &str = "10min";
+
+/// The answer to a request that is already on its way. Answers must be awaited or dropped in the order of their requests.
+type Answer<'a, T> = BoxFuture<'a, Result<T, DbError>>;
+type Texts = Vec<Vec<String>>;
 
 pub(super) struct Link {
     session: PostgresSession,
@@ -77,25 +83,47 @@ impl Link {
             .map_err(|error| self.error(error))
     }
 
-    /// Runs statements, and returns their rows. A null becomes an empty text.
-    pub(super) async fn read(&self, sql: &str) -> Result<Vec<Vec<String>>, DbError> {
+    /// Sends a request of [`Self::client`] at once. The socket timeout starts only when its answer is awaited.
+    pub(super) fn send<'a, T: Send + 'a>(
+        &'a self,
+        request: impl Future<Output = Result<T, tokio_postgres::Error>> + Send + 'a,
+    ) -> Answer<'a, T> {
+        let mut request = request.boxed();
+        // The client queues a request on its first poll.
+        match request.as_mut().now_or_never() {
+            Some(result) => ready(result.map_err(|error| self.error(error))).boxed(),
+            None => self.wait(request).boxed(),
+        }
+    }
+
+    /// Sends statements at once, and returns their rows. A null becomes an empty text.
+    pub(super) fn read(&self, sql: &str) -> Answer<'_, Texts> {
         // The client's own error would look like a lost connection.
         if sql.contains('\0') {
-            return Err(DbError::Setting(
-                "a name or text in the stream contains a zero byte".to_owned(),
-            ));
+            let problem = "a name or text in the stream contains a zero byte";
+            return ready(Err(DbError::Setting(problem.to_owned()))).boxed();
         }
-        self.session.texts(sql).await
+        let sql = sql.to_owned();
+        self.send(async move {
+            let mut rows = Texts::new();
+            for message in self.client().simple_query(&sql).await? {
+                if let SimpleQueryMessage::Row(row) = message {
+                    let cells = (0..row.len()).map(|at| row.get(at).unwrap_or_default().to_owned());
+                    rows.push(cells.collect());
+                }
+            }
+            Ok(rows)
+        })
     }
 
     /// Like [`Self::read`], for rows of `N` columns.
-    pub(super) async fn rows<const N: usize>(&self, sql: &str) -> Result<Vec<[String; N]>, DbError> {
-        let rows = self.read(sql).await?.into_iter();
-        rows.map(|row| {
-            row.try_into()
+    pub(super) fn rows<const N: usize>(&self, sql: &str) -> Answer<'_, Vec<[String; N]>> {
+        let answer = self.read(sql);
+        Box::pin(async move {
+            let rows = answer.await?.into_iter().map(<[String; N]>::try_from);
+            rows.collect::<Result<Vec<_>, _>>()
                 .map_err(|_| DbError::Statement("a result has unexpected columns".into()))
         })
-        .collect()
     }
 
     /// Returns the only value of a query, unless it has no row.
@@ -110,17 +138,21 @@ impl Link {
         Ok(())
     }
 
-    /// Runs statements that the transaction can do without. The inner error is a refusal or a lock timeout.
-    pub(super) async fn attempt(&self, sql: &str) -> Result<Result<Vec<Vec<String>>, DbError>, DbError> {
+    /// Like [`Self::read`], for statements that the transaction can do without. The inner error is a refusal or a lock
+    /// timeout.
+    pub(super) fn attempt(&self, sql: &str) -> Answer<'_, Result<Texts, DbError>> {
         // A syntax error would also discard a savepoint in the same request.
-        self.run("SAVEPOINT attempt").await?;
-        match self.read(&format!("{sql}; RELEASE attempt")).await {
-            Err(error) if is_permanent(&error) || is_timeout(&error) => {
-                self.run("ROLLBACK TO attempt; RELEASE attempt").await?;
-                Ok(Err(error))
+        let saved = self.read("SAVEPOINT attempt");
+        // Success moves the savepoint, so the rollback can be sent before the outcome is known.
+        let outcome = self.read(&format!("{sql}; RELEASE attempt; SAVEPOINT attempt"));
+        let restored = self.read("ROLLBACK TO attempt; RELEASE attempt");
+        Box::pin(async move {
+            saved.await?;
+            match outcome.await {
+                Err(error) if !is_permanent(&error) && !is_timeout(&error) => Err(error),
+                outcome => restored.await.map(|_| outcome),
             }
-            other => other.map(Ok),
-        }
+        })
     }
 
     /// Asks for a new connection after this transaction.

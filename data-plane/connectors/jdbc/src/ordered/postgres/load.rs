@@ -1,84 +1,130 @@
-//! Appends rows with `COPY`, and prepares tables for the rows that they are about to take.
+//! Appends rows, and prepares tables for the rows that they are about to take.
 
 use std::pin::pin;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use futures::SinkExt;
-use futures::future::join_all;
 use towpath_copy::cells::{self, Cell, Cells};
 use towpath_copy::messages::LoadRows;
 use towpath_copy::sink::Place;
 
 use super::Session;
-use super::columns::{self, ActualColumn};
+use super::changes::{parameters, value};
+use super::pipeline::{Pipeline, STATEMENT_BYTES, Statement};
 use super::publish::column_list;
 use super::sql::quoted;
 use crate::error::DbError;
 use crate::ordered::faults::{ActionError, During, Result, Step, TableError, check_count};
+use crate::ordered::names::joined;
 
+/// From this size on, rows are worth the round trips of a `COPY`, which the client cannot pipeline.
+const COPY_BYTES: usize = 128 << 10;
+/// The most tables of a pipeline that get a `COPY`, so that its round trips do not grow with the number of tables.
+const MAX_COPIES: usize = 4;
 /// The size of the messages of a `COPY`. Larger values are split, so they are never copied whole.
 const CHUNK_BYTES: usize = 64 << 10;
 
+/// Counts the bytes before the first backslash or byte up to `\r`.
+fn plain_prefix(word: [u8; 8]) -> usize {
+    let repeated = |byte: u8| u64::from_le_bytes([byte; 8]);
+    // Sets the high bit of the first byte below the limit. The borrow affects only later bytes.
+    let below = |word: u64, limit: u8| word.wrapping_sub(repeated(limit)) & !word & repeated(0x80);
+    let word = u64::from_le_bytes(word);
+    (below(word, b'\r' + 1) | below(word ^ repeated(b'\\'), 1)).trailing_zeros() as usize / 8
+}
+
+#[inline]
+fn escape_byte(byte: u8, out: &mut Vec<u8>) {
+    let escaped = match byte {
+        b'\t' => b't',
+        b'\n' => b'n',
+        b'\r' => b'r',
+        b'\\' => b'\\',
+        _ => return out.push(byte),
+    };
+    out.extend_from_slice(&[b'\\', escaped]);
+}
+
 /// Appends a value, or a part of one, in `COPY`'s text format.
-fn escape(mut value: &[u8], out: &mut BytesMut) {
-    while let Some(at) = value
-        .iter()
-        .position(|byte| matches!(byte, b'\\' | b'\t' | b'\n' | b'\r'))
-    {
-        out.extend_from_slice(&value[..at]);
-        out.extend_from_slice(match value[at] {
-            b'\t' => b"\\t",
-            b'\n' => b"\\n",
-            b'\r' => b"\\r",
-            _ => b"\\\\",
-        });
-        value = &value[at + 1..];
+fn escape(mut value: &[u8], out: &mut Vec<u8>) {
+    while let Some((word, rest)) = value.split_first_chunk::<8>() {
+        let (start, plain) = (out.len(), plain_prefix(*word));
+        out.extend_from_slice(word);
+        if let Some(&byte) = word.get(plain) {
+            out.truncate(start + plain);
+            escape_byte(byte, out);
+            value = &value[plain + 1..];
+        } else {
+            value = rest;
+        }
     }
-    out.extend_from_slice(value);
+    for &byte in value {
+        escape_byte(byte, out);
+    }
+}
+
+fn split_rows<'a>(place: &Place, loads: &'a [LoadRows]) -> Result<Vec<&'a [u8]>> {
+    let width = place.definition.streamed_columns().count();
+    // Only a table without columns has more rows than bytes.
+    if width > 0 && loads.iter().any(|load| load.count as usize > load.rows.len()) {
+        return Err(TableError::diverged("a load has fewer rows than it declares"));
+    }
+    let rows = loads
+        .iter()
+        .flat_map(|load| cells::rows(&load.rows, load.count, width));
+    Ok(rows.collect())
 }
 
 impl Session {
-    pub(super) async fn load(&mut self, place: &Place, loads: &[LoadRows]) -> Result<(), ActionError> {
-        let width = place.definition.streamed_columns().count();
-        // Only a table without columns has more rows than bytes.
-        if width > 0 && loads.iter().any(|load| load.count as usize > load.rows.len()) {
-            return Err(TableError::diverged("a load has fewer rows than it declares"))
-                .during(Step::Write, place);
+    pub(super) async fn load(&mut self, loads: &[(&Place, &[LoadRows])]) -> Result<(), ActionError> {
+        let places = Vec::from_iter(loads.iter().map(|(place, _)| *place));
+        self.cache_columns(places).await?;
+        let (mut tables, mut total_bytes) = (Vec::new(), 0);
+        for &(place, chunks) in loads {
+            let rows = split_rows(place, chunks).during(Step::Write, place)?;
+            self.allow_nulls(place, &rows).await.during(Step::Write, place)?;
+            total_bytes += chunks.iter().map(|chunk| chunk.rows.len()).sum::<usize>();
+            tables.push((place, rows));
         }
-        let rows = Vec::from_iter(
-            loads
-                .iter()
-                .flat_map(|load| cells::rows(&load.rows, load.count, width)),
-        );
-        self.cache_columns(vec![place]).await?;
-        self.allow_nulls(place, &rows).await.during(Step::Write, place)?;
-        self.copy(place, &rows).await.during(Step::Write, place)
+        let mut pipeline = Pipeline::new(&self.link, Step::Write);
+        for (place, rows) in tables {
+            self.append(&mut pipeline, place, &rows, total_bytes).await?;
+        }
+        pipeline.finish().await
     }
 
-    /// Reads the streamed columns of the tables that are not cached yet, in one round trip.
-    pub(super) async fn cache_columns(&mut self, mut places: Vec<&Place>) -> Result<(), ActionError> {
-        places.retain(|place| !self.columns.contains_key(&(place.number, place.role)));
-        let queries = Vec::from_iter(places.iter().map(|place| self.actual_columns(place)));
-        let results = join_all(queries).await;
-        for (place, actual) in places.into_iter().zip(results) {
-            let actual = actual.during(Step::Write, place)?;
-            if actual.is_empty() {
-                self.require(place).await.during(Step::Write, place)?;
-            }
-            let streamed = place.definition.streamed_columns();
-            let streamed = streamed.map(|column| {
-                columns::find(&actual, &column.name)
-                    .cloned()
-                    .ok_or_else(|| columns::changed(&column.name))
-            });
-            let streamed = streamed.collect::<Result<_>>().during(Step::Write, place)?;
-            self.columns.insert((place.number, place.role), streamed);
+    /// `total_bytes` is the size of the rows that the pipeline appends to all tables.
+    pub(super) async fn append<'a>(
+        &self,
+        pipeline: &mut Pipeline<'a>,
+        place: &'a Place,
+        rows: &[&'a [u8]],
+        total_bytes: usize,
+    ) -> Result<(), ActionError> {
+        if rows.is_empty() {
+            return Ok(());
+        }
+        let (table, names) = (self.table(place), column_list(place));
+        let bytes: usize = rows.iter().map(|row| row.len()).sum();
+        if bytes >= COPY_BYTES.max(total_bytes / MAX_COPIES) {
+            pipeline.finish().await?;
+            let sql = format!("COPY {table} {names} FROM STDIN");
+            return self.copy(&sql, rows).await.during(Step::Write, place);
+        }
+        let columns = self.cached_columns(place);
+        let sql = format!(
+            "INSERT INTO {table} {names} SELECT {} FROM {}",
+            joined(
+                columns.iter().enumerate().map(|(at, column)| value(at, column)),
+                ", "
+            ),
+            parameters(columns.len())
+        );
+        let mut rows = Vec::from_iter(rows.iter().map(|&row| (Cells::new(row), 1))).into_iter();
+        while let Some(statement) = Statement::with_rows(&sql, &mut rows, STATEMENT_BYTES) {
+            pipeline.write(place, statement).await?;
         }
         Ok(())
-    }
-
-    pub(super) fn cached_columns(&self, place: &Place) -> &[ActualColumn] {
-        &self.columns[&(place.number, place.role)]
     }
 
     /// Drops `NOT NULL` from the cached columns in which these rows have a null.
@@ -87,9 +133,13 @@ impl Session {
             .columns
             .get_mut(&(place.number, place.role))
             .expect("columns are cached before rows are written");
+        let width = columns
+            .iter()
+            .rposition(|column| column.is_required)
+            .map_or(0, |last| last + 1);
         let mut clauses = Vec::new();
         for row in rows {
-            for (column, cell) in columns.iter_mut().zip(Cells::new(row)) {
+            for (column, cell) in columns[..width].iter_mut().zip(Cells::new(row)) {
                 if column.is_required && matches!(cell, Cell::Null) {
                     column.is_required = false;
                     clauses.push(format!("ALTER {} DROP NOT NULL", quoted(&column.name)));
@@ -108,19 +158,15 @@ impl Session {
             .await
     }
 
-    pub(super) async fn copy(&self, place: &Place, rows: &[&[u8]]) -> Result<()> {
-        let sql = format!("COPY {} {} FROM STDIN", self.table(place), column_list(place));
-        let started = self
-            .link
-            .wait(self.link.client().copy_in::<_, Bytes>(sql.as_str()))
-            .await;
+    async fn copy(&self, sql: &str, rows: &[&[u8]]) -> Result<()> {
+        let started = self.link.wait(self.link.client().copy_in::<_, Bytes>(sql)).await;
         // If the server refuses to start, the client sends a second `Sync`, whose answer it takes for another request's.
         let mut sink = pin!(started.inspect_err(|_| self.link.retire())?);
-        let mut out = BytesMut::new();
+        let mut out = Vec::with_capacity(2 * CHUNK_BYTES);
         for row in rows {
             for (index, cell) in Cells::new(row).enumerate() {
                 if index > 0 {
-                    out.put_u8(b'\t');
+                    out.push(b'\t');
                 }
                 let Some(value) = cell.value() else {
                     out.extend_from_slice(b"\\N");
@@ -129,14 +175,40 @@ impl Session {
                 for part in value.chunks(CHUNK_BYTES) {
                     escape(part, &mut out);
                     if out.len() >= CHUNK_BYTES {
-                        let full = std::mem::replace(&mut out, BytesMut::with_capacity(2 * CHUNK_BYTES));
-                        self.link.wait(sink.send(full.freeze())).await?;
+                        let full = std::mem::replace(&mut out, Vec::with_capacity(2 * CHUNK_BYTES));
+                        self.link.wait(sink.send(Bytes::from(full))).await?;
                     }
                 }
             }
-            out.put_u8(b'\n');
+            out.push(b'\n');
         }
-        self.link.wait(sink.send(out.freeze())).await?;
+        self.link.wait(sink.send(Bytes::from(out))).await?;
         check_count(rows.len() as u64, self.link.wait(sink.finish()).await?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn escaping_finds_special_bytes_at_any_position() {
+        let alphabet = Vec::from_iter("\\\t\n\r\0\x0b\x0e[]abcdefghé\u{709}".chars());
+        for seed in 0..2000 {
+            let mut random = StdRng::seed_from_u64(seed);
+            let text: String = (0..seed % 40)
+                .map(|_| *alphabet.choose(&mut random).unwrap())
+                .collect();
+            let expected = text
+                .replace('\\', "\\\\")
+                .replace('\t', "\\t")
+                .replace('\n', "\\n")
+                .replace('\r', "\\r");
+            let mut out = Vec::new();
+            escape(text.as_bytes(), &mut out);
+            assert_eq!(out, expected.as_bytes(), "seed {seed}");
+        }
     }
 }

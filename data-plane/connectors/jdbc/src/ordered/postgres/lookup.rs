@@ -7,8 +7,9 @@ use tokio_postgres::types::Type;
 use towpath_copy::cells::{Cell, Cells};
 use towpath_copy::sink::{Found, Lookup};
 
-use super::changes::{Text, value};
+use super::changes::value;
 use super::dialect::bucket_of;
+use super::pipeline::Text;
 use super::sql::quoted;
 use super::{Session, columns};
 use crate::ordered::faults::{ActionError, During, Result, Step, malformed};
@@ -59,8 +60,11 @@ impl Session {
                 .map(|tuple| Cells::new(tuple).nth(at)?.value().map(Text));
             parameters.push((Vec::from_iter(texts), Type::TEXT_ARRAY));
         }
-        link.run("SET LOCAL enable_seqscan = off").await?;
-        let mut rows = pin!(link.wait(link.client().query_typed_raw(&sql, parameters)).await?);
+        let disabled = link.read("SET LOCAL enable_seqscan = off");
+        let rows = link.send(link.client().query_typed_raw(&sql, parameters));
+        let enabled = link.read("SET LOCAL enable_seqscan = on");
+        disabled.await?;
+        let mut rows = pin!(rows.await?);
         let mut cells = Vec::new();
         while let Some(row) = link.wait(rows.try_next()).await? {
             cells.clear();
@@ -70,6 +74,7 @@ impl Session {
             }
             found.push(&cells);
         }
-        Ok(link.run("SET LOCAL enable_seqscan = on").await?)
+        enabled.await?;
+        Ok(())
     }
 }

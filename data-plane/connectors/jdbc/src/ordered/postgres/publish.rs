@@ -1,14 +1,18 @@
 //! Makes a finished load visible. The first moves its staging table into place. A reload writes only the difference into
 //! the visible table, which thus keeps its views, grants and indexes, and its rows for older snapshots.
 
-use towpath_copy::messages::{Column, Problem, Table};
+use std::collections::HashSet;
+
+use towpath_copy::messages::{Column, Name, Problem, Table};
 use towpath_copy::sink::{Place, Publication, Role};
 
 use super::Session;
 use super::columns::Rows;
-use super::indexes::Scope;
+use super::indexes::{self, Scope};
+use super::pipeline::Pipeline;
 use super::sql::{self, literal, quoted};
-use super::tables::mark;
+use super::tables::{mark, registration};
+use crate::error::DbError;
 use crate::ordered::faults::{ActionError, During, Result, Step};
 use crate::ordered::names::joined;
 
@@ -38,20 +42,142 @@ pub(super) fn column_list(place: &Place) -> String {
     }
 }
 
+/// A query for the statements that give a table a schema's default privileges, which apply only to the tables that are
+/// created in it. The arguments are SQL for OIDs.
+fn default_grants(table: &str, schema: &str) -> String {
+    format!(
+        "SELECT string_agg(format('GRANT %s ON %s TO %s%s;', a.privilege_type, c.oid::regclass, \
+         CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END, \
+         CASE WHEN a.is_grantable THEN ' WITH GRANT OPTION' END), '') FROM pg_class c JOIN pg_default_acl d \
+         ON (d.defaclrole, d.defaclnamespace, d.defaclobjtype) = (c.relowner, {schema}, 'r'), \
+         aclexplode(d.defaclacl) a WHERE c.oid = {table}"
+    )
+}
+
+fn visible_place(staging: &Place) -> Place {
+    Place {
+        role: Role::Visible,
+        ..staging.clone()
+    }
+}
+
+/// A first publication that only has to rename a complete table and its indexes.
+struct Promotion<'a> {
+    staging: &'a Place,
+    visible: Place,
+    sql: String,
+}
+
 impl Session {
-    pub(super) async fn publish(&mut self, publication: &Publication) -> Result<(), ActionError> {
-        let staging = &publication.staging;
-        self.require_intact(staging)
-            .await
-            .during(Step::Publish, staging)?;
-        let visible = Place {
-            role: Role::Visible,
-            ..staging.clone()
+    pub(super) async fn publish(&mut self, publications: &[&Publication]) -> Result<(), ActionError> {
+        let mut new = Vec::new();
+        for Publication { staging, visible, .. } in publications {
+            self.backlogs.remove(&staging.number);
+            self.forget_columns(staging.number);
+            if visible.is_none() && sql::check_names(&staging.definition).is_ok() {
+                new.push(staging);
+            }
+        }
+        let promotions = match new.first() {
+            Some(first) => self.plan_promotions(&new).await.during(Step::Publish, first)?,
+            None => Vec::new(),
         };
-        self.backlogs.remove(&visible.number);
-        self.publish_as(publication, &visible)
-            .await
-            .during(Step::Publish, &visible)
+        self.promote(&promotions).await?;
+        for publication in publications {
+            let staging = &publication.staging;
+            if promotions
+                .iter()
+                .any(|done| done.staging.number == staging.number)
+            {
+                continue;
+            }
+            // The table may take the name of a type that other tables use.
+            self.columns.clear();
+            self.require_intact(staging)
+                .await
+                .during(Step::Publish, staging)?;
+            let visible = visible_place(staging);
+            self.publish_as(publication, &visible)
+                .await
+                .during(Step::Publish, &visible)?;
+        }
+        Ok(())
+    }
+
+    /// Selects the staging tables that are complete, and whose names and index names are free.
+    async fn plan_promotions<'a>(&self, places: &[&'a Place]) -> Result<Vec<Promotion<'a>>, DbError> {
+        let surveys = self.survey(&registration(places)).await?;
+        let (mut candidates, mut rows, mut claimed) = (Vec::new(), Vec::new(), HashSet::new());
+        for &staging in places {
+            let Ok(survey) = self.intact(staging, &surveys) else {
+                continue;
+            };
+            let visible = visible_place(staging);
+            let to = self.name_of(&visible);
+            let (mut sql, mut names) = (self.move_sql(staging, &to), vec![to.name]);
+            let mut is_complete = survey.has_required_columns(staging);
+            for index in indexes::wanted(&staging.definition) {
+                let alias = self.alias(staging, &index.name);
+                is_complete &= survey.indexes.contains(&alias);
+                sql += &self.rename_index(&visible, &alias, &index.name);
+                names.push(index.name);
+            }
+            if is_complete
+                && names
+                    .iter()
+                    .all(|name| claimed.insert(Name::new(&to.schema, name)))
+            {
+                rows.push(format!(
+                    "({}, {}::regclass, {}, {}::name[])",
+                    rows.len(),
+                    literal(&self.table(staging)),
+                    literal(&quoted(&to.schema)),
+                    sql::text_array(names.iter().map(String::as_str))
+                ));
+                candidates.push(Promotion {
+                    staging,
+                    visible,
+                    sql,
+                });
+            }
+        }
+        if candidates.is_empty() {
+            return Ok(candidates);
+        }
+        let query = format!(
+            "SELECT EXISTS (SELECT FROM pg_class WHERE relname = ANY(names) AND relnamespace = space OFFSET 0) \
+             OR EXISTS (SELECT FROM pg_type WHERE typname = names[1] AND typnamespace = space OFFSET 0), \
+             CASE WHEN space IS NULL THEN format('CREATE SCHEMA IF NOT EXISTS %s;', quoted) ELSE ({}) END \
+             FROM (VALUES {}) t(n, id, quoted, names), to_regnamespace(quoted) space ORDER BY n",
+            default_grants("id", "space"),
+            rows.join(", ")
+        );
+        // After a refusal, publishing the tables one by one shows which of them is at fault.
+        let answers = self.link.attempt(&query).await?.unwrap_or_default();
+        let free = candidates
+            .into_iter()
+            .zip(answers)
+            .filter_map(|(mut promotion, answer)| {
+                let [is_taken, preparation] = answer.first_chunk::<2>()?;
+                promotion.sql.insert_str(0, preparation);
+                (is_taken == "f").then_some(promotion)
+            });
+        Ok(free.collect())
+    }
+
+    async fn promote(&self, promotions: &[Promotion<'_>]) -> Result<(), ActionError> {
+        let mut pipeline = Pipeline::new(&self.link, Step::Publish);
+        let (mut old, mut new) = (Vec::new(), Vec::new());
+        for promotion in promotions {
+            pipeline.run(&promotion.visible, &promotion.sql).await?;
+            old.push(promotion.staging);
+            new.push(&promotion.visible);
+        }
+        if let Some(&first) = new.first() {
+            let sql = format!("{}; {}", self.unregister(&old), self.register(&new));
+            pipeline.run(first, &sql).await?;
+        }
+        pipeline.finish().await
     }
 
     async fn publish_as(&self, publication: &Publication, visible: &Place) -> Result<()> {
@@ -78,8 +204,8 @@ impl Session {
         self.link
             .run(&format!(
                 "{}; {}",
-                self.unregister(staging),
-                self.register(visible)
+                self.unregister(&[staging]),
+                self.register(&[visible])
             ))
             .await?;
         self.complete(visible).await.map(drop)
@@ -103,7 +229,7 @@ impl Session {
         if self.link.value(&marked).await?.is_none() {
             return Ok(None);
         }
-        self.link.run(&self.register(visible)).await?;
+        self.link.run(&self.register(&[visible])).await?;
         let columns = self.actual_columns(visible).await?.into_iter();
         let columns = columns
             .map(|actual| Column {
@@ -127,16 +253,9 @@ impl Session {
         Ok(problems)
     }
 
-    /// A schema's default privileges apply only to the tables that are created in it.
     async fn grant_defaults(&self, place: &Place) -> Result<()> {
-        let sql = format!(
-            "SELECT format('GRANT %s ON %s TO %s%s;', a.privilege_type, c.oid::regclass, \
-             CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END, \
-             CASE WHEN a.is_grantable THEN ' WITH GRANT OPTION' END) FROM pg_class c JOIN pg_default_acl d \
-             ON (d.defaclrole, d.defaclnamespace, d.defaclobjtype) = (c.relowner, c.relnamespace, 'r'), \
-             aclexplode(d.defaclacl) a WHERE c.oid = {}::regclass",
-            literal(&self.table(place))
-        );
+        let table = format!("{}::regclass", literal(&self.table(place)));
+        let sql = default_grants(&table, "c.relnamespace");
         let grants = self.link.read(&sql).await?.concat().concat();
         Ok(self.link.run(&grants).await?)
     }

@@ -175,6 +175,7 @@ fn bytea(bytes: &[u8]) -> String {
 }
 
 impl Session {
+    /// Waits for the answer: statements that were pipelined behind a cancelled `BEGIN` would each commit.
     pub(super) async fn begin(&mut self, expected: i64, token: i64) -> Result<(), ActionError> {
         if self.link.is_retired() {
             self.reconnect().await?;
@@ -208,6 +209,7 @@ impl Session {
             checkpoint.time.clamp(0, MAX_TIME),
             bytea(&checkpoint.stream)
         );
+        let (mut numbers, mut rows) = (Vec::new(), Vec::new());
         for table in &checkpoint.tables {
             let texts = [
                 table.name.schema.as_str(),
@@ -215,11 +217,19 @@ impl Session {
                 table.status.as_str(),
                 &table.reason,
             ];
-            sql += &format!(
-                "DELETE FROM {own}.tables WHERE number = {0}; INSERT INTO {own}.tables VALUES ({0}, {1}, {2});",
+            numbers.push(table.number.to_string());
+            rows.push(format!(
+                "({}, {}, {})",
                 table.number,
                 joined(texts.map(|text| literal(&text.replace('\0', "?"))), ", "),
                 bytea(&table.state)
+            ));
+        }
+        if !rows.is_empty() {
+            sql += &format!(
+                "DELETE FROM {own}.tables WHERE number IN ({}); INSERT INTO {own}.tables VALUES {};",
+                numbers.join(", "),
+                rows.join(", ")
             );
         }
         if let Some(foldings) = &checkpoint.foldings {

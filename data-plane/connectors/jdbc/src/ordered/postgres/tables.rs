@@ -6,12 +6,13 @@ use towpath_copy::sink::{Alteration, Place, Role};
 use super::Session;
 use super::columns::Rows;
 use super::indexes::{self, Scope};
+use super::pipeline::Pipeline;
 use super::sql::{self, literal, qualified, quoted};
 use super::state::create_schema;
 use super::types::TypeNames;
 use crate::error::DbError;
 use crate::ordered::faults::{ActionError, During, Result, Step, TableError, VANISHED};
-use crate::ordered::names::{PREFIX, present, suffixed};
+use crate::ordered::names::{PREFIX, joined, present, suffixed};
 
 /// Describes a row of `pg_attribute` in a way that survives a restore, which keeps only the OIDs of built-in types.
 pub(super) const COLUMN_SUMMARY: &str = "concat_ws(' ', attname, least(atttypid::int8, 10000), atttypmod)";
@@ -73,7 +74,7 @@ impl Session {
             "SELECT c.oid FROM {}.relations r JOIN pg_class c ON c.oid = r.relation WHERE {} AND c.relname = {} \
              AND c.relnamespace = to_regnamespace({})",
             self.own,
-            registration(place),
+            registration(&[place]),
             literal(&name.name),
             literal(&quoted(&name.schema))
         )
@@ -83,36 +84,74 @@ impl Session {
         Ok(self.link.value(&self.registered_oid(place)).await?.is_some())
     }
 
-    pub(super) async fn require(&self, place: &Place) -> Result<()> {
+    async fn require(&self, place: &Place) -> Result<()> {
         self.exists(place)
             .await?
             .then_some(())
             .ok_or_else(|| TableError::diverged(VANISHED))
     }
 
-    /// The statements that record a table as the sink's, and as it is now.
-    pub(super) fn register(&self, place: &Place) -> String {
+    /// The statements that record one or more tables as the sink's, and as they are now.
+    pub(super) fn register(&self, places: &[&Place]) -> String {
+        let rows = places.iter().map(|place| {
+            format!(
+                "({}, {}, {}::regclass, {})",
+                place.number,
+                place.role == Role::Staging,
+                literal(&self.table(place)),
+                sql::text_array(place.definition.columns.iter().map(|column| column.name.as_str()))
+            )
+        });
         format!(
-            "{}; INSERT INTO {}.relations SELECT {}, {}, c.oid, c.oid, c.relfilenode, ARRAY(SELECT {COLUMN_SUMMARY} \
-             FROM pg_attribute WHERE attrelid = c.oid AND attname = ANY({})) FROM pg_class c WHERE c.oid = {}::regclass",
-            self.unregister(place),
+            "{}; INSERT INTO {}.relations SELECT number, is_staging, id, id, (SELECT relfilenode FROM pg_class WHERE oid = id), \
+             ARRAY(SELECT {COLUMN_SUMMARY} FROM pg_attribute WHERE attrelid = id AND attnum > 0 AND attname = ANY(names)) \
+             FROM (VALUES {}) t(number, is_staging, id, names)",
+            self.unregister(places),
             self.own,
-            place.number,
-            place.role == Role::Staging,
-            sql::text_array(place.definition.columns.iter().map(|column| column.name.as_str())),
-            literal(&self.table(place))
+            joined(rows, ", ")
         )
     }
 
-    pub(super) fn unregister(&self, place: &Place) -> String {
-        format!("DELETE FROM {}.relations WHERE {}", self.own, registration(place))
+    pub(super) fn unregister(&self, places: &[&Place]) -> String {
+        format!(
+            "DELETE FROM {}.relations WHERE {}",
+            self.own,
+            registration(places)
+        )
     }
 
-    pub(super) async fn create(&mut self, place: &Place) -> Result<()> {
+    /// Creates staging tables, together as far as they agree about their types.
+    pub(super) async fn create(&mut self, mut places: &[&Place]) -> Result<(), ActionError> {
+        while let Some(&first) = places.first() {
+            let (mut types, mut statements) = (TypeNames::default(), Vec::new());
+            while let Some(&place) = places.get(statements.len())
+                && !types.conflicts_with(&place.definition)
+            {
+                self.forget_columns(place.number);
+                statements.push(
+                    self.prepare_creation(place, &mut types)
+                        .await
+                        .during(Step::Create, place)?,
+                );
+            }
+            let (created, rest) = places.split_at(statements.len());
+            let mut pipeline = Pipeline::new(&self.link, Step::Create);
+            for (place, sql) in created.iter().zip(statements) {
+                pipeline.run(place, &sql).await?;
+            }
+            pipeline.run(first, &self.register(created)).await?;
+            pipeline.finish().await?;
+            places = rest;
+        }
+        Ok(())
+    }
+
+    /// Creates a staging table's types, and returns the statements that create the table.
+    async fn prepare_creation(&mut self, place: &Place, types: &mut TypeNames) -> Result<String> {
         sql::check_names(&place.definition)?;
-        let types = self.follow_types(&place.definition).await?;
+        self.follow_types(&place.definition, types).await?;
         let table = self.table(place);
-        let mut create = create_table(&table, &place.definition, &types)?;
+        let mut create = create_table(&table, &place.definition, types)?;
         create += &format!("; COMMENT ON TABLE {table} IS {}", mark(&self.settings.schema));
         if !indexes::wanted(&place.definition)
             .iter()
@@ -120,13 +159,7 @@ impl Session {
         {
             create += &format!("; ALTER TABLE {table} {FULL_IDENTITY}");
         }
-        Ok(self
-            .link
-            .run(&format!(
-                "DROP TABLE IF EXISTS {table}; {create}; {}",
-                self.register(place)
-            ))
-            .await?)
+        Ok(format!("DROP TABLE IF EXISTS {table}; {create}"))
     }
 
     pub(super) async fn alter(&mut self, alterations: &[Alteration]) -> Result<(), ActionError> {
@@ -136,7 +169,9 @@ impl Session {
             if definition.types != place.definition.types
                 && definition.types.iter().all(|new| is_known(new.id))
             {
-                self.follow_types(definition).await.during(Step::Alter, place)?;
+                self.follow_types(definition, &mut TypeNames::default())
+                    .await
+                    .during(Step::Alter, place)?;
             }
         }
         for Alteration { place, definition } in alterations {
@@ -154,7 +189,8 @@ impl Session {
     async fn alter_table(&mut self, old: &Table, place: &Place) -> Result<()> {
         sql::check_names(&place.definition)?;
         self.require_intact(place).await?;
-        let types = self.follow_types(&place.definition).await?;
+        let mut types = TypeNames::default();
+        self.follow_types(&place.definition, &mut types).await?;
         let probe = format!("{}.probe", self.own);
         let model = self
             .probe_columns(&probe, &create_table(&probe, &place.definition, &types)?)
@@ -168,7 +204,7 @@ impl Session {
                     .await?
             }
         };
-        Ok(self.link.run(&self.register(place)).await?)
+        Ok(self.link.run(&self.register(&[place])).await?)
     }
 
     pub(super) async fn rename(&self, place: &Place, name: &Name) -> Result<()> {
@@ -198,16 +234,19 @@ impl Session {
         create_schema(&self.link, &to.schema).await?;
         self.free_name(to).await?;
         self.free_type_name(to).await?;
+        Ok(self.link.run(&self.move_sql(place, to)).await?)
+    }
+
+    pub(super) fn move_sql(&self, place: &Place, to: &Name) -> String {
         let from = self.name_of(place);
         let (old, new) = (quoted(&from.schema), quoted(&to.schema));
         let moving = self.alias(place, "");
-        let sql = format!(
+        format!(
             "ALTER TABLE {} RENAME TO {moving}; ALTER TABLE {old}.{moving} SET SCHEMA {new}; \
-             ALTER TABLE {new}.{moving} RENAME TO {}",
+             ALTER TABLE {new}.{moving} RENAME TO {};",
             qualified(&from),
             quoted(&to.name)
-        );
-        Ok(self.link.run(&sql).await?)
+        )
     }
 
     /// Takes a name from an index of the sink's tables, whose definition must be out of date. Fails if another relation
@@ -244,7 +283,7 @@ impl Session {
                 .run(&format!("DROP TABLE {}", self.table(place)))
                 .await?;
         }
-        Ok(self.link.run(&self.unregister(place)).await?)
+        Ok(self.link.run(&self.unregister(&[place])).await?)
     }
 
     pub(super) async fn set_aside(&self, place: &Place) -> Result<()> {
@@ -254,7 +293,7 @@ impl Session {
             self.release_index_names(place).await?;
             self.move_table(place, &name).await?;
         }
-        Ok(self.link.run(&self.unregister(place)).await?)
+        Ok(self.link.run(&self.unregister(&[place])).await?)
     }
 
     pub(super) async fn prune(&self, place: &Place, predicate: &str) -> Result<()> {
@@ -273,11 +312,13 @@ impl Session {
     }
 }
 
-/// The condition for a table's row in `relations`.
-pub(super) fn registration(place: &Place) -> String {
+/// The condition for the tables' rows in `relations`.
+pub(super) fn registration(places: &[&Place]) -> String {
+    let [staging, visible] = [Role::Staging, Role::Visible].map(|role| {
+        let places = places.iter().filter(|place| place.role == role);
+        joined(places.map(|place| place.number.to_string()), ",")
+    });
     format!(
-        "number = {} AND is_staging = {}",
-        place.number,
-        place.role == Role::Staging
+        "(is_staging AND number = ANY('{{{staging}}}') OR NOT is_staging AND number = ANY('{{{visible}}}'))"
     )
 }

@@ -21,18 +21,30 @@ const MARK: &str = "'Copied by Towpath'";
 /// Serializes the sinks' changes to types. The key is "towpath" in ASCII.
 const LOCK: &str = "SELECT pg_advisory_xact_lock(x'746f7770617468'::bigint)";
 
-/// Maps the source's names of types to their SQL in the target.
+/// The types that have been looked up for some tables.
 #[derive(Debug, Default)]
-pub(super) struct TypeNames(HashMap<Name, String>);
+pub(super) struct TypeNames {
+    /// Maps the source's names of types to their SQL in the target.
+    sql: HashMap<Name, String>,
+    followed: Vec<UserType>,
+}
 
 impl TypeNames {
+    /// Whether the table has another version of one of these types.
+    pub(super) fn conflicts_with(&self, table: &Table) -> bool {
+        table.types.iter().any(|new| {
+            let mut followed = self.followed.iter();
+            followed.any(|old| (old.id == new.id || old.name == new.name) && old != new)
+        })
+    }
+
     pub(super) fn type_of(&self, column: &Column) -> Result<String> {
         let kind = column
             .r#type
             .as_ref()
             .ok_or_else(|| malformed("a column without a type"))?;
         let name = present(&kind.name);
-        let mut text = self.0.get(name).cloned().unwrap_or_else(|| qualified(name));
+        let mut text = self.sql.get(name).cloned().unwrap_or_else(|| qualified(name));
         if !kind.modifiers.is_empty() {
             let modifiers: Result<Vec<_>> = kind
                 .modifiers
@@ -139,26 +151,28 @@ fn alter(name: &Name, clauses: &[String]) -> String {
 }
 
 impl Session {
-    /// Makes the target have the types of a table.
-    pub(super) async fn follow_types(&mut self, table: &Table) -> Result<TypeNames> {
-        let mut names = TypeNames::default();
+    /// Makes the target have those types of a table that `names` lacks, and adds them to it.
+    pub(super) async fn follow_types(&mut self, table: &Table, names: &mut TypeNames) -> Result<()> {
         let columns = Vec::from_iter(table.columns.iter().chain(table.types.iter().flat_map(parts_of)));
         for column in columns {
             if let Some(kind) = &column.r#type
                 && !kind.extension.is_empty()
-                && !names.0.contains_key(present(&kind.name))
+                && !names.sql.contains_key(present(&kind.name))
             {
                 let name = present(&kind.name);
                 names
-                    .0
+                    .sql
                     .insert(name.clone(), self.extension_type(&kind.extension, name).await?);
             }
         }
         for wanted in &table.types {
-            let name = self.follow_type(wanted, &names).await?;
-            names.0.insert(present(&wanted.name).clone(), qualified(&name));
+            if !names.followed.contains(wanted) {
+                let name = self.follow_type(wanted, names).await?;
+                names.sql.insert(present(&wanted.name).clone(), qualified(&name));
+                names.followed.push(wanted.clone());
+            }
         }
-        Ok(names)
+        Ok(())
     }
 
     async fn extension_type(&self, extension: &str, name: &Name) -> Result<String> {
@@ -197,6 +211,8 @@ impl Session {
         {
             return Ok(actual.name);
         }
+        // A renamed type also changes the statements of other tables.
+        self.columns.clear();
         let mut actual = match self.usable_type(wanted, &shape).await? {
             Some(actual) => actual,
             None => {

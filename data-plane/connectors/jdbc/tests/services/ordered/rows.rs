@@ -6,19 +6,15 @@ use super::*;
 
 #[tokio::test]
 async fn keyed_changes_use_the_index_and_keep_values() {
+    change_by_key("id extensions.citext!").await;
+    change_by_key("id varchar(9)!").await;
+}
+
+async fn change_by_key(key: &str) {
     let db = Postgres::create_with_extensions(&["citext"]).await;
     db.run(&format!("ALTER DATABASE {} SET array_nulls = off", db.name))
         .await;
-    let mut table = keyed(
-        1,
-        "t",
-        &[
-            "id extensions.citext!",
-            "a\"; b text!",
-            "list int4[]",
-            "size int4",
-        ],
-    );
+    let mut table = keyed(1, "t", &[key, "a\"; b text!", "list int4[]", "size int4"]);
     table.columns[3].expression = "length(\"a\"\"; b\")".to_owned();
     let mut stream = Stream::start(&config(&db, "sink"), &[&table]).await;
     stream
@@ -28,7 +24,7 @@ async fn keyed_changes_use_the_index_and_keep_values() {
         )
         .await;
     assert_eq!(
-        db.text("SELECT \"a\"\"; b\" FROM t WHERE id = 'A'")
+        db.text("SELECT \"a\"\"; b\" FROM t WHERE id = 'a'")
             .await
             .unwrap(),
         "\\N\t\r\n\\."
@@ -41,7 +37,7 @@ async fn keyed_changes_use_the_index_and_keep_values() {
          CREATE TRIGGER last AFTER UPDATE ON t EXECUTE FUNCTION note(); ANALYZE t",
     )
     .await;
-    let large = format!("+e|{}|NULL", "é\\".repeat(100_000));
+    let large = format!("+e|{}|NULL", "é\\N\t\r\n\\.".repeat(25_000));
     let changes = [
         "-d|NULL|NULL",
         "~a|four|=",
@@ -173,9 +169,9 @@ async fn reloads_repair_tables_and_keep_what_users_added() {
 async fn pruning_evaluates_only_immutable_conditions() {
     let db = Postgres::create().await;
     db.run("CREATE SEQUENCE calls").await;
-    let table = keyed(1, "t", &["id int4!"]);
+    let table = keyed(1, "t", &["id int4!", "dropped regclass"]);
     let mut stream = Stream::start(&config(&db, "sink"), &[&table]).await;
-    stream.load(&table, &["1", "2"]).await;
+    stream.load(&table, &["1|-", "2|4000000000"]).await;
     for (predicate, state) in [
         ("(id < 2)", TableState::Live),
         ("nextval('public.calls') > 0", TableState::Loading),
