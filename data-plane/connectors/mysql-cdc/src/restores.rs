@@ -28,6 +28,9 @@ const RECREATED: &str = "towpath_recreated_tables";
 const MAX_LOGGED: usize = 4096;
 /// The part of that for tables that are not captured, which matter only if the filters change before the next listing.
 const MAX_UNCAPTURED: usize = 64;
+/// Further uncaptured tables share one marker, which is the digest of the filters modulo this number. The hash of a name is
+/// almost never so low.
+const MARKER_LIMIT: u64 = 1 << 24;
 /// A listing accounts only for the server's completed seconds, so it covers the statements that precede it by this much.
 const CLOCK_MARGIN: Duration = Duration::from_secs(2);
 
@@ -101,15 +104,19 @@ impl Restores {
         &mut self,
         tables: &[TableId],
         seconds: i64,
+        filters_digest: u64,
         is_captured: &dyn Fn(&TableId) -> bool,
     ) {
         for id in tables {
             if self.logged.len() >= MAX_LOGGED {
                 (self.baseline, self.logged) = (None, BTreeMap::new());
             }
-            if is_captured(id) || self.logged.len() < MAX_UNCAPTURED {
-                self.logged.insert(name_hash(id), Instant::now());
-            }
+            let hash = if is_captured(id) || self.logged.len() < MAX_UNCAPTURED {
+                name_hash(id)
+            } else {
+                filters_digest % MARKER_LIMIT
+            };
+            self.logged.insert(hash, Instant::now());
             // `OPTIMIZE TABLE a, b` is logged only at its end, by which time `a` may have been reported.
             let name = id.to_string();
             self.recreated
@@ -160,7 +167,13 @@ impl Restores {
     }
 
     fn unexplained<'a>(&'a self, listing: &'a Listing) -> impl Iterator<Item = &'a (TableId, i64)> {
-        let since = self.baseline_for(listing).unwrap_or(i64::MAX);
+        // The marker of other filters can stand for any of the listed tables.
+        let mut markers = self.logged.range(..MARKER_LIMIT);
+        let has_all_names = markers.all(|(marker, _)| *marker == listing.filters_digest % MARKER_LIMIT);
+        let since = self
+            .baseline_for(listing)
+            .filter(|_| has_all_names)
+            .unwrap_or(i64::MAX);
         listing.tables.iter().flatten().filter(move |(id, created)| {
             since < *created && *created <= listing.time.seconds && !self.logged.contains_key(&name_hash(id))
         })

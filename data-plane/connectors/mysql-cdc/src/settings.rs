@@ -12,11 +12,19 @@ use towpath_connector_kit::{SettingError, Values};
 use towpath_mysql_history::HistorySettings;
 use towpath_mysql_types::TypeOptions;
 
+use crate::hash::stable_hash;
 use crate::keys::Class;
 use crate::ordered::{self, OrderedSettings};
 use crate::snapshot::lock::Locking;
 
 const BUILTIN_DATABASES: [&str; 4] = ["mysql", "performance_schema", "sys", "information_schema"];
+const TABLE_FILTERS: [&str; 5] = [
+    "database.include.list",
+    "database.exclude.list",
+    "table.include.list",
+    "table.exclude.list",
+    "table.ignore.builtin",
+];
 
 #[derive(Clone)]
 pub(crate) struct Settings {
@@ -40,6 +48,8 @@ pub(crate) struct Settings {
     pub(crate) locking: Locking,
     pub(crate) query_timeout: QueryTimeout,
     pub(crate) server: ServerBehavior,
+    /// A digest of the values of [`TABLE_FILTERS`].
+    pub(crate) filters_digest: u64,
     ignores_builtin: bool,
 }
 
@@ -104,6 +114,7 @@ impl Settings {
             replication_timeout: values.duration_ms("connect.keep.alive.interval.ms"),
             locking: Locking::read(values)?,
             query_timeout: QueryTimeout::read(values, &connection),
+            filters_digest: stable_hash(TABLE_FILTERS.map(|key| values.given.get(key).unwrap_or_default())),
             ignores_builtin: values.flag("table.ignore.builtin"),
             server: ServerBehavior::default(),
             connection,

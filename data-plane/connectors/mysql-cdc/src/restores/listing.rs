@@ -25,6 +25,8 @@ pub(crate) struct Listing {
     pub(super) time: ServerTime,
     /// The captured tables with their creation times, or with 0 if that time means nothing. `None` if there are too many.
     pub(super) tables: Option<Vec<(TableId, i64)>>,
+    /// Of the filters that selected `tables`.
+    pub(super) filters_digest: u64,
     /// Whether a table was locked or damaged, so that its time is missing.
     pub(super) is_partial: bool,
     /// MySQL's `gtid_purged`.
@@ -108,6 +110,7 @@ impl Listing {
             began,
             time,
             tables: is_affordable.then_some(tables),
+            filters_digest: settings.filters_digest,
             is_partial,
             purged,
             end,

@@ -2,6 +2,9 @@
 
 use super::*;
 
+const FILTERS: u64 = u64::MAX;
+const FORMER_FILTERS: u64 = u64::MAX - 1;
+
 fn table() -> TableId {
     TableId {
         namespace: "d".to_owned(),
@@ -22,6 +25,7 @@ fn listing(created: i64, now: i64) -> Listing {
         began: Instant::now() + Duration::from_secs(3600),
         time: time(now),
         tables: Some(vec![(table(), created)]),
+        filters_digest: FILTERS,
         is_partial: false,
         purged: None,
         end: LogPosition {
@@ -35,6 +39,8 @@ fn listing(created: i64, now: i64) -> Listing {
 enum Step {
     /// A statement that began at this time.
     Logged(i64),
+    /// Statements about more uncaptured tables than are remembered, under these filters. The last table has this name.
+    Crowded(u64, &'static str),
     Listed(Listing),
     /// A listing whose end the stream has not reached.
     Ahead(Listing),
@@ -46,7 +52,14 @@ fn outcome(steps: Vec<Step>) -> Option<String> {
     for step in steps {
         let has_read = !matches!(step, Step::Ahead(_));
         match step {
-            Step::Logged(seconds) => restores.follow_statement(&[table()], seconds, &|_| true),
+            Step::Logged(seconds) => restores.follow_statement(&[table()], seconds, FILTERS, &|_| true),
+            Step::Crowded(filters, last) => {
+                let names = (0..MAX_UNCAPTURED)
+                    .map(|number| number.to_string())
+                    .chain([last.to_owned()]);
+                let tables = Vec::from_iter(names.map(|name| TableId { name, ..table() }));
+                restores.follow_statement(&tables, 105, filters, &|_| false);
+            }
             Step::Listed(listing) | Step::Ahead(listing) => restores.receive(listing),
         }
         restores.compare(&|_| has_read, &|_| None);
@@ -109,6 +122,28 @@ fn creation_time_is_a_gap_unless_a_statement_explains_it() {
         ("locked", vec![Listed(locked), seen(105, 120)], Some("105")),
         ("dropped", vec![seen(105, 110), Listed(dropped)], None),
         ("failover", vec![Listed(promoted.clone()), Listed(promoted)], None),
+    ] {
+        assert_eq!(outcome(steps).as_deref(), expected, "{case}");
+    }
+}
+
+#[test]
+fn forgotten_statement_explains_a_creation_time_only_after_the_filters_change() {
+    let seen = |created, now| Step::Listed(listing(created, now));
+    let excluded = || Step::Crowded(FORMER_FILTERS, "t");
+    let others = || Step::Crowded(FILTERS, "u");
+    for (case, steps, expected) in [
+        (
+            "included again",
+            vec![excluded(), others(), seen(105, 110), seen(105, 120)],
+            None,
+        ),
+        (
+            "restored afterwards",
+            vec![excluded(), seen(105, 110), seen(115, 120)],
+            Some("115"),
+        ),
+        ("same filters", vec![others(), seen(105, 110)], Some("105")),
     ] {
         assert_eq!(outcome(steps).as_deref(), expected, "{case}");
     }

@@ -382,9 +382,12 @@ impl Decoder {
             .apply(sql, session, statement.is_atomic_ddl, &position)
             .await?;
         let rebuilt = rebuilt_tables(sql, session);
-        records
-            .restores
-            .follow_statement(&rebuilt, statement.time.into(), &|id| self.settings.captures(id));
+        records.restores.follow_statement(
+            &rebuilt,
+            statement.time.into(),
+            self.settings.filters_digest,
+            &|id| self.settings.captures(id),
+        );
         if applied.has_changed_tables {
             state.tables.refresh(state.schemas);
             state

@@ -170,7 +170,9 @@ impl Session {
         let (rebuilt, settings) = (rebuilt_tables(sql, session), &self.server.settings);
         self.offset
             .restores
-            .follow_statement(&rebuilt, time.into(), &|id| settings.captures(id));
+            .follow_statement(&rebuilt, time.into(), settings.filters_digest, &|id| {
+                settings.captures(id)
+            });
         self.loads.follow_statement(&mut self.writer, &rebuilt);
         self.begin()?;
         self.group().has_statement = true;
