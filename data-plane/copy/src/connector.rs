@@ -4,6 +4,7 @@
 mod delays;
 mod keys;
 pub mod offset;
+mod pause;
 pub mod readers;
 mod schedule;
 
@@ -16,6 +17,7 @@ use towpath_connect::{Finding, FindingKind, Severity, SourceTaskContext};
 
 pub use self::delays::Delays;
 pub use self::keys::{CHECK_INTERVAL, KeyRules};
+pub use self::pause::ReadPause;
 pub use self::schedule::ScheduledRun;
 use crate::source::Writer;
 

@@ -96,6 +96,8 @@ pub struct Writer {
     /// By the number that their loads share.
     families: BTreeMap<u64, Family>,
     family_count: u64,
+    /// No load can end before this position, so earlier commits need not examine the loads.
+    loads_due_at: u64,
     /// When an idle commit is due, or `None` for at once.
     idle_at: Option<Instant>,
 }
@@ -117,6 +119,7 @@ impl Writer {
             loads: BTreeMap::new(),
             families: BTreeMap::new(),
             family_count: 0,
+            loads_due_at: 0,
             idle_at: None,
         }
     }
@@ -211,7 +214,9 @@ impl Writer {
                 last.lineage
             },
         });
-        self.complete_loads();
+        if self.position() >= self.loads_due_at {
+            self.complete_loads();
+        }
     }
 
     /// Sets the lineage of the positions that follow. The first call also sets that of the start.

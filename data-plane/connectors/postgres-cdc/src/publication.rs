@@ -69,9 +69,16 @@ pub(crate) async fn prepare(database: &mut Database, has_position: bool) -> Resu
             )));
         }
         (existing, Creation::Filtered) => {
+            let existing = existing.and_then(|row| parsed(row, 1));
+            // An ordered source surveys the tables next, and unpublishes those that have lost their identity.
+            if let Some(oid) = existing.filter(|_| is_ordered)
+                && lists_exactly(database, oid, &tables).await?
+            {
+                return Ok(Prepared::Existing(Vec::new()));
+            }
             let tables = publishable(database, tables).await?;
             let list = joined(tables.iter().map(|table| format!("ONLY {}", quoted(&table.id))));
-            match existing.and_then(|row| parsed(row, 1)) {
+            match existing {
                 None if !tables.is_empty() => create(&format!(" FOR TABLE {list}")),
                 None if settings.common.auto_backfill.is_some() => create(""),
                 None => {
@@ -95,6 +102,15 @@ pub(crate) async fn prepare(database: &mut Database, has_position: bool) -> Resu
         outcome => outcome?,
     }
     Ok(Prepared::Created)
+}
+
+/// Whether the publication names all of these tables except the partitions, and no other.
+async fn lists_exactly(database: &mut Database, publication: u32, tables: &[ListedTable]) -> Result<bool> {
+    let sql = format!("SELECT prrelid FROM pg_catalog.pg_publication_rel WHERE prpubid = {publication}");
+    let rows = database.connection.query(&sql).await?;
+    let listed: BTreeSet<u32> = rows.iter().filter_map(|row| parsed(row, 0)).collect();
+    let roots = tables.iter().filter(|table| !table.is_partition);
+    Ok(listed == BTreeSet::from_iter(roots.map(|table| table.oid)))
 }
 
 fn create_statement(settings: &Settings, version: u32, tables: &str) -> String {

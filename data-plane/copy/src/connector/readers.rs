@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::messages::Problem;
-use crate::source::{LoadId, MAX_LOADS, Writer};
+use crate::source::{LoadId, Writer};
 
 /// With two snapshots, one large table does not delay all others.
 const MAX_READERS: usize = 2;
@@ -149,8 +149,7 @@ impl Readers {
 
     /// Whether the source may open another snapshot.
     pub fn has_room(&self, writer: &Writer) -> bool {
-        let in_progress: usize = self.readers.iter().map(|reader| reader.remaining.len()).sum();
-        self.readers.len() < MAX_READERS && in_progress < MAX_LOADS && writer.has_load_room()
+        self.readers.len() < MAX_READERS && !writer.has_max_loads() && writer.has_load_room()
     }
 
     /// Adds a reader whose loads have begun.

@@ -22,7 +22,7 @@ use crate::spill;
 
 /// The number of loads at which no further family is prepared.
 /// Many small tables can then share one snapshot and one wait for the log.
-pub const MAX_LOADS: usize = 64;
+pub const MAX_LOADS: usize = 200;
 /// The unsent bytes at which spools pause. It exceeds [`FULL_BYTES`], so that they drain faster than the log fills them.
 const SPOOL_PAUSE_BYTES: usize = 2 * FULL_BYTES;
 
@@ -146,7 +146,7 @@ impl Writer {
     pub fn prepare_family(&mut self, tables: &[u64]) -> Vec<LoadId> {
         let idle = tables.iter().filter(|table| !self.loads.contains_key(table));
         let definitions = Vec::from_iter(idle.filter_map(|&table| self.tables.streamed(table)));
-        if self.is_in_transaction() || self.loads.len() >= MAX_LOADS || definitions.len() < tables.len() {
+        if self.is_in_transaction() || self.has_max_loads() || definitions.len() < tables.len() {
             return Vec::new();
         }
         self.family_count += 1;
@@ -268,6 +268,11 @@ impl Writer {
         self.loads.get(&id.table).is_some_and(|load| load.id == id)
     }
 
+    /// Whether no further family can be prepared until a load ends.
+    pub fn has_max_loads(&self) -> bool {
+        self.loads.len() >= MAX_LOADS
+    }
+
     pub fn has_loads(&self) -> bool {
         !self.loads.is_empty()
     }
@@ -298,6 +303,8 @@ impl Writer {
         let Some(load) = self.loads.remove(&table) else {
             return;
         };
+        // The rest of its family may be finished.
+        self.loads_due_at = 0;
         if let Some(family) = self.families.get_mut(&load.id.family)
             && family.members.remove(&table)
             && family.members.is_empty()
@@ -331,9 +338,11 @@ impl Writer {
 
     /// Sends the spooled changes of finished loads, and ends those that have caught up with the stream.
     pub(super) fn complete_loads(&mut self) {
+        self.loads_due_at = 0;
         if self.loads.is_empty() || self.is_in_transaction() {
             return;
         }
+        self.loads_due_at = u64::MAX;
         let finished = self.families.iter().filter(|(_, family)| {
             family
                 .members
@@ -346,12 +355,8 @@ impl Writer {
                 continue;
             }
             let family = &self.families[&number];
-            if family.spool.is_empty()
-                && family
-                    .snapshot
-                    .as_ref()
-                    .is_none_or(|snapshot| snapshot.position <= self.position())
-            {
+            let end = family.snapshot.as_ref().map_or(0, |snapshot| snapshot.position);
+            if family.spool.is_empty() && end <= self.position() {
                 for &table in &family.members {
                     self.loads.remove(&table);
                     self.batcher.push(Kind::LoadEnd(LoadEnd {
@@ -360,6 +365,8 @@ impl Writer {
                     }));
                 }
                 self.families.remove(&number);
+            } else {
+                self.loads_due_at = self.loads_due_at.min(end);
             }
         }
     }

@@ -37,6 +37,10 @@ impl Inbox {
         self.buffer.is_empty() && self.fragments.is_empty()
     }
 
+    pub(crate) fn buffered_bytes(&self) -> usize {
+        self.buffer.len() + self.fragments.len()
+    }
+
     /// The length and sequence number of the next fragment, once its header has arrived.
     #[inline]
     fn header(&self) -> Option<(usize, u8)> {

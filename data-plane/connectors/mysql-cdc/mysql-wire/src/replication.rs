@@ -260,6 +260,11 @@ impl BinlogReader {
         self.decoder.position()
     }
 
+    /// The size of the data that has been received but not yet decoded.
+    pub fn buffered_bytes(&self) -> usize {
+        self.transport.inbox.buffered_bytes()
+    }
+
     /// Waits for more data from the server. Cancel-safe.
     pub async fn fill(&mut self) -> Result<(), Error> {
         self.transport.fill().await

@@ -13,7 +13,7 @@ use towpath_connect::Result;
 use towpath_copy::connector::Delays;
 use towpath_copy::connector::readers::{Reader, Readers, unreadable};
 use towpath_copy::messages::{Problem, Transaction};
-use towpath_copy::source::{LoadId, MAX_LOADS, OverlapError, Snapshot, Writer};
+use towpath_copy::source::{LoadId, OverlapError, Snapshot, Writer};
 use towpath_mysql_wire::{LogPosition, quote_literal};
 
 use self::reader::{OpenError, Opened, Plan};
@@ -25,6 +25,8 @@ use crate::database::Database;
 
 /// No further family joins a snapshot with this many estimated bytes.
 const MAX_GROUP_BYTES: u64 = 16 << 20;
+/// Each table costs a query while the stream waits, and another at every check for blocked sessions.
+const MAX_GROUP_FAMILIES: usize = 64;
 
 /// Tables that must share a snapshot.
 struct Family {
@@ -150,7 +152,7 @@ impl Loads {
             else {
                 continue;
             };
-            if families.len() >= MAX_LOADS || (retry_at(&ids).is_some() && !families.is_empty()) {
+            if families.len() >= MAX_GROUP_FAMILIES || (retry_at(&ids).is_some() && !families.is_empty()) {
                 break;
             }
             if families

@@ -12,8 +12,8 @@ use tokio::time::{Instant, sleep_until};
 use towpath_cdc::EventCounts;
 use towpath_connect::source::SourceActivity;
 use towpath_connect::{ConfigMap, Finding, OffsetMap, Result, SourceRecord, SourceTaskContext};
-use towpath_copy::connector::ScheduledRun;
 use towpath_copy::connector::offset::Resync;
+use towpath_copy::connector::{ReadPause, ScheduledRun};
 use towpath_copy::messages::Start;
 use towpath_copy::source::Writer;
 use towpath_mysql_wire::{BinlogReader, LogPosition};
@@ -54,6 +54,7 @@ pub(super) struct Session {
     needs_maintenance: bool,
     scheduled: Option<ScheduledRun>,
     last_read: Instant,
+    pause: ReadPause,
     /// How long the task has waited since the server last sent anything. Time between polls does not count.
     silence: Duration,
     pub(super) counts: EventCounts,
@@ -123,6 +124,7 @@ impl Session {
             needs_maintenance: true,
             scheduled: None,
             last_read: Instant::now(),
+            pause: ReadPause::default(),
             silence: Duration::ZERO,
             counts: EventCounts::default(),
             commit_time: 0,
@@ -156,9 +158,12 @@ impl Session {
                 self.receive(event).await?;
             } else if has_read && Instant::now() >= deadline {
                 break;
-            } else if let Some(filled) = self.reader.fill().now_or_never() {
+            } else if self.pause.is_over()
+                && let Some(filled) = self.reader.fill().now_or_never()
+            {
                 filled?;
-                (self.last_read, self.silence, has_read) = (Instant::now(), Duration::ZERO, true);
+                self.note_read();
+                has_read = true;
             } else if self.writer.has_output() {
                 break;
             } else {
@@ -169,19 +174,25 @@ impl Session {
         Ok(())
     }
 
+    fn note_read(&mut self) {
+        (self.last_read, self.silence) = (Instant::now(), Duration::ZERO);
+        self.pause.note_read(self.reader.buffered_bytes(), &self.writer);
+    }
+
     async fn wait(&mut self, context: &SourceTaskContext, deadline: Instant) -> Result<()> {
         let (began, has_room) = (
             Instant::now(),
             self.group.is_none() && self.writer.has_load_room(),
         );
-        let (reader, read_at) = (&mut self.reader, self.last_read + READ_PAUSE);
+        let (reader, pause, read_at) = (&mut self.reader, &self.pause, self.last_read + READ_PAUSE);
         let input = async move {
+            pause.wait(deadline).await;
             sleep_until(read_at).await;
             reader.fill().await
         };
         tokio::select! {
             filled = input => {
-                (self.last_read, self.silence) = (Instant::now(), Duration::ZERO);
+                self.note_read();
                 return Ok(filled?);
             }
             checked = self.checks.receive() => checked?,

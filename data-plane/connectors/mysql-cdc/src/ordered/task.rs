@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use tokio::time::{Instant, sleep_until};
 use towpath_cdc::requests::SIGNALS;
-use towpath_cdc::validation::ServerFindings;
+use towpath_cdc::validation::{Findings, ServerFindings};
 use towpath_cdc::{EventCounts, Metrics, Polls, shell_word};
 use towpath_connect::metrics::SourceMetrics;
 use towpath_connect::source::SourceActivity;
@@ -57,7 +57,8 @@ impl Source {
             .offset(&Polls::partition(&settings.common))
             .await?
             .unwrap_or_default();
-        let server = validation::log_findings(&settings, config).await;
+        // `Backlog` runs the checks, so that they do not delay the stream.
+        let server = Findings::default().log();
         let metrics = Arc::new(Metrics::new(
             class.name(),
             &settings.common.naming.prefix,
@@ -169,7 +170,11 @@ impl SourceTask for OrderedTask {
         let source = self
             .source
             .insert(Source::new(self.class, context, config).await?);
-        Box::pin(source.connect()).await
+        let outcome = Box::pin(source.connect()).await;
+        if outcome.is_err() {
+            validation::log_findings(&source.settings, config).await;
+        }
+        outcome
     }
 
     async fn poll(&mut self, max_wait: Duration) -> Result<Vec<SourceRecord>> {

@@ -27,6 +27,10 @@ impl Inbox {
         self.buffer.first().copied()
     }
 
+    pub(crate) fn buffered_bytes(&self) -> usize {
+        self.buffer.len()
+    }
+
     /// The type and total size of the next message, once its header has arrived.
     #[inline]
     fn header(&self) -> Option<(u8, usize)> {

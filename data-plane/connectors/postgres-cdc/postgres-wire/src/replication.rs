@@ -120,6 +120,11 @@ impl ReplicationReader {
         }
     }
 
+    /// The size of the data that has been received but not yet decoded.
+    pub fn buffered_bytes(&self) -> usize {
+        self.inbox.buffered_bytes()
+    }
+
     /// Waits for more data from the server. Cancel-safe.
     pub async fn fill(&mut self) -> Result<(), Error> {
         self.inbox.fill(&mut self.stream).await

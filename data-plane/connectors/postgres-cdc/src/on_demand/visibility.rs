@@ -47,6 +47,11 @@ impl Horizon {
         may_split_record(self.end)
     }
 
+    /// Whether no transaction has ended between the two. This does not hold on a standby.
+    pub(crate) fn sees_same_as(&self, other: &Self) -> bool {
+        self.xmax == other.xmax && self.running == other.running
+    }
+
     pub(crate) fn sees(&self, xid: u32) -> bool {
         xid.wrapping_sub(self.xmax).cast_signed() < 0 && !self.running.contains(&xid)
     }

@@ -1,4 +1,4 @@
-//! Checks the catalog. Most checks cost one checksum, and only a new checksum causes a survey.
+//! Checks the catalog. A check costs one checksum if any transaction has ended, and only a new checksum causes a survey.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -110,7 +110,8 @@ impl Checks {
         let began = Instant::now();
         // Row versions never return, so an equal checksum also holds for the earlier moment.
         let mut moment = Moment::read(&mut self.database.connection).await?;
-        let has_changed = checksum(&mut self.database).await? != self.latest.checksum;
+        let has_changed = !moment.horizon.sees_same_as(&self.moment.horizon)
+            && checksum(&mut self.database).await? != self.latest.checksum;
         let pause = self.interval.max(began.elapsed() * PAUSE_FACTOR);
         let retry_at = self.surveyed_at + (self.surveyed_at - self.changed_at).min(MAX_RETRY_PAUSE);
         if has_changed || (self.latest.needs_retry && began >= retry_at) {
@@ -181,7 +182,7 @@ async fn request_flush(database: &mut Database, moment: &Moment) -> Result<()> {
 
 /// Sums the versions of the catalog rows that a survey depends on. Temporary tables and statistics do not count.
 async fn checksum(database: &mut Database) -> Result<Option<String>> {
-    const TEMPORARY: &str = "(SELECT oid FROM pg_class WHERE relpersistence = 't')";
+    const TEMPORARY: &str = "(SELECT oid FROM temporaries)";
     let mut sources = vec![
         "pg_class WHERE relpersistence <> 't' AND relkind IN ('r', 'p', 'i', 'I')".to_owned(),
         format!("pg_attribute WHERE attrelid >= 16384 AND attnum > 0 AND attrelid NOT IN {TEMPORARY}"),
@@ -204,7 +205,8 @@ async fn checksum(database: &mut Database) -> Result<Option<String>> {
         .iter()
         .map(|source| format!("(SELECT sum(hashtext(xmin::text)) FROM {source})"));
     let sql = format!(
-        "SELECT concat_ws(' ', rolsuper, rolinherit, rolbypassrls, {}) FROM pg_roles WHERE rolname = current_user",
+        "WITH temporaries AS (SELECT oid FROM pg_class WHERE relpersistence = 't') \
+         SELECT concat_ws(' ', rolsuper, rolinherit, rolbypassrls, {}) FROM pg_roles WHERE rolname = current_user",
         crate::database::joined(sums)
     );
     database.value(&sql).await

@@ -133,6 +133,10 @@ impl Loads {
                 checks.hasten(Duration::ZERO);
                 continue;
             }
+            // The smaller tables would stay locked until a large one has been read.
+            if listed.bytes >= MAX_GROUP.0 && !scans.is_empty() {
+                break;
+            }
             let Some(id) = writer.prepare_load(listed.oid.into()) else {
                 break;
             };

@@ -13,7 +13,7 @@ use towpath_cdc::validation::listed;
 use towpath_connect::source::SourceActivity;
 use towpath_connect::{ConnectorError, Finding, Result, SourceRecord, SourceTaskContext};
 use towpath_copy::connector::offset::Resync;
-use towpath_copy::connector::{ScheduledRun, withheld_findings};
+use towpath_copy::connector::{ReadPause, ScheduledRun, withheld_findings};
 use towpath_copy::messages::Start;
 use towpath_copy::source::Writer;
 use towpath_postgres_wire::{Connection, Error, Lsn};
@@ -30,6 +30,7 @@ use crate::stream::{Feed, explain};
 
 pub(super) struct Session {
     feed: Feed,
+    pause: ReadPause,
     writer: Writer,
     checks: Checks,
     tables: Tables,
@@ -88,6 +89,7 @@ impl Session {
             checks,
             tables,
             offset,
+            pause: ReadPause::default(),
             relations: Relations::default(),
             bounds: Bounds::default(),
             stored_version: 0,
@@ -117,7 +119,8 @@ impl Session {
                 self.receive(received).await?;
             } else if has_read && Instant::now() >= deadline {
                 break;
-            } else if self.feed.try_fill()? {
+            } else if self.pause.is_over() && self.feed.try_fill()? {
+                self.pause.note_read(self.feed.buffered_bytes(), &self.writer);
                 has_read = true;
             } else if self.writer.has_output() {
                 break;
@@ -133,11 +136,21 @@ impl Session {
         if !self.checks.is_pending && !self.writer.is_in_transaction() {
             deadline = deadline.min(self.checks.due_at);
         }
-        self.needs_maintenance |= tokio::select! {
-            has_input = self.feed.wait(deadline) => !has_input?,
-            () = self.loads.readers.ready(), if self.writer.has_load_room() => true,
-            () = context.copy_reports_changed() => true,
+        let (pause, feed) = (&self.pause, &mut self.feed);
+        let input = async move {
+            pause.wait(deadline).await;
+            feed.wait(deadline).await
         };
+        let has_input = tokio::select! {
+            has_input = input => has_input?,
+            () = self.loads.readers.ready(), if self.writer.has_load_room() => false,
+            () = context.copy_reports_changed() => false,
+        };
+        if has_input {
+            self.pause.note_read(self.feed.buffered_bytes(), &self.writer);
+        } else {
+            self.needs_maintenance = true;
+        }
         Ok(())
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use tokio::time::{Instant, sleep_until, timeout};
 use towpath_cdc::requests::SIGNALS;
-use towpath_cdc::validation::ServerFindings;
+use towpath_cdc::validation::{Findings, ServerFindings};
 use towpath_cdc::{EventCounts, Metrics, shell_word};
 use towpath_connect::metrics::SourceMetrics;
 use towpath_connect::source::SourceActivity;
@@ -62,7 +62,8 @@ impl Source {
             .offset(&ordered.writer.partition)
             .await?
             .unwrap_or_default();
-        let server = validation::log_findings(&settings, config).await;
+        // `Backlog` runs the checks, so that they do not delay the stream.
+        let server = Findings::default().log();
         let metrics = Arc::new(Metrics::new(
             "postgres",
             &settings.common.naming.prefix,
@@ -180,7 +181,11 @@ impl SourceTask for OrderedTask {
         let source = self.0.insert(Source::new(context, config).await?);
         match Box::pin(source.connect()).await {
             Err(error) if source.slot.pending.is_some() => tracing::warn!("{}", error.message()),
-            outcome => outcome?,
+            Err(error) => {
+                validation::log_findings(&source.settings, config).await;
+                return Err(error);
+            }
+            Ok(()) => {}
         }
         Ok(())
     }

@@ -75,6 +75,10 @@ impl Feed {
         self.reader.try_next()
     }
 
+    pub(crate) fn buffered_bytes(&self) -> usize {
+        self.reader.buffered_bytes()
+    }
+
     /// Reads the input that has arrived, and returns whether there was any.
     pub(crate) fn try_fill(&mut self) -> Result<bool> {
         let has_read = self.reader.fill().now_or_never().transpose()?.is_some();
