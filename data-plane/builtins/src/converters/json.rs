@@ -52,7 +52,7 @@ impl JsonConverter {
             text: Text::default(),
             blocks: Blocks::default(),
             buffers: Buffers::default(),
-            schema_texts: SchemaTexts::new(settings.schemas_cache_size),
+            schema_texts: SchemaTexts::new(settings.active_schemas),
             settings,
         })
     }

@@ -10,7 +10,7 @@ use super::directed::Directed;
 use super::layout::{MapLayout, StructLayout};
 use super::prefixes::Prefixes;
 use super::schema_cache::SchemaCache;
-use super::schema_reader;
+use super::schema_reader::SchemaParser;
 use super::settings::Settings;
 
 const SCHEMA: &str = "schema";
@@ -26,6 +26,7 @@ pub(super) struct Reader {
     replace_null_with_default: bool,
     schemas: SchemaCache,
     prefixes: Prefixes,
+    parser: SchemaParser,
     role: ConverterRole,
 }
 
@@ -56,7 +57,8 @@ impl Reader {
             form,
             replace_null_with_default,
             schemas: SchemaCache::new(settings.schemas_cache_size),
-            prefixes: Prefixes::new(settings.schemas_cache_size),
+            prefixes: Prefixes::new(settings.active_schemas),
+            parser: SchemaParser::new(replace_null_with_default),
             role: settings.role,
         })
     }
@@ -181,10 +183,13 @@ impl Reader {
         // Read a copy, because a default value would keep the message's whole fetch buffer in the cache. Only an error
         // needs the original, for its position.
         let replace = self.replace_null_with_default;
-        let schema = schema_reader::read(&mut Cursor::new(&text.into()), replace)
-            .or_else(|_| schema_reader::read(&mut cursor.at(start), replace))?;
+        let schema = self
+            .parser
+            .read(&mut Cursor::new(&text.into()))
+            .or_else(|_| SchemaParser::new(replace).read(&mut cursor.at(start)))?;
         if let Some(schema) = &schema {
             self.schemas.put(text, schema);
+            self.prefixes.note_parse();
         }
         Ok(schema)
     }
@@ -239,11 +244,13 @@ fn fixed_root(
 fn fixed_schema(content: &str, replace_null_with_default: bool) -> Result<Option<SchemaRef>> {
     let text = ByteString::from(content);
     let mut cursor = Cursor::new(&text);
-    schema_reader::read(&mut cursor, replace_null_with_default).map_err(|error| match error {
-        ReadError::Data(error) => error,
-        ReadError::Syntax(cause) => {
-            ConnectorError::data("Failed to parse schema in converter config due to serialization error: ")
-                .with_source(cause)
-        }
-    })
+    SchemaParser::new(replace_null_with_default)
+        .read(&mut cursor)
+        .map_err(|error| match error {
+            ReadError::Data(error) => error,
+            ReadError::Syntax(cause) => ConnectorError::data(
+                "Failed to parse schema in converter config due to serialization error: ",
+            )
+            .with_source(cause),
+        })
 }

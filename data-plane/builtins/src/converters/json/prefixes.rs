@@ -61,6 +61,13 @@ impl Prefixes {
         self.by_topic.get_index(self.current)?.1.prefix.as_ref()
     }
 
+    /// Notes that the current message's schema had to be parsed. Learning its prefix costs less than parsing it again.
+    pub(super) fn note_parse(&mut self) {
+        if let Some((_, learned)) = self.by_topic.get_index_mut(self.current) {
+            learned.throttle = LearnThrottle::default();
+        }
+    }
+
     /// Notes that the current message has another prefix, which may replace its topic's.
     pub(super) fn note_miss(&mut self, text: &str, schema: Option<&SchemaRef>) {
         if let Some((_, learned)) = self.by_topic.get_index_mut(self.current)

@@ -14,6 +14,10 @@ const MAX_DEPTH: usize = 200;
 /// The maximum total number of struct fields in one default value.
 const MAX_DEFAULT_FIELDS: usize = 10_000;
 
+/// The limits for the number of remembered fields on each level, and for the text of each.
+const MAX_SHARED_FIELDS: usize = 256;
+const MAX_SHARED_BYTES: usize = 4096;
+
 const TYPE: &str = "type";
 const ITEMS: &str = "items";
 const KEYS: &str = "keys";
@@ -32,18 +36,71 @@ const MEMBERS: [&str; 12] = [
 
 type Read<T> = Result<T, ReadError>;
 
-/// Reads a schema. Returns `None` for a JSON null.
-pub(super) fn read(cursor: &mut Cursor<'_>, replace_null_with_default: bool) -> Read<Option<SchemaRef>> {
-    read_nested(cursor, replace_null_with_default, 0)
+/// A field's name and schema.
+type Field = (Arc<str>, SchemaRef);
+
+/// Lets schemas share their equal fields. Most fields of a change event are the same for all tables.
+#[derive(Debug)]
+pub(super) struct SchemaParser {
+    replace_null_with_default: bool,
+    /// The recent fields of the two outermost levels, by their text.
+    fields: [HashMap<Box<str>, Field>; 2],
 }
 
-fn read_nested(cursor: &mut Cursor<'_>, replace: bool, depth: usize) -> Read<Option<SchemaRef>> {
+impl SchemaParser {
+    pub(super) fn new(replace_null_with_default: bool) -> Self {
+        Self {
+            replace_null_with_default,
+            fields: Default::default(),
+        }
+    }
+
+    /// Reads a schema. Returns `None` for a JSON null.
+    pub(super) fn read(&mut self, cursor: &mut Cursor<'_>) -> Read<Option<SchemaRef>> {
+        read_nested(cursor, self, 0)
+    }
+
+    /// Reads a field of a struct at this depth.
+    fn field(&mut self, cursor: &mut Cursor<'_>, depth: usize) -> Read<Field> {
+        let nameless = || data("Struct schema's field name not specified properly");
+        if cursor.kind()? != Kind::Object {
+            return Err(nameless());
+        }
+        let start = cursor.position();
+        let object = Object::read(cursor)?;
+        let text = cursor.since(start);
+        if let Some(field) = self.fields.get(depth).and_then(|fields| fields.get(text)) {
+            return Ok(field.clone());
+        }
+        let field = (
+            object.text(FIELD)?.ok_or_else(nameless)?,
+            object.schema(self, depth + 1)?,
+        );
+        self.remember(depth, text, &field);
+        Ok(field)
+    }
+
+    fn remember(&mut self, depth: usize, text: &str, field: &Field) {
+        if let Some(fields) = self
+            .fields
+            .get_mut(depth)
+            .filter(|_| text.len() <= MAX_SHARED_BYTES)
+        {
+            if fields.len() >= MAX_SHARED_FIELDS {
+                fields.clear();
+            }
+            fields.insert(text.into(), field.clone());
+        }
+    }
+}
+
+fn read_nested(cursor: &mut Cursor<'_>, parser: &mut SchemaParser, depth: usize) -> Read<Option<SchemaRef>> {
     match cursor.kind()? {
         Kind::Null => {
             cursor.null()?;
             Ok(None)
         }
-        Kind::Object => Object::read(cursor)?.schema(replace, depth).map(Some),
+        Kind::Object => Object::read(cursor)?.schema(parser, depth).map(Some),
         _ => {
             cursor.skip()?;
             Err(data("Schema must contain 'type' field"))
@@ -84,11 +141,11 @@ impl<'a> Object<'a> {
         }
     }
 
-    fn schema(&self, replace: bool, depth: usize) -> Read<SchemaRef> {
+    fn schema(&self, parser: &mut SchemaParser, depth: usize) -> Read<SchemaRef> {
         if depth >= MAX_DEPTH {
             return Err(data("the schema is nested too deep"));
         }
-        self.finish(self.builder(replace, depth)?, replace)
+        self.finish(self.builder(parser, depth)?, parser.replace_null_with_default)
     }
 
     /// Adds the attributes that all types have. A separate function keeps the frames of the recursion small.
@@ -117,7 +174,7 @@ impl<'a> Object<'a> {
         }
     }
 
-    fn builder(&self, replace: bool, depth: usize) -> Read<SchemaBuilder> {
+    fn builder(&self, parser: &mut SchemaParser, depth: usize) -> Read<SchemaBuilder> {
         let kind = self
             .text(TYPE)?
             .ok_or_else(|| data("Schema must contain 'type' field"))?;
@@ -131,22 +188,22 @@ impl<'a> Object<'a> {
             "double" => Type::Float64,
             "bytes" => Type::Bytes,
             "string" => Type::String,
-            "array" => return self.array(replace, depth),
-            "map" => return self.map(replace, depth),
-            "struct" => return self.structure(replace, depth),
+            "array" => return self.array(parser, depth),
+            "map" => return self.map(parser, depth),
+            "struct" => return self.structure(parser, depth),
             _ => return Err(data(format!("Unknown schema type: {kind}"))),
         }))
     }
 
-    fn array(&self, replace: bool, depth: usize) -> Read<SchemaBuilder> {
+    fn array(&self, parser: &mut SchemaParser, depth: usize) -> Read<SchemaBuilder> {
         let items = self
-            .part(ITEMS, replace, depth)?
+            .part(ITEMS, parser, depth)?
             .flatten()
             .ok_or_else(|| data("Array schema did not specify the element type"))?;
         Ok(SchemaBuilder::array(items))
     }
 
-    fn map(&self, replace: bool, depth: usize) -> Read<SchemaBuilder> {
+    fn map(&self, parser: &mut SchemaParser, depth: usize) -> Read<SchemaBuilder> {
         let missing = |what| data(format!("Map schema did not specify the {what} type"));
         let null = |what| data(format!("{what}Schema cannot be null."));
         if !self.members.contains_key(KEYS) {
@@ -155,8 +212,8 @@ impl<'a> Object<'a> {
         if !self.members.contains_key(VALUES) {
             return Err(missing("value"));
         }
-        let keys = self.part(KEYS, replace, depth)?.flatten();
-        let values = self.part(VALUES, replace, depth)?.flatten();
+        let keys = self.part(KEYS, parser, depth)?.flatten();
+        let values = self.part(VALUES, parser, depth)?.flatten();
         Ok(SchemaBuilder::map(
             keys.ok_or_else(|| null("key"))?,
             values.ok_or_else(|| null("value"))?,
@@ -164,26 +221,20 @@ impl<'a> Object<'a> {
     }
 
     /// Reads a nested schema. Returns `None` if the member is missing and `Some(None)` if it is null.
-    fn part(&self, name: &str, replace: bool, depth: usize) -> Read<Option<Option<SchemaRef>>> {
+    fn part(&self, name: &str, parser: &mut SchemaParser, depth: usize) -> Read<Option<Option<SchemaRef>>> {
         match self.get(name)? {
             None => Ok(None),
-            Some((_, mut cursor)) => Ok(Some(read_nested(&mut cursor, replace, depth + 1)?)),
+            Some((_, mut cursor)) => Ok(Some(read_nested(&mut cursor, parser, depth + 1)?)),
         }
     }
 
-    fn structure(&self, replace: bool, depth: usize) -> Read<SchemaBuilder> {
+    fn structure(&self, parser: &mut SchemaParser, depth: usize) -> Read<SchemaBuilder> {
         let Some((Kind::Array, mut cursor)) = self.get(FIELDS)? else {
             return Err(data("Struct schema's \"fields\" argument is not an array."));
         };
         let mut fields = Vec::new();
         cursor.array::<ReadError>(|cursor| {
-            let nameless = || data("Struct schema's field name not specified properly");
-            if cursor.kind()? != Kind::Object {
-                return Err(nameless());
-            }
-            let object = Object::read(cursor)?;
-            let name = object.text(FIELD)?.ok_or_else(nameless)?;
-            fields.push((name, object.schema(replace, depth + 1)?));
+            fields.push(parser.field(cursor, depth)?);
             Ok(())
         })?;
         Ok(fields

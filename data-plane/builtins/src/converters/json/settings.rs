@@ -11,10 +11,15 @@ const SCHEMA_CONTENT: &str = "schema.content";
 const DECIMAL_FORMAT: &str = "decimal.format";
 const REPLACE_NULL: &str = "replace.null.with.default";
 
+/// The default of [`Settings::active_schemas`]. A database's change events interleave the schemas of all its tables.
+const MAX_ACTIVE_SCHEMAS: usize = 10_000;
+
 #[derive(Clone, Debug)]
 pub(super) struct Settings {
     pub(super) schemas_enable: bool,
     pub(super) schemas_cache_size: usize,
+    /// The limit for the schemas that a source still uses, and for the latest schemas of topics.
+    pub(super) active_schemas: usize,
     pub(super) schema_content: Option<String>,
     pub(super) format: Format,
     pub(super) role: ConverterRole,
@@ -30,7 +35,8 @@ pub(in crate::converters) fn config_def() -> ConfigDef {
         int(SCHEMAS_CACHE_SIZE, 1000)
             .high()
             .shown("Schemas", 1, Width::Medium, "Schema Cache Size")
-            .doc("The maximum number of cached schemas, for serializing and for deserializing."),
+            .doc("The maximum number of cached schemas, for serializing and for deserializing. If it is not set, \
+                 the current schemas of up to 10,000 topics stay cached."),
         optional(SCHEMA_CONTENT)
             .high()
             .shown("Schemas", 2, Width::Medium, "Schema Content")
@@ -54,9 +60,13 @@ impl Settings {
     pub(super) fn parse(config: &ConfigMap, role: ConverterRole) -> Result<Self> {
         let parsed = crate::converters::parse(&config_def(), config, role)?;
         let numeric = parsed.string(DECIMAL_FORMAT).eq_ignore_ascii_case("NUMERIC");
+        let schemas_cache_size = parsed.count(SCHEMAS_CACHE_SIZE).max(1);
         Ok(Self {
             schemas_enable: parsed.boolean(SCHEMAS_ENABLE),
-            schemas_cache_size: parsed.count(SCHEMAS_CACHE_SIZE).max(1),
+            schemas_cache_size,
+            active_schemas: config
+                .get(SCHEMAS_CACHE_SIZE)
+                .map_or(MAX_ACTIVE_SCHEMAS, |_| schemas_cache_size),
             schema_content: parsed.optional_string(SCHEMA_CONTENT).map(str::to_owned),
             format: Format {
                 decimals: if numeric {
