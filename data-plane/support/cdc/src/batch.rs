@@ -15,6 +15,8 @@ pub struct Batch {
     records: Vec<SourceRecord>,
     partition: Arc<OffsetMap>,
     max_records: usize,
+    /// `max.batch.size`, which may be above `max_records`.
+    pub(crate) configured_size: usize,
     bytes: usize,
     /// The run in progress.
     pub run: Option<u64>,
@@ -36,6 +38,7 @@ impl Batch {
             records: Vec::new(),
             partition,
             max_records,
+            configured_size: max_records,
             bytes: 0,
             run: None,
         }
@@ -80,6 +83,11 @@ impl Batch {
 
     pub fn is_full(&self) -> bool {
         self.records.len() >= self.max_records || self.bytes >= MAX_BYTES
+    }
+
+    /// Like [`Self::is_full`], but allows at least this many records if `max.batch.size` does.
+    pub(crate) fn is_full_beyond(&self, records: usize) -> bool {
+        self.is_full() && (self.len() >= records.min(self.configured_size) || self.bytes >= MAX_BYTES)
     }
 
     pub fn into_records(self) -> Vec<SourceRecord> {

@@ -35,7 +35,7 @@ impl Polls {
         let stored = context.offset(&partition).await?;
         let polls = Self {
             partition: Arc::new(partition),
-            max_batch_size: Batch::size_for(settings.max_batch_size, context),
+            max_batch_size: settings.max_batch_size,
             context: context.clone(),
             can_reread: settings.signals.file.is_none(),
             offered: stored.clone(),
@@ -63,7 +63,9 @@ impl Polls {
     /// The error that the last poll deferred.
     pub(crate) fn begin(&mut self) -> Result<Batch> {
         self.failure.take().map_or(Ok(()), Err)?;
-        let mut batch = Batch::new(Arc::clone(&self.partition), self.max_batch_size);
+        let size = Batch::size_for(self.max_batch_size, &self.context);
+        let mut batch = Batch::new(Arc::clone(&self.partition), size);
+        batch.configured_size = self.max_batch_size;
         batch.run = self.context.current_run();
         Ok(batch)
     }

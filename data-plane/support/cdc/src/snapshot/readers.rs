@@ -12,6 +12,11 @@ use towpath_connect::Result;
 use super::{Parts, Range, RowSink};
 use crate::{Batch, QueryTimeout};
 
+/// How long a poll waits for more rows after a table has ended in it, and for how many. Each poll stores the progress of
+/// all tables and waits for the creation of its new topics, so small tables have to share one.
+const LINGER: Duration = Duration::from_millis(100);
+const LINGER_RECORDS: usize = 1024;
+
 /// What a connection's buffer holds next.
 #[derive(Debug)]
 pub enum Received<R> {
@@ -47,6 +52,8 @@ pub struct Readers<C, R> {
     timeout: QueryTimeout,
     /// How long the task has waited since a connection last delivered anything.
     silence: Duration,
+    /// The number of records for which the current poll waits.
+    wanted: usize,
 }
 
 impl<C, R> fmt::Debug for Readers<C, R> {
@@ -65,6 +72,7 @@ impl<C, R> Readers<C, R> {
                 .collect(),
             timeout: timeout.clone(),
             silence: Duration::ZERO,
+            wanted: 0,
         }
     }
 
@@ -76,11 +84,13 @@ impl<C, R> Readers<C, R> {
     pub async fn read<P: PartReader<C, R>>(&mut self, reader: &mut P, deadline: Instant) -> Result<bool> {
         // Start with another connection each time, so that a fast one cannot starve the others.
         self.connections.rotate_left(1);
+        let linger_until = deadline.min(Instant::now() + LINGER);
+        self.wanted = 0;
         loop {
             for index in 0..self.connections.len() {
                 self.drain(index, reader).await?;
             }
-            if reader.batch().is_full() {
+            if reader.batch().is_full_beyond(self.wanted) {
                 return Ok(false);
             }
             let mut fills = Vec::new();
@@ -96,6 +106,8 @@ impl<C, R> Readers<C, R> {
             let (began, first) = (Instant::now(), select_all(fills));
             let filled = if reader.batch().is_empty() {
                 timeout_at(deadline, first).await.ok()
+            } else if self.wanted > 0 {
+                timeout_at(linger_until, first).await.ok()
             } else {
                 first.now_or_never()
             };
@@ -111,7 +123,7 @@ impl<C, R> Readers<C, R> {
     /// Emits the rows that a connection has received, and starts further parts, until the batch is full.
     async fn drain<P: PartReader<C, R>>(&mut self, index: usize, reader: &mut P) -> Result<()> {
         let (connection, current) = &mut self.connections[index];
-        while !reader.batch().is_full() {
+        while !reader.batch().is_full_beyond(self.wanted) {
             let Some(part) = *current else {
                 let Some((part, table, range)) = self.parts.start_next() else {
                     break;
@@ -128,7 +140,7 @@ impl<C, R> Readers<C, R> {
                 Received::Nothing => break,
                 Received::End => {}
             }
-            *current = None;
+            (*current, self.wanted) = (None, LINGER_RECORDS);
             self.parts.end(part, reader)?;
             P::end(connection).await?;
         }
