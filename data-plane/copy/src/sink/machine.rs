@@ -9,6 +9,7 @@ mod catalog;
 mod entries;
 mod families;
 mod faults;
+mod grouping;
 mod names;
 mod report;
 mod upkeep;
@@ -23,6 +24,7 @@ use prost::Message as _;
 use tokio::time::Instant;
 use towpath_connect::{ConnectorError, Result};
 
+use self::grouping::Locks;
 use self::report::Reporting;
 use super::cascades::{Cascades, Foldings};
 use super::lookup::{Found, Lookup};
@@ -116,6 +118,7 @@ struct Group {
     merger: Merger,
     cascades: Cascades,
     unwritten_bytes: usize,
+    locks: Locks,
     /// Whether the transaction has consumed records.
     has_records: bool,
     /// Whether the last batch had no commit.
@@ -240,7 +243,7 @@ impl Machine {
             }
             let group = &self.group;
             if group.is_draining
-                || (group.is_urgent && !group.is_unfinished)
+                || ((group.is_urgent || group.locks.is_full()) && !group.is_unfinished)
                 || group.unwritten_bytes >= MAX_UNWRITTEN_BYTES
             {
                 match self.drain() {
@@ -338,7 +341,7 @@ impl Machine {
         let (interrupts, needs_own_transaction) = match &read {
             Ok(Read::Ignored | Read::Fragment) => (false, false),
             Ok(Read::Gap) | Err(_) => (true, true),
-            Ok(Read::Batch(batch)) => (begins_run(batch), !is_groupable(batch)),
+            Ok(Read::Batch(batch)) => (begins_run(batch), !self.is_groupable(batch)),
         };
         if self.group.is_unfinished && interrupts {
             self.abandon();
@@ -507,11 +510,4 @@ fn begins_run(batch: &Batch) -> bool {
         .entries
         .first()
         .is_some_and(|entry| matches!(entry.kind, Some(Kind::Start(_))))
-}
-
-/// Whether a batch can share a target transaction with others. The rest may be rolled back by a later `Start`, take
-/// locks that block readers, or take long.
-fn is_groupable(batch: &Batch) -> bool {
-    let mut kinds = batch.entries.iter().map(|entry| &entry.kind);
-    batch.commit.is_some() && kinds.all(|kind| matches!(kind, Some(Kind::Transaction(_) | Kind::LoadRows(_))))
 }

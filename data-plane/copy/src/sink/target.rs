@@ -42,7 +42,8 @@ pub trait Target: Send + Sized {
         Vec::new()
     }
 
-    /// Performs the actions in order, and may pipeline them. A transaction can span several calls.
+    /// Performs the actions in order, and may pipeline them. A transaction can span several calls. Creations, loads, index
+    /// builds and publications usually arrive in runs of many tables.
     ///
     /// # Errors
     /// The first error. The transaction must then be rolled back, unless the connection was lost during its commit.

@@ -3,9 +3,11 @@
 mod cascades;
 mod stored;
 
+use std::mem::discriminant;
+
 use towpath_connect::copy::TableState;
 use towpath_connect::{ConfigMap, Severity, SinkTask as _};
-use towpath_copy::messages::Problem;
+use towpath_copy::messages::{Index, Problem};
 use towpath_copy::sink::{Action, FaultKind, Role, Settings};
 
 use crate::model::database::{Database, name};
@@ -101,6 +103,55 @@ async fn backlog_of_many_tables_is_one_call_that_stores_no_table_state() {
     };
     assert_eq!((calls.len(), sets.len(), checkpoint.tables.len()), (1, 2, 0));
     assert_eq!(pipeline.row_counts(), [11, 11]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn interleaved_small_loads_share_one_call_and_one_publication() {
+    let mut pipeline = live();
+    pipeline.write(|database| {
+        for (table, rows) in [("c", 1), ("d", 5), ("e", 3)] {
+            let id = database.create(table, &[0]);
+            (1..=rows).for_each(|key| database.insert(id, key));
+        }
+    });
+    pipeline.produce(ALL);
+    pipeline.consume(ALL);
+    pipeline.take_calls();
+    for key in 2..8 {
+        pipeline.insert_into_both(key);
+        pipeline.source.catch_up(&pipeline.database);
+        pipeline.produce(2);
+    }
+    pipeline.consume(ALL);
+    let run_lengths = |actions: &Vec<Action>| {
+        let runs = actions.chunk_by(|one, next| discriminant(one) == discriminant(next));
+        Vec::from_iter(runs.map(<[Action]>::len))
+    };
+    let calls = pipeline.take_calls();
+    // Between `Begin` and `Commit`: loads, index builds and one write, and then publications.
+    assert_eq!(
+        Vec::from_iter(calls.iter().map(run_lengths)),
+        [vec![1, 3, 3, 1, 1], vec![1, 3, 1]],
+        "{calls:?}"
+    );
+    assert_eq!(pipeline.row_counts(), [7, 7, 1, 5, 3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn backlog_is_divided_before_it_exhausts_the_targets_locks() {
+    let mut pipeline = live();
+    pipeline.write(|database| database.alter(A).indexes = vec![Index::default(); 5_000]);
+    pipeline.settle();
+    pipeline.take_calls();
+    for (id, key) in [(B, 2), (A, 2), (B, 3), (B, 4)] {
+        pipeline.write(|database| database.insert(id, key));
+        pipeline.produce(ALL);
+    }
+    pipeline.consume(ALL);
+    assert_eq!(
+        (pipeline.take_calls().len(), pipeline.row_counts()),
+        (2, vec![2, 4])
+    );
 }
 
 #[tokio::test(start_paused = true)]

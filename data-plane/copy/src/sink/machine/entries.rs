@@ -103,7 +103,7 @@ impl Machine {
                 self.cascade(world, layout.table, change, routes);
                 continue;
             }
-            if cascades.has_pending() && !cascades.may_overtake(world, layout.table, change) {
+            if cascades.has_pending() && !cascades.admits_change(world, layout, change) {
                 self.flush();
                 routes.fill_with(|| None);
             }
@@ -123,9 +123,10 @@ impl Machine {
                     .map(|cast| self.cast_change(cast, change))
                     .transpose()?;
                 self.group.unwritten_bytes += memory_bytes(change);
-                self.group
-                    .merger
-                    .push(route, converted.as_ref().unwrap_or(change))?;
+                let change = converted.as_ref().unwrap_or(change);
+                if !self.group.cascades.hold(world, layout.table, change) {
+                    self.group.merger.push(route, change)?;
+                }
             }
         }
         Ok(())
@@ -150,6 +151,7 @@ impl Machine {
     }
 
     fn mark_written(&mut self, place: &Place) {
+        self.group.locks.add_write(place);
         if place.role == Role::Visible {
             self.group.written.insert(place.number);
         }
@@ -221,11 +223,7 @@ impl Machine {
             table.progress.loaded_rows += u64::from(rows.count);
         });
         self.group.unwritten_bytes += rows.rows.len();
-        // The merged changes concern other tables, so they can wait for more.
-        match self.group.actions.last_mut() {
-            Some(Action::Load(place, chunks)) if place.number == staging.number => chunks.push(rows),
-            Some(_) | None => self.group.actions.push(Action::Load(staging, vec![rows])),
-        }
+        self.queue_rows(staging, rows);
         Ok(())
     }
 
@@ -286,6 +284,7 @@ impl Machine {
             if table.progress.phase() == StagingPhase::Rows
                 && let Some(staging) = table.place(Role::Staging)
             {
+                self.group.locks.add_load();
                 self.group.actions.push(Action::Index {
                     staging,
                     is_reload: table.visible.is_some(),

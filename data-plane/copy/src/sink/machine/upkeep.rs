@@ -13,6 +13,9 @@ use crate::sink::tables::cohort_of;
 use crate::sink::target::{Action, Publication, Role, TableFault};
 
 const INSPECTION_INTERVAL: Duration = Duration::from_secs(5);
+/// An inspection holds up the stream, so after a slow one the interval is this many times its duration.
+const INSPECTION_COST_FACTOR: u32 = 20;
+const MAX_INSPECTION_INTERVAL: Duration = Duration::from_secs(30);
 /// How often a loaded table checks whether the unfinished members have left its cohort, and a table that needs
 /// a load whether its family is free.
 const COHORT_INTERVAL: Duration = Duration::from_secs(1);
@@ -39,7 +42,9 @@ impl Machine {
 
     /// Takes the faults that [`Step::Inspect`] has found.
     pub fn inspected(&mut self, faults: &[TableFault], now: Instant) {
-        (self.now, self.inspection_due_at) = (now, now + INSPECTION_INTERVAL);
+        let interval =
+            ((now - self.now) * INSPECTION_COST_FACTOR).clamp(INSPECTION_INTERVAL, MAX_INSPECTION_INTERVAL);
+        (self.now, self.inspection_due_at) = (now, now + interval);
         for fault in faults {
             self.isolate(fault);
         }
@@ -78,7 +83,7 @@ impl Machine {
     }
 
     fn plan_regular_steps(&mut self) {
-        let mut planned = None;
+        let (mut planned, mut deferred) = (None, Vec::new());
         while planned != Some(Chore::Reload)
             && self.group.upkeep.len() < self.upkeep_limit
             && let Some(number) = self.schedule.pop(Queue::Regular, self.now)
@@ -94,11 +99,14 @@ impl Machine {
             if table.has_failed() {
                 self.schedule.push(Queue::Retries, number);
             } else if planned.is_some_and(|planned| planned != chore) {
-                return self.schedule.push(Queue::Regular, number);
+                deferred.push(number);
             } else {
                 self.plan(number);
                 planned = (!self.group.upkeep.is_empty()).then_some(chore);
             }
+        }
+        for number in deferred {
+            self.schedule.push(Queue::Regular, number);
         }
     }
 

@@ -1,0 +1,81 @@
+//! Decides how much of the stream shares a target transaction, and arranges its loads so that a target can pipeline them.
+
+use foldhash::HashSet;
+
+use super::{MAX_TABLES, Machine};
+use crate::messages::entry::Kind;
+use crate::messages::{Batch, LoadRows, StagingPhase};
+use crate::sink::target::{Action, Mark, Place};
+
+/// The most rows of a table whose indexes are built in a shared transaction, which another table's fault repeats.
+const SMALL_LOAD_ROWS: u64 = 50_000;
+/// The number of written tables and indexes at which a transaction takes no further batch. By default, PostgreSQL
+/// reserves about 7,800 locks for all sessions.
+const MAX_LOCKS: usize = 5_000;
+/// A load also locks the indexes that it creates, and their catalog entries.
+const LOCKS_PER_LOAD: usize = MAX_LOCKS / MAX_TABLES;
+
+/// Estimates the locks of the open transaction.
+#[derive(Debug, Default)]
+pub(super) struct Locks {
+    written: HashSet<Mark>,
+    count: usize,
+}
+
+impl Locks {
+    pub(super) fn add_write(&mut self, place: &Place) {
+        if self.written.insert(place.mark()) {
+            let table = &place.definition;
+            self.count += 1 + usize::from(!table.key.is_empty()) + table.indexes.len();
+        }
+    }
+
+    pub(super) fn add_load(&mut self) {
+        self.count += LOCKS_PER_LOAD;
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.count >= MAX_LOCKS
+    }
+}
+
+impl Machine {
+    /// Whether a batch can share a target transaction with others. The rest may be rolled back by a later `Start`, take
+    /// locks that block readers, or take long.
+    pub(super) fn is_groupable(&self, batch: &Batch) -> bool {
+        let unindexed_rows = |id| {
+            let progress = &self.tables.with_id(id)?.progress;
+            (progress.phase() == StagingPhase::Rows).then_some(progress.loaded_rows)
+        };
+        let is_quick = |kind: &Kind| match kind {
+            Kind::Transaction(_) | Kind::LoadBegin(_) | Kind::LoadRows(_) => true,
+            // A family's first change indexes all of its members.
+            Kind::LoadChanges(load) => {
+                unindexed_rows(load.table).is_none_or(|rows| load.family == 0 && rows <= SMALL_LOAD_ROWS)
+            }
+            Kind::LoadEnd(end) => unindexed_rows(end.table).is_none_or(|rows| rows <= SMALL_LOAD_ROWS),
+            Kind::Start(_) | Kind::Catalog(_) | Kind::Prune(_) => false,
+        };
+        let mut kinds = batch.entries.iter().filter_map(|entry| entry.kind.as_ref());
+        batch.commit.is_some() && kinds.all(is_quick)
+    }
+
+    /// Queues rows with the table's earlier ones, and before the index builds and merged changes, which concern other
+    /// tables.
+    pub(super) fn queue_rows(&mut self, staging: Place, rows: LoadRows) {
+        let actions = &mut self.group.actions;
+        let end = actions
+            .iter()
+            .rposition(|action| !matches!(action, Action::Index { .. }))
+            .map_or(0, |index| index + 1);
+        for action in actions[..end].iter_mut().rev() {
+            let Action::Load(place, chunks) = action else {
+                break;
+            };
+            if place.number == staging.number {
+                return chunks.push(rows);
+            }
+        }
+        actions.insert(end, Action::Load(staging, vec![rows]));
+    }
+}
