@@ -1,7 +1,8 @@
 //! Applies the actions of foreign keys that the source's log omits. Each needs lookups in the target, so cascades are
-//! collected for as long as they commute with each other and with the changes that follow them.
+//! collected for as long as they commute with each other, and the changes between them can go first or be held back.
 
 mod backlog;
+mod held;
 mod plan;
 mod rows;
 
@@ -13,11 +14,13 @@ use bytes::Bytes;
 use foldhash::{HashMap, HashSet};
 
 use self::backlog::Backlog;
+use self::held::HeldRows;
 use self::plan::{Node, Plan};
 pub(super) use self::plan::{Planner, World};
 use self::rows::Trigger;
 use super::target::Action;
-use crate::messages::{Change, Operation};
+use crate::cells::{Cell, Cells};
+use crate::messages::{Change, Layout, Operation};
 use crate::references::{Effect, Folder};
 
 /// By name.
@@ -32,8 +35,13 @@ pub(super) struct Cascades {
     plans: HashMap<PlanKey, Option<Arc<Plan>>>,
     /// These follow the merged changes.
     pending: Vec<Pending>,
-    /// What the pending cascades can do to each table.
-    reached: HashMap<(World, u64), Vec<Arc<Node>>>,
+    /// The tables that the pending cascades can reach.
+    reached: HashMap<(World, u64), HeldRows>,
+    has_held_rows: bool,
+    /// Whether the pending cascades may relay triggers with wrong times, so that no row can be held.
+    mixes_times: bool,
+    /// The [`Trigger::time`] of the next cascade.
+    time: u64,
 }
 
 /// Cascades through one reference that are applied as one.
@@ -76,7 +84,10 @@ impl Cascades {
         Some(Pending {
             world: planner.world,
             values: values.map(|cells| node.identity(cells)).collect(),
-            triggers: vec![Trigger::from_log(old, &new)],
+            triggers: vec![Trigger {
+                time: self.time,
+                ..Trigger::from_log(old, &new)
+            }],
             plan,
         })
     }
@@ -86,33 +97,62 @@ impl Cascades {
         if let Some(index) = self.position(cascade) {
             return cascade.plan.is_batchable && self.pending[index].values.is_disjoint(&cascade.values);
         }
-        cascade.plan.nodes.iter().all(|node| {
-            self.reaching(cascade.world, node.definition.id)
-                .iter()
-                .all(|other| node.commutes_with(other))
-        })
+        self.all_pairs(cascade, Node::commutes_with) && (!self.has_held_rows || self.keeps_times(cascade))
     }
 
-    /// Whether a later change may be written before the pending cascades. A row that the source deletes has survived
-    /// them, so that is safe unless they change its identity or pass through it.
-    pub(super) fn may_overtake(&self, world: World, table: u64, change: &Change) -> bool {
-        self.reaching(world, table).iter().all(|node| {
-            let keeps_identity = node.effect == Effect::Delete || !node.definition.key.is_empty();
-            change.operation() == Operation::Delete && keeps_identity && !node.is_entangled
-        })
+    /// Whether the cascades can remain pending after this change. A row that the source deletes has survived them, so its
+    /// delete can go first unless they change its identity or pass through it. Other changes must be held.
+    pub(super) fn admits_change(&self, world: World, layout: &Layout, change: &Change) -> bool {
+        let Some(table) = self.reached.get(&(world, layout.table)) else {
+            return true;
+        };
+        let node = &table.nodes[0];
+        let has_key = !node.definition.key.is_empty();
+        let can_hold = !self.mixes_times
+            && node.places.len() == 1
+            && node.layout == *layout
+            && Cells::new(&change.new).all(|cell| cell != Cell::Unchanged);
+        match change.operation() {
+            Operation::Insert => can_hold,
+            Operation::Update => {
+                can_hold
+                    && has_key
+                    && change
+                        .old
+                        .iter()
+                        .all(|old| node.key(old) == node.key(&change.new))
+            }
+            Operation::Delete if !table.is_empty() => can_hold && has_key,
+            Operation::Delete => {
+                let mut nodes = table.nodes.iter();
+                nodes.all(|node| (has_key || node.effect == Effect::Delete) && !node.is_entangled)
+            }
+            Operation::Unspecified | Operation::Truncate | Operation::Cascade => false,
+        }
+    }
+
+    /// Takes an admitted change, after its cast. Returns `false` if the caller must merge it ahead of the cascades.
+    pub(super) fn hold(&mut self, world: World, table: u64, change: &Change) -> bool {
+        let rows = self.reached.get_mut(&(world, table));
+        let is_held = rows.is_some_and(|rows| rows.push(change, self.time));
+        self.has_held_rows |= is_held;
+        is_held
     }
 
     /// Adds a cascade that [`Cascades::admits`].
     pub(super) fn push(&mut self, cascade: Pending) {
+        self.time += 1;
         if let Some(index) = self.position(&cascade) {
             self.pending[index].triggers.extend(cascade.triggers);
             self.pending[index].values.extend(cascade.values);
             return;
         }
+        self.mixes_times |= !self.keeps_times(&cascade);
         for node in cascade.plan.nodes.iter().filter(|node| !node.places.is_empty()) {
             self.reached
                 .entry((cascade.world, node.definition.id))
                 .or_default()
+                .nodes
                 .push(Arc::clone(node));
         }
         self.pending.push(cascade);
@@ -125,11 +165,12 @@ impl Cascades {
     /// Moves any pending cascades to the backlog, after the actions that precede them.
     pub(super) fn seal(&mut self, actions: &mut Vec<Action>) {
         if self.has_pending() {
-            self.backlog.push_actions(take(actions));
-            self.reached.clear();
-        }
-        for cascade in self.pending.drain(..) {
-            self.backlog.push_cascade(cascade.plan, cascade.triggers);
+            let held = take(&mut self.reached)
+                .into_values()
+                .filter(|rows| !rows.is_empty());
+            self.backlog
+                .push(take(actions), take(&mut self.pending), held.collect());
+            (self.has_held_rows, self.mixes_times) = (false, false);
         }
     }
 
@@ -144,7 +185,15 @@ impl Cascades {
             .position(|pending| Arc::ptr_eq(&pending.plan, &cascade.plan))
     }
 
-    fn reaching(&self, world: World, table: u64) -> &[Arc<Node>] {
-        self.reached.get(&(world, table)).map_or(&[], Vec::as_slice)
+    fn keeps_times(&self, cascade: &Pending) -> bool {
+        cascade.plan.keeps_times && self.all_pairs(cascade, |node, other| !node.races_with(other))
+    }
+
+    /// Tests each of a cascade's nodes against the pending nodes of the same table.
+    fn all_pairs(&self, cascade: &Pending, test: fn(&Node, &Node) -> bool) -> bool {
+        cascade.plan.nodes.iter().all(|node| {
+            let table = self.reached.get(&(cascade.world, node.definition.id));
+            table.is_none_or(|table| table.nodes.iter().all(|other| test(node, other)))
+        })
     }
 }

@@ -2,10 +2,13 @@
 //! next level, so a cycle never finds a row twice.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::mem::take;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::Pending;
+use super::held::HeldRows;
 use super::plan::{Node, Plan};
 use super::rows::Trigger;
 use crate::messages::Problem;
@@ -27,12 +30,18 @@ pub(in crate::sink) struct Backlog {
     work: VecDeque<Work>,
     /// The tables that have missed a cascade in this transaction.
     lost: BTreeSet<Mark>,
+    /// The rows that are held for the cascades in progress, by table number and role.
+    held: BTreeMap<Mark, HeldRows>,
 }
 
 #[derive(Debug)]
 enum Work {
     Execute(Vec<Action>),
+    Hold(HeldRows),
     Cascade(Cursor, Phase),
+    /// Continues from the held rows that a node has deleted.
+    RelayHeld(Cursor),
+    WriteHeld,
 }
 
 /// A node in its plan.
@@ -67,19 +76,27 @@ impl Backlog {
         self.work.is_empty()
     }
 
-    pub(super) fn push_actions(&mut self, actions: Vec<Action>) {
+    /// Queues a batch of cascades, between the actions that precede it and the rows that are held for it.
+    pub(super) fn push(&mut self, actions: Vec<Action>, cascades: Vec<Pending>, held: Vec<HeldRows>) {
+        let has_held_rows = !held.is_empty();
         self.work.push_back(Work::Execute(actions));
-    }
-
-    pub(super) fn push_cascade(&mut self, plan: Arc<Plan>, triggers: Vec<Trigger>) {
-        let cursor = Cursor {
-            plan,
-            index: 0,
-            is_relayed: false,
-            update_depth: 0,
-        };
-        self.work
-            .push_back(Work::Cascade(cursor, Phase::Triggered(triggers)));
+        self.work.extend(held.into_iter().map(Work::Hold));
+        for Pending { plan, triggers, .. } in cascades {
+            let cursor = |index| Cursor {
+                plan: Arc::clone(&plan),
+                index,
+                is_relayed: index > 0,
+                update_depth: 0,
+            };
+            self.work
+                .push_back(Work::Cascade(cursor(0), Phase::Triggered(triggers)));
+            if has_held_rows {
+                // Parents precede their children in such a plan, so each node has all its triggers by its turn.
+                self.work
+                    .extend((0..plan.nodes.len()).map(cursor).map(Work::RelayHeld));
+            }
+        }
+        self.work.extend(has_held_rows.then_some(Work::WriteHeld));
     }
 
     /// Takes the result of the last [`Step::Find`].
@@ -92,24 +109,33 @@ impl Backlog {
     /// Returns the next step, or the tables that cannot follow a cascade. The backlog can continue without those.
     pub(in crate::sink) fn step(&mut self) -> Result<Option<Step>, Vec<TableFault>> {
         while let Some(work) = self.work.pop_front() {
-            let (cursor, phase) = match work {
+            let mut faults = Vec::new();
+            match work {
                 Work::Execute(actions) => return Ok(Some(Step::Execute(actions))),
-                Work::Cascade(cursor, phase) => (cursor, phase),
-            };
-            match self.advance(&cursor, phase) {
-                Ok(None) => {}
-                Ok(step) => return Ok(step),
-                Err(problem) => {
-                    let places = cursor
-                        .plan
-                        .places_from(cursor.index)
-                        .filter(|place| self.lost.insert(place.mark()));
-                    let faults =
-                        Vec::from_iter(places.map(|place| place.fault(FaultKind::Diverged, problem.clone())));
-                    if !faults.is_empty() {
-                        return Err(faults);
-                    }
+                Work::Hold(mut rows) => {
+                    rows.seal();
+                    self.held.insert(rows.nodes[0].places[0].mark(), rows);
                 }
+                Work::Cascade(cursor, phase) => match self.advance(&cursor, phase) {
+                    Ok(None) => {}
+                    Ok(step) => return Ok(step),
+                    Err(problem) => {
+                        let places = cursor.plan.places_from(cursor.index);
+                        faults.extend(places.map(|place| place.fault(FaultKind::Diverged, problem.clone())));
+                    }
+                },
+                Work::RelayHeld(cursor) => self.relay_held(&cursor),
+                Work::WriteHeld => {
+                    let tables = take(&mut self.held).into_values();
+                    let sets =
+                        tables.filter_map(|rows| rows.to_sets().map_err(|fault| faults.push(fault)).ok());
+                    self.work
+                        .push_front(Work::Execute(vec![Action::Write(sets.flatten().collect())]));
+                }
+            }
+            faults.retain(|&TableFault { number, role, .. }| self.lost.insert(Mark { number, role }));
+            if !faults.is_empty() {
+                return Err(faults);
             }
         }
         Ok(None)
@@ -156,13 +182,18 @@ impl Backlog {
         if cursor.update_depth > MAX_UPDATE_DEPTH {
             return Err(problem(node, "does not end"));
         }
+        if let Some(held) = self.held.get_mut(&node.places[0].mark()) {
+            held.record(node, triggers);
+        }
         for chunk in triggers
             .chunks(MAX_VALUES >> node.folders.iter().flatten().count())
             .rev()
         {
             for place in (0..node.places.len()).rev() {
+                // Of equal triggers, the map keeps the last that it is given, which must be the earliest.
                 let triggers = chunk
                     .iter()
+                    .rev()
                     .map(|trigger| (node.identity(&trigger.old), trigger.clone()))
                     .collect();
                 self.resume(
@@ -185,7 +216,11 @@ impl Backlog {
         let relays = !node.next.is_empty() && search.place + 1 == node.places.len();
         let (mut merger, layout) = (Merger::default(), place.definition.layout());
         let route = merger.route(place, &layout).map_err(|fault| fault.problem)?;
+        let held = self.held.get(&place.mark());
         for (row, trigger) in pop_matches(node, &mut search.unwritten, &search.triggers)? {
+            if held.is_some_and(|held| held.supersedes(node, &row)) {
+                continue;
+            }
             if node.is_contested(trigger) {
                 return Err(problem(
                     node,
@@ -221,7 +256,22 @@ impl Backlog {
         if !search.unrelayed.is_empty() {
             self.resume(cursor, Phase::Relay(search));
         }
-        let update_depth = cursor.update_depth + usize::from(node.effect == Effect::Update);
+        self.descend(cursor, children);
+        Ok(())
+    }
+
+    fn relay_held(&mut self, cursor: &Cursor) {
+        let node = cursor.node();
+        if let Some(held) = node.places.first().and_then(|place| self.held.get(&place.mark())) {
+            let relay = |&index: &usize| (index, held.relay(node, &cursor.plan.nodes[index].reference));
+            let children = node.next.iter().map(relay).collect();
+            self.descend(cursor, children);
+        }
+    }
+
+    /// Continues with the triggers of the nodes at these indexes.
+    fn descend(&mut self, cursor: &Cursor, children: Vec<(usize, Vec<Trigger>)>) {
+        let update_depth = cursor.update_depth + usize::from(cursor.node().effect == Effect::Update);
         for (index, triggers) in children.into_iter().filter(|(_, triggers)| !triggers.is_empty()) {
             let child = Cursor {
                 plan: Arc::clone(&cursor.plan),
@@ -231,7 +281,6 @@ impl Backlog {
             };
             self.resume(&child, Phase::Triggered(triggers));
         }
-        Ok(())
     }
 
     fn resume(&mut self, cursor: &Cursor, phase: Phase) {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use foldhash::HashMap;
 
 use super::Foldings;
-use crate::messages::{Name, Reaction, Reference, Table};
+use crate::messages::{Layout, Name, Reaction, Reference, Table};
 use crate::references::{Effect, Folder, overlap, reachable};
 use crate::sink::state::TableCopy;
 use crate::sink::tables::Tables;
@@ -25,6 +25,7 @@ pub(in crate::sink) enum World {
 pub(super) struct Node {
     pub(super) name: Name,
     pub(super) definition: Arc<Table>,
+    pub(super) layout: Layout,
     pub(super) reference: Reference,
     pub(super) effect: Effect,
     /// Empty if the world lacks the table. The last one was loaded most recently, so its rows continue the cascade.
@@ -49,6 +50,8 @@ pub(super) struct Plan {
     pub(super) nodes: Vec<Arc<Node>>,
     /// Whether the cascades of several parent rows can be applied as one.
     pub(super) is_batchable: bool,
+    /// Whether such a batch still knows which of its cascades caused each trigger, which held rows depend on.
+    pub(super) keeps_times: bool,
 }
 
 pub(in crate::sink) struct Planner<'a> {
@@ -65,6 +68,12 @@ impl Node {
         } else {
             !self.is_entangled && !other.is_entangled
         }
+    }
+
+    /// Whether this node and another one of the same table can both delete a row that has children. In a batch, the later
+    /// cascade might find that row first.
+    pub(super) fn races_with(&self, other: &Self) -> bool {
+        !self.next.is_empty() && !other.next.is_empty()
     }
 }
 
@@ -113,10 +122,12 @@ impl Planner<'_> {
         // Updates of several columns can depend on each other even if all their tuples differ.
         let is_batchable =
             all_commute && (first.2 != Effect::Update || nodes[0].reference.columns.len() == 1);
-        nodes
-            .iter()
-            .any(|node| !node.places.is_empty())
-            .then_some(Plan { nodes, is_batchable })
+        let keeps_times = is_batchable && (0..nodes.len()).all(|index| keeps_times(&nodes, index));
+        nodes.iter().any(|node| !node.places.is_empty()).then_some(Plan {
+            nodes,
+            is_batchable,
+            keeps_times,
+        })
     }
 
     fn node(&self, table: &TableCopy, reference: &Reference, effect: Effect) -> Option<Node> {
@@ -142,6 +153,7 @@ impl Planner<'_> {
         Some(Node {
             name: table.source_name().clone(),
             definition: Arc::clone(definition),
+            layout: definition.layout(),
             reference: reference.clone(),
             effect,
             folders: (0..own.len())
@@ -239,4 +251,24 @@ impl Planner<'_> {
             .iter()
             .find(|reference| reference.id == id)
     }
+}
+
+/// A row that has children must meet its earliest trigger first. The log's triggers are in order, and so are relayed ones if
+/// no two parents have the same value at once.
+fn keeps_times(nodes: &[Arc<Node>], index: usize) -> bool {
+    let (node, key) = (&nodes[index], &nodes[index].definition.key);
+    let has_one_parent = |lower: &Node| {
+        !key.is_empty()
+            && key.iter().all(|id| lower.reference.parent_columns.contains(id))
+            && lower.folders.iter().all(Option::is_none)
+    };
+    let is_rival = |other: &Arc<Node>| other.definition.id == node.definition.id && node.races_with(other);
+    node.effect != Effect::Update
+        && !node.is_entangled
+        && node.contested.is_empty()
+        && !nodes[..index].iter().any(is_rival)
+        && node
+            .next
+            .iter()
+            .all(|&next| next > index && (nodes[next].next.is_empty() || has_one_parent(&nodes[next])))
 }

@@ -1,13 +1,14 @@
 //! What one node of a cascade does to rows: which ones it matches, how it changes them, and what it passes on.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
 use super::plan::Node;
 use crate::cells::{self, Cell, Cells};
 use crate::messages::{Change, Operation, Reference, Type};
-use crate::references::Effect;
+use crate::references::{Effect, Folder};
 use crate::sink::lookup::{Lookup, bucket};
 use crate::sink::merge::fill_unchanged;
 use crate::sink::target::Place;
@@ -22,13 +23,15 @@ pub(super) struct Trigger {
     pub(super) old: Bytes,
     /// Empty for a delete. The columns that the change did not assign are unchanged, so children keep their own spelling.
     pub(super) new: Bytes,
+    /// How many of the log's cascades precede its own in the target transaction.
+    pub(super) time: u64,
 }
 
 impl Trigger {
     pub(super) fn from_log(old: Bytes, new: &[u8]) -> Self {
         let pairs = Cells::new(new).zip(Cells::new(&old));
         let new = cells::encode(pairs.map(|(new, old)| if new == old { Cell::Unchanged } else { new }));
-        Self { old, new }
+        Self { old, new, time: 0 }
     }
 
     /// No row refers to a null, and an update that keeps the referenced bytes triggers nothing.
@@ -52,17 +55,33 @@ impl Node {
 
     /// Returns the same bytes for all values of the reference that the source treats as equal.
     pub(super) fn identity(&self, values: &[u8]) -> Bytes {
+        self.normalize(values, &self.reference.columns, &self.folders)
+    }
+
+    /// Returns the same bytes for a key as the stream spells it and as the target does.
+    pub(super) fn canonical_key(&self, key: &[u8]) -> Bytes {
+        self.normalize(key, &self.definition.key, &[])
+    }
+
+    /// The key of a whole row.
+    pub(super) fn key(&self, row: &[u8]) -> Bytes {
+        select(row, &self.layout.columns, &self.definition.key)
+    }
+
+    fn normalize(&self, values: &[u8], ids: &[u32], folders: &[Option<Arc<Folder>>]) -> Bytes {
         let mut identity = Vec::new();
-        for ((cell, id), folder) in Cells::new(values).zip(&self.reference.columns).zip(&self.folders) {
+        for (index, (cell, id)) in Cells::new(values).zip(ids).enumerate() {
             let kind = self
                 .definition
                 .column(*id)
                 .and_then(|column| column.r#type.as_ref())
                 .map(Type::kind);
-            let text = cell.value().map(|text| match folder {
-                Some(folder) => folder.fold(text).into(),
-                None => canonical(kind.unwrap_or_default(), text),
-            });
+            let text = cell
+                .value()
+                .map(|text| match folders.get(index).and_then(Option::as_ref) {
+                    Some(folder) => folder.fold(text).into(),
+                    None => canonical(kind.unwrap_or_default(), text),
+                });
             Cell::from(text.as_deref()).write(&mut identity);
         }
         identity.into()
@@ -87,12 +106,17 @@ impl Node {
 
     /// The cells that a trigger assigns to these columns of a matching row. Empty if it deletes the row.
     pub(super) fn assignment(&self, trigger: &Trigger, ids: &[u32]) -> Bytes {
-        let own = &self.reference.columns;
         match self.effect {
             Effect::Delete => Bytes::new(),
-            Effect::SetNull => select(&cells::encode(own.iter().map(|_| Cell::Null)), own, ids),
-            Effect::Update => select(&trigger.new, own, ids),
+            Effect::SetNull => self.nulls(ids),
+            Effect::Update => select(&trigger.new, &self.reference.columns, ids),
         }
+    }
+
+    /// Null for those of these columns that the reference has. The others are unchanged.
+    pub(super) fn nulls(&self, ids: &[u32]) -> Bytes {
+        let own = &self.reference.columns;
+        select(&cells::encode(own.iter().map(|_| Cell::Null)), own, ids)
     }
 
     pub(super) fn is_contested(&self, trigger: &Trigger) -> bool {
@@ -121,6 +145,7 @@ impl Node {
         Trigger {
             old: self.select(row, &lower.parent_columns),
             new: self.assignment(trigger, &lower.parent_columns),
+            time: trigger.time,
         }
     }
 
@@ -144,7 +169,7 @@ impl Node {
 }
 
 /// Rearranges a row from the columns `from` to the columns `to`. Those that it lacks are unchanged.
-fn select(row: &[u8], from: &[u32], to: &[u32]) -> Bytes {
+pub(super) fn select(row: &[u8], from: &[u32], to: &[u32]) -> Bytes {
     let row = Vec::from_iter(Cells::new(row));
     let cell = |id| row.get(from.iter().position(|other| other == id)?).copied();
     cells::encode(to.iter().map(|id| cell(id).unwrap_or(Cell::Unchanged)))

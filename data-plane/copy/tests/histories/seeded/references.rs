@@ -1,11 +1,12 @@
 //! The schemas and transactions of histories with foreign keys.
 
 use towpath_copy::messages::{Problem, Reaction};
+use towpath_copy::sink::Settings;
 
-use super::{History, Kind, NAMES};
-use crate::model::Dice;
+use super::{History, Kind, NAMES, for_each_seed};
 use crate::model::database::{Database, KEYS};
 use crate::model::innodb::{UNCOPIED, VALUES};
+use crate::model::{Dice, Pipeline};
 
 /// Which foreign keys a history has. Both kinds form levels, diamonds, self-references and cycles.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -99,4 +100,49 @@ impl History {
             database.modify(id, index, (verb == 1).then_some(new), has_checks.then_some(dice));
         }
     }
+}
+
+/// Most parents are in the first table, and few keys change, so that many cascades stay pending while keys are reused.
+#[tokio::test(start_paused = true)]
+async fn backlogs_of_cascades_between_changes_of_children_end_equal() {
+    for_each_seed(|history| {
+        let (dice, mut database, mut ids) = (&mut history.dice, Database::new(), Vec::new());
+        (database.logs_definitions, database.folds) = (true, dice.one_in(4));
+        for table in ["a", "b", "c", "d"] {
+            let key = if dice.one_in(4) { dice.pick(&KEYS) } else { KEYS[0] };
+            let id = database.create(table, key);
+            if let Some(&parent) = ids.last() {
+                database.refer(id, &[1], parent, &[0]);
+            }
+            ids.push(id);
+            if dice.one_in(4) {
+                let reference = database.refer(id, &[2], dice.pick(&ids), &[0]);
+                reference.set_on_delete(dice.pick(&[Reaction::Cascade, Reaction::SetNull]));
+            }
+            (0..6).for_each(|_| database.insert_row(id, [(); 3].map(|()| dice.pick(VALUES))));
+        }
+        database.commit();
+        let mut pipeline = Pipeline::new(database, Settings::default(), 1 << 20);
+        pipeline.server().atomicity = history.pipeline.server().atomicity;
+        pipeline.restart_sink();
+        pipeline.settle();
+        for _ in 0..4 {
+            for _ in 0..25 {
+                let (id, database) = (dice.pick(&ids), &mut pipeline.database);
+                let rows = &database.tables[&id].rows;
+                if rows.is_empty() || dice.one_in(2) {
+                    database.insert_row(id, [(); 3].map(|()| dice.pick(VALUES)));
+                    continue;
+                }
+                let index = dice.below(rows.len());
+                let mut new = rows[index];
+                new[1 + dice.below(2)] = dice.pick(VALUES);
+                let is_update = id != ids[0] && !dice.one_in(4);
+                database.modify(id, index, is_update.then_some(new), Some(&mut *dice));
+            }
+            pipeline.database.commit();
+            pipeline.settle();
+        }
+        assert_eq!(pipeline.contents().reloads, 0);
+    });
 }

@@ -55,6 +55,40 @@ async fn cascades_of_many_parents_share_their_lookups() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn cascades_between_changes_of_children_share_their_lookups() {
+    let mut database = Database::new();
+    database.logs_definitions = true;
+    for table in ["a", "b", "c", "d"] {
+        let id = database.create(table, &[0]);
+        if id > A {
+            database.refer(id, &[1], id - 1, &[0]);
+        }
+        (1..5).for_each(|key| database.insert(id, key));
+    }
+    database.commit();
+    let mut pipeline = Pipeline::new(database, Settings::default(), LARGE_RECORDS);
+    pipeline.settle();
+    for round in 4..60 {
+        pipeline.write(|database| {
+            for id in A..=D {
+                database.insert(id, 1 + round % 7);
+                let mut row = database.tables[&id].rows[1];
+                row[2] = round;
+                database.modify(id, 1, Some(row), Some(&mut Dice(0)));
+            }
+            delete_parent(database);
+        });
+    }
+    pipeline.settle();
+    // Each level looks up the children of the target's rows, and those of each higher level's held rows.
+    assert!(pipeline.server().lookups <= 1 + 2 + 3);
+    assert_eq!(
+        (pipeline.row_counts(), pipeline.contents().reloads),
+        (vec![4; 4], 0)
+    );
+}
+
+#[tokio::test(start_paused = true)]
 async fn cascade_into_many_rows_is_written_in_pages_of_one_transaction() {
     let mut pipeline = tree(|_| {});
     pipeline.server().calls = Some(Vec::new());
