@@ -43,7 +43,9 @@ const IMPLIED_FOR_SINK: &[(&str, &str)] = &[
     // A response is decompressed as a whole, and lz4 expands up to 255 times. Brokers still return a larger batch.
     ("consumer.override.max.partition.fetch.bytes", "32768"),
     ("consumer.override.fetch.min.bytes", "1"),
-    ("consumer.override.max.poll.bytes", "4194304"),
+    // A poll is one target transaction. A source that keeps up with its log writes small records.
+    ("consumer.override.max.poll.bytes", "8388608"),
+    ("consumer.override.max.poll.records", "10000"),
 ];
 
 const BATCHES: &str = "each record is an encoded batch of many rows";

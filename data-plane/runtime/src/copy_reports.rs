@@ -125,11 +125,11 @@ impl CopyReporter for Outbox {
     fn report(&self, mut report: CopyReport) {
         let mut latest = lock(&self.latest);
         if let Some((last, _)) = &*latest {
-            if *last == report {
-                return;
-            }
             if !Arc::ptr_eq(&last.tables, &report.tables) && last.tables == report.tables {
                 report.tables = Arc::clone(&last.tables);
+            }
+            if Arc::ptr_eq(&last.tables, &report.tables) && progress(last) == progress(&report) {
+                return;
             }
         }
         *latest = Some((report, Instant::now()));
@@ -151,6 +151,14 @@ impl CopyReports for Inbox {
 
     async fn changed(&self) {
         self.has_news.notified().await;
+    }
+}
+
+/// Returns the report without its tables. `==` would compare each of them, even in a shared allocation.
+fn progress(report: &CopyReport) -> CopyReport {
+    CopyReport {
+        tables: Arc::default(),
+        ..report.clone()
     }
 }
 

@@ -43,8 +43,10 @@ impl FailedRecord {
 
 impl Processing {
     pub(super) fn new(pipeline: SinkPipeline, context: &UnitContext, keeps_originals: bool) -> Self {
+        // An ordered copy converts nothing, so a second batch would only take memory.
+        let works_ahead = pipeline.is_stateless() && !context.spec.connector_config.is_ordered_copy();
         Self {
-            ahead: pipeline.is_stateless().then(ConvertedAhead::default),
+            ahead: works_ahead.then(ConvertedAhead::default),
             pipeline,
             meter: Arc::clone(&context.history.meter),
             keeps_originals,
