@@ -2,6 +2,7 @@
 //! is stale. The text around these blocks is written by hand.
 
 mod commands;
+mod families;
 mod grpc;
 mod handwritten;
 mod keys;

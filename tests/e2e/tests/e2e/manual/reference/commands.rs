@@ -1,5 +1,6 @@
 //! The commands and flags of the programs, from their `--help`.
 
+use std::collections::BTreeMap;
 use std::process::{Command, Output};
 
 use towpath_testkit::binary;
@@ -9,6 +10,24 @@ use crate::manual::markdown::{code, code_list, link, paragraphs, sentences, tabl
 
 /// clap indents the description of an entry at least this far, if it is not on the entry's line.
 const DESCRIPTION_INDENT: &str = "          ";
+/// An option is listed once if this many commands have it.
+const MIN_SHARED_USES: usize = 3;
+/// Descriptions that only repeat the argument's name in the usage line.
+const OBVIOUS_ARGUMENTS: [&str; 3] = [
+    "Name of the connector.",
+    "Names of connectors.",
+    "Name of the context.",
+];
+
+/// The name, variable, default and description of an argument or option.
+type Row = [String; 4];
+
+/// Options that are described elsewhere, so that a command only names them.
+#[derive(Default)]
+struct SharedOptions {
+    link: &'static str,
+    rows: Vec<Row>,
+}
 
 /// A subcommand, argument or option.
 struct Entry {
@@ -21,15 +40,73 @@ struct Help {
     usage: String,
     /// The entries under each heading, such as `Options`.
     sections: Vec<(String, Vec<Entry>)>,
+    /// In the order of the section `Commands`.
+    subcommands: Vec<Help>,
 }
 
 pub(super) fn blocks() -> Blocks {
     let programs = ["kcctl", "towpath", "towpath-control-plane", "towpath-worker"];
-    let mut blocks: Blocks = programs
-        .map(|name| (name.to_owned(), describe(&[name], &[])))
-        .into();
+    let [kcctl, towpath, node, worker] = programs.map(|name| help(&[name]));
+    let repeated = SharedOptions {
+        link: "[Shared options](#shared-options)",
+        rows: repeated_options(&kcctl),
+    };
+    let node_flags = SharedOptions {
+        link: "[Control plane flags](control-plane.md)",
+        rows: options(&node),
+    };
+    let none = SharedOptions::default();
+    let pages = [
+        (kcctl, &repeated),
+        (towpath, &node_flags),
+        (node, &none),
+        (worker, &none),
+    ];
+    let mut blocks = Blocks::new();
+    for (name, (help, shared)) in programs.into_iter().zip(pages) {
+        blocks.insert(name.to_owned(), describe(&[name], &help, &[], shared));
+    }
+    blocks.insert(
+        "kcctl shared options".to_owned(),
+        option_table("option", repeated.rows),
+    );
     blocks.insert("control plane file keys".to_owned(), file_keys());
     blocks
+}
+
+/// Lists the options of a command and its subcommands, except the global ones and `--version`.
+fn options(help: &Help) -> Vec<Row> {
+    let sections = help
+        .sections
+        .iter()
+        .filter(|(heading, _)| heading != "Global options");
+    let entries = sections.flat_map(|(_, entries)| entries);
+    let flags = entries.filter(|entry| entry.name.starts_with('-') && entry.name != "-V, --version");
+    flags
+        .map(option_row)
+        .chain(help.subcommands.iter().flat_map(options))
+        .collect()
+}
+
+/// Finds the options that several commands share, with one meaning for each flag.
+fn repeated_options(help: &Help) -> Vec<Row> {
+    let all = options(help);
+    let repeated = all
+        .iter()
+        .filter(|row| all.iter().filter(|other| other == row).count() >= MIN_SHARED_USES);
+    let by_flag: BTreeMap<_, _> = repeated.map(|row| (long_flag(row), row.clone())).collect();
+    by_flag.into_values().collect()
+}
+
+fn long_flag(row: &Row) -> &str {
+    row[0]
+        .split([' ', '`', '['])
+        .find(|word| word.starts_with("--"))
+        .unwrap()
+}
+
+fn option_table(heading: &str, rows: Vec<Row>) -> String {
+    table([heading, "variable", "default", "description"], rows)
 }
 
 /// Runs a program without the variables that help would show, and so wide that no line wraps.
@@ -79,18 +156,28 @@ fn help(words: &[&str]) -> Help {
     for (_, entries) in &mut sections {
         entries.retain(|entry| !matches!(entry.name.as_str(), "help" | "-h, --help"));
     }
+    let commands = sections.iter().filter(|(heading, _)| heading == "Commands");
+    let subcommands = commands
+        .flat_map(|(_, entries)| entries)
+        .map(|entry| help(&[words, &[entry.name.as_str()]].concat()))
+        .collect();
     Help {
         about: about.to_owned(),
         usage: usage.lines().map(str::trim).collect::<Vec<_>>().join("\n"),
         sections,
+        subcommands,
     }
 }
 
 /// Describes a command and its subcommands. `inherited` are the table rows of its parents' options, which are not
 /// repeated.
-fn describe(words: &[&str], inherited: &[[String; 4]]) -> String {
-    let help = help(words);
-    let mut block = format!("{}```text\n{}\n```\n\n", about(&help.about), help.usage);
+fn describe(words: &[&str], help: &Help, inherited: &[Row], shared: &SharedOptions) -> String {
+    let is_program = words.len() == 1;
+    let mut block = about(&help.about);
+    if is_program || help.usage != format!("{} [OPTIONS] <COMMAND>", words.join(" ")) {
+        block += &format!("```text\n{}\n```\n\n", help.usage);
+    }
+    let mut linked: Vec<Row> = Vec::new();
     let mut options = inherited.to_vec();
     let mut subcommands: Vec<&Entry> = Vec::new();
     for (heading, entries) in &help.sections {
@@ -101,23 +188,34 @@ fn describe(words: &[&str], inherited: &[[String; 4]]) -> String {
         let mut rows: Vec<_> = entries.iter().map(option_row).collect();
         rows.retain(|row| !inherited.contains(row));
         options.extend(rows.iter().cloned());
+        linked.extend(rows.iter().filter(|row| shared.rows.contains(row)).cloned());
+        rows.retain(|row| !shared.rows.contains(row) && !OBVIOUS_ARGUMENTS.contains(&row[3].as_str()));
         let first = match heading.as_str() {
             "Arguments" | "Options" | "Global options" | "Examples" => {
                 heading.trim_end_matches('s').to_lowercase()
             }
             topic => format!("{} option", topic.to_lowercase()),
         };
-        block += &table([&first, "variable", "default", "description"], rows);
+        block += &option_table(&first, rows);
+    }
+    if !linked.is_empty() {
+        block += &format!("{}: {}\n\n", shared.link, code_list(linked.iter().map(long_flag)));
     }
     let title = |entry: &Entry| format!("{} {}", words.join(" "), entry.name);
-    let rows = subcommands
-        .iter()
-        .map(|entry| [link(&title(entry)), text(&entry.description)]);
-    block += &table(["command", "description"], rows);
-    for entry in subcommands {
+    if is_program {
+        let rows = subcommands
+            .iter()
+            .map(|entry| [link(&title(entry)), text(&entry.description)]);
+        block += &table(["command", "description"], rows);
+    }
+    for (entry, help) in subcommands.into_iter().zip(&help.subcommands) {
         let level = "#".repeat(words.len() + 1);
         let words = [words, &[entry.name.as_str()]].concat();
-        block += &format!("{level} {}\n\n{}", title(entry), describe(&words, &options));
+        block += &format!(
+            "{level} {}\n\n{}",
+            title(entry),
+            describe(&words, help, &options, shared)
+        );
     }
     block
 }
@@ -130,7 +228,7 @@ fn about(description: &str) -> String {
         .collect()
 }
 
-fn option_row(entry: &Entry) -> [String; 4] {
+fn option_row(entry: &Entry) -> Row {
     let mut description = entry.description.clone();
     let mut take = |tag: &str| {
         let (before, rest) = description.split_once(&format!("[{tag}: "))?;

@@ -15,6 +15,8 @@ use crate::manual::markdown::{code, link, paragraphs, sentences, table, text};
 const PACKAGE: &str = ".towpath.v1.";
 /// The services that only nodes and workers call.
 const INTERNAL_SERVICES: [&str; 2] = ["RaftPeers", "WorkerSessions"];
+/// Each service's comment has this sentence. The page says it once.
+const SAME_ERRORS: &str = " Errors are the same as for `Connectors`.";
 
 // Field numbers in descriptor.proto, which make up the paths of comments.
 const FILE_MESSAGES: i32 = 4;
@@ -59,12 +61,32 @@ impl Location<'_> {
 struct Section {
     markdown: String,
     uses: Vec<String>,
+    fields: Vec<[String; 3]>,
 }
 
 /// Sections by full type name.
 type Types = BTreeMap<String, Section>;
 
 pub(super) fn blocks() -> Blocks {
+    let (services, types) = public_api();
+    let sections = types.into_values().map(|section| section.markdown);
+    Blocks::from([
+        ("gRPC services".to_owned(), services),
+        ("gRPC types".to_owned(), sections.collect()),
+    ])
+}
+
+/// Returns the table rows of each listed message, by its name.
+pub(super) fn message_fields() -> BTreeMap<String, Vec<[String; 3]>> {
+    let (_, types) = public_api();
+    types
+        .into_iter()
+        .map(|(name, section)| (name.trim_start_matches(PACKAGE).to_owned(), section.fields))
+        .collect()
+}
+
+/// Describes the public services, and returns the types that they use.
+fn public_api() -> (String, Types) {
     let set = FileDescriptorSet::decode(towpath_wire::FILE_DESCRIPTOR_SET).unwrap();
     let (mut services, mut types) = (BTreeMap::new(), Types::new());
     let mut pending: Vec<&str> = Vec::new();
@@ -96,15 +118,12 @@ pub(super) fn blocks() -> Blocks {
     }
     let mut used = BTreeSet::new();
     while let Some(name) = pending.pop() {
-        if let Some(section) = types.get(name).filter(|_| used.insert(name)) {
+        if let Some(section) = types.get(name).filter(|_| used.insert(name.to_owned())) {
             pending.extend(section.uses.iter().map(String::as_str));
         }
     }
-    let sections = used.iter().map(|name| types[*name].markdown.as_str());
-    Blocks::from([
-        ("gRPC services".to_owned(), services.into_values().collect()),
-        ("gRPC types".to_owned(), sections.collect()),
-    ])
+    types.retain(|name, _| used.contains(name));
+    (services.into_values().collect(), types)
 }
 
 fn type_link(full_name: &str) -> String {
@@ -130,7 +149,7 @@ fn describe_service(service: &ServiceDescriptorProto, location: &Location<'_>) -
     format!(
         "### {}\n\n{}Defined in {}.\n\n{}",
         service.name(),
-        paragraphs(&location.comment()),
+        paragraphs(&location.comment()).replace(SAME_ERRORS, ""),
         code(location.file.name()),
         table(["method", "request → response", "description"], methods)
     )
@@ -159,6 +178,7 @@ fn add_enum(types: &mut Types, scope: &str, values: &EnumDescriptorProto, locati
         Section {
             markdown,
             uses: Vec::new(),
+            fields: Vec::new(),
         },
     );
 }
@@ -205,12 +225,19 @@ fn add_message(types: &mut Types, scope: &str, message: &DescriptorProto, locati
             sentences(description),
         ]
     });
-    let fields = match table(["field", "type", "description"], rows) {
-        fields if fields.is_empty() => "No fields.\n\n".to_owned(),
-        fields => fields,
-    };
-    let markdown = heading(&name, location) + &fields;
-    types.insert(name, Section { markdown, uses });
+    let fields: Vec<_> = rows.collect();
+    let mut markdown = heading(&name, location) + &table(["field", "type", "description"], fields.clone());
+    if fields.is_empty() {
+        markdown += "No fields.\n\n";
+    }
+    types.insert(
+        name,
+        Section {
+            markdown,
+            uses,
+            fields,
+        },
+    );
 }
 
 fn is_map_entry(message: &DescriptorProto) -> bool {

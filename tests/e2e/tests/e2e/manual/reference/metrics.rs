@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::Blocks;
+use super::keys::merged;
 use crate::manual::markdown::{code, code_list, table};
 use crate::metrics::{missing, recorded};
 
@@ -21,7 +22,10 @@ pub(super) fn blocks() -> Blocks {
             labels.remove("commit_id");
             [code(name), family.kind.clone(), code_list(labels)]
         });
-        blocks.insert(scheme.to_owned(), table(["name", "type", "labels"], rows));
+        blocks.insert(
+            scheme.to_owned(),
+            table(["names", "type", "labels"], merged(rows)),
+        );
     }
     blocks
 }

@@ -6,7 +6,8 @@ use towpath_config::validation::{kafka_connect_keys, towpath_keys};
 use towpath_connect::{ConfigKey, Plugin, PluginKind};
 
 use super::Blocks;
-use super::keys::{UNSUPPORTED_COLUMNS, key_row, key_table, merged, supported, unsupported_rows};
+use super::families::{FAMILIES, find_plugin};
+use super::keys::{Keys, key_row, key_table};
 use crate::manual::markdown::{code, code_list, table};
 
 /// Each connector has a block that is named after its class.
@@ -39,7 +40,10 @@ pub(super) fn blocks() -> Blocks {
     ];
     let connectors = of_kinds(&[PluginKind::Source, PluginKind::Sink]).into_iter();
     let connectors = connectors.map(|plugin| (plugin.class, connector(&plugin)));
-    let blocks = blocks.into_iter().chain(connectors);
+    let families = FAMILIES
+        .iter()
+        .map(|family| (family.name, family.keys().tables()));
+    let blocks = blocks.into_iter().chain(connectors).chain(families);
     blocks.map(|(name, block)| (name.to_owned(), block)).collect()
 }
 
@@ -55,10 +59,23 @@ fn classes(plugin: &Plugin) -> Vec<&'static str> {
     std::iter::once(plugin.class).chain(aliases).collect()
 }
 
+/// Returns a paragraph that links to the keys of the plugin's families, and the remaining keys.
+fn own_keys(plugin: &Plugin) -> (String, Keys) {
+    let (mut links, mut keys) = (Vec::new(), Keys::from_plugin(plugin));
+    for family in FAMILIES.iter().filter(|family| family.contains(plugin.class)) {
+        links.push(format!("the [{}]({})", family.name, family.target));
+        keys = keys.difference(&family.keys());
+    }
+    if links.is_empty() {
+        return (String::new(), keys);
+    }
+    (format!("It has {}, and these:\n\n", links.join(", ")), keys)
+}
+
 fn connector(plugin: &Plugin) -> String {
-    let def = (plugin.config_def)();
+    let (links, own) = own_keys(plugin);
     let mut groups: Vec<(&str, Vec<&ConfigKey>)> = Vec::new();
-    for key in supported(&def) {
+    for key in &own.supported {
         let group = key.group.as_deref().unwrap_or("Other");
         match groups.iter_mut().find(|(name, _)| *name == group) {
             Some((_, keys)) => keys.push(key),
@@ -66,42 +83,48 @@ fn connector(plugin: &Plugin) -> String {
         }
     }
     groups.sort_by_key(|(name, _)| *name == "Other");
-    let mut block = format!("Class: {}\n\n", code_list(classes(plugin)));
+    let mut block = format!("Class: {}\n\n{links}", code_list(classes(plugin)));
     for (name, keys) in &groups {
         if groups.len() > 1 {
             block += &format!("### {name}\n\n");
         }
         block += &key_table(keys.iter().copied());
     }
-    let unsupported = merged(unsupported_rows(&def));
+    let unsupported = own.unsupported_table();
     if !unsupported.is_empty() {
-        block += &format!(
-            "### Unsupported keys\n\n{}",
-            table(UNSUPPORTED_COLUMNS, unsupported)
-        );
+        block += &format!("### Unsupported keys\n\n{unsupported}");
     }
     block
 }
 
-/// Describes a connector by its differences from a similar one.
+/// Describes a connector by its differences from a similar one. A key with only another name or default is not described again.
 pub(super) fn differences(class: &str, base_class: &str) -> String {
-    let find = |class: &str| {
-        let plugin = towpath_worker::plugins()
-            .into_iter()
-            .find(|plugin| plugin.class == class);
-        plugin.unwrap_or_else(|| panic!("no plugin has the class `{class}`"))
-    };
-    let plugin = find(class);
-    let (def, base) = ((plugin.config_def)(), (find(base_class).config_def)());
-    let base_rows: Vec<_> = supported(&base).into_iter().map(key_row).collect();
-    let mut changed = supported(&def);
-    changed.retain(|key| !base_rows.contains(&key_row(key)));
-    let (mut unsupported, base_unsupported) = (unsupported_rows(&def), unsupported_rows(&base));
-    unsupported.retain(|row| !base_unsupported.contains(row));
-    let mut absent: Vec<&str> = supported(&base).iter().map(|key| key.name.as_str()).collect();
+    let plugin = find_plugin(class);
+    let (def, base) = ((plugin.config_def)(), Keys::from_plugin(&find_plugin(base_class)));
+    let mut absent: Vec<&str> = base.supported.iter().map(|key| key.name.as_str()).collect();
     absent.retain(|name| !def.knows(name));
 
-    let mut changes = key_table(changed) + &table(UNSUPPORTED_COLUMNS, merged(unsupported));
+    let mut own = Keys::from_plugin(&plugin).difference(&base);
+    let mut variants = Vec::new();
+    own.supported.retain(|key| {
+        let [name, kind, default, description] = key_row(key);
+        let original = base.supported.iter().find(|other| {
+            let row = key_row(other);
+            let is_replaced = other.name == key.name || absent.contains(&other.name.as_str());
+            is_replaced && row[1] == kind && row[3] == description
+        });
+        if let Some(original) = original {
+            absent.retain(|name| *name != original.name);
+            let old_name = if original.name == key.name {
+                String::new()
+            } else {
+                code(&original.name)
+            };
+            variants.push([name, old_name, default]);
+        }
+        original.is_none()
+    });
+    let mut changes = table(["key", "replaces", "default"], variants) + &own.tables();
     if !absent.is_empty() {
         changes += &format!("This class does not have {}.\n", code_list(absent));
     }
@@ -123,8 +146,8 @@ fn sections(kinds: &[PluginKind]) -> String {
     for plugin in of_kinds(kinds) {
         let outer = plugin.class.split('$').next().unwrap();
         let (package, name) = outer.rsplit_once('.').unwrap();
-        let def = (plugin.config_def)();
-        let keys = key_table(supported(&def)) + &table(UNSUPPORTED_COLUMNS, merged(unsupported_rows(&def)));
+        let (links, own) = own_keys(&plugin);
+        let keys = links + &own.tables();
         sections.entry((name, package, keys)).or_default().push(plugin);
     }
     let mut block = String::new();
