@@ -24,8 +24,18 @@ impl MySqlSession {
         Ok((conn.affected_rows(), conn.get_warnings()))
     }
 
+    /// How many existing rows the current `INSERT` has changed. The server omits this if the statement has only one row.
+    pub(crate) fn duplicates(&mut self) -> Result<Option<u64>, DbError> {
+        let (conn, _) = self.conn()?;
+        // The text is "Records: 3  Duplicates: 2  Warnings: 0", or a translation.
+        let summary = conn.info();
+        let words = summary.split(|character: char| !character.is_ascii_digit());
+        Ok(words.filter_map(|word| word.parse().ok()).nth(1))
+    }
+
     /// Returns `None` at the end of each statement's result.
     pub(crate) async fn next_row(&mut self) -> Result<Option<TextRow>, DbError> {
+        self.is_reading = true;
         let (conn, watchdog) = self.conn()?;
         let mut result = QueryResult::<TextProtocol>::new(conn);
         let row = watched(watchdog, result.next()).await;

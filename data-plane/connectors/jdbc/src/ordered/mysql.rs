@@ -11,6 +11,7 @@ mod inspection;
 mod link;
 mod lookup;
 mod publish;
+mod requests;
 mod sql;
 pub(super) mod state;
 mod tables;
@@ -54,6 +55,8 @@ struct Session {
     written: HashMap<Mark, bool>,
     /// The numbers of the staging tables that have been rebuilt for a swap.
     rebuilt: BTreeSet<u64>,
+    /// The size of the load of each staging table that this session has created, by number.
+    loaded_bytes: HashMap<u64, usize>,
     watch: Watch,
 }
 
@@ -97,6 +100,7 @@ impl Target for MySqlTarget {
             marks,
             written: HashMap::new(),
             rebuilt: BTreeSet::new(),
+            loaded_bytes: HashMap::new(),
             watch: Watch::default(),
         });
         Ok(stored)
@@ -116,15 +120,10 @@ impl Target for MySqlTarget {
 
     async fn execute(&mut self, actions: &[Action]) -> Result<(), TargetError> {
         let session = self.session()?;
-        let groups = Vec::from_iter(
-            actions.chunk_by(|one, next| matches!((one, next), (Action::Publish(_), Action::Publish(_)))),
-        );
-        for group in groups {
-            if let Err(error) = session.perform(group).await {
-                return Err(session.recover(error).await);
-            }
+        match session.perform_all(actions).await {
+            Ok(()) => Ok(()),
+            Err(error) => Err(session.recover(error).await),
         }
-        Ok(())
     }
 
     async fn find(&mut self, lookup: &Lookup, found: &mut Found) -> Result<(), TargetError> {
@@ -164,17 +163,37 @@ impl MySqlTarget {
 }
 
 impl Session {
-    /// Performs one action, or publications that take effect together.
+    async fn perform_all(&mut self, actions: &[Action]) -> Result<(), ActionError> {
+        let groups = Vec::from_iter(actions.chunk_by(|one, next| {
+            matches!(
+                (one, next),
+                (Action::Create(_), Action::Create(_)) | (Action::Publish(_), Action::Publish(_))
+            )
+        }));
+        for group in groups {
+            let is_queued = matches!(
+                group[0],
+                Action::Load(..) | Action::Index { .. } | Action::Write(_) | Action::Commit(_)
+            );
+            if !is_queued {
+                self.link.flush().await?;
+            }
+            self.perform(group).await?;
+        }
+        self.link.flush().await
+    }
+
+    /// Performs or queues one action, several creations, or publications that take effect together.
     async fn perform(&mut self, group: &[Action]) -> Result<(), ActionError> {
         match &group[0] {
             Action::Begin { expected, token, .. } => self.begin(*expected, *token).await,
-            Action::Create(place) => self.create(place).await.during(Step::Create, place),
-            Action::Load(place, loads) => self.load(place, loads).await.during(Step::Write, place),
+            Action::Create(_) => self.create(group).await,
+            Action::Load(place, loads) => self.load(place, loads).await,
             // A table has the indexes that changes need from its creation.
             Action::Index { .. } => Ok(()),
             Action::Write(sets) => {
                 for set in sets {
-                    self.write(set).await.during(Step::Write, &set.place)?;
+                    self.write(set).await?;
                 }
                 Ok(())
             }

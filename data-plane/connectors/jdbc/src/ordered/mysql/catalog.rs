@@ -4,16 +4,21 @@ use std::collections::HashMap;
 
 use towpath_copy::sink::{Place, Role};
 
+use super::errors::is_refusal;
 use super::link::Link;
 use super::sql::{TAG_START, literal, quoted, tokens};
 use crate::error::DbError;
-use crate::ordered::names::{PREFIX, digest, present};
+use crate::ordered::names::{PREFIX, digest, joined, present};
+
+/// Keeps a request for definitions short.
+const DEFINITIONS_PER_REQUEST: usize = 250;
 
 /// A table or view.
 #[derive(Debug)]
 pub(super) struct Entry {
     /// The number of the sink's visible table that it is.
     pub(super) owner: Option<u64>,
+    pub(super) comment: String,
     /// The second of its creation or last `ALTER TABLE`.
     pub(super) created: String,
     /// Whether further DDL would change `created`.
@@ -21,6 +26,8 @@ pub(super) struct Entry {
 }
 
 pub(super) type Listing = HashMap<String, Entry>;
+/// A table's elements, or why they cannot be read.
+pub(super) type Definition = Result<Vec<Element>, DbError>;
 
 /// A column, index or constraint, as the server prints it.
 #[derive(Debug, PartialEq, Eq)]
@@ -65,6 +72,10 @@ impl Link {
         }
     }
 
+    pub(super) fn names_of(&self, places: &[&Place]) -> Vec<String> {
+        places.iter().map(|place| self.name_of(place)).collect()
+    }
+
     pub(super) fn table(&self, place: &Place) -> String {
         quoted(&self.name_of(place))
     }
@@ -83,12 +94,13 @@ impl Link {
         )
     }
 
+    pub(super) fn comment(&self, number: u64, name: &str) -> String {
+        format!("{}{number}", self.comment_start(name))
+    }
+
     /// The table option that makes a table the sink's while it has this name.
     pub(super) fn ownership(&self, number: u64, name: &str) -> String {
-        format!(
-            "COMMENT = {}",
-            literal(&format!("{}{number}", self.comment_start(name)))
-        )
+        format!("COMMENT = {}", literal(&self.comment(number, name)))
     }
 
     pub(super) async fn listing(&mut self) -> Result<Listing, DbError> {
@@ -96,10 +108,13 @@ impl Link {
     }
 
     pub(super) async fn entry(&mut self, name: &str) -> Result<Option<Entry>, DbError> {
-        Ok(self
-            .list(&format!("table_name = {}", literal(name)))
-            .await?
-            .remove(name))
+        Ok(self.entries(&[name.to_owned()]).await?.remove(name))
+    }
+
+    /// Takes at least one name.
+    pub(super) async fn entries(&mut self, names: &[String]) -> Result<Listing, DbError> {
+        let names = joined(names.iter().map(|name| literal(name)), ", ");
+        self.list(&format!("table_name IN ({names})")).await
     }
 
     async fn list(&mut self, condition: &str) -> Result<Listing, DbError> {
@@ -118,6 +133,7 @@ impl Link {
                     name,
                     Entry {
                         owner,
+                        comment,
                         created,
                         is_settled,
                     },
@@ -135,13 +151,44 @@ impl Link {
         }
     }
 
-    pub(super) async fn elements(&mut self, name: &str) -> Result<Vec<Element>, DbError> {
-        let sql = format!("SHOW CREATE TABLE {}", quoted(name));
-        let [_, statement] = self.rows::<2>(&sql).await?.pop().unwrap_or_default();
-        // A name can contain a line break.
-        let tokens = Vec::from_iter(tokens(&statement));
-        let lines = tokens.split(|token| *token == "\n").skip(1).map(<[_]>::concat);
-        let element = |line: String| Some(Element(line.strip_prefix("  ")?.trim_end_matches(',').to_owned()));
-        Ok(lines.map_while(element).collect())
+    pub(super) async fn elements(&mut self, name: &str) -> Definition {
+        self.rows(&show_create(name)).await.map(parse_elements)
     }
+
+    /// Reads many tables in one round trip, and another after each that the server refuses.
+    pub(super) async fn definitions(&mut self, names: &[String]) -> Result<Vec<Definition>, DbError> {
+        let mut definitions = Vec::new();
+        while let rest @ [_, ..] = &names[definitions.len()..] {
+            match self
+                .read_definitions(&rest[..rest.len().min(DEFINITIONS_PER_REQUEST)], &mut definitions)
+                .await
+            {
+                Err(error) if is_refusal(&error) => definitions.push(Err(error)),
+                read => read?,
+            }
+        }
+        Ok(definitions)
+    }
+
+    async fn read_definitions(&mut self, names: &[String], out: &mut Vec<Definition>) -> Result<(), DbError> {
+        let sql = joined(names.iter().map(|name| show_create(name)), ";");
+        self.send(sql.as_bytes()).await?;
+        for _ in names {
+            out.push(Ok(parse_elements(self.next_result().await?)));
+        }
+        Ok(())
+    }
+}
+
+fn show_create(name: &str) -> String {
+    format!("SHOW CREATE TABLE {}", quoted(name))
+}
+
+fn parse_elements(mut rows: Vec<[String; 2]>) -> Vec<Element> {
+    let [_, statement] = rows.pop().unwrap_or_default();
+    // A name can contain a line break.
+    let tokens = Vec::from_iter(tokens(&statement));
+    let lines = tokens.split(|token| *token == "\n").skip(1).map(<[_]>::concat);
+    let element = |line: String| Some(Element(line.strip_prefix("  ")?.trim_end_matches(',').to_owned()));
+    lines.map_while(element).collect()
 }

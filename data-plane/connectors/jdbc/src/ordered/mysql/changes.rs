@@ -1,4 +1,6 @@
 //! Applies loads and changes as statements that each take many rows, and checks how many rows each one met.
+//!
+//! Loads use `INSERT` too. MySQL disables `LOAD DATA LOCAL` by default, and that statement turns errors into warnings.
 
 use std::ops::Deref;
 
@@ -7,10 +9,11 @@ use towpath_copy::messages::LoadRows;
 use towpath_copy::sink::{Place, RowSet};
 
 use super::Session;
-use super::link::{Link, number};
+use super::link::Link;
+use super::requests::{Expected, Owner, Statement};
 use super::sql::has_primary_key;
 use super::values::{Field, Sql};
-use crate::ordered::faults::{Result, TableError, check_count};
+use crate::ordered::faults::{ActionError, During, Step, TableError};
 use crate::ordered::names::joined;
 
 /// With many more conditions, the optimizer gives up on indexes.
@@ -18,19 +21,9 @@ const STATEMENT_ROWS: usize = 500;
 /// The server tests each row against the alternatives of an `OR` one by one.
 const ALTERNATIVES: usize = 50;
 /// The most values that a statement takes, unless they are one row's.
-const STATEMENT_BYTES: usize = 256 << 10;
-/// Long requests with many statements are slow, because the server copies the remaining text for each.
-const REQUEST_BYTES: usize = 64 << 10;
+pub(super) const STATEMENT_BYTES: usize = 256 << 10;
 
 type Row<'a> = Vec<Cell<'a>>;
-
-struct Statement {
-    sql: Sql,
-    /// How many rows it must count or affect. An update does not count those that already have its values.
-    rows: Option<usize>,
-    /// How many warnings it causes without changing a value.
-    warnings: usize,
-}
 
 /// Builds the statements for one table.
 struct Plan<'a> {
@@ -42,6 +35,7 @@ struct Plan<'a> {
     /// Whether the key is the primary key. Otherwise, its collation may not tell all keys apart.
     is_primary: bool,
     is_mariadb: bool,
+    counts_before_updates: bool,
     statements: Vec<Statement>,
 }
 
@@ -71,6 +65,7 @@ impl<'a> Plan<'a> {
             positions: table.key.iter().filter_map(position).collect(),
             is_primary: has_primary_key(table),
             is_mariadb: link.is_mariadb,
+            counts_before_updates: link.counts_before_updates,
             statements: Vec::new(),
         }
     }
@@ -88,21 +83,25 @@ impl<'a> Plan<'a> {
     }
 
     /// Adds a statement for the rows with these keys.
-    fn push_for(&mut self, mut sql: Sql, keys: &[Row<'_>], rows: Option<usize>, warnings: usize) {
+    fn push_for(&mut self, mut sql: Sql, keys: &[Row<'_>], expected: Expected, warnings: usize) {
         sql.push(" WHERE ").any_of(&self.key, keys);
         if !self.is_primary {
             sql.push(" AND (")
                 .list(keys, " OR ", |sql, key| sql.identical(&self.key, key))
                 .push(")");
         }
-        self.statements.push(Statement { sql, rows, warnings });
+        self.statements.push(Statement {
+            sql,
+            expected,
+            warnings,
+        });
     }
 
     fn expect(&mut self, verb: &str, keys: &[Row<'_>], rows_per_key: usize) {
         let is_list = self.is_primary && self.key.len() == 1;
         for keys in keys.chunks(if is_list { STATEMENT_ROWS } else { ALTERNATIVES }) {
             let sql = Sql(format!("{verb} FROM {}", self.table).into());
-            self.push_for(sql, keys, Some(keys.len() * rows_per_key), 0);
+            self.push_for(sql, keys, Expected::Rows(keys.len() * rows_per_key), 0);
         }
     }
 
@@ -123,17 +122,21 @@ impl<'a> Plan<'a> {
         sql.push(")");
         Statement {
             sql,
-            rows: Some(rows.len()),
+            expected: Expected::Rows(rows.len()),
             warnings,
         }
     }
 
     fn update(&mut self, rows: Vec<Row<'_>>) {
-        self.expect("SELECT COUNT(*)", &self.keys(&rows), 1);
         let (complete, mut others): (Vec<_>, Vec<_>) = rows.into_iter().partition(|row| {
             self.is_primary && !row.contains(&Cell::Unchanged) && self.invalid_labels(row) == 0
         });
         if !complete.is_empty() {
+            let mut expected = Expected::Updates(complete.len());
+            if self.counts_before_updates {
+                self.expect("SELECT COUNT(*)", &self.keys(&complete), 1);
+                expected = Expected::Success;
+            }
             let Statement {
                 mut sql, warnings, ..
             } = self.insertion(&complete);
@@ -152,12 +155,14 @@ impl<'a> Plan<'a> {
                 .push(&joined(assignments, ","));
             self.statements.push(Statement {
                 sql,
-                rows: None,
+                expected,
                 warnings,
             });
         }
+        let keys = self.keys(&others);
+        self.expect("SELECT COUNT(*)", &keys, 1);
         // A cascade gives many rows the same values, which then share a statement.
-        let mut keys = self.keys(&others).into_iter();
+        let mut keys = keys.into_iter();
         for row in &mut others {
             self.positions.iter().for_each(|at| row[*at] = Cell::Unchanged);
         }
@@ -180,7 +185,7 @@ impl<'a> Plan<'a> {
         sql.list(changed, ",", |sql, (field, cell)| {
             sql.push(&field.name).push("=").value(field, *cell)
         });
-        self.push_for(sql, keys, None, warnings);
+        self.push_for(sql, keys, Expected::Success, warnings);
     }
 
     /// Plans all but a truncation and a keyless table's deletes.
@@ -221,71 +226,45 @@ fn leniency(warnings: usize) -> &'static str {
 }
 
 impl Session {
-    pub(super) async fn load(&mut self, place: &Place, loads: &[LoadRows]) -> Result<()> {
+    pub(super) async fn load(&mut self, place: &Place, loads: &[LoadRows]) -> Result<(), ActionError> {
         let plan = Plan::new(&self.link, place);
         for load in loads {
             // Only a table without columns has more rows than bytes.
             if !plan.fields.is_empty() && load.count as usize > load.rows.len() {
-                return Err(TableError::diverged("a load has fewer rows than it declares"));
+                return Err(TableError::diverged("a load has fewer rows than it declares"))
+                    .during(Step::Write, place);
             }
             self.written.insert(place.mark(), load.count > 0);
-            self.link.run_all(plan.load(load)).await?;
+            self.loaded_bytes
+                .entry(place.number)
+                .and_modify(|bytes| *bytes += load.rows.len());
+            for statement in plan.load(load) {
+                self.link.queue(writer(place), statement).await?;
+            }
         }
         Ok(())
     }
 
-    pub(super) async fn write(&mut self, set: &RowSet) -> Result<()> {
-        let plan = Plan::new(&self.link, &set.place);
-        self.written.insert(
-            set.place.mark(),
-            !set.inserts.is_empty() || !set.updates.is_empty(),
-        );
+    pub(super) async fn write(&mut self, set: &RowSet) -> Result<(), ActionError> {
+        let (plan, place) = (Plan::new(&self.link, &set.place), &set.place);
+        self.written
+            .insert(place.mark(), !set.inserts.is_empty() || !set.updates.is_empty());
         if set.truncates {
             // `TRUNCATE` would commit.
-            self.link.run(&format!("DELETE FROM {}", plan.table)).await?;
+            let sql = format!("DELETE FROM {}", plan.table);
+            self.link.queue_text(writer(place), sql).await?;
         }
-        if plan.key.is_empty() {
-            self.link.delete_matches(set).await?;
+        if plan.key.is_empty() && !set.deletes.is_empty() {
+            self.link.flush().await?;
+            self.link.delete_matches(set).await.during(Step::Write, place)?;
         }
-        self.link.run_all(plan.change(set)).await
+        for statement in plan.change(set) {
+            self.link.queue(writer(place), statement).await?;
+        }
+        Ok(())
     }
 }
 
-impl Link {
-    async fn run_all(&mut self, statements: Vec<Statement>) -> Result<()> {
-        let mut statements = statements.into_iter().peekable();
-        while let Some(first) = statements.next() {
-            let (mut request, mut expected) = (first.sql, vec![(first.rows, first.warnings)]);
-            while let Some(next) =
-                statements.next_if(|next| request.0.len() + next.sql.0.len() < REQUEST_BYTES)
-            {
-                request.push(";").0.extend(next.sql.0);
-                expected.push((next.rows, next.warnings));
-            }
-            self.send(&request.0).await?;
-            // All results are read, because an unread error would fail the rollback.
-            let mut outcome = Ok(());
-            for (rows, warnings) in expected {
-                match self.check_result(rows, warnings).await {
-                    error @ Err(TableError::Database(_)) => return outcome.and(error),
-                    checked => outcome = outcome.and(checked),
-                }
-            }
-            outcome?;
-        }
-        Ok(())
-    }
-
-    async fn check_result(&mut self, rows: Option<usize>, expected_warnings: usize) -> Result<()> {
-        let (mut count, mut warnings) = self.session.counts()?;
-        while let Some(row) = self.session.next_row().await? {
-            (count, warnings) = (number(&row[0]).unwrap_or_default(), 0);
-        }
-        rows.map_or(Ok(()), |rows| check_count(rows as u64, count))?;
-        // Even strict mode only warns when it rounds a decimal or cuts off spaces.
-        if usize::from(warnings) > expected_warnings && !self.logs_statements {
-            return Err(TableError::diverged("the target would round or shorten a value"));
-        }
-        Ok(())
-    }
+fn writer(place: &Place) -> Owner {
+    Owner::Table(Step::Write, place.clone())
 }

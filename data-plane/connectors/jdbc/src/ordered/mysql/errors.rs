@@ -47,7 +47,7 @@ pub(super) fn is_conflict(error: &DbError) -> bool {
 }
 
 /// Whether the error concerns only its statement, and not the whole target.
-fn is_refusal(error: &DbError) -> bool {
+pub(super) fn is_refusal(error: &DbError) -> bool {
     let is_outage =
         error.is_read_only() || code(error) == NO_SUCH_DATABASE || STORAGE_ERRORS.contains(&code(error));
     is_conflict(error) || matches!(error, DbError::Statement(_) | DbError::Row(_)) && !is_outage

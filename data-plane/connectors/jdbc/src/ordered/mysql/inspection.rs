@@ -10,16 +10,19 @@ use towpath_connect::{ConnectorError, Finding, FindingKind, Severity};
 use towpath_copy::sink::{FaultKind, Inspection, Mark, Place, Role};
 
 use super::Session;
-use super::catalog::{Element, Entry, Listing};
+use super::catalog::{Definition, Element, Entry, Listing};
 use super::errors::{describe, is_conflict, refusal};
+use super::requests::Owner;
 use super::sql::{literal, quoted};
 use super::state::{row_key, to_mark};
+use super::tables::has_indexes;
 use crate::error::DbError;
 use crate::ordered::backlog::{Backlog, RETRY_COST_FACTOR, limit_findings};
 use crate::ordered::faults::{ActionError, Result, TableError, VANISHED, divergence};
 use crate::ordered::names::{digest, joined, present};
 
-const TABLES_PER_QUERY: usize = 100;
+/// The stream waits during an inspection, so tables take turns at the checks that open them.
+const TABLES_PER_TURN: usize = 200;
 
 /// What inspections remember.
 #[derive(Debug, Default)]
@@ -31,6 +34,8 @@ pub(super) struct Watch {
     backlogs: HashMap<Mark, Backlog>,
     findings: Vec<Finding>,
     due: Option<Instant>,
+    /// The number of surveys so far.
+    turn: usize,
 }
 
 /// A table's creation time, a digest of the sink's columns and key, and the number of users' columns and indexes.
@@ -49,17 +54,38 @@ fn summary(created: String, elements: &[Element]) -> Seen {
 impl Session {
     /// Records a table as it is now, and commits.
     pub(super) async fn register(&mut self, mark: Mark, name: &str) -> Result<(), DbError> {
-        let created = self.link.entry(name).await?.map(|entry| entry.created);
-        let seen = summary(created.unwrap_or_default(), &self.link.elements(name).await?);
-        let sql = format!(
-            "REPLACE INTO {} (kind, number, is_staging, state) VALUES ({}, {})",
-            quoted(&self.link.own),
-            row_key("seen", mark),
-            literal(&serde_json::json!(seen).to_string())
-        );
-        self.watch.settled.remove(&mark);
-        self.link.run(&sql).await?;
-        self.link.run("COMMIT").await.map(drop)
+        self.register_all(&[mark], &[name.to_owned()])
+            .await?
+            .swap_remove(0)
+            .map(drop)
+    }
+
+    pub(super) async fn register_places(&mut self, places: &[&Place]) -> Result<Vec<Definition>, DbError> {
+        let marks = Vec::from_iter(places.iter().map(|place| place.mark()));
+        self.register_all(&marks, &self.link.names_of(places)).await
+    }
+
+    /// Registers those of the tables whose definitions can be read.
+    async fn register_all(&mut self, marks: &[Mark], names: &[String]) -> Result<Vec<Definition>, DbError> {
+        let (mut listing, mut rows) = (self.link.entries(names).await?, Vec::new());
+        let definitions = self.link.definitions(names).await?;
+        for ((mark, name), definition) in marks.iter().zip(names).zip(&definitions) {
+            let Ok(elements) = definition else { continue };
+            let created = listing.remove(name).map(|entry| entry.created);
+            let seen = serde_json::json!(summary(created.unwrap_or_default(), elements));
+            rows.push(format!(
+                "({}, {})",
+                row_key("seen", *mark),
+                literal(&seen.to_string())
+            ));
+            self.watch.settled.remove(mark);
+        }
+        if !rows.is_empty() {
+            let (own, rows) = (quoted(&self.link.own), rows.join(", "));
+            let sql = format!("REPLACE INTO {own} (kind, number, is_staging, state) VALUES {rows}");
+            self.link.run_and_commit(&sql).await?;
+        }
+        Ok(definitions)
     }
 
     async fn registered(&mut self, condition: &str) -> Result<HashMap<Mark, Seen>, DbError> {
@@ -82,10 +108,25 @@ impl Session {
     /// Call this before a table is registered again, which would hide its damage.
     pub(super) async fn require_intact(&mut self, place: &Place) -> Result<Vec<Element>> {
         self.require_no_rows()?;
-        let registered = self.registered(&format!("number = {}", place.number)).await?;
-        let entry = self.link.entry(&self.link.name_of(place)).await?;
-        self.compare(place, entry.as_ref(), registered.get(&place.mark()))
-            .await
+        let listing = self.link.entries(&[self.link.name_of(place)]).await?;
+        self.compare_all(&[place], &listing).await?.swap_remove(0)
+    }
+
+    /// Returns the elements of each table, if it is as it was registered.
+    pub(super) async fn compare_all(
+        &mut self,
+        places: &[&Place],
+        listing: &Listing,
+    ) -> Result<Vec<Result<Vec<Element>>>, DbError> {
+        let numbers = joined(places.iter().map(|place| place.number.to_string()), ", ");
+        let registered = self.registered(&format!("number IN ({numbers})")).await?;
+        let (names, mut results) = (self.link.names_of(places), Vec::new());
+        let definitions = self.link.definitions(&names).await?;
+        for (at, definition) in definitions.into_iter().enumerate() {
+            let (entry, seen) = (listing.get(&names[at]), registered.get(&places[at].mark()));
+            results.push(self.compare(places[at], entry, seen, definition).await);
+        }
+        Ok(results)
     }
 
     async fn compare(
@@ -93,11 +134,12 @@ impl Session {
         place: &Place,
         entry: Option<&Entry>,
         seen: Option<&Seen>,
+        definition: Definition,
     ) -> Result<Vec<Element>> {
         let entry = entry.filter(|entry| place.role == Role::Staging || entry.owner == Some(place.number));
         let (entry, seen) = entry.zip(seen).ok_or_else(|| TableError::diverged(VANISHED))?;
         let name = self.link.name_of(place);
-        let elements = self.link.elements(&name).await?;
+        let elements = definition?;
         let (created, structure, additions) = summary(entry.created.clone(), &elements);
         if structure != seen.1 {
             return Err(TableError::diverged("its columns were changed in the target"));
@@ -115,16 +157,16 @@ impl Session {
     pub(super) async fn inspect(&mut self, places: &[Place]) -> Result<Inspection, ActionError> {
         self.begin(self.committed_token, self.committed_token).await?;
         // MariaDB does not list a table that is being altered to a session that holds locks.
-        self.link.run("COMMIT").await?;
-        // A session sees a new limit only after reconnecting, and new privileges only after `USE`.
+        self.link.queue_text(Owner::Target, "COMMIT".to_owned()).await?;
+        // A session sees new privileges only after `USE`, and a new limit only after reconnecting.
+        let sql = format!("USE {}", quoted(&self.link.database));
+        self.link.queue_text(Owner::Target, sql).await?;
+        self.link.flush().await?;
         let packet = self.link.value("SELECT @@global.max_allowed_packet").await?;
         if packet != self.link.max_packet.to_string() {
             let message = "reconnecting, because the target's `max_allowed_packet` has changed";
             return Err(ActionError::Target(ConnectorError::retriable(message).into()));
         }
-        self.link
-            .run(&format!("USE {}", quoted(&self.link.database)))
-            .await?;
         let mut inspection = Inspection::default();
         if self.watch.due.is_none_or(|due| due <= Instant::now()) {
             match refusal(self.survey(places, &mut inspection).await)? {
@@ -151,24 +193,38 @@ impl Session {
         let (listing, registered) = (self.link.listing().await?, self.registered("TRUE").await?);
         // Thousands of tables take long to list.
         self.watch.due = Some(start + start.elapsed() * RETRY_COST_FACTOR);
-        let mut intact = Vec::new();
-        for place in places {
-            let (entry, seen) = (
-                listing.get(&self.link.name_of(place)),
-                registered.get(&place.mark()),
-            );
-            match self.check(place, entry, seen, inspection).await {
-                Ok(()) => intact.push(place),
-                Err(TableError::Explained(kind, problem)) => {
-                    inspection.faults.push(place.fault(kind, problem));
+        self.watch.turn += 1;
+        let turn = self.watch.turn % places.len().div_ceil(TABLES_PER_TURN).max(1);
+        let (mut intact, mut suspects) = (Vec::new(), Vec::new());
+        for (at, place) in places.iter().enumerate() {
+            let (mark, has_turn) = (place.mark(), at / TABLES_PER_TURN == turn);
+            let known = listing.get(&self.link.name_of(place)).zip(registered.get(&mark));
+            if known.is_none_or(|(entry, seen)| entry.created != seen.0)
+                || self.watch.backlogs.contains_key(&mark)
+                || (has_turn && !self.watch.settled.contains(&mark))
+            {
+                suspects.push(place);
+            } else if has_turn {
+                intact.push(place);
+            }
+        }
+        for places in suspects.chunks(TABLES_PER_TURN) {
+            for (at, compared) in self.compare_all(places, &listing).await?.into_iter().enumerate() {
+                let place = places[at];
+                let entry = listing.get(&self.link.name_of(place));
+                match self.check(place, entry, compared, inspection).await {
+                    Ok(()) => intact.push(place),
+                    Err(TableError::Explained(kind, problem)) => {
+                        inspection.faults.push(place.fault(kind, problem));
+                    }
+                    // The next inspection finds out what became of a table that is being altered or restored.
+                    Err(TableError::Database(error)) if is_conflict(&error) => {}
+                    Err(TableError::Database(error)) => return Err(error),
                 }
-                // The next inspection finds out what became of a table that is being altered or restored.
-                Err(TableError::Database(error)) if is_conflict(&error) => {}
-                Err(TableError::Database(error)) => return Err(error),
             }
         }
         self.drop_leftovers(&listing, &registered).await?;
-        for places in intact.chunks(TABLES_PER_QUERY) {
+        for places in intact.chunks(TABLES_PER_TURN) {
             let tests = joined(
                 places
                     .iter()
@@ -186,29 +242,26 @@ impl Session {
         Ok(())
     }
 
+    /// Completes the indexes of a table that is intact.
     async fn check(
         &mut self,
         place: &Place,
         entry: Option<&Entry>,
-        seen: Option<&Seen>,
+        compared: Result<Vec<Element>>,
         inspection: &mut Inspection,
     ) -> Result<()> {
-        let (mark, start) = (place.mark(), Instant::now());
-        if self.watch.settled.contains(&mark)
-            && entry
-                .zip(seen)
-                .is_some_and(|(entry, seen)| entry.created == seen.0)
-        {
-            return Ok(());
-        }
-        self.compare(place, entry, seen).await?;
+        let (mark, start, elements) = (place.mark(), Instant::now(), compared?);
         let mut backlog = self
             .watch
             .backlogs
             .remove(&mark)
             .unwrap_or_else(|| Backlog::new(start));
         if backlog.is_due(start) {
-            let problems = self.match_indexes(place, place.role).await?;
+            let problems = if has_indexes(&place.definition, place.role, &elements) {
+                Vec::new()
+            } else {
+                self.match_indexes(place, place.role).await?
+            };
             if problems.is_empty() {
                 self.watch
                     .settled

@@ -6,6 +6,7 @@ use tokio::time::timeout;
 
 use super::dialect::MySqlDialect;
 use super::errors::refusal;
+use super::requests::Request;
 use crate::error::{DbError, RowError};
 use crate::mysql::MySqlSession;
 use crate::ordered::OrderedSettings;
@@ -21,10 +22,11 @@ const SETTINGS: &str = "SET NAMES utf8mb4 COLLATE utf8mb4_general_ci, time_zone 
 /// Keeps a derived name within the limit of 64 characters.
 const MAX_OWN_CHARS: usize = 54;
 /// Space reserved for packet overhead.
-const PACKET_MARGIN: usize = 1024;
+pub(super) const PACKET_MARGIN: usize = 1024;
 
 pub(super) struct Link {
     pub(super) session: MySqlSession,
+    pub(super) request: Request,
     pub(super) database: String,
     /// The name of the table with the sink's state.
     pub(super) own: String,
@@ -32,6 +34,8 @@ pub(super) struct Link {
     pub(super) max_packet: usize,
     /// Whether the server logs statements, and warns about some that change no value.
     pub(super) logs_statements: bool,
+    /// Whether a query checks that updated rows exist, because the result of an update has left that in doubt.
+    pub(super) counts_before_updates: bool,
 }
 
 impl Link {
@@ -43,11 +47,13 @@ impl Link {
     async fn connect(settings: &OrderedSettings) -> Result<Self, DbError> {
         let mut link = Self {
             session: MySqlSession::open(&settings.connection).await?,
+            request: Request::default(),
             database: String::new(),
             own: own_table(&settings.schema),
             is_mariadb: false,
             max_packet: usize::MAX,
             logs_statements: false,
+            counts_before_updates: false,
         };
         let server = "SELECT VERSION(), DATABASE(), @@max_allowed_packet, @@binlog_format";
         let [version, database, packet, format] = link.rows::<4>(server).await?.pop().unwrap_or_default();
@@ -98,6 +104,7 @@ impl Link {
 
     /// The server would close the connection at a request that is too long, which would look like an outage.
     pub(super) async fn send(&mut self, sql: &[u8]) -> Result<(), DbError> {
+        debug_assert!(self.request.is_empty(), "queued statements are sent first");
         if sql.len() + PACKET_MARGIN > self.max_packet {
             let problem = format!(
                 "a statement of {} bytes exceeds the target's `max_allowed_packet`",
@@ -116,9 +123,20 @@ impl Link {
         Ok(affected)
     }
 
+    /// Runs one statement, and commits in the same round trip unless it fails.
+    pub(super) async fn run_and_commit(&mut self, sql: &str) -> Result<(), DbError> {
+        self.run(&format!("{sql}; COMMIT")).await?;
+        self.session.next_row().await.map(drop)
+    }
+
     /// Runs one query, and returns its first `N` columns. A null becomes an empty text.
     pub(super) async fn rows<const N: usize>(&mut self, sql: &str) -> Result<Vec<[String; N]>, DbError> {
         self.send(sql.as_bytes()).await?;
+        self.next_result().await
+    }
+
+    /// Like [`Link::rows`], for the next statement of a request that has been sent.
+    pub(super) async fn next_result<const N: usize>(&mut self) -> Result<Vec<[String; N]>, DbError> {
         let mut rows = Vec::new();
         while let Some(row) = self.session.next_row().await? {
             let cell = |at: usize| row.get(at).and_then(Option::as_deref).unwrap_or_default();

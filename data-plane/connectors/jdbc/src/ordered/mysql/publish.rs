@@ -7,13 +7,18 @@ use towpath_copy::sink::{Action, Place, Publication, Role};
 
 use super::Session;
 use super::catalog::{Element, Listing, find_owned};
-use super::errors::{NO_SUCH_INDEXED_COLUMN, code, describe, is_conflict, refusal};
+use super::errors::{NO_SUCH_INDEXED_COLUMN, code, describe, is_conflict, is_refusal, refusal};
 use super::link::Link;
+use super::requests::Owner;
 use super::sql::{literal, quoted, tokens};
+use super::tables::{has_indexes, index_additions, missing_indexes};
 use super::values::Field;
 use crate::error::DbError;
 use crate::ordered::faults::{ActionError, During, Result, Step, TableError};
 use crate::ordered::names::joined;
+
+/// A crash between an index build and its registration costs the load, so only loads up to this size share a request.
+const SMALL_LOAD_BYTES: usize = 1 << 20;
 
 struct Member<'a> {
     publication: &'a Publication,
@@ -27,6 +32,8 @@ struct Member<'a> {
     /// The quoted names of the columns that an earlier attempt carried over, and that users have dropped since.
     withdrawn: Vec<String>,
     can_merge: bool,
+    /// The staging table's elements, if it replaces no table and lacks nothing but indexes.
+    plain: Option<Vec<Element>>,
 }
 
 impl Member<'_> {
@@ -89,33 +96,27 @@ impl Member<'_> {
 
 impl Session {
     pub(super) async fn publish(&mut self, actions: &[Action]) -> Result<(), ActionError> {
-        let (mut listing, mut members) = (self.link.listing().await?, Vec::new());
+        let mut members = Vec::new();
         for action in actions {
             let Action::Publish(publication) = action else {
                 continue;
             };
-            let staging = &publication.staging;
-            let model = self
-                .require_intact(staging)
-                .await
-                .during(Step::Publish, staging)?;
-            let mut member = Member {
+            members.push(Member {
                 publication,
                 visible: Place {
                     role: Role::Visible,
-                    ..staging.clone()
+                    ..publication.staging.clone()
                 },
                 old_name: None,
                 additions: Vec::new(),
                 user_columns: Vec::new(),
                 withdrawn: Vec::new(),
                 can_merge: false,
-            };
-            self.examine(&mut member, &model, &mut listing)
-                .await
-                .during(Step::Publish, &member.visible)?;
-            members.push(member);
+                plain: None,
+            });
         }
+        self.examine_all(&mut members).await?;
+        self.index_small_tables(&mut members).await?;
         let can_merge = members.iter().all(|member| member.can_merge);
         for member in &members {
             let prepared = if can_merge {
@@ -145,7 +146,66 @@ impl Session {
                         .during(Step::Publish, &member.visible)?;
                 }
             }
-            self.link.forget("seen", staging).await?;
+        }
+        let marks = Vec::from_iter(members.iter().map(|member| member.publication.staging.mark()));
+        Ok(self.link.forget("seen", &marks).await?)
+    }
+
+    async fn examine_all(&mut self, members: &mut [Member<'_>]) -> Result<(), ActionError> {
+        let places = Vec::from_iter(members.iter().map(|member| &member.publication.staging));
+        self.require_no_rows().during(Step::Publish, places[0])?;
+        let mut names = self.link.names_of(&places);
+        names.extend(members.iter().map(|member| self.link.name_of(&member.visible)));
+        let mut listing = self.link.entries(&names).await?;
+        // After an interrupted rename, a table can have any name.
+        if members.iter().any(|member| {
+            member.publication.visible.is_some() && !listing.contains_key(&self.link.name_of(&member.visible))
+        }) {
+            listing = self.link.listing().await?;
+        }
+        for (at, model) in self.compare_all(&places, &listing).await?.into_iter().enumerate() {
+            let (member, model) = (&mut members[at], model.during(Step::Publish, places[at])?);
+            self.examine(member, &model, &mut listing)
+                .await
+                .during(Step::Publish, &member.visible)?;
+            let comment = self
+                .link
+                .comment(member.visible.number, &self.link.name_of(&member.visible));
+            let has_comment = listing
+                .get(&names[at])
+                .is_some_and(|entry| entry.comment == comment);
+            member.plain = (has_comment && member.old_name.is_none()).then_some(model);
+        }
+        Ok(())
+    }
+
+    /// Saves [`Session::prepare_swap`] its round trips. If an index fails, that tries it again.
+    async fn index_small_tables(&mut self, members: &mut [Member<'_>]) -> Result<(), ActionError> {
+        let (mut places, mut models, mut outcome) = (Vec::new(), Vec::new(), Ok(()));
+        for member in members {
+            let staging = &member.publication.staging;
+            let (Some(..SMALL_LOAD_BYTES), Some(model)) =
+                (self.loaded_bytes.remove(&staging.number), &mut member.plain)
+            else {
+                continue;
+            };
+            let missing = missing_indexes(&staging.definition, Role::Visible, model);
+            if !missing.is_empty() && outcome.is_ok() {
+                let clauses = index_additions(&staging.definition, &missing);
+                let sql = format!("ALTER TABLE {} {clauses}", self.link.table(staging));
+                outcome = self.link.queue_text(Owner::Target, sql).await;
+                places.push(staging);
+                models.push(model);
+            }
+        }
+        match outcome.and(self.link.flush().await) {
+            Err(ActionError::Database(error)) if is_refusal(&error) => {}
+            other => other?,
+        }
+        if !places.is_empty() {
+            for (at, definition) in self.register_places(&places).await?.into_iter().enumerate() {
+                *models[at] = definition.during(Step::Publish, places[at])?;
+            }
         }
         Ok(())
     }
@@ -202,6 +262,13 @@ impl Session {
     /// Completes the staging table, in repeatable steps.
     async fn prepare_swap(&mut self, member: &Member<'_>) -> Result<()> {
         let staging = &member.publication.staging;
+        if member
+            .plain
+            .as_ref()
+            .is_some_and(|model| has_indexes(&staging.definition, Role::Visible, model))
+        {
+            return Ok(());
+        }
         let mut clauses = self
             .link
             .ownership(staging.number, &self.link.name_of(&member.visible));
@@ -339,8 +406,9 @@ impl Session {
             let culprit = self.first_locked(members).await?.unwrap_or(&members[0].visible);
             return Err(error).during(Step::Publish, culprit);
         }
-        for Member { visible, .. } in members {
-            self.register(visible.mark(), &self.link.name_of(visible)).await?;
+        let places = Vec::from_iter(members.iter().map(|member| &member.visible));
+        for definition in self.register_places(&places).await? {
+            definition?;
         }
         Ok(())
     }

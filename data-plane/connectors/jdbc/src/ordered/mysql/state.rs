@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use towpath_connect::{ConnectorError, TopicPartition};
-use towpath_copy::sink::{Checkpoint, Mark, Role, Stored, TargetError};
+use towpath_copy::sink::{Checkpoint, Mark, Role, Stored};
 
 use super::Session;
+use super::changes::STATEMENT_BYTES;
 use super::errors::{NO_SUCH_TABLE, code, refusal, target_error};
 use super::link::{Link, number};
+use super::requests::{Owner, Request};
 use super::sql::{literal, quoted};
 use crate::error::DbError;
 use crate::ordered::OrderedSettings;
@@ -51,10 +53,9 @@ pub(crate) async fn reset(
             !stored.token,
             hex(&state)
         );
-        is_reset = link
-            .commit_stream(stored.token, &values)
-            .await
-            .map_err(target_error)?;
+        let sql = link.stream_update(stored.token, &values);
+        is_reset = link.run(&sql).await.map_err(target_error)? == 1;
+        link.run("COMMIT").await.map_err(target_error)?;
     }
     link.close().await;
     Ok(is_reset)
@@ -122,51 +123,55 @@ impl Link {
         Ok(token.map(|token| (Stored { token, ..stored }, marks)))
     }
 
-    pub(super) async fn forget(&mut self, kind: &str, mark: Mark) -> Result<(), DbError> {
-        let (own, number, is_staging) = (quoted(&self.own), mark.number, mark.role == Role::Staging);
-        let sql = format!(
-            "DELETE FROM {own} WHERE kind = '{kind}' AND number = {number} AND is_staging = {is_staging}"
-        );
+    pub(super) async fn forget(&mut self, kind: &str, marks: &[Mark]) -> Result<(), DbError> {
+        if marks.is_empty() {
+            return Ok(());
+        }
+        let key = |mark: &Mark| {
+            format!(
+                "number = {} AND is_staging = {}",
+                mark.number,
+                mark.role == Role::Staging
+            )
+        };
+        let (own, keys) = (quoted(&self.own), joined(marks.iter().map(key), " OR "));
+        let sql = format!("DELETE FROM {own} WHERE kind = '{kind}' AND ({keys})");
         self.run(&sql).await.map(drop)
     }
 
-    /// Updates the stream's row and commits, if that row has the expected token.
-    async fn commit_stream(&mut self, expected: i64, values: &str) -> Result<bool, DbError> {
+    /// The statement that updates the stream's row, if that has the expected token.
+    fn stream_update(&self, expected: i64, values: &str) -> String {
         let own = quoted(&self.own);
-        let sql = format!("UPDATE {own} SET {values} WHERE kind = 'stream' AND token = {expected}");
-        let is_current = self.run(&sql).await? == 1;
-        self.run(if is_current { "COMMIT" } else { "ROLLBACK" }).await?;
-        Ok(is_current)
+        format!("UPDATE {own} SET {values} WHERE kind = 'stream' AND token = {expected}")
     }
 }
 
 impl Session {
-    /// Only the commit stores the new token, because DDL would commit it early.
+    /// Queues the check of the fence. Only the commit stores the new token, because DDL would commit it early.
     pub(super) async fn begin(&mut self, expected: i64, token: i64) -> Result<(), ActionError> {
         (self.committed_token, self.token) = (expected, token);
         let sql = format!(
-            "SELECT token FROM {} WHERE kind = 'stream' AND IS_USED_LOCK({}) = CONNECTION_ID() FOR UPDATE",
+            "SELECT COUNT(*) FROM {} WHERE kind = 'stream' AND token = {expected} AND IS_USED_LOCK({}) = CONNECTION_ID() FOR UPDATE",
             quoted(&self.link.own),
             self.link.lock_name()
         );
-        match self.link.value(&sql).await {
-            Ok(stored) if stored == expected.to_string() => Ok(()),
-            Err(error) if code(&error) != NO_SUCH_TABLE => Err(error.into()),
-            Ok(_) | Err(_) => Err(ActionError::Target(TargetError::Fenced)),
-        }
+        self.link.queue_text(Owner::Fence, sql).await
     }
 
     pub(super) async fn commit(&mut self, checkpoint: &Checkpoint) -> Result<(), ActionError> {
         let own = quoted(&self.link.own);
-        let mut statements = Vec::from_iter(checkpoint.tables.iter().map(|table| {
+        let mut statements = Vec::<String>::new();
+        for table in &checkpoint.tables {
             let texts = [table.name.name.as_str(), table.status.as_str(), &table.reason];
-            format!(
-                "REPLACE INTO {own} (kind, number, table_name, status, reason, state) VALUES ('table', {}, {}, x'{}')",
-                table.number,
-                joined(texts.map(literal), ", "),
-                hex(&table.state)
-            )
-        }));
+            let (texts, state) = (joined(texts.map(literal), ", "), hex(&table.state));
+            let row = format!("('table', {}, {texts}, x'{state}')", table.number);
+            match statements.last_mut() {
+                Some(sql) if sql.len() + row.len() < STATEMENT_BYTES => sql.extend([",", &row]),
+                Some(_) | None => statements.push(format!(
+                    "REPLACE INTO {own} (kind, number, table_name, status, reason, state) VALUES {row}"
+                )),
+            }
+        }
         for number in &checkpoint.removed {
             statements.push(format!(
                 "DELETE FROM {own} WHERE kind IN ('table', 'seen') AND number = {number}"
@@ -181,7 +186,7 @@ impl Session {
             statements.push(format!("DELETE FROM {own} WHERE kind = 'mark'"));
         }
         for statement in statements {
-            self.link.run(&statement).await?;
+            self.link.queue_text(Owner::Target, statement).await?;
         }
         let values = format!(
             "token = {}, next_offset = {}, source_position = {}, state = x'{}', \
@@ -192,9 +197,10 @@ impl Session {
             hex(&checkpoint.stream),
             checkpoint.time.clamp(0, MAX_TIME)
         );
-        if !self.link.commit_stream(self.committed_token, &values).await? {
-            return Err(ActionError::Target(TargetError::Fenced));
-        }
+        let update = self.link.stream_update(self.committed_token, &values);
+        self.link.queue_text(Owner::Fence, update).await?;
+        self.link.flush().await?;
+        self.link.run("COMMIT").await?;
         self.committed_token = self.token;
         self.marks.clear();
         self.watch.has_rows.extend(self.written.drain());
@@ -203,6 +209,7 @@ impl Session {
 
     pub(super) async fn rollback(&mut self) -> Result<(), DbError> {
         self.written.clear();
+        self.link.request = Request::default();
         self.link.run("ROLLBACK").await.map(drop)
     }
 
@@ -226,17 +233,14 @@ impl Session {
                 "REPLACE INTO {} (kind, number, is_staging) VALUES ({keys})",
                 quoted(&self.link.own)
             );
-            self.link.run(&insert).await?;
-            self.link.run("COMMIT").await?;
+            self.link.run_and_commit(&insert).await?;
             self.marks.extend(&new);
         }
         // DDL is atomic, so a refused statement has changed nothing.
         let Some(error) = refusal(self.link.run(sql).await)? else {
             return Ok(());
         };
-        for mark in &new {
-            self.link.forget("mark", *mark).await?;
-        }
+        self.link.forget("mark", &new).await?;
         self.link.run("COMMIT").await?;
         self.marks.retain(|mark| !new.contains(mark));
         Err(error.into())

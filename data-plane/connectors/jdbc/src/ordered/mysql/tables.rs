@@ -1,17 +1,18 @@
 //! Creates, alters, renames and drops tables, but only the sink's own.
 
 use towpath_copy::messages::{Index, Problem, Table};
-use towpath_copy::sink::{Alteration, Difference, Mark, Place, Role};
+use towpath_copy::sink::{Action, Alteration, Difference, Mark, Place, Role};
 
 use super::Session;
 use super::catalog::Element;
 use super::errors::{describe, is_conflict, refusal};
 use super::link::Link;
+use super::requests::Owner;
 use super::sql::{ROW_ID, declaration, has_primary_key, index_declaration, index_tag, quoted, tag};
 use super::values::Field;
 use crate::error::DbError;
 use crate::ordered::columns::{BTREE, starts_with};
-use crate::ordered::faults::{Result, TableError};
+use crate::ordered::faults::{ActionError, During, Result, Step, TableError};
 use crate::ordered::names::{PREFIX, digest, joined, present, suffixed};
 
 /// Whether changes or cascades would scan the table without this index. Others are built after the load.
@@ -27,6 +28,25 @@ fn serves_changes(table: &Table, index: &Index) -> bool {
 
 fn is_built(index: &Index, element: &Element) -> bool {
     element.0.contains(&index_tag(index))
+}
+
+pub(super) fn missing_indexes<'a>(table: &'a Table, role: Role, elements: &[Element]) -> Vec<&'a Index> {
+    let mut missing = Vec::from_iter(&table.indexes);
+    missing.retain(|index| role == Role::Visible || serves_changes(table, index));
+    missing.retain(|index| !elements.iter().any(|element| is_built(index, element)));
+    missing
+}
+
+/// Whether [`Session::match_indexes`] has nothing to do.
+pub(super) fn has_indexes(table: &Table, role: Role, elements: &[Element]) -> bool {
+    missing_indexes(table, role, elements).is_empty() && outdated_indexes(table, elements).is_empty()
+}
+
+pub(super) fn index_additions(table: &Table, indexes: &[&Index]) -> String {
+    let clauses = indexes
+        .iter()
+        .map(|index| format!("ADD {}", index_declaration(table, index)));
+    joined(clauses, ", ")
 }
 
 /// The clauses that drop the sink's indexes that the definition lacks.
@@ -73,10 +93,8 @@ impl Link {
         let [from, to] = [name, &suffixed(name, "_old")].map(|name| self.qualified(name));
         format!("RENAME TABLE {from} TO {to}")
     }
-}
 
-impl Session {
-    pub(super) async fn create(&mut self, place: &Place) -> Result<()> {
+    fn creation(&self, place: &Place) -> Result<String> {
         let (table, mut elements) = (&place.definition, Vec::new());
         if !has_primary_key(table) {
             let (visibility, tag) = (
@@ -91,15 +109,45 @@ impl Session {
         for index in table.indexes.iter().filter(|index| serves_changes(table, index)) {
             elements.push(index_declaration(table, index));
         }
-        let sql = format!(
+        Ok(format!(
             "CREATE TABLE {} ({}) ENGINE = InnoDB ROW_FORMAT = DYNAMIC {}",
-            self.link.table(place),
+            self.table(place),
             elements.join(", "),
-            self.link.ownership(place.number, &present(&table.name).name)
-        );
-        self.drop_table(place).await?;
-        self.link.run(&sql).await?;
-        Ok(self.register(place.mark(), &self.link.name_of(place)).await?)
+            self.ownership(place.number, &present(&table.name).name)
+        ))
+    }
+}
+
+impl Session {
+    /// This needs no marks. The stored state does not have these tables yet, and an inspection drops unregistered ones.
+    pub(super) async fn create(&mut self, actions: &[Action]) -> Result<(), ActionError> {
+        let mut places = Vec::new();
+        for action in actions {
+            if let Action::Create(place) = action {
+                places.push(place);
+            }
+        }
+        self.require_no_rows().during(Step::Create, places[0])?;
+        let leftovers = self.link.entries(&self.link.names_of(&places)).await?;
+        for &place in &places {
+            let creation = self.link.creation(place).during(Step::Create, place)?;
+            let is_taken = leftovers.contains_key(&self.link.name_of(place));
+            let removal = is_taken.then(|| format!("DROP TABLE IF EXISTS {}", self.link.table(place)));
+            for sql in removal.into_iter().chain([creation]) {
+                self.link
+                    .queue_text(Owner::Table(Step::Create, place.clone()), sql)
+                    .await?;
+            }
+            self.rebuilt.remove(&place.number);
+            self.watch.has_rows.remove(&place.mark());
+            self.loaded_bytes.insert(place.number, 0);
+        }
+        self.link.flush().await?;
+        let definitions = self.register_places(&places).await?;
+        for (place, definition) in places.into_iter().zip(definitions) {
+            definition.during(Step::Create, place)?;
+        }
+        Ok(())
     }
 
     pub(super) async fn alter(&mut self, Alteration { place, definition }: &Alteration) -> Result<()> {
@@ -129,9 +177,7 @@ impl Session {
     pub(super) async fn match_indexes(&mut self, place: &Place, role: Role) -> Result<Vec<Problem>, DbError> {
         let (name, table) = (self.link.name_of(place), &place.definition);
         let elements = self.link.elements(&name).await?;
-        let mut missing = Vec::from_iter(&table.indexes);
-        missing.retain(|index| role == Role::Visible || serves_changes(table, index));
-        missing.retain(|index| !elements.iter().any(|element| is_built(index, element)));
+        let missing = missing_indexes(table, role, &elements);
         let (outdated, mut problems) = (outdated_indexes(table, &elements), Vec::new());
         if missing.is_empty() && outdated.is_empty() {
             return Ok(problems);
@@ -143,12 +189,7 @@ impl Session {
         // One statement reads the table once for all indexes. If it fails, each is tried alone.
         let mut groups = vec![&missing[..]];
         while let Some(group @ [_, ..]) = groups.pop() {
-            let clauses = joined(
-                group
-                    .iter()
-                    .map(|index| format!("ADD {}", index_declaration(table, index))),
-                ", ",
-            );
+            let clauses = index_additions(table, group);
             match refusal(self.link.run(&(alter.clone() + &clauses)).await)? {
                 None => {}
                 Some(error) if group.len() > 1 && !is_conflict(&error) => groups.extend(group.chunks(1)),
@@ -179,7 +220,7 @@ impl Session {
         if is_intact {
             return Ok(self.register(place.mark(), to).await?);
         }
-        Ok(self.link.forget("seen", place.mark()).await?)
+        Ok(self.link.forget("seen", &[place.mark()]).await?)
     }
 
     async fn move_table(&mut self, number: u64, from: &str, to: &str) -> Result<()> {
@@ -228,7 +269,8 @@ impl Session {
         }
         self.rebuilt.remove(&place.number);
         self.watch.has_rows.remove(&place.mark());
-        Ok(self.link.forget("seen", place.mark()).await?)
+        self.loaded_bytes.remove(&place.number);
+        Ok(self.link.forget("seen", &[place.mark()]).await?)
     }
 
     /// The comment does not fit the new name, so the table is no longer the sink's.

@@ -1,6 +1,9 @@
 //! What a MySQL or MariaDB target must do without transactional DDL.
 
 use mysql_async::prelude::Queryable;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
 use towpath_testkit::Services;
 
 use super::engines::{copied, sink, table, typed};
@@ -24,6 +27,112 @@ async fn names(db: &MariaDb, column: &str, view: &str) -> String {
          WHERE table_schema = DATABASE() AND table_name <> '_towpath_sink'"
     );
     db.text(&sql).await.unwrap()
+}
+
+/// Forwards one connection, and returns the number of requests in each of the sink's transactions that stores its position.
+async fn count_requests(listener: TcpListener, server: String) -> Vec<usize> {
+    let (client, _) = listener.accept().await.unwrap();
+    let server = TcpStream::connect(server).await.unwrap();
+    let [(mut requests, mut client), (mut answers, mut server)] = [client, server].map(|socket| {
+        socket.set_nodelay(true).unwrap();
+        socket.into_split()
+    });
+    let (mut tasks, mut transactions) = (JoinSet::new(), vec![(0, false)]);
+    tasks.spawn(async move { tokio::io::copy(&mut answers, &mut client).await });
+    while let Ok(header) = requests.read_u32_le().await {
+        let mut request = vec![0; (header & 0xff_ffff) as usize];
+        requests.read_exact(&mut request).await.unwrap();
+        server.write_u32_le(header).await.unwrap();
+        server.write_all(&request).await.unwrap();
+        let sql = String::from_utf8_lossy(&request);
+        // The last request is `COM_QUIT`.
+        if sql.contains("FOR UPDATE") || request == [1] {
+            transactions.push((0, false));
+        }
+        let (count, stores_position) = transactions.last_mut().unwrap();
+        *count += 1;
+        *stores_position |= sql.contains("next_offset =");
+    }
+    transactions.retain(|(_, stores_position)| *stores_position);
+    transactions.into_iter().map(|(count, _)| count).collect()
+}
+
+fn numbered_tables(count: u64) -> Vec<Table> {
+    Vec::from_iter((1..=count).map(|id| {
+        let mut table = table(id, &format!("t{id}"), &["id int!", "a varchar(5)"]);
+        table.indexes.push(index("by_a", 2, ""));
+        table
+    }))
+}
+
+async fn load_together(config: &ConfigMap, tables: &[Table]) -> Stream {
+    let mut stream = Stream::start_as("mysql", config, &Vec::from_iter(tables)).await;
+    for table in tables {
+        stream.push_load(table, &["1|a", "2|a", "3|a"]);
+    }
+    stream.commit().await;
+    stream.idle().await;
+    stream
+}
+
+async fn change_together(stream: &mut Stream, tables: &[Table]) {
+    for table in tables {
+        stream.change(table, &["-1|NULL", "~2|a", "~3|b", "+4|c"]);
+    }
+    stream.commit().await;
+}
+
+#[tokio::test]
+async fn round_trips_do_not_grow_with_the_number_of_tables() {
+    let mut counts = Vec::new();
+    // The 201st table has a turn of its own in inspections.
+    for count in [1, 201] {
+        let db = MariaDb::create().await;
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let server = format!("{}:{}", db.server.host, db.server.port);
+        let address = listener.local_addr().unwrap().to_string();
+        let url = db.url_with("&sslMode=DISABLED").replace(&server, &address);
+        let mut proxy = JoinSet::new();
+        proxy.spawn(count_requests(listener, server));
+
+        let tables = numbered_tables(count);
+        let mut stream = load_together(&sink(&url), &tables).await;
+        change_together(&mut stream, &tables).await;
+        let sql = format!("SELECT GROUP_CONCAT(id, a ORDER BY id) FROM t{count} FORCE INDEX (by_a)");
+        assert_eq!(db.text(&sql).await.unwrap(), "2a,3b,4c");
+        db.run(&format!("DELETE FROM t{count}")).await;
+        stream
+            .until(tables.last().unwrap(), |report| report.load == LoadState::Wanted)
+            .await;
+        stream.task.stop().await;
+        counts.push(proxy.join_next().await.unwrap().unwrap());
+    }
+    assert_eq!(counts[0], counts[1]);
+    assert_eq!(counts[0].iter().min(), Some(&2));
+}
+
+#[tokio::test]
+async fn errors_in_a_request_stop_only_their_tables() {
+    let db = MariaDb::create().await;
+    let (config, mut tables) = (sink(&db.url()), numbered_tables(9));
+    // These cannot be created, loaded and published, and one has more indexes than the server allows.
+    tables[1].columns[1] = typed(2, "a decimal(65,39)");
+    tables[2].columns[1] = typed(2, "a int");
+    db.run("CREATE TABLE t4 (id int)").await;
+    tables[4]
+        .indexes
+        .extend((0..63).map(|number| index(&format!("i{number}"), 2, "")));
+    let mut stream = load_together(&config, &tables).await;
+    db.run("ALTER TABLE t6 ADD CHECK (id < 4); DELETE FROM t7 WHERE id = 1; DELETE FROM t8 WHERE id > 1")
+        .await;
+    change_together(&mut stream, &tables).await;
+
+    tables.retain(|table| stream.report(table).state == TableState::Live);
+    assert_eq!(Vec::from_iter(tables.iter().map(|table| table.id)), [1, 5, 9]);
+    for table in &tables {
+        assert_eq!(copied(&config, table).await, ["2|a", "3|b", "4|c"]);
+    }
+    assert_eq!(db.number("SELECT SUM(id) FROM t8").await, Some(1));
 }
 
 #[tokio::test]
