@@ -19,7 +19,12 @@ use crate::output::Outcomes;
 use crate::session::Session;
 use crate::untrusted_text::{sanitize, sanitize_line};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The shortest and the longest interval between polls.
+const POLL_INTERVALS: (Duration, Duration) = (Duration::from_millis(25), Duration::from_millis(500));
+/// The interval is at least the time waited so far divided by this, which bounds the share that it adds to a copy.
+const POLLS_PER_WAIT: u32 = 50;
+/// The interval also grows with the size of a status.
+const INTERVAL_PER_TABLE: Duration = Duration::from_micros(250);
 /// The interval between checks of the connectors.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval between lines of progress, and how long a copy stands still before its verdicts are printed.
@@ -44,6 +49,7 @@ struct Waiting<'a> {
     goal: &'a Goal<'a>,
     sink: &'a str,
     began_at: Instant,
+    table_count: usize,
     copied: BTreeSet<String>,
     /// The most rows that a load of each table has delivered. Repeating a failed load is no progress.
     most_rows: BTreeMap<String, u64>,
@@ -70,6 +76,7 @@ impl Goal<'_> {
             goal: &self,
             sink,
             began_at: now,
+            table_count: 0,
             copied: BTreeSet::new(),
             most_rows: BTreeMap::new(),
             source_time_ms: None,
@@ -103,8 +110,8 @@ impl Goal<'_> {
                 }
                 pending.remove(index);
             }
-            if !pending.is_empty() {
-                sleep(POLL_INTERVAL).await;
+            if let Some(interval) = pending.iter().map(Waiting::poll_interval).max() {
+                sleep(interval).await;
             }
         }
         result
@@ -112,6 +119,12 @@ impl Goal<'_> {
 }
 
 impl Waiting<'_> {
+    fn poll_interval(&self) -> Duration {
+        let for_tables = INTERVAL_PER_TABLE * u32::try_from(self.table_count).unwrap_or(u32::MAX);
+        let interval = for_tables.max(self.began_at.elapsed() / POLLS_PER_WAIT);
+        interval.clamp(POLL_INTERVALS.0, POLL_INTERVALS.1)
+    }
+
     /// Returns whether the goal has been reached.
     async fn poll(&mut self, outcomes: &mut Outcomes<'_>) -> Result<bool, CommandError> {
         let mut has_casts = true;
@@ -120,6 +133,7 @@ impl Waiting<'_> {
             has_casts = tasks.iter().all(|task| task.config.get(CASTS) == self.goal.casts);
         }
         let mut status = self.session.cluster.copy_status(self.sink).await?;
+        self.table_count = status.tables.len();
         let (is_current, wanted) = (status.resync_id >= self.goal.resync_id, self.goal.tables);
         let lag = status.lag_ms.map(Duration::from_millis);
         let backlog = lag.filter(|lag| self.goal.must_catch_up && *lag > self.began_at.elapsed());
