@@ -50,6 +50,8 @@ pub(crate) enum Source {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Shape {
     Narrow,
+    /// Narrow rows with random values, in PostgreSQL only.
+    Random,
     /// This many narrow tables.
     Many(u32),
     Wide,

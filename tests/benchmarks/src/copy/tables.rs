@@ -16,6 +16,15 @@ const WIDE_COLUMNS: usize = 102;
 /// 250 lines of 80 bytes, each with two quotes, a tab and a line feed.
 const LARGE_TEXT: &str =
     "repeat(concat(md5(concat('order ', id)), '\tsays \"leave the parcel at the door\" and so on.\n'), 250)";
+/// The narrow columns after the key. The texts are hexadecimal, and as long as the repetitive ones.
+const RANDOM_VALUES: [&str; 6] = [
+    "left(md5(random()::text), 15)",
+    "left(md5(random()::text), 9)",
+    "random() * 1000",
+    "random() * 10000",
+    "left(md5(random()::text), 20)",
+    "TIMESTAMP '2026-01-01' + random() * interval '365 days'",
+];
 /// The update rewrites `note`, because PostgreSQL omits an unchanged large value from the log.
 const CHANGE: &str = "quantity = quantity + 1, note = reverse(note)";
 /// Autovacuum would start during a run.
@@ -37,7 +46,7 @@ struct Column {
     name: String,
     /// The type in PostgreSQL.
     kind: &'static str,
-    /// An expression of `id` that has the same result in both databases.
+    /// An expression of `id` that has the same result in both databases, unless it is random.
     value: &'static str,
 }
 
@@ -245,6 +254,11 @@ fn columns(shape: Shape) -> Vec<Column> {
         kind,
         value,
     }));
+    if shape == Shape::Random {
+        for (column, value) in columns.iter_mut().skip(1).zip(RANDOM_VALUES) {
+            column.value = value;
+        }
+    }
     if shape == Shape::Wide {
         // The additional columns repeat the narrow ones, except for the key.
         let repeated = narrow.iter().skip(1).cycle().zip(narrow.len()..WIDE_COLUMNS);

@@ -11,6 +11,8 @@ use crate::copy::cases::{Shape, Source};
 pub(super) enum Case {
     /// A million rows of 7 columns, then updates in transactions of four rows
     Narrow,
+    /// Narrow rows with random values, which compress poorly (native and ordered only)
+    Random,
     /// Rows of 102 columns
     Wide,
     /// Rows with 20 kB of text that needs escaping
@@ -72,6 +74,7 @@ impl Case {
     pub(super) fn plan(self) -> Plan {
         let (shape, rows, changes) = match self {
             Self::Narrow | Self::FarNarrow | Self::Pgbench => (Shape::Narrow, 1_000_000, 200_000),
+            Self::Random => (Shape::Random, 300_000, 0),
             Self::Wide => (Shape::Wide, 100_000, 0),
             Self::Large => (Shape::Large, 20_000, 0),
             Self::Tables | Self::FarTables => (Shape::Many(200), 200_000, 100_000),
@@ -98,7 +101,7 @@ impl Case {
         match self {
             Self::Narrow => System::value_variants(),
             Self::FarNarrow | Self::FarTables | Self::Transaction => &[System::Ordered],
-            Self::TenMillion => &[System::Native, System::Ordered],
+            Self::Random | Self::TenMillion => &[System::Native, System::Ordered],
             _ => &[System::Native, System::Ordered, System::Default],
         }
     }
