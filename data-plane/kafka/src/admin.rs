@@ -3,7 +3,7 @@
 mod probe;
 mod shared;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,11 +14,13 @@ use rdkafka::error::KafkaResult;
 use rdkafka::metadata::MetadataTopic;
 use rdkafka::{Offset, TopicPartitionList};
 use tokio::time::Instant;
+use towpath_backoff::Backoff;
 use towpath_connect::{TopicPartition, TopicPartitionOffsets};
 use towpath_kafka_api::{ClientError, NewTopic};
 use towpath_librdkafka::{
-    CreateTopics, ErrorCode, GroupOffsets, GroupOffsetsError, TopicCreationError,
+    CreateTopics, ErrorCode, GroupOffsets, GroupOffsetsError, TopicCreationError, TopicDescriptions,
     TopicPartition as GroupPartition, TopicRequest, change_group_offsets, controller_id, create_topics,
+    describe_topics_with,
 };
 
 pub(crate) use self::probe::Probe;
@@ -26,11 +28,12 @@ pub(crate) use self::shared::SharedAdmins;
 use self::shared::{Deletion, KafkaAdmin};
 use crate::config::{Settings, Translated};
 use crate::errors::{client_error, is_permanent, is_unrecoverable, kafka_error};
+use crate::subscription::DESCRIBE_TIMEOUT;
 
 /// Backoff before retrying a request whose group coordinator is not available yet.
 pub(crate) const COORDINATOR_PAUSE: Duration = Duration::from_millis(100);
-/// Interval between metadata checks for a newly created topic.
-const NEW_TOPIC_PAUSE: Duration = Duration::from_millis(100);
+/// The first and the longest interval between metadata checks for a newly created topic.
+const NEW_TOPIC_PAUSE: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(100));
 
 const NO_CREATION: &str =
     "the broker does not support CreateTopics, so the topic must be created by other means";
@@ -123,10 +126,61 @@ impl Admin {
         };
         // The new topic's metadata can take a moment to reach all brokers.
         let deadline = Instant::now() + self.timeout;
+        let mut backoff = Backoff::new(NEW_TOPIC_PAUSE.0, NEW_TOPIC_PAUSE.1);
         while self.look_for(&client, &topic.name).await? != Found::Topic && Instant::now() < deadline {
-            tokio::time::sleep(NEW_TOPIC_PAUSE).await;
+            tokio::time::sleep(backoff.next_wait()).await;
         }
         Ok(is_new)
+    }
+
+    /// Creates the missing topics in one request, because each request waits for the controller's log. Returns the
+    /// topics that are usable afterwards, each with whether it is new.
+    pub(crate) async fn create_topics(
+        &self,
+        topics: &[NewTopic],
+    ) -> Result<HashMap<String, bool>, ClientError> {
+        const WHAT: &str = "the topics could not be created";
+        let client = self.client().map_err(|error| kafka_error(WHAT, &error))?;
+        let names = Vec::from_iter(topics.iter().map(|topic| topic.name.clone()));
+        let existing = self.describe(&client, &names).await?;
+        let mut usable = HashMap::from_iter(existing.into_keys().map(|name| (name, false)));
+        // Names collide if they differ only in `.` and `_`. Leave the second one to a request that gets that error.
+        let mut missing = BTreeMap::new();
+        for topic in topics.iter().filter(|topic| !usable.contains_key(&topic.name)) {
+            missing.entry(topic.name.replace('.', "_")).or_insert(topic);
+        }
+        let mut awaited = Vec::from_iter(missing.values().map(|topic| topic.name.clone()));
+        match awaited.first() {
+            Some(first) if self.look_for(&client, first).await? == Found::Nothing => {}
+            _ => return Ok(usable),
+        }
+        let request = CreateTopics {
+            topics: missing.into_values().map(topic_request).collect(),
+            validates_only: false,
+            timeout: self.timeout,
+        };
+        let rejected = BTreeMap::from_iter(send_creation(&client, WHAT, &request).await?);
+        awaited.retain(|name| !rejected.contains_key(name));
+        let deadline = Instant::now() + self.timeout;
+        let mut backoff = Backoff::new(NEW_TOPIC_PAUSE.0, NEW_TOPIC_PAUSE.1);
+        while !awaited.is_empty() && Instant::now() < deadline {
+            tokio::time::sleep(backoff.next_wait()).await;
+            let found = self.describe(&client, &awaited).await?;
+            awaited.retain(|name| !found.contains_key(name));
+            usable.extend(found.into_keys().map(|name| (name, true)));
+        }
+        Ok(usable)
+    }
+
+    async fn describe(
+        &self,
+        client: &Arc<KafkaAdmin>,
+        names: &[String],
+    ) -> Result<TopicDescriptions, ClientError> {
+        let timeout = self.timeout.min(DESCRIBE_TIMEOUT);
+        let found = describe_topics_with(client, |admin: &KafkaAdmin| admin.inner(), names, timeout);
+        let found = async { found.await.ok_or_else(crate::topic_ids::unanswered) };
+        answered(client, "the topics could not be described", found).await
     }
 
     /// Returns the missing topics that the brokers would not create, each with the reason. Creates none.

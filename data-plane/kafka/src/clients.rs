@@ -374,6 +374,11 @@ impl KafkaClients for RdKafkaClients {
         self.admin(&owner.overrides)?.create_topic(topic).await
     }
 
+    async fn try_create_topics(&self, owner: &ClientOwner, topics: &[NewTopic]) -> HashMap<String, bool> {
+        let created = async { self.admin(&owner.overrides)?.create_topics(topics).await };
+        created.await.unwrap_or_default()
+    }
+
     async fn validate_topics(
         &self,
         owner: &ClientOwner,

@@ -18,6 +18,9 @@ const DEFAULT_GROUP: &str = "default";
 /// The keys of a topic creation group that Towpath interprets. All others are passed to Kafka as topic settings.
 const OWN_KEYS: [&str; 4] = ["include", "exclude", "partitions", "replication.factor"];
 
+/// The number of separate creations at a time. Each occupies a thread.
+const CONCURRENT_TOPICS: usize = 32;
+
 /// The topic creation rules of one task.
 #[derive(Debug)]
 pub(crate) struct TopicCreation {
@@ -96,6 +99,11 @@ impl Group {
         }
     }
 
+    fn log_creation(&self, topic: &str) {
+        let (partitions, replicas) = (self.partitions, self.replication_factor);
+        info!(%topic, group = self.name, partitions, replicas, "topic created");
+    }
+
     fn matches(&self, topic: &str) -> bool {
         let any = |patterns: &[Pattern]| patterns.iter().any(|pattern| pattern.is_full_match(topic));
         self.name == DEFAULT_GROUP || (any(&self.include) && !any(&self.exclude))
@@ -132,7 +140,7 @@ impl TopicCreation {
         Err(ConnectorError::config(what))
     }
 
-    /// Creates those of the topics that do not exist, concurrently.
+    /// Creates those of the topics that do not exist.
     ///
     /// # Errors
     /// `Retriable` while no broker responds. Other errors carry the broker's reason.
@@ -142,10 +150,23 @@ impl TopicCreation {
         clients: &dyn KafkaClients,
         admin: &ClientOwner,
     ) -> Result<()> {
-        let results = join_all(topics.iter().map(|topic| self.ensure_one(topic, clients, admin))).await;
-        let existing = topics.iter().zip(&results).filter(|(_, result)| result.is_ok());
-        self.known.extend(existing.map(|(topic, _)| Topic::clone(topic)));
-        results.into_iter().collect()
+        let unknown = topics.iter().filter(|topic| !self.known.contains(*topic));
+        let new = Vec::from_iter(unknown.filter_map(|topic| Some(self.group_of(topic)?.new_topic(topic))));
+        if new.len() > 1 {
+            for (topic, is_new) in clients.try_create_topics(admin, &new).await {
+                if let Some(group) = self.group_of(&topic).filter(|_| is_new) {
+                    group.log_creation(&topic);
+                }
+                self.known.insert(topic.into());
+            }
+        }
+        for topics in topics.chunks(CONCURRENT_TOPICS) {
+            let results = join_all(topics.iter().map(|topic| self.ensure_one(topic, clients, admin))).await;
+            let existing = topics.iter().zip(&results).filter(|(_, result)| result.is_ok());
+            self.known.extend(existing.map(|(topic, _)| Topic::clone(topic)));
+            results.into_iter().collect::<Result<()>>()?;
+        }
+        Ok(())
     }
 
     fn group_of(&self, topic: &str) -> Option<&Group> {
@@ -166,8 +187,7 @@ impl TopicCreation {
             ConnectorError::new(cause.kind(), what)
         })?;
         if created {
-            let (partitions, replicas) = (new.partitions, new.replication_factor);
-            info!(%topic, group = group.name, partitions, replicas, "topic created");
+            group.log_creation(topic);
         }
         Ok(())
     }

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use towpath_connect::{Finding, FindingKind, Severity, TopicPartition};
+use towpath_connect::{ConfigMap, ConnectorError, Finding, FindingKind, Severity, TopicPartition};
 
 /// The number of missing topics that a message names.
 const MAX_NAMED_TOPICS: usize = 10;
@@ -103,6 +103,34 @@ impl std::fmt::Display for LostRecords {
 }
 
 impl Subscription {
+    /// Reads `topics.regex`, or else `topics`, ignoring empty and duplicate items.
+    ///
+    /// # Errors
+    /// `Config` when neither is set.
+    pub fn from_config(config: &ConfigMap) -> towpath_connect::Result<Self> {
+        let text = |key: &str| config.get(key).map(str::trim).filter(|text| !text.is_empty());
+        if let Some(pattern) = text("topics.regex") {
+            return Ok(Self::Pattern(pattern.to_owned()));
+        }
+        let mut topics: Vec<String> = Vec::new();
+        for topic in text("topics")
+            .unwrap_or_default()
+            .split(',')
+            .map(str::trim)
+            .filter(|topic| !topic.is_empty())
+        {
+            if !topics.iter().any(|known| known == topic) {
+                topics.push(topic.to_owned());
+            }
+        }
+        if topics.is_empty() {
+            return Err(ConnectorError::config(
+                "Must configure one of topics or topics.regex",
+            ));
+        }
+        Ok(Self::Topics(topics))
+    }
+
     /// Describes the subscribed topics that do not exist. `existing` has the names of those that do.
     pub fn missing_input<'a>(&self, existing: impl IntoIterator<Item = &'a str>) -> Option<Finding> {
         let existing = std::collections::HashSet::<&str>::from_iter(existing);

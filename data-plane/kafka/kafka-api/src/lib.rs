@@ -17,9 +17,7 @@ use bytes::Bytes;
 use towpath_connect::config_def::ConfigWarning;
 use towpath_connect::sink::ConsumerGroup;
 use towpath_connect::source::Position;
-use towpath_connect::{
-    ConfigMap, ConnectorError, Finding, TimestampType, Topic, TopicPartition, TopicPartitionOffsets,
-};
+use towpath_connect::{ConfigMap, Finding, TimestampType, Topic, TopicPartition, TopicPartitionOffsets};
 
 pub use client_keys::Client;
 pub use headers::RawHeaders;
@@ -339,36 +337,6 @@ pub trait GroupConsumer: Send {
     }
 }
 
-impl Subscription {
-    /// Reads `topics.regex`, or else `topics`, ignoring empty and duplicate items.
-    ///
-    /// # Errors
-    /// `Config` when neither is set.
-    pub fn from_config(config: &ConfigMap) -> towpath_connect::Result<Self> {
-        let text = |key: &str| config.get(key).map(str::trim).filter(|text| !text.is_empty());
-        if let Some(pattern) = text("topics.regex") {
-            return Ok(Self::Pattern(pattern.to_owned()));
-        }
-        let mut topics: Vec<String> = Vec::new();
-        for topic in text("topics")
-            .unwrap_or_default()
-            .split(',')
-            .map(str::trim)
-            .filter(|topic| !topic.is_empty())
-        {
-            if !topics.iter().any(|known| known == topic) {
-                topics.push(topic.to_owned());
-            }
-        }
-        if topics.is_empty() {
-            return Err(ConnectorError::config(
-                "Must configure one of topics or topics.regex",
-            ));
-        }
-        Ok(Self::Topics(topics))
-    }
-}
-
 /// The task that a client belongs to, and its connector's client overrides.
 #[derive(Clone, Debug)]
 pub struct ClientOwner {
@@ -437,6 +405,12 @@ pub trait KafkaClients: Send + Sync {
     /// # Errors
     /// `Retriable` when no broker responds in time. Other errors carry the broker's reason.
     async fn create_topic(&self, owner: &ClientOwner, topic: &NewTopic) -> Result<bool, ClientError>;
+
+    /// Tries to create distinct topics in one request. Returns those that exist afterwards, each with whether it is new.
+    /// For the others, [`Self::create_topic`] gives the reason.
+    async fn try_create_topics(&self, _owner: &ClientOwner, _topics: &[NewTopic]) -> HashMap<String, bool> {
+        HashMap::new()
+    }
 
     /// Returns the missing topics that the brokers would not create, each with the reason. Creates none.
     ///

@@ -36,7 +36,9 @@ pub use groups::{GroupOffsets, change_group_offsets};
 pub use gssapi::Gssapi;
 pub use listener::{BufferUsage, Listener};
 pub use mock::{MockBroker, MockBrokerError};
-pub use native::{TopicDescription, TopicDescriptions, TopicId, cluster_id, describe_topic};
+pub use native::{
+    TopicDescription, TopicDescriptions, TopicId, cluster_id, describe_topic, describe_topics_with,
+};
 pub use producer::{
     BatchProducer, ConnectionError, Delivery, LARGE_VALUE_BYTES, Lane, MAX_TOKEN, MESSAGE_OVERHEAD_BYTES,
     PartitionCount, Payload, Position, ROUND_ROBIN, RecordRef, Sent, Stop, TOKEN_BITS, TopicConfig,

@@ -27,7 +27,9 @@ pub(crate) use client::{Client, log};
 pub(crate) use loans::Loans;
 pub(crate) use requests::{Request, RequestObserver};
 pub(crate) use topic_ids::describe_topics;
-pub use topic_ids::{TopicDescription, TopicDescriptions, TopicId, cluster_id, describe_topic};
+pub use topic_ids::{
+    TopicDescription, TopicDescriptions, TopicId, cluster_id, describe_topic, describe_topics_with,
+};
 
 /// Borrows a C string from librdkafka. Null becomes the empty string.
 ///

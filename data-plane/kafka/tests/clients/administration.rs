@@ -1,5 +1,6 @@
 //! Tests for admin operations.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use rdkafka_sys::RDKafkaApiKey;
@@ -76,6 +77,17 @@ async fn topics_are_created_once_and_listed_with_their_partitions() {
         admin.create_topic(&planned[2]).await.unwrap(),
         "validation creates nothing"
     );
+
+    // One exists, one is new, one collides with the new one, and one has an unknown setting.
+    let mut batch = Vec::from(["-b", ".c", "_c"].map(|suffix| named(format!("{name}{suffix}"))));
+    batch.push(wanted);
+    let usable = clients(&kafka, &[])
+        .try_create_topics(&owner("c", &[]), &batch)
+        .await;
+    assert_eq!(
+        usable,
+        HashMap::from([(batch[0].name.clone(), false), (batch[1].name.clone(), true)])
+    );
 }
 
 #[tokio::test]
@@ -92,6 +104,10 @@ async fn create_topic_error_explains_that_the_broker_does_not_support_it() {
     };
     let owner = owner("c", &[]);
     assert!(!clients.create_topic(&owner, &topic(&there)).await.unwrap());
+    let usable = clients
+        .try_create_topics(&owner, &[topic(&there), topic("absent")])
+        .await;
+    assert!(!usable.contains_key("absent"));
     let error = clients.create_topic(&owner, &topic("absent")).await.unwrap_err();
     assert!(
         matches!(&error, ClientError::Fatal(text) if text.contains("created by other means")),

@@ -70,6 +70,24 @@ pub fn describe_topic<C: ClientContext>(
     descriptions_in(&reply)
 }
 
+/// Describes distinct topics with the client that `client_of` finds in `owner`, or returns `None` if no broker responds.
+pub fn describe_topics_with<T: Send + Sync + 'static, C: ClientContext + 'static>(
+    owner: &Arc<T>,
+    client_of: fn(&T) -> &Client<C>,
+    names: &[String],
+    timeout: Duration,
+) -> impl Future<Output = Option<TopicDescriptions>> + Send + use<T, C> {
+    // SAFETY: the client lives as long as `owner`.
+    unsafe {
+        describe_topics(
+            client_of(owner).native_ptr(),
+            Arc::clone(owner) as _,
+            names,
+            timeout,
+        )
+    }
+}
+
 /// Describes the topics, or returns `None` if no broker responds. It creates no
 /// topic and occupies no thread. The names must be distinct.
 ///

@@ -20,8 +20,8 @@ const RETRY: (std::time::Duration, std::time::Duration) = (
     std::time::Duration::from_secs(10),
 );
 
-/// The number of topics that are checked and created at a time. Each check occupies a thread.
-const CONCURRENT_TOPICS: usize = 32;
+/// The number of topics that are checked and created at a time.
+const TOPICS_PER_REQUEST: usize = 250;
 
 pub(super) struct TaskTopics {
     known: HashSet<Topic>,
@@ -145,7 +145,7 @@ impl TaskTopics {
             return Ok(true);
         };
         let mut backoff = Backoff::new(RETRY.0, RETRY.1);
-        while let Some(topics) = self.wanted.rchunks(CONCURRENT_TOPICS).next() {
+        while let Some(topics) = self.wanted.rchunks(TOPICS_PER_REQUEST).next() {
             let ensured = tokio::select! {
                 ensured = creation.ensure(topics, &*context.environment.clients, &self.admin) => ensured,
                 () = context.stop.cancelled() => return Ok(false),
