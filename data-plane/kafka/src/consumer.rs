@@ -13,7 +13,7 @@ mod positions;
 mod progress;
 mod stall;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -101,9 +101,15 @@ impl TaskConsumer {
         stats: Arc<ClientStats>,
     ) -> Result<Self, ClientError> {
         let Translated {
-            librdkafka, local, ..
+            mut librdkafka,
+            local,
+            ..
         } = translated;
         let watched = SubscriptionWatcher::new(subscription, &local)?;
+        if watched.pattern.is_some() && local.metadata_max_age < LocalSettings::default().metadata_max_age {
+            // Each listing refreshes all topics. The cost of librdkafka's own refresh grows with their square.
+            librdkafka.remove("topic.metadata.refresh.interval.ms");
+        }
         let consumer = BatchConsumer::new(&librdkafka.to_client_config());
         let consumer = consumer.map_err(|error| ClientError::Config(error.to_string()))?;
         let mut consumer = consumer.with_listener(Arc::clone(&stats) as _);
@@ -207,9 +213,10 @@ impl TaskConsumer {
                 }
                 GroupEvent::Revoked { partitions, lost } => {
                     self.note_fetched_ends()?;
-                    self.own.retain(|own| !partitions.contains(own));
+                    let revoked = BTreeSet::from_iter(&partitions);
+                    self.own.retain(|own| !revoked.contains(own));
                     self.paused.remove(&partitions);
-                    self.peeked.discard(|partition| partitions.contains(partition));
+                    self.peeked.discard(|partition| revoked.contains(partition));
                     self.is_lost = lost;
                     let event = if lost {
                         self.confirm_read(&partitions)?;

@@ -34,6 +34,10 @@ const MISSING_TOPIC_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay before the next listing when no topic matches a pattern yet, or the cluster did not respond.
 const LISTING_RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// While each listing finds new topics, a subscription is kept for this long per topic, up to a limit. A rebalance
+/// closes and reopens all partitions, so a sink would otherwise do little else while a source creates thousands.
+const SUBSCRIPTION_TIME_PER_TOPIC: Duration = Duration::from_millis(20);
+const MAX_SUBSCRIPTION_TIME: Duration = Duration::from_secs(30);
 /// The interval between requests to auto-create the missing topics. Each topic needs a request and a thread.
 const CREATE_INTERVAL: Duration = Duration::from_secs(10);
 const CONCURRENT_CREATIONS: usize = 4;
@@ -49,6 +53,10 @@ pub(crate) struct SubscriptionWatcher {
     pub(crate) pattern: Option<Arc<TopicPattern>>,
     listing: Scheduled<Result<Vec<String>, ConsumerError>>,
     listing_interval: Duration,
+    /// The number of matching topics in the last listing.
+    listed_count: usize,
+    /// Until then, a growing number of matching topics does not change the subscription.
+    kept_until: Instant,
     description: Scheduled<Option<TopicDescriptions>>,
     pub(crate) identities: Identities,
     /// The named topics that did not exist at the last description.
@@ -117,6 +125,8 @@ impl SubscriptionWatcher {
             pattern,
             listing,
             listing_interval: local.metadata_max_age,
+            listed_count: 0,
+            kept_until: now,
             description,
             identities: Identities::default(),
             missing: BTreeSet::new(),
@@ -210,9 +220,12 @@ impl SubscriptionWatcher {
         if !matching.is_empty() || self.listing_interval < LISTING_RETRY_INTERVAL {
             self.listing = Scheduled::At(Instant::now() + self.listing_interval);
         }
-        if *matching == *self.topics {
+        let is_growing = std::mem::replace(&mut self.listed_count, matching.len()) < matching.len();
+        if *matching == *self.topics || (is_growing && Instant::now() < self.kept_until) {
             return None;
         }
+        let kept_for = SUBSCRIPTION_TIME_PER_TOPIC * u32::try_from(matching.len()).unwrap_or(u32::MAX);
+        self.kept_until = Instant::now() + kept_for.min(MAX_SUBSCRIPTION_TIME);
         tracing::info!(
             topics = matching.len(),
             pattern = pattern.pattern.as_str(),
@@ -271,6 +284,25 @@ impl SubscriptionWatcher {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn large_subscription_follows_new_topics_when_they_stop_appearing_or_after_a_while() {
+        let pattern = Subscription::Pattern("t.*".to_owned());
+        let mut watcher = SubscriptionWatcher::new(&pattern, &LocalSettings::default()).unwrap();
+        for (seconds, existing, subscribed) in [
+            (0, 5, 5),
+            (2, 900, 900),
+            (2, 950, 900),
+            (30, 990, 990),
+            (2, 999, 990),
+            (2, 999, 999),
+            (2, 998, 998),
+        ] {
+            tokio::time::advance(Duration::from_secs(seconds)).await;
+            watcher.listed(Ok((0..existing).map(|number| format!("t{number}")).collect()));
+            assert_eq!(watcher.topics().len(), subscribed);
+        }
+    }
 
     #[test]
     fn topics_regex_matches_whole_names_and_skips_internal_topics_by_default() {

@@ -295,8 +295,13 @@ impl Reader<'_> {
     fn topics(&self, failures: &HashMap<Box<str>, u64>) -> Vec<TopicStatistics> {
         let topics = self.client.topics.iter();
         let topics = topics.map(|(name, topic)| {
-            let mut before = self.before.into_iter().flat_map(|before| &before.topics);
-            let before = before.find(|known| *known.topic == **name);
+            // The topics are sorted by name.
+            let before = self.before.and_then(|before| {
+                let found = before
+                    .topics
+                    .binary_search_by_key(&name.as_str(), |known| &*known.topic);
+                before.topics.get(found.ok()?)
+            });
             let known = |of: fn(&TopicStatistics) -> Count| before.map(of);
             let sum = |of: fn(&Partition) -> f64| topic.partitions.values().map(of).sum::<f64>();
             // A client either sends or receives, so one term of each sum is 0.

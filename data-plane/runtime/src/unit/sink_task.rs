@@ -20,6 +20,7 @@ mod topic_writer;
 mod topics;
 mod traced;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -476,10 +477,10 @@ impl SinkLoop {
     /// Commits partitions that are about to be closed. If `pre_commit` reports a record that fails the task, the
     /// offsets before that record are still committed, because these partitions get no later commit.
     async fn closing_commit(&mut self, partitions: &[TopicPartition]) -> Result<()> {
-        let is_closing = |partition: &TopicPartition| partitions.contains(partition);
+        let closing = BTreeSet::from_iter(partitions);
         let sought = self.task.requests.take_seeks(partitions);
         self.consumer.assignment.record_seeks(&sought);
-        let delivered = self.consumer.assignment.delivered(is_closing);
+        let delivered = self.consumer.assignment.delivered(|one| closing.contains(one));
         if delivered.is_empty() {
             return self.commit_offsets(delivered).await;
         }

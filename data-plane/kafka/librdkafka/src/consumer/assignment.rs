@@ -1,6 +1,6 @@
 //! Confirms partition assignments and revocations, and chooses the start offsets.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use rdkafka::consumer::Consumer;
@@ -56,11 +56,11 @@ impl BatchConsumer {
         let Some(Pending::Assign(partitions)) = &self.pending else {
             return Ok(());
         };
+        let start: HashMap<_, _> = start.iter().cloned().collect();
         let mut offsets = Vec::with_capacity(partitions.len());
         for partition in partitions {
-            let from = start.iter().find(|(wanted, _)| wanted == partition);
-            offsets.push(match from {
-                Some((_, offset)) => Offset::Offset(*offset),
+            offsets.push(match start.get(partition) {
+                Some(offset) => Offset::Offset(*offset),
                 None => self.reset.offset_of(partition)?,
             });
         }
@@ -88,7 +88,8 @@ impl BatchConsumer {
         }
         let mut list = TopicPartitionList::with_capacity(count);
         for (partition, offset) in partitions.iter().zip(offsets) {
-            list.add_partition_offset(&partition.topic, partition.partition, *offset)
+            list.add_partition(&partition.topic, partition.partition)
+                .set_offset(*offset)
                 .map_err(failed)?;
         }
         // Forward before assigning, so that no record reaches the consumer's event queue.

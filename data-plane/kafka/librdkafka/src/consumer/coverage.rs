@@ -2,15 +2,15 @@
 
 use std::collections::HashSet;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rdkafka::ClientConfig;
 use rdkafka::consumer::Consumer;
-use rdkafka::error::KafkaResult;
+use rdkafka::error::{KafkaError, KafkaResult};
 use rdkafka::groups::GroupMemberInfo;
-use rdkafka::metadata::{MetadataPartition, MetadataTopic};
 
 use super::{BatchConsumer, TopicPartition, blocking};
+use crate::ErrorCode;
 use crate::error::ConsumerError;
 use crate::rebootstrap::ResilientConsumer;
 
@@ -28,7 +28,7 @@ pub enum Coverage {
 
 impl BatchConsumer {
     /// Finds the partitions of `topics` that are not assigned to any member. The group is queried only if `own`, this
-    /// member's partitions, do not cover them all. Missing topics are ignored.
+    /// member's partitions, do not cover them all. The names must be distinct. Missing topics are ignored.
     pub fn coverage(
         &self,
         topics: Vec<String>,
@@ -36,9 +36,24 @@ impl BatchConsumer {
         timeout: Duration,
     ) -> impl Future<Output = Result<Coverage, ConsumerError>> + Send + use<> {
         let (inner, group) = (Arc::clone(&self.inner), self.group.clone());
+        let described = self.describe_topics(&topics, timeout);
         async move {
-            let looked = blocking(move || look(&inner, &group, &topics, own, timeout));
-            looked.await?.map_err(|source| ConsumerError::Coverage { source })
+            let failed = |source| ConsumerError::Coverage { source };
+            let unanswered = || failed(KafkaError::MetadataFetch(ErrorCode::OperationTimedOut));
+            let mut unread = HashSet::new();
+            for (name, found) in described.await.ok_or_else(unanswered)? {
+                let topic = Arc::<str>::from(name);
+                unread.extend((0..).take(found.partitions).map(|partition| TopicPartition {
+                    topic: Arc::clone(&topic),
+                    partition,
+                }));
+            }
+            for partition in &own {
+                unread.remove(partition);
+            }
+            blocking(move || look(&inner, &group, unread, timeout))
+                .await?
+                .map_err(failed)
         }
     }
 }
@@ -48,38 +63,19 @@ impl BatchConsumer {
 fn look(
     consumer: &ResilientConsumer,
     group: &str,
-    topics: &[String],
-    own: Vec<TopicPartition>,
+    mut unread: HashSet<TopicPartition>,
     timeout: Duration,
 ) -> KafkaResult<Coverage> {
-    let deadline = Instant::now() + timeout;
-    let left = || deadline.saturating_duration_since(Instant::now());
-    let mut unread = HashSet::new();
-    for topic in topics {
-        let metadata = consumer.fetch_metadata(Some(topic), left())?;
-        let found = metadata.topics().iter().filter(|found| found.error().is_none());
-        let name: Arc<str> = Arc::from(topic.as_str());
-        let partitions = found.flat_map(MetadataTopic::partitions);
-        unread.extend(
-            partitions
-                .map(MetadataPartition::id)
-                .map(|partition| TopicPartition {
-                    topic: Arc::clone(&name),
-                    partition,
-                }),
-        );
-    }
-    let mut read = own;
-    unread.retain(|partition| !read.contains(partition));
     if !unread.is_empty() {
-        let groups = consumer.client().fetch_group_list(Some(group), left())?;
+        let groups = consumer.client().fetch_group_list(Some(group), timeout)?;
         let found = groups.groups().iter().find(|found| found.name() == group);
         let Some(found) = found.filter(|found| found.state() == STABLE) else {
             return Ok(Coverage::Rebalancing);
         };
         let members = found.members().iter().filter_map(GroupMemberInfo::assignment);
-        read = members.flat_map(assigned).collect();
-        unread.retain(|partition| !read.contains(partition));
+        for partition in members.flat_map(assigned) {
+            unread.remove(&partition);
+        }
     }
     Ok(Coverage::Unread(unread.into_iter().collect()))
 }

@@ -7,6 +7,7 @@ use std::ptr;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use foldhash::HashMap;
 use rdkafka_sys as sys;
 use rdkafka_sys::types::RDKafkaErrorCode;
 use tokio::sync::Notify;
@@ -36,7 +37,7 @@ struct Repeated {
     headers: Headers,
 }
 
-type Topics = Vec<(*mut sys::rd_kafka_topic_t, Arc<str>)>;
+type Topics = HashMap<*mut sys::rd_kafka_topic_t, Arc<str>>;
 
 /// The limits of one read. A read can always return at least one record.
 #[derive(Debug, Clone, Copy)]
@@ -215,7 +216,7 @@ fn follows_fatal_error(message: &Message, errors: &VecDeque<GroupError>) -> bool
 
 fn partition_of(message: &sys::rd_kafka_message_t) -> Option<TopicPartition> {
     (!message.rkt.is_null() && message.partition >= 0).then(|| TopicPartition {
-        topic: topic_of(message, &mut Topics::new()),
+        topic: topic_of(message, &mut Topics::default()),
         partition: message.partition,
     })
 }
@@ -274,16 +275,14 @@ fn read_message(
 }
 
 fn topic_of(message: &sys::rd_kafka_message_t, topics: &mut Topics) -> Arc<str> {
-    if let Some(at) = topics.iter().position(|(handle, _)| *handle == message.rkt) {
-        // Records arrive in runs of one topic, so move it to the front.
-        topics.swap(0, at);
-        return Arc::clone(&topics[0].1);
+    if let Some(name) = topics.get(&message.rkt) {
+        return Arc::clone(name);
     }
     // SAFETY: a message that was consumed has a topic.
     let name = unsafe { sys::rd_kafka_topic_name(message.rkt) };
     // SAFETY: a topic's name is a C string that lives as long as the message.
     let name: Arc<str> = Arc::from(unsafe { native::text(name) });
-    topics.push((message.rkt, Arc::clone(&name)));
+    topics.insert(message.rkt, Arc::clone(&name));
     name
 }
 

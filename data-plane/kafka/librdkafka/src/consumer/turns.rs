@@ -20,6 +20,11 @@ const TURN_TIMEOUT: Duration = Duration::from_secs(2);
 /// read, because it is paused or a transaction is open.
 const MAX_STALLED_TURNS: u8 = 2;
 
+/// librdkafka searches its list of topics for each partition whose progress is read or whose turn begins or ends. So
+/// checks are this far apart per topic and partition, up to a limit. With 200 topics of one partition, that is 40 ms.
+const PAUSE_PER_SEARCH_STEP: Duration = Duration::from_micros(1);
+const LONGEST_PAUSE: Duration = Duration::from_secs(10);
+
 /// How far a partition has been read.
 #[derive(Clone, Debug)]
 pub(super) struct Progress {
@@ -37,6 +42,8 @@ pub(super) struct Turns {
     /// The number of partitions in the round's last turn.
     last_turn: Option<usize>,
     stalled_turns: u8,
+    /// The progress is not read again before this time.
+    next_check: Instant,
     phase: Phase,
 }
 
@@ -58,6 +65,7 @@ impl Turns {
             round: HashMap::new(),
             last_turn: None,
             stalled_turns: 0,
+            next_check: now,
             phase: Phase::Reading {
                 until: now,
                 unread: 0,
@@ -81,10 +89,12 @@ impl Turns {
             return &[];
         };
         *unread = unread.saturating_sub(read).min(queued);
-        if queued == 0 || *unread > 0 || now < *until {
+        if queued == 0 || *unread > 0 || now < self.next_check.max(*until) {
             return &[];
         }
         let all = progress();
+        let topics = all.chunk_by(|one, other| one.partition.topic == other.partition.topic);
+        let steps = u32::try_from(topics.count() * all.len()).unwrap_or(u32::MAX);
         let is_starved =
             |one: &&Progress| one.is_behind && self.round.get(&one.partition) == Some(&one.position);
         let starved: Vec<_> = all
@@ -112,6 +122,7 @@ impl Turns {
                 partitions: starved,
             };
         }
+        self.next_check = now + LONGEST_PAUSE.min(PAUSE_PER_SEARCH_STEP * steps);
         match &self.phase {
             Phase::Turn { partitions, .. } => partitions,
             Phase::Reading { .. } => &[],

@@ -35,7 +35,9 @@ impl Assignment {
     }
 
     pub(super) fn remove(&mut self, partitions: &[TopicPartition]) {
-        self.0.retain(|partition, _| !partitions.contains(partition));
+        for partition in partitions {
+            self.0.remove(partition);
+        }
     }
 
     pub(super) fn contains(&self, partition: &TopicPartition) -> bool {

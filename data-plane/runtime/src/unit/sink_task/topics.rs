@@ -1,12 +1,13 @@
 //! Reports the topics that a sink task consumes, for `GET /connectors/{name}/topics`.
 
+use foldhash::HashSet;
 use towpath_connect::{Topic, TopicPartitionOffsets};
 
 use crate::unit::supervise::UnitContext;
 
 #[derive(Default)]
 pub(super) struct ActiveTopics {
-    reported: Vec<Topic>,
+    reported: HashSet<Topic>,
     /// The value of `Reports::topic_resets` when `reported` was filled.
     resets: u64,
 }
@@ -22,14 +23,9 @@ impl ActiveTopics {
         if std::mem::replace(&mut self.resets, resets) != resets {
             self.reported.clear();
         }
-        let known = self.reported.len();
-        for partition in offsets.keys() {
-            if !self.reported.contains(&partition.topic) {
-                self.reported.push(partition.topic.clone());
-            }
-        }
-        if self.reported.len() > known {
-            let new = self.reported[known..].to_vec();
+        let topics = offsets.keys().map(|partition| partition.topic.clone());
+        let new = Vec::from_iter(topics.filter(|topic| self.reported.insert(topic.clone())));
+        if !new.is_empty() {
             environment.reports.topics(&context.spec.unit, new);
         }
     }
