@@ -44,7 +44,7 @@ const IMPLIED_FOR_SINK: &[(&str, &str)] = &[
     ("consumer.override.max.partition.fetch.bytes", "32768"),
     ("consumer.override.fetch.min.bytes", "1"),
     // A poll is one target transaction. A source that keeps up with its log writes small records.
-    ("consumer.override.max.poll.bytes", "8388608"),
+    ("consumer.override.max.poll.bytes", "4194304"),
     ("consumer.override.max.poll.records", "10000"),
 ];
 

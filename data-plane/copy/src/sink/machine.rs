@@ -85,6 +85,8 @@ pub struct Machine {
     group: Group,
     /// Whether the target has an open transaction that the machine has abandoned.
     needs_rollback: bool,
+    /// Whether the records follow an error of the whole target.
+    pub(super) is_repeating: bool,
     schedule: Schedule,
     /// For each table and kind of fault, the immediate retries since the last progress.
     retries: HashMap<(u64, FaultKind), u32>,
@@ -188,6 +190,7 @@ impl Machine {
             tables: Tables::new(tables),
             group: Group::default(),
             needs_rollback: false,
+            is_repeating: false,
             schedule,
             retries: HashMap::default(),
             upkeep_limit: MAX_TABLES,
@@ -243,7 +246,7 @@ impl Machine {
             }
             let group = &self.group;
             if group.is_draining
-                || ((group.is_urgent || group.locks.is_full()) && !group.is_unfinished)
+                || (group.is_urgent && !group.is_unfinished)
                 || group.unwritten_bytes >= MAX_UNWRITTEN_BYTES
             {
                 match self.drain() {
@@ -343,9 +346,11 @@ impl Machine {
             Ok(Read::Gap) | Err(_) => (true, true),
             Ok(Read::Batch(batch)) => (begins_run(batch), !self.is_groupable(batch)),
         };
+        let must_wait =
+            needs_own_transaction || matches!(&read, Ok(Read::Batch(batch)) if self.lacks_locks_for(batch));
         if self.group.is_unfinished && interrupts {
             self.abandon();
-        } else if needs_own_transaction && self.group.has_records && !self.group.is_unfinished {
+        } else if must_wait && self.group.has_records && !self.group.is_unfinished {
             self.input.held = Some((offset, read));
             self.group.is_urgent = true;
             return Ok(());

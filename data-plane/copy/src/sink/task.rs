@@ -238,6 +238,7 @@ impl<T: Target> Started<T> {
 
     async fn perform_steps(&mut self, partition: &TopicPartition) -> Result<(), TargetError> {
         let machine = self.machine.as_mut().expect("a connection has a machine");
+        machine.is_repeating = self.outage.is_some();
         let mut has_sought = false;
         while let Some(step) = machine.step(Instant::now())? {
             match step {

@@ -138,20 +138,22 @@ async fn interleaved_small_loads_share_one_call_and_one_publication() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn backlog_is_divided_before_it_exhausts_the_targets_locks() {
-    let mut pipeline = live();
-    pipeline.write(|database| database.alter(A).indexes = vec![Index::default(); 5_000]);
-    pipeline.settle();
-    pipeline.take_calls();
-    for (id, key) in [(B, 2), (A, 2), (B, 3), (B, 4)] {
-        pipeline.write(|database| database.insert(id, key));
-        pipeline.produce(ALL);
+async fn backlog_is_divided_by_its_locks_and_more_finely_after_an_error() {
+    let error = Some((Outage::BeforeCommit, 0));
+    for (indexes, outage, calls) in [(6_500, None, 2), (500, None, 1), (500, error, 3)] {
+        let mut pipeline = live();
+        pipeline.write(|database| database.alter(A).indexes = vec![Index::default(); indexes]);
+        pipeline.settle();
+        pipeline.take_calls();
+        for (id, key) in [(A, 2), (A, 3), (B, 2), (B, 3)] {
+            pipeline.write(|database| database.insert(id, key));
+            pipeline.produce(ALL);
+        }
+        pipeline.server().outage = outage;
+        pipeline.run();
+        assert_eq!(pipeline.take_calls().len(), calls);
+        assert_eq!(pipeline.row_counts(), [3, 3]);
     }
-    pipeline.consume(ALL);
-    assert_eq!(
-        (pipeline.take_calls().len(), pipeline.row_counts()),
-        (2, vec![2, 4])
-    );
 }
 
 #[tokio::test(start_paused = true)]

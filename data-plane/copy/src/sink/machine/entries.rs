@@ -81,7 +81,7 @@ impl Machine {
         Ok(())
     }
 
-    fn places(&self, world: World, id: u64) -> Vec<Place> {
+    pub(super) fn places(&self, world: World, id: u64) -> Vec<Place> {
         self.tables
             .with_id(id)
             .map(|table| table.places(world))

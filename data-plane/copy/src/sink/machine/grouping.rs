@@ -5,13 +5,16 @@ use foldhash::HashSet;
 use super::{MAX_TABLES, Machine};
 use crate::messages::entry::Kind;
 use crate::messages::{Batch, LoadRows, StagingPhase};
+use crate::sink::cascades::World;
 use crate::sink::target::{Action, Mark, Place};
 
 /// The most rows of a table whose indexes are built in a shared transaction, which another table's fault repeats.
 const SMALL_LOAD_ROWS: u64 = 50_000;
-/// The number of written tables and indexes at which a transaction takes no further batch. By default, PostgreSQL
+/// The number of written tables and indexes at which a transaction takes no further table. By default, PostgreSQL
 /// reserves about 7,800 locks for all sessions.
-const MAX_LOCKS: usize = 5_000;
+const MAX_LOCKS: usize = 6_500;
+/// The same while a failed write is repeated. The server may have fewer locks, and the estimate omits TOAST and cascades.
+const MAX_LOCKS_AFTER_ERROR: usize = 250;
 /// A load also locks the indexes that it creates, and their catalog entries.
 const LOCKS_PER_LOAD: usize = MAX_LOCKS / MAX_TABLES;
 
@@ -26,20 +29,34 @@ impl Locks {
     pub(super) fn add_write(&mut self, place: &Place) {
         if self.written.insert(place.mark()) {
             let table = &place.definition;
-            self.count += 1 + usize::from(!table.key.is_empty()) + table.indexes.len();
+            self.count += 1 + table.indexes.len().max(usize::from(!table.key.is_empty()));
         }
     }
 
     pub(super) fn add_load(&mut self) {
         self.count += LOCKS_PER_LOAD;
     }
-
-    pub(super) fn is_full(&self) -> bool {
-        self.count >= MAX_LOCKS
-    }
 }
 
 impl Machine {
+    /// Whether the open transaction has reached its limit of locks, and the batch may need more.
+    pub(super) fn lacks_locks_for(&self, batch: &Batch) -> bool {
+        let limit = if self.is_repeating {
+            MAX_LOCKS_AFTER_ERROR
+        } else {
+            MAX_LOCKS
+        };
+        let locks = &self.group.locks;
+        let mut places = batch
+            .layouts
+            .iter()
+            .flat_map(|layout| self.places(World::Following, layout.table));
+        let mut kinds = batch.entries.iter().map(|entry| &entry.kind);
+        locks.count >= limit
+            && (kinds.any(|kind| !matches!(kind, Some(Kind::Transaction(_))))
+                || places.any(|place| !locks.written.contains(&place.mark())))
+    }
+
     /// Whether a batch can share a target transaction with others. The rest may be rolled back by a later `Start`, take
     /// locks that block readers, or take long.
     pub(super) fn is_groupable(&self, batch: &Batch) -> bool {
