@@ -142,6 +142,11 @@ impl Admin {
         const WHAT: &str = "the topics could not be created";
         let client = self.client().map_err(|error| kafka_error(WHAT, &error))?;
         let names = Vec::from_iter(topics.iter().map(|topic| topic.name.clone()));
+        if let Some(first) = names.first() {
+            // A new client must know the brokers first, or it would wait for a controller that is not among them.
+            let found = tokio::time::timeout(DESCRIBE_TIMEOUT, self.look_for(&client, first)).await;
+            found.map_err(|_| crate::topic_ids::unanswered())??;
+        }
         let existing = self.describe(&client, &names).await?;
         let mut usable = HashMap::from_iter(existing.into_keys().map(|name| (name, false)));
         // Names collide if they differ only in `.` and `_`. Leave the second one to a request that gets that error.

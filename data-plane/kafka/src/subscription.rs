@@ -221,7 +221,16 @@ impl SubscriptionWatcher {
             self.listing = Scheduled::At(Instant::now() + self.listing_interval);
         }
         let is_growing = std::mem::replace(&mut self.listed_count, matching.len()) < matching.len();
-        if *matching == *self.topics || (is_growing && Instant::now() < self.kept_until) {
+        if *matching == *self.topics {
+            return None;
+        }
+        let can_wait = is_growing && Instant::now() + self.listing_interval <= self.kept_until;
+        if can_wait
+            && self
+                .topics
+                .iter()
+                .all(|topic| matching.binary_search(topic).is_ok())
+        {
             return None;
         }
         let kept_for = SUBSCRIPTION_TIME_PER_TOPIC * u32::try_from(matching.len()).unwrap_or(u32::MAX);
@@ -289,6 +298,7 @@ mod tests {
     async fn large_subscription_follows_new_topics_when_they_stop_appearing_or_after_a_while() {
         let pattern = Subscription::Pattern("t.*".to_owned());
         let mut watcher = SubscriptionWatcher::new(&pattern, &LocalSettings::default()).unwrap();
+        watcher.listing_interval = Duration::from_secs(2);
         for (seconds, existing, subscribed) in [
             (0, 5, 5),
             (2, 900, 900),
