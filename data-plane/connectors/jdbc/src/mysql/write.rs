@@ -17,7 +17,9 @@ use crate::database::Database;
 use crate::error::{DbError, RowError};
 use crate::session::Session;
 use crate::settings::Connection;
-use crate::sink::store::{Action, Coupling, Part, Step, Store, TableFacts, Target, UniqueKey, WriteError};
+use crate::sink::store::{
+    Action, Coupling, Descriptions, Part, Step, Store, TableFacts, Target, UniqueKey, WriteError,
+};
 use crate::table::TableId;
 use literals::Literals;
 use repeated_hour::RepeatedHours;
@@ -146,6 +148,10 @@ impl MySqlStore {
 impl Store for MySqlStore {
     async fn describe(&mut self, table: &TableId) -> Result<Option<TableFacts>, DbError> {
         catalog::describe(&mut self.session, table).await
+    }
+
+    async fn describe_many(&mut self, tables: &[&TableId]) -> Result<Descriptions, DbError> {
+        catalog::describe_many(&mut self.session, tables).await
     }
 
     async fn unique_keys(&mut self, table: &TableId) -> Result<Option<Vec<UniqueKey>>, DbError> {

@@ -21,7 +21,9 @@ use crate::database::Database;
 use crate::error::DbError;
 use crate::session::Session;
 use crate::sink::cell::Cell;
-use crate::sink::store::{Action, Coupling, Part, Step, Store, TableFacts, Target, UniqueKey, WriteError};
+use crate::sink::store::{
+    Action, Coupling, Descriptions, Part, Step, Store, TableFacts, Target, UniqueKey, WriteError,
+};
 use crate::table::TableId;
 use arrays::{Column, Wire};
 
@@ -31,7 +33,11 @@ const PIPELINE_DEPTH: usize = 256;
 #[async_trait]
 impl Store for PostgresSession {
     async fn describe(&mut self, table: &TableId) -> Result<Option<TableFacts>, DbError> {
-        catalog::describe(self, table).await
+        Ok(catalog::describe(self, &[table]).await?.remove(table))
+    }
+
+    async fn describe_many(&mut self, tables: &[&TableId]) -> Result<Descriptions, DbError> {
+        catalog::describe(self, tables).await
     }
 
     async fn unique_keys(&mut self, table: &TableId) -> Result<Option<Vec<UniqueKey>>, DbError> {

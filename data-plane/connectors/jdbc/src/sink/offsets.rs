@@ -7,7 +7,7 @@ mod position;
 mod presence;
 mod table;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use towpath_connect::sink::TopicChange;
 use towpath_connect::{
@@ -17,9 +17,9 @@ use towpath_connector_kit::change_events::TopicGaps;
 
 use super::settings::SinkSettings;
 use super::store::{self, Store};
-use super::tables;
+use super::{plan, tables};
 use crate::database::Database;
-use crate::error::DbError;
+use crate::error::{DbError, Remedy};
 use crate::table::TableId;
 use position::{Position, Stored};
 use table::{OffsetsTable, Row, Rows, UNWRITTEN};
@@ -51,6 +51,13 @@ pub(crate) struct Survey {
     rows: Rows,
     /// The tables that the rows name, but that do not exist.
     dropped: BTreeSet<TableId>,
+}
+
+impl Survey {
+    fn differs_from(&self, partition: &TopicPartition, position: &Position) -> bool {
+        position.needs_seek(position.stored(self.rows.get(partition)))
+            || !position.tables.is_disjoint(&self.dropped)
+    }
 }
 
 impl Offsets {
@@ -189,6 +196,10 @@ impl Offsets {
         }
         let mut rows = self.table.read_all(store).await?;
         rows.retain(|partition, _| self.positions.contains_key(partition));
+        self.survey_rows(store, rows).await
+    }
+
+    async fn survey_rows(&mut self, store: &mut dyn Store, rows: Rows) -> Result<Survey, DbError> {
         let named = rows.values().flat_map(|row| &row.tables).cloned().collect();
         let dropped = tables::find_absent(store, self.database, named).await?;
         let survey = Survey { rows, dropped };
@@ -198,10 +209,39 @@ impl Offsets {
 
     /// Whether [`Self::adopt`] would seek or find a newly dropped table.
     pub(crate) fn differs_from(&self, survey: &Survey) -> bool {
-        self.positions.iter().any(|(partition, position)| {
-            position.needs_seek(position.stored(survey.rows.get(partition)))
-                || !position.tables.is_disjoint(&survey.dropped)
-        })
+        self.positions
+            .iter()
+            .any(|(partition, position)| survey.differs_from(partition, position))
+    }
+
+    /// Whether a survey would find no difference in the partitions that share a topic or a table with the records. No
+    /// transaction may be open.
+    pub(crate) async fn is_intact_for(
+        &mut self,
+        store: &mut dyn Store,
+        settings: &SinkSettings,
+        records: &[SinkRecord],
+    ) -> Result<bool, DbError> {
+        let (mut topics, mut names, mut related) = (HashSet::new(), HashSet::new(), BTreeSet::new());
+        for record in records {
+            topics.insert(record.original_topic());
+            names.extend(plan::named_table(&record.record, settings).map(|table| table.name));
+        }
+        for (partition, position) in &self.positions {
+            if topics.contains(&partition.topic)
+                || position.tables.iter().any(|table| names.contains(&table.name))
+            {
+                related.insert(partition.clone());
+            }
+        }
+        let survey = match self.table.read(store, &related, "").await {
+            Ok(rows) => self.survey_rows(store, rows).await?,
+            Err(error) if error.remedy() == Remedy::Reconnect => return Err(error),
+            // A restore may have removed the offsets table or some of its columns.
+            Err(_) => return Ok(false),
+        };
+        let differs = |partition| survey.differs_from(partition, &self.positions[partition]);
+        Ok(survey.dropped.is_empty() && !related.iter().any(differs))
     }
 
     /// Continues from what the database holds, and returns the partitions in which that needs a seek.
@@ -266,10 +306,11 @@ impl Offsets {
     ) -> Result<Option<NextOffsets>, DbError> {
         // All tasks lock in the same order.
         let partitions: BTreeSet<_> = runs(records).map(|run| partition_of(&run[0])).collect();
+        let rows = self.table.read(store, &partitions, lock).await?;
         let (mut advanced, unopened) = (NextOffsets::new(), Position::default());
         for partition in partitions {
             let position = self.positions.get(&partition).unwrap_or(&unopened);
-            let stored = position.stored(self.table.read(store, &partition, lock).await?.as_ref());
+            let stored = position.stored(rows.get(&partition));
             if position.needs_seek(stored) {
                 return Ok(None);
             }

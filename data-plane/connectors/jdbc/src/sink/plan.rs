@@ -20,8 +20,10 @@ use crate::error::DbError;
 use crate::sqlite::dates::DateClass;
 use crate::table::TableId;
 
-/// A table has one plan for its rows and one for its tombstones.
+/// The size of the cache, unless the assigned partitions need more.
 pub(crate) const MAX_PLANS: usize = 4096;
+/// A table has plans for its snapshot, its changes, its tombstones and its truncations.
+const PLANS_PER_PARTITION: usize = 4;
 
 /// The write targets for records with one topic and schema.
 #[derive(Clone, Debug, Default)]
@@ -98,6 +100,8 @@ pub(crate) struct Plans {
     pub(crate) types: SourceTypes,
     /// The added columns whose values in earlier rows are unknown.
     pub(crate) new_columns: NewColumns,
+    /// The number of assigned partitions.
+    pub(crate) partitions: usize,
     /// The most recently used entry of each topic is its last, since consecutive records usually share a schema.
     entries: HashMap<Topic, Vec<Entry>>,
     /// An upper bound on the number of entries.
@@ -168,7 +172,7 @@ impl Plans {
     /// Caches the plan for the records that have this one's topic and schema.
     pub(crate) fn insert(&mut self, record: &SinkRecord, settings: &SinkSettings, plan: &Arc<Plan>) {
         let source = SourceTable::from_record(&record.record).filter(|_| settings.names.uses_source());
-        if self.made >= MAX_PLANS {
+        if self.made >= MAX_PLANS.max(self.partitions * PLANS_PER_PARTITION) {
             (self.entries, self.made) = Default::default();
         }
         self.made += 1;
@@ -212,12 +216,19 @@ impl Plans {
             let is_emptied = truncates && settings.events.truncates && !settings.rejects_removals();
             key_mark::adopt(store, settings, &table, is_emptied).await?;
         }
+        let facts = if layout.is_event || !tables.is_cached(&table) {
+            store.describe(&table).await?
+        } else {
+            None
+        };
+        let facts = facts.as_ref();
         let precondition = if truncates {
             Some(Precondition::Truncation)
         } else if layout.is_event {
             let arrival = Arrival {
                 record,
                 table: &table,
+                facts,
                 is_ordered,
             };
             self.prepare_event(store, settings, arrival, &mut layout).await?
@@ -238,10 +249,10 @@ impl Plans {
                 layout,
                 for_deletes: !has_value || truncates,
             };
-            rows = tables.target(store, settings, wanted(&layout)).await?;
+            rows = tables.target(store, settings, wanted(&layout), facts).await?;
             let only_keys = layout.only_keys();
             if !only_keys.keys.is_empty() {
-                keys = tables.target(store, settings, wanted(&only_keys)).await?;
+                keys = tables.target(store, settings, wanted(&only_keys), facts).await?;
             }
         }
         Ok(Plan {
@@ -300,7 +311,7 @@ impl Plans {
         }
         let mut precondition = None;
         if settings.fields.key_mode == KeyMode::RecordKey {
-            precondition = key_precondition(store, settings, table, layout).await?;
+            precondition = key_precondition(store, settings, arrival, layout).await?;
         }
         let follows_types = events.evolves && layout.fields.iter().any(|field| field.copied.is_some());
         if !follows_types || matches!(precondition, Some(Precondition::NewKey(_))) {
@@ -404,11 +415,14 @@ fn adapt_to_database(layout: &mut Layout, settings: &SinkSettings) {
 async fn key_precondition(
     store: &mut dyn Store,
     settings: &SinkSettings,
-    table: &TableId,
+    Arrival { table, facts, .. }: Arrival<'_>,
     layout: &Layout,
 ) -> Result<Option<Precondition>, DbError> {
     let key = layout.key_names().collect::<Vec<_>>().join(", ");
-    match (tables::match_key(store, table, layout).await?, settings.mode) {
+    match (
+        tables::match_key(store, table, facts, layout).await?,
+        settings.mode,
+    ) {
         (KeyMatch::Same, _) | (KeyMatch::Different, InsertMode::Insert | InsertMode::Update) => Ok(None),
         (_, InsertMode::Upsert) if settings.events.evolves => Ok(Some(Precondition::NewKey(layout.clone()))),
         (_, InsertMode::Upsert) => Err(DbError::Setting(format!(
@@ -423,20 +437,27 @@ async fn key_precondition(
     }
 }
 
+/// The table that the settings name for a record. [`table_of`] may add a schema.
+pub(crate) fn named_table(record: &ConnectRecord, settings: &SinkSettings) -> Result<TableId, DbError> {
+    let (connection, database) = (&settings.connection, settings.database());
+    let source = SourceTable::from_record(record).filter(|_| settings.names.uses_source());
+    let table = settings
+        .names
+        .table(&record.topic, source, database, connection.url.name.as_deref());
+    let table = table.map_err(DbError::Setting)?;
+    if source.is_some() || settings.events.reloads || settings.is_debezium() {
+        naming::check_table(&table, database).map_err(DbError::Setting)?;
+    }
+    Ok(table)
+}
+
 pub(crate) async fn table_of(
     record: &ConnectRecord,
     store: &mut dyn Store,
     settings: &SinkSettings,
 ) -> Result<TableId, DbError> {
     let (connection, database) = (&settings.connection, settings.database());
-    let source = SourceTable::from_record(record).filter(|_| settings.names.uses_source());
-    let table = settings
-        .names
-        .table(&record.topic, source, database, connection.url.name.as_deref());
-    let mut table = table.map_err(DbError::Setting)?;
-    if source.is_some() || settings.events.reloads || settings.is_debezium() {
-        naming::check_table(&table, database).map_err(DbError::Setting)?;
-    }
+    let mut table = named_table(record, settings)?;
     if settings.is_debezium() {
         debezium::search_path::check(store, database, &table).await?;
         return Ok(table);

@@ -24,7 +24,7 @@ use super::ddl::{Ddl, KEY_COLLATION};
 use super::layout::{Field, Layout};
 use super::reading::Reading;
 use super::settings::SinkSettings;
-use super::store::{Fallback, Store, TableColumn};
+use super::store::{Fallback, Store, TableColumn, TableFacts};
 use crate::database::Database;
 use crate::error::{DbError, Remedy};
 use crate::table::TableId;
@@ -157,6 +157,8 @@ impl CopiedType {
 pub(crate) struct Arrival<'a> {
     pub(crate) record: &'a ConnectRecord,
     pub(crate) table: &'a TableId,
+    /// The table's current description, or `None` if it does not exist.
+    pub(crate) facts: Option<&'a TableFacts>,
     /// Whether the table receives the events of one source table, in order.
     pub(crate) is_ordered: bool,
 }
@@ -228,7 +230,7 @@ impl SourceTypes {
             });
         }
         if target == Database::MySql {
-            key_lengths::fit(layout, store.describe(arrival.table).await?.as_ref());
+            key_lengths::fit(layout, arrival.facts);
         }
         Ok(())
     }
@@ -283,15 +285,10 @@ impl SourceTypes {
         layout: &mut Layout,
     ) -> Result<Retyping, DbError> {
         let version = Version::new(layout);
-        let facts = store
-            .describe(arrival.table)
-            .await?
-            .filter(|facts| !facts.is_view());
+        let facts = arrival.facts.filter(|facts| !facts.is_view());
         let (mut columns, mut shortened, mut waiting) = (Vec::new(), Vec::new(), Vec::new());
         for index in 0..layout.fields.len() {
-            let column = facts
-                .as_ref()
-                .and_then(|facts| layout.column(facts, &layout.fields[index].name));
+            let column = facts.and_then(|facts| layout.column(facts, &layout.fields[index].name));
             let field = &mut layout.fields[index];
             let column = column.filter(|column| column.fallback != Fallback::Generated);
             let (Some(column), Some(copied)) = (column, &mut field.copied) else {

@@ -1,5 +1,6 @@
 //! The database-independent interface that the sink writes through, and the types that it passes.
 
+use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -90,6 +91,8 @@ impl TableFacts {
         self.kind.ends_with("VIEW")
     }
 }
+
+pub(crate) type Descriptions = HashMap<TableId, TableFacts>;
 
 /// A primary key, or a unique index that covers all rows.
 #[derive(Clone, Debug)]
@@ -268,6 +271,12 @@ impl From<DbError> for WriteError {
 pub(crate) trait Store: Send {
     /// Describes a table. Returns `None` if it does not exist.
     async fn describe(&mut self, table: &TableId) -> Result<Option<TableFacts>, DbError>;
+
+    /// Describes tables in fewer round trips than [`Self::describe`] needs. Except in PostgreSQL, an omitted table may
+    /// still exist.
+    async fn describe_many(&mut self, _tables: &[&TableId]) -> Result<Descriptions, DbError> {
+        Ok(Descriptions::new())
+    }
 
     /// Lists a table's keys. Returns `None` if the store does not read them.
     async fn unique_keys(&mut self, _table: &TableId) -> Result<Option<Vec<UniqueKey>>, DbError> {

@@ -59,12 +59,23 @@ impl Tables {
         targets: &[&Target],
     ) -> Result<bool, DbError> {
         let tables: BTreeSet<&TableId> = targets.iter().map(|target| &target.table).collect();
+        if tables.is_empty() {
+            return Ok(true);
+        }
+        let tables = Vec::from_iter(tables);
+        let described = store.describe_many(&tables).await?;
         for table in tables {
-            if store.describe(table).await?.as_ref() != self.known.get(table) {
+            let known = self.known.get(table);
+            let is_confirmed = known.is_some() && described.get(table) == known;
+            if !is_confirmed && store.describe(table).await?.as_ref() != known {
                 return Ok(false);
             }
         }
         Ok(true)
+    }
+
+    pub(crate) fn is_cached(&self, table: &TableId) -> bool {
+        self.known.contains_key(table)
     }
 
     /// Whether the cached description of the table has this column.
@@ -75,18 +86,17 @@ impl Tables {
     }
 
     /// Returns the target for a layout, creating or evolving the table if the configuration allows it. Returns `None`
-    /// if the records only delete from a table that does not exist.
+    /// if the records only delete from a table that does not exist. Unless the table is cached, `described` must be
+    /// its current description.
     pub(crate) async fn target(
         &mut self,
         store: &mut dyn Store,
         settings: &SinkSettings,
         wanted: Wanted<'_>,
+        described: Option<&TableFacts>,
     ) -> Result<Option<Arc<Target>>, DbError> {
         let Wanted { table, layout, .. } = wanted;
-        let mut facts = match self.known.get(table) {
-            Some(facts) => Some(facts.clone()),
-            None => store.describe(table).await?,
-        };
+        let mut facts = self.known.get(table).or(described).cloned();
         if facts.is_none() {
             if wanted.for_deletes && settings.creates {
                 return Ok(None);
@@ -140,14 +150,15 @@ pub(crate) async fn find_absent(
         let own = tables
             .iter()
             .filter(|table| table.container.as_deref() == container);
+        let names = Vec::from_iter(own.map(|table| database.literal(&table.name))).join(",");
         let sql = match database {
             Database::Postgres => format!(
-                "SELECT name FROM unnest(ARRAY[{}]) name WHERE to_regclass(concat_ws('.', quote_ident({}), quote_ident(name))) IS NOT NULL",
-                Vec::from_iter(own.map(|table| database.literal(&table.name))).join(","),
+                "SELECT name FROM unnest(ARRAY[{names}]) name WHERE to_regclass(concat_ws('.', quote_ident({}), quote_ident(name))) IS NOT NULL",
                 schema.as_deref().unwrap_or("NULL")
             ),
+            // The empty name keeps the list from becoming an equality, for which MariaDB may open the table.
             Database::MySql => format!(
-                "SELECT table_name FROM information_schema.tables WHERE table_schema = {}",
+                "SELECT table_name FROM information_schema.tables WHERE table_schema = {} AND table_name IN ('',{names})",
                 schema.as_deref().unwrap_or("DATABASE()")
             ),
             Database::Sqlite => "SELECT name FROM sqlite_master".to_owned(),
@@ -171,9 +182,10 @@ pub(crate) async fn find_absent(
 pub(crate) async fn match_key(
     store: &mut dyn Store,
     table: &TableId,
+    facts: Option<&TableFacts>,
     layout: &Layout,
 ) -> Result<KeyMatch, DbError> {
-    if store.describe(table).await?.is_none_or(|facts| facts.is_view()) {
+    if facts.is_none_or(TableFacts::is_view) {
         return Ok(KeyMatch::Same);
     }
     let keys = store.unique_keys(table).await?;
@@ -215,7 +227,8 @@ pub(crate) async fn replace_key(
     layout: &Layout,
 ) -> Result<(), DbError> {
     evolution::alter_locked(store, settings, table, Alteration::ReplaceKey(layout)).await?;
-    if match_key(store, table, layout).await? == KeyMatch::Same {
+    let facts = store.describe(table).await?;
+    if match_key(store, table, facts.as_ref(), layout).await? == KeyMatch::Same {
         return Ok(());
     }
     Err(DbError::Missing(format!(

@@ -45,6 +45,8 @@ struct Started {
     offsets: Option<Offsets>,
     /// Whether the positions were compared with the database during this attempt at a batch.
     are_positions_confirmed: bool,
+    /// Whether all partitions were compared since the last assignment, sighting or loss of the cached tables.
+    is_surveyed: bool,
     /// Whether a partition without any offset must be read from its first record.
     needs_beginning: bool,
     check: TargetCheck,
@@ -95,6 +97,7 @@ impl SinkTask for JdbcSinkTask {
         self.started = Some(Started {
             offsets: Offsets::new(&settings, &context)?,
             are_positions_confirmed: false,
+            is_surveyed: false,
             needs_beginning: settings.events.reloads && may_seek_beginning(config),
             check: TargetCheck::default(),
             acts_on_difference: false,
@@ -118,9 +121,10 @@ impl SinkTask for JdbcSinkTask {
     async fn open(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         let task = self.started()?;
         task.plans.sources.add_partitions(partitions);
+        task.plans.partitions += partitions.len();
         // A run may end before a second check.
         task.check.make_due();
-        task.acts_on_difference = true;
+        (task.acts_on_difference, task.is_surveyed) = (true, false);
         task.find_positions(partitions).await
     }
 
@@ -161,6 +165,7 @@ impl SinkTask for JdbcSinkTask {
         if let Some(task) = &mut self.started {
             task.store_skipped_at_close().await;
             task.discard(partitions);
+            task.plans.partitions = task.plans.partitions.saturating_sub(partitions.len());
             if let Some(offsets) = &mut task.offsets {
                 offsets.close(partitions);
             }
@@ -190,7 +195,7 @@ impl Started {
     fn forget_tables(&mut self) {
         self.tables.forget();
         self.plans.forget();
-        self.are_positions_confirmed = false;
+        (self.are_positions_confirmed, self.is_surveyed) = (false, false);
     }
 
     /// Forgets the unfinished work of partitions whose records Kafka will deliver again.

@@ -244,7 +244,9 @@ impl<S: TargetSession> Reader<S> {
         let id = plan::table_of(record, session.store(), settings).await?;
         naming::check_cut_columns(session.store(), &id, &layout).await?;
         if layout.is_event && settings.events.keeps_source_types {
+            let facts = session.store().describe(&id).await?;
             let arrival = Arrival {
+                facts: facts.as_ref(),
                 record,
                 table: &id,
                 is_ordered: false,

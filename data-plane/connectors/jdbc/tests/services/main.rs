@@ -34,6 +34,7 @@ mod sink_evolution;
 mod sink_existing_tables;
 mod sink_grants;
 mod sink_locks;
+mod sink_many_tables;
 mod sink_mariadb_sqlite;
 mod sink_model;
 mod sink_outages;

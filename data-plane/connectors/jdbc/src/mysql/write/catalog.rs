@@ -1,21 +1,24 @@
-//! Reads a sink table's description from `information_schema`, once per table and batch.
+//! Reads the descriptions of sink tables from `information_schema`, for each batch.
 //!
 //! `information_schema` hides triggers and referencing foreign keys from users who lack privileges. A table is
 //! therefore never assumed to be `Coupling::Independent`, and rows are always written in record order.
+
+use std::collections::{HashMap, HashSet};
 
 use mysql_async::Row;
 
 use super::super::MySqlSession;
 use super::super::metadata::text;
 use crate::error::DbError;
-use crate::sink::store::{Coupling, Fallback, TableColumn, TableFacts, UniqueKey};
+use crate::sink::store::{Coupling, Descriptions, Fallback, TableColumn, TableFacts, UniqueKey};
 use crate::table::TableId;
 
-/// Lists a table's columns. Parameters: database, table. A join would make MariaDB open every table on the server.
+/// Lists columns, once a comparison for the table name is appended. Parameter: database. A join would make MariaDB open
+/// every table on the server.
 const COLUMNS: &str = "SELECT column_name, data_type, is_nullable, CASE WHEN extra LIKE '% GENERATED%' THEN 'generated' \
      WHEN extra LIKE '%auto_increment%' THEN 'sequence' WHEN column_default IS NULL THEN 'null' ELSE 'constant' END, \
-     column_type, collation_name FROM information_schema.columns \
-     WHERE table_schema = COALESCE(?, DATABASE()) AND table_name = ? ORDER BY ordinal_position";
+     column_type, collation_name, table_name FROM information_schema.columns \
+     WHERE table_schema = COALESCE(?, DATABASE()) AND table_name";
 
 /// Reads a table's type and engine, and whether it has triggers. Parameters: database, table, database, table.
 const BEHAVIOR: &str = "SELECT table_type, engine, IF(EXISTS (SELECT 1 FROM information_schema.triggers \
@@ -29,6 +32,16 @@ const UNIQUE_KEYS: &str = "SELECT index_name, column_name FROM information_schem
      AND column_name NOT IN (SELECT column_name FROM information_schema.columns \
      WHERE table_schema = COALESCE(?, DATABASE()) AND table_name = ? AND generation_expression = 'ROW END') \
      ORDER BY index_name, seq_in_index";
+
+/// The two parts of [`BEHAVIOR`], in the form of [`COLUMNS`].
+const TABLES: &str = "SELECT table_type, engine, table_name FROM information_schema.tables \
+     WHERE table_schema = COALESCE(?, DATABASE()) AND table_name";
+const TRIGGERS: &str = "SELECT event_object_table FROM information_schema.triggers \
+     WHERE event_object_schema = COALESCE(?, DATABASE()) AND event_object_table";
+
+/// Fewer tables are faster to describe separately, because MariaDB searches the database's folder for a list of names.
+const MIN_LISTED_TABLES: usize = 8;
+const MAX_LISTED_TABLES: usize = 512;
 
 const ENGINES_WITHOUT_ROLLBACK: [&str; 6] = ["MyISAM", "MRG_MyISAM", "Aria", "MEMORY", "CSV", "ARCHIVE"];
 
@@ -59,28 +72,93 @@ pub(super) async fn describe(
     let Some(behavior) = behavior.first() else {
         return Ok(None);
     };
-    let [kind, engine, has_triggers] = [0, 1, 2].map(|index| text(behavior, index).unwrap_or_default());
+    let has_triggers = text(behavior, 2).as_deref() == Some("YES");
+    let rows = session
+        .rows(&format!("{COLUMNS} = ? ORDER BY ordinal_position"), binds)
+        .await?;
+    Ok(Some(facts(
+        behavior,
+        has_triggers,
+        rows.iter().filter_map(column).collect(),
+    )))
+}
+
+/// The results have the server's spelling of the names, which differs if it converts them to lower case.
+pub(super) async fn describe_many(
+    session: &mut MySqlSession,
+    tables: &[&TableId],
+) -> Result<Descriptions, DbError> {
+    let mut lists = Vec::new();
+    for database in tables.chunk_by(|one, other| one.container == other.container) {
+        lists.extend(
+            database
+                .chunks(MAX_LISTED_TABLES)
+                .filter(|list| list.len() >= MIN_LISTED_TABLES),
+        );
+    }
+    let mut described = Descriptions::new();
+    for list in lists {
+        // Repeating names limits the number of different prepared statements.
+        let (container, count) = (&list[0].container, list.len().next_power_of_two());
+        let mut binds = vec![mysql_async::Value::from(container.as_deref())];
+        binds.extend(
+            list.iter()
+                .cycle()
+                .take(count)
+                .map(|table| table.name.as_str().into()),
+        );
+        let names = format!("IN ({}?)", "?,".repeat(count - 1));
+        let triggers = session
+            .rows(&format!("{TRIGGERS} {names}"), binds.clone())
+            .await?;
+        let triggered: HashSet<_> = triggers.iter().map(|row| text(row, 0)).collect();
+        let mut columns: HashMap<_, Vec<_>> = HashMap::new();
+        for row in session
+            .rows(
+                &format!("{COLUMNS} {names} ORDER BY ordinal_position"),
+                binds.clone(),
+            )
+            .await?
+        {
+            columns.entry(text(&row, 6)).or_default().extend(column(&row));
+        }
+        for row in session.rows(&format!("{TABLES} {names}"), binds).await? {
+            let name = text(&row, 2);
+            let facts = facts(
+                &row,
+                triggered.contains(&name),
+                columns.remove(&name).unwrap_or_default(),
+            );
+            let (container, name) = (container.clone(), name.unwrap_or_default());
+            described.insert(TableId { container, name }, facts);
+        }
+    }
+    Ok(described)
+}
+
+/// `table` begins with the table's type and engine.
+fn facts(table: &Row, has_triggers: bool, columns: Vec<TableColumn>) -> TableFacts {
+    let [kind, engine] = [0, 1].map(|index| text(table, index).unwrap_or_default());
     let coupling = if ENGINES_WITHOUT_ROLLBACK
         .iter()
         .any(|name| name.eq_ignore_ascii_case(&engine))
     {
         Coupling::NoRollback
-    } else if kind != "BASE TABLE" || has_triggers == "YES" {
+    } else if kind != "BASE TABLE" || has_triggers {
         // The rows of one statement share a timestamp, so a system-versioned table would merge their versions.
         Coupling::PerRecord
     } else {
         Coupling::Referenced
     };
-    let columns = session.rows(COLUMNS, binds).await?;
-    Ok(Some(TableFacts {
+    TableFacts {
         kind: match kind.as_str() {
             "BASE TABLE" | "SYSTEM VERSIONED" => "TABLE".to_owned(),
             _ => kind,
         },
-        columns: columns.iter().filter_map(column).collect(),
+        columns,
         coupling,
         has_single_key: false,
-    }))
+    }
 }
 
 fn column(row: &Row) -> Option<TableColumn> {

@@ -1,4 +1,4 @@
-//! Reads a sink table's description from the PostgreSQL catalog, once per table and batch.
+//! Reads the descriptions of sink tables from the PostgreSQL catalog, in one query per batch.
 
 use tokio_postgres::Row;
 use tokio_postgres::types::{ToSql, Type};
@@ -6,42 +6,42 @@ use tokio_postgres::types::{ToSql, Type};
 use super::super::PostgresSession;
 use crate::database::Database;
 use crate::error::DbError;
-use crate::sink::store::{Coupling, Fallback, TableColumn, TableFacts, UniqueKey};
+use crate::sink::store::{Coupling, Descriptions, Fallback, TableColumn, TableFacts, UniqueKey};
 use crate::table::TableId;
 
-/// The query that lists a table's columns. `$1` is the quoted table name.
+/// Lists the columns of the table `w.id`.
 ///
 /// The sink casts each value to the type name in the second result column. That name omits the length, because a cast
 /// to `varchar(n)` would silently truncate text. For a domain, it names the base type; PostgreSQL still checks the
-/// domain's constraints when it assigns the value to the column.
-const COLUMNS: &str = "WITH RECURSIVE described AS (\
-     SELECT a.attnum, a.attname, a.atttypid, a.atttypmod, a.attcollation, a.attnotnull, CASE \
+/// domain's constraints when it assigns the value to the column. The two inner `LIMIT`s keep the planner from scanning
+/// `pg_type`, which has two rows for each table of the database.
+const COLUMNS: &str = "SELECT a.attname::text, format_type(base.id, -1), format_type(base.id, base.modifier), \
+     COALESCE((SELECT (to_jsonb(l)->>'collisdeterministic')::boolean FROM pg_catalog.pg_collation l \
+     WHERE l.oid = a.attcollation), true), NOT a.attnotnull, CASE \
      WHEN a.attidentity = 'a' THEN 'identity' WHEN a.attidentity <> '' THEN 'sequence' \
      WHEN NOT a.atthasdef THEN 'null' \
      WHEN to_jsonb(a)->>'attgenerated' <> '' THEN 'generated' \
      WHEN (SELECT pg_get_expr(f.adbin, f.adrelid) FROM pg_catalog.pg_attrdef f \
      WHERE f.adrelid = a.attrelid AND f.adnum = a.attnum) ~ '^(?!now[(][)]$).*[(]' THEN 'sequence' \
-     ELSE 'constant' END AS fallback \
-     FROM pg_catalog.pg_attribute a WHERE a.attrelid = to_regclass($1) AND a.attnum > 0 AND NOT a.attisdropped \
-     UNION ALL SELECT d.attnum, d.attname, t.typbasetype, t.typtypmod, d.attcollation, d.attnotnull, d.fallback \
-     FROM described d JOIN pg_catalog.pg_type t ON t.oid = d.atttypid WHERE t.typtype = 'd') \
-     SELECT d.attname::text, format_type(d.atttypid, -1), format_type(d.atttypid, d.atttypmod), \
-     COALESCE((SELECT (to_jsonb(l)->>'collisdeterministic')::boolean FROM pg_catalog.pg_collation l \
-     WHERE l.oid = d.attcollation), true), NOT d.attnotnull, d.fallback \
-     FROM described d JOIN pg_catalog.pg_type t ON t.oid = d.atttypid WHERE t.typtype <> 'd' ORDER BY d.attnum";
+     ELSE 'constant' END \
+     FROM pg_catalog.pg_attribute a, LATERAL (WITH RECURSIVE chain (id, modifier, depth) AS (\
+     SELECT a.atttypid, a.atttypmod, 0 UNION ALL SELECT t.*, d.depth + 1 FROM (SELECT * FROM chain LIMIT 1) d, \
+     LATERAL (SELECT typbasetype, typtypmod FROM pg_catalog.pg_type WHERE oid = d.id AND typtype = 'd' LIMIT 1) t) \
+     SELECT * FROM chain ORDER BY depth DESC LIMIT 1) base \
+     WHERE a.attrelid = w.id AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum";
 
-/// Reads the table properties that determine its [`Coupling`], including partitions and child tables. Parameter: the
-/// quoted table name. Foreign keys are found through their internal triggers (`tgtype & 8` is DELETE), because
+/// Reads the properties that determine the [`Coupling`] of the table `w.id`, including its partitions and child
+/// tables. Foreign keys are found through their internal triggers (`tgtype & 8` is DELETE), because
 /// `pg_constraint` has no index on the referenced table. If the database has any publication, the table is assumed to
 /// be published, because listing published tables for each batch is too slow.
-const BEHAVIOR: &str = "WITH RECURSIVE tree AS (SELECT to_regclass($1)::oid AS id \
+const BEHAVIOR: &str = "WITH RECURSIVE tree AS (SELECT w.id \
      UNION SELECT i.inhrelid FROM tree JOIN pg_catalog.pg_inherits i ON i.inhparent = tree.id) \
-     SELECT (SELECT c.relkind::text FROM pg_catalog.pg_class c WHERE c.oid = to_regclass($1)) AS kind, \
-     EXISTS (SELECT FROM pg_catalog.pg_class c WHERE c.oid = ANY(ids) \
-     AND (c.relhasrules OR c.relrowsecurity OR c.relkind NOT IN ('r', 'p'))) AS is_rewritten, \
-     EXISTS (SELECT FROM pg_catalog.pg_class c WHERE c.oid = ANY(ids) AND c.relchecks > 0) \
-     OR EXISTS (SELECT FROM pg_catalog.pg_publication) AS observes_rows, g.*, x.* \
+     SELECT (SELECT c.relkind::text FROM pg_catalog.pg_class c WHERE c.oid = w.id) AS kind, \
+     r.is_rewritten, r.has_checks OR EXISTS (SELECT FROM pg_catalog.pg_publication) AS observes_rows, g.*, x.* \
      FROM (SELECT array_agg(id) AS ids FROM tree) family, \
+     LATERAL (SELECT bool_or(relhasrules OR relrowsecurity OR relkind NOT IN ('r', 'p')) AS is_rewritten, \
+     bool_or(relchecks > 0) AS has_checks \
+     FROM unnest(ids) m (id), LATERAL (SELECT * FROM pg_catalog.pg_class WHERE oid = m.id LIMIT 1) c) r, \
      LATERAL (SELECT count(*) > 0 AS has_triggers, count(*) FILTER (WHERE tgtype & 8 <> 0) > 0 AS is_referenced, \
      count(*) FILTER (WHERE NOT tgisinternal OR tgconstraint = 0 OR tgconstrrelid = 0 OR tgconstrrelid = ANY(ids)) > 0 \
      AS observes_statements FROM pg_catalog.pg_trigger WHERE tgrelid = ANY(ids)) g, \
@@ -70,47 +70,58 @@ pub(super) async fn unique_keys(
     })))
 }
 
+/// Omits only the tables that do not exist or have no columns.
 pub(super) async fn describe(
     session: &PostgresSession,
-    table: &TableId,
-) -> Result<Option<TableFacts>, DbError> {
-    let name = table.quoted(Database::Postgres);
-    let binds: [(&(dyn ToSql + Sync), Type); 1] = [(&name, Type::TEXT)];
-    let columns = session.rows(COLUMNS, &binds).await?;
-    let behavior = session.rows(BEHAVIOR, &binds).await?;
-    let Some(behavior) = behavior.first().filter(|_| !columns.is_empty()) else {
-        return Ok(None);
-    };
-    let kind = match behavior.get::<_, Option<&str>>("kind") {
-        None => return Ok(None),
-        Some("p") => "PARTITIONED TABLE",
-        Some("v") => "VIEW",
-        Some("m") => "MATERIALIZED VIEW",
-        Some(_) => "TABLE",
-    };
-    Ok(Some(TableFacts {
-        kind: kind.to_owned(),
-        columns: columns.iter().map(column).collect(),
-        coupling: coupling(behavior),
-        has_single_key: behavior.get("has_single_key"),
-    }))
+    tables: &[&TableId],
+) -> Result<Descriptions, DbError> {
+    let names = Vec::from_iter(tables.iter().map(|table| table.quoted(Database::Postgres)));
+    // The subqueries around `$1` make the planner expect one table. The estimated cost of hundreds would trigger
+    // just-in-time compilation, which takes far longer than the query.
+    let sql = format!(
+        "SELECT c.*, w.place::int, b.* FROM (SELECT place, to_regclass(name)::oid AS id \
+         FROM unnest((SELECT $1)) WITH ORDINALITY n (name, place) LIMIT (SELECT cardinality($1))) w, LATERAL ({BEHAVIOR}) b, \
+         LATERAL (SELECT array_agg(c1), array_agg(c2), array_agg(c3), array_agg(c4), array_agg(c5), array_agg(c6) \
+         FROM ({COLUMNS}) listed (c1, c2, c3, c4, c5, c6) HAVING count(*) > 0) c"
+    );
+    let binds: [(&(dyn ToSql + Sync), Type); 1] = [(&names, Type::TEXT_ARRAY)];
+    let rows = session.rows(&sql, &binds).await?;
+    let described = rows.iter().filter_map(|row| {
+        let table = *tables.get(usize::try_from(row.get::<_, i32>("place") - 1).ok()?)?;
+        Some((table.clone(), facts(row)?))
+    });
+    Ok(described.collect())
 }
 
-fn column(row: &Row) -> TableColumn {
-    TableColumn {
-        name: row.get(0),
-        sql_type: row.get(1),
-        declared: row.get(2),
-        compares_bytes: row.get(3),
-        is_nullable: row.get(4),
-        fallback: match row.get::<_, &str>(5) {
+fn facts(row: &Row) -> Option<TableFacts> {
+    let kind = match row.get::<_, Option<&str>>("kind")? {
+        "p" => "PARTITIONED TABLE",
+        "v" => "VIEW",
+        "m" => "MATERIALIZED VIEW",
+        _ => "TABLE",
+    };
+    let [names, types, declared, fallbacks] = [0, 1, 2, 5].map(|index| row.get::<usize, Vec<&str>>(index));
+    let [compares_bytes, is_nullable] = [3, 4].map(|index| row.get::<usize, Vec<bool>>(index));
+    let column = |index: usize| TableColumn {
+        name: names[index].to_owned(),
+        sql_type: types[index].to_owned(),
+        declared: declared[index].to_owned(),
+        compares_bytes: compares_bytes[index],
+        is_nullable: is_nullable[index],
+        fallback: match fallbacks[index] {
             "null" => Fallback::Null,
             "sequence" => Fallback::Sequence,
             "identity" => Fallback::Identity,
             "generated" => Fallback::Generated,
             _ => Fallback::Constant,
         },
-    }
+    };
+    Some(TableFacts {
+        kind: kind.to_owned(),
+        columns: (0..names.len()).map(column).collect(),
+        coupling: coupling(row),
+        has_single_key: row.get("has_single_key"),
+    })
 }
 
 fn coupling(behavior: &Row) -> Coupling {

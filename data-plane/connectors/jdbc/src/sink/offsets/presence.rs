@@ -66,8 +66,8 @@ impl Offsets {
 
     /// Counts the changes, and watches the tables again that have returned.
     pub(super) fn note_presence(&mut self, survey: &Survey) {
-        for (partition, position) in &mut self.positions {
-            let Some(row) = survey.rows.get(partition) else {
+        for (partition, row) in &survey.rows {
+            let Some(position) = self.positions.get_mut(partition) else {
                 continue;
             };
             position.tables.extend(&row.tables - &survey.dropped);

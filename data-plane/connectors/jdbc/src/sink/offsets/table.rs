@@ -26,6 +26,8 @@ pub(super) const UNWRITTEN: i64 = -1;
 const CHECK_COLUMNS: [&str; 2] = ["topic_id", "target_tables"];
 /// The pause after a failed attempt to add the [`CHECK_COLUMNS`].
 const ALTER_INTERVAL: Duration = Duration::from_secs(60);
+/// SQLite allows no more parts in a `UNION`.
+const PARTITIONS_PER_QUERY: usize = 500;
 
 #[derive(Clone, Debug)]
 pub(super) struct Row {
@@ -167,31 +169,58 @@ impl OffsetsTable {
     }
 
     pub(super) async fn read_all(&self, store: &mut dyn Store) -> Result<Rows, DbError> {
-        self.select(store, &format!("connector='{}'", self.connector))
+        self.fetch(store, &self.select(&format!("connector='{}'", self.connector)))
             .await
     }
 
-    /// `suffix` follows the query's condition.
+    /// `suffix` follows the condition for each row. Each row has its own subquery, so that no query plan can lock the rows
+    /// in another order, or lock those of other tasks.
     pub(super) async fn read(
         &self,
         store: &mut dyn Store,
-        partition: &TopicPartition,
+        partitions: &BTreeSet<TopicPartition>,
         suffix: &str,
-    ) -> Result<Option<Row>, DbError> {
-        let rows = self.select(store, &(self.condition(partition) + suffix)).await?;
-        Ok(rows.into_values().next())
+    ) -> Result<Rows, DbError> {
+        let mut rows = Rows::new();
+        for chunk in Vec::from_iter(partitions).chunks(PARTITIONS_PER_QUERY) {
+            rows.extend(self.fetch(store, &self.select_each(chunk, suffix)).await?);
+        }
+        Ok(rows)
     }
 
-    async fn select(&self, store: &mut dyn Store, condition: &str) -> Result<Rows, DbError> {
+    fn select_each(&self, partitions: &[&TopicPartition], suffix: &str) -> String {
+        let selects = partitions
+            .iter()
+            .map(|partition| self.select(&(self.condition(partition) + suffix)));
+        match self.database {
+            Database::Sqlite => Vec::from_iter(selects).join(" UNION ALL "),
+            Database::MySql => format!("({})", Vec::from_iter(selects).join(") UNION ALL (")),
+            Database::Postgres => {
+                let keys = partitions.iter().map(|TopicPartition { topic, partition }| {
+                    format!("('{}',{partition})", utf8_percent_encode(topic, PLAIN))
+                });
+                let condition = format!(
+                    "connector='{}' AND topic=wanted.t AND \"partition\"=wanted.p OFFSET 0{suffix}",
+                    self.connector
+                );
+                let (keys, select) = (Vec::from_iter(keys).join(","), self.select(&condition));
+                format!("SELECT found.* FROM (VALUES {keys}) wanted (t, p), LATERAL ({select}) found")
+            }
+        }
+    }
+
+    fn select(&self, condition: &str) -> String {
         let [id, tables] = if self.missing_columns.is_empty() {
             CHECK_COLUMNS
         } else {
             ["''"; 2]
         };
         let (name, partition) = (&self.name, self.database.quoted("partition"));
-        let sql =
-            format!("SELECT topic, {partition}, next_offset, {id}, {tables} FROM {name} WHERE {condition}");
-        let rows = store.read(&sql).await?;
+        format!("SELECT topic, {partition}, next_offset, {id}, {tables} FROM {name} WHERE {condition}")
+    }
+
+    async fn fetch(&self, store: &mut dyn Store, sql: &str) -> Result<Rows, DbError> {
+        let rows = store.read(sql).await?;
         Ok(rows.iter().filter_map(|cells| self.parse(cells)).collect())
     }
 

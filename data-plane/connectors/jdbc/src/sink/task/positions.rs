@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use towpath_connect::{ConnectorError, Result, TopicPartition, TopicPartitionOffsets};
+use towpath_connect::{ConnectorError, Result, SinkRecord, TopicPartition, TopicPartitionOffsets};
 use towpath_connector_kit::change_events::seek_beginning;
 
 use super::Started;
@@ -53,21 +53,30 @@ impl Started {
         }
     }
 
-    /// Compares all partitions with the database, before DDL can hide a dropped table or alter a restored one. A new
+    /// Compares the partitions with the database, before DDL can hide a dropped table or alter a restored one. A new
     /// connection has no plans, so this also precedes its first write. No transaction may be open.
     ///
     /// # Errors
     /// `Retriable` after a seek. The runtime then delivers the batch again, without the records of those partitions.
-    pub(super) async fn confirm_positions(&mut self, store: &mut dyn Store) -> Result<(), BatchError> {
+    pub(super) async fn confirm_positions(
+        &mut self,
+        store: &mut dyn Store,
+        batch: &[SinkRecord],
+    ) -> Result<(), BatchError> {
         let Some(offsets) = self.offsets.as_mut().filter(|_| !self.are_positions_confirmed) else {
             return Ok(());
         };
+        // Comparing all partitions for each new table would take quadratic time.
+        if self.is_surveyed && offsets.is_intact_for(store, &self.settings, batch).await? {
+            self.are_positions_confirmed = true;
+            return Ok(());
+        }
         offsets.prepare(store).await?;
         let survey = offsets.survey(store).await?;
         let moved = offsets.adopt(&survey);
         self.check.record(Ok::<(), DbError>(()));
         if moved.is_empty() {
-            self.are_positions_confirmed = true;
+            (self.are_positions_confirmed, self.is_surveyed) = (true, true);
             return Ok(());
         }
         self.start_over(&moved);
@@ -115,6 +124,7 @@ impl Started {
             }
         };
         self.store = Some(store);
+        self.is_surveyed &= !differs;
         // Act on the second sighting, so that a short restore or a table swap can finish first.
         let acts = std::mem::replace(&mut self.acts_on_difference, differs);
         if acts && std::mem::take(&mut self.acts_on_difference) {

@@ -132,7 +132,7 @@ impl Started {
             store.run("ROLLBACK").await?;
             // Refresh after a rejected row too, so that no record is rejected because of an outdated column type.
             self.forget_tables();
-            self.confirm_positions(store).await?;
+            self.confirm_positions(store, records).await?;
             for (target, index) in narrow {
                 if let Err(error) = self.widen(store, &target, index).await {
                     let table = locks::is_timeout(&error).then(|| target.table.clone());
@@ -168,8 +168,9 @@ impl Started {
         &mut self,
         store: &mut dyn Store,
         record: &SinkRecord,
+        batch: &[SinkRecord],
     ) -> Result<Arc<Plan>, BatchError> {
-        self.confirm_positions(store).await?;
+        self.confirm_positions(store, batch).await?;
         if let Some(offsets) = &mut self.offsets {
             offsets.check_unwatched(store, &self.settings, record).await?;
         }
@@ -197,7 +198,7 @@ impl Started {
             let plan = match self.plans.look_up(&record.record, &self.settings) {
                 Some(known) => known,
                 // Boxed, so that the state of this rare path does not enlarge the future of every record.
-                None => Ok(Box::pin(self.add_plan(store, record)).await?),
+                None => Ok(Box::pin(self.add_plan(store, record, records)).await?),
             };
             if let Ok(plan) = &plan
                 && let Some(precondition) = &plan.precondition

@@ -1,12 +1,14 @@
 //! Checks that the tables of the `topics` can become exact copies, for `change.events.reload`. It changes nothing.
 
+use std::collections::HashMap;
+
 use towpath_connect::error::Chain;
 
 use crate::database::Database;
 use crate::error::{DbError, Remedy};
 use crate::mysql::write::codes;
 use crate::sink::settings::SinkSettings;
-use crate::sink::store::{Fallback, Store, TableFacts};
+use crate::sink::store::{Descriptions, Fallback, Store, TableFacts};
 use crate::sink::{naming, tables};
 use crate::table::TableId;
 
@@ -27,6 +29,10 @@ struct Checker<'c> {
     settings: &'c SinkSettings,
     /// The rows of [`MYSQL_FOREIGN_KEYS`]. That query opens every table of the server, so it runs once.
     mysql_foreign_keys: Vec<Vec<String>>,
+    /// All existing tables, if one query could describe them.
+    described: Option<Descriptions>,
+    /// For each PostgreSQL schema, the grants that a new table needs.
+    creation_grants: HashMap<Option<String>, Vec<String>>,
     findings: Findings,
 }
 
@@ -44,6 +50,8 @@ pub(super) async fn check(
         store,
         settings,
         mysql_foreign_keys,
+        described: None,
+        creation_grants: HashMap::new(),
         findings: Findings::default(),
     };
     let copies = topics.iter().map(|topic| {
@@ -53,6 +61,14 @@ pub(super) async fn check(
     let offsets = settings.offsets_table.iter();
     let offsets = offsets.map(|name| naming::parse(name, database, current).map(|table| (table, false)));
     let tables: Vec<Result<(TableId, bool), String>> = copies.chain(offsets).collect();
+    if database == Database::Postgres {
+        let ids = Vec::from_iter(tables.iter().flatten().map(|(table, _)| table));
+        match checker.store.describe_many(&ids).await {
+            // The separate queries find the table that has caused the error.
+            Err(error) if error.remedy() == Remedy::Fail => {}
+            described => checker.described = Some(described?),
+        }
+    }
     for table in tables {
         match table {
             Err(problem) => checker.findings.errors.push(problem),
@@ -70,7 +86,10 @@ pub(super) async fn check(
 
 impl Checker<'_> {
     async fn check_table(&mut self, table: &TableId, is_copy: bool) -> Result<(), DbError> {
-        let facts = self.store.describe(table).await?;
+        let facts = match &self.described {
+            Some(described) => described.get(table).cloned(),
+            None => self.store.describe(table).await?,
+        };
         if facts.is_none() && is_copy && !self.settings.creates {
             let message =
                 format!("table \"{table}\" does not exist; create it, or set `auto.create` to `true`");
@@ -79,7 +98,16 @@ impl Checker<'_> {
         }
         let grants = match self.settings.database() {
             Database::MySql => self.mysql_grants(table, facts.as_ref()).await?,
-            Database::Postgres | Database::Sqlite => self.postgres_grants(table, is_copy).await?,
+            Database::Postgres if facts.is_none() => {
+                if !self.creation_grants.contains_key(&table.container) {
+                    let grants = self.postgres_grants(table, None, is_copy).await?;
+                    self.creation_grants.insert(table.container.clone(), grants);
+                }
+                self.creation_grants[&table.container].clone()
+            }
+            Database::Postgres | Database::Sqlite => {
+                self.postgres_grants(table, facts.as_ref(), is_copy).await?
+            }
         };
         if !grants.is_empty() {
             let verb = if facts.is_some() {
@@ -105,9 +133,14 @@ impl Checker<'_> {
 
     /// Returns the statements that give the user the missing privileges. Only an owner may alter a table, but a new
     /// owner would lock out the present one, unless that is a superuser or has the user's role.
-    async fn postgres_grants(&mut self, table: &TableId, is_copy: bool) -> Result<Vec<String>, DbError> {
+    async fn postgres_grants(
+        &mut self,
+        table: &TableId,
+        facts: Option<&TableFacts>,
+        is_copy: bool,
+    ) -> Result<Vec<String>, DbError> {
         let literal = |text: &str| Database::Postgres.literal(text);
-        let name = literal(&table.quoted(Database::Postgres));
+        let name = facts.map_or("NULL".to_owned(), |_| literal(&table.quoted(Database::Postgres)));
         let schema = table
             .container
             .as_deref()
