@@ -35,11 +35,7 @@ pub(super) fn parameters(width: usize) -> String {
 }
 
 pub(super) fn value(index: usize, column: &ActualColumn) -> String {
-    match column.cast.as_str() {
-        // Unlike `COPY`, the cast from `text` rejects the number that a dropped table leaves.
-        "regclass" => format!("regclassin(r.c{index}::cstring)"),
-        cast => format!("r.c{index}::{cast}"),
-    }
+    format!("r.c{index}::{}", column.cast)
 }
 
 /// Compares a column of `k` with a parameter. `CASE` turns a domain into its base type, without which a domain over an

@@ -29,7 +29,8 @@ pub(super) struct ActualColumn {
     pub(super) name: String,
     /// The type with its modifiers and collation.
     pub(super) declared: String,
-    /// The type without modifiers, with which a cast would silently shorten values.
+    /// The type without modifiers, with which a cast would silently shorten values. `regclass` and its domains are cast
+    /// by way of `bpchar`, because their cast from `text` rejects the number that a dropped table leaves.
     pub(super) cast: String,
     /// The expression of a generated column.
     expression: String,
@@ -64,7 +65,8 @@ pub(super) enum Rows {
 fn columns_query(oid: &str, expression: &str) -> String {
     format!(
         "SELECT a.attname, concat(format_type(a.atttypid, a.atttypmod), ' COLLATE ' || NULLIF(a.attcollation, 0)::regcollation), \
-         format_type(a.atttypid, -1), {expression}, a.attnotnull, \
+         concat((SELECT 'bpchar::' FROM pg_type WHERE oid = a.atttypid AND typoutput = 'regclassout'::regproc), \
+         format_type(a.atttypid, -1)), {expression}, a.attnotnull, \
          (SELECT concat('COLLATE ' || NULLIF(i.indcollation[k], 0)::regcollation, e.operator) \
          FROM pg_index i, generate_series(0, i.indnkeyatts - 1) k, LATERAL (SELECT \
          (SELECT format(' OPERATOR(%s.%s)', oprnamespace::regnamespace, oprname) FROM pg_operator WHERE oid = \
