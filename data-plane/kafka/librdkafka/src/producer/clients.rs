@@ -1,5 +1,6 @@
 //! The librdkafka clients of a producer. The first one knows all topics. Others are added under [load](super::load).
 
+use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use rdkafka::ClientConfig;
@@ -20,6 +21,8 @@ pub(super) struct Native {
     pub(super) client: Arc<Client>,
     /// The latest statistics of an additional client. They are reported with those of the first one.
     statistics: Mutex<Option<String>>,
+    /// The partition counts of the topics that an additional client knows.
+    pub(super) topics: Mutex<HashMap<Arc<str>, usize>>,
 }
 
 impl Native {
@@ -33,6 +36,7 @@ impl Native {
             queue: Queue::main(&client, Arc::clone(ready)),
             client,
             statistics: Mutex::default(),
+            topics: Mutex::default(),
         }))
     }
 

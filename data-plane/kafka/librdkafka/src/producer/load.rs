@@ -7,6 +7,8 @@
 //! - records are held and sent in [`rounds`], which makes the requests fewer and fuller;
 //! - the partitions are [`spread`] over several clients, whose requests wait for replication together.
 //!
+//! A client also visits all of its partitions for each request, so many topics are spread even without replicas.
+//!
 //! This module can be deleted when librdkafka sends several partitions per request.
 
 mod meter;
@@ -40,8 +42,12 @@ pub(super) struct Load {
     is_measured: bool,
     /// Whether the user has left the linger time to Towpath.
     may_hold: bool,
-    /// The number of brokers, or 0 until a topic with several replicas is seen.
+    /// The number of brokers, or 0 until a topic is described.
     brokers: AtomicUsize,
+    /// Whether a topic has several replicas.
+    is_replicated: AtomicBool,
+    /// Notifies the current waiters whenever a record has to wait for a round.
+    record_held: Notify,
     /// Whether new records wait for the next round. Changed only under the lock of `state`.
     is_holding: AtomicBool,
     holding_began: Notify,
@@ -66,6 +72,8 @@ impl Load {
                 && config.get("linger.ms").is_none()
                 && limits.timeout.is_none_or(|timeout| timeout >= LEAST_TIMEOUT),
             brokers: AtomicUsize::new(0),
+            is_replicated: AtomicBool::new(false),
+            record_held: Notify::new(),
             is_holding: AtomicBool::new(false),
             holding_began: Notify::new(),
             state: Mutex::new(State {
@@ -85,12 +93,13 @@ impl Load {
     pub(super) fn start(shared: &Arc<Shared>, tasks: &mut JoinSet<()>) {
         if shared.load.is_measured {
             tasks.spawn(end_rounds(Arc::downgrade(shared), Arc::clone(&shared.load)));
-            tasks.spawn(spread::adapt(Arc::downgrade(shared)));
+            tasks.spawn(spread::adapt(Arc::downgrade(shared), Arc::clone(&shared.load)));
         }
     }
 
-    /// Notes that the producer writes to a topic with several replicas.
-    pub(super) fn note_replication(&self, brokers: usize) {
+    /// Notes the description of a topic that the producer writes to.
+    pub(super) fn note_topic(&self, brokers: usize, replicas: i32) {
+        self.is_replicated.fetch_or(replicas > 1, Ordering::Relaxed);
         self.brokers.store(brokers, Ordering::Relaxed);
     }
 
@@ -102,6 +111,7 @@ impl Load {
         {
             Urgency::Now
         } else {
+            self.record_held.notify_waiters();
             Urgency::NextRound
         }
     }
@@ -109,7 +119,7 @@ impl Load {
     fn note_request(&self, bytes: usize) {
         let mut state = self.state();
         state.totals.note_request(bytes);
-        if self.may_hold && self.brokers.load(Ordering::Relaxed) > 0 && bytes < FULL_REQUEST_BYTES {
+        if self.may_hold && self.is_replicated.load(Ordering::Relaxed) && bytes < FULL_REQUEST_BYTES {
             let cost = state.totals.service_time();
             if state.rounds.note_request(cost, Instant::now()) {
                 self.is_holding.store(true, Ordering::SeqCst);
@@ -189,15 +199,13 @@ mod tests {
             config.set(*key, *value);
         }
         let load = Arc::new(Load::new(&config, &BatchLimits::from_config(&config)));
-        if is_replicated {
-            load.note_replication(3);
-        }
+        load.note_topic(3, if is_replicated { 3 } else { 1 });
         let observer = load.observer();
         let sample = Sample {
             queued: Duration::ZERO,
             service: Duration::from_millis(50),
         };
-        (0..100).for_each(|_| load.state().totals.note_response(sample));
+        load.state().totals.note_response(sample);
         for _ in 0..100 {
             observer.produce_sent(bytes);
         }

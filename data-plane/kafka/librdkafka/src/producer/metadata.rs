@@ -16,7 +16,7 @@ use crate::native::{Client, Topic, elements, text};
 
 /// The time limit for prompting librdkafka to request a producer id early.
 const PRODUCER_ID_TIMEOUT: Duration = Duration::from_secs(1);
-const MAX_PRODUCER_ID_ATTEMPTS: usize = 3;
+pub(super) const MAX_PRODUCER_ID_ATTEMPTS: usize = 3;
 
 /// librdkafka describes either one topic or all that it knows. It is asked for all if at least one in this many is
 /// wanted, so that the cost stays proportional to the wanted ones.
@@ -159,9 +159,8 @@ impl Shared {
         };
         let leader = partitions.iter().find_map(|partition| partition.leader);
         topic.lock().mark_described(leader);
-        if partitions.iter().any(|partition| partition.replicas > 1) {
-            self.load.note_replication(metadata.brokers);
-        }
+        let replicas = partitions.iter().map(|partition| partition.replicas).max();
+        self.load.note_topic(metadata.brokers, replicas.unwrap_or(1));
         Ok(i32::try_from(partitions.len()).ok())
     }
 

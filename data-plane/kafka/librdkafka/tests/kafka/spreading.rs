@@ -83,7 +83,9 @@ async fn busy_producer_keeps_each_partitions_order_while_clients_are_added_and_r
         .broker_round_trip_time(-1, Duration::from_millis(60))
         .unwrap();
 
-    stream.send_until(|| producer.client_count() == 4).await;
+    stream.send_until(|| producer.client_count() == 8).await;
+    stream.check().await;
+    stream.send().await;
     stream.check().await;
 
     stream.send().await;

@@ -9,7 +9,7 @@ use crate::native::{Request, RequestObserver};
 
 /// The limit on one sample of the service time, so that a single pause of a broker has little effect.
 const LONGEST_SAMPLE: Duration = Duration::from_millis(100);
-/// A sample has this fraction of the weight in the moving average.
+/// A sample has this fraction of the weight in the moving average, once there are as many.
 const SMOOTHING: u32 = 16;
 
 /// The observer of one client.
@@ -85,6 +85,7 @@ impl Connection {
 #[derive(Debug, Default)]
 pub(super) struct Totals {
     service_time: Duration,
+    samples: u32,
     unanswered: u32,
     period: Period,
 }
@@ -118,8 +119,9 @@ impl Totals {
     }
 
     pub(super) fn note_response(&mut self, sample: Sample) {
-        let sum = self.service_time * (SMOOTHING - 1) + sample.service.min(LONGEST_SAMPLE);
-        self.service_time = sum / SMOOTHING;
+        self.samples = SMOOTHING.min(self.samples + 1);
+        let sum = self.service_time * (self.samples - 1) + sample.service.min(LONGEST_SAMPLE);
+        self.service_time = sum / self.samples;
         self.period.queued += sample.queued;
     }
 }

@@ -19,6 +19,7 @@ pub(super) struct Rounds {
     /// The sum of the requests' service times.
     cost: Duration,
     is_holding: bool,
+    is_extended: bool,
 }
 
 impl Rounds {
@@ -28,6 +29,7 @@ impl Rounds {
             requests: 0,
             cost: Duration::ZERO,
             is_holding: false,
+            is_extended: false,
         }
     }
 
@@ -43,6 +45,11 @@ impl Rounds {
         begins
     }
 
+    /// Lets a round that holds records last as long as any may.
+    pub(super) fn extend(&mut self) {
+        self.is_extended = self.is_holding;
+    }
+
     /// Whether the `unanswered` requests are at most an eighth of the round's.
     pub(super) fn is_nearly_answered(&self, unanswered: u32) -> bool {
         unanswered <= self.requests / 8
@@ -53,6 +60,9 @@ impl Rounds {
     }
 
     fn end(&self) -> Instant {
+        if self.is_extended {
+            return self.began + LONGEST_ROUND;
+        }
         let longest = ROUND_UNIT.mul_f64(f64::from(self.requests).sqrt());
         self.began + (self.cost * 2).min(longest).min(LONGEST_ROUND)
     }

@@ -1,23 +1,25 @@
-//! Adds clients while requests queue on their connections, and divides the partitions among them.
+//! Adds clients to a busy producer, and divides the partitions among them. All are added together, because each move
+//! costs a partition an extra request, and the first client is overloaded until the last one has joined.
 //!
 //! Each partition has a fixed slot. It uses the first client until the client of its slot has described its topic, and
 //! changes clients only while it has no record in librdkafka, which keeps its order. A
 //! [replacement](crate::producer::replacement) removes the additional clients.
 
-use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
+use tokio::task::JoinSet;
+
+use super::Load;
 use super::meter::Period;
 use crate::native::Topic;
 use crate::producer::clients::Native;
-use crate::producer::metadata::Metadata;
+use crate::producer::metadata::{MAX_PRODUCER_ID_ATTEMPTS, Metadata};
 use crate::producer::topic::ProducerTopic;
 use crate::producer::{Shared, replacement};
 
-/// The interval between decisions. At most one client is added in each, because managed services limit the rate of new
-/// connections.
+/// The interval between decisions. The start of a burst ends it early.
 const PERIOD: Duration = Duration::from_millis(500);
 const MOST_CLIENTS: usize = 8;
 /// Clients are added only while they and the first one have at most this many connections to brokers together.
@@ -26,7 +28,11 @@ const MOST_CONNECTIONS: usize = 24;
 const MOST_PARTITIONS: usize = 2500;
 /// A period with fewer produce requests is quiet.
 const BUSY_REQUESTS: u32 = 20;
-/// A client is added if a request waits this long behind others, on average.
+/// With this many replicated partitions per broker, the requests of a round would queue, so that is not waited for.
+const MANY_PARTITIONS: usize = 32;
+/// With this many topics, visiting their partitions is most of a request's cost in a single client.
+const MANY_TOPICS: usize = 500;
+/// Clients are added if a request waits this long behind others, on average.
 const LONG_QUEUE: Duration = Duration::from_millis(10);
 /// Larger requests queue for bandwidth, not for replication.
 const LARGE_REQUEST_BYTES: usize = 256 << 10;
@@ -80,7 +86,8 @@ impl Spreading {
     pub(in crate::producer) fn new() -> Self {
         static TOPICS: AtomicUsize = AtomicUsize::new(0);
         Self {
-            first_slot: TOPICS.fetch_add(1, Ordering::Relaxed) % MOST_CLIENTS,
+            // Small topics avoid the first client, which visits the partitions of all topics for each request.
+            first_slot: 1 + TOPICS.fetch_add(1, Ordering::Relaxed) % (MOST_CLIENTS - 1),
             is_attached: [false; MOST_CLIENTS],
             is_active: false,
         }
@@ -114,50 +121,61 @@ fn is_queueing(period: Period) -> bool {
         && period.bytes / (period.requests as usize) < LARGE_REQUEST_BYTES
 }
 
-/// What the task of [`adapt`] remembers between periods.
-struct Adapter {
-    last_busy: Instant,
-    next_attempt: Instant,
-    /// For each slot, the partition counts of the topics that its client knows.
-    known: [HashMap<Arc<str>, usize>; MOST_CLIENTS],
+/// Whether a busy producer gains from clients even before its requests queue.
+fn is_wide(shared: &Shared, is_burst: bool, brokers: usize) -> bool {
+    let topics = shared.topics();
+    let partitions = topics.iter().map(|topic| topic.lock().partition_count());
+    topics.len() >= MANY_TOPICS || (is_burst && partitions.sum::<usize>() >= MANY_PARTITIONS * brokers)
 }
 
-pub(super) async fn adapt(shared: Weak<Shared>) {
-    let mut adapter = Adapter {
-        last_busy: Instant::now(),
-        next_attempt: Instant::now(),
-        known: Default::default(),
-    };
+pub(super) async fn adapt(shared: Weak<Shared>, load: Arc<Load>) {
+    let (mut last_busy, mut failed_at, mut is_burst) = (Instant::now(), None, false);
     loop {
-        tokio::time::sleep(PERIOD).await;
+        if is_burst {
+            tokio::time::sleep(PERIOD).await;
+        }
+        is_burst = tokio::time::timeout(PERIOD, load.record_held.notified())
+            .await
+            .is_ok();
         let Some(shared) = shared.upgrade() else { return };
-        let period = shared.load.state().totals.take_period();
-        let has_several = shared.clients().len() > 1;
-        if has_several && has_stranded_partition(&shared) {
+        let period = load.state().totals.take_period();
+        let (count, brokers) = (
+            shared.clients().len(),
+            load.brokers.load(Ordering::Relaxed).max(1),
+        );
+        if count > 1 && has_stranded_partition(&shared) {
             tracing::warn!(
                 "an additional Kafka client of a producer cannot connect; continuing with one client"
             );
-            adapter.next_attempt = Instant::now() + CONNECT_BACKOFF;
+            failed_at = Some(Instant::now());
             shared.begin_purge();
             continue;
         }
-        if period.requests < BUSY_REQUESTS || shared.load.brokers.load(Ordering::Relaxed) == 0 {
-            if has_several && adapter.last_busy.elapsed() >= CLOSE_AFTER {
-                adapter.last_busy = Instant::now();
+        if !is_burst && period.requests < BUSY_REQUESTS {
+            if count > 1 && last_busy.elapsed() >= CLOSE_AFTER {
+                last_busy = Instant::now();
                 replacement::request(&shared);
             }
             continue;
         }
-        adapter.last_busy = Instant::now();
-        if has_several || is_queueing(period) {
-            let step = move || {
-                adapter.step(&shared, period);
-                adapter
-            };
-            let Ok(stepped) = tokio::task::spawn_blocking(step).await else {
-                return;
-            };
-            adapter = stepped;
+        last_busy = Instant::now();
+        let queues = is_queueing(period) && load.is_replicated.load(Ordering::Relaxed);
+        // Managed services limit the rate of token logins, and a failure suggests a limit on connections.
+        let wanted = match failed_at {
+            Some(at) => usize::from(queues && at.elapsed() >= CONNECT_BACKOFF),
+            None if !queues && !is_wide(&shared, is_burst, brokers) => 0,
+            None if shared.config.get(crate::TOKEN_LOGIN).is_some() => 1,
+            None => MOST_CLIENTS,
+        };
+        let added = wanted.min(slots(brokers).saturating_sub(count));
+        if count + added > 1
+            && let Err(reason) = spread(&shared, added, brokers).await
+        {
+            tracing::warn!(
+                reason,
+                "could not add a Kafka client to a busy producer; continuing without it"
+            );
+            failed_at = Some(Instant::now());
         }
     }
 }
@@ -175,80 +193,102 @@ fn has_stranded_partition(shared: &Shared) -> bool {
         && shared.topics().has_stalled(STRANDED_AFTER)
 }
 
-impl Adapter {
-    fn step(&mut self, shared: &Shared, period: Period) {
-        let brokers = shared.load.brokers.load(Ordering::Relaxed).max(1);
-        let take_activity =
-            |topic: &&Arc<ProducerTopic>| std::mem::take(&mut topic.lock().spreading.is_active);
-        let active: Vec<_> = shared.topics().iter().filter(take_activity).cloned().collect();
-        let count = shared.clients().len();
-        let is_due = is_queueing(period) && count < slots(brokers) && Instant::now() >= self.next_attempt;
-        if let Some(topic) = active.first().filter(|_| is_due) {
-            self.known[count].clear();
-            if let Err(reason) = add_client(shared, count, &topic.name) {
-                tracing::warn!(
-                    reason,
-                    "could not add a Kafka client to a busy producer; continuing without it"
-                );
-                self.next_attempt = Instant::now() + CONNECT_BACKOFF;
-            }
-        }
-        for (slot, native) in shared.clients().iter().enumerate().skip(1) {
-            let handles = self.new_handles(&active, (slot, native), brokers);
-            if !handles.is_empty() {
-                attach(shared, handles, (slot, native), brokers);
-            }
-        }
+/// Adds `added` clients, and gives all additional clients their partitions of the active topics, in parallel.
+async fn spread(shared: &Arc<Shared>, added: usize, brokers: usize) -> Result<(), String> {
+    let take_activity = |topic: &&Arc<ProducerTopic>| std::mem::take(&mut topic.lock().spreading.is_active);
+    let active: Arc<[_]> = shared.topics().iter().filter(take_activity).cloned().collect();
+    if active.is_empty() {
+        return Ok(());
     }
-
-    /// Creates handles in a slot's client for the topics that have partitions in that slot and are not attached yet.
-    fn new_handles(
-        &mut self,
-        active: &[Arc<ProducerTopic>],
-        (slot, native): (usize, &Arc<Native>),
-        brokers: usize,
-    ) -> Vec<(Arc<ProducerTopic>, Topic)> {
-        let known = &mut self.known[slot];
-        let (mut total, mut handles) = (known.values().sum::<usize>(), Vec::new());
-        for topic in active {
-            let state = topic.lock();
-            let (count, spreading) = (state.partition_count(), &state.spreading);
-            let is_wanted = !spreading.is_attached[slot]
-                && spreading.partitions_of(slot, count, brokers).next().is_some();
-            drop(state);
-            if is_wanted && (total < MOST_PARTITIONS || known.contains_key(&topic.name)) {
-                total = total + count - known.insert(Arc::clone(&topic.name), count).unwrap_or(0);
-                let handle = Topic::new(&native.client, &topic.name);
-                handles.extend(handle.map(|handle| (Arc::clone(topic), handle)));
-            }
-        }
-        handles
+    if added > 0 {
+        // The held records wait for the new clients, instead of queueing in the first one.
+        shared.load.state().rounds.extend();
     }
+    let (clients, mut tasks) = (shared.clients(), JoinSet::new());
+    for slot in 1..clients.len() + added {
+        let (shared, active, native) = (
+            Arc::clone(shared),
+            Arc::clone(&active),
+            clients.get(slot).cloned(),
+        );
+        tasks.spawn_blocking(move || -> Result<(), String> {
+            let joined = match native {
+                Some(native) => Some((slot, native)),
+                None => add_client(&shared, &active[0].name)?,
+            };
+            if let Some((slot, native)) = joined {
+                attach(&shared, &active, (slot, &native), brokers);
+            }
+            Ok(())
+        });
+    }
+    let mut outcome = Ok(());
+    while let Some(joined) = tasks.join_next().await {
+        outcome = outcome.and(joined.unwrap_or(Ok(())));
+    }
+    if added > 0 {
+        shared.end_round();
+    }
+    outcome
 }
 
-/// The client joins only once it has logged in. It describes `topic` for that, because a request without a topic would
-/// make it cache the whole cluster's metadata.
-fn add_client(shared: &Shared, slot: usize, topic: &str) -> Result<(), String> {
+/// Creates handles in a slot's client for the topics that have partitions in that slot and are not attached yet.
+fn new_handles(
+    active: &[Arc<ProducerTopic>],
+    (slot, native): (usize, &Arc<Native>),
+    brokers: usize,
+) -> Vec<(Arc<ProducerTopic>, Topic)> {
+    let mut known = native.topics.lock().unwrap_or_else(PoisonError::into_inner);
+    let (mut total, mut handles) = (known.values().sum::<usize>(), Vec::new());
+    for topic in active {
+        let state = topic.lock();
+        let (count, spreading) = (state.partition_count(), &state.spreading);
+        let is_wanted =
+            !spreading.is_attached[slot] && spreading.partitions_of(slot, count, brokers).next().is_some();
+        drop(state);
+        if is_wanted && (total < MOST_PARTITIONS || known.contains_key(&topic.name)) {
+            total = total + count - known.insert(Arc::clone(&topic.name), count).unwrap_or(0);
+            let handle = Topic::new(&native.client, &topic.name);
+            handles.extend(handle.map(|handle| (Arc::clone(topic), handle)));
+        }
+    }
+    handles
+}
+
+/// Returns the new client and its slot, or `None` if the clients were replaced meanwhile. It joins only once it has logged
+/// in. It describes `topic` for that, because a request without a topic would make it cache the whole cluster's metadata.
+fn add_client(shared: &Shared, topic: &str) -> Result<Option<(usize, Arc<Native>)>, String> {
+    let first = Arc::downgrade(&shared.native());
     let native = shared.new_client().map_err(|error| error.to_string())?;
     let topic = Topic::new(&native.client, topic).ok_or("the topic's name is invalid")?;
     Metadata::of_topic(&topic, REQUEST_TIMEOUT).map_err(|code| code.to_string())?;
     let _no_replacement = shared.topics();
     let clients = shared.clients();
-    if clients.len() == slot {
-        tracing::debug!(client = %native.client.name(), slot, "added a Kafka client to a busy producer");
-        shared.set_clients(clients.iter().cloned().chain([native]).collect());
+    if first.as_ptr() != Arc::as_ptr(&clients[0]) {
+        return Ok(None);
     }
-    Ok(())
+    let slot = clients.len();
+    tracing::debug!(client = %native.client.name(), slot, "added a Kafka client to a busy producer");
+    shared.set_clients(clients.iter().chain([&native]).cloned().collect());
+    Ok(Some((slot, native)))
 }
 
 /// Moves only the partitions that the client has seen, because it would reject the records of others.
 fn attach(
     shared: &Shared,
-    handles: Vec<(Arc<ProducerTopic>, Topic)>,
+    active: &[Arc<ProducerTopic>],
     (slot, native): (usize, &Arc<Native>),
     brokers: usize,
 ) {
-    let Ok(metadata) = Metadata::of_known_topics(&native.client, REQUEST_TIMEOUT) else {
+    let handles = new_handles(active, (slot, native), brokers);
+    if handles.is_empty() {
+        return;
+    }
+    // The response also makes a new client request its producer ID. A request on its closing bootstrap connection fails.
+    let end = Instant::now() + REQUEST_TIMEOUT;
+    let describe =
+        |_| Metadata::of_known_topics(&native.client, end.checked_duration_since(Instant::now())?).ok();
+    let Some(metadata) = (0..MAX_PRODUCER_ID_ATTEMPTS).find_map(describe) else {
         return;
     };
     let _no_replacement = shared.topics();
