@@ -11,7 +11,7 @@ use towpath_types::{
 };
 use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
-use towpath_wire::v1::{ResourceClaim, ValidateConfig, ValidationAnswer};
+use towpath_wire::v1::{ConfigWarningKind, ResourceClaim, ValidateConfig, ValidationAnswer};
 
 use super::App;
 use super::asking::error_from_answer;
@@ -56,9 +56,16 @@ impl App {
         }
         let answer = self.ask_for_validation(name, &config).await?;
         if answer.error_count > 0 {
+            // A missing secret looks like a wrong password, and Strimzi's operator shows only this message.
+            let unresolved = answer
+                .warnings
+                .iter()
+                .filter(|warning| warning.kind() == ConfigWarningKind::Unresolved);
+            let causes = unresolved
+                .map(|warning| format!("Possible cause: in `{}`, {}", warning.key, warning.message));
             return Err(ApiError::InvalidConfig {
                 count: answer.error_count,
-                lines: answer.errors,
+                lines: answer.errors.into_iter().chain(causes).collect(),
             });
         }
         super::runs::check_settings(&config)?;

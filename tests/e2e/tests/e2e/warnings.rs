@@ -99,6 +99,7 @@ async fn warnings_reach_validation_apply_and_describe() {
         code == Some(1) && stderr.contains("warning: typos: `batch.size`: "),
         "a rejection comes with the unresolved reference that caused it: {stderr}"
     );
+    assert!(stderr.contains("Possible cause: in `batch.size`"), "{stderr}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
