@@ -147,6 +147,13 @@ fn report(merged: &Merged, role: Role) {
              move these keys into the file, or unset their variables"
         );
     }
+    let keys = quoted_keys(merged).join(", ");
+    if !keys.is_empty() {
+        warn!(
+            keys,
+            "the variables for these keys have quotes as part of their values; remove the quotes unless they are intended"
+        );
+    }
     if !merged.unneeded.is_empty() {
         let variables = merged.unneeded.join(", ");
         info!(
@@ -168,6 +175,14 @@ fn report(merged: &Merged, role: Role) {
             "these JVM variables have no effect; set `CONNECT_JAVA_OPTIONS` to pass options to Java plugins"
         );
     }
+}
+
+/// Compose's list syntax and Docker's `--env-file` keep the quotes around a value.
+fn quoted_keys(merged: &Merged) -> Vec<&str> {
+    let is_quoted = |value: &str| matches!(value.as_bytes(), [b'"', .., b'"'] | [b'\'', .., b'\'']);
+    let keys = merged.from_variables.iter().map(String::as_str);
+    keys.filter(|key| merged.config.get(key).is_some_and(is_quoted))
+        .collect()
 }
 
 /// Removes the entries of `plugin.path` that had plugins only in the original image.
@@ -248,6 +263,18 @@ mod tests {
             mounted_converter_keys(&mounted, &variables),
             ["value.converter.schemas.enable"]
         );
+    }
+
+    #[test]
+    fn variables_are_reported_only_if_quotes_enclose_the_value() {
+        let variables = [
+            ("CONNECT_BOOTSTRAP_SERVERS", "kafka:9092"),
+            ("CONNECT_PLUGIN_PATH", "\"/plugins\""),
+            ("CONNECT_SASL_JAAS_CONFIG", "Module required username=\"app\""),
+        ];
+        let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let merged = merge(&ConfigMap::default(), &variables.into()).unwrap();
+        assert_eq!(quoted_keys(&merged), [PLUGIN_PATH]);
     }
 
     #[test]
