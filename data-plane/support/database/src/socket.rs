@@ -50,6 +50,10 @@ pub async fn connect(address: SocketAddr, has_keepalive: bool) -> io::Result<Tcp
             .with_interval(KEEPALIVE_INTERVAL)
             .with_retries(KEEPALIVE_PROBES);
         SockRef::from(&socket).set_tcp_keepalive(&keepalive)?;
+        // Keepalive probes only an idle connection. An unacknowledged query would be retransmitted for 15 minutes.
+        #[cfg(target_os = "linux")]
+        SockRef::from(&socket)
+            .set_tcp_user_timeout(Some(TCP_KEEPALIVE + KEEPALIVE_INTERVAL * KEEPALIVE_PROBES))?;
     }
     Ok(socket)
 }
