@@ -29,7 +29,7 @@ pub(crate) trait Probe: Send + Sync {
 pub(crate) struct Watchdog {
     probe: Box<dyn Probe>,
     probe_timeout: Duration,
-    /// The timeout for each server response (`socketTimeout`).
+    /// The timeout for each server response (`socketTimeout`). It replaces the probes, which a full proxy would fail.
     socket_timeout: Option<Duration>,
     is_lost: AtomicBool,
 }
@@ -64,6 +64,10 @@ impl Watchdog {
 
     /// Drops a lost connection when its server responds again. The server would miss an earlier close, and keep the
     /// locks of the open transaction.
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "it must outlive a stopped task, and has a timeout"
+    )]
     pub(crate) fn abandon(self: Arc<Self>, connection: impl Send + 'static) {
         tokio::spawn(timeout(LINGER_TIMEOUT, async move {
             while !self.responds().await {
@@ -75,19 +79,19 @@ impl Watchdog {
 
     /// Completes with the reason to stop waiting.
     async fn expiry(&self) -> &'static str {
-        let lost = async {
-            let mut has_failed = false;
-            while !self.is_lost() {
-                sleep(PROBE_INTERVAL).await;
-                let fails = !self.responds().await;
-                self.is_lost.fetch_or(fails && has_failed, Ordering::Relaxed);
-                has_failed = fails;
-            }
-        };
-        match timeout(self.socket_timeout.unwrap_or(Duration::MAX), lost).await {
-            Ok(()) => "the server responded neither to a statement nor to two new connections",
-            Err(_) => "the server did not respond within the connection property `socketTimeout`",
+        if let Some(socket_timeout) = self.socket_timeout {
+            sleep(socket_timeout).await;
+            return "the server did not respond within the connection property `socketTimeout`";
         }
+        let mut has_failed = false;
+        while !self.is_lost() {
+            sleep(PROBE_INTERVAL).await;
+            let fails = !self.responds().await;
+            self.is_lost.fetch_or(fails && has_failed, Ordering::Relaxed);
+            has_failed = fails;
+        }
+        "the server responded neither to a statement nor to two new connections; to wait for a fixed time instead, set the \
+         connection property `socketTimeout`"
     }
 
     async fn responds(&self) -> bool {
@@ -141,6 +145,14 @@ mod tests {
             assert!(watchdog.wait(pending::<()>()).await.is_err());
         }
         assert!(began.elapsed() < Duration::from_mins(1));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn socket_timeout_replaces_the_probes() {
+        let script = Script(&[None], AtomicUsize::new(0));
+        let watchdog = Watchdog::new(script, Duration::ZERO, Some(Duration::from_hours(1)));
+        assert!(watchdog.wait(sleep(Duration::from_mins(59))).await.is_ok());
+        assert!(watchdog.wait(pending::<()>()).await.is_err());
     }
 
     #[tokio::test(start_paused = true)]

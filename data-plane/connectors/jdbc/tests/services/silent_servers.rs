@@ -44,12 +44,13 @@ async fn assert_only_silence_is_an_outage(url: &str, server: &Database) {
         () = slow_server => panic!("the sink disconnected from a server that responds"),
     }
 
+    // The sink abandons its statement, and reports the attempt to reconnect.
     tokio::time::pause();
     let error = sink.put_once(&records[2..]).await.unwrap_err();
     tokio::time::resume();
     assert_eq!(error.kind(), ErrorKind::Retriable);
     assert!(
-        Chain(&error).to_string().contains("responded neither"),
+        Chain(&error).to_string().contains("does not answer"),
         "{}",
         Chain(&error)
     );
@@ -66,5 +67,5 @@ async fn postgres_sink_waits_for_a_slow_statement_but_not_for_a_silent_server() 
 async fn mysql_sink_waits_for_a_slow_statement_but_not_for_a_silent_server() {
     let db = MariaDb::create().await;
     db.run(TABLE).await;
-    assert_only_silence_is_an_outage(&db.url(), &db.server).await;
+    assert_only_silence_is_an_outage(&db.url_with("&sslMode=DISABLED"), &db.server).await;
 }
