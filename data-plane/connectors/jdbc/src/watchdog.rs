@@ -20,10 +20,19 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long an abandoned connection stays open. Linux retransmits for about as long.
 const LINGER_TIMEOUT: Duration = Duration::from_mins(15);
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ProbeResult {
+    Unreachable,
+    /// The server accepted the login or returned another error, such as "too many connections".
+    Responded,
+    /// The session's password or certificates are no longer valid.
+    Denied,
+}
+
 #[async_trait]
 pub(crate) trait Probe: Send + Sync {
-    /// Logs in to the session's server. A rejection counts as a response. It runs no query, which a busy pooler would queue.
-    async fn responds(&self) -> bool;
+    /// Logs in to the session's server. It runs no query, which a busy pooler would queue.
+    async fn log_in(&self) -> ProbeResult;
 }
 
 pub(crate) struct Watchdog {
@@ -32,6 +41,8 @@ pub(crate) struct Watchdog {
     /// The timeout for each server response (`socketTimeout`). It replaces the probes, which a full proxy would fail.
     socket_timeout: Option<Duration>,
     is_lost: AtomicBool,
+    /// Ends the probes, because repeated login failures can lock the account or block the host.
+    is_denied: AtomicBool,
 }
 
 impl Watchdog {
@@ -45,6 +56,7 @@ impl Watchdog {
             probe_timeout: connect_timeout.max(PROBE_TIMEOUT),
             socket_timeout,
             is_lost: AtomicBool::new(false),
+            is_denied: AtomicBool::new(false),
         })
     }
 
@@ -95,7 +107,14 @@ impl Watchdog {
     }
 
     async fn responds(&self) -> bool {
-        timeout(self.probe_timeout, self.probe.responds()).await == Ok(true)
+        if self.is_denied.load(Ordering::Relaxed) {
+            return true;
+        }
+        let result = timeout(self.probe_timeout, self.probe.log_in()).await;
+        let result = result.unwrap_or(ProbeResult::Unreachable);
+        self.is_denied
+            .fetch_or(result == ProbeResult::Denied, Ordering::Relaxed);
+        result != ProbeResult::Unreachable
     }
 }
 
@@ -113,14 +132,15 @@ mod tests {
 
     use tokio::time::Instant;
 
+    use super::ProbeResult::{Denied, Responded, Unreachable};
     use super::*;
 
     /// Repeats its outcomes. `None` never responds.
-    struct Script(&'static [Option<bool>], AtomicUsize);
+    struct Script(&'static [Option<ProbeResult>], AtomicUsize);
 
     #[async_trait]
     impl Probe for Script {
-        async fn responds(&self) -> bool {
+        async fn log_in(&self) -> ProbeResult {
             match self.0[self.1.fetch_add(1, Ordering::Relaxed) % self.0.len()] {
                 Some(outcome) => outcome,
                 None => pending().await,
@@ -128,13 +148,19 @@ mod tests {
         }
     }
 
-    fn watchdog(outcomes: &'static [Option<bool>]) -> Arc<Watchdog> {
+    fn watchdog(outcomes: &'static [Option<ProbeResult>]) -> Arc<Watchdog> {
         Watchdog::new(Script(outcomes, AtomicUsize::new(0)), Duration::ZERO, None)
     }
 
     #[tokio::test(start_paused = true)]
     async fn long_statement_survives_single_failed_probes() {
-        let watchdog = watchdog(&[None, Some(true), Some(false), Some(true)]);
+        let watchdog = watchdog(&[None, Some(Responded), Some(Unreachable), Some(Responded)]);
+        assert!(watchdog.wait(sleep(Duration::from_hours(2))).await.is_ok());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn denied_login_is_not_repeated() {
+        let watchdog = watchdog(&[Some(Denied), None, None]);
         assert!(watchdog.wait(sleep(Duration::from_hours(2))).await.is_ok());
     }
 
@@ -158,7 +184,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn abandoned_connection_stays_open_until_the_server_responds() {
         let connection = Arc::new(());
-        watchdog(&[None, None, None, Some(true)]).abandon(Arc::clone(&connection));
+        watchdog(&[None, None, None, Some(Responded)]).abandon(Arc::clone(&connection));
         for holders in [2, 1] {
             sleep(Duration::from_mins(1)).await;
             assert_eq!(Arc::strong_count(&connection), holders);

@@ -4,9 +4,12 @@ use async_trait::async_trait;
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Error, Opts, OptsBuilder};
 use towpath_database::iam::IamLogin;
+use towpath_database::tls;
 
 use crate::url::Host;
-use crate::watchdog::{self, Probe};
+use crate::watchdog::{self, Probe, ProbeResult};
+
+const ACCESS_DENIED: u16 = 1045;
 
 #[derive(Clone)]
 pub(super) struct Server {
@@ -49,7 +52,37 @@ impl Server {
 
 #[async_trait]
 impl Probe for Server {
-    async fn responds(&self) -> bool {
-        matches!(self.connect().await, Ok(_) | Err(Error::Server(_)))
+    async fn log_in(&self) -> ProbeResult {
+        match self.connect().await {
+            Ok(_) => ProbeResult::Responded,
+            Err(error) => probe_result(&error),
+        }
+    }
+}
+
+fn probe_result(error: &Error) -> ProbeResult {
+    match error {
+        Error::Server(server) if server.code == ACCESS_DENIED => ProbeResult::Denied,
+        Error::Server(_) => ProbeResult::Responded,
+        // TLS starts only after the server's greeting.
+        _ if tls::openssl_error(error).is_some() => ProbeResult::Denied,
+        _ => ProbeResult::Unreachable,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io;
+
+    use openssl::error::ErrorStack;
+
+    use super::*;
+
+    #[test]
+    fn tls_error_is_not_an_outage() {
+        let expired = Error::Other(Box::new(ErrorStack::get()));
+        assert_eq!(probe_result(&expired), ProbeResult::Denied);
+        let refused = Error::from(io::Error::from(io::ErrorKind::ConnectionRefused));
+        assert_eq!(probe_result(&refused), ProbeResult::Unreachable);
     }
 }

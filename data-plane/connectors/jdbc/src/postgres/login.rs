@@ -9,12 +9,12 @@ use futures::stream::FuturesUnordered;
 use postgres_openssl::MakeTlsConnector;
 use tokio::task::JoinSet;
 use tokio_postgres::{Client, Config, Error, NoTls};
-use towpath_database::tls::TlsMode;
+use towpath_database::tls::{TlsMode, openssl_error};
 
 use super::{errors, options};
 use crate::error::DbError;
 use crate::settings::Connection;
-use crate::watchdog::{self, Probe};
+use crate::watchdog::{self, Probe, ProbeResult};
 
 /// The server that accepted a session.
 pub(super) struct Server {
@@ -94,31 +94,46 @@ async fn connect(
 }
 
 impl Server {
-    async fn responds_to(&self, config: Config) -> bool {
+    async fn log_in_with(&self, config: Config) -> ProbeResult {
         let mut driver = JoinSet::new();
         let outcome = connect(&config, self.tls.clone(), &mut driver).await.map(drop);
         driver.join_next().await;
-        outcome.err().is_none_or(|error| error.code().is_some())
+        let Err(error) = outcome else {
+            return ProbeResult::Responded;
+        };
+        match error.code() {
+            // Class 28 is "invalid authorization specification".
+            Some(state) if state.code().starts_with("28") => ProbeResult::Denied,
+            Some(_) => ProbeResult::Responded,
+            // TLS starts only after the server has agreed to it.
+            None if openssl_error(&error).is_some() => ProbeResult::Denied,
+            None => ProbeResult::Unreachable,
+        }
     }
 }
 
 #[async_trait]
 impl Probe for Server {
-    async fn responds(&self) -> bool {
+    async fn log_in(&self) -> ProbeResult {
         let mut config = self.config.clone();
         // Without a new IAM token, the rejection of the old one is a response too.
         if let Ok(Some(password)) = self.connection.login_password().await {
             config.password(password.expose());
         }
         if self.addresses.is_empty() {
-            return self.responds_to(config).await;
+            return self.log_in_with(config).await;
         }
-        let attempts = FuturesUnordered::new();
+        let mut attempts = FuturesUnordered::new();
         for address in &self.addresses {
             let mut config = config.clone();
             config.hostaddr(*address);
-            attempts.push(self.responds_to(config));
+            attempts.push(self.log_in_with(config));
         }
-        attempts.any(std::future::ready).await
+        while let Some(result) = attempts.next().await {
+            if result != ProbeResult::Unreachable {
+                return result;
+            }
+        }
+        ProbeResult::Unreachable
     }
 }
