@@ -195,6 +195,8 @@ impl Session {
         self.watch.due = Some(start + start.elapsed() * RETRY_COST_FACTOR);
         self.watch.turn += 1;
         let turn = self.watch.turn % places.len().div_ceil(TABLES_PER_TURN).max(1);
+        // The first survey notes which tables have rows. Otherwise, a truncation before a table's turn would never be noticed.
+        let is_first = self.watch.turn == 1;
         let (mut intact, mut suspects) = (Vec::new(), Vec::new());
         for (at, place) in places.iter().enumerate() {
             let (mark, has_turn) = (place.mark(), at / TABLES_PER_TURN == turn);
@@ -204,7 +206,7 @@ impl Session {
                 || (has_turn && !self.watch.settled.contains(&mark))
             {
                 suspects.push(place);
-            } else if has_turn {
+            } else if has_turn || is_first {
                 intact.push(place);
             }
         }

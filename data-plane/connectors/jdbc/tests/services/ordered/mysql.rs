@@ -112,6 +112,19 @@ async fn round_trips_do_not_grow_with_the_number_of_tables() {
 }
 
 #[tokio::test]
+async fn table_emptied_before_its_first_turn_is_reloaded() {
+    let db = MariaDb::create().await;
+    let (config, tables) = (sink(&db.url()), numbered_tables(201));
+    let mut stream = load_together(&config, &tables).await.successor(&config).await;
+    // The first turn is that of the 201st table.
+    stream.idle().await;
+    db.run("DELETE FROM t1").await;
+    stream
+        .until(&tables[0], |report| report.load == LoadState::Wanted)
+        .await;
+}
+
+#[tokio::test]
 async fn errors_in_a_request_stop_only_their_tables() {
     let db = MariaDb::create().await;
     let (config, mut tables) = (sink(&db.url()), numbered_tables(9));
