@@ -18,7 +18,7 @@ use super::sql::quoted;
 use crate::ordered::faults::{ActionError, During, Result, Step, TableError};
 use crate::ordered::names::joined;
 
-/// The usual types of keys, which are neither arrays nor domains.
+/// The usual types to which keys are cast. None is an array or a domain.
 const SCALAR_TYPES: [&str; 6] = [
     "smallint",
     "integer",

@@ -29,8 +29,9 @@ pub(super) struct ActualColumn {
     pub(super) name: String,
     /// The type with its modifiers and collation.
     pub(super) declared: String,
-    /// The type without modifiers, with which a cast would silently shorten values. `regclass` and its domains are cast
-    /// by way of `bpchar`, because their cast from `text` rejects the number that a dropped table leaves.
+    /// The type without modifiers, with which a cast would silently shorten values. For the same reason, a domain over
+    /// `varchar` or `char` is replaced by its base type. `regclass` and its domains are cast by way of `bpchar`, because
+    /// their cast from `text` rejects the number that a dropped table leaves.
     pub(super) cast: String,
     /// The expression of a generated column.
     expression: String,
@@ -65,8 +66,9 @@ pub(super) enum Rows {
 fn columns_query(oid: &str, expression: &str) -> String {
     format!(
         "SELECT a.attname, concat(format_type(a.atttypid, a.atttypmod), ' COLLATE ' || NULLIF(a.attcollation, 0)::regcollation), \
-         concat((SELECT 'bpchar::' FROM pg_type WHERE oid = a.atttypid AND typoutput = 'regclassout'::regproc), \
-         format_type(a.atttypid, -1)), {expression}, a.attnotnull, \
+         (SELECT CASE WHEN typoutput = 'regclassout'::regproc THEN 'bpchar::' || format_type(oid, -1) \
+         WHEN typoutput = 'varcharout'::regproc THEN 'character varying' WHEN typoutput = 'bpcharout'::regproc THEN 'bpchar' \
+         ELSE format_type(oid, -1) END FROM pg_type WHERE oid = a.atttypid), {expression}, a.attnotnull, \
          (SELECT concat('COLLATE ' || NULLIF(i.indcollation[k], 0)::regcollation, e.operator) \
          FROM pg_index i, generate_series(0, i.indnkeyatts - 1) k, LATERAL (SELECT \
          (SELECT format(' OPERATOR(%s.%s)', oprnamespace::regnamespace, oprname) FROM pg_operator WHERE oid = \

@@ -186,3 +186,26 @@ async fn pruning_evaluates_only_immutable_conditions() {
         assert_eq!(query(&db, "SELECT id, is_called FROM t, calls").await, "(2,f)");
     }
 }
+
+#[tokio::test]
+async fn values_that_exceed_a_domain_are_rejected_instead_of_shortened() {
+    for base in [" varchar(3)", " bpchar(3)"] {
+        // The lengths of this encoding count bytes.
+        let other = Postgres::create().await;
+        let name = format!("{}_ascii", other.name);
+        let options = "TEMPLATE template0 ENCODING 'SQL_ASCII' LC_COLLATE 'C' LC_CTYPE 'C'";
+        other.run(&format!("CREATE DATABASE {name} {options}")).await;
+        let db = Postgres::open_on(other.server.clone(), &name).await;
+        let mut table = keyed(1, "t", &["id public.code!", "note public.code"]);
+        table.types = vec![user_type(1, "code", user_type::Kind::Domain(column(0, base)))];
+        let mut stream = Stream::start(&config(&db, "sink"), &[&table]).await;
+        stream.stage(&table, &["one|éé"]).await;
+        let reason = stream.parked(&table).await.reason;
+        assert!(reason.contains("SQLSTATE 22001"), "{reason}");
+
+        stream.load(&table, &["one|abc", "two|abc"]).await;
+        let changes = ["~one|xyz", "-two|NULL"];
+        stream.change(&table, &changes).follow(&table).await;
+        assert_eq!(query(&db, "TABLE t").await, "(one,xyz)");
+    }
+}
