@@ -47,6 +47,9 @@ impl Backlog {
         if settings.common.snapshot.mode.streams {
             let measurements = async move {
                 let mut schedule = CheckSchedule::new(findings);
+                if settings.ordered.is_some() {
+                    schedule.skip_settings_delay();
+                }
                 loop {
                     let offset = offsets.borrow().clone();
                     let measured = match timeout(TIMEOUT, Box::pin(measure(&settings, &offset))).await {

@@ -34,6 +34,10 @@ async fn with_one_server(flavor: Flavor) {
             logs::compressed_events_are_read(&services).await;
         }
     }
+    Box::pin(ordered::run_reports_the_settings_before_it_ends(
+        &services, flavor,
+    ))
+    .await;
     Box::pin(ordered::purged_binlog_reloads_and_reset_binlog_holds(
         &services, flavor,
     ))

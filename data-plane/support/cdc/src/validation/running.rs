@@ -267,6 +267,11 @@ impl CheckSchedule {
         }
     }
 
+    /// Checks the settings in the first round, for a task that does not check them at its start.
+    pub fn skip_settings_delay(&mut self) {
+        self.settings_due_at = Instant::now();
+    }
+
     /// Notes whether the connection for the checks works. Call it once for each round.
     pub fn note_connection(&self, error: Option<String>) {
         self.findings.note_attempt(Step::Connection, error);
@@ -331,11 +336,7 @@ impl CheckSchedule {
         results.late.extend(late);
         results.available = found.available.as_deref().map(KnownTables::new);
         results.is_stored_current = false;
-        for finding in &found.running {
-            if finding.severity > Severity::Notice && !results.tables.contains(finding) {
-                tracing::warn!(key = finding.key, "{finding}");
-            }
-        }
+        log_new(&found.running, &results.tables);
         results.tables = found.running;
         results.set_captured(found.captured.map(BTreeSet::from_iter));
         self.checksum = checksum;
@@ -349,8 +350,18 @@ impl CheckSchedule {
         let mut settings = found.running;
         settings.retain(|finding| finding.kind == FindingKind::Setting);
         let loses_data = settings.iter().any(|finding| finding.severity > Severity::Notice);
-        self.findings.lock().settings = settings;
+        let mut results = self.findings.lock();
+        log_new(&settings, &results.settings);
+        results.settings = settings;
         Ok(loses_data)
+    }
+}
+
+fn log_new(found: &[Finding], known: &[Finding]) {
+    for finding in found {
+        if finding.severity > Severity::Notice && !known.contains(finding) {
+            tracing::warn!(key = finding.key, "{finding}");
+        }
     }
 }
 

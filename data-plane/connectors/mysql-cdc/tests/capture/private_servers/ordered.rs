@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use tokio::time::Instant;
+use towpath_connect::source::SourceActivity;
 use towpath_mysql_wire::{Connection, Flavor};
 use towpath_testkit::Services;
 use towpath_testkit::services::Database as Address;
@@ -26,6 +27,19 @@ async fn resync_after(words: &str, follower: &mut Follower, database: &mut Datab
     database.sql("UPDATE t SET v = v + 1").await;
     follower.assert_equal(database).await;
     assert_eq!(follower.finding(words), None);
+}
+
+/// The server has `binlog_ignore_db`.
+pub(super) async fn run_reports_the_settings_before_it_ends(services: &Arc<Services>, flavor: Flavor) {
+    let mut database = Database::on(Arc::clone(services), flavor, TABLE).await;
+    let mut follower = Follower::start(&mut database).await;
+    follower.catch_up(&mut database).await;
+    follower.run = Some(1);
+    follower.restart(&mut database).await;
+    follower
+        .until(|follower| follower.task().activity() == SourceActivity::CaughtUp { run: 1 })
+        .await;
+    assert!(follower.finding("`binlog_ignore_db`").is_some());
 }
 
 pub(super) async fn purged_binlog_reloads_and_reset_binlog_holds(services: &Arc<Services>, flavor: Flavor) {
