@@ -59,6 +59,9 @@ pub(crate) struct Args {
     /// Keep the logs of Towpath's worker and control plane here
     #[arg(long, value_name = "DIR")]
     logs: Option<PathBuf>,
+    /// Add a line to the configuration of Towpath's worker
+    #[arg(long, value_name = "KEY=VALUE")]
+    worker_config: Vec<String>,
     /// Do not wait for the machine to be idle before each measurement
     #[arg(long)]
     no_wait: bool,

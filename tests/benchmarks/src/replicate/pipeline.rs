@@ -63,7 +63,8 @@ impl<'p> Pipeline<'p> {
             let logs = bench.args.logs.as_deref().unwrap_or(brokers.folder.path());
             let folder = logs.join(format!("{}-{}", cdc::name(&workload.case), cdc::name(&system)));
             std::fs::create_dir_all(&folder)?;
-            towpath = Some(Towpath::start(brokers.cluster.direct(), &folder, WORKER_LINES).await?);
+            let lines = format!("{WORKER_LINES}{}\n", bench.args.worker_config.join("\n"));
+            towpath = Some(Towpath::start(brokers.cluster.direct(), &folder, &lines).await?);
         } else if let Session::Postgres(postgres) = &target {
             workload.create_tables(bench.target, postgres).await?;
             source
