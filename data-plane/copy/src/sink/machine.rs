@@ -69,6 +69,7 @@ pub struct Machine {
     /// Whether the committed definitions are known to be translated with the current rules.
     is_translated: bool,
     atomicity: Atomicity,
+    max_locks: usize,
     /// The tables that must be reloaded unless the open transaction commits.
     marks: Vec<Mark>,
     /// A rollback keeps them, because a surplus one is harmless.
@@ -174,6 +175,7 @@ impl Machine {
             translator: settings.translator(target.dialect()),
             is_translated: false,
             atomicity: target.atomicity(),
+            max_locks: target.max_locks(),
             marks: target.marks(),
             foldings: foldings
                 .iter()

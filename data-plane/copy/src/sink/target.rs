@@ -37,6 +37,12 @@ pub trait Target: Send + Sized {
         Atomicity::Full
     }
 
+    /// How many locks on tables and indexes a transaction can take without exhausting those of other sessions. Called
+    /// after each `open`.
+    fn max_locks(&self) -> usize {
+        usize::MAX
+    }
+
     /// The durable marks: those that `open` has read and those set since, unless a commit has cleared them.
     fn marks(&self) -> Vec<Mark> {
         Vec::new()

@@ -140,8 +140,15 @@ async fn interleaved_small_loads_share_one_call_and_one_publication() {
 #[tokio::test(start_paused = true)]
 async fn backlog_is_divided_by_its_locks_and_more_finely_after_an_error() {
     let error = Some((Outage::BeforeCommit, 0));
-    for (indexes, outage, calls) in [(6_500, None, 2), (500, None, 1), (500, error, 3)] {
+    for (indexes, max_locks, outage, calls) in [
+        (6_500, None, None, 2),
+        (500, None, None, 1),
+        (500, Some(400), None, 2),
+        (500, None, error, 3),
+    ] {
         let mut pipeline = live();
+        pipeline.server().max_locks = max_locks;
+        pipeline.restart_sink();
         pipeline.write(|database| database.alter(A).indexes = vec![Index::default(); indexes]);
         pipeline.settle();
         pipeline.take_calls();

@@ -41,11 +41,15 @@ use super::backlog::Backlog;
 use super::faults::{ActionError, During, Step};
 use super::settings::OrderedSettings;
 
+/// The locks that the server reserves for its connections. Those of its background processes remain for other sessions.
+const SHARED_LOCKS: &str = "SELECT current_setting('max_locks_per_transaction')::bigint * current_setting('max_connections')::bigint";
+
 pub(super) struct PostgresTarget {
     settings: OrderedSettings,
     session: Option<Session>,
     /// Whether the target has had this sink's schema since the task started.
     has_had_state: bool,
+    max_locks: usize,
 }
 
 /// A connection, and what the sink remembers for as long as it lasts.
@@ -75,6 +79,7 @@ impl Target for PostgresTarget {
             settings: OrderedSettings::for_connector(connector, config)?,
             session: None,
             has_had_state: false,
+            max_locks: usize::MAX,
         })
     }
 
@@ -99,6 +104,8 @@ impl Target for PostgresTarget {
             .await
             .map_err(errors::target_error)?;
         self.has_had_state = true;
+        let locks = link.value(SHARED_LOCKS).await.map_err(errors::target_error)?;
+        self.max_locks = locks.and_then(|text| text.parse().ok()).unwrap_or(usize::MAX);
         self.session = Some(Session {
             settings: self.settings.clone(),
             link,
@@ -112,6 +119,10 @@ impl Target for PostgresTarget {
             backlogs: HashMap::new(),
         });
         Ok(stored)
+    }
+
+    fn max_locks(&self) -> usize {
+        self.max_locks
     }
 
     async fn execute(&mut self, actions: &[Action]) -> Result<(), TargetError> {

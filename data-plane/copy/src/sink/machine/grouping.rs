@@ -10,10 +10,10 @@ use crate::sink::target::{Action, Mark, Place};
 
 /// The most rows of a table whose indexes are built in a shared transaction, which another table's fault repeats.
 const SMALL_LOAD_ROWS: u64 = 50_000;
-/// The number of written tables and indexes at which a transaction takes no further table. By default, PostgreSQL
-/// reserves about 7,800 locks for all sessions.
+/// The number of written tables and indexes at which a transaction takes no further table, unless the target has a lower
+/// limit.
 const MAX_LOCKS: usize = 6_500;
-/// The same while a failed write is repeated. The server may have fewer locks, and the estimate omits TOAST and cascades.
+/// The same while a failed write is repeated. Other sessions may hold many locks, and the estimate omits TOAST and cascades.
 const MAX_LOCKS_AFTER_ERROR: usize = 250;
 /// A load also locks the indexes that it creates, and their catalog entries.
 const LOCKS_PER_LOAD: usize = MAX_LOCKS / MAX_TABLES;
@@ -52,7 +52,7 @@ impl Machine {
             .iter()
             .flat_map(|layout| self.places(World::Following, layout.table));
         let mut kinds = batch.entries.iter().map(|entry| &entry.kind);
-        locks.count >= limit
+        locks.count >= limit.min(self.max_locks)
             && (kinds.any(|kind| !matches!(kind, Some(Kind::Transaction(_))))
                 || places.any(|place| !locks.written.contains(&place.mark())))
     }

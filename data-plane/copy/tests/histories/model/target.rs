@@ -59,6 +59,7 @@ pub(crate) struct Failure {
 #[derive(Debug, Default)]
 pub(crate) struct Server {
     pub(crate) atomicity: Atomicity,
+    pub(crate) max_locks: Option<usize>,
     pub(crate) dialect: Option<Arc<dyn Dialect>>,
     pub(crate) lookups: usize,
     pub(crate) contents: Arc<Contents>,
@@ -114,6 +115,10 @@ impl Target for Connection {
 
     fn atomicity(&self) -> Atomicity {
         self.server.lock().unwrap().atomicity
+    }
+
+    fn max_locks(&self) -> usize {
+        self.server.lock().unwrap().max_locks.unwrap_or(usize::MAX)
     }
 
     fn marks(&self) -> Vec<Mark> {
