@@ -20,8 +20,9 @@ use super::tables::Tables;
 use crate::database::LOCK_NOT_AVAILABLE;
 use crate::settings::Settings;
 
-/// No further table joins a snapshot with this many estimated bytes or locked tables and partitions.
-const MAX_GROUP: (i64, usize) = (16 << 20, 200);
+/// No further table joins a snapshot with this many estimated bytes or locks. The application's sessions need locks from
+/// the same pool.
+const MAX_GROUP: (i64, usize) = (16 << 20, 400);
 const END_TRANSACTION: &str = "end that transaction; `pg_locks` and `pg_stat_activity` show it";
 
 pub(super) struct Loads {
@@ -145,10 +146,9 @@ impl Loads {
                 select: definition.select(),
                 encoder: definition.encoder(),
             });
-            (bytes, locks) = (
-                bytes + listed.bytes,
-                locks + definition.surveyed.relations().count(),
-            );
+            bytes += listed.bytes;
+            // Planning a query also locks the indexes of each partition.
+            locks += definition.surveyed.relations().count() * (1 + definition.table.indexes.len());
             if bytes >= MAX_GROUP.0 || locks >= MAX_GROUP.1 {
                 break;
             }
