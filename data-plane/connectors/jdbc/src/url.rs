@@ -40,6 +40,10 @@ pub(crate) enum UrlError {
         "`connection.url` holds a percent sign that is not followed by the bytes of UTF-8 text; write it as `%25`"
     )]
     Encoding,
+    #[error(
+        "`connection.url` has a `/` in its password; write it as `%2F`, or use `connection.user` and `connection.password`"
+    )]
+    SlashInPassword,
     #[error("`connection.url` {0}")]
     Forbidden(ForbiddenHost),
 }
@@ -142,6 +146,10 @@ fn parse_postgres(rest: &str) -> Result<JdbcUrl, UrlError> {
 fn parse_network(database: Database, rest: &str, default_port: u16) -> Result<JdbcUrl, UrlError> {
     let (location, query) = rest.split_once('?').unwrap_or((rest, ""));
     let (authority, name) = location.split_once('/').unwrap_or((location, ""));
+    // Messages would show the rest of such a password as the database's name.
+    if authority.contains(':') && name.split_once('@').is_some_and(|(_, rest)| rest.contains('/')) {
+        return Err(UrlError::SlashInPassword);
+    }
     let (login, hosts) = match authority.rsplit_once('@') {
         Some((login, hosts)) => (Some(login), hosts),
         None => (None, authority),
