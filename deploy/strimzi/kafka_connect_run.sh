@@ -70,7 +70,8 @@ worker_configuration() {
     echo "listeners=http://:$(setting rest.advertised.port)"
     echo "worker.admin.listener=$any_address:${metrics:-9404}"
     echo "java.options=$(java_options)"
-    # With the time to detect an outage and a two-minute reconciliation, a resource is NotReady within three minutes.
+    # With the time to detect an outage and a two-minute reconciliation, a resource is NotReady within three minutes,
+    # or four if packets are dropped.
     echo "status.failed.after.ms=20000"
     sed -E '/^((admin|consumer|producer)\.)?(metric\.reporters=|prometheus\.metrics\.reporter\.)/d' "$generated"
     # Replaces the operator's reference to the variable, which would mask the worker's id in logs like a secret.
