@@ -39,6 +39,11 @@ impl Locks {
 }
 
 impl Machine {
+    /// The most tables whose upkeep fits into the target's locks.
+    pub(super) fn max_upkeep_tables(&self) -> usize {
+        (self.max_locks / LOCKS_PER_LOAD).clamp(1, MAX_TABLES)
+    }
+
     /// Whether the open transaction has reached its limit of locks, and the batch may need more.
     pub(super) fn lacks_locks_for(&self, batch: &Batch) -> bool {
         let limit = if self.is_repeating {

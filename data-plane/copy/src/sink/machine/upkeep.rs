@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{MAX_TABLES, Machine, Step};
+use super::{Machine, Step};
 use crate::messages::{StagingPhase, TableProgress};
 use crate::sink::schedule::Queue;
 use crate::sink::state::TableCopy;
@@ -85,7 +85,7 @@ impl Machine {
     fn plan_regular_steps(&mut self) {
         let (mut planned, mut deferred) = (None, Vec::new());
         while planned != Some(Chore::Reload)
-            && self.group.upkeep.len() < self.upkeep_limit
+            && self.group.upkeep.len() < self.upkeep_limit.min(self.max_upkeep_tables())
             && let Some(number) = self.schedule.pop(Queue::Regular, self.now)
         {
             let Some(table) = self.tables.get(number) else {
@@ -118,7 +118,7 @@ impl Machine {
         if !table.is_publishable() {
             self.prepare(&table);
         } else if let Some(cohort) = cohort_of(&table) {
-            let members = Vec::from_iter(self.tables.finished_cohort(cohort).take(MAX_TABLES));
+            let members = Vec::from_iter(self.tables.finished_cohort(cohort).take(self.max_upkeep_tables()));
             if members.is_empty() {
                 return self.schedule.postpone(number, self.now + COHORT_INTERVAL);
             }
