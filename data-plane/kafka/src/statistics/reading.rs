@@ -14,8 +14,7 @@ use super::{ClientInfo, Unavailable};
 
 static LIBRARY: LazyLock<Arc<str>> = LazyLock::new(|| rdkafka::util::get_rdkafka_version().1.into());
 
-/// An invalid report is parsed from this field on. The fields before it hold user-supplied names, which librdkafka does
-/// not escape.
+/// Parsing starts at this field. The fields before it hold user-supplied names, which librdkafka does not escape.
 const BEGIN: &str = "\"ts\":";
 /// Kafka's Java clients give a coordinator connection the node id `COORDINATOR - broker id`.
 const COORDINATOR: i32 = i32::MAX;
@@ -122,10 +121,6 @@ type Known<'a> = (Option<&'a ClientStatistics>, &'a HashMap<Box<str>, u64>);
 
 impl Client {
     fn parse(json: &str) -> Result<Self, ReadError> {
-        // The fallback copies the report, which has megabytes with thousands of topics.
-        if let Ok(client) = serde_json::from_str(json) {
-            return Ok(client);
-        }
         let (_, numbers) = json.split_once(BEGIN).ok_or(ReadError::NoBegin)?;
         Ok(serde_json::from_str(&format!("{{{BEGIN}{numbers}"))?)
     }
