@@ -1,5 +1,6 @@
 //! `towpath dev`: runs everything in one process, with no setup.
 
+mod cleanup;
 mod worker;
 
 use std::path::PathBuf;
@@ -108,13 +109,18 @@ pub(crate) async fn run(
         // The built-in broker takes almost the whole session timeout for each rebalance, such as after a new topic.
         config.insert("consumer.session.timeout.ms", "6000");
         config.insert("consumer.heartbeat.interval.ms", "1000");
+        // It also delays an empty fetch for the whole wait, even if records arrive meanwhile.
+        config.insert("consumer.fetch.max.wait.ms", "50");
     }
     for key in worker::apply(&chosen, &mut config) {
         printer.error(&format!(
             "warning: `{key}` is ignored, because `towpath dev` runs alone on 127.0.0.1, without TLS or logins"
         ));
     }
-    let settings = WorkerSettings::new(config, WorkerKind::Distributed)?;
+    let mut settings = WorkerSettings::new(config, WorkerKind::Distributed)?;
+    settings.runtime.has_built_in_broker =
+        broker.is_built_in() && !chosen.contains_key("producer.bootstrap.servers");
+    settings.runtime.tracks_resources = true;
     let clients = kafka::clients(&settings.config);
     let protection = Protection {
         cors: settings.security.cors.clone(),
@@ -139,7 +145,10 @@ pub(crate) async fn run(
         stop.cancelled().await;
         Ok(())
     };
-    planes.stop().await?;
+    let environment = planes.environment().clone();
+    let stopped = planes.stop().await;
+    cleanup::run(&environment, printer).await;
+    stopped?;
     outcome
 }
 

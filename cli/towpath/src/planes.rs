@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 use towpath_kafka_api::KafkaClients;
+use towpath_runtime::unit::Environment;
 use towpath_server::{Config, ControlPlane, RunError, Running, Security, StartError, Storage};
 use towpath_transport::{Authority, AuthorityError, Dialer, Protection, Subject};
 use towpath_worker::{RunningWorker, Worker, WorkerError, WorkerSettings};
@@ -93,6 +94,10 @@ impl Planes {
             worker,
             stop_control_plane,
         })
+    }
+
+    pub(crate) fn environment(&self) -> &Environment {
+        self.worker.environment()
     }
 
     /// Marks startup as complete, so that `/health` reports the process as healthy.

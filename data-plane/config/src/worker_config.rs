@@ -111,6 +111,10 @@ pub struct RuntimeSettings {
     pub topic_tracking: bool,
     /// `topic.creation.enable`.
     pub topic_creation: bool,
+    /// Whether the worker's producers write to the in-memory broker of `towpath dev`. No key sets this.
+    pub has_built_in_broker: bool,
+    /// Whether the worker remembers the resources that its sources create, for `towpath dev`. No key sets this.
+    pub tracks_resources: bool,
 }
 
 impl Default for RuntimeSettings {
@@ -121,6 +125,8 @@ impl Default for RuntimeSettings {
             graceful_timeout: Duration::from_secs(5),
             topic_tracking: true,
             topic_creation: true,
+            has_built_in_broker: false,
+            tracks_resources: false,
         }
     }
 }
@@ -182,6 +188,7 @@ impl WorkerConfig {
                 graceful_timeout: parsed.duration_ms("task.shutdown.graceful.timeout.ms"),
                 topic_tracking: parsed.boolean("topic.tracking.enable"),
                 topic_creation: parsed.boolean("topic.creation.enable"),
+                ..RuntimeSettings::default()
             },
             topic_tracking_reset: parsed.boolean("topic.tracking.allow.reset"),
             listeners: listeners_of(&parsed, keys::LISTENERS),

@@ -22,6 +22,8 @@ pub mod plugin_set;
 pub mod properties;
 pub mod record;
 pub mod report;
+#[doc(hidden)]
+pub mod resource;
 pub mod sink;
 pub mod source;
 pub mod topic_log;

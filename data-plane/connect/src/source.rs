@@ -15,6 +15,7 @@ use crate::finding::Finding;
 use crate::metrics::SourceMetrics;
 use crate::offset::OffsetMap;
 use crate::record::{SourceRecord, Topic};
+use crate::resource::CreatedResource;
 use crate::topic_log::TopicLogs;
 use crate::transaction::TransactionContext;
 use crate::verify::{Repair, RowReader};
@@ -121,6 +122,13 @@ pub trait SourceConnector: Send + Sync {
     #[doc(hidden)]
     async fn copy_reader(&self, _config: &ConfigMap) -> Result<Option<Box<dyn std::any::Any + Send>>> {
         Ok(None)
+    }
+
+    /// Drops a resource that a task with this configuration has passed to [`SourceTaskContext::report_created`]. Returns
+    /// whether it still existed. Called on an instance that has not been started, while no tasks are running.
+    #[doc(hidden)]
+    async fn drop_resource(&self, _config: &ConfigMap, _resource: &CreatedResource) -> Result<bool> {
+        Err(ConnectorError::config("the connector cannot drop its resources"))
     }
 
     /// Releases all resources. Called once, even if `start` failed.
@@ -305,6 +313,7 @@ pub struct SourceTaskContext {
     topic_logs: Option<Arc<dyn TopicLogs>>,
     current_run: Arc<dyn Fn() -> Option<u64> + Send + Sync>,
     copy_reports: Option<Arc<dyn CopyReports>>,
+    on_created: Arc<dyn Fn(CreatedResource) + Send + Sync>,
     is_commit_requested: Arc<AtomicBool>,
 }
 
@@ -329,6 +338,7 @@ impl SourceTaskContext {
             topic_logs: None,
             current_run: Arc::new(|| None),
             copy_reports: None,
+            on_created: Arc::new(|_| {}),
             is_commit_requested: Arc::default(),
         }
     }
@@ -364,6 +374,22 @@ impl SourceTaskContext {
             Some(reports) => reports.changed().await,
             None => std::future::pending().await,
         }
+    }
+
+    /// Sets the function behind [`report_created`](Self::report_created).
+    #[doc(hidden)]
+    pub fn with_resource_listener(
+        mut self,
+        listener: impl Fn(CreatedResource) + Send + Sync + 'static,
+    ) -> Self {
+        self.on_created = Arc::new(listener);
+        self
+    }
+
+    /// Reports a resource that the task has just created, and that may be dropped when its pipeline ends.
+    #[doc(hidden)]
+    pub fn report_created(&self, resource: CreatedResource) {
+        (self.on_created)(resource);
     }
 
     /// Asks the runtime to commit offsets once Kafka has acknowledged the records polled so far, including those of the

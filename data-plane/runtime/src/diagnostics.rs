@@ -44,8 +44,10 @@ pub(crate) use self::skips::SkipStreak;
 use self::skips::Skips;
 use self::waits::Wait;
 use crate::copy_reports::CopyExchange;
+use crate::copy_window::CopyWindows;
 use crate::limits::ThrottledBy;
 use crate::meter::{Starts, TaskMeter};
+use crate::resources::ResourceLog;
 use crate::unit::UnitSpec;
 
 /// The number of record errors kept per unit.
@@ -63,6 +65,8 @@ pub struct Diagnostics {
     connector_starts: Arc<Starts>,
     task_starts: Arc<Starts>,
     copies: Arc<CopyExchange>,
+    copy_windows: CopyWindows,
+    resources: Arc<ResourceLog>,
     gap_queue: Arc<GapQueue>,
 }
 
@@ -233,6 +237,14 @@ impl Diagnostics {
 
     pub fn copies(&self) -> &Arc<CopyExchange> {
         &self.copies
+    }
+
+    pub(crate) fn copy_windows(&self) -> &CopyWindows {
+        &self.copy_windows
+    }
+
+    pub fn resources(&self) -> &Arc<ResourceLog> {
+        &self.resources
     }
 
     pub fn gap_queue(&self) -> &Arc<GapQueue> {

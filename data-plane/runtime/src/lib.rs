@@ -2,6 +2,7 @@
 
 pub mod alteration;
 pub mod copy_reports;
+mod copy_window;
 mod dead_letters;
 pub mod debezium;
 pub mod diagnostics;
@@ -10,6 +11,7 @@ pub mod limits;
 pub mod meter;
 pub mod offsets;
 pub mod pipeline;
+pub mod resources;
 pub mod topic_creation;
 pub mod topic_logs;
 pub mod traces;

@@ -112,6 +112,11 @@ impl Environment {
         self.exactly_once().is_some() && !config.is_ordered_copy()
     }
 
+    /// Whether a source writes to the in-memory broker of `towpath dev`.
+    pub fn writes_to_built_in_broker(&self, config: &ConfigMap) -> bool {
+        self.settings.has_built_in_broker && !config.contains_key("producer.override.bootstrap.servers")
+    }
+
     /// Returns the offset storage settings if `exactly.once.source.support=enabled`.
     pub fn exactly_once(&self) -> Option<&OffsetsInKafka> {
         self.offsets_in_kafka

@@ -99,6 +99,7 @@ pub struct Worker {
 #[derive(Debug)]
 pub struct RunningWorker {
     pub admin_address: Option<SocketAddr>,
+    environment: Box<Environment>,
     registered: watch::Receiver<bool>,
     stop_units: CancellationToken,
     stop_session: CancellationToken,
@@ -152,7 +153,7 @@ impl Worker {
             identity: self.identity(&cluster_id, &ports),
             plugins: settings.plugins.subscribe(),
             failed_after_ms: settings.failed_after_ms,
-            answers: self.answers(environment, &outbox),
+            answers: self.answers(environment.clone(), &outbox),
             outbox,
             departure,
             limits: LimitReports::new(Arc::clone(&metrics.limits)),
@@ -185,6 +186,7 @@ impl Worker {
         info!(worker = settings.worker_id, version = VERSION, "worker ready");
         Ok(RunningWorker {
             admin_address,
+            environment: Box::new(environment),
             registered,
             stop_units,
             stop_session,
@@ -292,6 +294,11 @@ fn offsets_topic(settings: &WorkerSettings) -> Option<NewTopic> {
 }
 
 impl RunningWorker {
+    /// The plugins, settings and shared state of this worker's tasks.
+    pub fn environment(&self) -> &Environment {
+        &self.environment
+    }
+
     /// Waits until this worker is registered with the control plane.
     pub async fn wait_registered(&mut self) {
         // An error means that the session has ended, which only `stop` causes.

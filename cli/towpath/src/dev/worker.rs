@@ -16,7 +16,8 @@ pub(super) struct WorkerArgs {
     #[arg(value_name = "worker.properties")]
     file: Option<PathBuf>,
     /// A Kafka cluster to use instead of the built-in broker. That broker is in memory, keeps only the newest 5 MB or
-    /// 100,000 records of a partition, and supports neither CreateTopics nor `read_committed`
+    /// 100,000 records of a partition, and supports neither CreateTopics nor `read_committed`. With it,
+    /// `kcctl replicate` needs `--ordered`, and the slots and publications that those pipelines create are dropped on exit
     #[arg(long, value_name = "HOST:PORT,…")]
     bootstrap_servers: Option<String>,
     /// Directories with Java plugins, besides those of `towpath plugin install`

@@ -4,6 +4,7 @@ use async_trait::async_trait;
 use towpath_cdc::validation::Recommended;
 use towpath_cdc::{CaptureTask, Polls};
 use towpath_connect::config_def::{ConfigWarning, KeyResult};
+use towpath_connect::resource::CreatedResource;
 use towpath_connect::verify::RowReader;
 use towpath_connect::{
     ConfigMap, ConnectorContext, ExactlyOnceSupport, OffsetMap, Result, SourceConnector, SourceTask,
@@ -14,7 +15,7 @@ use crate::ordered::{self, OrderedTask};
 use crate::position::Position;
 use crate::settings::Settings;
 use crate::task::PostgresTask;
-use crate::{row_reader, validation};
+use crate::{resources, row_reader, validation};
 
 #[derive(Default)]
 pub(crate) struct PostgresConnector {
@@ -79,6 +80,11 @@ impl SourceConnector for PostgresConnector {
 
     async fn copy_reader(&self, config: &ConfigMap) -> Result<Option<Box<dyn std::any::Any + Send>>> {
         Box::pin(ordered::verify::open(config)).await
+    }
+
+    async fn drop_resource(&self, config: &ConfigMap, resource: &CreatedResource) -> Result<bool> {
+        let settings = Settings::parse(config)?;
+        Box::pin(resources::drop_resource(&settings, resource)).await
     }
 
     async fn stop(&mut self) {}

@@ -17,6 +17,7 @@ mod position;
 mod publication;
 mod record_key;
 mod records;
+mod resources;
 mod row_reader;
 mod server_history;
 mod settings;

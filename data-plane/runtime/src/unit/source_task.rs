@@ -26,6 +26,7 @@ use std::sync::Arc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use towpath_clock::now;
+use towpath_config::ordered_copy;
 use towpath_connect::{OffsetReader, Result, SourceRecord, SourceTask, SourceTaskContext};
 use towpath_kafka_api::RecordProducer;
 use towpath_plugin_catalog::NewSource;
@@ -45,6 +46,7 @@ use self::traced::SourceTraces;
 use super::rerun::{Ended, run_with_restarts};
 use super::supervise::UnitContext;
 use super::task_start::{Activity, TaskStart, start_step};
+use crate::copy_window::WindowedProducer;
 use crate::diagnostics::{FINDINGS_INTERVAL, UnitHistory};
 use crate::limits::Throttle;
 use crate::topic_logs::TaskTopicLogs;
@@ -67,11 +69,16 @@ fn task_context(
     start: &TaskStart,
     offsets: Arc<dyn OffsetReader>,
 ) -> SourceTaskContext {
-    let requests = SourceTaskContext::new(Arc::clone(&start.connector), start.number, offsets)
+    let mut requests = SourceTaskContext::new(Arc::clone(&start.connector), start.number, offsets)
         .with_topic_logs(topic_logs(context, start))
         .with_current_run(current_run(context));
     if !start.config.is_ordered_copy() {
         return requests;
+    }
+    if context.environment.settings.tracks_resources {
+        let log = Arc::clone(context.environment.diagnostics.resources());
+        let spec = Arc::clone(&context.spec);
+        requests = requests.with_resource_listener(move |resource| log.add(&spec.connector_config, resource));
     }
     requests.with_copy_reports(
         context
@@ -80,6 +87,22 @@ fn task_context(
             .copies()
             .reports_for(&start.connector),
     )
+}
+
+async fn open_producer(context: &UnitContext, start: &TaskStart) -> Result<Box<dyn RecordProducer>> {
+    let (environment, owner) = (&context.environment, start.owner("producer.override."));
+    let producer = environment
+        .clients
+        .producer(&owner)
+        .await
+        .map_err(super::client_error)?;
+    if environment.writes_to_built_in_broker(&start.config)
+        && let Some(topic) = ordered_copy::source_topic(&start.config)
+    {
+        let diagnostics = Arc::clone(&environment.diagnostics);
+        return Ok(Box::new(WindowedProducer::new(producer, diagnostics, topic)));
+    }
+    Ok(producer)
 }
 
 struct SourceLoop {
@@ -122,12 +145,7 @@ async fn run_once(
     if !topics.create_copy_topic(context).await? {
         return Ok(());
     }
-    let owner = start.owner("producer.override.");
-    let producer = environment
-        .clients
-        .producer(&owner)
-        .await
-        .map_err(super::client_error)?;
+    let producer = open_producer(context, &start).await?;
     let offsets = Arc::new(SourceOffsets::new(context, &start));
     let guarded = format_guard::apply(context, &mut start, &mut processing, Arc::clone(&offsets) as _);
     let Some(reader) = start_step(guarded, &context.stop).await? else {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use towpath_connect::{ConnectorError, Result};
+use towpath_connect::{ConnectorError, Result, SourceTaskContext};
 use towpath_postgres_wire::{Connection, Lsn};
 use tracing::warn;
 
@@ -10,7 +10,8 @@ use super::offset::Offset;
 use crate::database::Database;
 use crate::gap::Gap;
 use crate::position::{Position, ServerId};
-use crate::publication;
+use crate::publication::{self, Prepared};
+use crate::resources;
 use crate::server_history::Server;
 use crate::slot::{self, PendingSlot};
 
@@ -103,10 +104,18 @@ pub(super) struct SlotSetup {
 
 impl SlotSetup {
     /// Prepares the publication and the slot, and moves the offset to where the slot starts.
-    pub(super) async fn prepare(&mut self, database: &mut Database, offset: &mut Offset) -> Result<()> {
+    pub(super) async fn prepare(
+        &mut self,
+        database: &mut Database,
+        offset: &mut Offset,
+        context: &SourceTaskContext,
+    ) -> Result<()> {
         let settings = Arc::clone(&database.settings);
         if self.pending.is_none() {
-            Box::pin(publication::prepare(database, offset.run != 0)).await?;
+            let prepared = Box::pin(publication::prepare(database, offset.run != 0)).await?;
+            if matches!(prepared, Prepared::Created) {
+                context.report_created(resources::publication(&settings));
+            }
             match slot::find(database).await? {
                 Some(slot) if slot.restart.is_some() && !self.is_unreadable => {
                     // If the slot is ahead, each sink knows whether it has the changes in between.
@@ -126,6 +135,7 @@ impl SlotSetup {
             self.pending = Some(PendingSlot::request(&settings).await?);
         }
         let created = slot::await_creation(&mut self.pending, database).await?;
+        context.report_created(resources::slot(&settings));
         offset.position = created.start;
         created.connection.close().await;
         Ok(())

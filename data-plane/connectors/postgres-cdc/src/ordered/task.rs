@@ -26,7 +26,10 @@ use crate::database::Database;
 use crate::settings::Settings;
 use crate::stream::silence_error;
 use crate::task::backlog::Backlog;
-use crate::validation;
+use crate::{resources, validation};
+
+/// Long enough to read a response that has already arrived.
+const LAST_SLOT_WAIT: Duration = Duration::from_millis(20);
 
 #[derive(Default)]
 pub(crate) struct OrderedTask(Option<Source>);
@@ -108,7 +111,9 @@ impl Source {
             database.connection.close().await;
             return Ok(());
         }
-        self.slot.prepare(&mut database, &mut self.offset).await?;
+        self.slot
+            .prepare(&mut database, &mut self.offset, &self.context)
+            .await?;
         let mut session = Box::pin(Session::start(
             database,
             &self.ordered,
@@ -256,7 +261,11 @@ impl SourceTask for OrderedTask {
         if let Some(session) = source.session {
             session.close().await;
         }
-        if let Some(pending) = source.slot.pending {
+        if let Some(mut pending) = source.slot.pending {
+            // The server may have created the slot since the last poll.
+            if matches!(timeout(LAST_SLOT_WAIT, pending.wait()).await, Ok(Ok(true))) {
+                source.context.report_created(resources::slot(&source.settings));
+            }
             pending.cancel().await;
         }
     }

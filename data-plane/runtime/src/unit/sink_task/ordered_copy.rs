@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 use towpath_connect::{Finding, FindingKind, Severity, SinkTaskContext};
-use towpath_kafka_api::{ClientOwner, Subscription};
+use towpath_kafka_api::{ClientOwner, ConsumedRecord, Subscription};
 
 use crate::diagnostics::NO_PROGRESS_AFTER;
 use crate::unit::supervise::UnitContext;
@@ -50,6 +50,18 @@ pub(super) async fn await_topic(context: &UnitContext, owner: &ClientOwner, subs
             .stop
             .run_until_cancelled(timeout(TOPIC_TIMEOUT, exists))
             .await;
+    }
+}
+
+/// Lets a source on the built-in broker overwrite these records.
+pub(super) fn note_read(context: &UnitContext, records: &[ConsumedRecord]) {
+    let (environment, spec) = (&context.environment, &context.spec);
+    if environment.settings.has_built_in_broker
+        && spec.connector_config.is_ordered_copy()
+        && let Some(last) = records.iter().rfind(|record| record.partition == 0)
+    {
+        let windows = environment.diagnostics.copy_windows();
+        windows.note_read(&last.topic, &spec.unit, last.offset);
     }
 }
 

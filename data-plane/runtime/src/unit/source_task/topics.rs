@@ -68,9 +68,13 @@ impl TaskTopics {
         let Some(topic) = ordered_copy::source_topic(config) else {
             return Ok(true);
         };
+        if context.environment.writes_to_built_in_broker(config) {
+            // That broker creates the topic with the first record.
+            self.creation = None;
+        }
         self.note(&topic.into());
         match Box::pin(self.create(context)).await {
-            // Some brokers, such as the built-in one, only auto-create topics.
+            // Some brokers only auto-create topics.
             Err(error) if self.denied.is_none() && ordered_copy::has_implied_topic_creation(config) => {
                 warn!(error = %towpath_connect::error::Chain(&error), "leaving the creation of the topic to the brokers");
                 self.creation = None;

@@ -14,6 +14,9 @@ use towpath_types::debezium::topics::{CHECK, CHECK_OVERRIDES, CHECK_REFUSED};
 
 /// A rejected setting concerns every topic.
 const MAX_REFUSALS: usize = 5;
+const NEEDS_KAFKA: &str = "the built-in broker of `towpath dev` cannot run the default format, because it cannot create \
+    the topics and would lose records beyond 5 MB; add `--ordered`, or use Kafka with \
+    `towpath dev --bootstrap-servers HOST:PORT`";
 
 /// The configuration must have passed validation, including its tenant's allowlists.
 pub(super) async fn check(
@@ -48,10 +51,15 @@ pub(super) async fn check(
             &format!("could not check whether Kafka accepts the topics: {cause}"),
         )
     };
-    match tokio::time::timeout(timeout, refusals(environment, config, &topics)).await {
-        Ok(Ok(found)) => refused.extend(found),
-        Ok(Err(error)) => warnings.push(unchecked(&Chain(&error).to_string())),
-        Err(_elapsed) => warnings.push(unchecked("no broker responded in time")),
+    if !environment.writes_to_built_in_broker(config) {
+        match tokio::time::timeout(timeout, refusals(environment, config, &topics)).await {
+            Ok(Ok(found)) => refused.extend(found),
+            Ok(Err(error)) => warnings.push(unchecked(&Chain(&error).to_string())),
+            Err(_elapsed) => warnings.push(unchecked("no broker responded in time")),
+        }
+    } else if !config.is_ordered_copy() && environment.settings.topic_creation {
+        // Without topic creation, the broker auto-creates the topics, and small tables can be copied.
+        refused.push(NEEDS_KAFKA.to_owned());
     }
     if refused.len() > MAX_REFUSALS {
         let more = refused.split_off(MAX_REFUSALS).len();

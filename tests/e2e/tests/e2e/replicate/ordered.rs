@@ -1,5 +1,6 @@
 //! `kcctl replicate --ordered`, with the source and the sink on different workers.
 
+mod dev;
 mod recovery;
 mod resources;
 mod setup;
