@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
-use towpath_connect::{Finding, FindingKind, Severity, SinkTaskContext};
+use towpath_connect::{ConfigMap, Finding, FindingKind, Severity, SinkTaskContext};
 use towpath_kafka_api::{ClientOwner, ConsumedRecord, Subscription};
 
 use crate::diagnostics::NO_PROGRESS_AFTER;
@@ -35,13 +35,7 @@ pub(super) async fn await_topic(context: &UnitContext, owner: &ClientOwner, subs
         && context.spec.connector_config.is_ordered_copy()
     {
         let exists = async {
-            while context
-                .environment
-                .clients
-                .topic_ids(owner, topics)
-                .await
-                .is_ok_and(|ids| ids.is_empty())
-            {
+            while is_missing(context, owner, topics).await {
                 sleep(TOPIC_INTERVAL).await;
             }
         };
@@ -51,6 +45,24 @@ pub(super) async fn await_topic(context: &UnitContext, owner: &ClientOwner, subs
             .run_until_cancelled(timeout(TOPIC_TIMEOUT, exists))
             .await;
     }
+}
+
+async fn is_missing(context: &UnitContext, owner: &ClientOwner, topics: &[String]) -> bool {
+    let clients = &context.environment.clients;
+    // The built-in broker has no controller, so a request for topic IDs would only time out.
+    if context.environment.settings.has_built_in_broker
+        && let [topic] = topics
+    {
+        let admin = ClientOwner {
+            overrides: ConfigMap::new(),
+            ..owner.clone()
+        };
+        return matches!(clients.topic_exists(&admin, topic).await, Ok(false));
+    }
+    clients
+        .topic_ids(owner, topics)
+        .await
+        .is_ok_and(|ids| ids.is_empty())
 }
 
 /// Lets a source on the built-in broker overwrite these records.
