@@ -270,6 +270,7 @@ impl Lane {
     fn reserve(&mut self, run: &[Outgoing<'_>], grow_at: Option<Instant>) -> usize {
         let mut lanes = self.shared.lanes();
         let allowance = grow_at.map_or(0, |now| lanes.recently_delivered(self.index, now));
+        lanes.note_topics(self.index, self.topics.len());
         self.drained_seen = lanes.drained();
         let costs = run.iter().map(|record| MESSAGE_OVERHEAD_BYTES + record.bytes());
         lanes.book(self.index, costs, allowance)

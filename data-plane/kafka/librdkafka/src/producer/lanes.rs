@@ -19,6 +19,11 @@ const MAX_LANES: usize = (1 << (u64::BITS - TOKEN_BITS)) - 1;
 /// stuck partitions fill the rest. The rest is first come, first served.
 const RESERVED_PART: usize = 4;
 
+/// A lane with this many topics needs a long queue, or each request would carry a single record.
+const WIDE_TOPICS: usize = 1000;
+/// Such a lane may have this multiple of its recent deliveries in flight.
+const WIDE_GROWTH: usize = 4;
+
 /// The capacity that a mailbox keeps after it is drained. Memory above this is released after a burst.
 const MAILBOX_KEEPS: usize = 4096;
 
@@ -56,6 +61,8 @@ struct Lane {
     in_flight: usize,
     booked: usize,
     recent: RecentDeliveries,
+    /// Whether the lane has [`WIDE_TOPICS`].
+    is_wide: bool,
     closed: bool,
     delivered: Arc<Notify>,
     /// The total number of records that have been reported.
@@ -110,6 +117,7 @@ impl Lanes {
             in_flight: 0,
             booked: 0,
             recent: RecentDeliveries::new(Instant::now()),
+            is_wide: false,
             closed: false,
             delivered: Arc::clone(&delivered),
             reported: 0,
@@ -161,6 +169,10 @@ impl Lanes {
         }
     }
 
+    pub(super) fn note_topics(&mut self, index: LaneIndex, count: usize) {
+        self.lane(index).is_wide = count >= WIDE_TOPICS;
+    }
+
     /// Returns the buffer space of the records that a lane has recently delivered.
     pub(super) fn recently_delivered(&mut self, index: LaneIndex, now: Instant) -> usize {
         self.lane(index).recent.expire(now)
@@ -185,8 +197,13 @@ impl Lanes {
         for cost in costs {
             let total = lane.booked + cost;
             let bytes = total - MESSAGE_OVERHEAD_BYTES * (lane.in_flight + 1);
-            // Keys and values count twice here, because librdkafka copies them into each request.
-            let may_grow = total <= allowance && total + bytes <= most;
+            let may_grow = if lane.is_wide {
+                // Most of its records wait for a request, so they are not copied yet.
+                total <= allowance.saturating_mul(WIDE_GROWTH).min(most)
+            } else {
+                // Keys and values count twice here, because librdkafka copies them into each request.
+                total <= allowance && total + bytes <= most
+            };
             let fits = may_grow || (total <= most && window.has_room(lane.in_flight, bytes));
             if !fits && lane.in_flight > 0 {
                 break;

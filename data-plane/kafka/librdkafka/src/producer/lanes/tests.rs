@@ -189,3 +189,16 @@ async fn the_first_delivery_into_an_empty_mailbox_wakes_the_lane() {
         .await
         .unwrap();
 }
+
+#[test]
+fn wide_lane_grows_further_but_only_with_deliveries_and_within_the_buffer() {
+    const MB: usize = 1 << 20;
+    let booked = |topics, allowance| {
+        let mut lanes = Lanes::new(32 * MB, Window::from_config(&rdkafka::ClientConfig::new()));
+        let (index, _) = lanes.open().unwrap();
+        lanes.note_topics(index, topics);
+        lanes.book(index, std::iter::repeat_n(MB, 100), allowance * MB)
+    };
+    assert_eq!([0, 2, 50].map(|allowance| booked(200, allowance)), [1, 2, 12]);
+    assert_eq!([0, 2, 50].map(|allowance| booked(2000, allowance)), [1, 8, 24]);
+}
