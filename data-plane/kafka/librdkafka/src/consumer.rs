@@ -16,6 +16,7 @@ mod fetch;
 mod group_view;
 mod headers;
 mod leave;
+mod listing;
 mod memory;
 mod partitions;
 mod positions;
@@ -55,6 +56,7 @@ use fetch::DataQueue;
 pub use fetch::ReadLimits;
 pub use group_view::{GroupMetadata, GroupView};
 use leave::Membership;
+use listing::Listing;
 use memory::Burst;
 pub use memory::RECORD_OVERHEAD_BYTES;
 use partitions::{list_of, list_with_offsets, offsets_of};
@@ -119,6 +121,7 @@ pub struct BatchConsumer {
     resets: BTreeMap<TopicPartition, i64>,
     /// The consumer's `group.id`.
     group: String,
+    listing: Arc<Listing>,
     listener: Option<Arc<dyn Listener>>,
     /// Declared last, because it must outlive the queues.
     inner: Arc<ResilientConsumer>,
@@ -169,6 +172,7 @@ impl BatchConsumer {
             reset: OffsetReset::from_config(config),
             resets: BTreeMap::new(),
             group: coverage::group_of(config),
+            listing: Arc::new(Listing::new(config)),
             listener: None,
             inner,
         })
@@ -387,11 +391,16 @@ impl BatchConsumer {
     /// Returns each assigned partition's position and its end in the last fetch response, or 0 before the first. Never
     /// blocks.
     pub fn unread(&mut self) -> BTreeMap<TopicPartition, Range<i64>> {
-        let all = prefetch::progress(&self.inner, &mut self.positions).into_iter();
-        let unread = all.map(|progress| {
-            let (start, end) = prefetch::watermarks(&self.inner, &progress.partition);
-            (progress.partition, progress.position.unwrap_or(start)..end)
-        });
+        self.unread_with(|_| true)
+    }
+
+    /// Like [`Self::unread`], but only the selected partitions have exact starts, each of which costs a search of all topics.
+    pub fn unread_with(
+        &mut self,
+        is_exact: impl Fn(&TopicPartition) -> bool,
+    ) -> BTreeMap<TopicPartition, Range<i64>> {
+        let all = prefetch::progress(&self.inner, &mut self.positions, is_exact).into_iter();
+        let unread = all.map(|progress| (progress.partition, progress.unread));
         unread.collect()
     }
 

@@ -63,7 +63,15 @@ impl TaskConsumer {
 
     /// Updates the progress after a description of the topics.
     pub(super) fn review_topics(&mut self) -> Result<(), ClientError> {
-        let unread = self.consumer()?.unread();
+        let is_paused = self.paused.includes_all(&self.own);
+        let unconfirmed = self
+            .progress
+            .iter()
+            .filter(|(_, progress)| progress.needs_start());
+        let unconfirmed = BTreeSet::from_iter(unconfirmed.map(|(partition, _)| partition.clone()));
+        let unread = self
+            .consumer()?
+            .unread_with(|own| is_paused || unconfirmed.contains(own));
         self.progress.retain(|partition, progress| {
             if self.watched.identities.state(&partition.topic) != TopicState::Exists {
                 return true;

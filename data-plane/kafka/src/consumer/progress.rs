@@ -126,6 +126,11 @@ impl Progress {
         })
     }
 
+    /// Whether [`Self::observe`] uses the start of the unread offsets.
+    pub(super) fn needs_start(&self) -> bool {
+        self.confirmed.is_none()
+    }
+
     /// Notes that the topic still exists, and has these `unread` offsets.
     pub(super) fn observe(&mut self, unread: Range<i64>) {
         if unread.end > 0 {

@@ -70,7 +70,7 @@ impl GroupView {
     /// Like [`BatchConsumer::topics`](super::BatchConsumer::topics).
     pub async fn topics(&self, timeout: Duration) -> Result<Vec<String>, ConsumerError> {
         let inner = self.0.upgrade().ok_or(ConsumerError::Stopped)?;
-        super::queries::list_topics(inner, timeout).await
+        super::queries::list_topics(inner, None, timeout).await
     }
 
     /// Returns the current membership. This is a round trip to librdkafka's main thread.

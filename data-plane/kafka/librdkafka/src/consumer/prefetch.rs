@@ -6,7 +6,9 @@
 //! keeps each partition in order.
 
 use std::any::Any;
+use std::collections::HashMap;
 use std::ffi::CString;
+use std::ptr::NonNull;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -26,6 +28,8 @@ use crate::rebootstrap::ResilientConsumer;
 pub(super) struct Prefetch {
     pub(super) memory: Memory,
     turns: Turns,
+    /// The queues of the partitions that have had a turn in this assignment. Finding one searches all topics.
+    queues: HashMap<TopicPartition, Option<PartitionQueue>>,
     turn_queue: Queue,
     consumer: Arc<ResilientConsumer>,
 }
@@ -36,6 +40,7 @@ impl Prefetch {
         Self {
             memory: Memory::new(),
             turns: Turns::new(Instant::now()),
+            queues: HashMap::new(),
             // SAFETY: `keep` owns the client. Nobody waits for this queue, because a turn ends before the reader waits.
             turn_queue: unsafe { Queue::create(consumer.client().native_ptr(), Arc::default(), keep) },
             consumer: Arc::clone(consumer),
@@ -46,6 +51,7 @@ impl Prefetch {
     pub(super) fn abandon_round(&mut self, data: &DataQueue) {
         let turn = self.turns.reset(Instant::now());
         self.end_turn(data, &turn);
+        self.queues.clear();
     }
 
     /// Must be called after each read, also if it returned nothing.
@@ -56,7 +62,7 @@ impl Prefetch {
             let turn = self.turns.end_if_due(now, queued, self.turn_queue.len());
             self.end_turn(data, &turn);
         } else {
-            let progress = || progress(&self.consumer, positions);
+            let progress = || progress(&self.consumer, positions, |_| true);
             let turn = self
                 .turns
                 .begin_if_due(now, read.records, queued, progress)
@@ -71,7 +77,10 @@ impl Prefetch {
         }
         self.turn_queue.forward_to(None);
         for partition in partitions {
-            forward(&self.consumer, partition, &self.turn_queue);
+            let find = || PartitionQueue::find(&self.consumer, partition);
+            if let Some(queue) = self.queues.entry(partition.clone()).or_insert_with(find) {
+                queue.forward_to(&self.turn_queue);
+            }
         }
     }
 
@@ -82,35 +91,63 @@ impl Prefetch {
         // First move the turn's records, so that later records of these partitions cannot overtake them.
         self.turn_queue.forward_to(Some(data.queue()));
         for partition in partitions {
-            forward(&self.consumer, partition, data.queue());
+            if let Some(Some(queue)) = self.queues.get(partition) {
+                queue.forward_to(data.queue());
+            }
         }
     }
 
     /// Forwards a partition's records to the data queue. Must be called before the partition is assigned.
     pub(super) fn forward(&self, partition: &TopicPartition, data: &DataQueue) {
-        forward(&self.consumer, partition, data.queue());
+        if let Some(queue) = PartitionQueue::find(&self.consumer, partition) {
+            queue.forward_to(data.queue());
+        }
     }
 }
 
-fn forward(consumer: &ResilientConsumer, partition: &TopicPartition, queue: &Queue) {
-    let Ok(topic) = CString::new(&*partition.topic) else {
-        return;
-    };
-    let rk = consumer.client().native_ptr();
-    // SAFETY: the client is alive.
-    let source = unsafe { sys::rd_kafka_queue_get_partition(rk, topic.as_ptr(), partition.partition) };
-    if source.is_null() {
-        return;
-    }
-    // SAFETY: both queues are alive.
-    unsafe { sys::rd_kafka_queue_forward(source, queue.ptr()) };
-    // SAFETY: this releases only our reference. The partition keeps its queue.
-    unsafe { sys::rd_kafka_queue_destroy(source) };
+/// A reference to a partition's own queue.
+struct PartitionQueue {
+    queue: NonNull<sys::rd_kafka_queue_t>,
+    _consumer: Arc<ResilientConsumer>,
 }
 
-/// Reads only what librdkafka has cached, so it never blocks.
-pub(super) fn progress(consumer: &ResilientConsumer, positions: &mut Positions) -> Vec<Progress> {
-    let native = native_positions(consumer, positions.partitions());
+// SAFETY: librdkafka locks its queues internally.
+unsafe impl Send for PartitionQueue {}
+// SAFETY: as above.
+unsafe impl Sync for PartitionQueue {}
+
+impl PartitionQueue {
+    fn find(consumer: &Arc<ResilientConsumer>, partition: &TopicPartition) -> Option<Self> {
+        let topic = CString::new(&*partition.topic).ok()?;
+        let rk = consumer.client().native_ptr();
+        // SAFETY: the client is alive.
+        let queue = unsafe { sys::rd_kafka_queue_get_partition(rk, topic.as_ptr(), partition.partition) };
+        Some(Self {
+            queue: NonNull::new(queue)?,
+            _consumer: Arc::clone(consumer),
+        })
+    }
+
+    fn forward_to(&self, target: &Queue) {
+        // SAFETY: both queues are alive.
+        unsafe { sys::rd_kafka_queue_forward(self.queue.as_ptr(), target.ptr()) };
+    }
+}
+
+impl Drop for PartitionQueue {
+    fn drop(&mut self) {
+        // SAFETY: this releases only our reference, while the client is alive. The partition keeps its queue.
+        unsafe { sys::rd_kafka_queue_destroy(self.queue.as_ptr()) };
+    }
+}
+
+/// Reads only what librdkafka has cached, so it never blocks. A position that is not exact omits transaction markers.
+pub(super) fn progress(
+    consumer: &ResilientConsumer,
+    positions: &mut Positions,
+    is_exact: impl Fn(&TopicPartition) -> bool,
+) -> Vec<Progress> {
+    let native = native_positions(consumer, positions.partitions().filter(|own| is_exact(own)));
     let mut all = Vec::new();
     for (partition, next) in positions.iter_mut() {
         let (low, high) = watermarks(consumer, partition);
@@ -126,7 +163,7 @@ pub(super) fn progress(consumer: &ResilientConsumer, positions: &mut Positions) 
         all.push(Progress {
             partition: partition.clone(),
             position,
-            is_behind: position.unwrap_or(low) < high,
+            unread: position.unwrap_or(low)..high,
         });
     }
     all

@@ -1,11 +1,13 @@
 //! Metadata and offset queries through a consumer.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use rdkafka::Offset;
 use rdkafka::consumer::Consumer as _;
 
+use super::listing::{Listing, MANY_TOPICS};
 use super::{BatchConsumer, TopicPartition, blocking, partitions};
 use crate::context;
 use crate::error::ConsumerError;
@@ -18,7 +20,9 @@ impl BatchConsumer {
         &self,
         timeout: Duration,
     ) -> impl Future<Output = Result<Vec<String>, ConsumerError>> + Send + use<> {
-        list_topics(Arc::clone(&self.inner), timeout)
+        let assigned: HashSet<_> = self.positions.partitions().map(|own| &own.topic).collect();
+        let listing = (assigned.len() >= MANY_TOPICS).then(|| Arc::clone(&self.listing));
+        list_topics(Arc::clone(&self.inner), listing, timeout)
     }
 
     /// Whether a topic exists. With `allow.auto.create.topics`, this request lets the broker auto-create the topic,
@@ -98,9 +102,14 @@ pub(super) fn describe_topics(
 
 pub(super) async fn list_topics(
     consumer: Arc<ResilientConsumer>,
+    listing: Option<Arc<Listing>>,
     timeout: Duration,
 ) -> Result<Vec<String>, ConsumerError> {
-    let found = blocking(move || consumer.fetch_metadata(None, timeout)).await?;
+    let fetch = move || match listing {
+        Some(listing) => listing.fetch(&consumer, timeout),
+        None => consumer.fetch_metadata(None, timeout),
+    };
+    let found = blocking(fetch).await?;
     let metadata = found.map_err(|source| ConsumerError::Metadata { source })?;
     Ok(metadata
         .topics()

@@ -8,6 +8,7 @@
 //! turns, in which only they are fetched. The round ends when none is left.
 
 use std::collections::HashMap;
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use super::TopicPartition;
@@ -20,8 +21,8 @@ const TURN_TIMEOUT: Duration = Duration::from_secs(2);
 /// read, because it is paused or a transaction is open.
 const MAX_STALLED_TURNS: u8 = 2;
 
-/// librdkafka searches its list of topics for each partition whose progress is read or whose turn begins or ends. So
-/// checks are this far apart per topic and partition, up to a limit. With 200 topics of one partition, that is 40 ms.
+/// librdkafka searches its list of topics for each partition whose progress is read. So checks are this far apart
+/// per topic and partition, up to a limit. With 200 topics of one partition, that is 40 ms.
 const PAUSE_PER_SEARCH_STEP: Duration = Duration::from_micros(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(10);
 
@@ -31,8 +32,8 @@ pub(super) struct Progress {
     pub(super) partition: TopicPartition,
     /// The next offset to read, if it is known.
     pub(super) position: Option<i64>,
-    /// Whether the broker has later records.
-    pub(super) is_behind: bool,
+    /// The offsets from there, or from the log's start, to the end in the last fetch response.
+    pub(super) unread: Range<i64>,
 }
 
 #[derive(Debug)]
@@ -96,7 +97,7 @@ impl Turns {
         let topics = all.chunk_by(|one, other| one.partition.topic == other.partition.topic);
         let steps = u32::try_from(topics.count() * all.len()).unwrap_or(u32::MAX);
         let is_starved =
-            |one: &&Progress| one.is_behind && self.round.get(&one.partition) == Some(&one.position);
+            |one: &&Progress| !one.unread.is_empty() && self.round.get(&one.partition) == Some(&one.position);
         let starved: Vec<_> = all
             .iter()
             .filter(is_starved)
@@ -189,7 +190,7 @@ mod tests {
                     partition,
                 },
                 position: Some(position),
-                is_behind: true,
+                unread: position..i64::MAX,
             });
             self.turns
                 .begin_if_due(self.now, records.into(), 100, || progress.collect());
