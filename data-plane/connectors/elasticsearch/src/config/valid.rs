@@ -13,15 +13,25 @@ pub(super) fn urls(key: &str, value: &ConfigValue) -> Result<(), String> {
     let is_good = |url: &String| {
         parse_url(url).is_ok_and(|url| matches!(url.scheme(), "http" | "https") && url.has_host())
     };
-    if urls.iter().all(is_good) {
+    let problem = if urls.iter().any(|url| has_split_password(url)) {
+        "in a password, write `/` as `%2F`, `?` as `%3F` and `#` as `%23`, or use `connection.password`"
+    } else if urls.iter().all(is_good) {
         return Ok(());
-    }
+    } else {
+        "each URL must look like http://host:9200 or https://host:9200"
+    };
     let shown = ConfigValue::List(urls.iter().map(|url| without_login(url)).collect());
-    Err(invalid(
-        key,
-        &shown,
-        "each URL must look like http://host:9200 or https://host:9200",
-    ))
+    Err(invalid(key, &shown, problem))
+}
+
+/// Whether a delimiter in the password ends the authority, so that errors would show the password as a host and a path.
+/// A real path can have `@` too, so a port must follow.
+fn has_split_password(url: &str) -> bool {
+    let parts = url.split_once("://").and_then(|(_, rest)| rest.rsplit_once('@'));
+    parts.is_some_and(|(login, address)| {
+        let authority = login.split_once(['/', '?', '#']).map(|(authority, _)| authority);
+        authority.is_some_and(|authority| authority.contains(':')) && address.contains(':')
+    })
 }
 
 /// Also accepts an AWS endpoint without a scheme, which Aiven's connector requires for signed requests.
@@ -63,4 +73,20 @@ pub(super) fn dataset(key: &str, value: &ConfigValue) -> Result<(), String> {
         return bad("it must not contain any of \\ / * ? \" < > | space , # : -");
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn url_with_a_delimiter_in_its_password_is_rejected_without_showing_it() {
+        let check = |url: &str| urls("connection.url", &ConfigValue::List(vec![url.to_owned()]));
+        for (start, delimiter, encoded) in [("12", "/", "%2F"), ("a@b", "?", "%3F"), ("", "#", "%23")] {
+            let error = check(&format!("http://me:{start}{delimiter}s3cret@h:9200")).unwrap_err();
+            assert!(error.contains(encoded) && !error.contains("s3cret"), "{error}");
+            assert_eq!(check(&format!("http://me:{start}{encoded}s3cret@h:9200")), Ok(()));
+        }
+        assert_eq!(check("http://proxy:8080/team@example.com"), Ok(()));
+    }
 }
