@@ -390,6 +390,27 @@ async fn many_tables_are_created_published_and_dropped_in_bounded_transactions()
 }
 
 #[tokio::test(start_paused = true)]
+async fn upkeep_fits_a_small_lock_table() {
+    let mut pipeline = live();
+    pipeline.server().max_locks = Some(200);
+    pipeline.restart_sink();
+    pipeline.write(|database| {
+        for number in 0..40 {
+            database.create(&number.to_string(), &[0]);
+        }
+    });
+    pipeline.settle();
+    pipeline.lose_slot();
+    pipeline.restart_source(LARGE_RECORDS);
+    pipeline.settle();
+    assert_eq!(pipeline.contents().reloads, 42);
+    let is_upkeep = |action: &&Action| matches!(action, Action::Create(_) | Action::Publish(_));
+    for actions in pipeline.take_calls() {
+        assert!(actions.iter().filter(is_upkeep).count() <= 10, "{actions:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn run_with_an_older_catalog_loses_no_changes_and_reloads_only_what_differs() {
     let mut pipeline = live();
     pipeline.write(|database| database.toggle_filter(A));
