@@ -88,6 +88,7 @@ impl Definitions {
             definition.flaws = inspector.flaws(&definition);
             definition.add_indexes(indexes, &mut wanted);
             definition.add_generators(columns.get(&oid).map_or(&[], Vec::as_slice), &mut wanted);
+            definition.shrink_to_fit();
             tables.insert(oid, definition);
         }
         let objects = wanted.iter().map(|(object, _)| object.clone()).collect();
@@ -196,6 +197,12 @@ impl Definition {
             is_managed: false,
             attributes,
         }
+    }
+
+    /// The task keeps every table's definition, whose short lists have more spare capacity than items.
+    fn shrink_to_fit(&mut self) {
+        // `Vec::shrink_to_fit` would keep any block that is at least half used.
+        self.table = self.table.clone();
     }
 
     /// Chooses the best unique index whose columns every update and delete has.

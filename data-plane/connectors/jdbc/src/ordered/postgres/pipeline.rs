@@ -17,6 +17,9 @@ use crate::ordered::faults::{ActionError, During, Result, Step, check_count};
 
 /// The size of the unanswered requests at which the sender waits. It allows 200 MB/s at a distance of 20 ms.
 const WINDOW_BYTES: usize = 4 << 20;
+/// About what an unanswered statement's future, channel and lists of cells take. With thousands of tables, that is more
+/// than their values.
+const STATEMENT_OVERHEAD_BYTES: usize = 4 << 10;
 /// The usual limit of a statement's values. The server works on one statement while the next is sent.
 pub(super) const STATEMENT_BYTES: usize = WINDOW_BYTES / 4;
 /// The limit for a statement that may scan its table.
@@ -129,7 +132,7 @@ impl<'a> Pipeline<'a> {
         place: &'a Place,
         statement: Statement<'a>,
     ) -> Result<(), ActionError> {
-        let bytes = statement.sql.len() + statement.bytes;
+        let bytes = STATEMENT_OVERHEAD_BYTES + statement.sql.len() + statement.bytes;
         // The client's buffers never shrink.
         if bytes > 2 * SCAN_BYTES {
             self.link.retire();
