@@ -25,7 +25,6 @@ use tokio::sync::Notify;
 use crate::producer::layout::note_layout;
 pub(crate) use client::{Client, log};
 pub(crate) use loans::Loans;
-pub(crate) use pipelining::Pipelining;
 pub(crate) use requests::{Request, RequestObserver};
 pub(crate) use topic_ids::describe_topics;
 pub use topic_ids::{

@@ -49,7 +49,7 @@ use crate::Header;
 use crate::drop_on_thread::drop_here;
 use crate::error::{ClientError, SendError};
 use crate::listener::Listener;
-use crate::native::{Client, Event, Pipelining, Topic};
+use crate::native::{Client, Event, Topic};
 use batches::Batches;
 pub use batches::TopicConfig;
 use clients::{Clients, Native};
@@ -228,12 +228,7 @@ impl BatchProducer {
         }
         let (ready, limits) = (Arc::default(), BatchLimits::from_config(&config));
         let load = Arc::new(Load::new(&config, &limits));
-        let clients = Mutex::new(Clients::from([Native::new(
-            &config,
-            &ready,
-            &load,
-            Pipelining::Deep,
-        )?]));
+        let clients = Mutex::new(Clients::from([Native::new(&config, &ready, &load)?]));
         let lanes = Mutex::new(Lanes::new(buffer_bytes.get(), Window::from_config(&config)));
         let (freed, connection_error) = (Notify::new(), Mutex::default());
         let shared = Shared {

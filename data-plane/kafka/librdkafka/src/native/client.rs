@@ -13,7 +13,7 @@ use rdkafka_sys::types::RDKafkaErrorCode;
 
 use super::broker_status::BrokerStatus;
 use super::requests::{RequestObserver, Subscription};
-use super::{Loans, Pipelining, client_name, pipelining, text};
+use super::{Loans, client_name, pipelining, text};
 use crate::drop_on_thread::DropOnThread;
 use crate::error::ClientError;
 use crate::rebootstrap::RebootstrapGuard;
@@ -62,7 +62,6 @@ impl Client {
     pub(crate) fn producer(
         config: &ClientConfig,
         observer: Box<dyn RequestObserver>,
-        depth: Pipelining,
     ) -> Result<Self, ClientError> {
         let native = config.create_native_config().map_err(ClientError::from)?;
         let events = sys::RD_KAFKA_EVENT_DR | sys::RD_KAFKA_EVENT_ERROR | sys::RD_KAFKA_EVENT_STATS;
@@ -74,7 +73,7 @@ impl Client {
         let status = unsafe { BrokerStatus::subscribe(&native, config.get("acks") != Some("0")) };
         // SAFETY: as above.
         let requests = unsafe { Subscription::new(&native, observer) };
-        pipelining::configure(config, &native, depth);
+        pipelining::configure(config, &native);
         let rk = Self::create(sys::rd_kafka_type_t::RD_KAFKA_PRODUCER, native)?;
         // SAFETY: `NativeOwner` drops this value before it destroys the client.
         let guard = unsafe { RebootstrapGuard::new(rk, config) };

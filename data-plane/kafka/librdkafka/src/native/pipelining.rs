@@ -9,50 +9,40 @@
 //! interceptor, which runs after validation and before the client starts any thread.
 
 use std::ffi::{CStr, c_char, c_void};
+use std::ptr;
 
 use rdkafka::ClientConfig;
 use rdkafka::config::NativeClientConfig;
 use rdkafka_sys as sys;
 
-/// How many requests a connection may have in flight.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Pipelining {
-    /// A broker handles the requests of a connection one at a time, so with many more the last could time out.
-    Deep,
-    /// For each of the clients that share very many topics. Records that wait for a request can still share one, and
-    /// librdkafka keeps over 64 kB for each LZ4 request in flight.
-    Shallow,
-}
+/// A broker handles the requests of a connection one at a time, so with many more the last could time out.
+const REQUESTS_PER_CONNECTION: &CStr = c"100";
 
 /// Raises the limit if it is at its maximum for an idempotent producer. A lower limit is the user's choice and stays.
-pub(super) fn configure(config: &ClientConfig, native: &NativeClientConfig, pipelining: Pipelining) {
+pub(super) fn configure(config: &ClientConfig, native: &NativeClientConfig) {
     let is_at_maximum = matches!(
         config.get("max.in.flight.requests.per.connection"),
         None | Some("5")
     );
     if is_at_maximum && config.get("enable.idempotence") == Some("true") {
         let name = c"towpath-pipelining".as_ptr();
-        let limit: &'static CStr = match pipelining {
-            Pipelining::Deep => c"100",
-            Pipelining::Shallow => c"16",
-        };
-        let limit = limit.as_ptr().cast_mut().cast::<c_void>();
         // SAFETY: no client has taken over the configuration yet, the name is copied, and `raise_limit` is a static
         // function with the signature that librdkafka requires.
-        unsafe { sys::rd_kafka_conf_interceptor_add_on_new(native.ptr(), name, Some(raise_limit), limit) };
+        unsafe {
+            sys::rd_kafka_conf_interceptor_add_on_new(native.ptr(), name, Some(raise_limit), ptr::null_mut())
+        };
     }
 }
 
 unsafe extern "C" fn raise_limit(
     _client: *mut sys::rd_kafka_t,
     config: *const sys::rd_kafka_conf_t,
-    limit: *mut c_void,
+    _opaque: *mut c_void,
     error_text: *mut c_char,
     error_text_size: usize,
 ) -> sys::rd_kafka_resp_err_t {
-    let (name, value) = (c"max.in.flight".as_ptr(), limit.cast_const().cast::<c_char>());
+    let (name, value) = (c"max.in.flight".as_ptr(), REQUESTS_PER_CONNECTION.as_ptr());
     // SAFETY: `config` is a field of the client under construction, so it is writable and no other thread reads it yet.
-    // The value is the static C string from `configure`.
     // librdkafka passed the error buffer with its size. A failure leaves the lower limit, which is only slower.
     unsafe { sys::rd_kafka_conf_set(config.cast_mut(), name, value, error_text, error_text_size) };
     sys::rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_NO_ERROR

@@ -9,7 +9,7 @@ use tokio::sync::Notify;
 use super::Shared;
 use super::load::Load;
 use crate::error::ClientError;
-use crate::native::{Client, Pipelining, Queue};
+use crate::native::{Client, Queue};
 
 /// Never empty.
 pub(super) type Clients = Arc<[Arc<Native>]>;
@@ -30,9 +30,8 @@ impl Native {
         config: &ClientConfig,
         ready: &Arc<Notify>,
         load: &Arc<Load>,
-        pipelining: Pipelining,
     ) -> Result<Arc<Self>, ClientError> {
-        let client = Arc::new(Client::producer(config, load.observer(), pipelining)?);
+        let client = Arc::new(Client::producer(config, load.observer())?);
         Ok(Arc::new(Self {
             queue: Queue::main(&client, Arc::clone(ready)),
             client,
@@ -54,8 +53,8 @@ impl Native {
 }
 
 impl Shared {
-    pub(super) fn new_client(&self, pipelining: Pipelining) -> Result<Arc<Native>, ClientError> {
-        Native::new(&self.config, &self.ready, &self.load, pipelining)
+    pub(super) fn new_client(&self) -> Result<Arc<Native>, ClientError> {
+        Native::new(&self.config, &self.ready, &self.load)
     }
 
     pub(super) fn clients(&self) -> Clients {

@@ -21,7 +21,7 @@ use tokio::task::JoinSet;
 
 use super::returned::Settled;
 use super::{BatchProducer, Shared, Topics, enqueue};
-use crate::native::{self, Pipelining, Topic};
+use crate::native::{self, Topic};
 
 /// The interval between checks for unused and recreated topics.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -181,7 +181,7 @@ impl Shared {
     }
 
     fn install_client(&self, topics: &mut Topics) -> bool {
-        let native = match self.new_client(Pipelining::Deep) {
+        let native = match self.new_client() {
             Ok(native) => native,
             Err(error) => {
                 tracing::warn!(%error, "could not replace a producer's Kafka client; continuing with the old one");

@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 
 use super::Load;
 use super::meter::Period;
-use crate::native::{Pipelining, Topic};
+use crate::native::Topic;
 use crate::producer::clients::Native;
 use crate::producer::metadata::{MAX_PRODUCER_ID_ATTEMPTS, Metadata};
 use crate::producer::topic::ProducerTopic;
@@ -259,12 +259,7 @@ fn new_handles(
 /// in. It describes `topic` for that, because a request without a topic would make it cache the whole cluster's metadata.
 fn add_client(shared: &Shared, topic: &str) -> Result<Option<(usize, Arc<Native>)>, String> {
     let first = Arc::downgrade(&shared.native());
-    let pipelining = if shared.topics().len() >= MANY_TOPICS {
-        Pipelining::Shallow
-    } else {
-        Pipelining::Deep
-    };
-    let native = shared.new_client(pipelining).map_err(|error| error.to_string())?;
+    let native = shared.new_client().map_err(|error| error.to_string())?;
     let topic = Topic::new(&native.client, topic).ok_or("the topic's name is invalid")?;
     Metadata::of_topic(&topic, REQUEST_TIMEOUT).map_err(|code| code.to_string())?;
     let _no_replacement = shared.topics();
