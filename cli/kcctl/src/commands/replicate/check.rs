@@ -158,6 +158,13 @@ impl Checker<'_> {
                 .await?
                 .unwrap_or(infos);
             self.keep_worker_settings(&mut pipeline.source, &mut infos, stored);
+            // The broker can run only ordered copies. The output of a dry run may be for another cluster.
+            for warning in infos
+                .warnings
+                .extract_if(.., |warning| warning.key == copy::ORDERED)
+            {
+                self.report_leftover(format!("{}: {}", pipeline.source.name, warning.message));
+            }
         }
         self.report(&pipeline.source.name, &infos);
         self.check_slot(&pipeline.source.name, &infos);

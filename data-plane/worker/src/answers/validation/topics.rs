@@ -10,6 +10,7 @@ use towpath_connect::ConfigMap;
 use towpath_connect::error::Chain;
 use towpath_runtime::topic_creation::refusals;
 use towpath_runtime::unit::Environment;
+use towpath_types::copy::ORDERED;
 use towpath_types::debezium::topics::{CHECK, CHECK_OVERRIDES, CHECK_REFUSED};
 
 /// A rejected setting concerns every topic.
@@ -59,7 +60,7 @@ pub(super) async fn check(
         }
     } else if !config.is_ordered_copy() && environment.settings.topic_creation {
         // Without topic creation, the broker auto-creates the topics, and small tables can be copied.
-        refused.push(NEEDS_KAFKA.to_owned());
+        warnings.push(warning(ORDERED, NEEDS_KAFKA));
     }
     if refused.len() > MAX_REFUSALS {
         let more = refused.split_off(MAX_REFUSALS).len();
