@@ -187,7 +187,8 @@ async fn a_parallel_snapshot_without_a_lock_misses_no_write() {
 async fn ddl_during_a_snapshot_is_retriable_and_the_snapshot_resumes() {
     for flavor in flavors().await {
         for ddl in [
-            "OPTIMIZE TABLE t",
+            // MariaDB aborts the rebuild of an unlocked table if another test takes the global read lock.
+            "LOCK TABLES t WRITE; ALTER TABLE t FORCE; UNLOCK TABLES",
             "ALTER TABLE t RENAME COLUMN v TO old, ADD v int DEFAULT 5",
         ] {
             let create = format!(
