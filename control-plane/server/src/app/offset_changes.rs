@@ -33,6 +33,9 @@ pub(crate) enum OffsetRequest {
     /// Sets the given offsets. A partition without an offset has its offset removed.
     Alter(Vec<v1::Offset>),
     Reset,
+    /// Resets a sink whose consumer group has no offsets. The group is not deleted, so no ACL for that is needed. To the
+    /// connector, an empty alteration is the same as such a reset.
+    ResetTarget,
 }
 
 /// A connector that is confirmed to be stopped, so its offsets can be changed. `question` is the `ChangeOffsets`
@@ -41,6 +44,7 @@ pub(super) struct Stopped {
     name: ConnectorName,
     kind: ConnectorKind,
     class: String,
+    selector: String,
     question: v1::ChangeOffsets,
     /// A sink's offsets after its last run.
     saved: SavedOffsets,
@@ -60,18 +64,19 @@ impl App {
         let stopped = self.await_stopped(name).await?;
         let unchanged = match &request {
             OffsetRequest::Alter(changes) => without_partitions(stopped.saved.clone(), changes),
-            OffsetRequest::Reset => SavedOffsets::default(),
+            OffsetRequest::Reset | OffsetRequest::ResetTarget => SavedOffsets::default(),
         };
+        let is_reset = !matches!(request, OffsetRequest::Alter(_));
         let (change, done) = match request {
             OffsetRequest::Alter(changes) => (Change::Alter(v1::OffsetChanges { changes }), "altered"),
             OffsetRequest::Reset => (Change::Reset(v1::ResetOffsets {}), "reset"),
+            OffsetRequest::ResetTarget => (Change::Alter(v1::OffsetChanges::default()), "reset"),
         };
-        let is_reset = matches!(change, Change::Reset(_));
         let question = v1::ChangeOffsets {
             change: Some(change),
             ..stopped.question
         };
-        let workers = self.workers_with(&stopped.class).await?;
+        let workers = self.chosen_first(self.workers_with(&stopped.class).await?, &stopped.selector);
         let answer = match self
             .ask_first(&workers, &Request::ChangeOffsets(question))
             .await?
@@ -210,6 +215,11 @@ fn stopped(state: &ClusterState, name: &ConnectorName) -> Result<Stopped, ApplyE
         class: connector
             .config
             .get("connector.class")
+            .unwrap_or_default()
+            .to_owned(),
+        selector: connector
+            .config
+            .get("worker.selector")
             .unwrap_or_default()
             .to_owned(),
         question,

@@ -1,5 +1,5 @@
 //! Follows the advice of `kcctl replicate` for a pipeline that is paused, gets another target or was deleted, and that of
-//! the verdict for a copy that differs.
+//! the verdict for a copy that differs. Also adds and removes tables.
 
 use towpath_testkit::{Service, Services};
 
@@ -95,4 +95,65 @@ async fn replicate_advice_resumes_retargets_and_continues_a_pipeline() {
         await_verdict(&cluster, connector, "healthy").await;
     }
     remove(&cluster, &name, &source).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tables_are_added_removed_and_added_again_in_both_formats() {
+    let services = Services::require(&[Service::Kafka, Service::Postgres])
+        .await
+        .unwrap();
+    let cluster = Cluster::start_with_lines(services.kafka_bootstrap(), NO_COMMITS.to_owned()).await;
+    tokio::join!(
+        Box::pin(change_tables(&services, &cluster, "patched", &[])),
+        Box::pin(change_tables(
+            &services,
+            &cluster,
+            "patched_ordered",
+            &["--ordered"]
+        ))
+    );
+}
+
+async fn change_tables(services: &Services, cluster: &Cluster, label: &str, options: &[&str]) {
+    let source = Postgres::create(services, label).await;
+    let copy = Postgres::create(services, &format!("{label}_copy")).await;
+    create_tables(&source, &["items", "notes"]).await;
+    create_tables(&copy, &["notes"]).await;
+    let (name, from, to) = (unique_name(label), source.url(), copy.url());
+    let command = [
+        "replicate",
+        &name,
+        "--from",
+        &from,
+        "--to",
+        &to,
+        "--exclude-tables=notes",
+        "--wait",
+    ];
+    succeeds(cluster, &[&command, options].concat()).await;
+    let patch = |option| ["patch", "pipeline", &name, option, "notes", "--wait"];
+
+    let refusal = fails(cluster, &patch("--add-tables")).await;
+    assert!(
+        refusal.contains("notes") && !refusal.contains("items"),
+        "{refusal}"
+    );
+    assert_eq!(copy.sql("DROP TABLE notes").await, "");
+    succeeds(cluster, &patch("--add-tables")).await;
+    let copied = source.digest(&["notes"]).await;
+    assert_eq!(copy.digest(&["notes"]).await, copied, "{label}");
+
+    succeeds(cluster, &patch("--remove-tables")).await;
+    let changes = "UPDATE notes SET id = 3 WHERE id = 1; DELETE FROM items WHERE id = 1";
+    assert_eq!(source.sql(changes).await, "");
+    await_equal(&copy, &source, &["items"]).await;
+    assert_eq!(copy.digest(&["notes"]).await, copied, "{label}");
+
+    succeeds(cluster, &patch("--add-tables")).await;
+    assert_eq!(
+        copy.digest(&["notes"]).await,
+        source.digest(&["notes"]).await,
+        "{label}"
+    );
+    remove(cluster, &name, &source).await;
 }

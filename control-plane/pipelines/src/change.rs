@@ -1,0 +1,235 @@
+//! Changes a stored pipeline: adds and removes tables, or switches its format.
+
+use towpath_types::secrets::is_secret;
+use towpath_types::{ConnectorConfig, copy};
+use towpath_wire::v1::{ChangePipelineRequest, PipelinePlan};
+
+use crate::check::Checker;
+use crate::cluster::{Cluster, ClusterError, Step, StoredConnectors};
+use crate::endpoint::database_on_source;
+use crate::error::{Field, RequestError};
+use crate::glob::{self, Glob};
+use crate::members::Members;
+use crate::pipeline::{Connector, Pipeline};
+use crate::report::{Action, Code, Finding, Report, listed};
+use crate::request::warn_of_idle;
+use crate::tables::{EXCLUDE_LIST, INCLUDE_LIST, Selection, Table};
+use crate::{references, switch};
+
+const ADD: Field = Field("add_tables");
+const REMOVE: Field = Field("remove_tables");
+
+/// A change of the source's filters.
+struct Edit {
+    added: Vec<Glob>,
+    removed: Vec<Glob>,
+    selection: Selection,
+}
+
+/// Checks the change, and stores it unless it is a dry run. The caller must be an editor of all members.
+///
+/// # Errors
+/// If the cluster is unavailable, or a connector cannot be updated. Failed checks are in the plan.
+pub async fn change(
+    cluster: &dyn Cluster,
+    stored: &StoredConnectors,
+    members: &Members,
+    request: &ChangePipelineRequest,
+) -> Result<PipelinePlan, ClusterError> {
+    let parsed = Pipeline::from_stored(members, stored)
+        .and_then(|pipeline| Ok((Edit::parse(&pipeline, request)?, pipeline)));
+    let (edit, mut pipeline) = match parsed {
+        Ok(parsed) => parsed,
+        Err(finding) => return Ok(Report::refusal(finding)),
+    };
+    let mut report = Report::default();
+    report.hide_secrets(&pipeline);
+    let outcome = Box::pin(async {
+        if let Some(edit) = &edit {
+            edit.plan(cluster, stored, &mut pipeline, &mut report).await?;
+        } else if switch::is_needed(&pipeline) {
+            switch::plan(cluster, stored, &mut pipeline, &mut report).await?;
+        }
+        warn_of_idle(cluster, stored, &pipeline, &mut report).await?;
+        if report.is_valid() && !request.dry_run {
+            store(cluster, stored, &pipeline).await?;
+        }
+        Ok(())
+    })
+    .await;
+    for connector in pipeline.connectors() {
+        let action = if patch(connector, stored).is_empty() {
+            Action::Keep
+        } else {
+            Action::Update
+        };
+        report.list(connector, action, may_be_secret);
+    }
+    report.finish(outcome)
+}
+
+impl Edit {
+    /// Returns `None` for a request that only asks for the ordered format.
+    fn parse(pipeline: &Pipeline, request: &ChangePipelineRequest) -> Result<Option<Self>, Finding> {
+        if request.add_tables.is_empty() && request.remove_tables.is_empty() {
+            return if request.ordered {
+                Ok(None)
+            } else {
+                Err(RequestError::NoChange.into())
+            };
+        }
+        if request.ordered && switch::is_needed(pipeline) {
+            return Err(RequestError::TablesWithSwitch.into());
+        }
+        let (name, source) = (&pipeline.name, &pipeline.source.name);
+        if pipeline
+            .sinks
+            .iter()
+            .any(|sink| sink.config.is_ordered_copy() != pipeline.is_ordered())
+        {
+            let finding = Finding::general("the pipeline's switch to `--ordered` is not complete");
+            let fix = format!("first run `kcctl patch pipeline {name} --ordered`");
+            return Err(finding.with_code(Code::OtherFormat).with_fix(fix));
+        }
+        let mut selection = pipeline.selection().ok_or_else(|| {
+            let fix =
+                format!("edit `{INCLUDE_LIST}` or `{EXCLUDE_LIST}` with `kcctl patch connector {source}`");
+            Finding::new(
+                source,
+                "its table filters were written by hand, so globs cannot change them",
+            )
+            .with_fix(fix)
+        })?;
+        let schema = if pipeline.from.is_mysql() {
+            let stored = pipeline.sink().config.get(copy::DEFAULT_SCHEMA);
+            stored.map(str::to_owned).or_else(|| selection.only_schema())
+        } else {
+            Some("public".to_owned())
+        };
+        let added = glob::parse_lists(&request.add_tables, schema.as_deref(), ADD)?;
+        let removed = glob::parse_lists(&request.remove_tables, schema.as_deref(), REMOVE)?;
+        added.iter().for_each(|glob| selection.add(glob));
+        for glob in &removed {
+            selection.remove(glob);
+            selection.check_size(REMOVE)?;
+        }
+        if selection.is_empty() {
+            let finding = Finding::general("no table would remain, but a pipeline needs at least one");
+            let fix = format!("to stop copying, run `kcctl delete pipeline {name}`");
+            return Err(finding.with_code(Code::NoTable).with_key(REMOVE.0).with_fix(fix));
+        }
+        Ok(Some(Self {
+            added,
+            removed,
+            selection,
+        }))
+    }
+
+    async fn plan(
+        &self,
+        cluster: &dyn Cluster,
+        stored: &StoredConnectors,
+        pipeline: &mut Pipeline,
+        report: &mut Report,
+    ) -> Result<(), ClusterError> {
+        let mut checker = Checker::new(cluster, stored, report);
+        let baseline = checker.read_baseline(pipeline).await?;
+        pipeline.select(&self.selection);
+        if self.added.is_empty() {
+            checker.check_removal(pipeline).await?;
+        } else {
+            checker.check_addition(pipeline, &baseline).await?;
+        }
+        for sink in pipeline.sinks.iter().filter(|_| pipeline.from.is_mysql()) {
+            if let Some(database) = database_on_source(&pipeline.source.config, &sink.config)
+                && self.selection.reaches(&database)
+            {
+                let message = format!("its target database \"{database}\" would be copied onto itself");
+                report.error(Finding::new(&sink.name, message).with_fix("use globs that do not match it"));
+            }
+        }
+        // Without any table, the source has not been checked.
+        if !report.tables.is_empty() {
+            self.report_unmatched(&baseline.tables, report);
+        }
+        Ok(())
+    }
+
+    /// A glob may be meant for future tables, and a removal may be repeated, so most of these findings are warnings.
+    fn report_unmatched(&self, before: &[Table], report: &mut Report) {
+        let tables = Vec::from_iter(report.tables.iter().chain(before).map(Glob::from_table));
+        let is_unmatched = |glob: &&Glob| !tables.iter().any(|table| glob.covers(table));
+        let added = Vec::from_iter(self.added.iter().filter(is_unmatched).map(Glob::to_string));
+        let narrows_added = |glob: &Glob| self.added.iter().any(|added| added.may_overlap(glob));
+        let removed = self
+            .removed
+            .iter()
+            .filter(is_unmatched)
+            .filter(|glob| !narrows_added(glob));
+        let removed = Vec::from_iter(removed.map(Glob::to_string));
+        if !added.is_empty() {
+            let message = format!(
+                "no table matches {}; check the spelling, the case and the user's privileges",
+                listed(&added)
+            );
+            let finding = Finding::general(message).with_code(Code::NoTable).with_key(ADD.0);
+            if added.len() == self.added.len() {
+                report.error(finding);
+            } else {
+                report.warning(finding);
+            }
+        }
+        if !removed.is_empty() {
+            let message = format!("no table of the pipeline matches {}", listed(&removed));
+            report.warning(
+                Finding::general(message)
+                    .with_code(Code::NoTable)
+                    .with_key(REMOVE.0),
+            );
+        }
+    }
+}
+
+async fn store(
+    cluster: &dyn Cluster,
+    stored: &StoredConnectors,
+    pipeline: &Pipeline,
+) -> Result<(), ClusterError> {
+    let mut is_partial = false;
+    // Until the source has switched too, a rollback of the sink is harmless.
+    for connector in pipeline.sinks.iter().chain([&pipeline.source]) {
+        let patch = patch(connector, stored);
+        if patch.is_empty() {
+            continue;
+        }
+        if let Err(mut error) = cluster.apply(&connector.name, Step::Patch(patch)).await {
+            if is_partial {
+                error.message = format!(
+                    "the switch is not complete, and the copy is not updated until you repeat \
+                     `kcctl patch pipeline {} --ordered`: {error}",
+                    pipeline.name
+                );
+            }
+            return Err(error);
+        }
+        is_partial = true;
+    }
+    Ok(())
+}
+
+/// Only the changed keys are stored, so that a concurrent change of others remains.
+fn patch(connector: &Connector, stored: &StoredConnectors) -> ConnectorConfig {
+    let (before, after) = (&stored[&connector.name].config, &connector.config);
+    let changed = before
+        .keys()
+        .chain(after.keys())
+        .filter(|key| before.get(key) != after.get(key));
+    let mut patch = ConnectorConfig::new();
+    patch.extend(changed.map(|key| (key.to_owned(), after.get(key).map(str::to_owned))));
+    patch
+}
+
+/// The caller has not sent the stored values, so the widest test applies.
+fn may_be_secret(key: &str, value: &str) -> bool {
+    is_secret(key, value) && !references::is_reference(value) && ![INCLUDE_LIST, EXCLUDE_LIST].contains(&key)
+}

@@ -1,0 +1,495 @@
+//! Checks both ends before anything is created or changed. The workers connect to them, through the validation API, because only
+//! they have the drivers and can resolve references.
+
+mod changes;
+mod ordered;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use towpath_types::debezium::causes::{CANNOT_LOCK, NO_RECORD_KEY, NO_TABLE};
+use towpath_types::debezium::topics::{self, CHECK, CHECK_OVERRIDES, CHECK_REFUSED, UNIQUE};
+use towpath_types::{ConnectorConfig, copy};
+use towpath_wire::v1::ConfigWarningKind;
+
+use crate::adapt::TLS_MODE;
+use crate::cluster::{Cluster, ClusterError, StoredConnectors};
+use crate::pipeline::{Connector, Pipeline};
+use crate::report::{Code, Finding, Report, listed};
+use crate::tables::{INCLUDE_LIST, Table};
+use crate::types;
+use crate::validation::Validation;
+
+/// PostgreSQL's validation recommends this key's own value if that slot exists.
+const SLOT: &str = "slot.name";
+
+/// Keeps the request small.
+const MAX_CHECKED_TOPICS: usize = 1_000;
+
+const BACKFILL: &str = "auto.backfill";
+
+/// The key of a sink's warnings that a target has data, belongs to another connector, or could not be checked.
+const RELOAD: &str = "change.events.reload";
+
+const CONTINUE: &str = "To continue a deleted pipeline of this NAME instead, keep its targets, topics and any \
+    slot, add `--dry-run`, and pass the output to `kcctl apply` (with `--strimzi`, to `kubectl apply`); if \
+    its URLs have changed, also set its `slot.name` and `publication.name` with `--source-config`";
+
+/// How to report an existing slot, or a target whose data the pipeline could delete.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Severity {
+    Error,
+    Warning,
+    /// The pipeline exists, so the data is its own.
+    Ignored,
+}
+
+/// What the connector that is being checked is about to do.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    /// It does not exist yet.
+    New,
+    /// It exists, and loads tables for the first time or in another format.
+    Loading,
+    /// It exists, and must stay editable despite the problems of its tables.
+    Existing,
+}
+
+pub(crate) struct Checker<'a> {
+    cluster: &'a dyn Cluster,
+    stored: &'a StoredConnectors,
+    report: &'a mut Report,
+    stage: Stage,
+    occupied: Severity,
+    /// The connector and message of each warning that the pipeline has without the requested change.
+    known: BTreeSet<(String, String)>,
+}
+
+impl<'a> Checker<'a> {
+    pub(crate) fn new(
+        cluster: &'a dyn Cluster,
+        stored: &'a StoredConnectors,
+        report: &'a mut Report,
+    ) -> Self {
+        Self {
+            cluster,
+            stored,
+            report,
+            stage: Stage::Existing,
+            occupied: Severity::Error,
+            known: BTreeSet::new(),
+        }
+    }
+
+    /// Reports every problem of both ends. Client settings that the workers forbid are removed.
+    pub(crate) async fn check_request(
+        mut self,
+        pipeline: &mut Pipeline,
+        if_occupied: Severity,
+    ) -> Result<(), ClusterError> {
+        let (source, sink) = (&pipeline.source.name, &pipeline.sink().name);
+        let keeps_target = self
+            .stored
+            .get(sink)
+            .map(|sink| pipeline.shares_target_with(&sink.config));
+        // An ordered sink requests the tables that its target lacks.
+        if keeps_target == Some(false) && !pipeline.is_ordered() {
+            let message = format!(
+                "the target changes, and may lack the existing rows; after you apply this, copy them with \
+                 `kcctl backfill {source} TABLE...`, and when that is complete, run `kcctl verify {source} --sink {sink}`"
+            );
+            self.report.warning(Finding::new(sink, message));
+        }
+        if !self.stored.contains_key(source) {
+            self.stage = Stage::New;
+        }
+        self.occupied = if keeps_target == Some(true) {
+            Severity::Ignored
+        } else {
+            if_occupied
+        };
+        if pipeline.is_ordered() {
+            self.check_ordered(pipeline, if_occupied).await?;
+        } else {
+            let tables = self.check_source(pipeline).await?;
+            self.check_collisions(pipeline, &tables);
+            self.check_sink(pipeline, &tables).await?;
+            self.check_other_sinks(pipeline, &tables).await?;
+        }
+        for conflict in conflicts(pipeline, self.stored) {
+            self.report.error(Finding::general(conflict).with_key("name"));
+        }
+        Ok(())
+    }
+
+    /// Returns the tables that get a topic.
+    async fn check_source(&mut self, pipeline: &mut Pipeline) -> Result<Vec<Table>, ClusterError> {
+        let Some(mut infos) = self.detect_source(pipeline).await? else {
+            return Ok(Vec::new());
+        };
+        let tables = infos.tables();
+        self.report.tables.clone_from(&tables);
+        if self.stage == Stage::New {
+            pipeline.adapt(&infos, &tables);
+        }
+        // A worker without this key cannot check topics either.
+        if infos.defines(UNIQUE) && !tables.is_empty() {
+            let mut config = pipeline.source.config.clone();
+            // A transform may rename the topics.
+            let count = if config.contains_key("transforms") {
+                0
+            } else {
+                MAX_CHECKED_TOPICS
+            };
+            let topics: Vec<_> = tables
+                .iter()
+                .take(count)
+                .map(|table| pipeline.topic_of(table))
+                .collect();
+            config.insert(CHECK, topics.join(","));
+            infos = self
+                .validate(&mut pipeline.source, config, BACKFILL)
+                .await?
+                .unwrap_or(infos);
+            self.keep_worker_settings(&mut pipeline.source, &mut infos);
+            // The broker can run only ordered copies. The output of a dry run may be for another cluster.
+            for warning in infos
+                .warnings
+                .extract_if(.., |warning| warning.key == copy::ORDERED)
+            {
+                self.report_leftover(
+                    Finding::new(&pipeline.source.name, warning.message).with_key("ordered"),
+                );
+            }
+        }
+        self.report_validation(&pipeline.source.name, &infos);
+        self.check_slot(&pipeline.source.name, &infos);
+        self.require_tables(&pipeline.source.name, &infos);
+        let types = infos.recommended("datatype.propagate.source.type");
+        if let Some(warning) = pipeline
+            .to
+            .and_then(|to| types::warning(pipeline.from, to, &tables, types))
+        {
+            self.report.warning(Finding::general(warning));
+        }
+        Ok(tables)
+    }
+
+    fn require_tables(&mut self, name: &str, infos: &Validation) {
+        if infos.recommended(INCLUDE_LIST).is_empty() && self.report.is_valid() {
+            let message = if self.stored.contains_key(name) {
+                "no table matches, but a pipeline needs at least one; check the globs and the user's privileges"
+            } else {
+                "no table matches; check the database in `--from`, the user's privileges, and `--tables`, which \
+                 has case-sensitive globs such as `orders_*`"
+            };
+            self.report
+                .error(Finding::new(name, message).with_code(Code::NoTable));
+        }
+    }
+
+    /// Validates the source. A new one gets the class for its server, because `mysql://` is also used for MariaDB.
+    async fn detect_source(&mut self, pipeline: &mut Pipeline) -> Result<Option<Validation>, ClusterError> {
+        let infos = self.validate_source(pipeline).await?;
+        let engine = infos.as_ref().and_then(|infos| pipeline.detected_engine(infos));
+        let Some(engine) = engine.filter(|_| self.stage == Stage::New) else {
+            return Ok(infos);
+        };
+        if pipeline.switch_engine(engine) {
+            // Like `preferred`, use TLS if the server has it. Listed tables show that the connection works.
+            pipeline.source.config.insert(TLS_MODE, "trust");
+            let infos = self.validate_source(pipeline).await?;
+            if infos
+                .as_ref()
+                .is_none_or(|infos| !infos.recommended(INCLUDE_LIST).is_empty())
+            {
+                return Ok(infos);
+            }
+            pipeline.source.config.remove(TLS_MODE);
+        }
+        self.validate_source(pipeline).await
+    }
+
+    async fn validate_source(&mut self, pipeline: &mut Pipeline) -> Result<Option<Validation>, ClusterError> {
+        let mut config = pipeline.source.config.clone();
+        let needed = if pipeline.is_ordered() {
+            config.insert(CHECK, copy::topic(&pipeline.name));
+            copy::ORDERED
+        } else {
+            BACKFILL
+        };
+        self.validate(&mut pipeline.source, config, needed).await
+    }
+
+    /// Removes the default overrides that would replace a setting of the workers, unless the stored source has them.
+    fn keep_worker_settings(&mut self, source: &mut Connector, infos: &mut Validation) {
+        for warning in infos
+            .warnings
+            .extract_if(.., |warning| warning.key == CHECK_OVERRIDES)
+        {
+            let key = warning.message.as_str();
+            let is_stored = self
+                .stored
+                .get(&source.name)
+                .is_some_and(|stored| stored.config.contains_key(key));
+            if let Some(client) = source
+                .optional
+                .iter()
+                .find(|client| client.key == key && !is_stored)
+            {
+                source.config.remove(key);
+                let message = format!(
+                    "the workers' `{}` applies; depending on its value, {}",
+                    key.replace(".override", ""),
+                    client.otherwise
+                );
+                self.report
+                    .warning(Finding::new(&source.name, message).with_key(key));
+            }
+        }
+    }
+
+    /// A new source would replay the old changes in an existing slot, and take them from any pipeline that still needs them.
+    fn check_slot(&mut self, name: &str, infos: &Validation) {
+        let is_reported = infos.errors().any(|(key, _)| key == SLOT)
+            || infos.warnings.iter().any(|warning| warning.key == SLOT);
+        if self.stage == Stage::New
+            && !is_reported
+            && let Some(slot) = infos.recommended(SLOT).first()
+        {
+            let message = format!(
+                "the replication slot `{slot}` already exists; if no other pipeline needs it, run \
+                 `SELECT pg_drop_replication_slot('{slot}');` in the source, or else choose another NAME"
+            );
+            self.report_leftover(
+                Finding::new(name, message)
+                    .with_code(Code::ExistingSlot)
+                    .with_key(SLOT),
+            );
+        }
+    }
+
+    fn check_collisions(&mut self, pipeline: &Pipeline, tables: &[Table]) {
+        let mut sources: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for table in tables {
+            if let Some(target) = pipeline.target_of(table) {
+                sources.entry(target).or_default().push(table.to_string());
+            }
+        }
+        let advice = match self.stage {
+            Stage::Loading => "keep one with `--remove-tables`".to_owned(),
+            Stage::New | Stage::Existing => format!(
+                "keep one with `--exclude-tables`, or put the schema into the names with \
+                 `--sink-config '{}=${{source.{}}}_${{source.table}}'`",
+                pipeline.format_key(),
+                if pipeline.from.is_mysql() { "db" } else { "schema" },
+            ),
+        };
+        for (target, tables) in sources.iter().filter(|(_, tables)| tables.len() > 1) {
+            let message = format!(
+                "the tables {} would all be copied to \"{target}\"; {advice}",
+                listed(tables)
+            );
+            self.report.error(Finding::new(&pipeline.sink().name, message));
+        }
+    }
+
+    /// The sink checks the targets of the topics in a list, so it gets the targets' names as its topics.
+    async fn check_sink(&mut self, pipeline: &mut Pipeline, tables: &[Table]) -> Result<(), ClusterError> {
+        let advice = match self.stage {
+            Stage::Loading => {
+                "make sure that it is empty, and add it with `kcctl replicate --dry-run` and `kcctl apply`"
+            }
+            Stage::New | Stage::Existing => {
+                "omit it with `--exclude-tables`, or make sure that it is empty and pass the output of `--dry-run` to \
+                 `kcctl apply`"
+            }
+        };
+        let mut targets = BTreeSet::new();
+        for table in tables {
+            if let Some(target) = pipeline.target_of(table).filter(|target| is_listable(target)) {
+                targets.insert(target);
+            } else {
+                let message = format!(
+                    "the target of {table} cannot be checked for data, because of its name; {advice}"
+                );
+                self.report_occupied(Finding::new(&pipeline.sink().name, message));
+            }
+        }
+        let mut config = pipeline.sink().config.clone();
+        if !targets.is_empty() {
+            config.remove("topics.regex");
+            config.insert("topics", Vec::from_iter(targets).join(","));
+            config.insert(pipeline.format_key(), "${topic}");
+        }
+        if let Some(infos) = self.validate(&mut pipeline.sinks[0], config, RELOAD).await? {
+            self.report_validation(&pipeline.sink().name, &infos);
+        }
+        Ok(())
+    }
+
+    /// Finds the targets that another pipeline writes, which may be empty at the moment.
+    async fn check_other_sinks(&mut self, pipeline: &Pipeline, tables: &[Table]) -> Result<(), ClusterError> {
+        let sink = pipeline.sink();
+        let format = sink.config.get(pipeline.format_key()).unwrap_or_default();
+        // These placeholders have other values in another pipeline.
+        if format.contains("${topic}") || format.contains("${source.db}") {
+            return Ok(());
+        }
+        let own: BTreeSet<_> = tables
+            .iter()
+            .filter_map(|table| pipeline.target_of(table))
+            .collect();
+        for (other, connector) in self.stored {
+            if *other == sink.name || !pipeline.shares_target_with(&connector.config) {
+                continue;
+            }
+            // Topic tracking may be disabled. The sink's validation still finds a target that has data.
+            let topics = self.cluster.active_topics(other).await?;
+            let target = |topic: &String| {
+                pipeline.target_of(&Table::parse(topics::without_hash(topic).split_once('.')?.1))
+            };
+            let shared = topics
+                .iter()
+                .filter_map(target)
+                .filter(|target| own.contains(target));
+            let shared: Vec<_> = shared.collect();
+            if !shared.is_empty() {
+                let message = format!("connector \"{other}\" also writes to {}", listed(&shared));
+                self.report_occupied(Finding::new(&sink.name, message));
+            }
+        }
+        Ok(())
+    }
+
+    fn report_occupied(&mut self, finding: Finding) {
+        let otherwise = match self.stage {
+            Stage::Loading => "do not add these tables".to_owned(),
+            Stage::New | Stage::Existing => {
+                format!("choose another database or index prefix in `--to`. {CONTINUE}")
+            }
+        };
+        let fix =
+            format!("a pipeline deletes what its targets contain; empty or drop them first, or {otherwise}");
+        self.report_leftover(finding.with_code(Code::OccupiedTarget).with_fix(fix));
+    }
+
+    /// A dry run only warns, because its output is how a deleted pipeline is continued.
+    fn report_leftover(&mut self, finding: Finding) {
+        match self.occupied {
+            Severity::Error => self.report.error(finding),
+            Severity::Warning => self.report.warning(finding.with_fix("")),
+            Severity::Ignored => {}
+        }
+    }
+
+    /// Validates `config` for the connector, whose class must define the key `needed`. Returns `None` if the cluster
+    /// cannot run it.
+    async fn validate(
+        &mut self,
+        connector: &mut Connector,
+        mut config: ConnectorConfig,
+        needed: &str,
+    ) -> Result<Option<Validation>, ClusterError> {
+        let name = connector.name.clone();
+        config.insert("name", &name);
+        loop {
+            let answer = match self.cluster.validate(&config).await {
+                Ok(answer) => answer.map(Validation::from),
+                Err(error) if error.is_transient() => return Err(error),
+                // The other end is still checked.
+                Err(error) => {
+                    self.report.error(Finding::new(&name, error.message));
+                    return Ok(None);
+                }
+            };
+            let Some(mut infos) = answer.filter(|infos| infos.defines(needed)) else {
+                let message = format!(
+                    "the workers have no native `{}` with `{needed}`; upgrade them to a Towpath release that has it",
+                    config.get("connector.class").unwrap_or_default()
+                );
+                self.report.error(Finding::new(&name, message));
+                return Ok(None);
+            };
+            let is_forbidden = |key: &str| infos.errors().any(|(invalid, _)| invalid == key);
+            let forbidden = Vec::from_iter(
+                connector
+                    .optional
+                    .extract_if(.., |client| is_forbidden(client.key)),
+            );
+            if forbidden.is_empty() {
+                infos
+                    .warnings
+                    .retain(|warning| !self.known.contains(&(name.clone(), warning.message.clone())));
+                return Ok(Some(infos));
+            }
+            for client in forbidden {
+                config.remove(client.key);
+                connector.config.remove(client.key);
+                let message = format!(
+                    "the workers do not allow `{}`, so {}; set `{}={}` in the worker configuration",
+                    client.key,
+                    client.otherwise,
+                    client.key.replace(".override", ""),
+                    client.value
+                );
+                self.report
+                    .warning(Finding::new(&name, message).with_key(client.key));
+            }
+        }
+    }
+
+    fn report_validation(&mut self, name: &str, infos: &Validation) {
+        let stage = self.stage;
+        // These findings name keys that the user has not written.
+        let is_shown = |message: &str| infos.cause_of(message) != Some(NO_TABLE);
+        let keyed = |key: &str, message: &str| {
+            let finding = Finding::new(name, format!("`{key}`: {message}")).with_key(key);
+            if infos.cause_of(message) != Some(NO_RECORD_KEY) {
+                return finding;
+            }
+            finding.with_code(Code::NoRecordKey).with_fix(match stage {
+                Stage::New | Stage::Loading => "`--ordered` also copies tables without a key",
+                Stage::Existing => "",
+            })
+        };
+        for (key, message) in infos.errors().filter(|(_, message)| is_shown(message)) {
+            self.report.error(keyed(key, message));
+        }
+        for warning in infos.warnings.iter().filter(|warning| is_shown(&warning.message)) {
+            let (key, message) = (warning.key.as_str(), warning.message.as_str());
+            // A warning about the slot means that it is in use or invalidated.
+            let prevents_start = key == SLOT || infos.cause_of(message) == Some(CANNOT_LOCK);
+            let is_blocking = warning.kind() == ConfigWarningKind::Blocking;
+            if key == CHECK_REFUSED && stage != Stage::Existing {
+                self.report.error(Finding::new(name, message));
+            } else if (is_blocking && stage != Stage::Existing) || (prevents_start && stage == Stage::New) {
+                self.report.error(keyed(key, message));
+            } else if key == RELOAD {
+                self.report_occupied(Finding::new(name, message));
+            } else if warning.kind() != ConfigWarningKind::Worker {
+                self.report.warning(keyed(key, message));
+            }
+        }
+    }
+}
+
+/// Whether a name stays the same as an entry of a list setting.
+fn is_listable(name: &str) -> bool {
+    !name.contains(',') && !name.contains("${") && name.trim() == name
+}
+
+/// Finds the connectors that already use the pipeline's topics. Validation reports the other conflicts.
+fn conflicts(pipeline: &Pipeline, stored: &StoredConnectors) -> Vec<String> {
+    let (source, mut errors) = (&pipeline.source, Vec::new());
+    for (other, connector) in stored.iter().filter(|(name, _)| **name != source.name) {
+        let value = |key| connector.config.get(key).map(str::trim);
+        let root = value("topic.prefix").and_then(|prefix| prefix.split('.').next());
+        if root == Some(pipeline.name.as_str()) {
+            errors.push(format!(
+                "connector \"{other}\" also writes to topics that start with \"{}.\"; choose another NAME",
+                pipeline.name
+            ));
+        }
+    }
+    errors
+}

@@ -1,0 +1,116 @@
+//! The checks for a change of a stored pipeline. The warnings that it already has do not prevent a change of its tables.
+
+use std::collections::BTreeSet;
+
+use super::ordered::Preparation;
+use super::{BACKFILL, Checker, Stage};
+use crate::cluster::ClusterError;
+use crate::pipeline::Pipeline;
+use crate::report::{Finding, listed};
+use crate::tables::Table;
+use crate::validation::Validation;
+
+/// What the source reports without the change.
+#[derive(Default)]
+pub(crate) struct Baseline {
+    pub(crate) tables: Vec<Table>,
+    preparation: Preparation,
+}
+
+impl Checker<'_> {
+    pub(crate) async fn read_baseline(&mut self, pipeline: &mut Pipeline) -> Result<Baseline, ClusterError> {
+        let Some(infos) = self.validate_source(pipeline).await? else {
+            return Ok(Baseline::default());
+        };
+        self.accept_warnings(&pipeline.source.name, &infos);
+        Ok(Baseline {
+            tables: infos.tables(),
+            preparation: Preparation::from_validation(&infos).unwrap_or_default(),
+        })
+    }
+
+    /// Checks only the source, so the targets may be down.
+    pub(crate) async fn check_removal(&mut self, pipeline: &mut Pipeline) -> Result<(), ClusterError> {
+        if pipeline.is_ordered() {
+            self.check_ordered_source(pipeline).await.map(drop)
+        } else {
+            self.check_source(pipeline).await.map(drop)
+        }
+    }
+
+    /// Checks an existing source as strictly as a new one.
+    pub(crate) async fn check_ordered_loads(
+        &mut self,
+        pipeline: &mut Pipeline,
+    ) -> Result<Preparation, ClusterError> {
+        self.stage = Stage::Loading;
+        self.check_ordered_source(pipeline).await
+    }
+
+    /// The tables of the source that has been checked.
+    pub(crate) fn tables(&self) -> &[Table] {
+        &self.report.tables
+    }
+
+    pub(crate) async fn check_addition(
+        &mut self,
+        pipeline: &mut Pipeline,
+        baseline: &Baseline,
+    ) -> Result<(), ClusterError> {
+        if !pipeline.is_ordered() {
+            return self.check_default_addition(pipeline, &baseline.tables).await;
+        }
+        let preparation = self.check_ordered_loads(pipeline).await?;
+        for sink in &mut pipeline.sinks {
+            if let Some(infos) = self.validate_ordered_sink(sink, &baseline.preparation).await? {
+                self.accept_warnings(&sink.name, &infos);
+                self.check_ordered_sink(sink, &preparation).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn check_default_addition(
+        &mut self,
+        pipeline: &mut Pipeline,
+        before: &[Table],
+    ) -> Result<(), ClusterError> {
+        self.stage = Stage::Loading;
+        let mut added = self.check_source(pipeline).await?;
+        self.check_collisions(pipeline, &added);
+        let before = BTreeSet::from_iter(before);
+        added.retain(|table| !before.contains(table));
+        self.check_other_sinks(pipeline, &added).await?;
+        let (source, sink) = (&pipeline.source.name, &pipeline.sink().name);
+        if !pipeline.loads_added_tables() {
+            let message = format!(
+                "without `{BACKFILL}`, copy the existing rows with `kcctl backfill {source} TABLE...`"
+            );
+            self.report.warning(Finding::new(source, message));
+        }
+        // The sink has read the topic of a table that was removed, so that table's target is the pipeline's own copy.
+        let topics = BTreeSet::from_iter(self.cluster.active_topics(sink).await?);
+        let returning = Vec::from_iter(
+            added
+                .extract_if(.., |table| topics.contains(&pipeline.topic_of(table)))
+                .map(|table| table.to_string()),
+        );
+        if !returning.is_empty() {
+            let message = format!(
+                "the pipeline has copied {} before; the source's rows replace all that those copies now contain",
+                listed(&returning)
+            );
+            self.report.warning(Finding::new(sink, message));
+        }
+        if added.is_empty() {
+            return Ok(());
+        }
+        self.check_sink(pipeline, &added).await
+    }
+
+    fn accept_warnings(&mut self, connector: &str, infos: &Validation) {
+        let warnings = infos.warnings.iter();
+        self.known
+            .extend(warnings.map(|warning| (connector.to_owned(), warning.message.clone())));
+    }
+}

@@ -1,0 +1,149 @@
+//! The checks of `--ordered`. The source's validation describes its tables, and each sink's checks its target against that.
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+use towpath_types::copy::{ORDERED, REPLACES};
+use towpath_types::debezium::topics::CHECK_OVERRIDES;
+use towpath_wire::v1::ConfigWarningKind;
+
+use super::{CONTINUE, Checker, Severity, Stage};
+use crate::cluster::ClusterError;
+use crate::pipeline::{Connector, Pipeline};
+use crate::report::{Code, Finding};
+use crate::validation::Validation;
+use crate::{compare, references};
+
+/// The key of the sink's warnings about names that are taken in the target.
+const TAKEN: &str = "copy.check.tables";
+/// Makes a sink accept the tables that it has created.
+const EXISTING: &str = "copy.check.existing";
+/// Stands for `database.user` in a script, because a response must not reveal a config provider's value.
+const ROLE_PLACEHOLDER: char = '\0';
+
+/// The value that the source's validation recommends for `copy.ordered`.
+#[derive(Default, Deserialize)]
+pub(crate) struct Preparation {
+    /// The SQL that the source needs. Empty if it needs none.
+    script: String,
+    /// Additional settings for each sink's validation.
+    target: BTreeMap<String, String>,
+}
+
+impl Preparation {
+    pub(super) fn from_validation(infos: &Validation) -> Option<Self> {
+        serde_json::from_str(infos.recommended(ORDERED).first()?).ok()
+    }
+}
+
+impl Checker<'_> {
+    pub(super) async fn check_ordered(
+        &mut self,
+        pipeline: &mut Pipeline,
+        if_occupied: Severity,
+    ) -> Result<(), ClusterError> {
+        let preparation = self.check_ordered_source(pipeline).await?;
+        for sink in &mut pipeline.sinks {
+            (self.stage, self.occupied) = match self.stored.get(&sink.name) {
+                None => (Stage::New, if_occupied),
+                // An existing target may be down while another is added. A dry run can lead to a change of any sink.
+                Some(old) if compare::is_unchanged(sink, old) && if_occupied == Severity::Error => continue,
+                Some(_) => (Stage::Existing, Severity::Ignored),
+            };
+            self.check_ordered_sink(sink, &preparation).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn check_ordered_source(
+        &mut self,
+        pipeline: &mut Pipeline,
+    ) -> Result<Preparation, ClusterError> {
+        let Some(mut infos) = self.detect_source(pipeline).await? else {
+            return Ok(Preparation::default());
+        };
+        let name = pipeline.source.name.clone();
+        self.report.tables = infos.tables();
+        infos.warnings.retain(|warning| warning.key != CHECK_OVERRIDES);
+        if self.stage == Stage::New {
+            pipeline.adapt(&infos, &[]);
+        }
+        self.report_ordered(&name, &mut infos);
+        self.check_slot(&name, &infos);
+        let preparation = Preparation::from_validation(&infos);
+        if preparation.is_none() && self.report.is_valid() {
+            let message = "the tables could not be checked; see the warnings, and try again";
+            self.report.error(Finding::new(&name, message));
+        }
+        self.require_tables(&name, &infos);
+
+        let preparation = preparation.unwrap_or_default();
+        let user = pipeline.source.config.get("database.user").unwrap_or_default();
+        if preparation.script.contains(ROLE_PLACEHOLDER) && !references::ranges(user).is_empty() {
+            let message = format!("before you run the script, replace `{user}` in it with the user's name");
+            self.report.warning(Finding::general(message));
+        }
+        let role = format!("\"{}\"", user.replace('"', "\"\""));
+        self.report.script = preparation.script.replace(ROLE_PLACEHOLDER, &role);
+        Ok(preparation)
+    }
+
+    pub(crate) async fn check_ordered_sink(
+        &mut self,
+        sink: &mut Connector,
+        preparation: &Preparation,
+    ) -> Result<(), ClusterError> {
+        let Some(mut infos) = self.validate_ordered_sink(sink, preparation).await? else {
+            return Ok(());
+        };
+        // Some of these settings are only for a target of the source's engine.
+        infos.warnings.retain(|warning| {
+            warning.kind() != ConfigWarningKind::Unknown || !preparation.target.contains_key(&warning.key)
+        });
+        let fix = match self.stage {
+            Stage::New => {
+                format!("you can also choose another database or index prefix in `--to`. {CONTINUE}")
+            }
+            Stage::Loading | Stage::Existing => String::new(),
+        };
+        for warning in infos.warnings.extract_if(.., |warning| warning.key == TAKEN) {
+            self.report_leftover(
+                Finding::new(&sink.name, warning.message)
+                    .with_code(Code::TakenName)
+                    .with_fix(&fix),
+            );
+        }
+        self.report_ordered(&sink.name, &mut infos);
+        Ok(())
+    }
+
+    pub(super) async fn validate_ordered_sink(
+        &mut self,
+        sink: &mut Connector,
+        preparation: &Preparation,
+    ) -> Result<Option<Validation>, ClusterError> {
+        let mut config = sink.config.clone();
+        for (key, value) in &preparation.target {
+            config.insert(key, value);
+        }
+        if self.stage == Stage::Loading {
+            config.insert(EXISTING, "true");
+        }
+        let needed = if config.contains_key(REPLACES) {
+            REPLACES
+        } else {
+            ORDERED
+        };
+        self.validate(sink, config, needed).await
+    }
+
+    fn report_ordered(&mut self, name: &str, infos: &mut Validation) {
+        if self.stage != Stage::Existing {
+            // These warnings name tables that would be parked from the start.
+            for warning in infos.warnings.extract_if(.., |warning| warning.key == ORDERED) {
+                self.report.error(Finding::new(name, warning.message));
+            }
+        }
+        self.report_validation(name, infos);
+    }
+}

@@ -1,0 +1,77 @@
+//! What planning needs from a cluster.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use towpath_types::{ConnectorConfig, TargetState};
+use towpath_wire::v1;
+
+/// The connectors that the caller may view, by name.
+pub type StoredConnectors = BTreeMap<String, StoredConnector>;
+
+#[derive(Debug, Clone)]
+pub struct StoredConnector {
+    /// Masked unless the caller may edit the connector.
+    pub config: Arc<ConnectorConfig>,
+    pub state: TargetState,
+}
+
+#[derive(Debug, Clone)]
+pub struct PartitionEnd {
+    pub topic: String,
+    pub partition: u32,
+    pub offset: i64,
+}
+
+/// A change of one connector.
+#[derive(Debug, Clone)]
+pub enum Step {
+    CreateStopped(ConnectorConfig),
+    /// A key that is null is removed.
+    Patch(ConnectorConfig),
+    AlterOffsets(Vec<v1::Offset>),
+    ResetOffsets,
+    /// Resets all that a sink has stored in its target, but does not delete its consumer group, which needs an ACL.
+    ResetTarget,
+    AcknowledgeLoss,
+    Resume,
+    /// Succeeds if the connector does not exist.
+    Delete,
+}
+
+#[derive(Debug, Clone, thiserror::Error)]
+#[error("{message}")]
+pub struct ClusterError {
+    /// The HTTP status.
+    pub status: u16,
+    pub message: String,
+}
+
+/// A cluster, with the permissions of one caller.
+#[async_trait]
+pub trait Cluster: Sync {
+    /// # Errors
+    /// If the caller may not edit this connector. No other method checks a role.
+    fn require_editor(&self, connector: &str) -> Result<(), ClusterError>;
+
+    /// Returns `None` if no worker has the connector's class.
+    async fn validate(&self, config: &ConnectorConfig) -> Result<Option<v1::ValidationAnswer>, ClusterError>;
+
+    /// The topics that a connector has used. Empty if topic tracking is disabled.
+    async fn active_topics(&self, connector: &str) -> Result<Vec<String>, ClusterError>;
+
+    /// The ends of the topics that a sink subscribes to.
+    async fn topic_ends(&self, sink: &str) -> Result<Vec<PartitionEnd>, ClusterError>;
+
+    async fn offsets(&self, connector: &str) -> Result<Vec<v1::Offset>, ClusterError>;
+
+    async fn apply(&self, connector: &str, step: Step) -> Result<(), ClusterError>;
+}
+
+impl ClusterError {
+    /// Whether a worker or the leader was unavailable. The request may still have taken effect.
+    pub(crate) fn is_transient(&self) -> bool {
+        self.status == 503
+    }
+}

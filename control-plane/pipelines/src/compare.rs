@@ -1,0 +1,107 @@
+//! Compares a requested pipeline with the stored connectors.
+
+use std::collections::BTreeSet;
+
+use towpath_rest::shell_word;
+use towpath_types::copy::CASTS;
+
+use crate::cluster::{StoredConnector, StoredConnectors};
+use crate::pipeline::{Connector, Pipeline, TASKS};
+use crate::report::{Code, Finding, listed};
+use crate::targets::sinks_of;
+
+/// The key in which `kcctl apply` notes where a connector came from.
+const SOURCE_KEY: &str = "kcctl.source";
+/// Starts a reference to a Kubernetes Secret in Strimzi.
+const SECRET_REFERENCE: &str = "${strimzisecrets:";
+
+/// Returns a clause for each connector of an existing pipeline that differs or is missing. Ordered sinks and their
+/// cast rules can be added.
+pub(crate) fn differences(pipeline: &Pipeline, stored: &StoredConnectors) -> Vec<String> {
+    let exists = pipeline
+        .connectors()
+        .any(|connector| stored.contains_key(&connector.name))
+        || sinks_of(stored, &pipeline.source.name).next().is_some();
+    let difference = |connector: &Connector| {
+        let name = &connector.name;
+        let Some(stored) = stored.get(name) else {
+            let is_added = pipeline.is_ordered() && *name != pipeline.source.name;
+            return (exists && !is_added).then(|| format!("connector \"{name}\" is missing"));
+        };
+        let keys = differing_keys(connector, stored);
+        (!keys.is_empty()).then(|| format!("connector \"{name}\" differs in {}", listed(&keys)))
+    };
+    pipeline.connectors().filter_map(difference).collect()
+}
+
+/// Finds a stored connector in the other format. Only a switch may change that, because the sink must take over the target.
+pub(crate) fn other_format(pipeline: &Pipeline, stored: &StoredConnectors) -> Option<Finding> {
+    let mut existing = pipeline
+        .connectors()
+        .filter_map(|connector| stored.get(&connector.name));
+    if existing.all(|connector| connector.config.is_ordered_copy() == pipeline.is_ordered()) {
+        return None;
+    }
+    let name = &pipeline.name;
+    let (how, fix) = if pipeline.is_ordered() {
+        (
+            "without `--ordered`",
+            format!("omit `--ordered`, or switch the pipeline with `kcctl patch pipeline {name} --ordered`"),
+        )
+    } else {
+        (
+            "with `--ordered`, and its format cannot be changed",
+            "add `--ordered`".to_owned(),
+        )
+    };
+    let message = format!("nothing was changed: pipeline \"{name}\" was created {how}");
+    Some(
+        Finding::general(message)
+            .with_code(Code::OtherFormat)
+            .with_fix(fix),
+    )
+}
+
+fn differing_keys(wanted: &Connector, stored: &StoredConnector) -> Vec<String> {
+    let keys: BTreeSet<_> = wanted.config.keys().chain(stored.config.keys()).collect();
+    let is_optional = |key: &str| wanted.optional.iter().any(|client| client.key == key);
+    let is_secret = |key: &str| wanted.secrets().any(|(secret, _)| secret == key);
+    let differs = |key: &&str| match stored.config.get(key) {
+        _ if ["name", SOURCE_KEY].contains(key) => false,
+        _ if *key == CASTS && extended_casts(wanted, stored).is_some() => false,
+        None => wanted.config.contains_key(key) && !is_optional(key),
+        // The resources of `--strimzi` spell out this default, and have references instead of passwords.
+        Some("1") if *key == TASKS && !wanted.config.contains_key(key) => false,
+        Some(value) if value.starts_with(SECRET_REFERENCE) && is_secret(key) => false,
+        value => value != wanted.config.get(key),
+    };
+    let quoted = |key: &str| match stored.config.get(key) {
+        Some(rules) if key == CASTS && !rules.is_empty() => {
+            let rules = shell_word(rules);
+            format!("`{key}` (to keep its rules, add `--cast {rules}` before any new ones)")
+        }
+        _ => format!("`{key}`"),
+    };
+    keys.into_iter().filter(differs).map(quoted).collect()
+}
+
+/// Returns the sink's cast rules if they add to the stored ones. A forgotten rule must not retype or park a table.
+pub(crate) fn extended_casts<'a>(sink: &'a Connector, stored: &StoredConnector) -> Option<&'a str> {
+    let (new, old) = (
+        sink.config.get(CASTS)?,
+        stored.config.get(CASTS).unwrap_or_default(),
+    );
+    let is_kept = |rule: &str| new.split(',').any(|other| other.trim() == rule.trim());
+    (new != old && old.split_terminator(',').all(is_kept)).then_some(new)
+}
+
+/// Whether the request creates the sink or changes it.
+pub(crate) fn is_affected(sink: &Connector, stored: &StoredConnectors) -> bool {
+    stored
+        .get(&sink.name)
+        .is_none_or(|stored| extended_casts(sink, stored).is_some())
+}
+
+pub(crate) fn is_unchanged(wanted: &Connector, stored: &StoredConnector) -> bool {
+    differing_keys(wanted, stored).is_empty() && extended_casts(wanted, stored).is_none()
+}

@@ -1,0 +1,162 @@
+//! Creates all missing connectors or none, and makes sure that they do not continue an earlier pipeline of the same name.
+
+use serde_json::Value;
+use towpath_types::ConnectorConfig;
+use towpath_types::copy::CASTS;
+
+use crate::cluster::{Cluster, ClusterError, Step, StoredConnectors};
+use crate::compare::extended_casts;
+use crate::pipeline::{Connector, Pipeline};
+use crate::report::{Code, Finding, Report, listed};
+
+#[derive(Debug, thiserror::Error)]
+enum StartError {
+    #[error("these topics already have records or several partitions: {}", listed(.0))]
+    UsedTopics(Vec<String>),
+    #[error(transparent)]
+    Cluster(#[from] ClusterError),
+}
+
+/// Creates and starts the connectors that are not stored. After an error, it deletes those that it has created.
+pub(crate) async fn run(
+    cluster: &dyn Cluster,
+    stored: &StoredConnectors,
+    pipeline: &Pipeline,
+    report: &mut Report,
+) -> Result<(), ClusterError> {
+    let mut created = Vec::new();
+    let Err(error) = start(cluster, stored, pipeline, &mut created, report).await else {
+        return add_casts(cluster, stored, pipeline).await;
+    };
+    let mut left = Vec::new();
+    for name in created {
+        if cluster.apply(&name, Step::Delete).await.is_err() {
+            left.push(name);
+        }
+    }
+    let mut message = format!("the pipeline was not created: {error}");
+    if !left.is_empty() {
+        message += &format!(
+            "; first remove what is left with `kcctl delete connector {}`",
+            left.join(" ")
+        );
+    }
+    match error {
+        StartError::UsedTopics(_) => {
+            let fix = "choose another NAME, or delete the topics; the built-in broker of `towpath dev` deletes topics \
+                       only when it exits";
+            report.error(
+                Finding::general(message)
+                    .with_code(Code::UsedTopics)
+                    .with_fix(fix),
+            );
+            Ok(())
+        }
+        StartError::Cluster(error) if left.is_empty() => Err(ClusterError { message, ..error }),
+        // A client that retried would find the stopped connectors, and report them as unchanged.
+        StartError::Cluster(_) => Err(ClusterError { status: 500, message }),
+    }
+}
+
+/// Topics and offsets can be read only for a connector that exists, so all are created stopped.
+async fn start(
+    cluster: &dyn Cluster,
+    stored: &StoredConnectors,
+    pipeline: &Pipeline,
+    created: &mut Vec<String>,
+    report: &mut Report,
+) -> Result<(), StartError> {
+    let source = (!stored.contains_key(&pipeline.source.name)).then_some(&pipeline.source);
+    let sinks = Vec::from_iter(
+        pipeline
+            .sinks
+            .iter()
+            .filter(|sink| !stored.contains_key(&sink.name)),
+    );
+    for Connector { name, config, .. } in [source.as_slice(), &sinks].concat() {
+        let result = cluster.apply(name, Step::CreateStopped(config.clone())).await;
+        if result.as_ref().map_or_else(ClusterError::is_transient, |()| true) {
+            created.push(name.clone());
+        }
+        result?;
+    }
+    if source.is_some() {
+        check_topics(cluster, pipeline).await?;
+        clear_source_offset(cluster, pipeline, report).await?;
+    }
+    for sink in &sinks {
+        clear_sink_offsets(cluster, sink).await?;
+    }
+    for Connector { name, .. } in [&sinks, source.as_slice()].concat() {
+        // A connector inherits the known loss of a deleted one, but this pipeline starts with empty topics and targets.
+        cluster.apply(name, Step::AcknowledgeLoss).await?;
+        cluster.apply(name, Step::Resume).await?;
+    }
+    Ok(())
+}
+
+/// Stores the cast rules that the request adds to existing sinks.
+async fn add_casts(
+    cluster: &dyn Cluster,
+    stored: &StoredConnectors,
+    pipeline: &Pipeline,
+) -> Result<(), ClusterError> {
+    for sink in &pipeline.sinks {
+        if let Some(casts) = stored
+            .get(&sink.name)
+            .and_then(|stored| extended_casts(sink, stored))
+        {
+            let patch = ConnectorConfig::from_iter([(CASTS, casts)]);
+            cluster.apply(&sink.name, Step::Patch(patch)).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Empty topics are accepted, because some clusters do not let connectors create them.
+async fn check_topics(cluster: &dyn Cluster, pipeline: &Pipeline) -> Result<(), StartError> {
+    let ends = cluster.topic_ends(&pipeline.sink().name).await?.into_iter();
+    let used = ends.filter(|end| end.offset > 0 || end.partition > 0);
+    let mut topics: Vec<_> = used.map(|end| end.topic).collect();
+    topics.dedup();
+    if topics.is_empty() {
+        Ok(())
+    } else {
+        Err(StartError::UsedTopics(topics))
+    }
+}
+
+/// With an earlier pipeline's offset, the source would skip its snapshot.
+async fn clear_source_offset(
+    cluster: &dyn Cluster,
+    pipeline: &Pipeline,
+    report: &mut Report,
+) -> Result<(), ClusterError> {
+    let name = &pipeline.source.name;
+    let mut offsets = cluster.offsets(name).await?;
+    offsets.retain(|entry| {
+        serde_json::from_str::<Value>(&entry.partition_json)
+            .is_ok_and(|partition| partition["server"] == pipeline.name)
+    });
+    if offsets.is_empty() {
+        return Ok(());
+    }
+    offsets.iter_mut().for_each(|entry| entry.offset_json = None);
+    cluster.apply(name, Step::AlterOffsets(offsets)).await?;
+    let message =
+        "removed the offset of an earlier pipeline whose topics are gone; the tables are copied again";
+    report.warning(Finding::new(name, message));
+    Ok(())
+}
+
+/// Kafka forgets a group's offsets when their topic is deleted, but the JDBC sink's offsets table does not, and the sink
+/// would report lost records, or without topic IDs skip as many records of the new topic.
+async fn clear_sink_offsets(cluster: &dyn Cluster, sink: &Connector) -> Result<(), ClusterError> {
+    if sink.config.get("offsets.table").is_none_or(str::is_empty) && !sink.config.is_ordered_copy() {
+        return Ok(());
+    }
+    if !cluster.offsets(&sink.name).await?.is_empty() {
+        cluster.apply(&sink.name, Step::ResetOffsets).await?;
+    }
+    cluster.apply(&sink.name, Step::ResetTarget).await
+}

@@ -1,0 +1,162 @@
+//! Invalid requests. No error repeats a URL or a setting's value, which may have a password.
+
+use towpath_types::Chain;
+
+use crate::glob::{MAX_GLOBS, MAX_LENGTH};
+use crate::report::{Code, Finding};
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RequestError {
+    #[error(
+        "NAME must start with a letter or digit, and have at most {0} ASCII letters, digits, `-` and `_`"
+    )]
+    Name(usize),
+    #[error("the URL of `--from` cannot be used")]
+    From(#[source] UrlError),
+    #[error("the URL of `--to` cannot be used")]
+    To(#[source] UrlError),
+    #[error("`{0}` has an empty name; write globs such as 'public.*,sales.orders'")]
+    Glob(Field),
+    #[error("`{0}` needs a value of the form KEY=VALUE")]
+    Setting(Field),
+    #[error("`{0}` cannot be set, because it follows from NAME and the URLs")]
+    Reserved(String, Field),
+    #[error(
+        "`{0}` must be 1, because a truncation or a reload must stay in order with all of a table's rows; without \
+         `--ordered`, `--tasks` writes different tables in parallel"
+    )]
+    Partitions(String, Field),
+    #[error(
+        "nothing was created: the target database is also read as the source, so it would be copied onto itself"
+    )]
+    OntoItself,
+    #[error("`copy.ordered` cannot be set; `--ordered` sets it for all connectors")]
+    OrderedSetting(Field),
+    #[error("`--to` can be repeated only with `--ordered`; add that, or create a pipeline for each target")]
+    SeveralTargets,
+    #[error("`--to` names the same target twice; remove one")]
+    RepeatedTarget,
+    #[error(
+        "`--tasks` must be 1 with `--ordered`, because one task applies the transactions in order; to write in \
+         parallel, divide the database into several pipelines with `--tables`"
+    )]
+    OrderedTasks,
+    #[error("`--tasks` must be at least 1")]
+    NoTasks,
+    #[error("the pipeline needs a target; add `--to`")]
+    NoTarget,
+    #[error("`{0}` can be used only with `--ordered`")]
+    NeedsOrdered(Field),
+    #[error(
+        "`{0}` is too long; use wildcards, and at most {MAX_GLOBS} globs with names of {MAX_LENGTH} characters"
+    )]
+    LongGlobs(Field),
+    #[error("`{0}` has a name without a database, but the pipeline has no default one; write DATABASE.TABLE")]
+    Unqualified(Field),
+    #[error("no change was requested; use `--add-tables`, `--remove-tables` or `--ordered`")]
+    NoChange,
+    #[error(
+        "tables cannot be added or removed together with a switch to `--ordered`; make one change after the other"
+    )]
+    TablesWithSwitch,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum UrlError {
+    #[error(
+        "it must start with `postgresql://`, `mysql://` or `mariadb://`, or for a target with `elasticsearch://`, \
+         `opensearch://`, `elasticsearch+https://` or `opensearch+https://`"
+    )]
+    Scheme,
+    #[error("a search engine can only be the target")]
+    NotASource,
+    #[error(
+        "it has `@` after the host; in a password or parameter, write `/` as `%2F`, `?` as `%3F` and `@` as `%40`"
+    )]
+    Delimiter,
+    #[error("it needs one host: a name, an IPv4 address, or an IPv6 address in brackets")]
+    Host,
+    #[error("its port is not a number from 1 to 65535")]
+    Port,
+    #[error("it has no user; write `USER@HOST` or `USER:PASSWORD@HOST`")]
+    NoUser,
+    #[error("it needs the name of a database after the host, as in `HOST/shop`")]
+    NoDatabase,
+    #[error(
+        "the index prefix must start with a lower-case letter or digit, and can also have `.`, `-` and `_`"
+    )]
+    IndexPrefix,
+    #[error("it has a `%` that does not start the encoding of UTF-8 text; write it as `%25`")]
+    Encoding,
+    #[error(
+        "it has percent-encoded text of the form `${{…:…}}`, which workers would take for a config provider reference; \
+         write a reference without encoding, and keep a password with such text in a provider"
+    )]
+    EncodedReference,
+    #[error(
+        "it has an unknown parameter{}; use {known}, and `--source-config` or `--sink-config` for other settings",
+        .name.as_deref().map(|name| format!(" `{name}`")).unwrap_or_default()
+    )]
+    Parameter { name: Option<String>, known: String },
+    #[error("`{0}` needs exactly one value")]
+    Value(String),
+    #[error(
+        "`ssl-mode` must be `DISABLED`, `REQUIRED`, `VERIFY_CA`, `VERIFY_IDENTITY`, or for MySQL `PREFERRED`"
+    )]
+    TlsMode,
+    #[error("`ssl-ca` needs a scheme with `+https`")]
+    NeedsHttps,
+    #[error(
+        "an IAM login needs `auth=iam` and no password; for a password login, remove `auth` and the `aws-` parameters"
+    )]
+    Iam,
+}
+
+/// The name of a request's field. It is displayed as kcctl's option.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Field(pub(crate) &'static str);
+
+impl std::fmt::Display for Field {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self.0 {
+            "casts" => f.write_str("--cast"),
+            name => write!(f, "--{}", name.replace('_', "-")),
+        }
+    }
+}
+
+impl RequestError {
+    fn field(&self) -> &'static str {
+        match self {
+            Self::Name(_) => "name",
+            Self::From(_) => "source_url",
+            Self::To(_) | Self::OntoItself | Self::SeveralTargets | Self::RepeatedTarget | Self::NoTarget => {
+                "target_urls"
+            }
+            Self::OrderedTasks | Self::NoTasks => "tasks",
+            Self::TablesWithSwitch => "ordered",
+            Self::NoChange => "",
+            Self::Glob(field)
+            | Self::Setting(field)
+            | Self::Reserved(_, field)
+            | Self::Partitions(_, field)
+            | Self::OrderedSetting(field)
+            | Self::NeedsOrdered(field)
+            | Self::LongGlobs(field)
+            | Self::Unqualified(field) => field.0,
+        }
+    }
+}
+
+impl From<RequestError> for Finding {
+    fn from(error: RequestError) -> Self {
+        let finding = Self::general(Chain(&error).to_string())
+            .with_code(Code::InvalidRequest)
+            .with_key(error.field());
+        if matches!(error, RequestError::OntoItself) {
+            return finding
+                .with_fix("name another database in `--to`, or for MySQL, `--tables` that do not match it");
+        }
+        finding
+    }
+}

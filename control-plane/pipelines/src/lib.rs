@@ -1,0 +1,30 @@
+//! Pipelines: a CDC source and the sinks that keep copies of its tables. A pipeline is not stored, but derived from its
+//! connectors, so it does not matter which tool has created them.
+
+pub mod members;
+
+mod adapt;
+mod change;
+mod check;
+mod cluster;
+mod compare;
+mod create;
+mod endpoint;
+mod error;
+mod glob;
+mod parameters;
+mod pipeline;
+mod references;
+mod report;
+mod request;
+mod settings;
+mod switch;
+mod tables;
+mod targets;
+mod types;
+mod validation;
+
+pub use change::change;
+pub use cluster::{Cluster, ClusterError, PartitionEnd, Step, StoredConnector, StoredConnectors};
+pub use pipeline::{only_schema, slot_prefix};
+pub use request::{check, create};

@@ -1,0 +1,221 @@
+//! Collects findings, and turns them into a plan without passwords.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use towpath_types::secrets::HIDDEN;
+use towpath_wire::v1;
+
+use crate::cluster::ClusterError;
+use crate::pipeline::{Connector, Pipeline};
+use crate::tables::Table;
+
+const SHOWN_NAMES: usize = 10;
+/// A shorter password is masked only as a whole word, because it can be a part of any other.
+const DISTINCTIVE_BYTES: usize = 10;
+
+#[derive(Default)]
+pub(crate) struct Report {
+    errors: Vec<Finding>,
+    warnings: Vec<Finding>,
+    /// The SQL that an ordered source needs.
+    pub(crate) script: String,
+    pub(crate) tables: Vec<Table>,
+    connectors: Vec<v1::PlannedConnector>,
+    secrets: Vec<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Finding {
+    code: Code,
+    connector: String,
+    key: String,
+    message: String,
+    fix: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Code {
+    Check,
+    InvalidRequest,
+    Differs,
+    OtherFormat,
+    UsedTopics,
+    OccupiedTarget,
+    TakenName,
+    NoRecordKey,
+    NoTable,
+    ExistingSlot,
+    NotRunning,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Action {
+    Create,
+    Update,
+    Keep,
+}
+
+impl Code {
+    fn as_str(self) -> &'static str {
+        match self {
+            Self::Check => "check",
+            Self::InvalidRequest => "invalid-request",
+            Self::Differs => "differs",
+            Self::OtherFormat => "other-format",
+            Self::UsedTopics => "used-topics",
+            Self::OccupiedTarget => "occupied-target",
+            Self::TakenName => "taken-name",
+            Self::NoRecordKey => "no-record-key",
+            Self::NoTable => "no-table",
+            Self::ExistingSlot => "existing-slot",
+            Self::NotRunning => "not-running",
+        }
+    }
+}
+
+impl Finding {
+    pub(crate) fn new(connector: &str, message: impl Into<String>) -> Self {
+        Self {
+            code: Code::Check,
+            connector: connector.to_owned(),
+            key: String::new(),
+            message: message.into(),
+            fix: String::new(),
+        }
+    }
+
+    /// A finding about the whole pipeline.
+    pub(crate) fn general(message: impl Into<String>) -> Self {
+        Self::new("", message)
+    }
+
+    pub(crate) fn with_code(self, code: Code) -> Self {
+        Self { code, ..self }
+    }
+
+    pub(crate) fn with_key(self, key: &str) -> Self {
+        Self {
+            key: key.to_owned(),
+            ..self
+        }
+    }
+
+    pub(crate) fn with_fix(self, fix: impl Into<String>) -> Self {
+        Self {
+            fix: fix.into(),
+            ..self
+        }
+    }
+}
+
+impl Report {
+    /// The plan of a request that is rejected before any check.
+    pub(crate) fn refusal(finding: impl Into<Finding>) -> v1::PipelinePlan {
+        let mut report = Self::default();
+        report.error(finding.into());
+        report.into_plan()
+    }
+
+    pub(crate) fn error(&mut self, finding: Finding) {
+        self.errors.push(finding);
+    }
+
+    pub(crate) fn warning(&mut self, finding: Finding) {
+        self.warnings.push(finding);
+    }
+
+    pub(crate) fn is_valid(&self) -> bool {
+        self.errors.is_empty()
+    }
+
+    /// Masks the pipeline's passwords in all messages, because a database's error may quote them.
+    pub(crate) fn hide_secrets(&mut self, pipeline: &Pipeline) {
+        self.secrets.extend(pipeline.secrets());
+        self.secrets.sort_by_key(|secret| Reverse(secret.len()));
+    }
+
+    /// Lists a connector, without its passwords and the other values for which `is_hidden` is true.
+    pub(crate) fn list(&mut self, connector: &Connector, action: Action, is_hidden: fn(&str, &str) -> bool) {
+        let secrets = BTreeSet::from_iter(connector.secrets().map(|(key, _)| key));
+        let setting = |(key, value): (&str, Option<&str>)| {
+            let value = Some(value?).filter(|value| !secrets.contains(key) && !is_hidden(key, value));
+            Some(v1::PlannedSetting {
+                key: key.to_owned(),
+                value: value.map(str::to_owned),
+            })
+        };
+        self.connectors.push(v1::PlannedConnector {
+            name: connector.name.clone(),
+            action: String::from(match action {
+                Action::Create => "CREATE",
+                Action::Update => "UPDATE",
+                Action::Keep => "KEEP",
+            }),
+            config: connector.config.iter().filter_map(setting).collect(),
+        });
+    }
+
+    pub(crate) fn finish(self, outcome: Result<(), ClusterError>) -> Result<v1::PipelinePlan, ClusterError> {
+        match outcome {
+            Ok(()) => Ok(self.into_plan()),
+            Err(error) => Err(ClusterError {
+                message: self.masked(&error.message),
+                ..error
+            }),
+        }
+    }
+
+    /// Fixes and the script have only names. Masking one that equals a password would break them, and reveal it.
+    fn into_plan(self) -> v1::PipelinePlan {
+        let (mut findings, mut seen) = (Vec::new(), BTreeSet::new());
+        for (severity, list) in [("ERROR", &self.errors), ("WARNING", &self.warnings)] {
+            for finding in list.iter().filter(|finding| seen.insert(*finding)) {
+                findings.push(v1::PipelineFinding {
+                    code: finding.code.as_str().to_owned(),
+                    severity: severity.to_owned(),
+                    connector: finding.connector.clone(),
+                    key: finding.key.clone(),
+                    message: self.masked(&finding.message),
+                    fix: finding.fix.clone(),
+                });
+            }
+        }
+        v1::PipelinePlan {
+            is_valid: self.is_valid(),
+            findings,
+            script: self.script,
+            connectors: self.connectors,
+            tables: self.tables.iter().map(Table::to_string).collect(),
+        }
+    }
+
+    fn masked(&self, text: &str) -> String {
+        self.secrets
+            .iter()
+            .fold(text.to_owned(), |text, secret| without_secret(&text, secret))
+    }
+}
+
+/// Joins the first names, and counts the others.
+pub(crate) fn listed(names: &[String]) -> String {
+    match names.split_at(names.len().min(SHOWN_NAMES)) {
+        (shown, []) => shown.join(", "),
+        (shown, more) => format!("{} and {} more", shown.join(", "), more.len()),
+    }
+}
+
+fn without_secret(text: &str, secret: &str) -> String {
+    let (mut masked, mut from) = (String::new(), 0);
+    for (start, _) in text.match_indices(secret) {
+        let (before, after) = (text.get(..start), text.get(start + secret.len()..));
+        let is_in_word = before.is_some_and(|before| before.ends_with(char::is_alphanumeric))
+            || after.is_some_and(|after| after.starts_with(char::is_alphanumeric));
+        if secret.len() >= DISTINCTIVE_BYTES || !is_in_word {
+            masked += text.get(from..start).unwrap_or_default();
+            masked += HIDDEN;
+            from = start + secret.len();
+        }
+    }
+    masked + text.get(from..).unwrap_or_default()
+}

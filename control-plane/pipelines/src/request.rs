@@ -1,0 +1,237 @@
+//! Checks and creates the pipeline that a request describes.
+
+use std::sync::Arc;
+
+use towpath_types::TargetState;
+use towpath_wire::v1::{CreatePipelineRequest, PipelinePlan};
+
+use crate::check::{Checker, Severity};
+use crate::cluster::{Cluster, ClusterError, StoredConnectors};
+use crate::pipeline::Pipeline;
+use crate::report::{Action, Code, Finding, Report};
+use crate::tables::INCLUDE_LIST;
+use crate::{compare, members, switch};
+
+struct Planner<'a> {
+    cluster: &'a dyn Cluster,
+    stored: &'a StoredConnectors,
+    pipeline: Pipeline,
+    report: Report,
+}
+
+/// Checks both ends, and changes nothing.
+///
+/// # Errors
+/// If the caller lacks a role or the cluster is unavailable. Failed checks are in the plan.
+pub async fn check(
+    cluster: &dyn Cluster,
+    stored: &StoredConnectors,
+    request: &CreatePipelineRequest,
+) -> Result<PipelinePlan, ClusterError> {
+    let mut planner = match Pipeline::from_request(request) {
+        Ok(pipeline) => Planner::new(cluster, stored, pipeline)?,
+        Err(error) => return Ok(Report::refusal(error)),
+    };
+    let if_occupied = if request.allow_existing {
+        Severity::Warning
+    } else {
+        Severity::Error
+    };
+    let outcome = Box::pin(planner.check(if_occupied)).await;
+    planner.finish(outcome)
+}
+
+/// Checks both ends, and creates all missing connectors or none.
+///
+/// # Errors
+/// As for [`check()`], and if a connector cannot be created.
+pub async fn create(
+    cluster: &dyn Cluster,
+    stored: &StoredConnectors,
+    request: &CreatePipelineRequest,
+) -> Result<PipelinePlan, ClusterError> {
+    let mut planner = match Pipeline::from_request(request) {
+        Ok(pipeline) => Planner::new(cluster, stored, pipeline)?,
+        Err(error) => return Ok(Report::refusal(error)),
+    };
+    let outcome = Box::pin(planner.create()).await;
+    planner.finish(outcome)
+}
+
+impl<'a> Planner<'a> {
+    fn new(
+        cluster: &'a dyn Cluster,
+        stored: &'a StoredConnectors,
+        mut pipeline: Pipeline,
+    ) -> Result<Self, ClusterError> {
+        cluster.require_editor(&pipeline.source.name)?;
+        pipeline.keep_identity(stored);
+        let mut report = Report::default();
+        report.hide_secrets(&pipeline);
+        for warning in pipeline.warnings.drain(..) {
+            report.warning(warning);
+        }
+        Ok(Self {
+            cluster,
+            stored,
+            pipeline,
+            report,
+        })
+    }
+
+    async fn check(&mut self, if_occupied: Severity) -> Result<(), ClusterError> {
+        let mut switched = None;
+        if let Some(refusal) = compare::other_format(&self.pipeline, self.stored) {
+            switched = self.preview_switch(refusal).await?;
+            if switched.is_none() {
+                return Ok(());
+            }
+        }
+        let stored = switched.as_ref().unwrap_or(self.stored);
+        let first_sink = self.pipeline.sink().name.clone();
+        self.name_sinks(stored)?;
+        if switched.is_some() {
+            self.require_same_copy(stored, &first_sink);
+        }
+        let differences = compare::differences(&self.pipeline, stored);
+        let checker = Checker::new(self.cluster, stored, &mut self.report);
+        checker.check_request(&mut self.pipeline, if_occupied).await?;
+        if !differences.is_empty() {
+            let message = format!("the pipeline exists, but {}", differences.join(", and "));
+            self.report
+                .warning(Finding::general(message).with_code(Code::Differs));
+        }
+        Ok(())
+    }
+
+    /// Returns the connectors as they would be after a switch to the ordered format, or reports why there can be none.
+    async fn preview_switch(&mut self, refusal: Finding) -> Result<Option<StoredConnectors>, ClusterError> {
+        let all = members::find(
+            self.stored
+                .iter()
+                .map(|(name, stored)| (name.as_str(), &*stored.config)),
+        );
+        let found = all
+            .iter()
+            .find(|members| members.source == self.pipeline.source.name);
+        let existing = found.and_then(|members| Pipeline::from_stored(members, self.stored).ok());
+        let Some(mut existing) =
+            existing.filter(|existing| self.pipeline.is_ordered() && switch::is_needed(existing))
+        else {
+            self.report.error(refusal);
+            return Ok(None);
+        };
+        for sink in &existing.sinks {
+            self.cluster.require_editor(&sink.name)?;
+        }
+        self.report.hide_secrets(&existing);
+        switch::plan(self.cluster, self.stored, &mut existing, &mut self.report).await?;
+        let mut switched = self.stored.clone();
+        for connector in existing.connectors() {
+            if let Some(stored) = switched.get_mut(&connector.name) {
+                stored.config = Arc::new(connector.config.clone());
+            }
+        }
+        Ok(self.report.is_valid().then_some(switched))
+    }
+
+    /// A switch has been checked only for the stored tables and target.
+    fn require_same_copy(&mut self, switched: &StoredConnectors, sink: &str) {
+        let Pipeline { source, sinks, .. } = &self.pipeline;
+        let tables = switched
+            .get(&source.name)
+            .and_then(|source| source.config.get(INCLUDE_LIST));
+        if tables != source.config.get(INCLUDE_LIST) || sinks.iter().all(|other| other.name != sink) {
+            let finding =
+                Finding::general("a switch to `--ordered` must keep the pipeline's tables and target");
+            let fix =
+                "repeat its `--to`, `--tables` and `--exclude-tables`, and change them after the switch";
+            self.report
+                .error(finding.with_code(Code::OtherFormat).with_fix(fix));
+        }
+    }
+
+    async fn create(&mut self) -> Result<(), ClusterError> {
+        let (cluster, stored) = (self.cluster, self.stored);
+        if let Some(refusal) = compare::other_format(&self.pipeline, stored) {
+            self.report.error(refusal);
+            return Ok(());
+        }
+        self.name_sinks(stored)?;
+        warn_of_idle(cluster, stored, &self.pipeline, &mut self.report).await?;
+        let differences = compare::differences(&self.pipeline, stored);
+        if !differences.is_empty() {
+            let (name, differences) = (&self.pipeline.name, differences.join(", and "));
+            let message = format!("nothing was changed: pipeline \"{name}\" exists, but {differences}");
+            let fix = format!(
+                "choose another NAME; to add or remove tables, use `kcctl patch pipeline {name}`; for other changes, \
+                 add `--dry-run`, and pass its output to `kcctl apply`"
+            );
+            self.report
+                .error(Finding::general(message).with_code(Code::Differs).with_fix(fix));
+        } else if self
+            .pipeline
+            .sinks
+            .iter()
+            .any(|sink| compare::is_affected(sink, stored))
+        {
+            let checker = Checker::new(cluster, stored, &mut self.report);
+            checker.check_request(&mut self.pipeline, Severity::Error).await?;
+            if self.report.is_valid() {
+                crate::create::run(cluster, stored, &self.pipeline, &mut self.report).await?;
+            }
+        }
+        Ok(())
+    }
+
+    fn name_sinks(&mut self, stored: &StoredConnectors) -> Result<(), ClusterError> {
+        self.pipeline.name_sinks(stored);
+        self.pipeline
+            .sinks
+            .iter()
+            .try_for_each(|sink| self.cluster.require_editor(&sink.name))
+    }
+
+    fn finish(mut self, outcome: Result<(), ClusterError>) -> Result<PipelinePlan, ClusterError> {
+        for connector in self.pipeline.connectors() {
+            let action = match self.stored.get(&connector.name) {
+                None => Action::Create,
+                Some(stored) if compare::is_unchanged(connector, stored) => Action::Keep,
+                Some(_) => Action::Update,
+            };
+            self.report.list(connector, action, |_, _| false);
+        }
+        self.report.finish(outcome)
+    }
+}
+
+/// Warns about the connectors that are paused or stopped.
+pub(crate) async fn warn_of_idle(
+    cluster: &dyn Cluster,
+    stored: &StoredConnectors,
+    pipeline: &Pipeline,
+    report: &mut Report,
+) -> Result<(), ClusterError> {
+    for connector in pipeline.connectors() {
+        let name = &connector.name;
+        let state = stored
+            .get(name)
+            .map_or(TargetState::Running, |stored| stored.state);
+        if state == TargetState::Running {
+            continue;
+        }
+        let mut message = format!("{name} is not running; `kcctl resume connector {name}` resumes it");
+        // A leader change can leave a new connector stopped, and with the offsets of an earlier pipeline.
+        if state == TargetState::Stopped && cluster.active_topics(name).await?.is_empty() {
+            let is_source = *name == pipeline.source.name;
+            let left = pipeline.connectors().map(|connector| connector.name.as_str());
+            let left = left.filter(|other| (is_source || other == name) && stored.contains_key(*other));
+            message += &format!(
+                ". If its creation was interrupted, run `kcctl delete connector {}` instead, and create the pipeline again",
+                Vec::from_iter(left).join(" ")
+            );
+        }
+        report.warning(Finding::general(message).with_code(Code::NotRunning));
+    }
+    Ok(())
+}

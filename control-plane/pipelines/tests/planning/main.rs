@@ -1,0 +1,12 @@
+//! Plans pipelines in an in-memory cluster.
+
+#![cfg(test)]
+
+mod changes;
+mod checks;
+mod creation;
+mod memory;
+mod ordered;
+mod properties;
+mod requests;
+mod switch;
