@@ -19,6 +19,7 @@ mod members;
 mod model;
 mod monitoring;
 mod offsets;
+mod pipelines;
 mod placement;
 mod plugins;
 mod records;

@@ -26,6 +26,7 @@ mod names;
 mod offsets;
 mod operator;
 mod patch;
+mod pipelines;
 mod placement;
 mod plugin;
 mod progress;
@@ -63,6 +64,9 @@ use self::members::MembersCommand;
 use self::migrate::MigrateCommand;
 use self::offsets::{PatchOffsetsArgs, ResetOffsetsArgs};
 use self::patch::PatchArgs;
+use self::pipelines::delete::DeletePipelineArgs;
+use self::pipelines::patch::PatchPipelineArgs;
+use self::pipelines::show::DescribePipelineArgs;
 use self::placement::{MoveCommand, RebalanceArgs};
 use self::plugin::DescribePluginArgs;
 use self::replicate::ReplicateArgs;
@@ -102,10 +106,10 @@ pub(crate) enum Command {
     /// Sets or shows the contexts of this client
     #[command(subcommand, arg_required_else_help = true)]
     Config(ConfigCommand),
-    /// Lists connectors, plugins, offsets, dead letters, runs, loggers, tenants or workers
+    /// Lists connectors, pipelines, plugins, offsets, dead letters, runs, loggers, tenants or workers
     #[command(subcommand, arg_required_else_help = true)]
     Get(GetCommand),
-    /// Shows connectors, a plugin or workers in detail
+    /// Shows connectors, a pipeline, a plugin or workers in detail
     #[command(subcommand, arg_required_else_help = true)]
     Describe(DescribeCommand),
     /// Shows connector and worker events, and who triggered them (Towpath only)
@@ -132,10 +136,10 @@ pub(crate) enum Command {
     /// It checks both ends, and creates the connectors NAME-source and NAME-sink. Further targets get NAME-sink-2 and so
     /// on. A password in a URL can be a config provider reference, such as '${env:PASSWORD}'.
     Replicate(Box<ReplicateArgs>),
-    /// Loads tables of an ordered copy again, in all its targets (Towpath only)
+    /// Loads tables of a pipeline again, in all its targets (Towpath only)
     ///
-    /// Readers keep the old rows meanwhile, and the target's views, grants and added indexes stay. Without TABLE, it also
-    /// accepts a source database that was restored or replaced, and makes the copy equal to it.
+    /// An ordered copy keeps its old rows meanwhile. Without TABLE, it also accepts a source database that was restored or
+    /// replaced, and becomes equal to it.
     Resync(ResyncArgs),
     /// Compares the tables of a native CDC source with their topics and a sink's target, and repairs them (Towpath only)
     ///
@@ -153,7 +157,7 @@ pub(crate) enum Command {
     Rollback(RollbackArgs),
     /// Tests a connector's transforms and converters on sample records, without a cluster
     Test(TestArgs),
-    /// Changes individual settings or offsets of connectors, or a log level
+    /// Changes individual settings or offsets of connectors, a pipeline, or a log level
     #[command(subcommand, arg_required_else_help = true)]
     Patch(PatchCommand),
     /// Removes the offsets of connectors
@@ -173,7 +177,7 @@ pub(crate) enum Command {
     Stop(StopCommand),
     /// Runs a connector until it has caught up, and then stops it (Towpath only)
     Run(RunArgs),
-    /// Deletes connectors, or the offsets of connectors
+    /// Deletes connectors, their offsets, or a pipeline
     Delete(DeleteArgs),
     /// Drains or undrains a worker (Towpath only)
     #[command(subcommand, arg_required_else_help = true)]
@@ -197,6 +201,9 @@ pub(crate) enum Command {
     /// Names of tasks on one line, for completion scripts
     #[command(hide = true)]
     TaskNameCompletions,
+    /// Names of pipelines on one line, for completion scripts
+    #[command(hide = true)]
+    PipelineNameCompletions,
     /// Names of workers on one line, for completion scripts
     #[command(hide = true)]
     WorkerNameCompletions,
@@ -216,6 +223,9 @@ pub(crate) enum GetCommand {
     /// Lists the connectors with their states
     #[command(alias = "connector")]
     Connectors(OutputArgs),
+    /// Lists the pipelines with their health and lag (Towpath only)
+    #[command(alias = "pipeline")]
+    Pipelines(OutputArgs),
     /// Lists the plugins of the workers
     #[command(alias = "plugin")]
     Plugins(PluginsArgs),
@@ -245,6 +255,9 @@ pub(crate) enum DescribeCommand {
     /// Shows state, configuration, tasks and topics of connectors
     #[command(alias = "connectors")]
     Connector(DescribeConnectorArgs),
+    /// Shows a pipeline's tables, problems first (Towpath only)
+    #[command(alias = "pipelines")]
+    Pipeline(DescribePipelineArgs),
     /// Shows the configuration keys of a plugin
     #[command(alias = "plugins")]
     Plugin(Box<DescribePluginArgs>),
@@ -261,6 +274,9 @@ pub(crate) enum PatchCommand {
     /// Changes offsets of a stopped connector
     #[command(alias = "offset")]
     Offsets(PatchOffsetsArgs),
+    /// Changes a pipeline's tables or format (Towpath only)
+    #[command(alias = "pipelines")]
+    Pipeline(PatchPipelineArgs),
     /// Changes a log level until the workers restart
     #[command(alias = "loggers")]
     Logger(PatchLoggerArgs),
@@ -295,7 +311,7 @@ pub(crate) enum StopCommand {
 #[derive(Debug, Args)]
 #[command(
     args_conflicts_with_subcommands = true,
-    override_usage = "kcctl delete <connector|offsets> [OPTIONS] <CONNECTOR NAME>...\n       kcctl delete [OPTIONS] -f <FILE>..."
+    override_usage = "kcctl delete <connector|offsets> [OPTIONS] <CONNECTOR NAME>...\n       kcctl delete pipeline [OPTIONS] <PIPELINE NAME>\n       kcctl delete [OPTIONS] -f <FILE>..."
 )]
 pub(crate) struct DeleteArgs {
     #[command(subcommand)]
@@ -313,6 +329,9 @@ pub(crate) enum DeleteNoun {
     /// Removes all offsets of stopped connectors, as `reset offsets` does
     #[command(alias = "offset")]
     Offsets(ResetOffsetsArgs),
+    /// Removes a pipeline's connectors, slot, publication and topics, but not its copy (Towpath only)
+    #[command(alias = "pipelines")]
+    Pipeline(DeletePipelineArgs),
 }
 
 pub(crate) async fn run(printer: &Printer, cli: Cli) -> Result<(), CommandError> {
@@ -371,6 +390,9 @@ async fn with_cluster(
         Command::Top(args) => top::run(session, &args).await,
         Command::Apply(args) => apply::run(session, &args).await,
         Command::Replicate(args) => Box::pin(replicate::run(session, &args)).await,
+        Command::Get(GetCommand::Pipelines(output)) => pipelines::show::list(session, output).await,
+        Command::Describe(DescribeCommand::Pipeline(args)) => pipelines::show::describe(session, &args).await,
+        Command::Patch(PatchCommand::Pipeline(args)) => Box::pin(pipelines::patch::run(session, &args)).await,
         Command::Resync(args) => Box::pin(resync::run(session, &args)).await,
         Command::Verify(args) => Box::pin(verify::run(session, &args)).await,
         Command::Acknowledge(args) => acknowledge::run(session, &args).await,
@@ -389,10 +411,12 @@ async fn with_cluster(
         Command::Delete(args) => match args.noun {
             Some(DeleteNoun::Connector(noun)) => lifecycle::change(session, lifecycle::DELETE, noun).await,
             Some(DeleteNoun::Offsets(args)) => offsets::delete(session, &args).await,
+            Some(DeleteNoun::Pipeline(args)) => Box::pin(pipelines::delete::run(session, &args)).await,
             None => delete::run(session, &args.from_files).await,
         },
         Command::ConnectorNameCompletions => names::connectors(session).await,
         Command::TaskNameCompletions => names::tasks(session).await,
+        Command::PipelineNameCompletions => names::pipelines(session).await,
         Command::PluginNameCompletions => names::plugins(session).await,
         Command::WorkerNameCompletions => names::workers(session).await,
         Command::LoggerNameCompletions => names::loggers(session).await,

@@ -10,7 +10,7 @@ mod verify;
 pub(crate) use apply::ApplyError;
 pub(crate) use copy::CopyError;
 pub(crate) use migrate::{MigrateError, Side};
-pub(crate) use replicate::{CheckCause, ReplicateError, UrlError};
+pub(crate) use replicate::{Attempt, ReplicateError};
 pub(crate) use revisions::HistoryError;
 pub(crate) use verify::VerifyError;
 
@@ -315,7 +315,8 @@ impl Progress {
     }
 }
 
-fn shortened(lines: &[String]) -> Vec<String> {
+/// Keeps the first lines, and counts the rest.
+pub(crate) fn shortened(lines: &[String]) -> Vec<String> {
     let mut shown: Vec<String> = lines.iter().take(SHOWN_NAMES).cloned().collect();
     if lines.len() > SHOWN_NAMES {
         shown.push(format!("  and {} more", lines.len() - SHOWN_NAMES));

@@ -7,7 +7,6 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use crate::style::Style;
-use crate::untrusted_text::without_secret;
 
 /// The spinner appears only after this delay.
 const SPINNER_DELAY: Duration = Duration::from_secs(1);
@@ -40,8 +39,6 @@ struct Live {
     broken: Option<io::Error>,
     /// Whether the reader has closed standard output.
     is_closed: bool,
-    /// The values that are masked on standard error, longest first.
-    secrets: Vec<String>,
 }
 
 impl Printer {
@@ -60,7 +57,6 @@ impl Printer {
                 shown: false,
                 broken: None,
                 is_closed: false,
-                secrets: Vec::new(),
             }),
         }
     }
@@ -68,12 +64,6 @@ impl Printer {
     /// The style of standard output.
     pub(crate) fn style(&self) -> Style {
         self.out
-    }
-
-    /// Masks these values in all later warnings and errors, because a server's message may quote them.
-    pub(crate) fn hide(&self, mut secrets: Vec<String>) {
-        secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
-        self.live().secrets = secrets;
     }
 
     /// Prints a line of requested data to standard output.
@@ -127,6 +117,18 @@ impl Printer {
         }
     }
 
+    /// Asks a yes-or-no question, or returns `None` without a terminal. It blocks the thread, which also stops the spinner.
+    pub(crate) fn confirm(&self, question: &str) -> io::Result<Option<bool>> {
+        if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+            return Ok(None);
+        }
+        self.live().clear();
+        write_to(&mut io::stderr(), &format!("{question} [y/N] "))?;
+        let mut answer = String::new();
+        io::stdin().read_line(&mut answer)?;
+        Ok(Some(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")))
+    }
+
     /// Sets the spinner text. An empty text hides the spinner.
     pub(crate) fn waiting_for(&self, what: impl Into<String>) {
         let what: String = what.into();
@@ -173,8 +175,6 @@ impl Printer {
     fn to_stderr(&self, text: &str) {
         let mut live = self.live();
         live.clear();
-        let secrets = live.secrets.iter();
-        let text = secrets.fold(text.to_owned(), |text, secret| without_secret(&text, secret));
         // There is nowhere to report a failed write to standard error.
         let _gone = write_to(&mut io::stderr(), &format!("{text}\n"));
     }

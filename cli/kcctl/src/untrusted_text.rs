@@ -1,27 +1,5 @@
 //! Sanitizes untrusted text for the terminal, so that it cannot move the cursor, change colours or imitate other lines.
 
-use towpath_types::secrets::HIDDEN;
-
-/// A shorter secret is masked only as a whole word, because it may also be a part of ordinary words.
-const DISTINCTIVE_BYTES: usize = 10;
-
-/// Masks a secret in text that has been sanitized.
-pub(crate) fn without_secret(text: &str, secret: &str) -> String {
-    let secret = sanitize_line(secret);
-    let (mut masked, mut from) = (String::new(), 0);
-    for (start, _) in text.match_indices(&secret).filter(|_| !secret.is_empty()) {
-        let (before, after) = (text.get(..start), text.get(start + secret.len()..));
-        let is_in_word = before.is_some_and(|before| before.ends_with(char::is_alphanumeric))
-            || after.is_some_and(|after| after.starts_with(char::is_alphanumeric));
-        if secret.len() >= DISTINCTIVE_BYTES || !is_in_word {
-            masked += text.get(from..start).unwrap_or_default();
-            masked += HIDDEN;
-            from = start + secret.len();
-        }
-    }
-    masked + text.get(from..).unwrap_or_default()
-}
-
 /// Escapes control characters and indents continuation lines.
 pub(crate) fn sanitize(text: &str) -> String {
     sanitize_trace(text.trim_end())

@@ -40,6 +40,8 @@ pub(crate) enum ApiError {
     /// The feature exists only in Towpath, not in Kafka Connect.
     #[error("{what} is only available in Towpath, but {url} is plain Kafka Connect or an older Towpath")]
     NeedsTowpath { url: String, what: &'static str },
+    #[error("{url} has no pipelines API: it is plain Kafka Connect or an older Towpath")]
+    NoPipelines { url: String },
 }
 
 impl ApiError {
@@ -142,6 +144,11 @@ impl ApiError {
             Self::NeedsTowpath { .. } => Some(
                 "`kcctl describe connector NAME` shows states, errors and workers of any Kafka Connect; the rest is in the \
                  logs of these workers"
+                    .into(),
+            ),
+            Self::NoPipelines { .. } => Some(
+                "upgrade Towpath's control plane and workers, or use the kcctl of their release; `kcctl info` shows the \
+                 cluster's version"
                     .into(),
             ),
             Self::Refused { .. } => None,

@@ -85,6 +85,20 @@ impl Grpc {
         Box::pin(attempts).await
     }
 
+    /// Calls a method for which the server takes several steps.
+    pub(super) async fn ask_long<C: Client, Q: Clone, A>(
+        &self,
+        method: impl AsyncFn(&mut C, Request<Q>) -> Result<Response<A>, Status>,
+        message: Q,
+    ) -> Result<A, ApiError> {
+        let client = Self {
+            channel: self.channel.clone(),
+            authorization: self.authorization.clone(),
+            retry_policy: self.retry_policy.for_long_request(),
+        };
+        client.ask(method, message).await
+    }
+
     pub(super) fn refused(&self, status: &Status) -> ApiError {
         let url = self.url().to_owned();
         if let Some(cause) = std::error::Error::source(status) {

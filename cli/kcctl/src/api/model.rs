@@ -112,8 +112,6 @@ struct ConfigValue {
     name: String,
     #[serde(default)]
     errors: Option<Vec<String>>,
-    #[serde(default)]
-    recommended_values: Option<Vec<String>>,
 }
 
 impl ConfigInfos {
@@ -130,15 +128,6 @@ impl ConfigInfos {
             )
         })
         .collect()
-    }
-
-    /// Returns the values that the connector recommends for a key.
-    pub(crate) fn recommended(&self, key: &str) -> &[String] {
-        let mut values = self.configs.iter().filter_map(|config| config.value.as_ref());
-        let value = values.find(|value| value.name == key);
-        value
-            .and_then(|value| value.recommended_values.as_deref())
-            .unwrap_or_default()
     }
 
     /// Turns conflicts with other connectors into warnings. Validation assumes that the connector will run, but the

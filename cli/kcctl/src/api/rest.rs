@@ -89,6 +89,18 @@ impl Rest {
         Box::pin(attempts).await
     }
 
+    /// Sends a request for which the server takes several steps, and parses the response.
+    pub(super) async fn send_long<T: DeserializeOwned>(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<T, ApiError> {
+        let policy = self.retry_policy.for_long_request();
+        let attempts = policy.run(async || self.attempt(method.clone(), path, body).await);
+        self.parse(&Box::pin(attempts).await?.body)
+    }
+
     async fn attempt(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Answer, ApiError> {
         let url = format!("{}{path}", self.base);
         let operation = Operation::http_client(&method, ("url.full", url.clone()));

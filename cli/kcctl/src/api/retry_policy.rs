@@ -21,6 +21,9 @@ pub(crate) const AWAIT_WORKER: Retry = Retry {
     limit: Duration::from_secs(20),
 };
 
+/// How many timeouts a request gets for which the server takes several steps, such as checking two databases.
+const LONG_REQUEST_STEPS: u32 = 5;
+
 /// Which errors are retried, how often and for how long.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Retry {
@@ -65,6 +68,10 @@ impl RetryPolicy {
 
     pub(super) fn timeout(&self) -> Duration {
         self.timeout
+    }
+
+    pub(super) fn for_long_request(&self) -> Self {
+        Self::new(self.url.clone(), self.timeout.saturating_mul(LONG_REQUEST_STEPS))
     }
 
     /// Runs `attempt`, retrying while the cluster rebalances.

@@ -14,10 +14,10 @@ use crate::style::Style;
 use crate::table::Pairs;
 use crate::untrusted_text::sanitize_line;
 
-const LIVE: &str = "LIVE";
+pub(super) const LIVE: &str = "LIVE";
 const LOADING: &str = "LOADING";
-const PARKED: &str = "PARKED";
-const RECEIVING: &str = "RECEIVING";
+pub(super) const PARKED: &str = "PARKED";
+pub(super) const RECEIVING: &str = "RECEIVING";
 
 /// The status of an ordered sink, or of each sink of an ordered source.
 pub(super) async fn statuses(
@@ -64,22 +64,48 @@ pub(super) fn lines(status: &CopyStatus, style: Style) -> Vec<String> {
     pairs.add("  Source", sanitize_line(&status.source));
     pairs.add("  Sink", sanitize_line(&status.sink));
     if let Some(lag) = status.lag_ms {
-        pairs.add("  Lag", format!("{}.{} s", lag / 1000, lag % 1000 / 100));
+        pairs.add("  Lag", seconds(lag));
     }
     pairs.add("  Tables", summary(status));
-    let mut tables = Pairs::default();
-    for table in &status.tables {
+    let heading = vec![format!("{}:", style.heading("Copy"))];
+    [
+        heading,
+        pairs.lines(str::to_owned),
+        table_lines(&status.tables, style),
+    ]
+    .concat()
+}
+
+/// An indented line for each table.
+pub(super) fn table_lines(tables: &[CopyTable], style: Style) -> Vec<String> {
+    let mut pairs = Pairs::default();
+    for table in tables {
         let state = style.states(&sanitize_line(&table.state));
-        let parts = [Some(state), rows(table), problem(table), changes(table)]
-            .into_iter()
-            .flatten();
-        tables.add(
+        let parts = [
+            Some(state),
+            rows(table),
+            table.remaining_ms.map(remaining),
+            problem(table),
+            changes(table),
+        ];
+        pairs.add(
             format!("    {}", sanitize_line(&table.name)),
-            Vec::from_iter(parts).join("  "),
+            Vec::from_iter(parts.into_iter().flatten()).join("  "),
         );
     }
-    let heading = vec![format!("{}:", style.heading("Copy"))];
-    [heading, pairs.lines(str::to_owned), tables.lines(str::to_owned)].concat()
+    pairs.lines(str::to_owned)
+}
+
+pub(super) fn seconds(millis: u64) -> String {
+    format!("{}.{} s", millis / 1000, millis % 1000 / 100)
+}
+
+fn remaining(millis: u64) -> String {
+    match millis.div_ceil(1000) {
+        seconds @ ..120 => format!("about {seconds} s left"),
+        seconds @ 120..7200 => format!("about {} min left", seconds / 60),
+        seconds => format!("about {} h {} min left", seconds / 3600, seconds % 3600 / 60),
+    }
 }
 
 /// Such as `3 of 5 live, 1 parked`.

@@ -2,6 +2,7 @@
 
 use crate::failure::CommandError;
 use crate::session::Session;
+use crate::untrusted_text::sanitize_line;
 
 pub(super) async fn connectors(session: &Session<'_>) -> Result<(), CommandError> {
     let names = session.cluster.names().await?;
@@ -18,6 +19,13 @@ pub(super) async fn tasks(session: &Session<'_>) -> Result<(), CommandError> {
             .map(|task| format!("{}/{}", status.name, task.id))
     });
     session.printer.line(&tasks.collect::<Vec<_>>().join(" "));
+    Ok(())
+}
+
+pub(super) async fn pipelines(session: &Session<'_>) -> Result<(), CommandError> {
+    let pipelines = session.cluster.pipelines().await?;
+    let names: Vec<&str> = pipelines.iter().map(|pipeline| pipeline.name.as_str()).collect();
+    session.printer.line(&sanitize_line(&names.join(" ")));
     Ok(())
 }
 

@@ -1,7 +1,8 @@
-//! Warns before a connector is created in a cluster that Strimzi's operator manages, because the operator may delete it.
+//! Warns about changes in a cluster that Strimzi's operator manages, because the operator may revert them.
 
 use std::time::Duration;
 
+use crate::api::Worker;
 use crate::session::Session;
 use crate::untrusted_text::sanitize_line;
 
@@ -9,19 +10,30 @@ use crate::untrusted_text::sanitize_line;
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Session<'_> {
-    /// Warns at most once, and not at all if the workers cannot be listed. Their start script sets the labels.
-    pub(super) async fn warn_of_operator(&self) {
+    /// Finds a worker at most once, and none if they cannot be listed. Their start script sets the labels.
+    async fn strimzi_worker(&self) -> Option<Worker> {
         if !self.should_look_for_operator.take() || !self.has_warnings().await {
-            return;
+            return None;
         }
-        let Ok(Ok(workers)) = tokio::time::timeout(LOOKUP_TIMEOUT, Box::pin(self.cluster.workers())).await
-        else {
-            return;
-        };
-        let Some(worker) = workers
-            .iter()
-            .find(|worker| worker.labels.contains_key("strimzi.io/kind"))
-        else {
+        let listed = tokio::time::timeout(LOOKUP_TIMEOUT, Box::pin(self.cluster.workers())).await;
+        let mut workers = listed.ok()?.ok()?.into_iter();
+        workers.find(|worker| worker.labels.contains_key("strimzi.io/kind"))
+    }
+
+    /// Warns before a pipeline is deleted.
+    pub(super) async fn warn_of_recreation(&self) {
+        if self.strimzi_worker().await.is_some() {
+            self.printer.warning(
+                "Strimzi's operator recreates connectors that have a `KafkaConnector` resource, and they create a new \
+                 slot and topics. Annotate the pipeline's resources with `strimzi.io/pause-reconciliation=true` first, \
+                 and delete them after this command",
+            );
+        }
+    }
+
+    /// Warns if a connector is created or changed.
+    pub(super) async fn warn_of_operator(&self) {
+        let Some(worker) = self.strimzi_worker().await else {
             return;
         };
         let label = |name: &str| {

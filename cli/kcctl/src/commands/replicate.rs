@@ -1,34 +1,26 @@
-//! `replicate`: creates a CDC source and sinks that keep a copy of a database's tables.
+//! `replicate`: asks the server to check or create a pipeline, which keeps a copy of a database's tables.
 
-mod adapt;
-mod check;
-mod create;
-mod endpoint;
 mod files;
-mod parameters;
-mod pipeline;
-mod references;
 mod strimzi;
-mod tables;
-mod targets;
-mod topics;
-mod types;
 mod wait;
 
+use std::collections::BTreeMap;
+
 use clap::Args;
-use serde_json::json;
+use towpath_wire::v1;
 
-use self::pipeline::Pipeline;
 use self::strimzi::KafkaConnect;
+pub(super) use self::wait::until_copied;
 use super::copy::{Goal, verify_command};
-use crate::api::StoredConnectors;
+use super::pipelines::plan;
 use crate::args::OutputArgs;
-use crate::failure::{CommandError, ReplicateError};
-use crate::output::{self, Format, Outcomes};
+use crate::failure::{Attempt, CommandError, ReplicateError};
+use crate::output::{Format, Outcomes};
 use crate::session::Session;
-use crate::untrusted_text::sanitize_trace;
 
-/// The values are parsed by [`Pipeline::from_args`], because clap would repeat an invalid one in its message.
+const MAX_NAME_LENGTH: usize = 64;
+
+/// clap does not parse the URLs and settings, because it would repeat an invalid one in its message.
 #[derive(Debug, Args)]
 pub(crate) struct ReplicateArgs {
     /// Name of the pipeline, and prefix of its topics: letters, digits, `-` and `_`
@@ -85,123 +77,104 @@ pub(crate) struct ReplicateArgs {
 }
 
 pub(super) async fn run(session: &Session<'_>, args: &ReplicateArgs) -> Result<(), CommandError> {
-    let result = Box::pin(replicate(session, args)).await;
-    if let Err(CommandError::Replicate(ReplicateError::Checks { script, .. })) = &result
-        && !script.is_empty()
-    {
-        // On standard error, a name that equals a password would be masked.
-        match args.output.format() {
-            Format::Table => session.printer.line(&sanitize_trace(script)),
-            format => output::print(session.printer, format, &json!({"script": script})),
-        }
-    }
-    result
-}
-
-async fn replicate(session: &Session<'_>, args: &ReplicateArgs) -> Result<(), CommandError> {
-    let mut pipeline = Pipeline::from_args(args)?;
+    let (printer, format, request) = (session.printer, args.output.format(), request(args)?);
     let strimzi = args
         .strimzi
         .as_deref()
-        .map(|text| KafkaConnect::parse(text, &pipeline));
+        .map(|text| KafkaConnect::parse(text, &args.name));
     let strimzi = strimzi.transpose()?;
-    session.printer.hide(pipeline.secrets());
-    for warning in &pipeline.warnings {
-        session.printer.warning(warning);
-    }
-    let stored = session.cluster.stored(true).await?;
-    create::require_same_format(&pipeline, &stored)?;
-    pipeline.keep_identity(&stored);
-    pipeline.name_sinks(&stored);
-    let differences = create::differences(&pipeline, &stored);
-    if strimzi.is_none() && has_changes(&pipeline, &stored) {
+    let is_check = args.dry_run || strimzi.is_some();
+    printer.waiting_for("the checks of the source and the target");
+    let send = async || {
+        if is_check {
+            session.cluster.check_pipeline(&request).await
+        } else {
+            session.cluster.create_pipeline(&request).await
+        }
+    };
+    let plan = session.submit_pipeline(is_check, send).await?;
+    if strimzi.is_none() && plan::has_changes(&plan) {
         session.warn_of_operator().await;
     }
-    if args.dry_run || strimzi.is_some() {
-        check::run(session, &mut pipeline, &stored, args.dry_run).await?;
-        if !differences.is_empty() {
-            let text = format!("the pipeline exists, but {}", differences.join(", and "));
-            session.printer.warning(&text);
-        }
-        // The API shows offsets and topics only for a connector that exists, so they cannot be checked.
-        if strimzi.is_some() && !stored.contains_key(&pipeline.source.name) {
-            session.printer.warning(
-                "if a deleted pipeline had this NAME, the resources continue from its offsets and topics, and may \
-                 not copy the existing rows; for a new copy, choose an unused NAME",
-            );
-        }
-        match strimzi {
-            Some(cluster) => cluster.print(session.printer, &pipeline, args.output.format()),
-            None => files::print(session.printer, &pipeline, args.output.format()),
-        }
-        return Ok(());
+    plan::report(session, &plan, format, Attempt::Create)?;
+    match strimzi {
+        Some(cluster) => cluster.print(printer, &plan, format),
+        None if args.dry_run => files::print(printer, &plan, format),
+        None => Box::pin(list_and_wait(session, args, &plan)).await?,
     }
-    if !differences.is_empty() {
-        let name = pipeline.name;
-        return Err(ReplicateError::Differs { name, differences }.into());
-    }
-    Box::pin(create_and_wait(session, args, pipeline, &stored)).await
+    Ok(())
 }
 
-async fn create_and_wait(
+fn request(args: &ReplicateArgs) -> Result<v1::CreatePipelineRequest, ReplicateError> {
+    // The server checks this too, but logs the name, which may be a misplaced URL with a password.
+    let name = args.name.clone();
+    let is_valid = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
+    if name.is_empty() || name.len() > MAX_NAME_LENGTH || !name.chars().all(is_valid) {
+        return Err(ReplicateError::Name(MAX_NAME_LENGTH));
+    }
+    Ok(v1::CreatePipelineRequest {
+        name,
+        source_url: args.from.clone(),
+        target_urls: args.to.clone(),
+        tables: args.tables.clone(),
+        exclude_tables: args.exclude_tables.clone(),
+        ordered: args.ordered,
+        keep_dropped: args.keep_dropped,
+        casts: args.casts.clone(),
+        tasks: Some(args.tasks),
+        source_config: parse_settings(&args.source_config, "--source-config")?,
+        sink_config: parse_settings(&args.sink_config, "--sink-config")?,
+        allow_existing: args.dry_run,
+        return_findings: true,
+    })
+}
+
+fn parse_settings(
+    pairs: &[String],
+    option: &'static str,
+) -> Result<BTreeMap<String, String>, ReplicateError> {
+    let parse = |pair: &String| match pair.split_once('=') {
+        Some((key, value)) if !key.trim().is_empty() => Ok((key.trim().to_owned(), value.to_owned())),
+        _ => Err(ReplicateError::Setting(option)),
+    };
+    pairs.iter().map(parse).collect()
+}
+
+async fn list_and_wait(
     session: &Session<'_>,
     args: &ReplicateArgs,
-    mut pipeline: Pipeline,
-    stored: &StoredConnectors,
+    plan: &v1::PipelinePlan,
 ) -> Result<(), CommandError> {
-    let has_idle = create::warn_of_idle(session, &pipeline, stored);
-    let mut tables = None;
-    if has_changes(&pipeline, stored) {
-        tables = Some(check::run(session, &mut pipeline, stored, false).await?);
-        create::run(session, &pipeline, stored).await?;
-    }
-    let casts = Box::pin(create::add_casts(session, &pipeline, stored)).await?;
-    let mut outcomes = Outcomes::new(session.printer, args.output.format());
-    list_connectors(&pipeline, stored, &mut outcomes);
-    let source = &pipeline.source.name;
-    let sinks = Vec::from_iter(pipeline.sinks.iter().map(|sink| sink.name.clone()));
+    let format = args.output.format();
+    let mut outcomes = Outcomes::new(session.printer, format);
+    plan::list_connectors(plan, &mut outcomes);
+    let mut names = plan.connectors.iter().map(|connector| connector.name.clone());
+    let (source, sinks) = (names.next().unwrap_or_default(), Vec::from_iter(names));
     let mut result = Ok(());
     if args.wait && args.ordered {
         let goal = Goal {
-            source,
+            source: &source,
             sinks: &sinks,
-            resync_id: 0,
-            tables: &[],
-            casts,
-            must_catch_up: stored.contains_key(source) && (tables.is_some() || !has_idle),
+            must_catch_up: plan::must_catch_up(plan),
+            ..Goal::default()
         };
         result = Box::pin(goal.wait(session, &mut outcomes)).await;
     } else if args.wait {
-        let waiting = wait::Waiting::new(session, &pipeline, tables, args.output.format());
-        result = Box::pin(waiting.until_copied(&mut outcomes)).await;
+        result = Box::pin(until_copied(
+            session,
+            &args.name,
+            &plan.tables,
+            format,
+            &mut outcomes,
+        ))
+        .await;
     }
     outcomes.finish();
-    if result.is_ok() && args.output.format() == Format::Table {
+    if result.is_ok() && format == Format::Table {
         for sink in &sinks {
-            let text = format!("To check the copy, run `{}`", verify_command(source, sink));
+            let text = format!("To check the copy, run `{}`", verify_command(&source, sink));
             session.printer.note(&text);
         }
     }
     result
-}
-
-fn has_changes(pipeline: &Pipeline, stored: &StoredConnectors) -> bool {
-    pipeline
-        .sinks
-        .iter()
-        .any(|sink| create::is_affected(sink, stored))
-}
-
-fn list_connectors(pipeline: &Pipeline, stored: &StoredConnectors, outcomes: &mut Outcomes<'_>) {
-    for connector in pipeline.connectors() {
-        let name = &connector.name;
-        let (action, sentence) = match stored.get(name) {
-            None => ("created", format!("Created connector {name}")),
-            Some(_) if create::is_affected(connector, stored) => {
-                ("updated", format!("Updated connector {name}"))
-            }
-            Some(_) => ("unchanged", format!("Connector {name} is unchanged")),
-        };
-        outcomes.add(&sentence, json!({"name": name, "action": action}));
-    }
 }

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 use towpath_wire::v1;
 
 use self::conclusion::Conclusion;
-pub(super) use self::conclusion::command_line;
+pub(super) use self::conclusion::{command_line, summary};
 use super::copy::sinks_of;
 use crate::api::ApiError;
 use crate::args::{OutputArgs, durations};

@@ -10,8 +10,8 @@ use crate::args::durations;
 pub(crate) enum CopyError {
     #[error("there is no pipeline or connector \"{0}\"")]
     NotFound(String),
-    #[error("connector \"{0}\" is not part of an ordered copy")]
-    NotOrdered(String),
+    #[error("connector \"{0}\" is not part of a pipeline")]
+    NoPipeline(String),
     #[error("the resync was requested, but cannot be waited for: no sink has `copy.source={0}`")]
     NoSink(String),
     #[error("connector \"{connector}\" has failed: {trace}")]
@@ -30,11 +30,7 @@ impl CopyError {
             Self::NotFound(_) | Self::NoSink(_) => {
                 "`kcctl get connectors` lists the available connectors".to_owned()
             }
-            Self::NotOrdered(_) => {
-                "only a pipeline of `kcctl replicate --ordered` can be resynchronized; for \
-                                    others, use `kcctl backfill` or `kcctl verify --repair`"
-                    .to_owned()
-            }
+            Self::NoPipeline(_) => "use `kcctl backfill` or `kcctl verify --repair` instead".to_owned(),
             Self::Failed { connector, .. } => format!(
                 "fix the cause, and run `kcctl restart connector {} --tasks failed`",
                 shell_word(connector)

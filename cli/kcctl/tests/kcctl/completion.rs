@@ -74,6 +74,16 @@ fn bash_completes_commands_options_and_resource_names() {
             .collect();
         assert_eq!(offers(&words), ["snk", "src"], "{command}");
     }
+    let shop = towpath_wire::v1::Pipeline {
+        name: "shop".into(),
+        ..Default::default()
+    };
+    server.answer(
+        "GET /pipelines",
+        200,
+        &serde_json::json!({"pipelines": [shop]}).to_string(),
+    );
+    assert_eq!(offers(&["kcctl", "delete", "pipeline", "s"]), ["shop"]);
     assert_eq!(offers(&["kcctl", "restart", "task", "snk/"]), ["snk/0", "snk/1"]);
     assert_eq!(offers(&["kcctl", "config", "use-context", ""]), ["local"]);
     assert_eq!(offers(&["kcctl", "--context", "l"]), ["local"]);

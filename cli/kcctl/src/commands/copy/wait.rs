@@ -7,14 +7,13 @@ use std::time::Duration;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 use towpath_rest::health::Severity;
-use towpath_types::copy::CASTS;
 use towpath_wire::v1::{CopyStatus, CopyTable};
 
 use super::{LIVE, LOADING, PARKED, RECEIVING, changes, problem, rows, summary};
 use crate::api::if_found;
 use crate::commands::diagnosis::without_class;
 use crate::commands::health::with_fix;
-use crate::failure::{CommandError, CopyError};
+use crate::failure::{CommandError, CopyError, listed};
 use crate::output::Outcomes;
 use crate::session::Session;
 use crate::untrusted_text::{sanitize, sanitize_line};
@@ -31,6 +30,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// What to wait for.
+#[derive(Default)]
 pub(crate) struct Goal<'a> {
     pub(crate) source: &'a str,
     pub(crate) sinks: &'a [String],
@@ -38,8 +38,10 @@ pub(crate) struct Goal<'a> {
     pub(crate) resync_id: u64,
     /// Empty means all.
     pub(crate) tables: &'a [String],
-    /// The cast rules that were just stored. Until a sink's task has them, its report is outdated.
-    pub(crate) casts: Option<&'a str>,
+    /// The tables that a change has added. A report without them is outdated.
+    pub(crate) added: &'a [String],
+    /// The tables that a change has removed. A report with them is outdated.
+    pub(crate) removed: &'a [String],
     /// Whether the sinks must reach the time at which the wait began. An added sink first replays the topic's history.
     pub(crate) must_catch_up: bool,
 }
@@ -127,18 +129,14 @@ impl Waiting<'_> {
 
     /// Returns whether the goal has been reached.
     async fn poll(&mut self, outcomes: &mut Outcomes<'_>) -> Result<bool, CommandError> {
-        let mut has_casts = true;
-        if self.goal.casts.is_some() {
-            let tasks = self.session.cluster.task_configs(self.sink).await?;
-            has_casts = tasks.iter().all(|task| task.config.get(CASTS) == self.goal.casts);
-        }
         let mut status = self.session.cluster.copy_status(self.sink).await?;
         self.table_count = status.tables.len();
         let (is_current, wanted) = (status.resync_id >= self.goal.resync_id, self.goal.tables);
         let lag = status.lag_ms.map(Duration::from_millis);
         let backlog = lag.filter(|lag| self.goal.must_catch_up && *lag > self.began_at.elapsed());
-        status.has_all_tables &= is_current && has_casts && backlog.is_none();
-        let is_known = status.has_all_tables;
+        status.has_all_tables &= is_current && backlog.is_none();
+        let outdated = self.outdated(&status);
+        let is_known = status.has_all_tables && outdated.is_none();
         status
             .tables
             .retain(|table| is_known && (wanted.is_empty() || wanted.contains(&table.name)));
@@ -148,7 +146,8 @@ impl Waiting<'_> {
         let is_copied = is_known && status.tables.iter().all(|table| table.state == LIVE);
         if is_copied || Instant::now() >= self.next_check {
             self.next_check = Instant::now() + CHECK_INTERVAL;
-            let problems = self.problems(&status).await?;
+            let mut problems = self.problems(&status).await?;
+            problems.extend(outdated);
             let after = self.session.timeout;
             if is_copied || problems.is_empty() {
                 self.unblocked_at = Instant::now();
@@ -164,6 +163,21 @@ impl Waiting<'_> {
         }
         self.show_progress(&status, backlog);
         Ok(is_copied)
+    }
+
+    /// Describes what a full report lacks of the change. As a problem, it ends the wait for a table that never appears.
+    fn outdated(&self, status: &CopyStatus) -> Option<String> {
+        let reported = BTreeSet::from_iter(status.tables.iter().map(|table| &table.name));
+        let missing = self.goal.added.iter().filter(|name| !reported.contains(name));
+        let remaining = self.goal.removed.iter().filter(|name| reported.contains(name));
+        let names = Vec::from_iter(missing.chain(remaining).cloned());
+        (status.has_all_tables && !names.is_empty()).then(|| {
+            sanitize_line(&format!(
+                "{} has not added or removed {}",
+                self.sink,
+                listed(&names)
+            ))
+        })
     }
 
     /// Prints the tables that have become live, and returns whether the copy is advancing.

@@ -1,15 +1,17 @@
 //! `replicate --dry-run`: prints the connectors as documents for `kcctl apply`, without passwords.
 
 use serde_json::{Value, json};
+use towpath_wire::v1::{PipelinePlan, PlannedConnector};
 
-use super::pipeline::{Connector, Pipeline};
+use crate::commands::pipelines::plan;
 use crate::output::{self, Documents, Format};
 use crate::printer::Printer;
+use crate::untrusted_text::sanitize_line;
 
-pub(super) fn print(printer: &Printer, pipeline: &Pipeline, format: Format) {
+pub(super) fn print(printer: &Printer, plan: &PipelinePlan, format: Format) {
     let documents = Vec::from_iter(
-        pipeline
-            .connectors()
+        plan.connectors
+            .iter()
             .map(|connector| document(printer, connector)),
     );
     if format == Format::Json {
@@ -21,20 +23,20 @@ pub(super) fn print(printer: &Printer, pipeline: &Pipeline, format: Format) {
 }
 
 /// The name of the environment variable for a secret setting.
-pub(super) fn variable(connector: &Connector, key: &str) -> String {
+pub(super) fn variable(connector: &PlannedConnector, key: &str) -> String {
     let name = format!("{}_{key}", connector.name).to_ascii_uppercase();
     name.replace(|c: char| !c.is_ascii_alphanumeric(), "_")
 }
 
-fn document(printer: &Printer, connector: &Connector) -> Value {
-    let (name, mut config) = (&connector.name, connector.config.clone());
-    for (key, _) in connector.secrets() {
+fn document(printer: &Printer, connector: &PlannedConnector) -> Value {
+    let name = &connector.name;
+    let config = plan::config(connector, |key| {
         let reference = format!("${{env:{}}}", variable(connector, key));
-        printer.warning(&format!(
+        printer.warning(&sanitize_line(&format!(
             "{name}: `{key}` is printed as `{reference}`; before you apply the file, set that variable and the `env` \
              config provider on the workers, or write another reference"
-        ));
-        config.insert(key, reference);
-    }
+        )));
+        reference
+    });
     json!({"name": name, "config": config})
 }

@@ -1,15 +1,18 @@
 //! `replicate --strimzi`: prints the connectors as `KafkaConnector` resources, and the commands that create their Secrets.
 
 use serde_json::{Value, json};
+use towpath_wire::v1::{PipelinePlan, PlannedConnector};
 
 use super::files;
-use super::pipeline::{Connector, Pipeline, TASKS};
+use crate::commands::pipelines::plan;
 use crate::failure::ReplicateError;
 use crate::output::{self, Format, quoted_yaml};
 use crate::printer::Printer;
+use crate::untrusted_text::sanitize_trace;
 
 /// Starts a reference to a Secret. The operator declares this provider for every `KafkaConnect`.
-pub(super) const SECRET_REFERENCE: &str = "${strimzisecrets:";
+const SECRET_REFERENCE: &str = "${strimzisecrets:";
+const TASKS: &str = "tasks.max";
 const MAX_LABEL_LENGTH: usize = 63;
 
 /// The `KafkaConnect` resource whose workers run the pipeline.
@@ -20,8 +23,8 @@ pub(super) struct KafkaConnect<'a> {
 
 impl<'a> KafkaConnect<'a> {
     /// Also checks the pipeline's name. It cannot be adjusted, because a resource's name is its connector's.
-    pub(super) fn parse(text: &'a str, pipeline: &Pipeline) -> Result<Self, ReplicateError> {
-        if !is_resource_name(&pipeline.source.name) {
+    pub(super) fn parse(text: &'a str, pipeline: &str) -> Result<Self, ReplicateError> {
+        if !is_resource_name(&format!("{pipeline}-source")) {
             return Err(ReplicateError::ResourceName);
         }
         let is_label = |part: &str| is_resource_name(part) && part.len() <= MAX_LABEL_LENGTH;
@@ -31,8 +34,15 @@ impl<'a> KafkaConnect<'a> {
         }
     }
 
-    pub(super) fn print(&self, printer: &Printer, pipeline: &Pipeline, format: Format) {
-        let resources = Vec::from_iter(pipeline.connectors().map(|connector| self.resource(connector)));
+    pub(super) fn print(&self, printer: &Printer, plan: &PipelinePlan, format: Format) {
+        // Only the server's own creation checks and clears what a deleted pipeline has left.
+        if plan::is_new(plan) {
+            printer.warning(
+                "if a deleted pipeline had this NAME, the resources continue from its offsets and topics, and may \
+                 not copy the existing rows; for a new copy, choose an unused NAME",
+            );
+        }
+        let resources = Vec::from_iter(plan.connectors.iter().map(|connector| self.resource(connector)));
         if format == Format::Json {
             let list = json!({"apiVersion": "v1", "kind": "List", "items": resources});
             output::print(printer, format, &list);
@@ -43,34 +53,29 @@ impl<'a> KafkaConnect<'a> {
             }
         }
         let commands = Vec::from_iter(
-            pipeline
-                .connectors()
+            plan.connectors
+                .iter()
                 .filter_map(|connector| self.secret_commands(connector)),
         );
         if !commands.is_empty() {
-            // The commands have only names. Masking one that equals a password would break them, and reveal it.
-            printer.hide(Vec::new());
             printer.status(
                 "The resources refer to Secrets. To create them and let the workers read them, set each shell variable \
                  below to its password or key, without percent-encoding, and run:",
             );
-            printer.status(&commands.join("\n"));
+            printer.status(&sanitize_trace(&commands.join("\n")));
         }
     }
 
-    fn resource(&self, connector: &Connector) -> Value {
+    fn resource(&self, connector: &PlannedConnector) -> Value {
         let Self { namespace, name } = self;
-        let (mut config, secret) = (connector.config.clone(), secret_name(connector));
-        for (key, _) in connector.secrets() {
-            config.insert(
-                key,
-                format!("{SECRET_REFERENCE}{namespace}/{secret}:{}}}", secret_key(key)),
-            );
-        }
+        let secret = secret_name(connector);
+        let reference = |key: &str| format!("{SECRET_REFERENCE}{namespace}/{secret}:{}}}", secret_key(key));
+        let planned = plan::config(connector, reference);
+        let mut config = planned.clone();
         // The operator ignores these keys in `config`.
         let mut take = |key: &str| {
             config.remove(key);
-            connector.config.get(key).map(str::trim)
+            planned.get(key).map(str::trim)
         };
         let tasks = take(TASKS).unwrap_or("1");
         let tasks = tasks.parse::<u32>().map_or_else(|_| json!(tasks), Value::from);
@@ -87,9 +92,9 @@ impl<'a> KafkaConnect<'a> {
         })
     }
 
-    fn secret_commands(&self, connector: &Connector) -> Option<String> {
+    fn secret_commands(&self, connector: &PlannedConnector) -> Option<String> {
         let Self { namespace, name } = self;
-        let option = |(key, _): (&str, &str)| {
+        let option = |key: &str| {
             let variable = files::variable(connector, key);
             // A shell variable cannot start with a digit.
             let prefix = if variable.starts_with(char::is_numeric) {
@@ -102,7 +107,7 @@ impl<'a> KafkaConnect<'a> {
                 secret_key(key)
             )
         };
-        let options: String = connector.secrets().map(option).collect();
+        let options: String = plan::secret_keys(connector).map(option).collect();
         let (create, secret) = (format!("kubectl -n {namespace} create"), secret_name(connector));
         (!options.is_empty()).then(|| {
             format!(
@@ -120,7 +125,7 @@ fn is_resource_name(name: &str) -> bool {
 }
 
 /// Each connector has its own Secret, so that adding a target changes no existing object.
-fn secret_name(connector: &Connector) -> String {
+fn secret_name(connector: &PlannedConnector) -> String {
     format!("{}-login", connector.name)
 }
 

@@ -1,9 +1,10 @@
 //! Sums up a verification that has ended, and chooses the next step.
 
 use towpath_rest::shell_word;
-use towpath_wire::v1::{StartVerificationRequest, VerificationCounts, VerificationResult};
+use towpath_wire::v1::{StartVerificationRequest, Verification, VerificationCounts, VerificationResult};
 
 use crate::args::durations;
+use crate::failure::listed;
 use crate::untrusted_text::{sanitize, sanitize_line};
 
 /// The server's default for `max_deletes`.
@@ -66,6 +67,24 @@ impl Conclusion {
             hint: format!("{advice} run `{}`", command_line(request)),
         }
     }
+}
+
+/// One sanitized line for `describe pipeline`. It names the tables unless all were compared.
+pub(in crate::commands) fn summary(verification: &Verification) -> String {
+    let request = verification.request.clone().unwrap_or_default();
+    let result = verification
+        .result
+        .as_ref()
+        .filter(|result| result.state != "RUNNING");
+    let text = match result.map(|result| Conclusion::new(&request, result)) {
+        None => "In progress".to_owned(),
+        Some(Conclusion::Equal(text) | Conclusion::Different(text)) => text,
+        Some(Conclusion::Undecided { outcome, .. }) => format!("It {outcome}"),
+    };
+    if request.tables.is_empty() {
+        return sanitize_line(&text);
+    }
+    sanitize_line(&format!("{text} (only {})", listed(&request.tables)))
 }
 
 /// The keys, tables and columns that differ, including those that were repaired.

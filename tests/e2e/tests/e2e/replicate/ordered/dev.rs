@@ -10,7 +10,7 @@ const INSERT: &str = "INSERT INTO files (body) SELECT repeat(block, CASE n WHEN 
     FROM (SELECT string_agg(md5(i::text), '') block FROM generate_series(1, 3125) i) b, generate_series(1, 121) n";
 const TABLE: &str = "CREATE TABLE files (id serial PRIMARY KEY, body text)";
 const DIGEST: &str = "SELECT count(*), md5(string_agg(md5(body), '' ORDER BY id)) FROM files";
-const RESOURCES: &str = "SELECT slot_name FROM pg_replication_slots WHERE database = current_database() \
+pub(super) const RESOURCES: &str = "SELECT slot_name FROM pg_replication_slots WHERE database = current_database() \
     UNION ALL SELECT pubname FROM pg_publication";
 
 /// Runs kcctl with the words of `line`, checks its exit code, and returns its output.
