@@ -1,6 +1,7 @@
 // A modal form for one small change. It stays open, with the user's input, if the server rejects the change.
 
 import { h } from "./dom.js";
+import { ask } from "./feedback.js";
 import { button } from "./widgets.js";
 
 /**
@@ -15,31 +16,37 @@ export const statusOf = (error) => (error instanceof Error && "status" in error 
  * @param {unknown[]} content The form's text and controls.
  * @param {string} verb The label of the submit button.
  * @param {() => Promise<void>} submit
+ * @param {"primary" | "danger"} tone The style of the submit button.
  */
-export function formDialog(title, content, verb, submit) {
+export function formDialog(title, content, verb, submit, tone = "primary") {
   const problem = h("p.bad.lines", { role: "alert" });
+  const submitButton = h("button", { class: tone }, verb);
   let isSubmitting = false;
   /** @param {Event} event */
   const onsubmit = async (event) => {
     event.preventDefault();
     if (isSubmitting) return;
     isSubmitting = true;
+    submitButton.ariaDisabled = "true";
     problem.replaceChildren();
     try {
       await submit();
       dialog.close();
     } catch (error) {
+      problem.textContent = error instanceof Error ? error.message : String(error);
       // A modal dialog would cover the login form.
       if (statusOf(error) === 401) dialog.close();
-      problem.textContent = error instanceof Error ? error.message : String(error);
+      // Closing the form does not cancel its request.
+      else if (!dialog.open) ask("That did not work", problem.textContent);
     }
     isSubmitting = false;
+    submitButton.ariaDisabled = null;
     dispatchEvent(new Event("refresh"));
   };
   const buttons = h(
     "div.bar",
     button("Cancel", () => dialog.close()),
-    h("button.primary", verb),
+    submitButton,
   );
   /** @type {HTMLDialogElement} */
   const dialog = h(

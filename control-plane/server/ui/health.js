@@ -6,7 +6,7 @@ import { time, words } from "./widgets.js";
 
 /**
  * @typedef {object} Reason
- * @property {"notice" | "degraded" | "failing"} severity
+ * @property {string} severity `notice`, `degraded` or `failing`. A pipeline's checks have `warning` and `error`.
  * @property {string} code
  * @property {string} message
  * @property {string} fix
@@ -46,7 +46,7 @@ export const verdictLabel = ({ verdict, is_partial }) => [
  * Shows the parts in backticks as code.
  * @param {string} text
  */
-const withCode = (text) => text.split(/`([^`]+)`/).map((part, index) => (index % 2 ? h("code", part) : part));
+export const withCode = (text) => text.split(/`([^`]+)`/).map((part, index) => (index % 2 ? h("code", part) : part));
 
 /** @param {Reason} reason */
 const messageOf = ({ key, message }) => (key && !message.includes(`\`${key}`) ? `\`${key}\`: ${message}` : message);
@@ -66,7 +66,7 @@ export function healthCell(health) {
  * @param {Reason} reason
  * @param {unknown} button
  */
-function reasonItem(reason, button) {
+export function reasonItem(reason, button) {
   const { severity, fix, tasks, since_ms } = reason;
   const scope = tasks.length > 0 && `${tasks.length > 1 ? "Tasks" : "Task"} ${tasks.join(", ")}`;
   const since = since_ms != null && [scope ? ", since " : "Since ", time(new Date(since_ms).toISOString())];

@@ -14,6 +14,9 @@ async function open(root, context) {
   const [, section, name, tab] = location.hash.split("/").map(decodeURIComponent);
   showSections(section, context.may);
   if (!section) return clusterView(root, context);
+  if (section === "pipelines" && name) return (await import("./pipeline.js")).pipelineView(root, context, name);
+  if (section === "pipelines") return (await import("./pipelines.js")).pipelinesView(root, context);
+  if (section === "new-pipeline") return (await import("./pipeline-form.js")).newPipelineView(root, context);
   if (section === "topology") return (await import("./topology.js")).topologyView(root, context, name);
   if (section === "workers") return (await import("./workers.js")).workersView(root, context);
   if (section === "tenants") return (await import("./tenants.js")).tenantsView(root, context);

@@ -4,6 +4,7 @@ import { h, render } from "./dom.js";
 
 const SECTIONS = [
   { id: "", title: "Cluster", needs: "connector.list" },
+  { id: "pipelines", title: "Pipelines", needs: "pipeline.list", subviews: ["new-pipeline"] },
   { id: "topology", title: "Topology", needs: "connector.list" },
   { id: "workers", title: "Workers", needs: "cluster.read" },
   { id: "tenants", title: "Tenants", needs: "tenants.read" },
@@ -16,7 +17,7 @@ const SECTIONS = [
  * @param {(action: string) => boolean} may
  */
 export function showSections(section, may) {
-  const current = SECTIONS.find(({ id }) => id === section) ?? SECTIONS[0];
+  const current = SECTIONS.find(({ id, subviews }) => id === section || subviews?.includes(section ?? "")) ?? SECTIONS[0];
   const links = SECTIONS.filter(({ needs }) => may(needs)).map(({ id, title }) =>
     h("a", { href: `#/${id}`, "data-key": id, "aria-current": id === current.id && "page" }, title),
   );

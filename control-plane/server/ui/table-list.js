@@ -38,7 +38,7 @@ export async function capturedTables(config) {
 }
 
 /** @param {string} table */
-const schemaOf = (table) => table.split(".", 1)[0];
+export const schemaOf = (table) => table.split(".", 1)[0];
 
 export class Checklist {
   search = h("input.grow", { type: "search", "aria-label": "Find a table", placeholder: "Find a table" });

@@ -118,6 +118,17 @@ const timeOf = (ms) => time(new Date(ms).toISOString());
 const scopeOf = ({ tables, sink }) =>
   `${tables.join(", ") || "all tables"} with the topics${sink && ` and the target of ${sink}`}`;
 
+/** @param {Verification} verification */
+export function verificationSummary({ request, started_ms, result }) {
+  const remaining = differing(result.counts) - (result.counts?.repaired ?? 0);
+  const notes = [
+    request.tables.length > 0 && `Only ${plural(request.tables.length, "table")}`,
+    remaining > 0 && plural(remaining, "difference"),
+    result.reason,
+  ];
+  return [outcome(result.state), " ", timeOf(started_ms), h("small.detail", notes.filter(Boolean).join(" · "))];
+}
+
 /** @type {Column<Verification>[]} */
 const HISTORY_COLUMNS = [
   { title: "Number", cell: ({ number }) => number },
@@ -184,10 +195,18 @@ async function openStartForm(name, lastSink) {
   const connectors = await get("connectors?expand=status");
   if (location.hash !== view) return;
   const sinks = Object.keys(connectors).filter((other) => connectors[other].status?.type === "sink");
+  verifyDialog(name, ["", ...sinks.toSorted()], lastSink);
+}
+
+/**
+ * @param {string} name The source connector.
+ * @param {string[]} sinks The choices. An empty name compares only the topics.
+ * @param {string} [selected]
+ */
+export function verifyDialog(name, sinks, selected) {
   const sink = h(
     "select",
-    h("option", { value: "" }, "None: compare only the topics"),
-    sinks.toSorted().map((value) => h("option", { value, selected: value === lastSink }, value)),
+    sinks.map((value) => h("option", { value, selected: value === selected }, value || "None: compare only the topics")),
   );
   const tables = h("textarea", { rows: 3, placeholder: "All captured tables", spellcheck: "false" });
   const content = [

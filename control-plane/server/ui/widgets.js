@@ -11,6 +11,7 @@ const TONES = {
   RUN_FAILED: "bad",
   MEMORY_PRESSURE: "bad",
   SCHEDULED: "info",
+  LOADING: "info",
   DRAINED: "muted",
   PAUSED: "muted",
   STOPPED: "muted",

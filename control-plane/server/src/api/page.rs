@@ -45,6 +45,10 @@ const FILES: &[(&str, &str, &str)] = files! {
     "text/javascript; charset=utf-8":
         "backfill.js", "json-view.js", "record-list.js", "record-view.js", "table-list.js", "table-patterns.js",
         "table-picker.js", "verify.js";
+    "text/css; charset=utf-8": "pipelines.css";
+    "text/javascript; charset=utf-8":
+        "pipeline.js", "pipeline-actions.js", "pipeline-findings.js", "pipeline-form.js", "pipeline-tables.js",
+        "pipelines.js", "table-globs.js";
 };
 
 pub(super) fn operations() -> Vec<Operation> {

@@ -4,6 +4,7 @@ mod cdc;
 mod form;
 mod operations;
 mod overview;
+mod pipelines;
 mod preview;
 
 use std::process::Command;

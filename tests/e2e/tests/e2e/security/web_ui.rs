@@ -29,6 +29,9 @@ async fn a_viewer_reads_workers_and_tenants(browser: &Browser) {
     for entry in ["ledger.*", "<b>x</b>"] {
         browser.sees("[aria-label='Tenant finance'] code", entry).await;
     }
+    browser.click("Pipelines").await;
+    browser.sees("main", "No pipelines yet").await;
+    assert!(!browser.offers("New pipeline").await);
     browser.click("Cluster").await;
 }
 

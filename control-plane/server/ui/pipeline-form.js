@@ -1,0 +1,269 @@
+// The form for a new pipeline. The URLs can contain passwords, so they leave their fields only in request bodies.
+
+import { path, send } from "./api.js";
+import { h, render } from "./dom.js";
+import { announce } from "./feedback.js";
+import { formDialog } from "./form-dialog.js";
+import { withCode } from "./health.js";
+import { report } from "./pipeline-actions.js";
+import { isError, planDetails } from "./pipeline-findings.js";
+import { pipelineLink } from "./pipelines.js";
+import { bySchema, escapeGlob, globsIn, widestPlan } from "./table-globs.js";
+import { Checklist } from "./table-list.js";
+import { button, card, heading, plural } from "./widgets.js";
+
+/** @import { ViewContext } from "./overview.js" */
+/** @import { Plan } from "./pipeline-findings.js" */
+
+const NOT_CHECKED = "A check tests both ends and changes nothing. Starting runs it too.";
+const FUTURE_LABEL = "Also copy future tables of the same schemas";
+const REFERENCE = /\$\{[^}]*\}/g;
+const SECRET_IN_URL = /\/\/[^:]*:.+@|(password|-key)=[^&]/i;
+
+/**
+ * Autocompletion would store the value, and a spell checker may upload it.
+ * @param {string} placeholder
+ * @param {object} [more]
+ * @returns {HTMLInputElement}
+ */
+const input = (placeholder, more) =>
+  h("input", { placeholder, autocomplete: "off", autocapitalize: "off", spellcheck: "false", ...more });
+
+/**
+ * @param {string} label
+ * @param {HTMLInputElement} control
+ * @param {string} hint
+ */
+function field(label, control, hint) {
+  const id = `hint-${label.replaceAll(" ", "-")}`;
+  control.setAttribute("aria-describedby", id);
+  return h("div.field", h("label", label, control), h("small.muted", { id }, withCode(hint)));
+}
+
+/**
+ * @param {string[]} all
+ * @param {string[]} current
+ * @param {(globs: { included: string[], excluded: string[] }) => void} apply
+ */
+function chooseTables(all, current, apply) {
+  let isChosen = false;
+  const future = h("input", { type: "checkbox", "aria-label": FUTURE_LABEL, onchange: () => (isChosen = true) });
+  // Until the user chooses, the option is whichever needs fewer globs.
+  const update = () => {
+    if (!isChosen) future.checked = bySchema(all, list.selected).excluded.length < list.selected.size;
+  };
+  const list = new Checklist(all, current, update);
+  update();
+  formDialog("Choose tables", [list.root, h("label.consent", future, FUTURE_LABEL)], "Use these tables", async () => {
+    const { selected } = list;
+    if (!selected.size) throw new Error("Select at least one table.");
+    apply(future.checked ? bySchema(all, selected) : { included: [...selected].sort().map(escapeGlob), excluded: [] });
+  });
+}
+
+class PipelineForm {
+  /** The keys are the request's fields, which findings refer to. */
+  fields = {
+    name: input("e.g. shop", { required: true, pattern: "[\\w\\-]+", title: "Letters, digits, - and _" }),
+    source_url: input("postgresql://USER:PASSWORD@HOST:5432/DATABASE", { required: true }),
+    target_urls: input("postgresql://USER:PASSWORD@HOST:5432/DATABASE", { required: true }),
+    tables: input("All of the schema public, or of the MySQL database"),
+    exclude_tables: input("None"),
+  };
+  ordered = h("input", { type: "radio", name: "format", checked: true });
+  status = h("p.grow", { role: "status" }, h("span.muted", NOT_CHECKED));
+  results = h("div.stack");
+  buttons = {
+    choose: button("Choose tables…", () => this.run("Listing the tables…", () => this.choose()), { class: "choose" }),
+    // Enter activates this button, so that it cannot start a pipeline by accident.
+    check: h("button", "Check"),
+    start: button("Start pipeline", () => this.run("Checking both ends, and starting…", () => this.start()), {
+      class: "primary",
+    }),
+  };
+  isBusy = false;
+  /** The warnings that the user has already seen. */
+  seen = new Set();
+
+  /** @param {AbortSignal} signal */
+  constructor(signal) {
+    this.signal = signal;
+    const onsubmit = (/** @type {Event} */ event) => {
+      event.preventDefault();
+      this.run("Checking both ends…", async () => this.show(await this.check()));
+    };
+    this.checks = card("Checks", this.results, h("div.bar", this.status, this.buttons.check, this.buttons.start));
+    /** @type {HTMLFormElement} */
+    this.root = h("form.stack.pipeline-form", { onsubmit, oninput: () => this.edited() }, this.cards(), this.checks);
+    // The format cannot be made read-only like the other fields.
+    this.root.onclick = (event) => {
+      if (this.isBusy) event.preventDefault();
+    };
+  }
+
+  cards() {
+    const { name, source_url, target_urls, tables, exclude_tables } = this.fields;
+    /** @type {(radio: HTMLElement, title: string, text: string) => HTMLElement} */
+    const format = (radio, title, text) => h("label.format", h("strong", title), radio, h("small.muted", text));
+    const urls =
+      "Workers connect to these URLs. Percent-encode special characters. With a config provider, a password can be `${env:NAME}`.";
+    return [
+      card(
+        "Source and target",
+        field("Name", name, "Also the prefix of the pipeline's connectors and topics."),
+        field(
+          "Source URL",
+          source_url,
+          "`postgresql://`, `mysql://` or `mariadb://`, as in the option `--from` of `kcctl replicate`.",
+        ),
+        field(
+          "Target URL",
+          target_urls,
+          "An existing database, or `elasticsearch://` or `opensearch://HOST:9200/INDEX_PREFIX`, as in `--to`.",
+        ),
+        h("small.muted", withCode(urls)),
+      ),
+      card(
+        "Format",
+        h(
+          "div.halves",
+          { role: "radiogroup", "aria-label": "Format" },
+          format(
+            this.ordered,
+            "Ordered",
+            "For a copy that you query. Copies whole transactions, indexes and tables without a key.",
+          ),
+          format(
+            h("input", { type: "radio", name: "format" }),
+            "Default",
+            "A topic for each table. For transforms, parallel sink tasks, or consumers of Debezium's records. Deletes other rows in its target tables.",
+          ),
+        ),
+      ),
+      card(
+        "Tables",
+        h(
+          "div.halves",
+          field("Tables to copy", tables, "Globs such as `public.*, sales.orders`, as in `--tables`."),
+          field("Tables to exclude", exclude_tables, "Globs such as `log_*`, as in `--exclude-tables`."),
+        ),
+        this.buttons.choose,
+      ),
+    ];
+  }
+
+  edited() {
+    this.root.toggleAttribute("data-unsaved", true);
+    for (const url of [this.fields.source_url, this.fields.target_urls]) {
+      url.classList.toggle("masked", SECRET_IN_URL.test(url.value.replace(REFERENCE, "")));
+    }
+    // The findings stay, because the user may be following their fixes.
+    render(
+      this.status,
+      h("span.muted", this.results.hasChildNodes() ? "The form has changed since this check." : NOT_CHECKED),
+    );
+  }
+
+  /**
+   * Locks the form while `work` runs, so that its result describes what the form shows.
+   * @param {string} activity
+   * @param {() => Promise<void>} work
+   */
+  async run(activity, work) {
+    if (this.isBusy || !this.root.reportValidity()) return;
+    this.setBusy(true);
+    render(this.results);
+    render(this.status, activity);
+    try {
+      await work();
+    } catch (error) {
+      render(this.status, h("span.bad.lines", withCode(error instanceof Error ? error.message : String(error))));
+    }
+    this.setBusy(false);
+    this.checks.scrollIntoView({ block: "nearest" });
+  }
+
+  /** @param {boolean} isBusy */
+  setBusy(isBusy) {
+    this.isBusy = isBusy;
+    this.root.classList.toggle("busy", isBusy);
+    for (const control of Object.values(this.fields)) control.readOnly = isBusy;
+    for (const control of Object.values(this.buttons)) control.ariaDisabled = String(isBusy);
+  }
+
+  request() {
+    const { source_url, target_urls, tables, exclude_tables } = this.fields;
+    return {
+      source_url: source_url.value.trim(),
+      target_urls: [target_urls.value.trim()],
+      tables: globsIn(tables),
+      exclude_tables: globsIn(exclude_tables),
+      ordered: this.ordered.checked,
+      return_findings: true,
+    };
+  }
+
+  /**
+   * @param {object} [overrides]
+   * @returns {Promise<Plan>}
+   */
+  async check(overrides) {
+    return JSON.parse(
+      await send("POST", path`pipelines/${this.fields.name.value}/check`, { ...this.request(), ...overrides }),
+    );
+  }
+
+  /** @param {Plan} plan */
+  show(plan) {
+    const errors = plan.findings.filter(isError);
+    for (const [key, control] of Object.entries(this.fields))
+      control.ariaInvalid = String(errors.some((error) => error.key === key));
+    this.seen = new Set(plan.findings.map(({ message }) => message));
+    const warnings = plan.findings.length > 0 && `, with ${plural(plan.findings.length, "warning")}`;
+    const summary = plan.is_valid
+      ? h("span.verdict.healthy", `The checks passed for ${plural(plan.tables.length, "table")}`, warnings, ".")
+      : h("span.verdict.error", `The checks found ${plural(errors.length, "error")}. Nothing was created.`);
+    render(this.results, planDetails(plan));
+    render(this.status, summary);
+  }
+
+  async choose() {
+    const [widest, current] = await Promise.all([
+      widestPlan((tables) => this.check({ tables, exclude_tables: [] })),
+      this.check(),
+    ]);
+    this.show(current);
+    const all = [...new Set([...widest.tables, ...current.tables])];
+    if (!all.length || this.signal.aborted) return;
+    chooseTables(all, current.tables, ({ included, excluded }) => {
+      this.fields.tables.value = included.join(", ");
+      this.fields.exclude_tables.value = excluded.join(", ");
+      this.edited();
+    });
+  }
+
+  async start() {
+    const name = this.fields.name.value;
+    /** @type {Plan} */
+    const plan = JSON.parse(await send("PUT", path`pipelines/${name}`, this.request()));
+    if (!plan.is_valid) return this.show(plan);
+    this.root.removeAttribute("data-unsaved");
+    announce(`Started ${name}.`);
+    if (!this.signal.aborted) location.hash = pipelineLink(name);
+    if (plan.findings.some(({ message }) => !this.seen.has(message)))
+      report(`Started ${name}, with warnings`, planDetails(plan));
+  }
+}
+
+/**
+ * @param {HTMLElement} root
+ * @param {ViewContext} context
+ */
+export function newPipelineView(root, { signal, may }) {
+  if (!may("pipeline.create")) throw new Error("Your roles do not allow pipeline.create.");
+  root.append(
+    h("p", h("a", { href: "#/pipelines" }, "‹ Pipelines")),
+    heading("New pipeline"),
+    new PipelineForm(signal).root,
+  );
+}

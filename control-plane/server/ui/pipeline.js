@@ -1,0 +1,114 @@
+// One pipeline: its verdict, its actions, and each target with its tables.
+
+import { get, path } from "./api.js";
+import { h, render } from "./dom.js";
+import { poll } from "./feedback.js";
+import { statusOf } from "./form-dialog.js";
+import { verdictLabel } from "./health.js";
+import { facts } from "./limits.js";
+import { actionButtons } from "./pipeline-actions.js";
+import { findingList } from "./pipeline-findings.js";
+import { NO_FILTER, tableStates } from "./pipeline-tables.js";
+import { duration, healthOf, stateBadge } from "./pipelines.js";
+import { verificationSummary } from "./verify.js";
+import { badge, empty, heading, linkTo } from "./widgets.js";
+
+/** @import { ViewContext } from "./overview.js" */
+/** @import { Filter } from "./pipeline-tables.js" */
+/** @import { Pipeline, Target } from "./pipelines.js" */
+
+/** @param {string} name */
+const connectorLink = (name) => h("a", { href: linkTo(name) }, name);
+
+/**
+ * Returns the actions that the user's roles allow for every one of the connectors.
+ * @param {string[]} connectors
+ */
+async function commonActions(connectors) {
+  /** @type {{ actions: string[] }[]} */
+  const all = await Promise.all(connectors.map((name) => get(`permissions?connector=${encodeURIComponent(name)}`)));
+  return all[0].actions.filter((name) => all.every(({ actions }) => actions.includes(name)));
+}
+
+/** @param {Pipeline} pipeline */
+const sourceCard = ({ source, source_url, ordered }) =>
+  h(
+    "section.card",
+    { "data-key": source },
+    h("h2.bar", "Source", h("code", source_url)),
+    facts([
+      ["Connector", connectorLink(source)],
+      ["Format", ordered ? "Ordered" : "Default"],
+    ]),
+  );
+
+/**
+ * @param {string} source
+ * @param {Target} target
+ * @param {Node} tables
+ */
+function targetCard(source, { sink, url, lag_ms, activity, last_verification }, tables) {
+  const verification =
+    last_verification &&
+    h("a.verification", { href: linkTo(source, "verify") }, verificationSummary(last_verification));
+  /** @type {[string, unknown][]} */
+  const entries = [
+    ["Connector", connectorLink(sink)],
+    ["Lag", duration(lag_ms)],
+    ["Last verification", verification ?? "None"],
+  ];
+  if (activity) entries.push(["In progress", activity]);
+  return h(
+    "section.card",
+    { "data-key": sink, "aria-label": `Target of ${sink}` },
+    h("h2.bar", "Target", h("code", url)),
+    facts(entries),
+    tables,
+  );
+}
+
+/**
+ * @param {HTMLElement} root
+ * @param {ViewContext} context
+ * @param {string} name
+ */
+export function pipelineView(root, { signal }, name) {
+  const [status, controls, body] = [h("div.bar", { role: "status" }), h("div.bar"), h("div.stack", empty("Loading…"))];
+  root.append(
+    h("p", h("a", { href: "#/pipelines" }, "‹ Pipelines")),
+    h("div.bar.title", h("div.bar.grow", heading(name), status), controls),
+    body,
+  );
+  /** @type {Map<string, Filter>} */
+  const filters = new Map();
+  /** @param {Pipeline} pipeline */
+  const draw = (pipeline) => {
+    const targets = pipeline.targets.map((target) => {
+      const filter = filters.get(target.sink) ?? NO_FILTER;
+      const tables = tableStates(target.tables, filter, (change) => {
+        filters.set(target.sink, { ...filter, ...change });
+        draw(pipeline);
+      });
+      return targetCard(pipeline.source, target, tables);
+    });
+    render(body, findingList("Health", pipeline.reasons, connectorLink), sourceCard(pipeline), targets);
+  };
+  /** @type {{ key: string, actions: string[] } | undefined} */
+  let allowed;
+  poll(signal, async () => {
+    /** @type {Pipeline | undefined} */
+    const pipeline = await get(path`pipelines/${name}`).catch((error) => {
+      if (statusOf(error) !== 404 && statusOf(error) !== 403) throw error;
+      render(status, badge(statusOf(error) === 404 ? "NOT_FOUND" : "FORBIDDEN"));
+      render(controls);
+      render(body, empty(error.message));
+    });
+    if (!pipeline) return;
+    const connectors = [pipeline.source, ...pipeline.targets.map(({ sink }) => sink)];
+    const key = JSON.stringify(connectors);
+    if (allowed?.key !== key) allowed = { key, actions: await commonActions(connectors) };
+    render(status, stateBadge(pipeline), verdictLabel(healthOf(pipeline)));
+    render(controls, actionButtons(pipeline, allowed.actions, signal));
+    draw(pipeline);
+  });
+}

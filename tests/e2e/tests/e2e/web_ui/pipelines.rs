@@ -1,0 +1,151 @@
+//! Tests the Pipelines page: a copy's whole life on PostgreSQL, and 2,000 tables with canned responses.
+
+use serde_json::json;
+use towpath_testkit::{Service, Services};
+
+use super::MARKUP;
+use crate::browser::{Browser, ENTER};
+use crate::cluster::Cluster;
+use crate::replicate::Postgres;
+use crate::sequence_load::unique_name;
+
+/// As an unescaped glob, the third name would also match `orders`.
+const TABLES: &str = r#"
+    CREATE TABLE orders (id int PRIMARY KEY); INSERT INTO orders SELECT generate_series(1, 1234);
+    CREATE SCHEMA sales; CREATE TABLE sales."<b>x</b>" (id int PRIMARY KEY);
+    CREATE TABLE "a,o*" (id int PRIMARY KEY)"#;
+
+/// Answers for a pipeline with 2,000 tables, on whose sink the user has fewer rights than on its source.
+const MANY_TABLES: &str = "
+    const names = Array.from({ length: 2000 }, (_, n) => `public.t${n}`);
+    window.tables = names.map((name) => ({ name, state: 'LIVE', changed_values: [] }));
+    Object.assign(tables[1998], { state: 'LOADING', load: 'RECEIVING', loaded_rows: 250, estimated_rows: 900, remaining_ms: 180000 });
+    Object.assign(tables[1999], { state: 'PARKED', reason: arguments[0], fix: 'add a cast rule' });
+    const real = fetch;
+    window.fetch = async (url, options) => {
+        if (url === 'permissions?connector=many-sink') return Response.json({ actions: ['connector.resync'] });
+        if (!url.startsWith('pipelines/many')) return real(url, options);
+        if (options.body) window.sent = JSON.parse(options.body);
+        return Response.json(options.body ? { is_valid: true, findings: [], tables: names } : {
+            name: 'many', source: 'many-source', state: 'RUNNING', verdict: 'DEGRADED', reasons: [],
+            targets: [{ sink: 'many-sink', tables }],
+        });
+    };";
+
+async fn fill_form(browser: &Browser, name: &str, [from, to]: [&str; 2]) {
+    browser.click("New pipeline").await;
+    browser.fill("Name", name).await;
+    browser.fill("Source URL", from).await;
+    browser.fill("Target URL", to).await;
+}
+
+async fn create(browser: &Browser, name: &str, source: &Postgres<'_>, copy: &Postgres<'_>) {
+    fill_form(browser, name, [&source.url(), &format!("{}_absent", copy.url())]).await;
+    browser.click("Start pipeline").await;
+    browser.sees("[aria-label=Findings]", "does not exist").await;
+    browser.fill("Target URL", &copy.url()).await;
+    browser.press("Choose tables…", ENTER).await;
+    browser.sees("dialog", "2 of 3 tables selected").await;
+    browser.click("public.a,o*").await;
+    browser.click("All in sales").await;
+    browser.click("Use these tables").await;
+    browser.press("Name", ENTER).await;
+    browser.sees("form", "The checks passed for 2 tables").await;
+    browser.click("Start pipeline").await;
+    browser.sees(".title", "Complete").await;
+    browser.sees("th", &format!("sales.{MARKUP}")).await;
+    assert_eq!(copy.sql("SELECT count(*) FROM orders").await.trim(), "1234");
+}
+
+async fn verify_and_add_a_table(browser: &Browser) {
+    browser.click("Verify…").await;
+    browser.click("Start verification").await;
+    browser.sees(".verification", "Equal").await;
+    browser.click("Add tables…").await;
+    browser.click("public.a,o*").await;
+    browser.click("Add tables").await;
+    browser.sees("button", "Live 3").await;
+}
+
+async fn handle_2000_tables(browser: &Browser, urls: [&str; 2]) {
+    browser.run(MANY_TABLES, &[MARKUP]).await;
+    fill_form(browser, "many", urls).await;
+    browser.click("Choose tables…").await;
+    browser.fill("Find a table", "t1500").await;
+    browser.click("public.t1500").await;
+    browser.click("Use these tables").await;
+    browser.click("Start pipeline").await;
+    browser.sees("main", "Showing 50 of 2,000 tables").await;
+    let globs = browser
+        .run("return [sent.tables, sent.exclude_tables]", &[])
+        .await;
+    assert_eq!(globs, json!([["public.*"], ["public.t1500"]]));
+    for text in [
+        MARKUP,
+        "Fix: add a cast rule",
+        "250 of about 900 rows, 3 min left",
+    ] {
+        browser.sees("td", text).await;
+    }
+    assert!(!browser.offers("Delete…").await);
+
+    browser.fill("Search tables", "t1998").await;
+    browser.sees("main", "Showing 1 of 1 table").await;
+    let finish_load = "tables[1998].state = 'LIVE'; dispatchEvent(new Event('refresh'))";
+    browser.run(finish_load, &[]).await;
+    browser.sees("td", "Live").await;
+    assert_eq!(
+        browser.run("return document.activeElement.value", &[]).await,
+        "t1998"
+    );
+
+    browser.click("Resync…").await;
+    browser.fill("Find a table", "t1999").await;
+    browser.click("Select all").await;
+    browser.click("Start resync").await;
+    assert_eq!(
+        browser.run("return sent", &[]).await,
+        json!({"tables": ["public.t1999"]})
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pipelines_page_creates_follows_and_deletes_a_copy() {
+    let services = Services::require(&[Service::Kafka, Service::Postgres])
+        .await
+        .unwrap();
+    let (cluster, browser, source, copy) = tokio::join!(
+        Cluster::start(services.kafka_bootstrap(), 1),
+        Browser::start(),
+        Postgres::create(&services, "ui_original"),
+        Postgres::create(&services, "ui_copy")
+    );
+    assert_eq!(source.sql(TABLES).await, "");
+    let name = unique_name("ui");
+    browser.open(&format!("{}/ui", cluster.rest.base)).await;
+    browser.click("Pipelines").await;
+    create(&browser, &name, &source, &copy).await;
+    let kept =
+        "return JSON.stringify([location.href, localStorage, sessionStorage, document.body.innerHTML])";
+    let password = format!(":{}@", services.postgres().password);
+    assert!(!browser.run(kept, &[]).await.to_string().contains(&password));
+
+    browser.click("‹ Pipelines").await;
+    browser.sees("td", "s behind").await;
+    browser.click(&name).await;
+    verify_and_add_a_table(&browser).await;
+
+    browser.click("Delete…").await;
+    browser
+        .sees("[aria-label='Will be removed']", "Replication slot")
+        .await;
+    browser.click("Delete pipeline").await;
+    browser.sees("main", "No pipelines yet").await;
+    let leftovers = "SELECT pubname FROM pg_publication \
+        UNION SELECT slot_name FROM pg_replication_slots WHERE database = current_database()";
+    assert_eq!(source.sql(leftovers).await, "");
+    assert_eq!(copy.digest(&["orders"]).await, source.digest(&["orders"]).await);
+
+    handle_2000_tables(&browser, [&source.url(), &copy.url()]).await;
+    browser.assert_no_faults().await;
+}
