@@ -1,6 +1,7 @@
-//! Runs the commands of `docs/develop/grpc.md`: generates stubs for Python, Go and Java, and runs the two examples.
+//! Runs the commands of `docs/develop/grpc.md`: generates stubs for Python, Go and Java, and runs the examples.
 
 use super::*;
+use crate::replicate::Postgres;
 
 /// The contents of the page's code blocks in one language.
 fn blocks<'a>(page: &'a str, language: &'a str) -> impl Iterator<Item = &'a str> {
@@ -48,12 +49,26 @@ async fn the_examples_of_the_grpc_guide_run_with_tls_and_a_token() {
     );
     shell.until(&format!("{plugins} | grep FileStreamSource")).await;
 
+    let services = Services::require(&[Service::Postgres]).await.unwrap();
+    let source = Postgres::create(&services, "grpc_original").await;
+    let copy = Postgres::create(&services, "grpc_copy").await;
+    let orders =
+        "CREATE TABLE orders (id int PRIMARY KEY); INSERT INTO orders SELECT generate_series(1, 1000)";
+    assert_eq!(source.sql(orders).await, "");
+
     let page = std::fs::read_to_string(repository_root().join("docs/develop/grpc.md")).unwrap();
     let script: String = blocks(&page, "sh").collect();
+    let script = format!(
+        "export SOURCE_URL={} TARGET_URL={}\n{script}",
+        source.url(),
+        copy.url()
+    );
     let printed = run_with_generators(&shell, &script.replace("127.0.0.1:7083", &address));
 
-    assert_eq!(blocks(&page, "text").count(), 2);
+    assert_eq!(blocks(&page, "text").count(), 3);
     assert_eq!(printed, blocks(&page, "text").collect::<String>());
+    assert_eq!(copy.digest(&["orders"]).await, source.digest(&["orders"]).await);
+    assert_eq!(source.sql("SELECT pubname FROM pg_publication").await, "");
     shell
         .run("ls java/io/towpath/v1/{ConnectorsGrpc,SourceOffset}.java")
         .unwrap();
