@@ -15,6 +15,7 @@ from tests.convergence.servers import Servers
 from .checks import eventually, eventually_equal, expect, run_program, run_test
 from .copies import Copy, can_replicate
 from .group import NODES, PROCESSES, WORKERS, Group
+from .switch import switch_pipelines
 from .workload import (
     check_copy,
     create_database,
@@ -210,6 +211,7 @@ class Upgrade:
         group.check_running()
 
 
+SWITCH = "switch"
 SCENARIOS: dict[str, Callable[[Upgrade], None]] = {"rolling": Upgrade.roll, "offline": Upgrade.replace_all}
 
 
@@ -217,7 +219,11 @@ def upgrade(arguments: argparse.Namespace, folder: Path) -> None:
     servers = Servers(["kafka", POSTGRES, MARIADB])
     engines = [(POSTGRES, MARIADB), (MARIADB, POSTGRES)] if can_replicate(arguments.old) else []
     print(f"the old programs create {len(engines)} pipelines with `kcctl replicate`")
-    for name in [arguments.only] if arguments.only else SCENARIOS:
+    if arguments.only == SWITCH or (engines and not arguments.only):
+        print("\nswitch to the ordered format", flush=True)
+        with Group(servers.addresses["KAFKA_BOOTSTRAP"], folder / SWITCH) as group:
+            switch_pipelines(servers, group, arguments.old, arguments.programs)
+    for name in (name for name in SCENARIOS if arguments.only in (None, name)):
         print(f"\n{name} upgrade", flush=True)
         source, target = create_database(servers, POSTGRES), create_database(servers, POSTGRES)
         with Group(servers.addresses["KAFKA_BOOTSTRAP"], folder / name) as group:
@@ -239,5 +245,5 @@ if __name__ == "__main__":
     )
     add = parser.add_argument
     add("--from", dest="old", type=Path, required=True, metavar="DIR", help="the programs of the old version")
-    add("--only", choices=SCENARIOS, help="run only this kind of upgrade")
+    add("--only", choices=[*SCENARIOS, SWITCH], help="run only this kind of upgrade")
     run_test("upgrade", parser, upgrade)

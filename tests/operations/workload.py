@@ -40,13 +40,13 @@ def write(client: SqlClient, number: int) -> None:
 
 
 @contextmanager
-def steady_writes(url: str) -> Iterator[None]:
+def steady_writes(url: str, interval: float = WRITE_INTERVAL) -> Iterator[None]:
     """Creates the tables, and changes them until the block ends."""
     stopping = threading.Event()
 
     def write_until_stopped(client: SqlClient) -> None:
         number = 1
-        while not stopping.wait(WRITE_INTERVAL):
+        while not stopping.wait(interval):
             number += 1
             write(client, number)
 

@@ -7,7 +7,7 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-pub use towpath_types::copy::{CASTS, DEFAULT_SCHEMA, ORDERED, SOURCE, topic};
+pub use towpath_types::copy::{CASTS, DEFAULT_SCHEMA, ORDERED, REPLACES, SOURCE, topic};
 
 /// The state of a sink. Cheap to clone. Its texts must not contain a secret or a value of a row.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

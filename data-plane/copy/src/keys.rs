@@ -2,10 +2,11 @@
 
 use towpath_connect::ConfigKey;
 use towpath_connect::config_def::Validator;
-pub use towpath_connect::copy::{CASTS, DEFAULT_SCHEMA, ORDERED, SOURCE, topic};
+pub use towpath_connect::copy::{CASTS, DEFAULT_SCHEMA, ORDERED, REPLACES, SOURCE, topic};
 use towpath_connector_kit::key::{int, long};
 
 pub const CHECK_DEFINITIONS: &str = "copy.check.definitions";
+pub const CHECK_EXISTING: &str = "copy.check.existing";
 pub const KEEP_DROPPED: &str = "copy.keep.dropped";
 pub const SKIP_OFFSETS: &str = "copy.skip.offsets";
 pub const LOAD_WINDOW_BYTES: &str = "copy.load.window.bytes";

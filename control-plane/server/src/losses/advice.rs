@@ -79,6 +79,9 @@ impl<'a> Pipelines<'a> {
         loss: &Loss,
         may_view: &dyn Fn(&str) -> bool,
     ) -> Option<String> {
+        if connector.config.is_ordered_copy() {
+            return Some(SWITCHED_FIX.to_owned());
+        }
         if is_cdc_source(connector) {
             let sinks = copy_sinks(self.state, connector).filter(|sink| may_view(sink.as_str()));
             return Some(repair_commands(
@@ -103,6 +106,10 @@ impl<'a> Pipelines<'a> {
         Some(repair_commands(*source, &[name]))
     }
 }
+
+/// An ordered copy records no losses, so it has this one from its time in the default format.
+const SWITCHED_FIX: &str = "the switch to the ordered format reloads every table; once all are live, clear the loss \
+    with `kcctl verify SOURCE --sink SINK`";
 
 /// A backfill is not enough, because it sends no deletes.
 fn repair_commands((name, source): Named<'_>, sinks: &[&ConnectorName]) -> String {

@@ -158,7 +158,7 @@ impl Session {
                 }
             }
             Action::Rename(place, name) => self.rename(place, &name.name).await.concerning(place)?,
-            Action::Publish(publication) => self.publish(&publication.staging).await?,
+            Action::Publish(publication) => self.publish(publication).await?,
             Action::Drop(place) => self.drop_index(place).await.concerning(place)?,
             Action::SetAside(place) => self.set_aside(place).await.concerning(place)?,
             Action::Commit(checkpoint) => {

@@ -7,6 +7,7 @@ mod faults;
 mod mysql;
 mod names;
 mod postgres;
+mod predecessor;
 pub(crate) mod settings;
 pub(crate) mod validation;
 

@@ -3,9 +3,11 @@
 use std::sync::Arc;
 
 use towpath_connect::config_def::{ConfigValue, Validator, invalid};
-use towpath_connect::{ConfigDef, ConfigKey, ConfigMap, ConnectorError, Result};
+use towpath_connect::{ConfigDef, ConfigKey, ConfigMap, ConfigWarning, ConnectorError, Result};
 
-use crate::keys::{CASTS, CHECK_DEFINITIONS, DEFAULT_SCHEMA, KEEP_DROPPED, SKIP_OFFSETS, SOURCE};
+use crate::keys::{
+    CASTS, CHECK_DEFINITIONS, CHECK_EXISTING, DEFAULT_SCHEMA, KEEP_DROPPED, REPLACES, SKIP_OFFSETS, SOURCE,
+};
 use crate::translation::{Dialect, Rules, Translator};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -16,6 +18,10 @@ pub struct Settings {
     pub skipped_offsets: Vec<i64>,
     pub casts: Rules,
     pub default_schema: Option<String>,
+    /// The name of the default-format sink whose tables the first loads replace.
+    pub replaces: Option<String>,
+    /// For validation: whether the sink exists, so that its own tables do not count as taken.
+    pub is_existing: bool,
 }
 
 impl Settings {
@@ -40,6 +46,14 @@ impl Settings {
             ConfigKey::string(DEFAULT_SCHEMA).default_null().low().doc(
                 "With `copy.ordered`, the source's schema or database whose tables go to the target's default one.",
             ),
+            ConfigKey::string(REPLACES).default_null().low().doc(
+                "With `copy.ordered`, the name of a pipeline's default-format sink, usually this connector's own. A \
+                 table's first load replaces the copy that that sink wrote. Keep its `offsets.table` unless that is \
+                 `towpath_offsets`.",
+            ),
+            ConfigKey::boolean(CHECK_EXISTING).default("false").internal().doc(
+                "Only for validation: whether to accept the tables that this sink has created.",
+            ),
             ConfigKey::string(CHECK_DEFINITIONS).default_null().internal().doc(
                 "Only for validation: the source's table definitions.",
             ),
@@ -54,7 +68,10 @@ impl Settings {
             .fold(ConfigDef::new(), ConfigDef::define)
             .parse(config)?;
         let casts = parsed.optional_string(CASTS).unwrap_or_default().parse::<Rules>();
+        let replaces = parsed.optional_string(REPLACES).filter(|name| !name.is_empty());
         Ok(Self {
+            replaces: replaces.map(str::to_owned),
+            is_existing: parsed.boolean(CHECK_EXISTING),
             casts: casts.map_err(|error| ConnectorError::config(error.to_string()))?,
             default_schema: parsed.optional_string(DEFAULT_SCHEMA).map(str::to_owned),
             source: parsed.optional_string(SOURCE).unwrap_or_default().to_owned(),
@@ -65,6 +82,14 @@ impl Settings {
                 .filter_map(|item| parse_offset(item))
                 .collect(),
         })
+    }
+
+    /// The warning for a table of an existing sink. A deleted sink with the same name may have created it.
+    pub fn own_copy_warning(name: &str) -> ConfigWarning {
+        let message = format!(
+            "a sink with this name has copied to \"{name}\" before; a load replaces all that it contains"
+        );
+        ConfigWarning::new(CHECK_EXISTING, message)
     }
 
     pub fn translator(&self, dialect: Arc<dyn Dialect>) -> Translator {

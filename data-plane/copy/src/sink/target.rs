@@ -207,10 +207,12 @@ pub struct Publication {
     /// Its definition becomes that of the visible table.
     pub staging: Place,
     /// The definition of the visible table, which has the same name and must be kept, unless it has vanished. If `None`,
-    /// a table of that name is someone else's.
+    /// a table of that name is someone else's, or that of the sink in `copy.replaces`.
     pub visible: Option<Arc<Table>>,
     /// Whether `visible` describes another source table, so that columns correspond by name and not by ID.
     pub is_inherited: bool,
+    /// The table's name in the source.
+    pub source: Name,
 }
 
 /// The result of [`Target::inspect`].

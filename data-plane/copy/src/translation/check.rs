@@ -23,6 +23,8 @@ pub struct Checked {
     pub warnings: Vec<ConfigWarning>,
     /// The target's definitions of the other tables, without the source's indexes.
     pub tables: Vec<Table>,
+    /// The source's name for each of `tables`.
+    pub sources: Vec<Name>,
 }
 
 /// Returns the value of [`CHECK_DEFINITIONS`]. Columns share their properties, so that thousands of tables fit a request.
@@ -104,6 +106,7 @@ impl Translator {
                 checked.warnings.push(ConfigWarning::new(ORDERED, message));
                 continue;
             }
+            checked.sources.push(name.clone());
             notes.extend(translation.map(|translation| (name, translation.notes)));
             checked.tables.push(table);
         }

@@ -8,6 +8,8 @@ pub const SOURCE: &str = "copy.source";
 pub const CASTS: &str = "copy.casts";
 /// The source schema whose tables a sink puts into its target's default schema.
 pub const DEFAULT_SCHEMA: &str = "copy.default.schema";
+/// The default-format sink whose tables or indexes a sink replaces with their first loads.
+pub const REPLACES: &str = "copy.replaces";
 
 /// Whether this value of [`ORDERED`] selects an ordered copy.
 pub fn is_enabled(value: Option<&str>) -> bool {

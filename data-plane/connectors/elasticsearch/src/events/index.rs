@@ -131,6 +131,13 @@ pub(crate) fn identity(definition: &Json) -> String {
         .concat()
 }
 
+/// Returns the schema or database, and the name, of the one source table for which `connector` created the index.
+pub(crate) fn copied_table(name: &str, definition: &Json, connector: &str) -> Option<[String; 2]> {
+    let meta = Meta::deserialize(&definition["mappings"]["_meta"][META_KEY]).ok()?;
+    let is_own = meta.connector == connector && meta.created_as.as_deref() == Some(name) && !meta.is_merged;
+    meta.table.last_chunk().filter(|_| is_own).cloned()
+}
+
 impl Index {
     /// The definition of an index that does not exist yet.
     pub(super) fn new(name: &Arc<str>, connector: &str) -> Self {

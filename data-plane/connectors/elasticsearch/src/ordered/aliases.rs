@@ -4,9 +4,10 @@ use serde_json::{Value as Json, json};
 use towpath_connect::ConnectorError;
 
 use super::Session;
-use super::cluster::{Aliases, add_alias, remove_alias};
+use super::cluster::{Aliases, add_alias, object, remove_alias};
 use super::errors::Result;
-use super::state::Switch;
+use super::state::{Index, Switch};
+use crate::events::index::identity;
 use crate::requests::refresh;
 
 impl Session {
@@ -35,7 +36,7 @@ impl Session {
 
     async fn apply_switches(&self) -> Result<(), ConnectorError> {
         let before = self.cluster.aliases().await?;
-        let (mut after, mut hidden) = (before.clone(), Vec::new());
+        let (mut after, mut hidden, mut changes) = (before.clone(), Vec::new(), Vec::new());
         for switch in self.state.switches() {
             if let Some(new) = &switch.new {
                 // The next inspection has a table reloaded if its new index has vanished.
@@ -44,10 +45,12 @@ impl Session {
                 }
                 refresh(&self.cluster.admin, &new.name).await?;
                 hidden.extend(new.is_hidden.then_some(&new.name));
+                changes.extend(self.plan_takeover(new, &mut after).await?);
             }
             self.plan(switch, &mut after);
         }
-        self.cluster.change_aliases(actions(&before, &after)).await?;
+        changes.extend(actions(&before, &after));
+        self.cluster.change_aliases(changes).await?;
         self.delete_unused(&after).await;
         for name in hidden {
             self.cluster
@@ -55,6 +58,22 @@ impl Session {
                 .await?;
         }
         Ok(())
+    }
+
+    /// Gives `new` the aliases of the predecessor's index, and returns the action that deletes that index.
+    async fn plan_takeover(
+        &self,
+        new: &Index,
+        indexes: &mut Aliases,
+    ) -> Result<Option<Json>, ConnectorError> {
+        let Some(replaced) = &new.replaces else {
+            return Ok(None);
+        };
+        let found = self.cluster.list(&new.alias, "").await?.remove(&new.alias);
+        Ok(found.filter(|old| identity(old) == *replaced).map(|old| {
+            indexes.insert(new.name.clone(), object(&old["aliases"]));
+            json!({ "remove_index": { "index": new.alias } })
+        }))
     }
 
     /// Gives the new index the table's alias, and the other aliases of the indexes that it replaces.
@@ -83,7 +102,12 @@ impl Session {
                 aliases.append(found);
             }
         }
-        for (alias, definition) in new.template_aliases.iter().chain([(&new.alias, &json!({}))]) {
+        let mut own = json!({});
+        if self.cluster.predecessor.is_some() {
+            // This rejects the predecessor's late writes. The sink itself writes to the index.
+            own["is_write_index"] = false.into();
+        }
+        for (alias, definition) in new.template_aliases.iter().chain([(&new.alias, &own)]) {
             aliases.entry(alias).or_insert_with(|| definition.clone());
         }
         indexes.insert(new.name.clone(), aliases);

@@ -7,6 +7,8 @@ use std::time::Duration;
 use reqwest::Method;
 use serde_json::{Map, Value as Json, json};
 use towpath_connect::{ConfigMap, ConnectorError, Result};
+use towpath_copy::keys::REPLACES;
+use towpath_copy::messages::Name;
 
 use super::errors::{RetryWindow, SERVERLESS};
 use super::names::Names;
@@ -15,6 +17,7 @@ use crate::admin::{Admin, encoded};
 use crate::client::Client;
 use crate::config::{Batching, Settings};
 use crate::events::api::acknowledged;
+use crate::events::index::copied_table;
 use crate::flavour::Flavour;
 use crate::reason::EngineError;
 use crate::requests::{parsed, path};
@@ -31,6 +34,8 @@ pub(super) struct Cluster {
     pub(super) admin: Admin,
     pub(super) names: Arc<Names>,
     pub(super) batching: Batching,
+    /// The default-format sink whose indexes the first loads replace.
+    pub(super) predecessor: Option<String>,
     retry_backoff: Duration,
 }
 
@@ -46,6 +51,11 @@ impl Cluster {
                 connector,
             )),
             batching,
+            predecessor: config
+                .get(REPLACES)
+                .map(str::trim)
+                .filter(|name| !name.is_empty())
+                .map(str::to_owned),
             retry_backoff: connection.retry_backoff,
         }))
     }
@@ -70,6 +80,24 @@ impl Cluster {
     /// Lists the settings that identify an index, and those that block it.
     pub(super) async fn settings(&self, name: &str) -> Result<Object> {
         self.list(name, SETTINGS).await
+    }
+
+    /// Lists the indexes behind `pattern` that the predecessor created, with their source tables.
+    pub(super) async fn replaceable(&self, pattern: &str) -> Result<BTreeMap<String, Name>> {
+        let Some(predecessor) = &self.predecessor else {
+            return Ok(BTreeMap::new());
+        };
+        let found = self
+            .list(
+                pattern,
+                "/_mapping?expand_wildcards=open,closed&filter_path=**.mappings._meta",
+            )
+            .await?;
+        let copies = found.into_iter().filter_map(|(index, definition)| {
+            let [schema, name] = copied_table(&index, &definition, predecessor)?;
+            Some((index, Name { schema, name }))
+        });
+        Ok(copies.collect())
     }
 
     /// Lists the indexes that the sink has named.

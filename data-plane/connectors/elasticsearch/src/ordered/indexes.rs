@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use serde_json::{Value as Json, json};
 use towpath_copy::cells::{self, Cell, Cells};
-use towpath_copy::sink::{Alteration, FaultKind, Place, Role};
+use towpath_copy::messages::{Name, Problem};
+use towpath_copy::sink::{Alteration, FaultKind, Place, Publication, Role};
 
 use super::Session;
 use super::cluster::{Object, object, remove_alias};
@@ -14,6 +15,7 @@ use super::names::{alias_of, stem};
 use super::settings::PREFIX;
 use super::state::Index;
 use crate::admin::encoded;
+use crate::events::index::identity;
 use crate::events::kind::room_for_columns;
 use crate::scroll::Scroll;
 use crate::verify::definitions::stores_source;
@@ -64,7 +66,9 @@ impl Session {
         let (mappings, settings) = (&definition["mappings"], &definition["settings"]["index"]);
         let field_type =
             |(name, mapping): (String, Json)| (name, mapping["type"].as_str().unwrap_or("object").to_owned());
-        let is_hidden = self.state.index(visible(place).mark()).is_some() && settings["hidden"] != "true";
+        let is_reload = self.state.index(visible(place).mark()).is_some()
+            || !cluster.replaceable(alias).await?.is_empty();
+        let is_hidden = is_reload && settings["hidden"] != "true";
         let index = Index {
             name: name.clone(),
             alias: alias.to_owned(),
@@ -75,6 +79,7 @@ impl Session {
                 .map(field_type)
                 .collect(),
             template_aliases,
+            replaces: None,
         };
         self.state.set_index(place.mark(), Some(index));
         if !stores_source(&mappings["_source"], settings) || mappings["_routing"]["required"] == true {
@@ -126,13 +131,32 @@ impl Session {
         }
     }
 
-    pub(super) async fn publish(&mut self, staging: &Place) -> Result<()> {
+    pub(super) async fn publish(&mut self, Publication { staging, source, .. }: &Publication) -> Result<()> {
         self.require_intact(staging).await.concerning(staging)?;
-        let (index, place) = (self.index(staging)?.clone(), visible(staging));
+        let (mut index, place) = (self.index(staging)?.clone(), visible(staging));
+        index.replaces = self.find_replaced(&place, source).await.concerning(&place)?;
         self.state.set_index(staging.mark(), None);
         self.show(&place, index, alias_of(&place.definition))
             .await
             .concerning(&place)
+    }
+
+    /// Returns the identity of the index with the table's name, if that is the predecessor's copy of `source`.
+    async fn find_replaced(&self, place: &Place, source: &Name) -> Result<Option<String>> {
+        let name = alias_of(&place.definition);
+        if self.cluster.replaceable(name).await?.get(name) != Some(source) {
+            return Ok(None);
+        }
+        let found = self
+            .cluster
+            .settings(name)
+            .await?
+            .remove(name)
+            .unwrap_or_default();
+        match blockage(name, &found) {
+            Some(problem) => Err(place.fault(FaultKind::Rejected, problem).into()),
+            None => Ok(Some(identity(&found))),
+        }
     }
 
     pub(super) async fn drop_index(&mut self, place: &Place) -> Result<()> {
@@ -189,7 +213,7 @@ impl Session {
         };
         let gives_way = |holder: &str| match self.state.owner(holder) {
             Some((number, index)) => number == place.number || index.alias == alias,
-            None => self.state.is_stray(holder),
+            None => self.state.is_stray(holder) || index.replaces == Some(identity(&holders[holder])),
         };
         if let Some(holder) = holders.keys().find(|holder| !gives_way(holder)) {
             let reason = format!(
@@ -223,27 +247,33 @@ impl Session {
             .await?
             .remove(name)
             .unwrap_or_default();
-        let (settings, path) = (&found["settings"]["index"], encoded(name));
-        let block = ["read_only", "write"]
-            .into_iter()
-            .find(|block| settings["blocks"][block] == "true");
-        let (state, request) = match block {
-            Some(block) => (
-                "read-only",
-                format!(
-                    "PUT /{path}/_settings {}",
-                    json!({ format!("index.blocks.{block}"): false })
-                ),
-            ),
-            None if settings["verified_before_close"] == "true" => ("closed", format!("POST /{path}/_open")),
-            None => return Ok(()),
-        };
-        Err(rejected(
-            place,
-            format!("index \"{name}\" is {state}"),
-            format!("in the target, run `{request}`"),
-        ))
+        blockage(name, &found).map_or(Ok(()), |problem| {
+            Err(place.fault(FaultKind::Rejected, problem).into())
+        })
     }
+}
+
+/// Why the index with these settings may not be replaced, if it may not.
+pub(super) fn blockage(name: &str, found: &Json) -> Option<Problem> {
+    let (settings, path) = (&found["settings"]["index"], encoded(name));
+    let block = ["read_only", "write"]
+        .into_iter()
+        .find(|block| settings["blocks"][block] == "true");
+    let (state, request) = match block {
+        Some(block) => (
+            "read-only",
+            format!(
+                "PUT /{path}/_settings {}",
+                json!({ format!("index.blocks.{block}"): false })
+            ),
+        ),
+        None if settings["verified_before_close"] == "true" => ("closed", format!("POST /{path}/_open")),
+        None => return None,
+    };
+    Some(Problem::new(
+        format!("index \"{name}\" is {state}"),
+        format!("in the target, run `{request}`"),
+    ))
 }
 
 fn visible(place: &Place) -> Place {

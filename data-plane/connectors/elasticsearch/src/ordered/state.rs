@@ -49,6 +49,9 @@ pub(super) struct Index {
     pub(super) template_fields: BTreeMap<String, String>,
     /// Withheld until the index is complete.
     pub(super) template_aliases: Object,
+    /// The identity of the predecessor's index whose name becomes the alias.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) replaces: Option<String>,
 }
 
 /// A committed change that the aliases may not reflect yet.

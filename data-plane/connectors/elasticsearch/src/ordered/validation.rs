@@ -1,17 +1,19 @@
 //! Checks that the search engine can take the source's tables, without changing it.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use reqwest::Method;
 use towpath_connect::error::Chain;
 use towpath_connect::{ConfigMap, ConfigWarning, Result};
-use towpath_copy::keys::ORDERED;
-use towpath_copy::translation::Translator;
+use towpath_copy::keys::{ORDERED, REPLACES};
+use towpath_copy::messages::Problem;
+use towpath_copy::sink::Settings;
+use towpath_copy::translation::Checked;
 
 use super::cluster::{Cluster, object};
 use super::errors::{SERVERLESS, SHARD_FIX};
-use super::indexes::free_name_advice;
+use super::indexes::{blockage, free_name_advice};
 use super::names::alias_of;
 use super::settings::CHECK_TABLES;
 
@@ -53,12 +55,22 @@ async fn check(config: &ConfigMap, warnings: &mut Vec<ConfigWarning>) -> Result<
         warnings.push(ConfigWarning::blocking(ORDERED, message));
         return Ok(());
     }
-    let checked = Translator::from_config(cluster.names.clone(), config)?.check(config);
-    warnings.extend(checked.warnings);
+    let settings = Settings::from_config(config)?;
+    let mut checked = settings.translator(cluster.names.clone()).check(config);
+    warnings.append(&mut checked.warnings);
     if checked.tables.is_empty() {
         return Ok(());
     }
-    // This includes the indexes of an earlier sink with the same name, which may have copied another source.
+    check_indexes(&cluster, &settings, &checked, warnings).await
+}
+
+async fn check_indexes(
+    cluster: &Cluster,
+    settings: &Settings,
+    checked: &Checked,
+    warnings: &mut Vec<ConfigWarning>,
+) -> Result<()> {
+    let replaced = check_replaced(cluster, checked, warnings).await?;
     let mut holders = HashMap::new();
     for (index, found) in cluster
         .list(
@@ -76,20 +88,23 @@ async fn check(config: &ConfigMap, warnings: &mut Vec<ConfigWarning>) -> Result<
     }
     let mut new_indexes = 0;
     for name in checked.tables.iter().map(alias_of) {
-        let Some(holder) = holders.get(name) else {
+        let Some(holder) = holders.get(name).filter(|_| !replaced.contains(name)) else {
             new_indexes += 1;
             continue;
         };
+        // For a new sink, these are an earlier sink's with the same name, which may have copied another source.
+        let is_own = settings.is_existing && cluster.names.serial(holder).is_some();
+        if is_own {
+            warnings.push(Settings::own_copy_warning(name));
+            continue;
+        }
         let message = format!(
             "index \"{name}\" already exists, but a new copy writes only to indexes that it creates; {}",
             free_name_advice(holder, name)
         );
         warnings.push(ConfigWarning::new(CHECK_TABLES, message));
     }
-    if let Some(free) = free_shards(&cluster)
-        .await?
-        .filter(|free| *free < 2 * new_indexes)
-    {
+    if let Some(free) = free_shards(cluster).await?.filter(|free| *free < 2 * new_indexes) {
         let message = format!(
             "the cluster has room for {free} more shards, but each of {new_indexes} tables needs two by default, and two \
              more during a reload; {SHARD_FIX}"
@@ -97,6 +112,39 @@ async fn check(config: &ConfigMap, warnings: &mut Vec<ConfigWarning>) -> Result<
         warnings.push(ConfigWarning::new("connection.url", message));
     }
     Ok(())
+}
+
+/// Returns the names of the predecessor's indexes that the tables will replace.
+async fn check_replaced(
+    cluster: &Cluster,
+    checked: &Checked,
+    warnings: &mut Vec<ConfigWarning>,
+) -> Result<HashSet<String>> {
+    let (pattern, mut replaced) = (cluster.names.prefix_pattern(), HashSet::new());
+    let copies = cluster.replaceable(&pattern).await?;
+    if copies.is_empty() {
+        return Ok(replaced);
+    }
+    let settings = cluster.settings(&pattern).await?;
+    let tables: HashMap<_, _> = checked.sources.iter().zip(&checked.tables).collect();
+    for (index, source) in copies {
+        let Some(name) = tables.get(&source).copied().map(alias_of) else {
+            continue;
+        };
+        if name != index {
+            let message = format!(
+                "table \"{source}\" gets the new copy \"{name}\"; index \"{index}\" will no longer be updated"
+            );
+            warnings.push(ConfigWarning::new(REPLACES, message));
+            continue;
+        }
+        if let Some(Problem { reason, fix }) = settings.get(name).and_then(|found| blockage(name, found)) {
+            let message = format!("table \"{source}\" would be parked: {reason}; {fix}");
+            warnings.push(ConfigWarning::new(ORDERED, message));
+        }
+        replaced.insert(index);
+    }
+    Ok(replaced)
 }
 
 /// Returns `None` if the user may not monitor the cluster.

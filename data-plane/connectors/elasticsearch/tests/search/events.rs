@@ -145,6 +145,16 @@ async fn apply(search: &Search, more: &[(&str, &str)], events: &[SinkRecord]) {
     assert_eq!(sink.reported(), []);
 }
 
+/// Has the connector `search` copy one row of the table `shop.INDEX`.
+pub(crate) async fn copy_row(search: &Search, id: i32) {
+    apply(
+        search,
+        &[RELOAD],
+        &[Table::with_value(search, text()).write(id, Value::Null)],
+    )
+    .await;
+}
+
 /// Applies the events in a new task, and checks the parts of the error that fails it.
 async fn assert_fails(search: &Search, more: &[(&str, &str)], events: &[SinkRecord], parts: &[&str]) {
     let mut sink = Sink::start(&config(search, more)).await;

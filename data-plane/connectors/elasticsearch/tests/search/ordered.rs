@@ -27,7 +27,11 @@ struct Copier<'a> {
 
 impl<'a> Copier<'a> {
     async fn open(search: &'a Search) -> Self {
-        let mut target = SearchTarget::from_config("sink", &config(search)).unwrap();
+        Self::open_with(search, &config(search)).await
+    }
+
+    async fn open_with(search: &'a Search, config: &ConfigMap) -> Self {
+        let mut target = SearchTarget::from_config("sink", config).unwrap();
         let stored = target.open().await.unwrap();
         Self {
             search,
@@ -213,6 +217,7 @@ fn publish(place: &Place) -> Action {
         staging: staging(place),
         visible: None,
         is_inherited: false,
+        source: Name::new("shop", &place.definition.name.as_ref().unwrap().name),
     })
 }
 

@@ -34,6 +34,7 @@ use self::errors::target_error;
 use self::inspection::Watch;
 use self::link::Link;
 use super::faults::{ActionError, During, Step, TableError};
+use super::predecessor::Predecessor;
 use super::settings::OrderedSettings;
 
 pub(super) struct MySqlTarget {
@@ -47,6 +48,7 @@ pub(super) struct MySqlTarget {
 /// A connection that holds the sink's lock, and what the sink remembers for as long as it lasts.
 struct Session {
     link: Link,
+    predecessor: Option<Predecessor>,
     committed_token: i64,
     /// The token of the open transaction.
     token: i64,
@@ -95,6 +97,7 @@ impl Target for MySqlTarget {
         self.has_had_state = true;
         self.session = Some(Session {
             link,
+            predecessor: self.settings.predecessor.clone(),
             committed_token: stored.token,
             token: stored.token,
             marks,

@@ -19,6 +19,7 @@ mod publish;
 mod sql;
 pub(super) mod state;
 mod tables;
+mod takeover;
 mod types;
 pub(super) mod validation;
 pub(super) mod verify;
@@ -39,6 +40,7 @@ use self::indexes::Scope;
 use self::link::Link;
 use super::backlog::Backlog;
 use super::faults::{ActionError, During, Step};
+use super::predecessor::Predecessor;
 use super::settings::OrderedSettings;
 
 /// The locks that the server reserves for its connections. Those of its background processes remain for other sessions.
@@ -58,6 +60,8 @@ struct Session {
     link: Link,
     /// The quoted name of the sink's schema.
     own: String,
+    /// See [`takeover::locate`].
+    predecessor: Option<Predecessor>,
     committed_token: i64,
     /// The token of the open transaction.
     token: i64,
@@ -108,6 +112,9 @@ impl Target for PostgresTarget {
         self.max_locks = locks.and_then(|text| text.parse().ok()).unwrap_or(usize::MAX);
         self.session = Some(Session {
             settings: self.settings.clone(),
+            predecessor: takeover::locate(&link, &self.settings)
+                .await
+                .map_err(errors::target_error)?,
             link,
             own: sql::quoted(&self.settings.schema),
             committed_token: stored.token,

@@ -3,9 +3,10 @@
 use towpath_connect::config_def::{ConfigKey, Default};
 use towpath_connect::{ConfigMap, ConfigWarning, ParsedConfig, Result};
 use towpath_connector_kit::key::{flag, list, optional};
-use towpath_copy::keys::ORDERED;
+use towpath_copy::keys::{ORDERED, REPLACES};
 
 use super::names::{MAX_NAME_BYTES, PREFIX, digest, suffixed};
+use super::predecessor::Predecessor;
 use crate::Flavour;
 use crate::database::Database;
 use crate::keys::sink::{self, sink_definition};
@@ -31,6 +32,7 @@ pub(crate) struct OrderedSettings {
     pub(crate) connection: Connection,
     /// The sink's own schema in PostgreSQL, without quotes. Its names in MySQL derive from this one.
     pub(crate) schema: String,
+    pub(super) predecessor: Option<Predecessor>,
 }
 
 impl OrderedSettings {
@@ -47,8 +49,10 @@ impl OrderedSettings {
     pub(super) fn for_connector(connector: &str, config: &ConfigMap) -> Result<Self> {
         let config = used_keys(config);
         let parsed = sink_definition(Flavour::Confluent).parse(&config)?;
+        let connection = checked_connection(problems(&parsed, &config), &parsed, &config)?;
         Ok(Self {
-            connection: checked_connection(problems(&parsed, &config), &parsed, &config)?,
+            predecessor: Predecessor::from_config(&parsed, &connection.url)?,
+            connection,
             schema: own_schema(connector),
         })
     }
@@ -95,15 +99,16 @@ pub(super) fn problems(parsed: &ParsedConfig, config: &ConfigMap) -> Vec<KeyErro
     problems
 }
 
-fn is_used(key: &str) -> bool {
+fn is_used(key: &str, config: &ConfigMap) -> bool {
     key.starts_with(CONNECTION_PREFIX)
         || key.starts_with("copy.")
         || ["name", DIALECT, CREDENTIALS_PROVIDER].contains(&key)
+        || key == sink::OFFSETS_TABLE && config.get(REPLACES).is_some()
 }
 
 /// Returns the settings that apply, which are the same for Confluent's class and Aiven's.
 pub(super) fn used_keys(config: &ConfigMap) -> ConfigMap {
-    let used = config.iter().filter(|(key, _)| is_used(key));
+    let used = config.iter().filter(|(key, _)| is_used(key, config));
     used.filter_map(|(key, value)| Some((key, value?))).collect()
 }
 
@@ -130,7 +135,7 @@ pub(crate) fn unused_keys(flavour: Flavour, config: &ConfigMap) -> Vec<ConfigWar
             );
             return Some(ConfigWarning::blocking(name, message));
         }
-        (!is_used(name)).then(|| {
+        (!is_used(name, config)).then(|| {
             ConfigWarning::new(
                 name,
                 format!("this key has no effect with `{ORDERED}`; remove it"),

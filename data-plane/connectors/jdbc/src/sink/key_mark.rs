@@ -14,7 +14,7 @@ use crate::database::Database;
 use crate::error::DbError;
 use crate::table::TableId;
 
-const COMMENT: &str = "'Follows the key of change events (Towpath JDBC sink)'";
+pub(crate) const COMMENT: &str = "'Follows the key of change events (Towpath JDBC sink)'";
 
 /// With `pk.fields`, the key changes with the sink's configuration, which causes no backfill.
 fn follows_source(settings: &SinkSettings) -> bool {
@@ -97,7 +97,15 @@ pub(crate) async fn is_replay(
     if !follows_source(settings) || settings.offsets_table.is_none() {
         return Ok(false);
     }
-    has_comment(store, settings.database(), table, COMMENT).await
+    is_marked(store, settings.database(), table).await
+}
+
+pub(crate) async fn is_marked(
+    store: &mut dyn Store,
+    database: Database,
+    table: &TableId,
+) -> Result<bool, DbError> {
+    Ok(database != Database::Sqlite && has_comment(store, database, table, COMMENT).await?)
 }
 
 /// Whether the table has a primary key whose comment is this literal.

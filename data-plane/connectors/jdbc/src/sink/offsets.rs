@@ -22,6 +22,7 @@ use crate::database::Database;
 use crate::error::{DbError, Remedy};
 use crate::table::TableId;
 use position::{Position, Stored};
+pub(crate) use table::{FENCED, stored_name};
 use table::{OffsetsTable, Row, Rows, UNWRITTEN};
 
 /// The most tables that are watched for one partition, so that their names fit into a MySQL `TEXT`.
@@ -85,7 +86,7 @@ impl Offsets {
         committed: &TopicPartitionOffsets,
     ) -> Result<(), DbError> {
         self.table.prepare(store).await?;
-        let (rows, mut completed) = (self.table.read_all(store).await?, Rows::new());
+        let (rows, mut completed) = (unfenced(self.table.read_all(store).await?)?, Rows::new());
         for partition in partitions {
             let (row, offset) = (
                 rows.get(partition),
@@ -432,6 +433,15 @@ impl Offsets {
     }
 }
 
+fn unfenced(rows: Rows) -> Result<Rows, DbError> {
+    if rows.values().any(|row| row.next == FENCED) {
+        let problem = "an ordered copy has taken over this sink's tables; restore the configuration with `copy.ordered`, \
+                       or to copy them again in the default format, drop them and reset the offsets of both connectors";
+        return Err(DbError::Setting(problem.to_owned()));
+    }
+    Ok(rows)
+}
+
 fn seek(context: &SinkTaskContext, partition: &TopicPartition, position: &Position) {
     let at = |offset| TopicPartitionOffsets::from([(partition.clone(), offset)]);
     match position.expected {
@@ -501,6 +511,14 @@ pub(crate) async fn alter(
     let altered = async {
         let mut store = store::open(settings).await?;
         table.prepare(store.as_mut()).await?;
+        if table
+            .read_all(store.as_mut())
+            .await?
+            .values()
+            .any(|row| row.next == FENCED)
+        {
+            table.delete_fenced(store.as_mut()).await?;
+        }
         presence::keep_tables(store.as_mut(), settings.database(), &table, &mut rows).await?;
         let stored = if rows.is_empty() {
             table.delete_all(store.as_mut()).await

@@ -7,6 +7,7 @@ mod recovery;
 mod round_trips;
 mod rows;
 mod schemas;
+mod takeover;
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use towpath_connect::{ConnectorError, Result};
+use towpath_connect::{ConnectorError, OffsetMap, Result};
 use towpath_mysql_wire::{BinlogReader, DumpRequest, Error, Flavor, GtidSet, Start};
 use tracing::warn;
 
@@ -11,6 +11,7 @@ use super::offset::Offset;
 use crate::database::Database;
 use crate::hash::stable_hash;
 use crate::keys::Class;
+use crate::position::Position;
 use crate::restores::{Restores, ServerTime};
 use crate::settings::Settings;
 use crate::snapshot::barrier::compare;
@@ -145,6 +146,30 @@ impl Server {
             ..Offset::default()
         };
         Ok(Ok(self.request(start).await?.map_err(stream_error)?))
+    }
+
+    /// Returns why the server lacks what the connector had read, if `stored` is an offset of the default format.
+    pub(super) async fn find_loss_before_switch(
+        &self,
+        database: &mut Database,
+        stored: &OffsetMap,
+    ) -> Result<Option<String>> {
+        let Ok(position) = Position::from_offset(self.settings.class.flavor(), stored) else {
+            return Ok(None);
+        };
+        let mut offset = Offset {
+            engine: self.settings.class.name().into(),
+            // That format does not identify the server.
+            server: self.id,
+            file: position.file,
+            pos: position.pos,
+            gtids: position.gtids,
+            ..Offset::default()
+        };
+        Ok(match self.resume(database, &mut offset).await? {
+            Resumption::Lost(reason) => Some(reason),
+            Resumption::Resumed(_) | Resumption::Purged(_) => None,
+        })
     }
 
     async fn resume(&self, database: &mut Database, offset: &mut Offset) -> Result<Resumption> {

@@ -101,7 +101,17 @@ impl Source {
             offset.loss.is_some(),
             resyncs.iter().any(|one| one.tables.is_empty()),
         );
-        match Box::pin(server.open_log(&mut database, &mut offset, is_accepted)).await? {
+        let loss = match self.hold.clone() {
+            _ if is_accepted || offset.log != 0 => None,
+            // The binlog can look valid again later.
+            Some((reason, _)) => Some(reason),
+            None => Box::pin(server.find_loss_before_switch(&mut database, &self.offset)).await?,
+        };
+        let opened = match loss {
+            Some(reason) => Err(reason),
+            None => Box::pin(server.open_log(&mut database, &mut offset, is_accepted)).await?,
+        };
+        match opened {
             Ok(reader) => {
                 let mut session = Box::pin(Session::start(
                     server,

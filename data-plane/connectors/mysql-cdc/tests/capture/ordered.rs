@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::task::JoinSet;
+use towpath_connect::OffsetMap;
 use towpath_connect::copy::LoadState;
 use towpath_connect::source::SourceActivity;
 use towpath_mysql_wire::Flavor;
@@ -196,4 +197,23 @@ async fn table_without_snapshots_is_loaded_after_the_printed_fixes() {
     database.sql("INSERT INTO t VALUES (1, 0)").await;
     follower.assert_equal(&mut database).await;
     database.sql("DROP USER @").await;
+}
+
+#[tokio::test]
+async fn default_format_offset_holds_the_source_only_if_the_server_lacks_it() {
+    for flavor in flavors().await {
+        let mut database = Database::create(flavor, TABLE).await;
+        database.set(&[("copy.ordered", "true"), ("copy.catalog.interval.ms", "20")]);
+        let file = database.log_end().await.0;
+        for (file, is_lost) in [(file.clone(), false), (file.replace(".0", ".9"), true)] {
+            let mut follower = Follower::default();
+            follower.offset = Some(OffsetMap::new().with("file", file.as_str()).with("pos", 4));
+            follower.restart(&mut database).await;
+            assert_eq!(follower.finding("restored or replaced").is_some(), is_lost);
+            if is_lost {
+                follower.resync(&mut database, &[]).await;
+            }
+            follower.assert_equal(&mut database).await;
+        }
+    }
 }

@@ -93,6 +93,23 @@ pub(super) async fn find_loss(
     Ok(None)
 }
 
+/// Returns why the server lacks what the connector had read in the default format, if it does.
+pub(super) async fn find_loss_before_switch(
+    database: &mut Database,
+    position: &mut Position,
+) -> Result<Option<String>> {
+    if position.gap.is_none() {
+        let server = Server::read(database).await?;
+        let restart = slot::find(database).await?.and_then(|slot| slot.restart);
+        let gap = server
+            .find_gap(database, position, restart.or(Some(Lsn(0))))
+            .await?;
+        // The log can look valid again later.
+        position.gap = gap.map(|gap| gap.reason().into());
+    }
+    Ok(position.gap.as_deref().map(str::to_owned))
+}
+
 /// The work on the slot that outlasts one attempt to connect.
 #[derive(Default)]
 pub(super) struct SlotSetup {

@@ -18,11 +18,12 @@ use towpath_connect::{
 use towpath_copy::connector::offset::Resync;
 use towpath_copy::connector::{CommitRequests, HOLD_INTERVAL, MAX_POLL, hold_finding};
 
-use super::connect::{SlotSetup, find_loss};
+use super::connect::{SlotSetup, find_loss, find_loss_before_switch};
 use super::offset::Offset;
 use super::session::Session;
 use super::{OrderedSettings, prepare_session};
 use crate::database::Database;
+use crate::position::Position;
 use crate::settings::Settings;
 use crate::stream::silence_error;
 use crate::task::backlog::Backlog;
@@ -40,6 +41,8 @@ struct Source {
     ordered: OrderedSettings,
     /// Where the next session continues.
     offset: Offset,
+    /// The stored position, if it is of the default format and no session has started.
+    before_switch: Option<Position>,
     /// The requests that `offset` does not reflect yet.
     resyncs: Vec<Resync>,
     slot: SlotSetup,
@@ -74,6 +77,7 @@ impl Source {
         ));
         Ok(Self {
             offset: Offset::parse(&stored)?,
+            before_switch: Position::from_offset(&stored).ok(),
             resyncs: Resync::parse_all(&stored, SIGNALS)?,
             backlog: Backlog::watch(
                 Arc::clone(&settings),
@@ -104,7 +108,13 @@ impl Source {
             self.offset.gap.is_some(),
             self.resyncs.iter().any(|one| one.tables.is_empty()),
         );
-        let loss = find_loss(&mut database, &mut self.offset, is_accepted).await?;
+        let mut loss = find_loss(&mut database, &mut self.offset, is_accepted).await?;
+        if let Some(position) = &mut self.before_switch
+            && loss.is_none()
+            && !is_accepted
+        {
+            loss = Box::pin(find_loss_before_switch(&mut database, position)).await?;
+        }
         self.hold = loss.map(|reason| (reason, Instant::now()));
         if self.hold.is_some() {
             self.has_unstored_gap |= !had_gap && self.offset.gap.is_some();
@@ -123,7 +133,7 @@ impl Source {
         .await?;
         session.counts = self.counts;
         (self.offset, self.resyncs) = (session.offset.clone(), Vec::new());
-        self.session = Some(Box::new(session));
+        (self.session, self.before_switch) = (Some(Box::new(session)), None);
         Ok(())
     }
 

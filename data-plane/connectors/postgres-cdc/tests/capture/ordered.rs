@@ -219,6 +219,8 @@ async fn restored_or_replaced_database_holds_the_source_until_a_resync() {
     for (id, offset) in [
         (2, ahead.clone().with("changed", i64::MAX)),
         (3, ahead.with("origin", "1/1")),
+        // An offset of the default format.
+        (4, OffsetMap::new().with("lsn", i64::MAX)),
     ] {
         let run = offset.get_long("run");
         follower.offset = Some(offset);
@@ -243,5 +245,5 @@ async fn restored_or_replaced_database_holds_the_source_until_a_resync() {
             (id, Vec::new())
         );
     }
-    assert_eq!(loads(&mut follower), [4, 5]);
+    assert_eq!(loads(&mut follower), [5, 6]);
 }

@@ -38,8 +38,13 @@ pub(super) struct Reporting {
 /// Why a table is not live, with the most important first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Cause<'a> {
-    Parked { reason: &'a str, fix: &'a str },
+    Parked {
+        reason: &'a str,
+        fix: &'a str,
+    },
     Reload(&'a str),
+    /// A first load with `copy.replaces`.
+    Takeover,
     FirstLoad,
 }
 
@@ -159,6 +164,8 @@ impl Machine {
             .all_committed()
             .filter_map(|table| Some((cause_of(table)?, table.source_name())))
         {
+            let is_takeover = cause == Cause::FirstLoad && self.settings.replaces.is_some();
+            let cause = if is_takeover { Cause::Takeover } else { cause };
             causes.entry(cause).or_default().push(name);
         }
         let mut causes = causes.into_iter();
@@ -238,6 +245,10 @@ impl Cause<'_> {
                 return Finding::new(FindingKind::IncompleteCopy, Severity::Degraded, message, fix);
             }
             Self::Reload(reason) => (Severity::Degraded, format!("{subject} being reloaded: {reason}")),
+            Self::Takeover => (
+                Severity::Degraded,
+                format!("{subject} being loaded; any copy in the default format is stale until then"),
+            ),
             Self::FirstLoad => (
                 Severity::Notice,
                 format!("{subject} being loaded, and not visible yet"),

@@ -93,8 +93,8 @@ impl Machine {
             };
             let chore = match (table.is_publishable(), &table.visible) {
                 (false, _) => Chore::Preparation,
-                (true, None) => Chore::FirstPublication,
-                (true, Some(_)) => Chore::Reload,
+                (true, None) if self.settings.replaces.is_none() => Chore::FirstPublication,
+                (true, _) => Chore::Reload,
             };
             if table.has_failed() {
                 self.schedule.push(Queue::Retries, number);
@@ -174,6 +174,7 @@ impl Machine {
                 staging,
                 visible,
                 is_inherited,
+                source: table.source_name().clone(),
             }));
             table.progress = TableProgress {
                 number,

@@ -1,9 +1,12 @@
 //! `kcctl replicate --ordered`, with the source and the sink on different workers.
 
+mod delete;
 mod dev;
+mod readme;
 mod recovery;
 mod resources;
 mod setup;
+mod switch;
 mod targets;
 mod verify;
 

@@ -1,7 +1,7 @@
 //! Reloads, names, and changes that others make in the search engine.
 
 use serde_json::json;
-use towpath_copy::keys::{CHECK_DEFINITIONS, DEFAULT_SCHEMA};
+use towpath_copy::keys::{CHECK_DEFINITIONS, DEFAULT_SCHEMA, REPLACES};
 use towpath_copy::messages::{Name, TypeKind as Kind};
 use towpath_copy::sink::{Action, FaultKind, Place, TargetError};
 use towpath_copy::translation::encode_definitions;
@@ -11,6 +11,7 @@ use crate::harness::{CONFLUENT, Search, connector, on_both_engines};
 
 on_both_engines! {
     reload_applies_templates_and_moves_all_aliases,
+    first_load_replaces_only_the_index_of_the_named_sink,
 }
 
 async fn reload_applies_templates_and_moves_all_aliases(search: Search) {
@@ -48,6 +49,58 @@ async fn reload_applies_templates_and_moves_all_aliases(search: Search) {
     for kind in ["_index_template", "_template"] {
         run(&search, &format!("DELETE /{kind}/{name}")).await;
     }
+    copier.remove().await;
+}
+
+async fn first_load_replaces_only_the_index_of_the_named_sink(search: Search) {
+    let (name, place) = (&search.index, table(&search, &[("id", Kind::Int32)]));
+    crate::events::copy_row(&search, 1).await;
+    run(&search, &format!("PUT /{name}/_alias/{name}_mine")).await;
+    let source = changed(&place, |table| table.name = Some(Name::new("shop", name)));
+    let open = async |predecessor: &str| {
+        let mut config = config(&search);
+        config.insert(REPLACES, predecessor);
+        let copier = Copier::open_with(&search, &config).await;
+        config.insert("copy.index.prefix", "");
+        config.insert(DEFAULT_SCHEMA, "shop");
+        config.insert(
+            CHECK_DEFINITIONS,
+            encode_definitions("mysql", [&*source.definition]),
+        );
+        let warnings = connector(CONFLUENT)
+            .validate_with_warnings(&config, &mut Vec::new())
+            .await;
+        let keys = warnings.into_iter().map(|warning| warning.key);
+        (
+            copier,
+            Vec::from_iter(keys.filter(|key| key.starts_with("copy."))),
+        )
+    };
+    open("search").await.0.stage(&place, rows(&["2"])).await;
+
+    let (mut copier, warnings) = open("other").await;
+    assert_eq!(warnings, ["copy.check.tables"]);
+    assert_eq!(
+        copier.fault(vec![publish(&place)]).await.kind,
+        FaultKind::Rejected
+    );
+
+    run(&search, &format!("PUT /{name}/_block/write")).await;
+    let (mut copier, warnings) = open("search").await;
+    assert_eq!(warnings, ["copy.ordered"]);
+    follow(&search, &copier.fault(vec![publish(&place)]).await.problem.fix).await;
+    run(&search, &format!("POST /{name}*/_refresh?expand_wildcards=all")).await;
+    assert_eq!(copier.values("*", "id").await, json!([1]));
+
+    copier.commit(vec![publish(&place)]).await.unwrap();
+    for suffix in ["", "_mine", "*"] {
+        assert_eq!(copier.values(suffix, "id").await, json!([2]), "{suffix}");
+    }
+    let late = search
+        .request("PUT", &format!("/{name}/_doc/1"), Some(json!({ "id": 1 })))
+        .await;
+    assert!(late.to_string().contains("no write index"), "{late}");
+    assert_eq!(copier.inspect(&place).await, "");
     copier.remove().await;
 }
 

@@ -4,11 +4,13 @@ use std::collections::HashMap;
 
 use towpath_copy::sink::{Place, Role};
 
-use super::errors::is_refusal;
+use super::errors::{NO_SUCH_TABLE, code, is_refusal};
 use super::link::Link;
 use super::sql::{TAG_START, literal, quoted, tokens};
 use crate::error::DbError;
 use crate::ordered::names::{PREFIX, digest, joined, present};
+use crate::ordered::predecessor::{Predecessor, Topics};
+use crate::sink::key_mark;
 
 /// Keeps a request for definitions short.
 const DEFINITIONS_PER_REQUEST: usize = 250;
@@ -45,6 +47,11 @@ impl Element {
     /// Whether it is one of the sink's columns or its primary key.
     pub(super) fn is_essential(&self) -> bool {
         self.is_own() && (self.is_column() || self.0.starts_with("PRIMARY"))
+    }
+
+    /// Whether it is a primary key that a default-format sink has marked.
+    pub(super) fn is_marked_key(&self) -> bool {
+        self.0.starts_with("PRIMARY") && self.0.contains(key_mark::COMMENT)
     }
 
     /// With quotes.
@@ -148,6 +155,16 @@ impl Link {
         match self.entry(&name).await? {
             Some(entry) if entry.owner == Some(place.number) => Ok(Some(name)),
             Some(_) | None => Ok(find_owned(&self.listing().await?, place.number)),
+        }
+    }
+
+    pub(super) async fn topics_of(&mut self, predecessor: Option<&Predecessor>) -> Result<Topics, DbError> {
+        let Some(predecessor) = predecessor else {
+            return Ok(Topics::default());
+        };
+        match self.rows(&predecessor.topics_query()).await {
+            Err(error) if code(&error) == NO_SUCH_TABLE => Ok(Topics::default()),
+            rows => rows.map(Topics::from_rows),
         }
     }
 

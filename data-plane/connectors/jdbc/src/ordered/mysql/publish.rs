@@ -25,6 +25,8 @@ struct Member<'a> {
     visible: Place,
     /// The name of the table that readers have used so far.
     old_name: Option<String>,
+    /// Whether that table is the predecessor's.
+    is_takeover: bool,
     /// What users have added to that table, and the staging table lacks.
     additions: Vec<Element>,
     /// The quoted names of users' columns that hold values of their own.
@@ -108,6 +110,7 @@ impl Session {
                     ..publication.staging.clone()
                 },
                 old_name: None,
+                is_takeover: false,
                 additions: Vec::new(),
                 user_columns: Vec::new(),
                 withdrawn: Vec::new(),
@@ -219,9 +222,22 @@ impl Session {
     ) -> Result<()> {
         let (name, number) = (self.link.name_of(&member.visible), member.visible.number);
         let holder = listing.get(&name).map(|entry| entry.owner);
+        member.is_takeover = holder == Some(None)
+            && self
+                .link
+                .topics_of(self.predecessor.as_ref())
+                .await?
+                .include(&member.publication.source)
+            && self
+                .link
+                .elements(&name)
+                .await?
+                .iter()
+                .any(Element::is_marked_key);
         // After an interrupted rename or a lost state, the sink's table of that name has another number.
         member.old_name = match holder {
             Some(Some(_)) => Some(name),
+            Some(None) if member.is_takeover => Some(name),
             Some(None) => return self.free_name(&name).await,
             None => find_owned(listing, number).filter(|_| member.publication.visible.is_some()),
         };
@@ -250,6 +266,10 @@ impl Session {
             carried.filter(|new| !elements.iter().any(|element| identity(new) == identity(element)));
         member.withdrawn = withdrawn.map(|new| new.name().to_owned()).collect();
         elements.retain(|element| !model.iter().any(|new| identity(new) == identity(element)));
+        // The predecessor kept the columns that the source dropped, and they get no more values.
+        for Element(text) in elements.iter_mut().filter(|_| member.is_takeover) {
+            text.truncate(text.trim_end_matches(" NOT NULL").len());
+        }
         member.additions = elements;
         Ok(())
     }
@@ -276,7 +296,7 @@ impl Session {
             clauses += &format!(", DROP {name}");
         }
         if let Some(old_name) = &member.old_name {
-            self.require_no_dependents(old_name).await?;
+            self.link.require_no_dependents(old_name).await?;
             // An older snapshot would see a part of the load. With a rebuilt table, it gets an error that asks for a retry.
             if !self.rebuilt.contains(&staging.number) {
                 clauses += ", FORCE";
@@ -355,34 +375,6 @@ impl Session {
         self.register(staging.mark(), &name).await
     }
 
-    /// Triggers, and the foreign keys of other tables, would stay with the replaced table.
-    async fn require_no_dependents(&mut self, name: &str) -> Result<()> {
-        let sql = format!(
-            "SELECT CAST(trigger_name AS BINARY), '' FROM information_schema.triggers \
-             WHERE event_object_schema = DATABASE() AND event_object_table = {0} UNION ALL \
-             SELECT CAST(constraint_name AS BINARY), table_name FROM information_schema.referential_constraints \
-             WHERE constraint_schema = DATABASE() AND unique_constraint_schema = DATABASE() AND referenced_table_name = {0}",
-            literal(name)
-        );
-        let drops = self
-            .link
-            .rows(&sql)
-            .await?
-            .into_iter()
-            .map(|[name, child]| match child.as_str() {
-                "" => format!("DROP TRIGGER {}", self.link.qualified(&name)),
-                child => format!(
-                    "ALTER TABLE {} DROP FOREIGN KEY {}",
-                    self.link.qualified(child),
-                    quoted(&name)
-                ),
-            });
-        match joined(drops, "; ").as_str() {
-            "" => Ok(()),
-            drops => Err(obstacle("would lose triggers or foreign keys", drops)),
-        }
-    }
-
     async fn swap(&mut self, members: &[Member<'_>]) -> Result<(), ActionError> {
         let (mut outgoing, mut incoming, mut marks) = (Vec::new(), Vec::new(), Vec::new());
         for Member {
@@ -400,6 +392,12 @@ impl Session {
             }
             incoming.push(format!("{staging} TO {}", self.link.table(visible)));
             marks.extend([visible.mark(), publication.staging.mark()]);
+        }
+        if let Some(predecessor) = &self.predecessor
+            && let Some(member) = members.iter().find(|member| member.is_takeover)
+        {
+            let fenced = self.link.run_and_commit(&predecessor.fence()).await;
+            fenced.during(Step::Publish, &member.visible)?;
         }
         let sql = format!("RENAME TABLE {}", [outgoing, incoming].concat().join(", "));
         if let Err(error) = self.run_marked(&marks, &sql).await {
@@ -425,6 +423,35 @@ impl Session {
             }
         }
         Ok(None)
+    }
+}
+
+impl Link {
+    /// Triggers, and the foreign keys of other tables, would stay with the replaced table.
+    pub(super) async fn require_no_dependents(&mut self, name: &str) -> Result<()> {
+        let sql = format!(
+            "SELECT CAST(trigger_name AS BINARY), '' FROM information_schema.triggers \
+             WHERE event_object_schema = DATABASE() AND event_object_table = {0} UNION ALL \
+             SELECT CAST(constraint_name AS BINARY), table_name FROM information_schema.referential_constraints \
+             WHERE constraint_schema = DATABASE() AND unique_constraint_schema = DATABASE() AND referenced_table_name = {0}",
+            literal(name)
+        );
+        let drops = self
+            .rows(&sql)
+            .await?
+            .into_iter()
+            .map(|[name, child]| match child.as_str() {
+                "" => format!("DROP TRIGGER {}", self.qualified(&name)),
+                child => format!(
+                    "ALTER TABLE {} DROP FOREIGN KEY {}",
+                    self.qualified(child),
+                    quoted(&name)
+                ),
+            });
+        match joined(drops, "; ").as_str() {
+            "" => Ok(()),
+            drops => Err(obstacle("would lose triggers or foreign keys", drops)),
+        }
     }
 }
 

@@ -196,10 +196,10 @@ impl Session {
     async fn explain_lock(&self, step: Step, place: &Place) -> Result<Problem, DbError> {
         let sql = format!(
             "{}; SELECT a.pid, a.usename, a.application_name FROM pg_locks l JOIN pg_stat_activity a ON a.pid = l.pid \
-             WHERE l.granted AND a.datname = current_database() AND l.relation = ({}) \
+             WHERE l.granted AND a.datname = current_database() AND l.relation = to_regclass({}) \
              AND (l.mode <> 'AccessShareLock' OR {}) ORDER BY a.xact_start, a.pid LIMIT 1; COMMIT",
             self.link.begin(),
-            self.registered_oid(place),
+            literal(&self.table(place)),
             step != Step::Write
         );
         let failure = step.failure();
@@ -220,14 +220,14 @@ impl Session {
     /// Advises dropping the views that the server's `detail` names, and the views on those.
     async fn dependents_fix(&self, place: &Place, detail: &str) -> Result<String, DbError> {
         let sql = format!(
-            "{}; WITH RECURSIVE views(oid, depth) AS (SELECT ({}), 0 UNION SELECT r.ev_class, v.depth + 1 FROM views v \
+            "{}; WITH RECURSIVE views(oid, depth) AS (SELECT to_regclass({})::oid, 0 UNION SELECT r.ev_class, v.depth + 1 FROM views v \
              JOIN pg_depend d ON d.refclassid = 'pg_class'::regclass AND d.refobjid = v.oid AND d.classid = 'pg_rewrite'::regclass \
              JOIN pg_rewrite r ON r.oid = d.objid AND r.rulename = '_RETURN' AND r.ev_class <> v.oid \
              WHERE v.depth BETWEEN 1 AND 32 OR v.depth = 0 AND strpos({}, concat(' ', r.ev_class::regclass, ' ')) > 0) \
              SELECT format('DROP %sVIEW %s', CASE c.relkind WHEN 'm' THEN 'MATERIALIZED ' END, c.oid::regclass) \
              FROM views v JOIN pg_class c USING (oid) WHERE v.depth > 0 GROUP BY 1 ORDER BY max(v.depth) DESC, 1; COMMIT",
             self.link.begin(),
-            self.registered_oid(place),
+            literal(&self.table(place)),
             literal(detail)
         );
         Ok(match self.link.read(&sql).await?.concat().join("; ").as_str() {

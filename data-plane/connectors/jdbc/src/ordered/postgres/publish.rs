@@ -227,7 +227,10 @@ impl Session {
         let (table, mark) = (literal(&self.table(visible)), mark(&self.settings.schema));
         let marked = format!("SELECT 1 WHERE obj_description(to_regclass({table}), 'pg_class') = {mark}");
         if self.link.value(&marked).await?.is_none() {
-            return Ok(None);
+            let old = self
+                .take_over(&publication.source, &publication.staging, visible)
+                .await?;
+            return Ok(old.map(|old| (old, Rows::Replaced)));
         }
         self.link.run(&self.register(&[visible])).await?;
         let columns = self.actual_columns(visible).await?.into_iter();

@@ -1,22 +1,32 @@
 //! Checks that a PostgreSQL database can take an ordered copy, without changing it.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use towpath_connect::ConfigWarning;
-use towpath_copy::messages::Name;
+use towpath_copy::keys::REPLACES;
+use towpath_copy::messages::{Column, Name, Problem, Table};
 
 use super::link::Link;
-use super::sql::{is_reserved, quoted, text_array};
-use super::tables::rename_advice;
-use super::{OrderedSettings, PostgresDialect};
+use super::sql::{is_reserved, literal, qualified, quoted, text_array};
+use super::tables::{mark, rename_advice};
+use super::{OrderedSettings, PostgresDialect, state, takeover};
 use crate::error::DbError;
 use crate::keys::URL;
+use crate::ordered::names::present;
+use crate::ordered::predecessor::Topics;
 use crate::ordered::settings::{CHECK_COLLATION, CHECK_EXTENSIONS};
 use crate::ordered::validation::Checks;
 
 const SERVER: &str = "SELECT current_setting('server_version_num')::int >= 130000, \
     current_setting('transaction_read_only'), current_setting('server_encoding'), datcollate \
     FROM pg_catalog.pg_database WHERE datname = current_database()";
+
+const MAX_NAMED_COLUMNS: usize = 5;
+/// The views that use the row `a` of `pg_attribute`.
+const VIEWS: &str = "SELECT string_agg(DISTINCT r.ev_class::regclass::text, ', ') FROM pg_depend d \
+    JOIN pg_rewrite r ON r.oid = d.objid WHERE d.classid = 'pg_rewrite'::regclass \
+    AND (d.refclassid, d.refobjid, d.refobjsubid) = ('pg_class'::regclass, a.attrelid, a.attnum)";
 
 struct Checker<'a> {
     link: Link,
@@ -27,7 +37,7 @@ pub(crate) async fn check(settings: &OrderedSettings, checks: &mut Checks) -> Re
     let link = Link::open(&settings.connection).await?;
     let mut checker = Checker { link, checks };
     checker.check_server().await?;
-    checker.check_tables(&settings.schema).await?;
+    checker.check_tables(settings).await?;
     checker.check_extensions().await?;
     checker.link.close().await;
     Ok(())
@@ -53,6 +63,15 @@ pub(super) async fn missing_grants(link: &Link, schemas: &[&str]) -> Result<Opti
 /// Makes spellings such as `en_US.UTF-8` and `en_US.utf8` equal.
 fn normalized(locale: &str) -> String {
     locale.to_ascii_lowercase().replace('-', "").replace("posix", "c")
+}
+
+/// Describes a column as a row of `VALUES`: its table's OID, and its name, type, modifiers and collation.
+fn wanted_type(table: &str, column: &Column) -> Option<String> {
+    let kind = column.r#type.as_ref()?;
+    let name = qualified(kind.name.as_ref()?) + if kind.is_array { "[]" } else { "" };
+    let collation = column.collation.as_ref().map(qualified).unwrap_or_default();
+    let texts = [table, &column.name, &name, &kind.modifiers.join(","), &collation].map(literal);
+    Some(format!("({})", texts.join(", ")))
 }
 
 impl Checker<'_> {
@@ -94,10 +113,10 @@ impl Checker<'_> {
         Ok(())
     }
 
-    async fn check_tables(&mut self, own_schema: &str) -> Result<(), DbError> {
+    async fn check_tables(&mut self, settings: &OrderedSettings) -> Result<(), DbError> {
         let tables = self.checks.translate(Arc::new(PostgresDialect));
-        let mut schemas = vec![own_schema];
-        for Name { schema, name } in &tables {
+        let mut schemas = vec![settings.schema.as_str()];
+        for Name { schema, name } in tables.iter().map(|(_, table)| present(&table.name)) {
             if is_reserved(schema) {
                 self.checks.errors.push(format!(
                     "table \"{schema}.{name}\" is in a reserved schema; exclude it"
@@ -111,16 +130,112 @@ impl Checker<'_> {
                 "the user may not create the copy's schemas and tables; in the target, run `{grants}`"
             ));
         }
-        // This includes the tables of an earlier sink with the same name, which may have copied another source.
-        let taken = format!(
-            "SELECT nspname, relname FROM unnest({}, {}) t(s, r) JOIN pg_namespace n ON nspname = s \
-             JOIN pg_class ON relnamespace = n.oid AND relname = r ORDER BY 1, 2",
-            text_array(tables.iter().map(|table| table.schema.as_str())),
-            text_array(tables.iter().map(|table| table.name.as_str()))
+        self.check_names(settings, &tables).await
+    }
+
+    async fn check_names(
+        &mut self,
+        settings: &OrderedSettings,
+        tables: &[(Name, Table)],
+    ) -> Result<(), DbError> {
+        let topics = match takeover::locate(&self.link, settings).await? {
+            Some(predecessor) => Topics::from_rows(self.read(&predecessor.topics_query()).await?),
+            None => Topics::default(),
+        };
+        let mut own = format!("obj_description(c.oid, 'pg_class') = {}", mark(&settings.schema));
+        if self.checks.is_existing && state::exists(&self.link, &settings.schema).await? {
+            own += &format!(
+                " OR c.oid IN (SELECT relation FROM {}.relations)",
+                quoted(&settings.schema)
+            );
+        }
+        let sql = format!(
+            "SELECT c.oid, {own}, EXISTS ({}), pg_has_role(relowner, 'USAGE') FROM unnest({}, {}) WITH ORDINALITY t(s, r, at) \
+             LEFT JOIN pg_namespace n ON nspname = s LEFT JOIN pg_class c ON relnamespace = n.oid AND relname = r ORDER BY at",
+            takeover::marked_key(),
+            text_array(
+                tables
+                    .iter()
+                    .map(|(_, table)| present(&table.name).schema.as_str())
+            ),
+            text_array(tables.iter().map(|(_, table)| present(&table.name).name.as_str()))
         );
-        for [schema, name] in self.read(&taken).await? {
-            let name = Name { schema, name };
-            self.checks.note_taken(&name, &rename_advice(&name));
+        let (holders, mut replaced) = (self.read(&sql).await?, HashMap::new());
+        for ((source, table), [oid, is_own, is_marked, is_owner]) in tables.iter().zip(holders) {
+            let name = present(&table.name);
+            if oid.is_empty() {
+                if topics.include(source) {
+                    self.checks.note_new_name(source, name);
+                }
+            } else if is_marked == "t" && topics.include(source) {
+                replaced.insert(oid, table);
+                if is_owner != "t" {
+                    let problem =
+                        Problem::new("another role owns its copy", "make the sink's user the owner");
+                    self.checks.note_parked(name, &problem);
+                }
+            } else if is_own == "t" && self.checks.is_existing {
+                self.checks.note_own(name);
+            } else {
+                self.checks.note_taken(name, &rename_advice(name));
+            }
+        }
+        self.check_replaced(&replaced).await
+    }
+
+    /// Checks the columns of the predecessor's tables, which are given by OID.
+    async fn check_replaced(&mut self, tables: &HashMap<String, &Table>) -> Result<(), DbError> {
+        if tables.is_empty() {
+            return Ok(());
+        }
+        let sql = format!(
+            "SELECT attrelid, attname FROM pg_attribute a WHERE attrelid = ANY({}::oid[]) \
+             AND attnum > 0 AND NOT attisdropped ORDER BY attrelid, attnum",
+            text_array(tables.keys().map(String::as_str))
+        );
+        let (columns, mut wanted) = (self.read::<2>(&sql).await?, Vec::new());
+        for columns in columns.chunk_by(|one, next| one[0] == next[0]) {
+            let (table, mut extra) = (tables[&columns[0][0]], Vec::new());
+            for [oid, name] in columns {
+                match table.columns.iter().find(|column| column.name == *name) {
+                    None => extra.push(name.as_str()),
+                    Some(column) => wanted.extend(wanted_type(oid, column)),
+                }
+            }
+            self.checks.note_extra_columns(table, &extra);
+        }
+        if wanted.is_empty() {
+            return Ok(());
+        }
+        let retyped = format!(
+            "SELECT attrelid, attname, ({VIEWS}) FROM (VALUES {}) w(id, name, type, modifiers, collated) \
+             JOIN pg_attribute a ON attrelid = w.id::oid AND attname = w.name JOIN pg_type t ON t.oid = atttypid \
+             WHERE atttypid IS DISTINCT FROM to_regtype(w.type) OR typcategory <> 'T' \
+             AND COALESCE(substring(format_type(atttypid, atttypmod), '[(](.*)[)]'), '') <> modifiers \
+             OR attcollation <> COALESCE(to_regcollation(NULLIF(collated, ''))::oid, typcollation) ORDER BY 1, 2",
+            wanted.join(", ")
+        );
+        let mut changed = Vec::new();
+        for [oid, column, views] in self.read(&retyped).await? {
+            let name = present(&tables[&oid].name);
+            if views.is_empty() {
+                changed.push(format!("\"{name}.{column}\""));
+                continue;
+            }
+            let problem = Problem::new(
+                format!("its column \"{column}\" gets another type, but views use it ({views})"),
+                "drop those views in the target, and create them again once the table is live",
+            );
+            self.checks.note_parked(name, &problem);
+        }
+        if let Some(first) = changed.chunks(MAX_NAMED_COLUMNS).next() {
+            let message = format!(
+                "{} column(s) get another type, including {}; while such a table is replaced, its readers wait, and an \
+                 earlier `REPEATABLE READ` snapshot can then find it empty",
+                changed.len(),
+                first.join(", ")
+            );
+            self.checks.warnings.push(ConfigWarning::new(REPLACES, message));
         }
         Ok(())
     }

@@ -22,6 +22,9 @@ use crate::table::{self, TableId};
 const PLAIN: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 /// The offset of a partition for which nothing has been written yet.
 pub(super) const UNWRITTEN: i64 = -1;
+/// The offset that an ordered copy stores when it takes over the connector's tables. A task of any release that is
+/// still running then skips all records as already written.
+pub(crate) const FENCED: i64 = i64::MAX;
 /// The columns for [`Row::topic_id`] and [`Row::tables`].
 const CHECK_COLUMNS: [&str; 2] = ["topic_id", "target_tables"];
 /// The pause after a failed attempt to add the [`CHECK_COLUMNS`].
@@ -40,6 +43,11 @@ pub(super) struct Row {
 }
 
 pub(super) type Rows = HashMap<TopicPartition, Row>;
+
+/// Returns the value of the column `connector`.
+pub(crate) fn stored_name(connector: &str) -> String {
+    utf8_percent_encode(connector, PLAIN).to_string()
+}
 
 /// One connector's rows.
 #[derive(Debug)]
@@ -68,7 +76,7 @@ impl OffsetsTable {
             database,
             name: id.quoted(database),
             id,
-            connector: utf8_percent_encode(connector, PLAIN).to_string(),
+            connector: stored_name(connector),
             lock_limit: LockWait::Alteration.sql(&settings.connection),
             missing_columns: CHECK_COLUMNS.to_vec(),
             alter_failed_at: None,
@@ -313,6 +321,14 @@ impl OffsetsTable {
         let tables = table::join(&Vec::from_iter(tables.iter().cloned()), self.database);
         let [id, tables] = [id, tables].map(|text| self.database.literal(&text));
         format!("next_offset={next}, topic_id={id}, target_tables={tables}")
+    }
+
+    pub(super) async fn delete_fenced(&self, store: &mut dyn Store) -> Result<(), DbError> {
+        let sql = format!(
+            "DELETE FROM {} WHERE connector='{}' AND next_offset={FENCED}",
+            self.name, self.connector
+        );
+        store.run(&sql).await
     }
 
     pub(super) async fn delete_all(&self, store: &mut dyn Store) -> Result<(), DbError> {
