@@ -195,6 +195,10 @@ pub(crate) fn shown(url: &Url) -> String {
     // Both calls fail only for URLs without a host, which cannot contain a password.
     url.set_username("").ok();
     url.set_password(None).ok();
+    // An unencoded `/`, `?` or `#` in a password looks like the end of a host and port.
+    if url.as_str().contains('@') {
+        return format!("{}://[hidden, because `@` follows the host]", url.scheme());
+    }
     url.set_query(None);
     url.as_str().trim_end_matches('/').to_owned()
 }

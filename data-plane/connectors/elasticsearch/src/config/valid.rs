@@ -86,6 +86,9 @@ mod tests {
             let error = check(&format!("http://me:{start}{delimiter}s3cret@h:9200")).unwrap_err();
             assert!(error.contains(encoded) && !error.contains("s3cret"), "{error}");
             assert_eq!(check(&format!("http://me:{start}{encoded}s3cret@h:9200")), Ok(()));
+            // Without a port, the URL may be meant as it is.
+            let url = parse_url(&format!("http://me:{start}{delimiter}s3cret@h")).unwrap();
+            assert!(crate::client::shown(&url).starts_with("http://[hidden"));
         }
         assert_eq!(check("http://proxy:8080/team@example.com"), Ok(()));
     }
