@@ -1,5 +1,7 @@
 //! Changes a stored pipeline: adds and removes tables, or switches its format.
 
+use std::collections::BTreeSet;
+
 use towpath_types::secrets::is_secret;
 use towpath_types::{ConnectorConfig, copy};
 use towpath_wire::v1::{ChangePipelineRequest, PipelinePlan};
@@ -151,8 +153,25 @@ impl Edit {
         // Without any table, the source has not been checked.
         if !report.tables.is_empty() {
             self.report_unmatched(&baseline.tables, report);
+            self.report_unrequested(&baseline.tables, report);
         }
         Ok(())
+    }
+
+    /// Without their parent, PostgreSQL's partitions are selected by their own names.
+    fn report_unrequested(&self, before: &[Table], report: &mut Report) {
+        let before = BTreeSet::from_iter(before);
+        let is_requested = |table: &Glob| self.added.iter().any(|glob| glob.covers(table));
+        let new = report
+            .tables
+            .iter()
+            .filter(|table| !before.contains(table) && !is_requested(&Glob::from_table(table)));
+        let new = Vec::from_iter(new.map(Table::to_string));
+        if !new.is_empty() && !self.removed.is_empty() {
+            let message = format!("the change would start to copy {}", listed(&new));
+            let fix = "remove a partitioned table together with its partitions, as in `events,events_*`";
+            report.error(Finding::general(message).with_key(REMOVE.0).with_fix(fix));
+        }
     }
 
     /// A glob may be meant for future tables, and a removal may be repeated, so most of these findings are warnings.

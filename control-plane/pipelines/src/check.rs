@@ -30,6 +30,9 @@ const BACKFILL: &str = "auto.backfill";
 /// The key of a sink's warnings that a target has data, belongs to another connector, or could not be checked.
 const RELOAD: &str = "change.events.reload";
 
+/// Makes a sink accept the tables that it has created.
+const EXISTING: &str = "copy.check.existing";
+
 const CONTINUE: &str = "To continue a deleted pipeline of this NAME instead, keep its targets, topics and any \
     slot, add `--dry-run`, and pass the output to `kcctl apply` (with `--strimzi`, to `kubectl apply`); if \
     its URLs have changed, also set its `slot.name` and `publication.name` with `--source-config`";
@@ -52,6 +55,13 @@ enum Stage {
     Loading,
     /// It exists, and must stay editable despite the problems of its tables.
     Existing,
+}
+
+/// What the target of a table may contain.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Contents {
+    Nothing,
+    OwnCopy,
 }
 
 pub(crate) struct Checker<'a> {
@@ -112,7 +122,7 @@ impl<'a> Checker<'a> {
         } else {
             let tables = self.check_source(pipeline).await?;
             self.check_collisions(pipeline, &tables);
-            self.check_sink(pipeline, &tables).await?;
+            self.check_sink(pipeline, &tables, Contents::Nothing).await?;
             self.check_other_sinks(pipeline, &tables).await?;
         }
         for conflict in conflicts(pipeline, self.stored) {
@@ -294,7 +304,12 @@ impl<'a> Checker<'a> {
     }
 
     /// The sink checks the targets of the topics in a list, so it gets the targets' names as its topics.
-    async fn check_sink(&mut self, pipeline: &mut Pipeline, tables: &[Table]) -> Result<(), ClusterError> {
+    async fn check_sink(
+        &mut self,
+        pipeline: &mut Pipeline,
+        tables: &[Table],
+        allowed: Contents,
+    ) -> Result<(), ClusterError> {
         let advice = match self.stage {
             Stage::Loading => {
                 "make sure that it is empty, and add it with `kcctl replicate --dry-run` and `kcctl apply`"
@@ -321,7 +336,11 @@ impl<'a> Checker<'a> {
             config.insert("topics", Vec::from_iter(targets).join(","));
             config.insert(pipeline.format_key(), "${topic}");
         }
-        if let Some(infos) = self.validate(&mut pipeline.sinks[0], config, RELOAD).await? {
+        if allowed == Contents::OwnCopy {
+            config.insert(EXISTING, "true");
+        }
+        if let Some(mut infos) = self.validate(&mut pipeline.sinks[0], config, RELOAD).await? {
+            infos.warnings.retain(|warning| warning.key != EXISTING);
             self.report_validation(&pipeline.sink().name, &infos);
         }
         Ok(())

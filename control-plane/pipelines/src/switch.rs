@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use towpath_types::debezium::topics::{NAMESPACES, UNIQUE};
-use towpath_types::{ConnectorConfig, copy};
+use towpath_types::{ConnectorConfig, TargetState, copy};
 
 use crate::check::Checker;
 use crate::cluster::{Cluster, ClusterError, StoredConnectors};
@@ -33,6 +33,9 @@ pub(crate) async fn plan(
     pipeline: &mut Pipeline,
     report: &mut Report,
 ) -> Result<(), ClusterError> {
+    if !pipeline.is_ordered() {
+        check_other_readers(cluster, stored, pipeline, report).await?;
+    }
     convert_source(pipeline, report);
     let mut converted = BTreeSet::new();
     for sink in pipeline
@@ -78,6 +81,37 @@ pub(crate) async fn plan(
          consumers, and remain until the pipeline is deleted",
         copy::topic(&pipeline.name)
     )));
+    Ok(())
+}
+
+/// Finds the other sinks that would silently get no more records.
+async fn check_other_readers(
+    cluster: &dyn Cluster,
+    stored: &StoredConnectors,
+    pipeline: &Pipeline,
+    report: &mut Report,
+) -> Result<(), ClusterError> {
+    let prefix = format!("{}.", pipeline.name);
+    for (name, other) in stored {
+        let is_sink = is_set(&other.config, "topics") || is_set(&other.config, "topics.regex");
+        if !is_sink
+            || other.state == TargetState::Stopped
+            || pipeline.sinks.iter().any(|sink| sink.name == *name)
+        {
+            continue;
+        }
+        let mut topics = cluster.active_topics(name).await?;
+        topics.retain(|topic| topic.starts_with(&prefix));
+        if !topics.is_empty() {
+            let message = format!(
+                "connector \"{name}\" uses {}, which would get no more records",
+                listed(&topics)
+            );
+            report.error(
+                Finding::general(message).with_fix(format!("stop that connector first, {NEW_PIPELINE}")),
+            );
+        }
+    }
     Ok(())
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::ordered::Preparation;
-use super::{BACKFILL, Checker, Stage};
+use super::{BACKFILL, Checker, Contents, Stage};
 use crate::cluster::ClusterError;
 use crate::pipeline::Pipeline;
 use crate::report::{Finding, listed};
@@ -88,24 +88,20 @@ impl Checker<'_> {
             );
             self.report.warning(Finding::new(source, message));
         }
-        // The sink has read the topic of a table that was removed, so that table's target is the pipeline's own copy.
+        // The sink has read the topic of a table that was removed. Its target may still be the pipeline's own copy.
         let topics = BTreeSet::from_iter(self.cluster.active_topics(sink).await?);
-        let returning = Vec::from_iter(
-            added
-                .extract_if(.., |table| topics.contains(&pipeline.topic_of(table)))
-                .map(|table| table.to_string()),
-        );
+        let returning =
+            Vec::from_iter(added.extract_if(.., |table| topics.contains(&pipeline.topic_of(table))));
         if !returning.is_empty() {
-            let message = format!(
-                "the pipeline has copied {} before; the source's rows replace all that those copies now contain",
-                listed(&returning)
-            );
+            let names = listed(&Vec::from_iter(returning.iter().map(Table::to_string)));
+            let message = format!("the pipeline has copied {names} before; a new copy replaces the old one");
             self.report.warning(Finding::new(sink, message));
+            self.check_sink(pipeline, &returning, Contents::OwnCopy).await?;
         }
-        if added.is_empty() {
-            return Ok(());
+        if !added.is_empty() {
+            self.check_sink(pipeline, &added, Contents::Nothing).await?;
         }
-        self.check_sink(pipeline, &added).await
+        Ok(())
     }
 
     fn accept_warnings(&mut self, connector: &str, infos: &Validation) {

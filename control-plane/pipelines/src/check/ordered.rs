@@ -7,7 +7,7 @@ use towpath_types::copy::{ORDERED, REPLACES};
 use towpath_types::debezium::topics::CHECK_OVERRIDES;
 use towpath_wire::v1::ConfigWarningKind;
 
-use super::{CONTINUE, Checker, Severity, Stage};
+use super::{CONTINUE, Checker, EXISTING, Severity, Stage};
 use crate::cluster::ClusterError;
 use crate::pipeline::{Connector, Pipeline};
 use crate::report::{Code, Finding};
@@ -16,8 +16,6 @@ use crate::{compare, references};
 
 /// The key of the sink's warnings about names that are taken in the target.
 const TAKEN: &str = "copy.check.tables";
-/// Makes a sink accept the tables that it has created.
-const EXISTING: &str = "copy.check.existing";
 /// Stands for `database.user` in a script, because a response must not reveal a config provider's value.
 const ROLE_PLACEHOLDER: char = '\0';
 

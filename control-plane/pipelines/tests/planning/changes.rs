@@ -48,9 +48,32 @@ fn added_table_must_not_replace_foreign_data() {
 }
 
 #[test]
-fn earlier_copy_is_replaced_with_a_warning() {
-    let mut cluster = copying_a(false).on(SINK, |answer| answer.warn("change.events.reload", "it has rows"));
-    cluster.topics.insert(SINK, vec!["shop.public.b"]);
+fn removed_parent_must_not_leave_its_partitions_selected() {
+    let cluster = Memory::with_tables(&["public.a", "public.p", "public.p1"])
+        .on(SOURCE, |answer| {
+            if answer.has("public.p") {
+                answer.recommend(TABLES, &["public.a", "public.p"]);
+            }
+        })
+        .with_pipeline(json!({}));
+    assert_refused(
+        &cluster.change(json!({"remove_tables": ["p"]})),
+        &["start to copy public.p1"],
+    );
+    assert_valid(&cluster.change(json!({"remove_tables": ["p*"]})), &[]);
+}
+
+#[test]
+fn earlier_copy_is_replaced_only_if_the_sink_recognizes_it() {
+    let mut cluster = copying_a(false).on(SINK, |answer| {
+        if answer.config["copy.check.existing"].is_null() || answer.has("public.c") {
+            answer.warn("change.events.reload", "it has rows");
+        }
+    });
+    cluster
+        .topics
+        .insert(SINK, vec!["shop.public.b", "shop.public.c"]);
+    assert_refused(&cluster.change(json!({"add_tables": ["c"]})), &["it has rows"]);
     assert_valid(
         &cluster.change(json!({"add_tables": ["b"]})),
         &["has copied public.b before"],

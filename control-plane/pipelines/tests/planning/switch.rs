@@ -79,7 +79,11 @@ fn interrupted_switch_can_be_repeated() {
 fn switch_is_refused_before_any_change() {
     let with = |request| Memory::with_tables(&["public.a", "sales.b"]).with_pipeline(request);
     let sink_with = |key: &'static str, value: &str| (with(json!({"sink_config": {key: value}})), key);
+    let mut shared = with(json!({}));
+    shared.put("audit", json!({"topics.regex": "shop.*"}));
+    shared.topics.insert("audit", vec!["shop.public.a"]);
     for (cluster, reason) in [
+        (shared, "\"audit\" uses shop.public.a"),
         sink_with("transforms", "mask"),
         sink_with("table.name.format", "old_${source.schema}.${source.table}"),
         sink_with("offsets.table", ""),

@@ -6,6 +6,7 @@ use towpath_connect::config_def::{ConfigWarning, KeyResult};
 use towpath_connect::verify::TargetReader;
 use towpath_connect::{ConfigMap, ConnectorContext, Result, SinkConnector, SinkTask, TopicPartition};
 use towpath_connector_kit::SettingError;
+use towpath_copy::keys::CHECK_EXISTING;
 use towpath_copy::sink::{CopyTask, FormatTask};
 
 use crate::config::{self, Settings, check};
@@ -85,7 +86,15 @@ impl SinkConnector for ElasticsearchSinkConnector {
                 ..
             }) if is_valid => {
                 let name = config.get("name").unwrap_or_default();
-                targets::warnings(&events, &connection, name, &config::topics(config)).await
+                let accepts_copies = config.get(CHECK_EXISTING) == Some("true");
+                targets::warnings(
+                    &events,
+                    &connection,
+                    name,
+                    &config::topics(config),
+                    accepts_copies,
+                )
+                .await
             }
             Ok(_) | Err(_) => Vec::new(),
         }

@@ -54,11 +54,13 @@ pub(crate) fn collisions(settings: &EventSettings, topics: &[String]) -> Vec<Set
 
 /// Warns about existing indexes. A warning has the key [`RELOAD`] only if the connector could destroy data: the index has
 /// documents, belongs to another connector, or could not be checked. `kcctl replicate` refuses a new pipeline on that key.
+/// With `accepts_copies`, an index that this connector has created may have documents.
 pub(crate) async fn warnings(
     settings: &EventSettings,
     connection: &Connection,
     connector: &str,
     topics: &[String],
+    accepts_copies: bool,
 ) -> Vec<ConfigWarning> {
     let mut names: Vec<Arc<str>> = indexes(settings, topics)
         .into_iter()
@@ -73,7 +75,7 @@ pub(crate) async fn warnings(
     let check = async {
         let api = Api::new(Admin::new(Arc::new(Client::new(connection)?), connection));
         for name in &names {
-            warnings.extend(match warning(&api, name, connector).await {
+            warnings.extend(match warning(&api, name, connector, accepts_copies).await {
                 Ok(warning) => warning,
                 Err(error) => Some(unchecked(&format!("index \"{name}\""), Chain(&error).to_string())),
             });
@@ -89,7 +91,12 @@ pub(crate) async fn warnings(
     warnings
 }
 
-async fn warning(api: &Api, name: &Arc<str>, connector: &str) -> Result<Option<ConfigWarning>> {
+async fn warning(
+    api: &Api,
+    name: &Arc<str>,
+    connector: &str,
+    accepts_copies: bool,
+) -> Result<Option<ConfigWarning>> {
     const ADVICE: &str = "delete the index, or choose another name";
     let Some(index) = api.read(name).await? else {
         return Ok(None);
@@ -99,7 +106,7 @@ async fn warning(api: &Api, name: &Arc<str>, connector: &str) -> Result<Option<C
             RELOAD,
             format!("belongs to connector \"{}\"", index.meta.connector),
         )
-    } else if api.count_visible(name).await? > 0 {
+    } else if !(accepts_copies && index.is_created_by_sink()) && api.count_visible(name).await? > 0 {
         (
             RELOAD,
             "has documents, and a reload or truncation deletes them".to_owned(),

@@ -6,6 +6,7 @@ use tokio::time::timeout;
 use towpath_connect::ConfigMap;
 use towpath_connect::config_def::{ConfigWarning, KeyResult};
 use towpath_connect::error::Chain;
+use towpath_copy::keys::CHECK_EXISTING;
 
 use super::debezium;
 use super::settings::{self, SinkClass, SinkSettings};
@@ -42,7 +43,8 @@ pub(crate) async fn validate(
             return Ok(Findings::default());
         };
         let mut store = store::open(settings).await?;
-        let findings = targets::check(store.as_mut(), settings, &topics).await;
+        let accepts_copies = config.get(CHECK_EXISTING) == Some("true");
+        let findings = targets::check(store.as_mut(), settings, &topics, accepts_copies).await;
         store.close().await;
         findings
     });

@@ -149,6 +149,14 @@ async fn change_tables(services: &Services, cluster: &Cluster, label: &str, opti
     await_equal(&copy, &source, &["items"]).await;
     assert_eq!(copy.digest(&["notes"]).await, copied, "{label}");
 
+    assert_eq!(copy.sql("ALTER TABLE notes RENAME TO kept").await, "");
+    create_tables(&copy, &["notes"]).await;
+    fails(cluster, &patch("--add-tables")).await;
+    assert_eq!(
+        copy.sql("DROP TABLE notes; ALTER TABLE kept RENAME TO notes")
+            .await,
+        ""
+    );
     succeeds(cluster, &patch("--add-tables")).await;
     assert_eq!(
         copy.digest(&["notes"]).await,

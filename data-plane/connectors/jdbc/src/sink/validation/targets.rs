@@ -9,7 +9,7 @@ use crate::error::{DbError, Remedy};
 use crate::mysql::write::codes;
 use crate::sink::settings::SinkSettings;
 use crate::sink::store::{Descriptions, Fallback, Store, TableFacts};
-use crate::sink::{naming, tables};
+use crate::sink::{key_mark, naming, tables};
 use crate::table::TableId;
 
 const MYSQL_FOREIGN_KEYS: &str = "SELECT constraint_name, constraint_schema, table_name, unique_constraint_schema, \
@@ -33,6 +33,8 @@ struct Checker<'c> {
     described: Option<Descriptions>,
     /// For each PostgreSQL schema, the grants that a new table needs.
     creation_grants: HashMap<Option<String>, Vec<String>>,
+    /// Whether a table may have rows if all of them come from change events.
+    accepts_copies: bool,
     findings: Findings,
 }
 
@@ -40,6 +42,7 @@ pub(super) async fn check(
     store: &mut dyn Store,
     settings: &SinkSettings,
     topics: &[&str],
+    accepts_copies: bool,
 ) -> Result<Findings, DbError> {
     let (database, current) = (settings.database(), settings.connection.url.name.as_deref());
     let mysql_foreign_keys = match database {
@@ -52,6 +55,7 @@ pub(super) async fn check(
         mysql_foreign_keys,
         described: None,
         creation_grants: HashMap::new(),
+        accepts_copies,
         findings: Findings::default(),
     };
     let copies = topics.iter().map(|topic| {
@@ -270,7 +274,8 @@ impl Checker<'_> {
         let database = self.settings.database();
         let name = table.quoted(database);
         let mut warnings = Vec::new();
-        if tables::has_rows(self.store, database, table).await? {
+        let is_accepted = self.accepts_copies && key_mark::is_marked(self.store, database, table).await?;
+        if !is_accepted && tables::has_rows(self.store, database, table).await? {
             self.findings.occupied.push(format!(
                 "table \"{table}\" has rows, which a reload or truncation deletes, also at the start of a copy; \
                  choose another table, or empty it before a new copy starts"
