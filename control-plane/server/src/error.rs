@@ -94,6 +94,9 @@ pub(crate) enum ApiError {
     NotStopped(String),
     #[error("Task {unit} has not stopped yet, so the offsets cannot be changed: try again in a moment")]
     StillStopping { unit: String },
+    /// Not a 409, which clients of Kafka Connect retry.
+    #[error("Pipeline {name} was not deleted: {reason}")]
+    PipelineNotDeleted { name: String, reason: String },
     /// A rejection with its own status and message, usually from a worker.
     #[error("{message}")]
     Refused { status: StatusCode, message: String },
@@ -182,6 +185,7 @@ impl ApiError {
             | Self::NoSuchPluginVersion { .. }
             | Self::NoOffsetsGiven
             | Self::NotStopped(_)
+            | Self::PipelineNotDeleted { .. }
             | Self::Members(_) => StatusCode::BAD_REQUEST,
             Self::TooLarge(_) => StatusCode::PAYLOAD_TOO_LARGE,
             Self::NotForwardable(_) => StatusCode::URI_TOO_LONG,
@@ -203,7 +207,7 @@ impl ApiError {
         match self {
             Self::TimedOut => tonic::Code::DeadlineExceeded,
             Self::ConcurrentChange | Self::BackfillInProgress(_) => tonic::Code::Aborted,
-            Self::NotStopped(_) => tonic::Code::FailedPrecondition,
+            Self::NotStopped(_) | Self::PipelineNotDeleted { .. } => tonic::Code::FailedPrecondition,
             other => code_of(other.status()),
         }
     }

@@ -71,6 +71,13 @@ pub trait SourceConnector: Send + Sync {
         Vec::new()
     }
 
+    /// Returns codes for some of the errors and warnings of the preceding validation, each with its key and message. This
+    /// serves the built-in connectors, and is not part of the stable API.
+    #[doc(hidden)]
+    fn validation_causes(&self) -> Vec<(&'static str, ConfigWarning)> {
+        Vec::new()
+    }
+
     /// Whether the connector supports exactly-once delivery with this configuration, or `None` if it does not declare
     /// this. Called on an instance that has not been started, when a user sets `exactly.once.support=required`.
     ///
@@ -124,7 +131,13 @@ pub trait SourceConnector: Send + Sync {
         Ok(None)
     }
 
-    /// Drops a resource that a task with this configuration has passed to [`SourceTaskContext::report_created`]. Returns
+    /// Returns the resources that a task with this configuration may create, without contacting the external system.
+    #[doc(hidden)]
+    fn resources(&self, _config: &ConfigMap) -> Result<Vec<CreatedResource>> {
+        Ok(Vec::new())
+    }
+
+    /// Drops one of [`Self::resources`], such as one that a task has passed to [`SourceTaskContext::report_created`]. Returns
     /// whether it still existed. Called on an instance that has not been started, while no tasks are running.
     #[doc(hidden)]
     async fn drop_resource(&self, _config: &ConfigMap, _resource: &CreatedResource) -> Result<bool> {

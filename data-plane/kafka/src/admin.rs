@@ -38,6 +38,10 @@ const NEW_TOPIC_PAUSE: (Duration, Duration) = (Duration::from_millis(5), Duratio
 const NO_CREATION: &str =
     "the broker does not support CreateTopics, so the topic must be created by other means";
 
+const NO_DELETE_ACL: &str = "the connector's Kafka user lacks the DELETE permission on the topic";
+/// How long brokers may still list a deleted topic. One that stays listed has been auto-created by another client.
+const DELETION_DELAY: Duration = Duration::from_secs(3);
+
 /// How often to check for connection errors while waiting for a response.
 const ERROR_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -215,6 +219,42 @@ impl Admin {
             }
         }
         Ok(refused)
+    }
+
+    /// Deletes the topics that exist, and waits briefly until they are no longer listed. Returns those that remain, each with
+    /// the reason.
+    pub(crate) async fn delete_topics(
+        &self,
+        topics: &[String],
+    ) -> Result<Vec<(String, String)>, ClientError> {
+        const WHAT: &str = "the request to delete topics failed";
+        let client = self.client().map_err(|error| kafka_error(WHAT, &error))?;
+        let listed = self.topics().await?;
+        let (names, options) = (Vec::from_iter(topics.iter().map(String::as_str)), self.options());
+        let results = client.delete_topics(&names, &options);
+        let results = results.map_err(|error| kafka_error(WHAT, &error));
+        let (mut deleted, mut remaining) = (Vec::new(), Vec::new());
+        for result in answered(&client, WHAT, results).await? {
+            match result {
+                Ok(topic) | Err((topic, ErrorCode::UnknownTopicOrPartition)) => deleted.push(topic),
+                // Without DESCRIBE, a topic can exist although it is not listed.
+                Err((topic, ErrorCode::TopicAuthorizationFailed)) => {
+                    remaining.push((topic, NO_DELETE_ACL.to_owned()));
+                }
+                Err((topic, code)) if listed.contains_key(&topic) => {
+                    remaining.push((topic, code.to_string()));
+                }
+                Err(_) => {}
+            }
+        }
+        let deadline = Instant::now() + DELETION_DELAY;
+        let mut backoff = Backoff::new(NEW_TOPIC_PAUSE.0, NEW_TOPIC_PAUSE.1);
+        while !deleted.is_empty() && Instant::now() < deadline {
+            tokio::time::sleep(backoff.next_wait()).await;
+            let listed = self.topics().await?;
+            deleted.retain(|topic| listed.contains_key(topic));
+        }
+        Ok(remaining)
     }
 
     async fn look_for(&self, client: &Arc<KafkaAdmin>, topic: &str) -> Result<Found, ClientError> {

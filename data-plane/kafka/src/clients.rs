@@ -387,6 +387,19 @@ impl KafkaClients for RdKafkaClients {
         self.admin(&owner.overrides)?.validate_topics(topics).await
     }
 
+    async fn list_topics(&self, owner: &ClientOwner) -> Result<Vec<String>, ClientError> {
+        let topics = self.admin(&owner.overrides)?.topics().await?;
+        Ok(topics.into_keys().collect())
+    }
+
+    async fn delete_topics(
+        &self,
+        owner: &ClientOwner,
+        topics: &[String],
+    ) -> Result<Vec<(String, String)>, ClientError> {
+        self.admin(&owner.overrides)?.delete_topics(topics).await
+    }
+
     async fn read_compacted(
         &self,
         owner: &ClientOwner,

@@ -9,7 +9,7 @@ use tokio::time::{Instant, timeout_at};
 use towpath_config::secrets::masked;
 use towpath_connect::error::Chain;
 use towpath_connect::resource::CreatedResource;
-use towpath_connect::{ConfigMap, ConnectorError, Result};
+use towpath_connect::{ConfigMap, ConnectorError, Result, SourceConnector};
 use towpath_plugin_catalog::Constructor;
 
 use crate::unit::Environment;
@@ -50,6 +50,12 @@ impl ResourceLog {
         }
     }
 
+    fn forget(&self, resource: &CreatedResource) {
+        for source in self.lock().iter_mut() {
+            source.resources.retain(|other| other != resource);
+        }
+    }
+
     pub fn take(&self) -> Vec<SourceResources> {
         std::mem::take(&mut *self.lock())
     }
@@ -71,6 +77,25 @@ pub async fn drop_all(
         .iter()
         .map(|source| source.drop_all(environment, deadline));
     join_all(attempts).await.into_iter().flatten().collect()
+}
+
+/// Drops a resource that a stopped source's resolved configuration names. Returns whether it existed.
+///
+/// # Errors
+/// If the connector has no such resource, or cannot drop it.
+pub async fn drop_named(
+    environment: &Environment,
+    config: &ConfigMap,
+    kind: &str,
+    name: &str,
+) -> Result<bool> {
+    let mut resources = new_source(environment, config)?.resources(config)?.into_iter();
+    let resource = resources
+        .find(|resource| resource.kind == kind && resource.name == name)
+        .ok_or_else(|| ConnectorError::config("only the native connector can drop it"))?;
+    let existed = drop_one(environment, config, &resource).await?;
+    environment.diagnostics.resources().forget(&resource);
+    Ok(existed)
 }
 
 impl SourceResources {
@@ -118,10 +143,15 @@ impl SourceResources {
 }
 
 async fn drop_one(environment: &Environment, config: &ConfigMap, resource: &CreatedResource) -> Result<bool> {
+    let source = new_source(environment, config)?;
+    source.drop_resource(config, resource).await
+}
+
+fn new_source(environment: &Environment, config: &ConfigMap) -> Result<Box<dyn SourceConnector>> {
     let Constructor::Source(new) = environment.plugins.set.connector(config)?.constructor else {
         return Err(ConnectorError::bug("the connector is not a source"));
     };
-    new().drop_resource(config, resource).await
+    Ok(new())
 }
 
 fn failure(error: &ConnectorError) -> DropOutcome {

@@ -3,11 +3,13 @@
 
 mod changes;
 mod claims;
+mod clean_up;
 mod descriptions;
 mod group_lag;
 mod load;
 mod log_lines;
 mod loggers;
+mod positions;
 mod preview;
 mod records;
 mod runs;
@@ -164,6 +166,7 @@ impl Answering {
             Some(Question::ScaleTasks(question)) => self.scale_tasks(question),
             Some(Question::MeasureLoad(question)) => self.measure(question).await,
             Some(Question::Records(question)) => self.records(question).await,
+            Some(Question::CheckPositions(question)) => self.positions(&question),
             Some(Question::CheckRun(question)) => self.check_run(&question),
             Some(Question::CheckBacklog(question)) => self.check_backlog(question, deadline).await,
             Some(Question::ReadSinkOffsets(question)) => self.read_sink_offsets(question, deadline).await,
@@ -171,6 +174,7 @@ impl Answering {
             Some(Question::Verify(question)) => {
                 self.verify(question, request.sink_tenant.map(session::tenant))
             }
+            Some(Question::CleanUp(question)) => self.clean_up(question, deadline).await,
             Some(Question::RequestCommit(question)) => self.request_commit(question),
             Some(Question::RepairRows(question)) => self.repair_rows(question, deadline).await,
             None => error(
@@ -235,9 +239,14 @@ fn secret_scope(question: Option<&Question>) -> SecretScope {
         Some(Question::GroupOffsets(question)) => SecretScope::connector(&question.connector),
         Some(Question::ChangeOffsets(question)) => SecretScope::connector(&question.connector),
         Some(Question::Records(question)) => SecretScope::connector(&question.connector),
+        // Only the source, which comes first, reports text.
+        Some(Question::CheckPositions(question)) => {
+            SecretScope::connector(question.connectors.first().map_or("", String::as_str))
+        }
         Some(Question::CheckBacklog(question)) => SecretScope::connector(&question.connector),
         Some(Question::ReadSinkOffsets(question)) => SecretScope::connector(&question.connector),
         Some(Question::RepairRows(question)) => SecretScope::connector(&question.connector),
+        Some(Question::CleanUp(question)) => SecretScope::connector(&question.connector),
         _ => SecretScope::request(),
     }
 }

@@ -338,6 +338,19 @@ impl KafkaClients for MemoryKafka {
         Ok(is_new)
     }
 
+    async fn list_topics(&self, _owner: &ClientOwner) -> Result<Vec<String>, ClientError> {
+        Ok(self.lock().topics.keys().cloned().collect())
+    }
+
+    async fn delete_topics(
+        &self,
+        _owner: &ClientOwner,
+        topics: &[String],
+    ) -> Result<Vec<(String, String)>, ClientError> {
+        self.change(|state| state.topics.retain(|name, _| !topics.contains(name)));
+        Ok(Vec::new())
+    }
+
     async fn read_compacted(
         &self,
         _owner: &ClientOwner,

@@ -131,13 +131,20 @@ impl App {
         workers: &[Arc<LiveSession>],
         request: &Request,
     ) -> Result<Answer, ApiError> {
+        self.ask_first_within(workers, request, REQUEST_DEADLINE).await
+    }
+
+    /// Like [`Self::ask_first`], but the worker gives up after `timeout`.
+    pub(super) async fn ask_first_within(
+        &self,
+        workers: &[Arc<LiveSession>],
+        request: &Request,
+        timeout: Duration,
+    ) -> Result<Answer, ApiError> {
         let mut last = AskError::Gone;
         let (workers, tenant) = self.restrict(workers, request)?;
         for worker in workers {
-            match worker
-                .ask_for(tenant.clone(), request.clone(), REQUEST_DEADLINE)
-                .await
-            {
+            match worker.ask_for(tenant.clone(), request.clone(), timeout).await {
                 Ok(answer) => return Ok(answer),
                 Err(error @ (AskError::Gone | AskError::Busy)) => last = error,
                 Err(error @ AskError::TimedOut) => return Err(error.into()),

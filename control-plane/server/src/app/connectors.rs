@@ -135,12 +135,22 @@ impl App {
     }
 
     pub(crate) async fn delete(&self, name: &str) -> Result<(), ApiError> {
-        let not_found = || ApiError::ConnectorNotFound(name.to_owned());
-        let known = ConnectorName::new(name).map_err(|_| not_found())?;
-        self.audit_change(name, &ConnectorConfig::new(), &BTreeMap::new());
         let (slot, copy) = self
             .read(|state| (retained_slot(state, name), retained_copy(state, name)))
             .await?;
+        self.delete_with_notices(name, slot, copy).await
+    }
+
+    /// Deletes a connector, and records the advice about the slot and the parts of a copy that it leaves behind.
+    pub(super) async fn delete_with_notices(
+        &self,
+        name: &str,
+        slot: Option<String>,
+        copy: Option<String>,
+    ) -> Result<(), ApiError> {
+        let not_found = || ApiError::ConnectorNotFound(name.to_owned());
+        let known = ConnectorName::new(name).map_err(|_| not_found())?;
+        self.audit_change(name, &ConnectorConfig::new(), &BTreeMap::new());
         let retained = [(SLOT_RETAINED, slot.clone()), (COPY_RETAINED, copy)].into_iter();
         let notices =
             retained.filter_map(|(kind, advice)| Some(Notice::for_connector(kind, &known, advice?)));
@@ -165,7 +175,7 @@ impl App {
     }
 
     fn audit_change(&self, name: &str, after: &ConnectorConfig, described: &BTreeMap<String, bool>) {
-        self.permit.note_difference(|| {
+        self.permit.note_difference_of(name, || {
             let before = self.node.store.read_local(|state| {
                 let connector = state.connector(name)?;
                 Some((connector.config_revision, Arc::clone(&connector.config)))

@@ -43,7 +43,7 @@ fn source_removal(config: &ConnectorConfig) -> Option<String> {
     Some(text)
 }
 
-fn sink_removal(name: &str, config: &ConnectorConfig) -> String {
+pub(super) fn sink_removal(name: &str, config: &ConnectorConfig) -> String {
     let (url, schema) = (
         config.get("connection.url").unwrap_or_default().trim(),
         format!("_towpath_{name}"),
@@ -60,6 +60,6 @@ fn sink_removal(name: &str, config: &ConnectorConfig) -> String {
     }
 }
 
-fn quoted(name: &str) -> String {
+pub(super) fn quoted(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }

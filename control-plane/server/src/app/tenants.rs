@@ -130,6 +130,7 @@ impl App {
             Request::CheckSettings(question) => tenants.owner_of(name_in(question.config.as_ref())),
             Request::GroupOffsets(question) => tenants.owner_of(&question.connector),
             Request::ChangeOffsets(question) => tenants.owner_of(&question.connector),
+            Request::CleanUp(question) => tenants.owner_of(&question.connector),
             Request::Records(question) => tenants.owner_of(&question.connector),
             // The other requests carry no configuration.
             _ => None,

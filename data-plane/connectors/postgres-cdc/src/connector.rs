@@ -51,6 +51,10 @@ impl SourceConnector for PostgresConnector {
         self.recommended.values()
     }
 
+    fn validation_causes(&self) -> Vec<(&'static str, ConfigWarning)> {
+        self.recommended.causes()
+    }
+
     fn exactly_once_support(&self, _config: &ConfigMap) -> Result<Option<ExactlyOnceSupport>> {
         Ok(Some(ExactlyOnceSupport::Supported))
     }
@@ -80,6 +84,14 @@ impl SourceConnector for PostgresConnector {
 
     async fn copy_reader(&self, config: &ConfigMap) -> Result<Option<Box<dyn std::any::Any + Send>>> {
         Box::pin(ordered::verify::open(config)).await
+    }
+
+    fn resources(&self, config: &ConfigMap) -> Result<Vec<CreatedResource>> {
+        let settings = Settings::parse(config)?;
+        Ok(vec![
+            resources::publication(&settings),
+            resources::slot(&settings),
+        ])
     }
 
     async fn drop_resource(&self, config: &ConfigMap, resource: &CreatedResource) -> Result<bool> {

@@ -424,6 +424,22 @@ pub trait KafkaClients: Send + Sync {
         Ok(Vec::new())
     }
 
+    /// Returns the topics that the principal may describe. `owner` holds the connector's admin client overrides.
+    ///
+    /// # Errors
+    /// When no broker responds in time.
+    async fn list_topics(&self, owner: &ClientOwner) -> Result<Vec<String>, ClientError>;
+
+    /// Deletes those of the distinct topics that exist. Returns those that remain, each with the reason.
+    ///
+    /// # Errors
+    /// When the whole request fails. Some topics may have been deleted.
+    async fn delete_topics(
+        &self,
+        owner: &ClientOwner,
+        topics: &[String],
+    ) -> Result<Vec<(String, String)>, ClientError>;
+
     /// Reads the latest value of each key in a compacted topic for which `keep` returns true. The result includes
     /// everything committed before the call, so this waits for open transactions. `owner` holds the connector's
     /// consumer overrides.
