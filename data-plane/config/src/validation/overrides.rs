@@ -105,6 +105,7 @@ fn uses(client: Client, kind: PluginKind, config: &ConfigMap, worker: &WorkerDef
         Client::Consumer => own_offsets,
         Client::Admin => {
             own_offsets
+                || config.is_ordered_copy()
                 || config
                     .iter()
                     .any(|(key, _)| key.starts_with(TOPIC_CREATION_PREFIX))

@@ -202,3 +202,14 @@ fn policy_checks_sink_producer_and_admin_overrides_without_a_dlq() {
     );
     assert_eq!(answer.count(), 2);
 }
+
+#[test]
+fn policy_checks_the_admin_overrides_of_an_ordered_source() {
+    const KEY: &str = "admin.override.bootstrap.servers";
+    let worker = WorkerDefaults {
+        override_policy: OverridePolicy::None,
+        ..worker()
+    };
+    let answer = source_on(&worker, json!({"copy.ordered": true, KEY: "other:9092"}));
+    assert_eq!(answer.errors(KEY).len(), 1);
+}
