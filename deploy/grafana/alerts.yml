@@ -24,6 +24,17 @@ groups:
             Some of its data is missing, late or at risk. `kcctl describe connector {{ $labels.connector }}` shows the reasons
             and their fixes.
 
+      - alert: PipelineLagging
+        # The lag also grows while a pipeline is paused, and between scheduled runs. The window bridges a slow database that looks idle.
+        expr: max by (cluster, pipeline, sink) (max_over_time(towpath_pipeline_lag_seconds[2m])) > 300
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The copy of {{ $labels.sink }} is {{ $value | humanizeDuration }} behind its source'
+          description: >-
+            Its readers see old rows. `kcctl describe pipeline {{ $labels.pipeline }}` shows whether it is paused, failing or
+            only slow.
+
       - alert: ConnectorFailed
         # A failed connector restarts after a few seconds. The two-minute window merges repeated failures into one alert, even
         # with Prometheus's default scrape interval of one minute.

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use towpath_rest::backfill::SIGNALS;
 use towpath_state::{ClusterState, Connector, Reporter};
-use towpath_types::{ConnectorKind, ConnectorName, Epoch, UnitId, copy};
+use towpath_types::{ConnectorKind, ConnectorName, Epoch, Revision, UnitId, copy};
 use towpath_wire::convert::required_unit;
 use towpath_wire::v1;
 use towpath_wire::v1::reported_table::{Load, State};
@@ -36,6 +36,40 @@ pub(crate) struct SinkReport {
     pub(crate) tables: Arc<[v1::ReportedTable]>,
     /// When the sink last processed a record, or began or ended an activity.
     pub(crate) advanced_at: Instant,
+    /// The configuration that the source's task had when the sink first reported this run.
+    source_revision: Option<Revision>,
+    /// By the ID of each table that is receiving rows.
+    pub(crate) loads: BTreeMap<u64, LoadStart>,
+}
+
+/// When the leader first saw a load, from which its rate is measured.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LoadStart {
+    at: Instant,
+    first_rows: u64,
+    last_rows: u64,
+}
+
+impl LoadStart {
+    /// Continues `earlier`, unless the load has restarted or had no rows yet.
+    pub(crate) fn new(earlier: Option<Self>, rows: u64) -> Self {
+        let earlier = earlier.filter(|earlier| (1..=rows).contains(&earlier.last_rows));
+        let (at, first_rows) = earlier.map_or((Instant::now(), rows), |start| (start.at, start.first_rows));
+        Self {
+            at,
+            first_rows,
+            last_rows: rows,
+        }
+    }
+
+    pub(crate) fn remaining_ms(self, rows: u64, estimated_rows: u64) -> Option<u64> {
+        let (done, left) = (
+            rows.checked_sub(self.first_rows)?,
+            estimated_rows.checked_sub(rows)?,
+        );
+        let remaining = (self.at.elapsed().as_millis() * u128::from(left)).checked_div(done.into())?;
+        remaining.try_into().ok()
+    }
 }
 
 impl CopyReports {
@@ -56,11 +90,21 @@ impl CopyReports {
             if previous.is_none() {
                 reports.retain(|_, other| other.is_current(state));
             }
-            let tables = match message.tables {
+            let tables: Option<Arc<[v1::ReportedTable]>> = match message.tables {
                 Some(list) => Some(Arc::from(list.tables)),
                 None => previous.as_ref().map(|previous| Arc::clone(&previous.tables)),
             };
             if let Some((progress, tables)) = message.progress.zip(tables) {
+                let source_revision = match previous.as_ref().filter(|old| old.progress.run == progress.run) {
+                    Some(previous) => previous.source_revision,
+                    None => named_source(state, &sink).and_then(|(_, source)| source.tasks_made_from),
+                };
+                let load = |table: &v1::ReportedTable| {
+                    let earlier = previous.as_ref().and_then(|old| old.loads.get(&table.id));
+                    (table.id, LoadStart::new(earlier.copied(), table.loaded_rows))
+                };
+                let receiving = tables.iter().filter(|table| table.load() == Load::Receiving);
+                let loads = receiving.map(load).collect();
                 let unmoved = previous.filter(|previous| previous.progress == progress);
                 let advanced_at = unmoved.map_or_else(Instant::now, |previous| previous.advanced_at);
                 let reporter = reporter.clone();
@@ -71,6 +115,8 @@ impl CopyReports {
                     progress,
                     tables,
                     advanced_at,
+                    source_revision,
+                    loads,
                 };
                 self.note_resync(&sink, &report);
                 reports.insert(sink, Arc::new(report));
@@ -133,6 +179,38 @@ impl SinkReport {
         self.progress.has_catalog && !self.progress.wants_start
     }
 
+    /// Like [`Self::has_all_tables`], but false if either connector's configuration has changed since the report.
+    pub(crate) fn knows_tables(&self, state: &ClusterState) -> bool {
+        let sink = self.unit.connector_name();
+        let is_unchanged = |((_, source), reported): (Named<'_>, Revision)| {
+            reported >= source.only_limits_changed_since.unwrap_or(source.config_revision)
+        };
+        self.has_all_tables()
+            && state
+                .connector(sink.as_str())
+                .is_some_and(Connector::has_current_tasks)
+            && named_source(state, sink)
+                .zip(self.source_revision)
+                .is_none_or(is_unchanged)
+    }
+
+    /// Whether all tables are live, and the sink has seen the source's last restart and resync.
+    pub(crate) fn is_complete(&self, state: &ClusterState) -> bool {
+        let is_followed = |source: Named<'_>| {
+            let offset = current_offset(state, source);
+            source.1.backfill.is_none()
+                && self.progress.request >= resync_in(&offset)
+                && Some(self.progress.run) >= offset["run"].as_u64()
+        };
+        self.knows_tables(state)
+            && self.tables.iter().all(|table| table.state() == State::Live)
+            && named_source(state, self.unit.connector_name()).is_none_or(is_followed)
+    }
+
+    pub(crate) fn source_time_ms(&self) -> Option<i64> {
+        Some(self.progress.commit_time / 1000).filter(|time| *time > 0)
+    }
+
     /// Whether the copy stays incomplete until its source runs.
     pub(crate) fn needs_source(&self) -> bool {
         !self.has_all_tables() || self.loading().any(|table| table.load() != Load::Unspecified)
@@ -141,6 +219,11 @@ impl SinkReport {
     pub(crate) fn loading(&self) -> impl Iterator<Item = &v1::ReportedTable> {
         self.tables.iter().filter(|table| table.state() == State::Loading)
     }
+}
+
+fn named_source<'a>(state: &'a ClusterState, sink: &ConnectorName) -> Option<Named<'a>> {
+    let name = source_name(state.connector(sink.as_str())?)?;
+    Some((state.connector_info(name)?.name, state.connector(name)?))
 }
 
 fn is_assigned(state: &ClusterState, unit: &UnitId, epoch: Epoch, reporter: &Reporter) -> bool {
@@ -197,13 +280,23 @@ pub(crate) fn feeds(
 
 /// Returns the ID of the source's last resync, or 0. The offset is the only record of a request, so resetting it
 /// withdraws the request.
-pub(crate) fn last_resync(state: &ClusterState, (name, source): Named<'_>) -> u64 {
-    let parse = |json: &str| serde_json::from_str::<Value>(json).unwrap_or_default();
+pub(crate) fn last_resync(state: &ClusterState, source: Named<'_>) -> u64 {
+    resync_in(&current_offset(state, source))
+}
+
+fn parse(json: &str) -> Value {
+    serde_json::from_str(json).unwrap_or_default()
+}
+
+fn current_offset(state: &ClusterState, (name, source): Named<'_>) -> Value {
     let prefix = source.config.get("topic.prefix").map(str::trim);
     let current = state
         .offsets(name.as_str())
         .find(|(partition, _)| parse(partition.as_str())["server"].as_str() == prefix);
-    let offset = current.map_or(Value::Null, |(_, offset)| parse(offset.as_str()));
+    current.map_or(Value::Null, |(_, offset)| parse(offset.as_str()))
+}
+
+fn resync_in(offset: &Value) -> u64 {
     let signals = offset[SIGNALS].as_str().map_or(Value::Null, parse);
     let waiting = signals
         .as_array()
@@ -211,7 +304,7 @@ pub(crate) fn last_resync(state: &ClusterState, (name, source): Named<'_>) -> u6
         .flatten()
         .map(|signal| &signal["data"]);
     waiting
-        .chain([&offset])
+        .chain([offset])
         .filter_map(|fields| fields["request"].as_u64())
         .max()
         .unwrap_or(0)

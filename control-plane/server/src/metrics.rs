@@ -89,6 +89,8 @@ impl Metrics {
             self.write_workers(out);
             self.store
                 .read_local(|state| crate::health::write_metrics(out, state, &self.directory));
+            self.store
+                .read_local(|state| crate::pipeline_status::write_metrics(out, state, &self.directory));
             let placement = &self.directory.placement;
             placement.write_metrics(out, self.store.read_local(|state| placement.worker_loads(state)));
         }

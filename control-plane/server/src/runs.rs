@@ -23,6 +23,7 @@ use towpath_state::{ClusterState, Connector};
 use towpath_types::{Chain, ConnectorName};
 
 pub(crate) use self::decide::{Decision, Progress, handled_until, next_run_ms, next_time_ms, settings_of};
+pub(crate) use self::follow::ask_instance_worker;
 pub(crate) use self::metrics::write_metrics;
 pub(crate) use self::saved_offsets::{assigned_run, usable_copy};
 pub(crate) use self::target::{Repetition, TargetChange};

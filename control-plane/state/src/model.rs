@@ -78,6 +78,9 @@ pub struct PendingBackfill {
     pub tables: Vec<String>,
     pub condition: Option<String>,
     pub cancel: bool,
+    /// Whether it is a resync in the default format. An earlier release finishes it as a backfill of `tables`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_reload: bool,
     /// The target state before the request.
     pub target: TargetState,
     /// The number of the run that the stop has cancelled.

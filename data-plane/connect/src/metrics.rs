@@ -1,6 +1,7 @@
 //! Metrics that a source task publishes through [`SourceTask::metrics`](crate::SourceTask::metrics).
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// The metrics of a running source task. The worker reads them on demand, concurrently with the task's methods, so
 /// implementations must not block.
@@ -14,6 +15,42 @@ pub trait SourceMetrics: Send + Sync {
     fn progress(&self) -> SourceProgress {
         SourceProgress::default()
     }
+
+    /// Returns the status of a CDC source, from which that of its pipeline is derived.
+    fn capture_status(&self) -> Option<CaptureStatus> {
+        None
+    }
+
+    /// Returns the tables of a CDC source.
+    fn captured_tables(&self) -> Vec<CapturedTable> {
+        Vec::new()
+    }
+}
+
+/// The status of a CDC source. A position is the number of records that the task's polls have returned.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CaptureStatus {
+    /// The task has read all changes that are older than this.
+    pub lag: Option<Duration>,
+    /// The position after the last snapshot or backfill. `None` while one is pending, or may be.
+    pub loaded_at: Option<u64>,
+    /// Whether the changes of a table are withheld.
+    pub has_withheld: bool,
+    /// Whether [`SourceMetrics::captured_tables`] also has the tables that this task has not read.
+    pub has_all_tables: bool,
+}
+
+/// A table of a CDC source.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CapturedTable {
+    /// The name, as `schema.table`.
+    pub name: String,
+    /// The rows that its snapshot or running backfill has read.
+    pub rows: u64,
+    /// Like [`CaptureStatus::loaded_at`], for this table.
+    pub loaded_at: Option<u64>,
+    /// Why its changes are withheld, and what to do.
+    pub withheld: Option<String>,
 }
 
 /// The equivalent of a JMX MBean with numeric attributes.

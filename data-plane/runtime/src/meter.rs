@@ -68,6 +68,7 @@ pub struct TaskMeter {
     last_error_ms: AtomicI64,
     /// The metrics of the current source task instance. A std mutex: never held across an await or a plugin call.
     source: Mutex<Option<Weak<dyn SourceMetrics>>>,
+    read_before_start: AtomicU64,
     /// The sliding windows for [`TaskStats`]. A std mutex: locked once per batch, never across an await.
     windows: Mutex<Windows>,
     created_at: CreatedAt,
@@ -93,6 +94,7 @@ struct Windows {
     transactions: Window,
     /// When the task last waited for a limit.
     throttled: Option<(Instant, ThrottledBy)>,
+    settled: Option<(u64, Instant)>,
 }
 
 /// A task's statistics for the last minute. Times are in milliseconds.
@@ -214,7 +216,23 @@ impl TaskMeter {
         self.partitions.store(partitions, Ordering::Relaxed);
     }
 
+    /// Notes that Kafka or the sink has accepted all records that were read, except possibly the last `pending`.
+    pub(crate) fn settle(&self, pending: u64) {
+        self.windows().settled = Some((self.read.get().saturating_sub(pending), Instant::now()));
+    }
+
+    /// Returns the value of `read` up to which Kafka or the sink has accepted every record, and when the task noted it.
+    pub fn settled(&self) -> Option<(u64, Instant)> {
+        self.windows().settled
+    }
+
+    /// Returns the value of `read` when the current source task instance started.
+    pub fn read_before_start(&self) -> u64 {
+        self.read_before_start.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn set_source_metrics(&self, metrics: Option<Arc<dyn SourceMetrics>>) {
+        self.read_before_start.store(self.read.get(), Ordering::Relaxed);
         *self.source.lock().unwrap_or_else(PoisonError::into_inner) = metrics.as_ref().map(Arc::downgrade);
     }
 

@@ -206,6 +206,15 @@ impl Tracker {
         self.in_flight - self.barriers.len()
     }
 
+    /// The number of slots after the acknowledged prefix. `None` for several source partitions, which share no order.
+    pub(crate) fn unsettled(&self) -> Option<usize> {
+        match self.queues.as_slice() {
+            [] => Some(0),
+            [only] => Some(only.slots.len()),
+            _ => (self.in_flight == 0).then_some(0),
+        }
+    }
+
     /// Takes the offsets that have advanced since the last call.
     pub(crate) fn take_committable(&mut self) -> Vec<Committable> {
         self.release_barriers();

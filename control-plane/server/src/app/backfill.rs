@@ -1,6 +1,6 @@
 //! Requests a backfill: stops a CDC connector, adds a signal to its offset and restores its target state. The steps run
 //! in a task of the node, so a client that disconnects does not leave the connector stopped. The request is logged with
-//! the stop, so a new leader finishes it. The resync of an ordered copy takes the same steps.
+//! the stop, so a new leader finishes it. A resync takes the same steps.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -225,6 +225,7 @@ impl App {
             tables: signal.request.tables.clone(),
             condition: signal.request.condition.clone(),
             cancel: signal.request.cancel,
+            is_reload: signal.resync_id.is_some() && !connector.config.is_ordered_copy(),
             target: connector.target,
             run: run.map(|run| run.number),
             by: Arc::clone(&self.caller),
@@ -243,7 +244,8 @@ impl App {
             condition: pending.condition.clone(),
             cancel: pending.cancel,
         };
-        let resync_id = connector.config.is_ordered_copy().then_some(pending.requested_ms);
+        let is_resync = pending.is_reload || connector.config.is_ordered_copy();
+        let resync_id = is_resync.then_some(pending.requested_ms);
         let signal = Signal { request, resync_id };
         let failure = match self.store_signal(name, &connector.config, &signal).await {
             Ok(()) => None,

@@ -13,7 +13,7 @@ use super::App;
 use super::backfill::Signal;
 use super::validation::add_error;
 use crate::clock::now_ms;
-use crate::copies::{last_resync, sinks_of, source_name};
+use crate::copies::{SinkReport, last_resync, sinks_of, source_name};
 use crate::error::ApiError;
 use crate::sessions::LiveSession;
 
@@ -21,7 +21,9 @@ impl App {
     pub(crate) async fn copy_status(&self, name: &str) -> Result<v1::CopyStatus, ApiError> {
         let found = self.read(|state| {
             let source = source_name(state.connector(name)?).map(str::to_owned);
-            Some((source, self.node.directory.copies.get(state, name)))
+            let report = self.node.directory.copies.get(state, name);
+            let judged = report.map(|report| (report.knows_tables(state), report.is_complete(state), report));
+            Some((source, judged))
         });
         let (source, report) = found
             .await?
@@ -33,17 +35,14 @@ impl App {
             })?,
             ..v1::CopyStatus::default()
         };
-        let Some(report) = report else {
+        let Some((has_all_tables, is_complete, report)) = report else {
             return Ok(unreported);
         };
-        let mut tables = Vec::from_iter(report.tables.iter().map(table_status));
-        tables.sort_by(|one, other| one.name.cmp(&other.name));
-        let has_all_tables = report.has_all_tables();
-        let source_time_ms = Some(report.progress.commit_time / 1000).filter(|time| *time > 0);
+        let source_time_ms = report.source_time_ms();
         Ok(v1::CopyStatus {
             is_reported: true,
             has_all_tables,
-            is_complete: has_all_tables && report.tables.iter().all(|table| table.state() == State::Live),
+            is_complete,
             // Between a run's start and its catalog, the tables' states are still those from before the request.
             resync_id: if has_all_tables {
                 report.progress.request
@@ -53,7 +52,7 @@ impl App {
             source_time_ms,
             lag_ms: source_time_ms.map(|time| now_ms().saturating_sub(time.unsigned_abs())),
             activity: report.progress.activity.clone(),
-            tables,
+            tables: table_statuses(&report),
             ..unreported
         })
     }
@@ -158,7 +157,14 @@ pub(super) fn retain_able(workers: &mut Vec<&LiveSession>, request: &Request) ->
     Ok(())
 }
 
-fn table_status(table: &v1::ReportedTable) -> v1::CopyTable {
+pub(super) fn table_statuses(report: &SinkReport) -> Vec<v1::CopyTable> {
+    let mut tables = Vec::from_iter(report.tables.iter().map(|table| table_status(report, table)));
+    tables.sort_by(|one, other| one.name.cmp(&other.name));
+    tables
+}
+
+fn table_status(report: &SinkReport, table: &v1::ReportedTable) -> v1::CopyTable {
+    let load = report.loads.get(&table.id);
     let filled = |text: &str| (!text.is_empty()).then(|| text.to_owned());
     v1::CopyTable {
         name: table.name.clone(),
@@ -177,6 +183,7 @@ fn table_status(table: &v1::ReportedTable) -> v1::CopyTable {
         reason: filled(&table.reason),
         fix: filled(&table.fix),
         changed_values: table.changed.clone(),
+        remaining_ms: load.and_then(|load| load.remaining_ms(table.loaded_rows, table.estimated_rows)),
     }
 }
 

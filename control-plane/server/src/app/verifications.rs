@@ -176,7 +176,7 @@ impl App {
     }
 
     /// Masks the sink's name, and the reason that may describe it, for a caller who may not view the sink.
-    fn verification_summary(&self, name: &str, stored: &Verification) -> v1::Verification {
+    pub(super) fn verification_summary(&self, name: &str, stored: &Verification) -> v1::Verification {
         let (state, mut reason, counts) = match &stored.result {
             Some(result) => (result.outcome.as_str(), result.reason.clone(), result.counts),
             None => {

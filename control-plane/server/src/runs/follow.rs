@@ -149,7 +149,7 @@ async fn stopped_sink(store: &dyn ClusterStore, name: &ConnectorName) -> Option<
 
 /// Asks the worker of the connector instance, which matches the selector and can resolve the secrets. The error is
 /// the text of its cause.
-pub(super) async fn ask_instance_worker(
+pub(crate) async fn ask_instance_worker(
     directory: &Directory,
     name: &ConnectorName,
     connector: &Connector,
@@ -409,6 +409,7 @@ impl Follower {
             config: Some((&*connector.config).into()),
             previous: self.backlog.as_ref().map(|(_, backlog)| backlog.clone()),
             saved_offsets: saved_offsets(connector),
+            with_all_partitions: false,
         });
         let answer = ask_instance_worker(&self.directory, &self.name, connector, request, BACKLOG_DEADLINE);
         let Answer::Backlog(backlog) = answer.await? else {

@@ -19,6 +19,7 @@ use super::registration::OfferedPlugin;
 use crate::conflicts::Claims;
 use crate::copies::CopyReports;
 use crate::health::Overlay;
+use crate::pipeline_status::SinkProgress;
 use crate::placement::Placement;
 use crate::tenants::Tenants;
 use crate::traces::TracedChanges;
@@ -55,6 +56,7 @@ pub(crate) struct Directory {
     pub(crate) placement: Placement,
     pub(crate) claims: Claims,
     pub(crate) copies: CopyReports,
+    pub(crate) sink_progress: SinkProgress,
     pub(crate) overlays: watch::Sender<Arc<Overlay>>,
     /// Held from reading the cluster's identity until the change is written, so that two workers cannot both set it.
     pub(crate) identity_change: tokio::sync::Mutex<()>,
@@ -106,6 +108,7 @@ impl Directory {
             placement: Placement::default(),
             claims: Claims::default(),
             copies: CopyReports::default(),
+            sink_progress: SinkProgress::default(),
             overlays: watch::Sender::new(Arc::default()),
             identity_change: tokio::sync::Mutex::default(),
         }

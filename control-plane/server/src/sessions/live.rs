@@ -127,7 +127,10 @@ impl LiveSession {
         deadline: Duration,
     ) -> Result<Answer, AskError> {
         let queue = match request {
-            Request::CheckRun(_) | Request::Verify(_) | Request::RequestCommit(_) => Some(&self.run_checks),
+            Request::CheckRun(_)
+            | Request::CheckPositions(_)
+            | Request::Verify(_)
+            | Request::RequestCommit(_) => Some(&self.run_checks),
             Request::CheckBacklog(_) | Request::ReadSinkOffsets(_) => Some(&self.kafka_checks),
             _ => None,
         };

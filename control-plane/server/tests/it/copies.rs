@@ -327,3 +327,63 @@ async fn ordered_copy_is_neither_validated_nor_run_by_an_older_worker() {
     assert!(older.running().is_empty());
     cluster.stop().await;
 }
+
+#[tokio::test]
+async fn pipeline_status_does_not_trust_an_outdated_report() {
+    let cluster = Cluster::in_memory().await;
+    let mut options = able_worker("new:8083");
+    let mut config = source("db");
+    let is_source = |plugin: &&mut v1::RegisteredPlugin| {
+        plugin.names.iter().any(|name| config["connector.class"] == *name)
+    };
+    options
+        .plugins
+        .iter_mut()
+        .find(is_source)
+        .unwrap()
+        .names
+        .push("Postgres".to_owned());
+    config["connector.class"] = json!("Postgres");
+    let worker = ScriptedWorker::start(cluster.grpc, options).await;
+    let listed = || async { cluster.get("/pipelines").await.body["pipelines"][0].take() };
+    let complete = async |run, request| {
+        let mut message = report(&worker, 1, Some(State::Live));
+        let progress = message.progress.as_mut().unwrap();
+        (progress.run, progress.request, progress.commit_time) = (run, request, 1000);
+        worker.say(FromWorker::CopyReport(message)).await;
+        cluster
+            .wait_for("/pipelines/db", |status| status.body["is_complete"] == true)
+            .await;
+    };
+    assert_eq!(put(&cluster, "in", &config).await.status, 201);
+    let alone = listed().await;
+    assert!(
+        alone["verdict"] == "FAILING" && alone["reasons"][0]["code"] == "no-sink",
+        "{alone}"
+    );
+    put(&cluster, "out", &sink("in")).await;
+    for name in ["in", "out"] {
+        cluster.wait_until_running(name, 1).await;
+    }
+    complete(1, 0).await;
+
+    config["table.include.list"] = json!("public.more");
+    put(&cluster, "in", &config).await;
+    set_offset(&cluster, json!({"run": 1})).await;
+    cluster.wait_until_running("in", 1).await;
+    assert_eq!(listed().await["is_complete"], false);
+    complete(2, 0).await;
+
+    let accepted = cluster
+        .send_json(Method::POST, "/pipelines/db/resync", &json!({}))
+        .await;
+    assert_eq!(listed().await["is_complete"], false);
+    complete(3, accepted.body["id"].as_u64().unwrap()).await;
+
+    cluster.send(Method::PUT, "/connectors/out/stop").await;
+    let stopped = listed().await;
+    assert!(
+        stopped["state"] == "STOPPED" && stopped["lag_ms"].is_u64(),
+        "{stopped}"
+    );
+}

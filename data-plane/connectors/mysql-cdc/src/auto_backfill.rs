@@ -76,6 +76,11 @@ impl<'a> Planner<'a> {
         known.map(|(id, _)| id).collect()
     }
 
+    fn report_tables(&self) {
+        let names = self.tables().into_iter().map(ToString::to_string);
+        self.records.common.metrics.set_tables(names);
+    }
+
     fn describe(&self, definition: &Arc<TableDef>) -> Result<Captured> {
         Captured::new(
             Arc::clone(definition),
@@ -160,6 +165,7 @@ impl<'a> Planner<'a> {
 
     /// Finds what has changed without a statement: the configuration, or definitions that were read from the server.
     pub(crate) fn compare_all(&mut self) {
+        self.report_tables();
         let (settings, mut tables) = (self.settings, self.tables());
         let names: BTreeSet<_> = tables.iter().map(ToString::to_string).collect();
         self.forget_where(|name| {
@@ -302,6 +308,7 @@ impl<'a> Planner<'a> {
             }
         }
         if !changed.is_empty() {
+            self.report_tables();
             self.records.published.refresh();
         }
         Ok(())

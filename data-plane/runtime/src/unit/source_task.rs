@@ -222,6 +222,9 @@ impl SourceLoop {
         let stop = self.context.stop.clone();
         while !stop.is_cancelled() {
             let state = self.housekeep().await?;
+            if let Some(pending) = self.acknowledged.tracker.unsettled() {
+                self.context.history.meter.settle(pending as u64);
+            }
             if state == UnitState::Running {
                 if let Some(records) = self.poll().await? {
                     self.dispatch_backlog(records).await?;

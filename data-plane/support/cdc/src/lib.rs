@@ -30,6 +30,7 @@ pub mod signals;
 pub mod snapshot;
 mod source;
 mod state;
+mod status;
 mod table;
 mod task;
 pub mod temporal;

@@ -5,8 +5,12 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::time::Instant;
-use towpath_connect::metrics::{MBean, SnapshotProgress, SourceMetrics, SourceProgress};
+use towpath_connect::metrics::{
+    CaptureStatus, CapturedTable, MBean, SnapshotProgress, SourceMetrics, SourceProgress,
+};
 use towpath_connector_kit::SettingError;
+
+use crate::status::Status;
 
 /// The key for additional labels.
 pub(crate) const TAGS_KEY: &str = "custom.metric.tags";
@@ -43,6 +47,8 @@ pub struct Metrics {
     tags: BTreeMap<String, String>,
     /// A std mutex: locked a few times per batch, never across an await.
     state: Mutex<State>,
+    /// Separate from `state`, which every scrape clones.
+    status: Mutex<Status>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -98,11 +104,14 @@ impl Metrics {
             server: server.to_owned(),
             tags: tags.clone(),
             state: Mutex::default(),
+            status: Mutex::default(),
         }
     }
 
     /// Publishes the totals after a batch. `commit_ms` is the commit time of the last event, since the Unix epoch.
     pub fn set_events(&self, events: EventCounts, commit_ms: i64) {
+        self.status()
+            .note_log(events.streamed + events.filtered + events.transactions, commit_ms);
         let mut state = self.state();
         if events.read != state.events.read {
             state.last_read = Some(Instant::now());
@@ -190,6 +199,19 @@ impl Metrics {
             progress,
             tables,
         });
+    }
+
+    /// Publishes the names of all captured tables.
+    pub fn set_tables(&self, names: impl IntoIterator<Item = String>) {
+        self.status().captured = Some(names.into_iter().collect());
+    }
+
+    pub(crate) fn is_connected(&self) -> bool {
+        self.state().is_connected
+    }
+
+    pub(crate) fn status(&self) -> MutexGuard<'_, Status> {
+        self.status.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -288,6 +310,16 @@ impl SourceMetrics for Metrics {
     fn mbeans(&self) -> Vec<MBean> {
         let state = self.state().clone();
         vec![self.streaming_mbean(&state), self.snapshot_mbean(state)]
+    }
+
+    fn capture_status(&self) -> Option<CaptureStatus> {
+        Some(self.status().summary())
+    }
+
+    fn captured_tables(&self) -> Vec<CapturedTable> {
+        let snapshot = self.state().snapshot.clone();
+        let rows = snapshot.into_iter().flat_map(|snapshot| snapshot.tables);
+        self.status().tables(&rows.collect())
     }
 
     fn progress(&self) -> SourceProgress {

@@ -9,6 +9,7 @@ mod gaps;
 mod incremental;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
@@ -20,8 +21,10 @@ pub use self::chunk::{Chunk, ChunkBuffer, ChunkReader, ChunkRows, null_in_key, t
 pub use self::incremental::Unreadable;
 use crate::auto_backfill::{BackfillCounts, Extent, Withheld};
 use crate::java_key::{self, JavaType};
+use crate::metrics::count;
 use crate::signals::topic::{Delivery, TopicPosition};
 use crate::signals::{Signal, SignalSettings};
+use crate::status::Reads;
 use crate::verify::Repairs;
 use crate::{Emitter, TableId};
 
@@ -64,6 +67,7 @@ pub struct Requests {
     pub repairs: Repairs,
     pub(crate) withheld: Withheld,
     pub(crate) backfills: BackfillCounts,
+    pub(crate) reads: Arc<Reads>,
     /// See [`Self::add_unread`].
     pub(crate) unread: BTreeSet<String>,
     /// See [`Self::add_missed`].
@@ -426,6 +430,34 @@ impl Requests {
         self.bytes = bytes.sum();
         self.withheld.note_queue(&self.queue);
         self.backfills.note_queue(&self.queue);
+        self.reads = Arc::new(self.to_reads());
+    }
+
+    fn to_reads(&self) -> Reads {
+        // In reverse, so that the read in progress replaces a later one of its table.
+        let queued = self.queue.iter().enumerate().rev();
+        let queued = queued
+            .filter(|(_, read)| !read.is_unmatched && read.automatic != Some(Extent::OneRow))
+            .map(|(index, read)| {
+                (
+                    read.name.clone(),
+                    if index == 0 { count(self.cursor.rows) } else { 0 },
+                )
+            });
+        let blocking = self.blocking.iter().flat_map(|request| &request.tables);
+        let with_reason = |name: String| {
+            self.withheld_reason(&name)
+                .map(|reason| (name, reason.to_owned()))
+        };
+        Reads {
+            is_pending: !(self.signals.is_empty() && self.queue.is_empty() && self.blocking.is_empty()),
+            rows: blocking.map(|name| (name.clone(), 0)).chain(queued).collect(),
+            withheld: self
+                .withheld_tables()
+                .into_iter()
+                .filter_map(with_reason)
+                .collect(),
+        }
     }
 
     /// The approximate size of the offset's fields as JSON.

@@ -132,6 +132,8 @@ pub enum Action {
     Backfill(Backfill),
     /// The request of `kcctl backfill --cancel`.
     Cancel(Cancellation),
+    /// The request of `kcctl resync`. Without tables, it applies to all.
+    Resync(Vec<String>),
     /// Without tables, it applies to all.
     Stop(Scope),
     Pause,
@@ -228,6 +230,7 @@ impl Signal {
             }
             "backfill" => Action::Backfill(Backfill::deserialize(&self.data).map_err(invalid)?),
             "cancel-backfill" => Action::Cancel(Cancellation::deserialize(&self.data).map_err(invalid)?),
+            "resync" => Action::Resync(Vec::deserialize(&self.data["tables"]).map_err(invalid)?),
             "stop-snapshot" => Action::Stop(scope()?),
             "pause-snapshot" => Action::Pause,
             "resume-snapshot" => Action::Resume,

@@ -186,6 +186,12 @@ impl CommonState {
         let unknown = (!self.is_settled).then(SnapshotProgress::default);
         self.metrics
             .set_pending_reads(self.requests.backfill_progress().or(unknown));
+        let is_streaming = is_checked && self.metrics.is_connected();
+        let mut status = self.metrics.status();
+        status.note_reads(Arc::clone(&self.requests.reads), self.is_settled);
+        if is_streaming {
+            status.note_streaming();
+        }
     }
 
     /// See [`Requests::end_blocking`].

@@ -14,6 +14,7 @@ use towpath_connect::{
     ConfigMap, ConnectorError, Finding, OffsetMap, Result, SourceRecord, SourceTask, SourceTaskContext,
 };
 
+use crate::metrics::count;
 use crate::{Batch, Metrics, Polls};
 
 /// A capture from the start of its task to the end.
@@ -81,7 +82,10 @@ impl<R: Running> SourceTask for CaptureTask<R> {
         };
         let mut batch = polls.begin()?;
         let outcome = capture.read(&mut batch, Instant::now() + max_wait).await;
-        polls.finish(batch, outcome, &|| capture.offset())
+        let records = polls.finish(batch, outcome, &|| capture.offset());
+        let polled = records.as_ref().map_or(0, Vec::len);
+        capture.metrics().status().end_poll(count(polled));
+        records
     }
 
     fn activity(&self) -> SourceActivity {

@@ -77,7 +77,7 @@ pub(super) fn progress(progress: SourceProgress) -> v1::SourceProgress {
     }
 }
 
-fn millis(duration: Duration) -> u64 {
+pub(super) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 

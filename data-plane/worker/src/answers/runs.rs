@@ -69,11 +69,25 @@ impl Answering {
                 .restore(&self.environment, &saved_topics(question.saved_offsets))
                 .await?;
         }
+        if question.with_all_partitions {
+            // The last stable offset can precede a transaction that has just been committed.
+            group
+                .owner
+                .overrides
+                .insert("isolation.level", "read_uncommitted");
+        }
         let clients = Arc::clone(&self.environment.clients);
         tokio::task::spawn_blocking(move || {
             let reader = || clients.reader(&group.owner, ReadAs::Consumer);
             let Some(previous) = question.previous else {
-                return Ok(initial(&*reader()?, &group)?);
+                let reader = reader()?;
+                let mut backlog = initial(&*reader, &group)?;
+                if question.with_all_partitions {
+                    skip_final_markers(&*reader, &mut backlog.partitions)?;
+                } else {
+                    backlog.partitions.retain(|entry| entry.next < entry.end);
+                }
+                return Ok(backlog);
             };
             let (mut backlog, stalled) = advance(previous.partitions, &group.committed);
             if !stalled.is_empty() {
@@ -143,7 +157,7 @@ fn missing_input(subscription: &Subscription, partitions: &[TopicPartition]) -> 
     Some(masked(&text).into_owned())
 }
 
-/// Reads the end offsets, and returns the partitions that are not committed up to them.
+/// Reads the end offsets of all partitions.
 fn initial(reader: &dyn TopicReader, group: &SinkGroup) -> Result<v1::SinkBacklog, ClientError> {
     let partitions = reader.partitions(&group.subscription)?;
     let starts = reader.offsets(&partitions, Mark::Start)?;
@@ -156,9 +170,32 @@ fn initial(reader: &dyn TopicReader, group: &SinkGroup) -> Result<v1::SinkBacklo
         has_record: false,
     });
     Ok(v1::SinkBacklog {
-        partitions: backlog.filter(|entry| entry.next < entry.end).collect(),
+        partitions: backlog.collect(),
         missing_input: missing_input(&group.subscription, &partitions),
     })
+}
+
+/// A sink may not commit the transaction marker that ends a partition.
+fn skip_final_markers(
+    reader: &dyn TopicReader,
+    partitions: &mut [v1::PartitionBacklog],
+) -> Result<(), ClientError> {
+    let last = partitions
+        .iter()
+        .filter(|entry| entry.next > 0 && entry.next + 1 == entry.end);
+    let ranges: OffsetRanges = last
+        .map(|entry| (partition_of(entry), entry.next..entry.end))
+        .collect();
+    if ranges.is_empty() {
+        return Ok(());
+    }
+    let known = reader.have_records(&ranges)?;
+    for entry in partitions {
+        if known.get(&partition_of(entry)) == Some(&false) {
+            entry.next = entry.end;
+        }
+    }
+    Ok(())
 }
 
 /// Applies the committed offsets. Also returns the ranges that have not moved and may hold no record: a sink may not

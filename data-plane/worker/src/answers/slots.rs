@@ -36,6 +36,7 @@ impl Slots {
         let slots = match request {
             Some(
                 Request::CheckRun(_)
+                | Request::CheckPositions(_)
                 | Request::MeasureUsage(_)
                 | Request::ScaleTasks(_)
                 | Request::Verify(_)

@@ -4,6 +4,7 @@ mod advice;
 mod changes;
 mod ordered;
 mod rds_iam;
+mod status;
 
 use std::time::Duration;
 
@@ -27,20 +28,20 @@ const TABLES: &str = r#"
     CREATE TABLE log (line text)"#;
 
 /// A new PostgreSQL database.
-struct Postgres<'a> {
+pub(crate) struct Postgres<'a> {
     services: &'a Services,
     name: String,
 }
 
 impl<'a> Postgres<'a> {
-    async fn create(services: &'a Services, name: &str) -> Self {
+    pub(crate) async fn create(services: &'a Services, name: &str) -> Self {
         let name = unique_name(name).replace('-', "_");
         let create = format!("CREATE DATABASE {name}");
         services.tool(Service::Postgres, &["-c", &create]).await.unwrap();
         Self { services, name }
     }
 
-    fn url(&self) -> String {
+    pub(crate) fn url(&self) -> String {
         let server = self.services.postgres();
         let (user, password) = (server.user, server.password);
         format!(
@@ -50,13 +51,13 @@ impl<'a> Postgres<'a> {
     }
 
     /// Returns the result of the statements, or the error message.
-    async fn sql(&self, sql: &str) -> String {
+    pub(crate) async fn sql(&self, sql: &str) -> String {
         let arguments = ["-d", &self.name, "-qAt", "-c", sql];
         let result = self.services.tool(Service::Postgres, &arguments).await;
         result.unwrap_or_else(|error| format!("{}: {error}", self.name))
     }
 
-    async fn digest(&self, tables: &[&str]) -> String {
+    pub(crate) async fn digest(&self, tables: &[&str]) -> String {
         let digest = |table| format!("(SELECT md5(string_agg(t::text, '' ORDER BY id)) FROM \"{table}\" t)");
         let digests: Vec<_> = tables.iter().map(digest).collect();
         self.sql(&format!("SELECT {}", digests.join(", "))).await
@@ -119,6 +120,7 @@ async fn replicate_copies_a_postgres_database_and_can_start_over() {
         .await
         .unwrap();
 
+    Box::pin(status::follow_resync(&cluster, &name, [&source, &copy])).await;
     // The offsets of both connectors outlive them, and must not make a new pipeline skip rows.
     let [source_name, sink_name] = ["source", "sink"].map(|side| format!("{name}-{side}"));
     succeeds(&cluster, &["stop", "connector", &source_name, &sink_name]).await;
@@ -137,7 +139,7 @@ async fn replicate_copies_a_postgres_database_and_can_start_over() {
         code == Some(1) && stderr.contains("already have records"),
         "{stderr}"
     );
-    for table in ["articles", "Gr__e__a.b__f7b5f5e5cc1b6fbb", "later"] {
+    for table in ["articles", "empty", "Gr__e__a.b__f7b5f5e5cc1b6fbb", "later"] {
         let topic = format!("{name}.public.{table}");
         services.topics().delete(&topic).await.unwrap();
         let end = || async { services.topics().end_offset(&topic).await.ok() };
@@ -209,6 +211,7 @@ async fn replicate_copies_a_mariadb_table_to_a_search_index_without_client_overr
     assert_eq!(document["_source"]["title"], "Corrected");
     assert!(document["_source"].get("internal_id").is_none(), "{document}");
     damage_and_repair(&cluster, &name, &index).await;
+    status::resync_index(&cluster, &name, &index).await;
 }
 
 async fn damage_and_repair(cluster: &Cluster, name: &str, index: &Index) {

@@ -1,198 +1,157 @@
-//! `replicate --wait`.
+//! `replicate --wait` in the default format.
 
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use towpath_testkit::wait_until_eq;
+use towpath_testkit::wait_until;
+use towpath_wire::v1;
 
-use super::{Cluster, FROM, NEXT_STEP, TAP, TO, assert_reports, load, tapped};
-use crate::kcctl::{Kcctl, interrupt};
+use crate::kcctl::{Kcctl, Output, interrupt};
+use crate::rest_server::RestServer;
 
-/// A cluster whose new pipeline has sent 5 records to the sink, and committed none.
-fn uncommitted_copy() -> Cluster {
-    let mut cluster = Cluster::new();
-    cluster.answer("GET /load", 200, &load(5, &Value::Null));
-    cluster.answer(
-        "GET /connectors/shop-source/diagnostics",
-        200,
-        &json!({"name": "", "units": []}),
+const COMMAND: [&str; 5] = [
+    "replicate",
+    "shop",
+    "--from=postgresql://cdc@db/shop",
+    "--to=postgresql://app@db/copy",
+    "--wait",
+];
+const DESCRIBE: &str = "GET /pipelines/shop";
+
+/// A server whose source task has each of these states and traces for one poll.
+fn server(tasks: &[(&str, Option<&str>)]) -> RestServer {
+    let server = RestServer::start();
+    let connectors =
+        ["shop-source", "shop-sink"].map(|name| json!({"name": name, "action": "CREATE", "config": []}));
+    let plan = json!({"is_valid": true, "findings": [], "script": "", "connectors": connectors, "tables": ["public.empty", "public.orders"]});
+    server.answer("PUT /pipelines/shop", 200, &plan.to_string());
+    let tasks = tasks.iter().map(|task| ("shop-source", *task));
+    for (name, (state, trace)) in tasks.chain([("shop-sink", ("RUNNING", None))]) {
+        let task = json!({"id": 0, "state": state, "trace": trace});
+        let status = json!({"name": name, "connector": {"state": "RUNNING"}, "tasks": [task]});
+        server.answer(
+            &format!("GET /connectors/{name}/status"),
+            200,
+            &status.to_string(),
+        );
+    }
+    server
+}
+
+/// The pipeline is complete if it has `committed_age_ms`.
+fn pipeline(rows: u64, committed_age_ms: Option<u64>) -> Value {
+    let records = |(name, read): (&str, u64)| v1::TableRecords {
+        names: vec![name.to_owned()],
+        read,
+        committed: read,
+    };
+    let target = v1::PipelineTarget {
+        sink: "shop-sink".to_owned(),
+        tables: Vec::from(["public.empty", "public.orders"].map(|name| v1::CopyTable {
+            name: name.to_owned(),
+            loaded_rows: rows,
+            ..Default::default()
+        })),
+        topics: Some(v1::TopicProgress {
+            committed_age_ms,
+            tables: [("public.orders", rows), ("public.gone", 1), ("public.empty", 0)]
+                .map(records)
+                .into(),
+            error: None,
+        }),
+        ..Default::default()
+    };
+    json!(v1::Pipeline {
+        source: "shop-source".to_owned(),
+        is_complete: committed_age_ms.is_some(),
+        targets: vec![target],
+        ..Default::default()
+    })
+}
+
+fn wait(server: &RestServer, polls: impl IntoIterator<Item = Value>) -> Output {
+    for pipeline in polls {
+        server.answer(DESCRIBE, 200, &pipeline.to_string());
+    }
+    Kcctl::for_server(server).run(&[&COMMAND[..], &["--timeout", "2s"]].concat())
+}
+
+fn assert_fails(output: &Output, parts: &[&str]) {
+    assert!(
+        output.code == 1 && parts.iter().all(|part| output.stderr.contains(part)),
+        "{output:?}"
     );
-    cluster
-        .answer(TAP, 200, &tapped(""))
-        .answer(TAP, 200, &tapped("shop.public.orders:0=5"));
-    cluster
-        .is_running("shop-source")
-        .has_status("shop-sink", "STOPPED", None);
-    cluster.is_running("shop-sink").is_running("shop-sink");
-    cluster
 }
 
 #[test]
-fn wait_uses_counters_and_an_early_commit_instead_of_the_flush_interval() {
-    let mut cluster = uncommitted_copy();
-    cluster
-        .has_status("shop-sink", "PAUSED", None)
-        .is_running("shop-sink");
-    // The offsets are read twice before the sink starts.
-    for _ in 0..2 {
-        cluster.answer("GET /connectors/shop-sink/offsets", 200, &json!({"offsets": []}));
-    }
-    cluster.has_committed(0).has_committed(5);
-    let output = cluster.run(FROM, TO, &["--wait"]);
-    assert_reports(&output, 0, &[]);
-    let copied = "Table public.empty is empty; its first row will create its copy\nCopied table public.orders (5 records)\n";
-    assert!(
-        output.stdout.ends_with(&format!("{copied}{NEXT_STEP}")),
-        "{output:?}"
+fn wait_needs_a_commit_from_after_its_start() {
+    let server = server(&[("RUNNING", None)]);
+    let output = wait(
+        &server,
+        [
+            pipeline(2, None),
+            pipeline(3, Some(60_000)),
+            pipeline(5, Some(10)),
+        ],
     );
-    let flush = [
-        "PUT /connectors/shop-sink/pause",
-        "PUT /connectors/shop-sink/resume",
-    ];
-    assert_eq!(cluster.0.changes()[5..], flush);
+    let copied = "Table public.empty is empty; its first row will create its copy\nCopied table public.orders (5 records)\n";
+    assert!(output.code == 0 && output.stdout.contains(copied), "{output:?}");
+    assert_eq!(server.changes(), ["PUT /pipelines/shop"]);
 }
 
 #[tokio::test]
-async fn wait_resumes_the_sink_before_it_ends_on_ctrl_c() {
-    let mut cluster = uncommitted_copy();
-    cluster.add_defaults();
-    let kcctl = Kcctl::for_server(&cluster.0);
-    let child = kcctl.spawn(
-        &["replicate", "shop", "--from", FROM, "--to", TO, "--wait"],
-        "",
-        &[],
-    );
-    let last_change = || std::future::ready(cluster.0.changes().pop());
-    let pause = Some("PUT /connectors/shop-sink/pause".to_owned());
-    wait_until_eq("the last change", Duration::from_secs(60), pause, last_change)
+async fn wait_ends_on_ctrl_c() {
+    let server = server(&[("RUNNING", None)]);
+    server.answer(DESCRIBE, 200, &pipeline(2, None).to_string());
+    let kcctl = Kcctl::for_server(&server);
+    let child = kcctl.spawn(&COMMAND, "", &[]);
+    let has_polled = || std::future::ready(server.asked().iter().any(|asked| asked.request == DESCRIBE));
+    wait_until("a poll", Duration::from_secs(60), has_polled)
         .await
         .unwrap();
     interrupt(&child);
-    cluster.has_status("shop-sink", "PAUSED", None);
-    assert_reports(&kcctl.output_of(child), 1, &["interrupted"]);
-    assert_eq!(
-        cluster.0.changes().pop().unwrap(),
-        "PUT /connectors/shop-sink/resume"
-    );
-}
-
-#[test]
-fn wait_includes_the_rows_of_a_backfill_or_a_withheld_table() {
-    let running = json!({"id": 0, "state": "RUNNING"});
-    let withheld = json!({"id": 0, "state": "RUNNING", "trace": "table public.orders has no key"});
-    let preparing = json!({"tables_done": 0, "tables": 0, "rows_done": 0, "estimated_rows": 0});
-    for (task, offset, snapshot) in [
-        (&running, json!({"towpath_incremental_cursor": "{}"}), Value::Null),
-        (&running, json!({"towpath_withheld_tables": "{}"}), Value::Null),
-        (&withheld, json!({"lsn": 7}), Value::Null),
-        (&running, json!({"lsn": 7}), preparing),
-    ] {
-        let mut cluster = Cluster::with_pipeline();
-        // The third poll finds the unfinished table, after the second has taken 5 as its goal.
-        for _ in 0..2 {
-            cluster
-                .is_running("shop-source")
-                .has_source_offset(&json!({"lsn": 7}));
-            cluster.answer("GET /load", 200, &load(4, &Value::Null));
-        }
-        cluster.has_status("shop-source", "RUNNING", Some(task.clone()));
-        cluster
-            .has_source_offset(&offset)
-            .answer("GET /load", 200, &load(4, &snapshot));
-        cluster.is_running("shop-source").is_running("shop-sink");
-        cluster
-            .has_source_offset(&json!({"lsn": 8}))
-            .answer("GET /load", 200, &load(4, &Value::Null));
-        cluster.answer(TAP, 200, &tapped("shop.public.orders:0=5"));
-        cluster.answer(TAP, 200, &tapped("shop.public.orders:0=9"));
-        cluster.has_committed(0).has_committed(9);
-        let output = cluster.run(FROM, TO, &["--wait"]);
-        assert!(
-            output.code == 0 && output.stdout.ends_with(&format!("(9 records)\n{NEXT_STEP}")),
-            "{output:?}"
-        );
-    }
-}
-
-#[test]
-fn wait_does_not_trust_an_offset_that_was_committed_before_a_backfill() {
-    let mut cluster = Cluster::with_pipeline();
-    cluster.is_running("shop-source").is_running("shop-sink");
-    let backfill = json!({"tables_done": 0, "tables": 1, "rows_done": 2, "estimated_rows": 0});
-    cluster.answer("GET /load", 200, &load(4, &backfill));
-    cluster.answer("GET /load", 200, &load(4, &Value::Null));
-    for lsn in [7, 7, 7, 8] {
-        cluster.has_source_offset(&json!({"lsn": lsn}));
-    }
-    assert_reports(&cluster.run(FROM, TO, &["--wait"]), 0, &[]);
-    let asked = cluster.0.asked();
-    assert_eq!(
-        asked.iter().filter(|asked| asked.request == "GET /load").count(),
-        4
-    );
-}
-
-#[test]
-fn wait_for_an_existing_pipeline_follows_committed_offsets_and_changes_nothing() {
-    let mut cluster = Cluster::with_pipeline();
-    cluster.is_running("shop-source").is_running("shop-sink");
-    cluster.has_source_offset(&json!({"snapshot": "INITIAL", "snapshot_completed": false}));
-    cluster.has_source_offset(&json!({"lsn": 7}));
-    // The last offset is a transaction marker.
-    cluster.answer(TAP, 200, &tapped("shop.public.orders:0=6"));
-    let mut newest = tapped("");
-    newest["records"] =
-        json!([{"topic": "shop.public.orders", "partition": 0, "offset": 4, "headers": [], "problems": []}]);
-    cluster.answer(&TAP.replace("topic=", "topic=shop.public.orders"), 200, &newest);
-    cluster.has_committed(3).has_committed(5);
-    assert_reports(&cluster.run(FROM, TO, &["--wait", "-o", "json"]), 0, &[]);
-    let asked = cluster.0.asked();
-    let count = |request: &str| asked.iter().filter(|asked| asked.request == request).count();
-    assert_eq!(count("GET /connectors/shop-source/offsets"), 3);
-    assert_eq!(count("GET /connectors/shop-sink/offsets"), 2);
-    assert!(cluster.0.changes().is_empty());
+    assert_fails(&kcctl.output_of(child), &["interrupted"]);
 }
 
 #[test]
 fn wait_fails_with_the_trace_of_a_failed_task() {
-    let mut cluster = Cluster::with_pipeline();
-    let task = json!({"id": 0, "state": "FAILED", "trace": "no login with hunter@2\nCaused by: refused"});
-    cluster
-        .is_running("shop-source")
-        .has_status("shop-sink", "RUNNING", Some(task));
-    let parts = [
-        "task 0 of connector \"shop-sink\" has failed",
-        "Caused by: refused",
-    ];
-    assert_reports(&cluster.run(FROM, TO, &["--wait"]), 1, &parts);
+    let output = wait(
+        &server(&[("FAILED", Some("no login\nCaused by: refused"))]),
+        [pipeline(0, None)],
+    );
+    assert_fails(
+        &output,
+        &[
+            "task 0 of connector \"shop-source\" has failed",
+            "Caused by: refused",
+        ],
+    );
 }
 
 #[test]
-fn wait_does_not_succeed_while_a_table_is_withheld() {
-    let mut cluster = Cluster::with_pipeline();
-    let task = json!({"id": 0, "state": "RUNNING", "trace": "table public.log has no key"});
-    cluster
-        .has_status("shop-source", "RUNNING", Some(task))
-        .is_running("shop-sink");
-    cluster.has_source_offset(&json!({"lsn": 7}));
-    let output = cluster.run(FROM, TO, &["--wait", "--timeout", "2s"]);
-    assert_reports(&output, 1, &["the copy is not complete", "public.log has no key"]);
+fn wait_does_not_succeed_while_a_task_reports_a_problem() {
+    let output = wait(
+        &server(&[("RUNNING", Some("public.log has no key"))]),
+        [pipeline(5, Some(0))],
+    );
+    assert_fails(&output, &["the copy is not complete", "public.log has no key"]);
+}
+
+#[test]
+fn wait_times_out_if_the_progress_is_unknown() {
+    let mut unknown = pipeline(0, None);
+    unknown["targets"][0]["topics"]["error"] = json!("upgrade the worker");
+    assert_fails(
+        &wait(&server(&[("RUNNING", None)]), [unknown]),
+        &["upgrade the worker"],
+    );
 }
 
 #[test]
 fn wait_outlasts_the_timeout_while_a_reload_waits_for_a_running_backfill() {
-    let mut cluster = Cluster::with_pipeline();
-    let task = json!({"id": 0, "state": "RUNNING", "trace": "the reload of public.log is waiting"});
-    for rows in 1..=7 {
-        let backfill = json!({"tables_done": 0, "tables": 2, "rows_done": rows, "estimated_rows": 0});
-        cluster
-            .has_status("shop-source", "RUNNING", Some(task.clone()))
-            .has_source_offset(&json!({"lsn": 7}))
-            .answer("GET /load", 200, &load(4, &backfill));
-    }
-    cluster.is_running("shop-source").is_running("shop-sink");
-    cluster
-        .has_source_offset(&json!({"lsn": 8}))
-        .answer("GET /load", 200, &load(4, &Value::Null));
-    assert_reports(&cluster.run(FROM, TO, &["--wait", "--timeout", "2s"]), 0, &[]);
+    let mut tasks = vec![("RUNNING", Some("the reload of public.log is waiting")); 6];
+    tasks.push(("RUNNING", None));
+    let polls = (1..=7).map(|rows| pipeline(rows, (rows == 7).then_some(0)));
+    let output = wait(&server(&tasks), polls);
+    assert_eq!(output.code, 0, "{output:?}");
 }

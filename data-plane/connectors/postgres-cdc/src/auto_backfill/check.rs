@@ -94,6 +94,8 @@ impl Check {
                 requests.forget(&name);
             }
         }
+        let names = self.survey.tables.iter().map(|table| table.name.clone());
+        records.common.metrics.set_tables(names);
         baseline.replace(successors);
         baseline.truncations.clear();
         baseline.inheritance = self.inheritance;

@@ -123,6 +123,7 @@ impl Consumer {
         let meter = &history.meter;
         meter.set_partitions(self.assignment.count());
         meter.set_active(self.assignment.uncommitted());
+        meter.settle(waiting_records);
         let failure = self.client.connection_failure();
         let lag = self.client.lag().map(|lag| lag + waiting_records);
         // While Kafka is unreachable the end offsets are stale, so a lag of zero is meaningless.

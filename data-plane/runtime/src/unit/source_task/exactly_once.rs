@@ -154,6 +154,9 @@ impl ExactlyOnceLoop {
             }
             self.activity.report(state, &self.context);
             self.handle_requests(state, &stop).await?;
+            if !self.transaction.is_open() {
+                self.context.history.meter.settle(0);
+            }
             self.copies.send_if_due();
             if running {
                 self.copy_batch(&stop).await?;

@@ -7,6 +7,7 @@ use tracing::{info, warn};
 
 use super::{Blocking, Collection, Requests};
 use crate::Notifier;
+use crate::auto_backfill::Extent;
 use crate::signals::{Action, Backfill, Cancellation, Scope};
 
 impl Requests {
@@ -45,6 +46,7 @@ impl Requests {
                     }));
                 }
                 Ok(Action::Cancel(cancellation)) => self.cancel(&cancellation, notifier),
+                Ok(Action::Resync(tables)) => self.resync(&tables, captured),
                 Ok(Action::Stop(scope)) => self.stop(&scope, notifier),
                 Ok(Action::Pause) => self.set_paused(true, notifier),
                 Ok(Action::Resume) => self.set_paused(false, notifier),
@@ -53,6 +55,19 @@ impl Requests {
             }
         }
         self.refresh();
+    }
+
+    fn resync(&mut self, tables: &[String], captured: &[String]) {
+        if self.withheld.is_disabled {
+            warn!("skipped a resync, because `auto.backfill` is off");
+            return;
+        }
+        for name in captured {
+            // A withheld table is reloaded as soon as that is possible.
+            if (tables.is_empty() || tables.contains(name)) && !self.is_withheld(name) {
+                self.schedule_reload(name, "a resync was requested");
+            }
+        }
     }
 
     fn enqueue(&mut self, id: &str, collections: Vec<Collection>, notifier: &mut Notifier) {
@@ -135,6 +150,13 @@ impl Requests {
                 Ok(Action::Backfill(backfill)) => {
                     unfinished.extend(backfill.tables.clone());
                     wanted.extend(collections(&signal.id, backfill));
+                }
+                Ok(Action::Resync(tables)) => {
+                    wanted.extend(
+                        tables
+                            .iter()
+                            .map(|name| Collection::automatic(name, Extent::Table)),
+                    );
                 }
                 Ok(Action::Incremental(scope) | Action::Blocking(scope)) => {
                     unfinished.extend(scope.select(&[]));

@@ -23,6 +23,20 @@ tests:
           - labels: 'ALERTS{alertname="ConnectorDegraded",alertstate="firing",severity="warning",cluster="c",connector="degraded"}'
             value: 1
 
+  - name: a stalled copy, and one that catches up
+    interval: 1m
+    input_series:
+      - series: 'towpath_pipeline_lag_seconds{cluster="c",pipeline="shop",sink="stalled"}'
+        values: '1+60x12'
+      - series: 'towpath_pipeline_lag_seconds{cluster="c",pipeline="shop",sink="brief"}'
+        values: '1x8 400x3 1'
+    promql_expr_test:
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 12m
+        exp_samples:
+          - labels: 'ALERTS{alertname="PipelineLagging",alertstate="firing",severity="warning",cluster="c",pipeline="shop",sink="stalled"}'
+            value: 1
+
   - name: failed once, and again and again
     interval: 15s
     input_series:

@@ -1,0 +1,112 @@
+//! Rebuilds the URLs of a pipeline's ends from its configurations, without credentials or parameters.
+
+use towpath_pipelines::members::Members;
+use towpath_state::ClusterState;
+use towpath_types::ConnectorConfig;
+use towpath_types::copy::DEFAULT_SCHEMA;
+use towpath_types::debezium::native_connector;
+
+const POSTGRES: &str = "postgresql";
+
+/// The scheme, and what follows `://`.
+pub(super) type Url = (&'static str, String);
+
+/// The schema of a table name without one. MySQL's source does not store its URL's database, so in the default format,
+/// it is the only database that the filter names.
+pub(crate) fn default_schema(state: &ClusterState, members: &Members) -> Option<String> {
+    let source = &state.connector(&members.source)?.config;
+    let mut sinks = members.sinks.iter().filter_map(|sink| state.connector(sink));
+    match sinks.find_map(|sink| sink.config.get(DEFAULT_SCHEMA)) {
+        Some(schema) => Some(schema.trim().to_owned()),
+        None if source_scheme(source) == POSTGRES => Some("public".to_owned()),
+        None => towpath_pipelines::only_schema(source),
+    }
+}
+
+pub(super) fn source(config: &ConnectorConfig, schema: Option<&str>) -> Url {
+    let scheme = source_scheme(config);
+    let (port, database) = match scheme {
+        POSTGRES => ("5432", config.get("database.dbname")),
+        _ => ("3306", schema),
+    };
+    let parts = [
+        config.get("database.hostname"),
+        config.get("database.port").or(Some(port)),
+        database,
+    ];
+    let [host, port, database] = parts.map(|part| part.unwrap_or_default().trim());
+    (
+        scheme,
+        without_secrets(&format!("{host}:{port}/{database}")).to_owned(),
+    )
+}
+
+pub(super) fn target(config: &ConnectorConfig) -> Url {
+    let value = |key| config.get(key).unwrap_or_default().trim();
+    let (scheme, rest) = value("connection.url").split_once("://").unwrap_or_default();
+    let place = without_secrets(rest);
+    let is_opensearch = value("connector.class").to_lowercase().contains("opensearch");
+    let scheme = match (scheme, is_opensearch) {
+        ("http", false) => "elasticsearch",
+        ("https", false) => "elasticsearch+https",
+        ("http", true) => "opensearch",
+        ("https", true) => "opensearch+https",
+        _ => {
+            let engine = [POSTGRES, "mysql", "mariadb"]
+                .into_iter()
+                .find(|engine| scheme.contains(engine));
+            return engine.map_or(("unknown", String::new()), |engine| (engine, place.to_owned()));
+        }
+    };
+    let format = value("change.events.index.format");
+    let prefix = config.get("copy.index.prefix").or(format.split("${").next());
+    let url = format!("{}/{}", place.trim_end_matches('/'), prefix.unwrap_or_default());
+    (scheme, url.trim_end_matches('/').to_owned())
+}
+
+fn source_scheme(config: &ConnectorConfig) -> &'static str {
+    let class = config.get("connector.class").and_then(native_connector);
+    class
+        .and_then(|class| class.split('.').nth(3))
+        .unwrap_or("unknown")
+}
+
+/// Returns nothing if a password with unencoded delimiters, or a host with properties, makes that ambiguous.
+fn without_secrets(text: &str) -> &str {
+    let (place, parameters) = text.split_once(['?', ';', '#']).unwrap_or((text, ""));
+    if parameters.contains('@') || place.contains('=') {
+        return "";
+    }
+    place.rsplit('@').next().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn target_url_has_no_credentials_or_parameters() {
+        for (written, shown) in [
+            (
+                "jdbc:postgresql://db:5432/copy?password=secret",
+                "postgresql://db:5432/copy",
+            ),
+            ("jdbc:mysql://app:se/cr@et@db/copy", "mysql://db/copy"),
+            ("jdbc:mysql://app:sec?ret@db/copy", "mysql://"),
+            ("jdbc:mariadb://db/copy?password=sec@ret", "mariadb://"),
+            ("jdbc:mysql://(host=db,password=secret)/copy", "mysql://"),
+            (
+                "https://app:secret@search:9200/",
+                "elasticsearch+https://search:9200/shop-",
+            ),
+            ("${env:URL}", "unknown://"),
+        ] {
+            let settings = [
+                ("connection.url", written),
+                ("change.events.index.format", "shop-${source.table}"),
+            ];
+            let (scheme, place) = target(&ConnectorConfig::from_iter(settings));
+            assert_eq!(format!("{scheme}://{place}"), shown);
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! Makes a pipeline load tables again. In the default format that is a reload, which also removes extra rows.
+
+use http::StatusCode;
+use towpath_pipelines::members::Members;
+use towpath_rest::backfill::BackfillRequest;
+use towpath_wire::{features, v1};
+
+use super::describe::default_schema;
+use crate::app::App;
+use crate::app::backfill::Signal;
+use crate::clock::now_ms;
+use crate::error::ApiError;
+use crate::guard::Role;
+
+impl App {
+    pub(crate) async fn resync_pipeline(
+        &self,
+        request: &v1::ResyncPipelineRequest,
+    ) -> Result<v1::ResyncResponse, ApiError> {
+        let members = self.pipeline_members(&request.name, Role::Editor).await?;
+        let schema = self.read(|state| default_schema(state, &members)).await?;
+        let qualified = |table: &String| match &schema {
+            Some(schema) if !table.contains('.') => format!("{schema}.{table}"),
+            Some(_) | None => table.clone(),
+        };
+        let tables = request.tables.iter().map(qualified).collect();
+        if members.is_ordered {
+            return self.resync(&members.source, tables).await;
+        }
+        self.require_reloads(&members).await?;
+        let (id, request) = (
+            now_ms(),
+            BackfillRequest {
+                tables,
+                condition: None,
+                cancel: false,
+            },
+        );
+        let signal = Signal {
+            request,
+            resync_id: Some(id),
+        };
+        Ok(v1::ResyncResponse {
+            id,
+            target_state: self.signal(&members.source, signal).await?.to_string(),
+            sinks: members.sinks,
+        })
+    }
+
+    async fn require_reloads(&self, members: &Members) -> Result<(), ApiError> {
+        let (_, source) = self.stored_connector(&members.source).await?;
+        // The task can restart on any of them, and an older one would skip the request.
+        let workers = self.workers_with(source.class()).await?;
+        let old = workers
+            .iter()
+            .find(|worker| !worker.offer.supports(features::PIPELINE_STATUS));
+        let auto_backfill = source.config.get("auto.backfill").unwrap_or_default();
+        let reason = if !auto_backfill.trim().eq_ignore_ascii_case("true") {
+            "its source lacks `auto.backfill=true`; set that".to_owned()
+        } else if let Some(old) = old {
+            format!("worker \"{}\" is too old; upgrade it", old.reporter.worker)
+        } else {
+            return Ok(());
+        };
+        Err(ApiError::Refused {
+            status: StatusCode::BAD_REQUEST,
+            message: format!(
+                "pipeline {} cannot resync: {reason}, or use `kcctl backfill`",
+                members.name
+            ),
+        })
+    }
+}
