@@ -21,6 +21,7 @@ mod openapi;
 mod operation;
 mod overview;
 mod page;
+mod pipelines;
 mod placement;
 mod plugins;
 mod preview;
@@ -52,6 +53,7 @@ use towpath_wire::v1::events_server::EventsServer;
 use towpath_wire::v1::history_server::HistoryServer;
 use towpath_wire::v1::members_server::MembersServer;
 use towpath_wire::v1::monitoring_server::MonitoringServer;
+use towpath_wire::v1::pipelines_server::PipelinesServer;
 use towpath_wire::v1::placement_server::PlacementServer;
 use towpath_wire::v1::plugins_server::PluginsServer;
 use towpath_wire::v1::records_server::RecordsServer;
@@ -78,6 +80,7 @@ static OPERATIONS: LazyLock<Vec<Operation>> = LazyLock::new(|| {
         offsets::operations(),
         backfill::operations(),
         copies::operations(),
+        pipelines::operations(),
         diagnostics::operations(),
         verdicts::operations(),
         warnings::operations(),
@@ -119,6 +122,7 @@ pub(crate) fn grpc_services(api: GrpcApi) -> RoutesBuilder {
         .add_service(HistoryServer::new(api.clone()))
         .add_service(MembersServer::new(api.clone()))
         .add_service(MonitoringServer::new(api.clone()))
+        .add_service(PipelinesServer::new(api.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES))
         .add_service(PlacementServer::new(api.clone()))
         .add_service(RecordsServer::new(api.clone()))
         .add_service(RunsServer::new(api.clone()))

@@ -21,6 +21,7 @@ mod members;
 mod offset_changes;
 mod offsets;
 mod overview;
+mod pipelines;
 mod placement;
 mod plugins;
 mod preview;
@@ -97,6 +98,7 @@ pub(crate) struct Node {
     log_followers: Arc<Semaphore>,
     load_history: load_history::LoadHistory,
     backfills: backfill::Backfills,
+    pipeline_changes: pipelines::PipelineChanges,
 }
 
 /// The application layer, bound to the caller of one request. Cheap to clone.
@@ -129,17 +131,19 @@ impl Node {
             log_followers: Arc::new(Semaphore::new(MAX_LOG_FOLLOWERS)),
             load_history: load_history::LoadHistory::default(),
             backfills: backfill::Backfills::default(),
+            pipeline_changes: pipelines::PipelineChanges::default(),
         })
     }
 
     /// Controls the connectors' runs and verifications, resumes backfill requests with `own_permit`, records the load
-    /// history and loads claims, until the node stops.
+    /// history, follows pipelines and loads claims, until the node stops.
     pub(crate) async fn run(self: Arc<Self>, own_permit: Arc<Permit>) {
         tokio::select! {
             () = Arc::clone(&self.runs).run(self.stop.clone()) => {}
             () = self.verifications.run() => {}
             () = self.resume_backfills(own_permit) => {}
             () = self.record_load_history() => {}
+            () = crate::pipeline_status::follow(&*self.store, &self.directory) => {}
             () = keep_claims_loaded(&*self.store, &self.directory) => {}
         }
     }

@@ -177,6 +177,12 @@ impl Running {
             Some(ended) = self.parts.join_next() => Err(ended.map_or_else(RunError::Panicked, |()| RunError::Ended)),
         };
         if outcome.is_ok() {
+            let changes = tokio::time::timeout(self.drain_deadline, self.node.finish_pipeline_changes());
+            if changes.await.is_err() {
+                tracing::warn!(
+                    "a change of a pipeline is still in progress, so its request must be repeated"
+                );
+            }
             let backfills = tokio::time::timeout(self.drain_deadline, self.node.finish_backfills());
             if backfills.await.is_err() {
                 tracing::warn!("a backfill request is still in progress, so the next leader must finish it");

@@ -22,6 +22,8 @@ mod leader;
 mod losses;
 mod metrics;
 mod missing_class;
+mod pipeline_status;
+mod pipelines;
 mod placement;
 mod program;
 mod reconcile;

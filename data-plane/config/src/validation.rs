@@ -135,6 +135,8 @@ pub struct Validation {
     pub implementation: Option<Implementation>,
     /// Warnings about settings. A blocking one is also an error in `infos`, unless its key is in `accepted_keys`.
     pub warnings: Vec<Warning>,
+    /// Codes for some of the errors and warnings, each with its message.
+    pub causes: Vec<(&'static str, String)>,
 }
 
 /// An error that prevents validation from producing a result. `Display` gives the user-facing message.
@@ -259,6 +261,7 @@ impl Context<'_> {
             kind: self.plugin.kind(),
             implementation: self.plugin.implementation,
             warnings: Vec::new(),
+            causes: Vec::new(),
         }
     }
 
@@ -295,7 +298,7 @@ impl Context<'_> {
                 of_converters.extend(converter.own_keys(&mut report, self.config).await);
             }
         }
-        let own_warnings = self.check_own_keys(&mut report, instance).await?;
+        let own_warnings = self.check_own_keys(&mut report, &instance).await?;
         choice::check_debezium_version(&mut report, self);
         for violation in crate::ordered_copy::violations(self.raw, self.config, self.plugin) {
             report.add_error(&violation.key, violation.to_string());
@@ -314,6 +317,10 @@ impl Context<'_> {
         validation
             .warnings
             .extend(own_warnings.into_iter().map(|warning| check.advisory(warning)));
+        if let ConnectorInstance::Source(source) = &instance {
+            let redact = |(code, cause)| (code, check.advisory(cause).message);
+            validation.causes = source.validation_causes().into_iter().map(redact).collect();
+        }
         warnings::refuse_blocking(
             &mut validation.infos,
             &validation.warnings,
@@ -369,7 +376,7 @@ impl Context<'_> {
     async fn check_own_keys(
         &self,
         report: &mut Report,
-        instance: ConnectorInstance,
+        instance: &ConnectorInstance,
     ) -> Result<Vec<ConfigWarning>, ValidationError> {
         let def = self.plugin.config_def();
         let internal = |name: &str| def.key(name).is_some_and(|key| key.internal);
@@ -384,7 +391,7 @@ impl Context<'_> {
             return Ok(Vec::new());
         }
         let mut results = def.validate(self.config);
-        let warnings = self.run_connector_checks(&instance, &mut results).await?;
+        let warnings = self.run_connector_checks(instance, &mut results).await?;
         results.retain(|result| !internal(&result.name));
         for key in def.keys().iter().filter(|key| !key.internal) {
             let found = results

@@ -10,6 +10,12 @@ const JSON_MARKER: &str = "These messages are also the JSON of the REST API.";
 const WORKER_SUFFIX: &str = "Question";
 /// Request bodies, in which unknown fields are errors.
 const JSON_BODIES: [&str; 3] = ["ReplayRequest", "Replacement", "ResyncRequest"];
+/// Request bodies whose fields are all optional, and whose `name` is in the path.
+const PIPELINE_BODIES: [&str; 3] = [
+    "CreatePipelineRequest",
+    "ChangePipelineRequest",
+    "ResyncPipelineRequest",
+];
 const JSON_DERIVES: &str = "#[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema)]";
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -25,6 +31,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     std::fs::write(out.join("towpath.bin"), descriptors.encode_to_vec())?;
     // In the REST API the connector name is in the path, not the body.
     let mut builder = tonic_prost_build::configure()
+        .btree_map(".towpath.v1.CreatePipelineRequest")
         .field_attribute(".towpath.v1.ReplayRequest.connector", "#[serde(skip)]")
         .field_attribute(".towpath.v1.ResyncRequest.connector", "#[serde(skip)]")
         .field_attribute(".towpath.v1.ResyncRequest.tables", "#[serde(default)]")
@@ -45,6 +52,10 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             let mut attributes = JSON_DERIVES.to_owned();
             if JSON_BODIES.contains(&name.as_str()) {
                 attributes.push_str(" #[serde(deny_unknown_fields)]");
+            }
+            if PIPELINE_BODIES.contains(&name.as_str()) {
+                attributes.push_str(" #[serde(default, deny_unknown_fields)]");
+                builder = builder.field_attribute(format!(".towpath.v1.{name}.name"), "#[serde(skip)]");
             }
             // Responses contain this body too. Its schema is inline because only they have all of its fields, and it
             // accepts unknown fields so that a client can read a newer server's response.

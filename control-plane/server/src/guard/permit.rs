@@ -40,6 +40,19 @@ struct Notes {
     /// The user that a single sign-on request has authenticated.
     sso_user: Option<String>,
     difference: Difference,
+    /// Whether the request changes several connectors, so that its differences add up.
+    is_compound: bool,
+    effect: Effect,
+}
+
+/// What a request has done, where its status does not show that.
+#[derive(Debug, Default, PartialEq, Eq)]
+enum Effect {
+    #[default]
+    AsStatusSays,
+    Failed,
+    /// Like a read, it is audited only if it is denied.
+    DryRun,
 }
 
 impl Permit {
@@ -89,12 +102,15 @@ impl Permit {
     /// needs that do not depend on roles.
     pub(crate) fn has_role_for(&self, need: Need, connector: Option<&str>) -> bool {
         match need {
-            Need::Connector(role) | Need::ConnectorOrList(role) if connector.is_some() => {
+            Need::Connector(role) | Need::ConnectorOrList(role) | Need::Pipeline(role)
+                if connector.is_some() =>
+            {
                 self.has(role, connector)
             }
-            Need::Connector(role) | Need::ConnectorOrList(role) | Need::Anywhere(role) => {
-                self.user.as_ref().is_none_or(|user| user.has_anywhere(role))
-            }
+            Need::Connector(role)
+            | Need::ConnectorOrList(role)
+            | Need::Pipeline(role)
+            | Need::Anywhere(role) => self.user.as_ref().is_none_or(|user| user.has_anywhere(role)),
             Need::Cluster(role) => self.has(role, None),
             Need::OperatorOrItself => self.has(Role::Operator, None),
             Need::AdminOrNode => self.has(Role::Admin, None),
@@ -171,9 +187,48 @@ impl Permit {
     /// audit log.
     pub(crate) fn note_difference(&self, difference: impl FnOnce() -> Difference) {
         if self.audit.is_on() {
-            let difference = difference();
-            self.notes().difference = difference;
+            let (difference, mut notes) = (difference(), self.notes());
+            if notes.is_compound {
+                notes.difference.changes.extend(difference.changes);
+                notes.difference.more += difference.more;
+            } else {
+                notes.difference = difference;
+            }
         }
+    }
+
+    /// Like [`Self::note_difference`]. In a request that changes several connectors, each key becomes `CONNECTOR/KEY`.
+    pub(crate) fn note_difference_of(&self, connector: &str, difference: impl FnOnce() -> Difference) {
+        let is_compound = self.notes().is_compound;
+        self.note_difference(|| {
+            let mut difference = difference();
+            for change in difference.changes.iter_mut().filter(|_| is_compound) {
+                change.key = format!("{connector}/{}", change.key);
+            }
+            difference
+        });
+    }
+
+    pub(crate) fn collect_differences(&self) {
+        self.notes().is_compound = true;
+    }
+
+    pub(crate) fn note_dry_run(&self) {
+        self.notes().effect = Effect::DryRun;
+    }
+
+    /// Records that the request has failed, even if its response has the status of a success.
+    pub(crate) fn note_failure(&self, reason: String) {
+        let mut notes = self.notes();
+        if notes.effect != Effect::DryRun {
+            (notes.effect, notes.refusal) = (Effect::Failed, Some(reason));
+        }
+    }
+
+    /// Whether the request needs an audit entry when it ends. A denial always does.
+    fn is_audited(&self) -> bool {
+        let notes = self.notes();
+        notes.is_denied || (self.asked.rule.is_audited && notes.effect != Effect::DryRun)
     }
 
     /// The key under which rate limits count this request.
@@ -186,7 +241,10 @@ impl Permit {
     pub(super) fn check_role(&self) -> Result<(), Denial> {
         let anywhere = |role| self.require(role, "", |user| user.has_anywhere(role));
         match self.asked.rule.need {
-            Need::Anywhere(role) | Need::Connector(role) | Need::ConnectorOrList(role) => anywhere(role),
+            Need::Anywhere(role)
+            | Need::Connector(role)
+            | Need::ConnectorOrList(role)
+            | Need::Pipeline(role) => anywhere(role),
             Need::Probe(Probe::Health) => anywhere(Role::Viewer),
             Need::Cluster(role) => self.require_for(role, None),
             Need::Probe(Probe::Metrics) => self.require_for(Role::Viewer, None),
@@ -301,11 +359,15 @@ pub(crate) struct AuditTrail(Option<Arc<Permit>>);
 
 impl AuditTrail {
     pub(crate) fn begin(permit: Arc<Permit>) -> Self {
-        Self(permit.asked.rule.is_audited.then_some(permit))
+        Self(Some(permit))
+    }
+
+    fn take(&mut self) -> Option<Arc<Permit>> {
+        self.0.take().filter(|permit| permit.is_audited())
     }
 
     pub(crate) fn end(mut self, response: &Response) {
-        let Some(permit) = self.0.take() else { return };
+        let Some(permit) = self.take() else { return };
         // Only the node that executes a request writes its audit entry.
         if response.extensions().get::<ByLeader>().is_some()
             || response.headers().contains_key(NOT_LEADER_HEADER)
@@ -314,7 +376,8 @@ impl AuditTrail {
         }
         let http = response.status();
         let grpc = Status::from_header_map(response.headers()).map_or(Code::Ok, |status| status.code());
-        let outcome = if http.is_success() && grpc == Code::Ok {
+        let has_failed = permit.notes().effect == Effect::Failed;
+        let outcome = if http.is_success() && grpc == Code::Ok && !has_failed {
             Outcome::Done
         } else if permit.notes().is_denied || permit.asked.rule.need == Need::NoLogin {
             // Anyone can send a request that needs no login, so its failure counts against the rate limit for logged
@@ -335,7 +398,7 @@ impl AuditTrail {
 
 impl Drop for AuditTrail {
     fn drop(&mut self) {
-        let Some(permit) = self.0.take() else { return };
+        let Some(permit) = self.take() else { return };
         // The target is set only after the join token has been verified.
         let is_stranger = permit.asked.rule.need == Need::NoLogin && permit.notes().target.is_none();
         if !is_stranger {

@@ -19,6 +19,8 @@ pub(crate) enum Need {
     Connector(Role),
     /// Like `Connector`, but a request that names no connector gets a list restricted to the caller's connectors.
     ConnectorOrList(Role),
+    /// Requires the role for each connector of the named pipeline. Only the operation knows them, so it checks that.
+    Pipeline(Role),
     /// Requires the role for the whole cluster, without a pattern.
     Cluster(Role),
     /// Requires the viewer role, unless the access file lists the probe under `open`.
@@ -72,7 +74,10 @@ pub(crate) struct RequestedAction {
 
 impl Rule {
     pub(crate) const fn new(action: &'static str, need: Need) -> Self {
-        let target = if matches!(need, Need::Connector(_) | Need::ConnectorOrList(_)) {
+        let target = if matches!(
+            need,
+            Need::Connector(_) | Need::ConnectorOrList(_) | Need::Pipeline(_)
+        ) {
             Target::Name
         } else {
             Target::None

@@ -4,6 +4,7 @@ mod access_and_audit;
 mod authorization_matrix;
 mod conflicts;
 mod load_history;
+mod pipelines;
 mod provider;
 mod sessions;
 mod tenants;

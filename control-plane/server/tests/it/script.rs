@@ -103,6 +103,7 @@ pub(crate) fn validate(config: &ConnectorConfig) -> v1::ValidationAnswer {
         implementation: "native".into(),
         warnings: Vec::new(),
         claims: None,
+        causes: Vec::new(),
     }
 }
 

@@ -395,12 +395,14 @@ async fn answer(request: v1::WorkerRequest, says: &mpsc::Sender<v1::WorkerMessag
         }
         v1::worker_request::Request::Records(_)
         | v1::worker_request::Request::CheckSettings(_)
+        | v1::worker_request::Request::CheckPositions(_)
         | v1::worker_request::Request::CheckRun(_)
         | v1::worker_request::Request::PreviewTransforms(_)
         | v1::worker_request::Request::ReadSinkOffsets(_)
         | v1::worker_request::Request::Verify(_)
         | v1::worker_request::Request::RequestCommit(_)
         | v1::worker_request::Request::RepairRows(_)
+        | v1::worker_request::Request::CleanUp(_)
         | v1::worker_request::Request::CheckBacklog(_) => script::unknown(),
         _ if !shared.knows_monitoring => script::unknown(),
         v1::worker_request::Request::ReadLog(question) => {

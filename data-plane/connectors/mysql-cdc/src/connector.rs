@@ -63,6 +63,10 @@ impl SourceConnector for BinlogConnector {
         self.recommended.values()
     }
 
+    fn validation_causes(&self) -> Vec<(&'static str, ConfigWarning)> {
+        self.recommended.causes()
+    }
+
     fn exactly_once_support(&self, _config: &ConfigMap) -> Result<Option<ExactlyOnceSupport>> {
         Ok(Some(ExactlyOnceSupport::Supported))
     }

@@ -15,7 +15,7 @@ mod tables;
 use async_trait::async_trait;
 use tokio::sync::watch;
 use towpath_cdc::TableId;
-use towpath_cdc::validation::{Checks, Findings, Recommended, ServerFindings, limit_start_checks};
+use towpath_cdc::validation::{Checks, Findings, Recommended, ServerFindings, causes, limit_start_checks};
 use towpath_connect::config_def::{ConfigWarning, KeyResult};
 use towpath_connect::{ConfigMap, ConnectorError};
 use towpath_connector_kit::Values;
@@ -240,22 +240,25 @@ impl Checker<'_> {
     }
 
     fn check_class(&mut self) {
-        match (self.settings.class, self.connection.flavor()) {
-            (Class::MariaDb, Flavor::MySql) => self.findings.error(
-                HOSTNAME,
-                "the server is MySQL; set `connector.class=io.debezium.connector.mysql.MySqlConnector`".to_owned(),
-            ),
-            (Class::MySql, Flavor::MariaDb) if self.settings.ordered.is_some() => self.findings.validation_only(
-                HOSTNAME,
-                "the server is MariaDB; for a new connector, set `connector.class=io.debezium.connector.mariadb.MariaDbConnector`".to_owned(),
-            ),
-            (Class::MySql, Flavor::MariaDb) => self.findings.warning(
-                HOSTNAME,
+        let (class, is_ordered) = (self.settings.class, self.settings.ordered.is_some());
+        let message = match (class, self.connection.flavor()) {
+            (Class::MariaDb, Flavor::MySql) => {
+                "the server is MySQL; set `connector.class=io.debezium.connector.mysql.MySqlConnector`"
+            }
+            (Class::MySql, Flavor::MariaDb) if is_ordered => {
+                "the server is MariaDB; for a new connector, set `connector.class=io.debezium.connector.mariadb.MariaDbConnector`"
+            }
+            (Class::MySql, Flavor::MariaDb) => {
                 "the server is MariaDB, whose GTIDs this class does not use, so it cannot continue on another server; for a \
                  new connector, set `connector.class=io.debezium.connector.mariadb.MariaDbConnector`"
-                    .to_owned(),
-            ),
-            _ => {}
+            }
+            _ => return,
+        };
+        self.findings.classify(causes::OTHER_ENGINE, HOSTNAME, message);
+        match class {
+            Class::MariaDb => self.findings.error(HOSTNAME, message.to_owned()),
+            Class::MySql if is_ordered => self.findings.validation_only(HOSTNAME, message.to_owned()),
+            Class::MySql => self.findings.warning(HOSTNAME, message.to_owned()),
         }
     }
 

@@ -1,13 +1,15 @@
 //! Decides which tables and columns are captured, and which columns form a record's key.
 
-use towpath_connect::Pattern;
+mod index;
+
 use towpath_connector_kit::{SettingError, Values};
 
+use self::index::Index;
 use crate::{Table, TableId};
 
 /// A list of regular expressions. As in Debezium, they match whole names and ignore case.
 #[derive(Clone, Debug, Default)]
-pub struct Patterns(Vec<Pattern>);
+pub struct Patterns(Box<Index>);
 
 impl Patterns {
     /// Parses a comma-separated list, in which `\,` stands for a comma.
@@ -32,15 +34,16 @@ impl Patterns {
             .iter()
             .map(|text| text.trim())
             .filter(|text| !text.is_empty() && is_selected(text));
-        let compile = |text| {
-            Pattern::compile(&format!("(?i){text}")).map_err(|error| {
+        let mut index = Box::<Index>::default();
+        for text in expressions {
+            index.push(text).map_err(|error| {
                 SettingError::new(
                     key,
                     format!("has the invalid regular expression `{text}`: {error}"),
                 )
-            })
-        };
-        expressions.map(compile).collect::<Result<_, _>>().map(Self)
+            })?;
+        }
+        Ok(Self(index))
     }
 
     /// Parses the value of a list key.
@@ -71,7 +74,7 @@ impl Patterns {
 
     /// The index of the first expression that matches.
     pub fn position(&self, name: &str) -> Option<usize> {
-        self.0.iter().position(|pattern| pattern.is_full_match(name))
+        self.0.position(name)
     }
 
     pub fn matches(&self, name: &str) -> bool {

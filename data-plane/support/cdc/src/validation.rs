@@ -11,6 +11,7 @@ use std::time::Duration;
 use towpath_connect::config_def::{ConfigValue, ConfigWarning, KeyResult};
 use towpath_connect::{Finding, FindingKind, Severity};
 use towpath_connector_kit::SettingError;
+pub use towpath_types::debezium::causes;
 
 pub use self::expressions::Expressions;
 pub use self::known_tables::{Available, PublicationEntry};
@@ -31,6 +32,7 @@ pub struct Findings {
     warnings: Vec<ConfigWarning>,
     /// The values to suggest, by key.
     recommended: Vec<(String, Vec<String>)>,
+    causes: Vec<(&'static str, ConfigWarning)>,
     /// What a running task reports. Errors are not included, because they fail the task.
     running: Vec<Finding>,
     /// The qualified names of the captured tables, if they were listed.
@@ -39,13 +41,20 @@ pub struct Findings {
     available: Option<Vec<Available>>,
 }
 
-/// The values that a connector's last validation has found for keys.
+/// The values that a connector's last validation has found for keys, and the codes of its messages.
 #[derive(Debug, Default)]
-pub struct Recommended(Mutex<Vec<(String, Vec<String>)>>);
+pub struct Recommended {
+    values: Mutex<Vec<(String, Vec<String>)>>,
+    causes: Mutex<Vec<(&'static str, ConfigWarning)>>,
+}
 
 impl Recommended {
     pub fn values(&self) -> Vec<(String, Vec<String>)> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.values.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub fn causes(&self) -> Vec<(&'static str, ConfigWarning)> {
+        self.causes.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 
@@ -55,6 +64,12 @@ impl Findings {
             key: key.to_owned(),
             message,
         });
+    }
+
+    /// Gives one of the [`causes`] to the error or warning with this key and message.
+    pub fn classify(&mut self, code: &'static str, key: &str, message: &str) {
+        self.causes
+            .push((code, ConfigWarning::new(key, message.to_owned())));
     }
 
     /// Adds a warning, which a running task reports as a notice.
@@ -126,7 +141,8 @@ impl Findings {
 
     /// Adds the errors to `results`, and returns the warnings.
     pub fn report(self, results: &mut Vec<KeyResult>, recommended: &Recommended) -> Vec<ConfigWarning> {
-        *recommended.0.lock().unwrap_or_else(PoisonError::into_inner) = self.recommended;
+        *recommended.values.lock().unwrap_or_else(PoisonError::into_inner) = self.recommended;
+        *recommended.causes.lock().unwrap_or_else(PoisonError::into_inner) = self.causes;
         for SettingError { key, .. } in &self.errors {
             // The keys of masks and driver properties are not in the definition.
             if !results.iter().any(|result| result.name == *key) {

@@ -86,6 +86,7 @@ impl Answering {
                 .to_owned(),
             warnings: validation.warnings.into_iter().map(encode).collect(),
             claims: Some(claims),
+            causes: validation.causes.into_iter().map(encode_cause).collect(),
         })
     }
 
@@ -109,6 +110,13 @@ impl Answering {
             clients: Some(&*self.environment.clients),
             is_exactly_once: self.defaults.exactly_once_source,
         }
+    }
+}
+
+fn encode_cause((code, message): (&str, String)) -> v1::ValidationCause {
+    v1::ValidationCause {
+        code: code.to_owned(),
+        message,
     }
 }
 

@@ -27,8 +27,10 @@ pub(super) const FRAME_BYTES: usize = 200;
 /// The features that this worker announces, from [`towpath_wire::features`].
 const FEATURES: &[&str] = &[
     towpath_wire::features::CHECK_OFFSETS,
+    towpath_wire::features::CLEAN_UP,
     towpath_wire::features::HEALTH,
     towpath_wire::features::ORDERED_COPIES,
+    towpath_wire::features::PIPELINE_STATUS,
     towpath_wire::features::PREVIEW,
     towpath_wire::features::RATE_LIMITS,
     towpath_wire::features::TENANTS,

@@ -1,5 +1,6 @@
 //! Finds the connectors whose records depend on a Debezium release, so that a move from Kafka Connect can pin it.
 
+pub mod causes;
 pub mod topics;
 
 use crate::ConnectorConfig;

@@ -15,3 +15,7 @@ pub const VERIFY: &str = "verify";
 pub const CHECK_OFFSETS: &str = "check-offsets";
 /// The worker knows `copy.ordered`, and takes the reports of sinks.
 pub const ORDERED_COPIES: &str = "ordered-copies";
+/// The worker drops a source's resources and deletes its topics on request.
+pub const CLEAN_UP: &str = "clean-up";
+/// The worker reports the positions of tasks, and its CDC sources resync in the default format.
+pub const PIPELINE_STATUS: &str = "pipeline-status";

@@ -289,6 +289,7 @@ fn answer(request: &v1::WorkerRequest) -> Outbound {
         implementation: "native".into(),
         warnings: Vec::new(),
         claims: None,
+        causes: Vec::new(),
     };
     Outbound::Answer(v1::WorkerAnswer {
         request_id: request.request_id,

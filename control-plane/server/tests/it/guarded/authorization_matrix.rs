@@ -15,7 +15,7 @@ const ALLOWED: [(&str, &str); 12] = [
         "GET:/ GET:/health GET:/openapi.json GET:/connectors GET:/connector-plugins GET:/connector-plugins/{name}/config \
          Connectors/List Connectors/Watch Plugins/List Plugins/Describe Cluster/GetInfo Health/Check Health/Watch \
          ServerReflection/ServerReflectionInfo GET:/overview GET:/permissions GET:/events GET:/load Monitoring/GetLoad \
-         GET:/load/history GET:/tenants Tenants/List POST:/session Verdicts/List",
+         GET:/load/history GET:/tenants Tenants/List POST:/session Verdicts/List GET:/pipelines Pipelines/List",
     ),
     (
         "viewer operator editor admin orders",
@@ -23,7 +23,8 @@ const ALLOWED: [(&str, &str); 12] = [
          GET:C/verifications GET:C/verifications/{number} Verifications/List Verifications/Get GET:C/copy Copies/Get \
          GET:C GET:C/config GET:C/status GET:C/diagnostics GET:C/events GET:C/tasks GET:C/tasks/{task}/status GET:C/topics \
          GET:C/offsets Connectors/Get Connectors/GetStatus Connectors/GetDiagnostics Connectors/ListTasks \
-         Connectors/GetTopics Connectors/GetOffsets Events/List GET:C/load GET:C/warnings Connectors/GetWarnings",
+         Connectors/GetTopics Connectors/GetOffsets Events/List GET:C/load GET:C/warnings Connectors/GetWarnings \
+         GET:/pipelines/{name} Pipelines/Describe",
     ),
     (
         "viewer operator editor admin",
@@ -48,7 +49,9 @@ const ALLOWED: [(&str, &str); 12] = [
         "POST:/connectors DELETE:C PUT:C/config PATCH:C/config PATCH:C/offsets DELETE:C/offsets Connectors/Create \
          Connectors/PutConfig Connectors/PatchConfig Connectors/Delete Connectors/AlterOffsets Connectors/ResetOffsets \
          GET:C/history History/List POST:C/dead-letters/replay Records/Replay POST:C/backfill Connectors/Backfill \
-         POST:C/resync Copies/Resync",
+         POST:C/resync Copies/Resync PUT:/pipelines/{name} PATCH:/pipelines/{name} DELETE:/pipelines/{name} \
+         POST:/pipelines/{name}/check POST:/pipelines/{name}/resync Pipelines/Check Pipelines/Create Pipelines/Change \
+         Pipelines/Resync Pipelines/Delete",
     ),
     (
         "editor admin orders billing",
@@ -227,7 +230,8 @@ async fn every_operation_enforces_its_documented_roles() {
                 .replace("{name}", "orders-x")
                 .replace("{task}", "0")
                 .replace("{number}", "1");
-            let body = (method == Method::POST).then(|| json!({"name": "orders-x", "config": {}}));
+            let has_body = method == Method::POST && !path.starts_with("/pipelines/");
+            let body = has_body.then(|| json!({"name": "orders-x", "config": {}}));
             let answer = client.send(method.clone(), &path, body.as_ref()).await.unwrap();
             assert_eq!(
                 refusal(answer.status),

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use towpath_cdc::TableId;
-use towpath_cdc::validation::{MAX_LISTED, listed};
+use towpath_cdc::validation::{MAX_LISTED, causes, listed};
 use towpath_connect::{Schema, Type};
 use towpath_mysql_history::read_tables;
 use towpath_mysql_wire::{Error, quote_identifier};
@@ -48,11 +48,17 @@ impl Checker<'_> {
                     .map(|column| format!("{id}.{}", column.type_name)),
             );
             // The schema of `source` does not matter here.
-            let problem = match Captured::new(definition, settings, &Schema::optional(Type::String)) {
+            let captured = Captured::new(definition, settings, &Schema::optional(Type::String));
+            let problem = match &captured {
                 Ok(table) => table.key_problem(settings),
                 Err(error) => Some(error.message().to_owned()),
             };
-            problems.extend(problem.map(|problem| format!("the table {id} cannot be copied: {problem}")));
+            let Some(problem) = problem else { continue };
+            let message = format!("the table {id} cannot be copied: {problem}");
+            if captured.is_ok() && problems.len() < MAX_LISTED {
+                self.findings.classify(causes::NO_RECORD_KEY, TABLES, &message);
+            }
+            problems.push(message);
         }
         let others = problems.len().saturating_sub(MAX_LISTED);
         problems.truncate(MAX_LISTED);

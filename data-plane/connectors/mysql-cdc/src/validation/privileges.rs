@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use towpath_cdc::TableId;
+use towpath_cdc::validation::causes;
 use towpath_mysql_wire::{Connection, DumpRequest, Error, LogPosition, Start, quote_identifier};
 
 use super::hosting::Hosting;
@@ -134,6 +135,7 @@ impl Checker<'_> {
                  TABLES ON *.* TO {};`, or set `snapshot.locking.mode=none`",
                 account.quoted
             );
+            self.findings.classify(causes::CANNOT_LOCK, USER, &message);
             self.findings.warning(USER, message);
         }
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use towpath_cdc::auto_backfill::size_finding;
-use towpath_cdc::validation::MAX_LISTED;
+use towpath_cdc::validation::{MAX_LISTED, causes};
 use towpath_connect::Result;
 use towpath_postgres_wire::Connection;
 
@@ -30,13 +30,20 @@ pub(super) async fn check(
     let flaws = survey.tables.iter().filter_map(|table| {
         // The task may still set another identity.
         let is_final = settings.replica_identity(&table.listed.id).is_none();
-        let flaw = table
+        let key_flaw = table
             .key_flaw()
-            .or_else(|| survey.identity_flaw(table).filter(|_| is_final))
-            .or_else(|| survey.layout_flaw(table, settings))?;
-        Some(format!("the table {} cannot be copied: {flaw}", table.name))
+            .or_else(|| survey.identity_flaw(table).filter(|_| is_final));
+        let lacks_key = key_flaw.is_some();
+        let flaw = key_flaw.or_else(|| survey.layout_flaw(table, settings))?;
+        Some((
+            format!("the table {} cannot be copied: {flaw}", table.name),
+            lacks_key,
+        ))
     });
-    for flaw in flaws.take(MAX_LISTED) {
+    for (flaw, lacks_key) in flaws.take(MAX_LISTED) {
+        if lacks_key {
+            findings.classify(causes::NO_RECORD_KEY, TABLES, &flaw);
+        }
         findings.error(TABLES, flaw);
     }
     let listed: Vec<_> = survey.tables.iter().map(|table| table.listed.clone()).collect();

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use towpath_cdc::Operation;
-use towpath_cdc::validation::{Available, PublicationEntry};
+use towpath_cdc::validation::{Available, PublicationEntry, causes};
 use towpath_connect::{Finding, FindingKind, Severity};
 use towpath_postgres_wire::{Connection, Error, quote_identifier, quote_literal};
 
@@ -348,10 +348,10 @@ impl<'a> Publication<'a> {
                 findings.error_if(server.hosting == Hosting::SelfManaged, MODE, message);
             }
             Creation::Filtered if captured.is_empty() => {
-                findings.error(
-                    MODE,
-                    format!("the publication {name} cannot be created, because the filters match no table"),
-                );
+                let message =
+                    format!("the publication {name} cannot be created, because the filters match no table");
+                findings.classify(causes::NO_TABLE, MODE, &message);
+                findings.error(MODE, message);
             }
             Creation::Filtered => self.check_ownership(captured, &statements, server, findings),
             Creation::AllTables | Creation::NoTables => {}

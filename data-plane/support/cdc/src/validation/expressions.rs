@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use towpath_connect::{ConfigMap, Finding, FindingKind, Severity};
 
-use super::{Findings, listed};
+use super::{Findings, causes, listed};
 use crate::filter::{Patterns, is_name};
 use crate::masks::Rule;
 use crate::{CommonSettings, Table};
@@ -80,7 +80,9 @@ impl Expressions<'_> {
         let message = "no table is captured";
         let fix =
             format!("each expression in `{TABLE_LIST}` must match a whole `{namespace}.table` name {scope}");
-        findings.validation_only(key, format!("{message}; {fix}"));
+        let warning = format!("{message}; {fix}");
+        findings.classify(causes::NO_TABLE, key, &warning);
+        findings.validation_only(key, warning);
         let message = match self.config.get(key).filter(|_| key != self.fallback_key) {
             Some(list) => format!("{message}: `{key}` is {}", quoted(&expressions(key, list))),
             None => message.to_owned(),
@@ -222,6 +224,15 @@ fn names_columns(key: &str) -> bool {
 /// The expressions in the value of `key` that match none of the names.
 fn unmatched(config: &ConfigMap, key: &str, names: &[String]) -> Vec<String> {
     let mut expressions = expressions(key, config.get(key).unwrap_or_default());
+    // One pass over the names settles most entries of a long list.
+    if key == TABLE_LIST
+        && let Ok(all) = Patterns::parse(key, config.get(key).unwrap_or_default())
+    {
+        expressions.retain(|expression| !expression.trim().is_empty());
+        for position in names.iter().filter_map(|name| all.position(name)) {
+            expressions[position].clear();
+        }
+    }
     expressions.retain(|expression| {
         Patterns::parse(key, expression)
             .is_ok_and(|pattern| !pattern.is_empty() && !names.iter().any(|name| pattern.matches(name)))

@@ -1,0 +1,114 @@
+//! Tests of the roles that a pipeline needs for each of its connectors, and of its audit entries.
+
+use towpath_wire::features;
+
+use super::*;
+use crate::copies::sink;
+use crate::verifications::{cdc_config, options};
+
+const PIPELINE: &str = "/pipelines/db";
+
+async fn send(client: &Client, method: Method, path: &str, body: &Value) -> Answer {
+    client.send(method, path, Some(body)).await.unwrap()
+}
+
+async fn audit(admin: &Client, action: &str) -> Vec<Value> {
+    let answer = admin.get("/admin/audit").await;
+    assert!(!answer.text.contains("hunter2"), "{}", answer.text);
+    let entries = answer.body["entries"].as_array().unwrap().iter();
+    entries
+        .filter(|entry| entry["action"] == action)
+        .cloned()
+        .collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pipeline_needs_roles_for_all_connectors_and_its_deletion_is_one_audit_entry() {
+    let cluster = Guarded::start().await;
+    let mut options = options("w1");
+    options.features.push(features::ORDERED_COPIES.to_owned());
+    let _worker = ScriptedWorker::over(cluster.user("worker:w*").grpc, options).await;
+    let [admin, viewer, orders] = ["admin", "viewer", "orders"].map(|name| cluster.user(name));
+    let mut source = cdc_config();
+    for (key, value) in [
+        ("copy.ordered", "true"),
+        ("topic.prefix", "db"),
+        ("database.hostname", "primary"),
+        ("database.password", "hunter2"),
+    ] {
+        source[key] = json!(value);
+    }
+    for (name, config) in [("orders-in", source), ("billing-out", sink("orders-in"))] {
+        let answer = send(
+            &admin,
+            Method::PUT,
+            &format!("/connectors/{name}/config"),
+            &config,
+        )
+        .await;
+        assert_eq!(answer.status, 201, "{}", answer.text);
+    }
+
+    assert_eq!(
+        admin.get(PIPELINE).await.body["source_url"],
+        "postgresql://primary:5432/"
+    );
+    assert_eq!(viewer.get(PIPELINE).await.body["source_url"], "postgresql://");
+    assert_eq!(orders.get("/pipelines").await.body["pipelines"], json!([]));
+    for method in [Method::GET, Method::PATCH, Method::DELETE] {
+        assert_eq!(orders.send(method, PIPELINE, None).await.unwrap().status, 403);
+    }
+    assert_eq!(audit(&admin, "pipeline.describe").await.len(), 1);
+    for (connector, may_delete) in [("orders-in", true), ("billing-out", false)] {
+        let actions = orders.get(&format!("/permissions?connector={connector}")).await;
+        assert_eq!(actions.text.contains("pipeline.delete"), may_delete);
+    }
+
+    for (query, status, afterwards) in [
+        ("dry_run=1&force=true", 400, 200),
+        ("dry_run=true", 200, 200),
+        ("force=true", 200, 404),
+    ] {
+        let answer = admin
+            .send(Method::DELETE, &format!("{PIPELINE}?{query}"), None)
+            .await
+            .unwrap();
+        assert_eq!(answer.status, status, "{query}: {}", answer.text);
+        assert_eq!(admin.get(PIPELINE).await.status, afterwards, "{query}");
+    }
+    let entries = audit(&admin, "pipeline.delete").await;
+    let outcomes = Value::from_iter(entries.iter().map(|entry| entry["outcome"].clone()));
+    assert_eq!(outcomes, json!(["refused", "failed", "done"]));
+    assert_eq!(entries[2]["target"], "db");
+    for key in ["orders-in/topic.prefix", "billing-out/topics"] {
+        assert!(entries[2]["changes"].to_string().contains(key), "{}", entries[2]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn invalid_pipeline_is_audited_as_failed_and_reveals_no_password() {
+    let cluster = Guarded::start().await;
+    let (admin, url) = (cluster.user("admin"), "oracle://app:hunter2@db/shop");
+    for (body, status, part) in [
+        (json!({"target_urls": url}), 400, "expected a sequence"),
+        (json!({"from": url}), 400, "unknown field `from`"),
+        (json!({"source_url": url}), 400, "postgresql://"),
+        (
+            json!({"source_url": url, "return_findings": true}),
+            200,
+            "invalid-request",
+        ),
+    ] {
+        let answer = send(&admin, Method::PUT, PIPELINE, &body).await;
+        assert_eq!(answer.status, status, "{}", answer.text);
+        assert!(
+            answer.text.contains(part) && !answer.text.contains("hunter2"),
+            "{}",
+            answer.text
+        );
+        assert_eq!(
+            audit(&admin, "pipeline.create").await.pop().unwrap()["outcome"],
+            "failed"
+        );
+    }
+}

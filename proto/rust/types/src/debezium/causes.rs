@@ -1,0 +1,10 @@
+//! The codes with which a CDC source's validation marks the messages that the checks of a pipeline treat specially.
+
+/// The filters match no table.
+pub const NO_TABLE: &str = "no-table";
+/// A table's records would have no usable key.
+pub const NO_RECORD_KEY: &str = "no-record-key";
+/// The user may not take a snapshot's locks.
+pub const CANNOT_LOCK: &str = "cannot-lock";
+/// The server is MariaDB but the class is MySQL's, or the reverse.
+pub const OTHER_ENGINE: &str = "other-engine";
