@@ -22,7 +22,7 @@ const FAILED_CHECK: &str = "The body is invalid, or a check failed.";
 const MAX_ERROR_BYTES: usize = 2_000;
 
 pub(super) fn operations() -> Vec<Operation> {
-    let change = |action| Operation::audited(action, Need::Pipeline(Editor));
+    let edit = |action| Operation::audited(action, Need::Pipeline(Editor));
     let operations = [
         Operation::new("pipeline.list", Need::Anywhere(Viewer))
             .grpc("Pipelines/List")
@@ -35,7 +35,7 @@ pub(super) fn operations() -> Vec<Operation> {
             .summary("Get a pipeline with its tables")
             .returns::<v1::Pipeline>(200, "The pipeline.")
             .error(404, NO_PIPELINE),
-        Operation::new("pipeline.check", Need::Pipeline(Editor))
+        edit("pipeline.check")
             .grpc("Pipelines/Check")
             .rest("POST /pipelines/{name}/check", "checkPipeline", check)
             .summary("Check a pipeline without creating it")
@@ -43,7 +43,7 @@ pub(super) fn operations() -> Vec<Operation> {
             .returns::<v1::PipelinePlan>(200, "The plan, which may be invalid.")
             .error(400, "The body is invalid.")
             .error(503, NO_WORKER),
-        change("pipeline.create")
+        edit("pipeline.create")
             .grpc("Pipelines/Create")
             .rest("PUT /pipelines/{name}", "createPipeline", put)
             .summary("Create a pipeline, or add a target")
@@ -51,7 +51,7 @@ pub(super) fn operations() -> Vec<Operation> {
             .returns::<v1::PipelinePlan>(200, "The plan.")
             .error(400, FAILED_CHECK)
             .error(503, NO_WORKER),
-        change("pipeline.change")
+        edit("pipeline.change")
             .grpc("Pipelines/Change")
             .rest("PATCH /pipelines/{name}", "changePipeline", patch)
             .summary("Change a pipeline's tables or format")
@@ -60,7 +60,7 @@ pub(super) fn operations() -> Vec<Operation> {
             .error(400, FAILED_CHECK)
             .error(404, NO_PIPELINE)
             .error(503, NO_WORKER),
-        change("pipeline.resync")
+        edit("pipeline.resync")
             .grpc("Pipelines/Resync")
             .rest("POST /pipelines/{name}/resync", "resyncPipeline", post_resync)
             .summary("Load a pipeline's tables again")
@@ -69,7 +69,7 @@ pub(super) fn operations() -> Vec<Operation> {
             .error(400, "The body is invalid, or a table is not copied.")
             .error(404, NO_PIPELINE)
             .error(503, NO_WORKER),
-        change("pipeline.delete")
+        edit("pipeline.delete")
             .grpc("Pipelines/Delete")
             .rest("DELETE /pipelines/{name}", "deletePipeline", delete)
             .summary("Remove a pipeline, but not its copy")

@@ -400,7 +400,10 @@ impl<'a> Publication<'a> {
                 format!("the publication cannot be changed on a standby; run `{statements}` on the primary");
             return findings.error(MODE, message);
         }
-        if !dropped.is_empty() {
+        // A pipeline's generated publication serves only the slot of the same name.
+        let slot = &self.settings.slot.name;
+        let is_private = slot.starts_with("towpath_") && *slot == self.settings.publication.name;
+        if !dropped.is_empty() && !is_private {
             let message = format!(
                 "the task will drop {} from the publication {name}, because the filters do not match them; if another \
                  connector uses this publication, it loses their changes, so set another `{NAME}`",

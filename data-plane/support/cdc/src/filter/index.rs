@@ -8,8 +8,6 @@ use std::sync::Arc;
 use towpath_connect::Pattern;
 
 const CASE_SENSITIVE: &str = "(?-i)";
-/// Java's `$` also matches before one of these at the end. The longest is first.
-const LINE_ENDS: [&str; 6] = ["\r\n", "\n", "\r", "\u{85}", "\u{2028}", "\u{2029}"];
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Index {
@@ -83,12 +81,7 @@ impl Index {
 }
 
 fn admits(excluded: Option<&Index>, name: &str) -> bool {
-    excluded.is_none_or(|excluded| {
-        let line = LINE_ENDS.iter().find_map(|end| name.strip_suffix(end));
-        line.into_iter()
-            .chain([name])
-            .all(|text| excluded.position(text).is_none())
-    })
+    excluded.is_none_or(|excluded| excluded.position(name).is_none())
 }
 
 /// Splits at each `|` outside groups. Returns `None` for any syntax that a glob does not produce.
