@@ -111,6 +111,13 @@ impl<'a> Checker<'a> {
         }
         if !self.stored.contains_key(source) {
             self.stage = Stage::New;
+        } else if keeps_target.is_none() && !pipeline.is_ordered() {
+            let message = format!(
+                "it continues from the offsets of the deleted sink, whose copy can stay; after you apply this, run \
+                 `kcctl resync {}`, or an emptied or new target will lack rows",
+                pipeline.name
+            );
+            self.report.warning(Finding::new(sink, message));
         }
         self.occupied = if keeps_target == Some(true) {
             Severity::Ignored

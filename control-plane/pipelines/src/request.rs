@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use towpath_rest::shell_word;
 use towpath_types::TargetState;
 use towpath_wire::v1::{CreatePipelineRequest, PipelinePlan};
 
@@ -9,7 +10,7 @@ use crate::check::{Checker, Severity};
 use crate::cluster::{Cluster, ClusterError, StoredConnectors};
 use crate::pipeline::Pipeline;
 use crate::report::{Action, Code, Finding, Report};
-use crate::tables::INCLUDE_LIST;
+use crate::tables::{EXCLUDE_LIST, INCLUDE_LIST, Implied, Selection};
 use crate::{compare, members, switch};
 
 struct Planner<'a> {
@@ -93,6 +94,7 @@ impl<'a> Planner<'a> {
         if switched.is_some() {
             self.require_same_copy(stored, &first_sink);
         }
+        self.warn_of_other_tables(stored);
         let differences = compare::differences(&self.pipeline, stored);
         let checker = Checker::new(self.cluster, stored, &mut self.report);
         checker.check_request(&mut self.pipeline, if_occupied).await?;
@@ -159,6 +161,7 @@ impl<'a> Planner<'a> {
         }
         self.name_sinks(stored)?;
         warn_of_idle(cluster, stored, &self.pipeline, &mut self.report).await?;
+        self.warn_of_other_tables(stored);
         let differences = compare::differences(&self.pipeline, stored);
         if !differences.is_empty() {
             let (name, differences) = (&self.pipeline.name, differences.join(", and "));
@@ -182,6 +185,36 @@ impl<'a> Planner<'a> {
             }
         }
         Ok(())
+    }
+
+    /// After `kcctl patch pipeline`, repeating the original command would undo the patch.
+    fn warn_of_other_tables(&mut self, stored: &StoredConnectors) {
+        let source = &self.pipeline.source;
+        let value = |key| stored.get(&source.name)?.config.get(key);
+        let Some(included) = value(INCLUDE_LIST).filter(|list| source.config.get(INCLUDE_LIST) != Some(list))
+        else {
+            return;
+        };
+        let implied = Implied::new(self.pipeline.from, self.pipeline.is_ordered());
+        let globs =
+            Selection::from_lists(included, value(EXCLUDE_LIST), implied).and_then(|old| old.to_globs());
+        let options = match globs {
+            Some([included, excluded]) => [
+                ("--tables", included.join(",")),
+                ("--exclude-tables", excluded.join(",")),
+            ],
+            None => [INCLUDE_LIST, EXCLUDE_LIST].map(|key| {
+                let setting = value(key).map(|list| format!("{key}={list}"));
+                ("--source-config", setting.unwrap_or_default())
+            }),
+        };
+        let options = options.iter().filter(|(_, value)| !value.is_empty());
+        let options =
+            Vec::from_iter(options.map(|(option, value)| format!("{option} {}", shell_word(value))));
+        self.report.warning(Finding::general(format!(
+            "this selects other tables than the pipeline copies now; to keep its tables, select them with only `{}`",
+            options.join(" ")
+        )));
     }
 
     fn name_sinks(&mut self, stored: &StoredConnectors) -> Result<(), ClusterError> {

@@ -241,6 +241,16 @@ impl Selection {
         (!self.excluded.is_empty()).then(|| excluded.join(","))
     }
 
+    /// The values of `--tables` and `--exclude-tables` that yield these filters. Not every series of changes has them.
+    pub(crate) fn to_globs(&self) -> Option<[Vec<String>; 2]> {
+        let included = Vec::from_iter(self.entries.iter().map(|entry| entry.glob.to_string()));
+        let excluded = Vec::from_iter(self.entries.first()?.except.iter().map(Glob::to_string));
+        let parsed = Self::parse(&included, &excluded, "public", self.implied).ok()?;
+        let is_same = parsed.include_list() == self.include_list()
+            && (self.excluded.is_empty() || parsed.exclude_list() == self.exclude_list());
+        is_same.then_some([included, excluded])
+    }
+
     /// Whether a present or future table of this schema can be selected.
     pub(crate) fn reaches(&self, schema: &str) -> bool {
         let all = Glob::whole_schema(schema);

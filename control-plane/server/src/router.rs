@@ -99,7 +99,16 @@ impl RestApi {
         if app.permit().asked.route != Some(route.id) {
             return Err(RestError::NoSuchPath);
         }
-        let body = read_body(&head.method, &head.headers, body, route.max_body_bytes).await?;
+        // Otherwise the body of a `DELETE` is not read.
+        let method = if route.is_strict {
+            &Method::POST
+        } else {
+            &head.method
+        };
+        let body = read_body(method, &head.headers, body, route.max_body_bytes).await?;
+        if route.is_strict {
+            route.reject_undeclared(&Query::parse(head.uri.query()), &body)?;
+        }
         // Acquire the slot after reading the body, so that a slow client does not hold one.
         let _slot = self.slots.try_acquire().map_err(|_| ApiError::Overloaded)?;
         check_media(route.body.is_some(), &body, &head.headers)?;

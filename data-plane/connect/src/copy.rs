@@ -8,6 +8,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 pub use towpath_types::copy::{CASTS, DEFAULT_SCHEMA, ORDERED, REPLACES, SOURCE, topic};
+/// The names of the default format's topics, by which a sink with [`REPLACES`] recognizes its predecessor's tables.
+pub use towpath_types::debezium::topics;
 
 /// The state of a sink. Cheap to clone. Its texts must not contain a secret or a value of a row.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -28,6 +28,29 @@ fn removal_equals_an_exclusion_and_an_addition_undoes_it() {
 }
 
 #[test]
+fn original_request_after_a_change_gets_the_options_that_keep_the_tables() {
+    let cluster = copying_a(false);
+    cluster.change(json!({"add_tables": ["b"]}));
+    let original = json!({"tables": ["a"]});
+    assert_valid(
+        &cluster.check(original.clone()),
+        &["--tables ", "public.a,public.b"],
+    );
+    assert_eq!(
+        findings(&cluster.create(json!({"tables": ["public.a,public.b"]}))),
+        ""
+    );
+
+    // No globs exclude a table from only one entry.
+    cluster.change(json!({"add_tables": ["c*"], "remove_tables": ["c2"]}));
+    let advice = findings(&cluster.create(original));
+    let settings = advice.split("--source-config '").skip(1);
+    let settings = settings.map(|rest| rest.split_once('\'').unwrap().0.split_once('=').unwrap());
+    let request = json!({"source_config": serde_json::Value::from_iter(settings)});
+    assert_eq!(findings(&cluster.create(request)), "");
+}
+
+#[test]
 fn added_table_must_not_replace_foreign_data() {
     for (ordered, key) in [(false, "change.events.reload"), (true, "copy.check.tables")] {
         let cluster = copying_a(ordered).on(SINK, move |answer| {

@@ -13,7 +13,7 @@ const DESCRIPTION: &str = "The REST API of Kafka Connect, with Towpath's extensi
     field that is described as absent is `null`.";
 
 /// Descriptions of the `{name}` path parameter, by path prefix.
-const NAMES: [(&str, &str); 5] = [
+const NAMES: [(&str, &str); 6] = [
     ("/connectors/", "The name of the connector."),
     (
         "/connector-plugins/",
@@ -23,6 +23,7 @@ const NAMES: [(&str, &str); 5] = [
         "/admin/loggers/",
         "The name of the logger. `root` means all loggers.",
     ),
+    ("/pipelines/", "The name of the pipeline."),
     ("/ui/", "The name of the file."),
     ("/workers/", "The name of the worker."),
 ];

@@ -10,7 +10,7 @@ use crate::app::App;
 use crate::guard::{Need, Rule, Target};
 use crate::rest::MAX_BODY_BYTES;
 use crate::rest::body::BodyError;
-use crate::rest::query::Query;
+use crate::rest::query::{Query, bad_query};
 use crate::rest::reply::{ErrorMessage, RestError};
 
 /// Descriptions of errors that many operations share.
@@ -82,6 +82,8 @@ pub(crate) struct Route {
     pub(super) description: Option<&'static str>,
     /// Whether Kafka Connect lacks this route.
     pub(super) is_extension: bool,
+    /// See [`Operation::strict`].
+    pub(crate) is_strict: bool,
     pub(super) query: Vec<Parameter>,
     pub(crate) body: Option<SchemaOf>,
     pub(super) responses: Vec<(u16, &'static str, Content)>,
@@ -154,6 +156,7 @@ impl Operation {
             summary: "",
             description: None,
             is_extension: false,
+            is_strict: false,
             query: Vec::new(),
             body: None,
             responses: Vec::new(),
@@ -171,6 +174,11 @@ impl Operation {
 
     pub(super) fn not_in_kafka_connect(self) -> Self {
         self.with_route(|route| route.is_extension = true)
+    }
+
+    /// Rejects an undeclared parameter or body, which Kafka Connect would ignore. It may be a misplaced `dry_run`.
+    pub(super) fn strict(self) -> Self {
+        self.with_route(|route| route.is_strict = true)
     }
 
     pub(super) fn query<T: JsonSchema>(self, name: &'static str, description: &'static str) -> Self {
@@ -229,6 +237,23 @@ impl Operation {
                 .expect("`rest` comes before the description of the route"),
         );
         self
+    }
+}
+
+impl Route {
+    pub(crate) fn reject_undeclared(&self, query: &Query, body: &[u8]) -> Result<(), RestError> {
+        let known = Vec::from_iter(self.query.iter().map(|parameter| parameter.name));
+        let problem = match query.names().find(|name| !known.contains(name)) {
+            Some(name) => format!("The query parameter `{name}` is unknown"),
+            None if self.body.is_none() && !body.is_empty() => "The request must have no body".to_owned(),
+            None => return Ok(()),
+        };
+        let advice = if known.is_empty() {
+            "this operation has no query parameters".to_owned()
+        } else {
+            format!("use the query parameters `{}`", known.join("`, `"))
+        };
+        Err(bad_query(format!("{problem}; {advice}. Nothing was changed")).into())
     }
 }
 

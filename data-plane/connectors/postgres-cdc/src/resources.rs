@@ -51,6 +51,12 @@ pub(crate) async fn drop_resource(settings: &Settings, resource: &CreatedResourc
             Ok(_) => break Ok(true),
             Err(error) if error.code() == Some(UNDEFINED_OBJECT) => break Ok(false),
             Err(error) if error.code() == Some(OBJECT_IN_USE) && Instant::now() < deadline => {}
+            Err(error) if error.code() == Some(OBJECT_IN_USE) => {
+                break Err(ConnectorError::external(format!(
+                    "{}; either another client reads it, or its creation waits for an open transaction",
+                    ConnectorError::from(error)
+                )));
+            }
             Err(error) => break Err(ConnectorError::from(error)),
         }
         sleep(RELEASE_INTERVAL).await;

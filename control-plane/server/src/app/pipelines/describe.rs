@@ -204,7 +204,8 @@ fn findings(healths: Vec<v1::ConnectorHealth>) -> Vec<v1::PipelineFinding> {
 fn no_sink(name: &str) -> v1::HealthReason {
     let name = shell_word(name);
     let fix = format!(
-        "repeat `kcctl replicate` with `--dry-run` and pass its output to `kcctl apply`, or run `kcctl delete pipeline {name}`"
+        "repeat `kcctl replicate` with `--dry-run`, pass its output to `kcctl apply`, and run `kcctl resync {name}`; or \
+         run `kcctl delete pipeline {name}`"
     );
     failing("no-sink", "the pipeline has no sink, so nothing is copied", fix)
 }

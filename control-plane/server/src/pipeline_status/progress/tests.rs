@@ -1,3 +1,5 @@
+//! Tests of the lag and the completeness that follow from a series of samples.
+
 use tokio::time::advance;
 use towpath_types::ConnectorConfig;
 

@@ -22,13 +22,7 @@ async fn audit(admin: &Client, action: &str) -> Vec<Value> {
         .collect()
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn pipeline_needs_roles_for_all_connectors_and_its_deletion_is_one_audit_entry() {
-    let cluster = Guarded::start().await;
-    let mut options = options("w1");
-    options.features.push(features::ORDERED_COPIES.to_owned());
-    let _worker = ScriptedWorker::over(cluster.user("worker:w*").grpc, options).await;
-    let [admin, viewer, orders] = ["admin", "viewer", "orders"].map(|name| cluster.user(name));
+async fn create_connectors(admin: &Client) {
     let mut source = cdc_config();
     for (key, value) in [
         ("copy.ordered", "true"),
@@ -39,15 +33,19 @@ async fn pipeline_needs_roles_for_all_connectors_and_its_deletion_is_one_audit_e
         source[key] = json!(value);
     }
     for (name, config) in [("orders-in", source), ("billing-out", sink("orders-in"))] {
-        let answer = send(
-            &admin,
-            Method::PUT,
-            &format!("/connectors/{name}/config"),
-            &config,
-        )
-        .await;
+        let answer = send(admin, Method::PUT, &format!("/connectors/{name}/config"), &config).await;
         assert_eq!(answer.status, 201, "{}", answer.text);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pipeline_needs_roles_for_all_connectors_and_its_deletion_is_one_audit_entry() {
+    let cluster = Guarded::start().await;
+    let mut options = options("w1");
+    options.features.push(features::ORDERED_COPIES.to_owned());
+    let _worker = ScriptedWorker::over(cluster.user("worker:w*").grpc, options).await;
+    let [admin, viewer, orders] = ["admin", "viewer", "orders"].map(|name| cluster.user(name));
+    create_connectors(&admin).await;
 
     assert_eq!(
         admin.get(PIPELINE).await.body["source_url"],
@@ -64,7 +62,16 @@ async fn pipeline_needs_roles_for_all_connectors_and_its_deletion_is_one_audit_e
         assert_eq!(actions.text.contains("pipeline.delete"), may_delete);
     }
 
+    let misplaced = send(
+        &admin,
+        Method::DELETE,
+        &format!("{PIPELINE}?force=true"),
+        &json!({"dry_run": true}),
+    )
+    .await;
+    assert_eq!(misplaced.status, 400, "{}", misplaced.text);
     for (query, status, afterwards) in [
+        ("dryRun=true&force=true", 400, 200),
         ("dry_run=1&force=true", 400, 200),
         ("dry_run=true", 200, 200),
         ("force=true", 200, 404),
@@ -78,10 +85,10 @@ async fn pipeline_needs_roles_for_all_connectors_and_its_deletion_is_one_audit_e
     }
     let entries = audit(&admin, "pipeline.delete").await;
     let outcomes = Value::from_iter(entries.iter().map(|entry| entry["outcome"].clone()));
-    assert_eq!(outcomes, json!(["refused", "failed", "done"]));
-    assert_eq!(entries[2]["target"], "db");
+    assert_eq!(outcomes, json!(["refused", "failed", "failed", "failed", "done"]));
+    assert_eq!(entries[4]["target"], "db");
     for key in ["orders-in/topic.prefix", "billing-out/topics"] {
-        assert!(entries[2]["changes"].to_string().contains(key), "{}", entries[2]);
+        assert!(entries[4]["changes"].to_string().contains(key), "{}", entries[4]);
     }
 }
 

@@ -6,10 +6,10 @@
 
 use std::collections::HashSet;
 
+use towpath_connect::copy::topics::{sanitize, unique_name, without_hash};
 use towpath_connect::{ConnectorError, ParsedConfig, Result};
 use towpath_copy::keys::REPLACES;
 use towpath_copy::messages::Name;
-use towpath_types::debezium::topics::{sanitize, unique_name, without_hash};
 
 use crate::keys::sink::OFFSETS_TABLE;
 use crate::sink::naming;
