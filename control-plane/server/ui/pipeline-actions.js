@@ -205,8 +205,7 @@ async function remove({ name }, signal) {
 
 /**
  * @param {Pipeline} pipeline
- * @param {string[]} allowed The actions allowed for all of its connectors. Those named `pipeline.*` only say that the
- * user has the role somewhere.
+ * @param {string[]} allowed The actions allowed for all of its connectors.
  * @param {AbortSignal} signal Aborts when the user leaves the view, after which no form may open.
  */
 export function actionButtons(pipeline, allowed, signal) {

@@ -47,9 +47,11 @@ pub(crate) async fn run(session: &Session<'_>, args: &DeletePipelineArgs) -> Res
     }
     let resources = delete(session, args, args.dry_run).await?;
     // `--quiet` must not hide a slot that is left, because it fills the source's disk.
-    let has_failures = resources.iter().any(|resource| resource.state == "FAILED");
+    let needs_attention = resources.iter().any(|resource| {
+        resource.state == "FAILED" || (resource.state == "KEPT" && resource.kind == "replication slot")
+    });
     match args.output.format() {
-        Format::Table if args.dry_run || has_failures => printer.lines(&lines(&resources, args.dry_run)),
+        Format::Table if args.dry_run || needs_attention => printer.lines(&lines(&resources, args.dry_run)),
         Format::Table => printer.note(&lines(&resources, false).join("\n")),
         format => output::print(printer, format, &resources),
     }

@@ -168,6 +168,12 @@ fn forced_deletion_lists_what_is_left_even_if_quiet() {
     );
 }
 
+#[test]
+fn deletion_lists_a_kept_slot_even_if_quiet() {
+    let output = deletable(DELETE, "KEPT").run("delete pipeline shop --yes --quiet");
+    assert!(output.stdout.contains("Kept replication slot s\n"), "{output:?}");
+}
+
 /// util-linux's `script` provides the terminal.
 #[cfg(target_os = "linux")]
 #[test]
