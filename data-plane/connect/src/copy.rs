@@ -7,7 +7,7 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-pub use towpath_types::copy::{CASTS, DEFAULT_SCHEMA, ORDERED, REPLACES, SOURCE, topic};
+pub use towpath_types::copy::{CASTS, DEFAULT_SCHEMA, EMBED, ORDERED, REPLACES, SOURCE, WHERE, topic};
 /// The names of the default format's topics, by which a sink with [`REPLACES`] recognizes its predecessor's tables.
 pub use towpath_types::debezium::topics;
 

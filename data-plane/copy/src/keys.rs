@@ -2,7 +2,7 @@
 
 use towpath_connect::ConfigKey;
 use towpath_connect::config_def::Validator;
-pub use towpath_connect::copy::{CASTS, DEFAULT_SCHEMA, ORDERED, REPLACES, SOURCE, topic};
+pub use towpath_connect::copy::{CASTS, DEFAULT_SCHEMA, EMBED, ORDERED, REPLACES, SOURCE, WHERE, topic};
 use towpath_connector_kit::key::{int, long};
 
 pub const CHECK_DEFINITIONS: &str = "copy.check.definitions";

@@ -34,6 +34,10 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .btree_map(".towpath.v1.CreatePipelineRequest")
         .field_attribute(".towpath.v1.ReplayRequest.connector", "#[serde(skip)]")
         .field_attribute(".towpath.v1.ResyncRequest.connector", "#[serde(skip)]")
+        .field_attribute(
+            ".towpath.v1.ListPipelinesResponse.supports_shaping",
+            "#[serde(skip)]",
+        )
         .field_attribute(".towpath.v1.PipelineFinding.field", "#[serde(default)]")
         .field_attribute(".towpath.v1.ResyncRequest.tables", "#[serde(default)]")
         .field_attribute(".towpath.v1.CopyTable.changed_values", "#[serde(default)]")

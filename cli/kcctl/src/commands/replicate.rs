@@ -207,6 +207,7 @@ fn request(args: &PipelineArgs) -> Result<v1::CreatePipelineRequest, ReplicateEr
         sink_config: parse_settings(&args.sink_config, "--sink-config")?,
         allow_existing: args.dry_run,
         return_findings: true,
+        ..Default::default()
     })
 }
 

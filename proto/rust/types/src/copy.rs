@@ -6,6 +6,10 @@ pub const ORDERED: &str = "copy.ordered";
 pub const SOURCE: &str = "copy.source";
 /// A sink's rules for types and values that its target cannot keep, separated by commas.
 pub const CASTS: &str = "copy.casts";
+/// A source's row conditions, each as `TABLE: CONDITION`, separated by semicolons.
+pub const WHERE: &str = "copy.where";
+/// The rows that a search sink embeds in its documents, each as `TABLE.FIELD: JOINS`, separated by semicolons.
+pub const EMBED: &str = "copy.embed";
 /// The source schema whose tables a sink puts into its target's default schema.
 pub const DEFAULT_SCHEMA: &str = "copy.default.schema";
 /// The default-format sink whose tables or indexes a sink replaces with their first loads.

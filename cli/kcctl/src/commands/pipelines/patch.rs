@@ -55,6 +55,7 @@ pub(crate) async fn run(session: &Session<'_>, args: &PatchPipelineArgs) -> Resu
         dry_run: args.dry_run,
         return_findings: true,
         adopt: args.adopt,
+        ..Default::default()
     };
     session
         .printer

@@ -30,7 +30,10 @@ impl App {
                 .filter(|members| members.connectors().all(|name| self.permit.may_view(name)))
                 .filter_map(|members| Some(self.pipeline_summary(state, &verdicts, members)?.0))
                 .collect();
-            v1::ListPipelinesResponse { pipelines }
+            v1::ListPipelinesResponse {
+                pipelines,
+                supports_shaping: true,
+            }
         })
         .await
     }
