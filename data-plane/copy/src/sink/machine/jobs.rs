@@ -13,7 +13,7 @@ use crate::sink::state::TableCopy;
 use crate::sink::target::{Action, Role, RowSet};
 
 /// How often to ask the target whether a job is ready, if no records arrive.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How many times a growing table's count is stored. Each time rewrites the table's whole state.
 const GROWTH_STEPS: u64 = 50;
 

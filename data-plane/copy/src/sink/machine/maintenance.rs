@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{Machine, Step};
+use super::{Machine, Step, jobs};
 use crate::messages::{Hold, StagingPhase, TableProgress};
 use crate::sink::schedule::Queue;
 use crate::sink::state::TableCopy;
@@ -133,7 +133,7 @@ impl Machine {
             return;
         };
         if self.has_job(number) {
-            self.schedule.postpone(number, self.now + COHORT_INTERVAL);
+            self.schedule.postpone(number, self.now + jobs::POLL_INTERVAL);
         } else if table.is_publishable() {
             self.plan_publication(&table);
         } else {
