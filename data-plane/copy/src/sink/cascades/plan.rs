@@ -191,6 +191,14 @@ impl Planner<'_> {
             ..reference.clone()
         };
         let mut contested = Vec::new();
+        // A delete can cascade back into its own table, and set a referenced column to null. Referenced values need not be
+        // unique, so the deleted row and the updated one can compete for the same child rows.
+        if effect != Effect::Delete
+            && self.is_written_by_deletes(table, reference)
+            && self.origins(table, reference).contains(&Some(table.id))
+        {
+            contested.extend(reference.columns.iter().filter(|id| referenced.contains(id)));
+        }
         for rival in table.references.iter().filter(|rival| rival.id != reference.id) {
             let (writer, reader) = if effect == Effect::Delete {
                 (rival, reference)
