@@ -15,7 +15,7 @@ from pathlib import Path
 from . import report, self_check
 from .cases import Case, engines_of, generate
 from .cluster import Cluster
-from .engines import POSTGRES, SOURCES, TARGETS
+from .engines import CLICKHOUSE, ORDERED_TARGETS, POSTGRES, SOURCES, TARGETS
 from .local_server import LocalServer
 from .observer import cases as observed_cases
 from .observer.cases import ObservedCase
@@ -28,12 +28,20 @@ from .ordered.scan_trial import LocalScanTrial, ScanTrial
 from .ordered.trial import OrderedTrial
 from .recovery import RecoveryTrial
 from .servers import MAX_JOBS, Servers
+from .shaped import cases as shaped_cases
+from .shaped.cases import ShapedCase
+from .shaped.trial import LocalShapedTrial, ShapedTrial
 from .topics import Topics
 from .trial import Environment, Result, Trial, run_case
 
 # Later failures have their script only in their file.
 PRINTED_SCRIPTS = 3
 DISASTERS_PER_CORE = 5
+WITHOUT_KAFKA: dict[type[Trial], type[Trial]] = {
+    OrderedTrial: LocalTrial,
+    ScanTrial: LocalScanTrial,
+    ShapedTrial: LocalShapedTrial,
+}
 
 
 def positive(text: str) -> int:
@@ -51,7 +59,8 @@ def parse_arguments() -> argparse.Namespace:
     add = parser.add_argument
     add("--ordered", action="store_true", help="test ordered copies; every third seed has a disaster")
     add("--all-pairs", action="store_true", help="with --ordered: any source, and three targets in each case")
-    add("--no-kafka", action="store_true", help="with --ordered: use the local log, and its disasters")
+    add("--shaped", action="store_true", help="test ordered copies with random --where and --embed rules")
+    add("--no-kafka", action="store_true", help="with --ordered or --shaped: use the local log")
     add("--scans", action="store_true", help="with --ordered: load in many scans, with faults and locks")
     add(
         "--observer",
@@ -64,44 +73,59 @@ def parse_arguments() -> argparse.Namespace:
     add("--source", choices=SOURCES, action="append", help="skip the seeds of other sources")
     add(
         "--target",
-        choices=TARGETS,
+        choices=ORDERED_TARGETS,
         action="append",
-        help="skip the seeds of other targets; with --all-pairs, the targets of every case",
+        help="skip the seeds of other targets; with --all-pairs or --shaped, the targets of every case",
     )
     add(
         "--jobs",
         type=positive,
-        help=f"the number of concurrent cases (16; 5 with --all-pairs or --no-kafka), at most {MAX_JOBS}",
+        help="the number of concurrent cases (16; 8 with --shaped; 5 with --all-pairs or --no-kafka),"
+        f" at most {MAX_JOBS}",
     )
     add(
         "--deadline",
         type=positive,
-        help="the seconds without progress until a case fails (40; 120 with --observer, --no-kafka, --scans)",
+        help="the seconds without progress until a case fails"
+        " (40; 120 with --observer, --no-kafka, --scans or --shaped)",
     )
     add("--programs", type=Path, default=target / "debug", help="the folder of Towpath's programs")
     add("--logs", type=Path, default=target / "convergence", help="the folder for logs and failed cases")
     add("--print", action="store_true", help="print the scripts instead of running them")
     arguments = parser.parse_args()
-    if arguments.observer and (arguments.ordered or arguments.target or arguments.jobs):
-        parser.error("--observer cannot be combined with --ordered, --target or --jobs")
+    check_arguments(parser, arguments)
     # After a long fault, the connectors' retries have backed off.
-    has_long_faults = arguments.observer or arguments.no_kafka or arguments.scans
+    has_long_faults = arguments.observer or arguments.no_kafka or arguments.scans or arguments.shaped
     arguments.deadline = arguments.deadline or (120 if has_long_faults else 40)
-    arguments.jobs = arguments.jobs or (5 if arguments.all_pairs or arguments.no_kafka else 16)
-    if (arguments.all_pairs or arguments.no_kafka or arguments.scans) and not arguments.ordered:
-        parser.error("--all-pairs, --no-kafka and --scans need --ordered")
-    if arguments.jobs > MAX_JOBS:
+    usual_jobs = 8 if arguments.shaped else 16
+    arguments.jobs = arguments.jobs or (5 if arguments.all_pairs or arguments.no_kafka else usual_jobs)
+    return arguments
+
+
+def check_arguments(parser: argparse.ArgumentParser, arguments: argparse.Namespace) -> None:
+    if arguments.observer + arguments.ordered + arguments.shaped > 1:
+        parser.error("choose only one of --observer, --ordered and --shaped")
+    if arguments.observer and (arguments.target or arguments.jobs):
+        parser.error("--observer cannot be combined with --target or --jobs")
+    if (arguments.all_pairs or arguments.scans) and not arguments.ordered:
+        parser.error("--all-pairs and --scans need --ordered")
+    if arguments.no_kafka and not (arguments.ordered or arguments.shaped):
+        parser.error("--no-kafka needs --ordered or --shaped")
+    if arguments.jobs and arguments.jobs > MAX_JOBS:
         parser.error(f"--jobs must be at most {MAX_JOBS}, or the servers run out of connections")
     engines = {*(arguments.source or ()), *(arguments.target or ())}
+    if CLICKHOUSE in engines and not (arguments.all_pairs or arguments.shaped):
+        parser.error(f"--target {CLICKHOUSE} needs --ordered --all-pairs, or --shaped")
     if arguments.ordered and not arguments.all_pairs and engines - {POSTGRES}:
         parser.error(f"with --ordered, engines other than {POSTGRES} need --all-pairs")
-    return arguments
 
 
 def choose_seeds(arguments: argparse.Namespace) -> list[int]:
     def is_wanted(seed: int) -> bool:
         if arguments.observer:
             return observed_cases.generate(seed).source in (arguments.source or SOURCES)
+        if arguments.shaped:
+            return shaped_cases.source_of(seed) in (arguments.source or SOURCES)
         if arguments.all_pairs:
             return pairs.source_of(seed) in (arguments.source or SOURCES)
         source, target = (POSTGRES, POSTGRES) if arguments.ordered else engines_of(seed)
@@ -116,6 +140,9 @@ def choose_cases(arguments: argparse.Namespace) -> tuple[list[Case], str]:
     seeds, targets = choose_seeds(arguments), arguments.target or ()
     if arguments.observer:
         return list(map(observed_cases.generate, seeds)), " --observer"
+    if arguments.shaped:
+        options = " --target ".join([" --shaped" + " --no-kafka" * arguments.no_kafka, *targets])
+        return [shaped_cases.generate(seed, targets, arguments.no_kafka) for seed in seeds], options
     ordered = " --ordered" + " --no-kafka" * arguments.no_kafka
     if arguments.all_pairs:
         options = " --target ".join([f"{ordered} --all-pairs", *targets])
@@ -126,6 +153,8 @@ def choose_cases(arguments: argparse.Namespace) -> tuple[list[Case], str]:
 
 
 def trial_for(case: Case) -> type[Trial]:
+    if isinstance(case, ShapedCase):
+        return ShapedTrial
     if case.is_ordered:
         return ScanTrial if case.has_scans else OrderedTrial
     return RecoveryTrial if case.disaster else Trial
@@ -178,7 +207,7 @@ def run_without_kafka(
         folder.mkdir()
         with LocalServer(arguments.programs, folder) as server:
             environment = Environment(servers, NoTopics(), server, tag, arguments.deadline, self_checked)
-            return run_case(environment, case, LocalScanTrial if case.has_scans else LocalTrial)
+            return run_case(environment, case, WITHOUT_KAFKA[trial_for(case)])
 
     yield from run_concurrently(run, cases, arguments.jobs)
 

@@ -5,6 +5,7 @@ from collections.abc import Container, Hashable
 from contextlib import closing
 from dataclasses import dataclass
 
+from .clickhouse_client import ClickHouseClient
 from .meanings import json_tree, meaning
 from .mysql_client import MysqlClient
 from .postgres_client import PostgresClient
@@ -12,7 +13,7 @@ from .search_client import SearchClient
 from .tables import ColumnInfo, Contents, DocumentValue, ReadError, Row, TableName
 
 SqlClient = PostgresClient | MysqlClient
-Client = SqlClient | SearchClient
+Client = SqlClient | SearchClient | ClickHouseClient
 # Pairs of table and column names.
 ColumnNames = Container[tuple[str, str]]
 
@@ -32,6 +33,8 @@ def connect_sql(url: str) -> SqlClient:
 
 def connect(url: str) -> Client:
     """Takes the URLs of `kcctl replicate`."""
+    if url.startswith("clickhouse:"):
+        return ClickHouseClient(url)
     return SearchClient(url) if url.startswith(("elasticsearch:", "opensearch:")) else connect_sql(url)
 
 

@@ -1,4 +1,4 @@
-"""Sends JSON requests to Towpath's REST API and to search engines."""
+"""Sends requests to Towpath's REST API, search engines and ClickHouse."""
 
 import json
 import urllib.error
@@ -20,10 +20,14 @@ class HttpError(Exception):
 def request(method: str, url: str, body: object = None) -> Any:  # noqa: ANN401
     """Returns the response's JSON, with numbers as Decimal, or None if it is empty."""
     data = None if body is None else json.dumps(body).encode()
-    message = urllib.request.Request(url, data, {"Content-Type": "application/json"}, method=method)
+    return parse_json(send(method, url, data, {"Content-Type": "application/json"}) or "null")
+
+
+def send(method: str, url: str, data: bytes | None, headers: dict[str, str]) -> bytes:
+    message = urllib.request.Request(url, data, headers, method=method)
     try:
         with OPENER.open(message, timeout=60) as response:
-            return parse_json(response.read() or "null")
+            return bytes(response.read())
     except urllib.error.HTTPError as error:
         raise HttpError(f"{method} {url}: {error.code} {error.read().decode()}", error.code) from error
     except OSError as error:

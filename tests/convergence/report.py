@@ -3,7 +3,7 @@
 from collections import Counter
 from pathlib import Path
 
-from .engines import SOURCES, TARGETS
+from .engines import ORDERED_TARGETS, SOURCES
 from .observer.record import summarize
 from .trial import Result
 from .verdicts import Outcome
@@ -45,7 +45,7 @@ def summary(results: list[Result], seconds: float) -> str:
     )
     lines = [f"{'source':10}{'target':15}" + "".join(f"{outcome.value:>10}" for outcome in Outcome)]
     for source in SOURCES:
-        for target in TARGETS:
+        for target in ORDERED_TARGETS:
             counts = [outcomes[source, target, outcome] for outcome in Outcome]
             if any(counts):
                 lines.append(f"{source:10}{target:15}" + "".join(f"{count:10}" for count in counts))

@@ -62,6 +62,7 @@ def check_damage(source: SqlClient, target: Client, schema: str) -> None:
         request("DELETE", f"{index}/_doc/{ids[2]}")
         request("PUT", f"{index}/_doc/added", {"id": 4})
     else:
+        assert isinstance(target, SqlClient)
         table = next(f"{each.schema}.{each.name}" for each in target.tables() if each.name == marker.NAME)
         target.execute(f"UPDATE {table} SET amount = {amount} WHERE id = 1")
         target.execute(f"DELETE FROM {table} WHERE id = 2")

@@ -10,8 +10,9 @@ from functools import cached_property
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from .clickhouse_client import ClickHouseClient
 from .comparison import connect_sql
-from .engines import MARIADB, MYSQL, POSTGRES, SEARCH, family
+from .engines import CLICKHOUSE, MARIADB, MYSQL, POSTGRES, SEARCH, family
 from .json_http import request
 from .search_client import SearchClient
 from .waiting import wait_until
@@ -103,6 +104,8 @@ class Servers:
             self.execute(engine, "postgres", f"CREATE DATABASE {name} {strategy} {options}")
         elif family(engine) == MYSQL:
             self.execute(engine, "", f"CREATE DATABASE {name} {options}")
+        elif engine == CLICKHOUSE:
+            ClickHouseClient(self.url(engine, "system")).execute(f"CREATE DATABASE {name}")
         try:
             yield url
         finally:
@@ -110,5 +113,7 @@ class Servers:
                 self._drop_postgres(name)
             elif family(engine) == MYSQL:
                 self.execute(engine, "", "SET lock_wait_timeout = 120", f"DROP DATABASE {name}")
+            elif engine == CLICKHOUSE:
+                ClickHouseClient(self.url(engine, "system")).drop_database(name)
             else:
                 SearchClient(url).delete_indexes()

@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # `tests/run explore`: tries new seeds for a given time. A failure prints the fixed case to add.
 
-readonly all_kinds=(properties simulation oracle cluster replicated convergence ordered pairs fuzz)
+readonly all_kinds=(properties simulation oracle cluster replicated convergence ordered pairs shaped clickhouse fuzz)
 
 parse_exploration() { # [--minutes N] [KIND...]
     minutes=30 kinds=()
@@ -41,6 +41,8 @@ explore_replicated() { try_case cluster --seed "$1" --replicated; }
 explore_convergence() { try_case convergence --seed "$1" --cases 60; }
 explore_ordered() { try_case convergence --ordered --seed "$1" --cases 60; }
 explore_pairs() { try_case convergence --ordered --all-pairs --seed "$1" --cases 20; }
+explore_shaped() { try_case convergence --shaped --seed "$1" --cases 20; }
+explore_clickhouse() { try_case convergence --ordered --all-pairs --target clickhouse --seed "$1" --cases 20; }
 
 explore_simulation() {
     local log=$run_folder/simulation.log lines

@@ -5,13 +5,13 @@ from collections.abc import Container
 from functools import cached_property
 
 from ..comparison import SqlClient, compare_rows, read_all
-from ..engines import MYSQL, POSTGRES, family
+from ..engines import CLICKHOUSE, MYSQL, POSTGRES, family
 from ..tables import Contents, Kind, ReadError, TableName
 from .comparison import Database, compare, compare_definitions, read_database
 from .foreign_keys import EXCLUDED
 from .mysql_catalog import Definition, read_definitions
 from .targets import OWN_PREFIX, MysqlTarget, PostgresTarget, Target
-from .values import Rules, from_document
+from .values import Rules, from_clickhouse, from_document
 
 # PostgreSQL's log lacks their values, and other engines cannot compute them.
 GENERATED = """
@@ -101,10 +101,11 @@ class Original:
             )
         elif copy.columns:
             # A zero date must not turn its column into text, nor a NUL character its column into bytes.
+            typed = (Kind.FLOAT32, Kind.FLOAT64) if engine == CLICKHOUSE else (Kind.BYTES,)
             found = [
                 f"column {name} is {column.declaration}, but {copy.columns[name].declaration} in the copy"
                 for name, column in columns.items()
-                if column.kind in (Kind.INSTANT, Kind.TEXT, Kind.BYTES)
+                if column.kind in (Kind.INSTANT, Kind.TEXT, *typed)
                 and not column.is_array
                 and copy.columns[name].kind not in (column.kind, Kind.PADDED_TEXT)
             ]
@@ -112,7 +113,6 @@ class Original:
             {name: None if row[name] is None else cast(row[name]) for name, (_, cast) in translated.items()}
             for row in original.rows
         ]
-        actual = [
-            {name: from_document(columns[name], row.get(name)) for name in columns} for row in copy.rows
-        ]
+        decode = from_clickhouse if engine == CLICKHOUSE else from_document
+        actual = [{name: decode(columns[name], row.get(name)) for name in columns} for row in copy.rows]
         return found + compare_rows(columns, original.key or list(columns), expected, actual)

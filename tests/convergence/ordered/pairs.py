@@ -6,14 +6,14 @@ from functools import partial
 from random import Random
 
 from ..cases import Action, Case, Change, create_tables
-from ..engines import MARIADB, MYSQL, POSTGRES, SEARCH, family
+from ..engines import CLICKHOUSE, MARIADB, MYSQL, POSTGRES
 from . import cases, foreign_keys, log_disasters, mysql_changes, reused_names
 from .cases import DISASTER_INTERVAL, PAUSES, Step, add_script, generate_disaster, generate_round, spread
 from .changes import choose
 from .foreign_keys import Graph
 from .mysql_changes import MysqlModel
 from .special_tables import MYSQL_SCRIPTS
-from .values import BOOLEAN_RULE, NULL_RULES
+from .values import BOOLEAN_RULE, FIRST_DATE32, LAST_DATE32, NULL_RULES
 
 SOURCES = (POSTGRES, MYSQL, MARIADB, MYSQL, MARIADB)
 # Keeps these cases apart from those between PostgreSQL databases.
@@ -32,7 +32,7 @@ def source_of(seed: int) -> str:
 
 
 def generate(seed: int, targets: Sequence[str] = (), no_kafka: bool = False) -> Case:
-    """Any 20 consecutive seeds cover every pair. The statements do not depend on the targets."""
+    """Any 20 consecutive seeds cover every pair. Only ClickHouse, as a target, changes the statements."""
     if source_of(seed) == POSTGRES:
         case = replace(cases.generate(seed, POSTGRES_SEEDS, no_kafka), casts=NULL_RULES)
     else:
@@ -42,8 +42,24 @@ def generate(seed: int, targets: Sequence[str] = (), no_kafka: bool = False) -> 
     # Faults strike the first target.
     Random(f"targets {seed}").shuffle(chosen)
     if case.disaster in (Action.RESTORE, Action.FAIL_OVER):
-        chosen.sort(key=lambda engine: family(engine) == SEARCH)
+        chosen.sort(key=lambda engine: engine not in SOURCES)
+    if CLICKHOUSE in chosen:
+        case = fit_to_clickhouse(case)
     return replace(case, target=chosen[0], further_targets=tuple(chosen[1:]))
+
+
+def fit_to_clickhouse(case: Case) -> Case:
+    """Moves the two distant dates that keys use to the limits of `Date32`. The others become NULL."""
+
+    def fit(statements: list[str]) -> list[str]:
+        return [
+            each.replace("'1000-01-01'", f"'{FIRST_DATE32}'").replace("'9999-12-31'", f"'{LAST_DATE32}'")
+            for each in statements
+        ]
+
+    steps = [replace(s, statements=fit(s.statements)) if isinstance(s, Change) else s for s in case.steps]
+    casts = tuple(dict.fromkeys([*case.casts, "date=null"]))
+    return replace(case, setup=fit(case.setup), steps=steps, casts=casts)
 
 
 def generate_mysql(seed: int, no_kafka: bool) -> Case:

@@ -6,7 +6,7 @@ from dataclasses import replace
 from random import Random
 
 from ..cases import Action, Case, Change
-from ..engines import POSTGRES, SEARCH, family
+from ..engines import POSTGRES, SEARCH, SOURCES, family
 from . import log_disasters
 from .cases import Step
 
@@ -38,7 +38,7 @@ def extend(case: Case) -> Case:
     is_reload = place > 0 or random.random() < 0.3
     added: list[Step] = [Action.AWAIT_EQUAL, Action.RESYNC_SCANNED] if is_reload else []
     altered: list[Step] = [ADD_COLUMN] * (random.random() < 0.3)
-    has_lock = family(case.target) != SEARCH and random.random() < 0.3
+    has_lock = case.target in SOURCES and random.random() < 0.3
     added += [
         Action.AWAIT_PART,
         *([] if has_lock else altered),

@@ -1,5 +1,6 @@
 """The targets of an ordered copy, and what their users do to them. Each call has a connection of its own."""
 
+import re
 from abc import ABC, abstractmethod
 from collections import defaultdict
 from contextlib import ExitStack, closing
@@ -7,8 +8,9 @@ from random import Random
 
 from .. import marker
 from ..backups import end_mysql_sessions
+from ..clickhouse_client import ClickHouseClient
 from ..comparison import SqlClient, connect_sql
-from ..engines import MYSQL, POSTGRES, SEARCH, family, quote
+from ..engines import CLICKHOUSE, MYSQL, POSTGRES, SEARCH, family, quote
 from ..json_http import HttpError, request
 from ..postgres_client import APPLICATION
 from ..search_client import SearchClient, simplified
@@ -162,7 +164,44 @@ class SearchTarget(Target):
         request("PUT", f"{url}/_doc/4", {"id": 4})
 
 
+class ClickHouseTarget(Target):
+    """Reads through the views, as applications do."""
+
+    @property
+    def client(self) -> ClickHouseClient:
+        return ClickHouseClient(self.url)
+
+    def connect(self) -> closing[ClickHouseClient]:
+        return closing(self.client)
+
+    def copy_name(self, schema: str | None, table: str) -> str:
+        return f"{schema}_{table}" if schema else table
+
+    def names(self) -> list[str]:
+        return [name for (name,) in self.client.query("SHOW TABLES")]
+
+    def read(self) -> dict[str, Contents]:
+        return self.client.read_all()
+
+    def _storage(self, view: str) -> str:
+        ((definition,),) = self.client.query(f"SHOW CREATE TABLE {quote(CLICKHOUSE, view)}")
+        return str(re.findall(r"FROM (.*?)\s+FINAL", definition)[0])
+
+    def drop_table(self, random: Random) -> None:
+        view = random.choice(self.names())
+        self.client.execute(f"DROP TABLE {random.choice((quote(CLICKHOUSE, view), self._storage(view)))}")
+
+    def damage(self) -> None:
+        """Among equal versions of a row, the last insert wins."""
+        table = self._storage(marker.NAME)
+        for key, change in ((1, f"'{DAMAGED_AMOUNT}' AS amount"), (2, "4 AS id"), (2, "1 AS _deleted")):
+            row = f"SELECT * FROM {table} FINAL WHERE id = {key}"
+            self.client.execute(f"INSERT INTO {table} SELECT * REPLACE ({change}) FROM ({row})")
+
+
 def new_target(engine: str, url: str, sink: str) -> Target:
+    if engine == CLICKHOUSE:
+        return ClickHouseTarget(engine, url, sink)
     if family(engine) == SEARCH:
         return SearchTarget(engine, url, sink)
     return (PostgresTarget if engine == POSTGRES else MysqlTarget)(engine, url, sink)

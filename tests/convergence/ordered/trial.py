@@ -6,6 +6,7 @@ from collections.abc import Callable
 from contextlib import ExitStack, closing
 from functools import partial
 from random import Random
+from typing import Protocol
 
 from .. import marker
 from ..backups import PostgresBackup
@@ -29,11 +30,15 @@ from .targets import END_POSTGRES_SESSIONS, PostgresTarget, SqlTarget, Target, n
 from .writers import concurrent_writes
 
 POLL_SECONDS = 0.5
-# These do not apply to a search target.
+# These do not apply to a search or ClickHouse target.
 NEED_SQL = (Action.BACK_UP, Action.RESTORE, Action.DETACH_REPLICA, Action.FAIL_OVER)
 DIVERGED = "row(s) affected"
 PARKED_BY_LOCK = re.compile("table parked.*[Ll]ock")
 BLOCKED = re.compile("replica identity|lock timeout|Lock wait timeout")
+
+
+class Expectation(Protocol):
+    def compare(self, target: Target) -> list[str]: ...
 
 
 class OrderedTrial(RecoveryTrial):
@@ -204,12 +209,16 @@ class OrderedTrial(RecoveryTrial):
         if reloads:
             raise VerdictError(Verdict(Outcome.UNSTABLE, ["changes of rows caused reloads", *reloads[:8]]))
 
+    def _original(self) -> Expectation:
+        return Original(self.source, self.case.casts)
+
     def _converge(self, targets: list[Target]) -> list[str]:
         """Waits until the copies are equal, healthy and complete, and have passed the time of this call.
 
         Returns the reloads since the previous call.
         """
-        original, sinks = Original(self.source, self.case.casts), [target.sink for target in targets]
+        original = self._original()
+        sinks = [target.sink for target in targets]
         started, deadline, cluster = time.time(), self.environment.deadline, self.environment.cluster
         self._survived_kills = cluster.kills
         has_struck = self.case.disaster and self.result.steps[self.case.disaster.value]
@@ -273,7 +282,7 @@ class OrderedTrial(RecoveryTrial):
             self_check.check_comparison(self.environment.servers, f"{self.result.name}_check")
             target.execute("INSERT INTO ledger VALUES (NULL, NULL)")
             expected.insert(1, "EXTRA")
-        elif len(noticed := Original(self.source, self.case.casts).compare(target)) != len(expected):
+        elif len(noticed := self._original().compare(target)) != len(expected):
             raise AssertionError(f"the comparison must find three differences, but found {noticed}")
         found = verify_healthy(self.pipeline, sink=target.sink)
         if found.state != DIFFERENT or sorted(each["kind"] for each in found.differences) != expected:

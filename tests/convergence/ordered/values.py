@@ -6,15 +6,18 @@ from dataclasses import dataclass
 from datetime import date
 from decimal import Decimal
 
-from ..engines import MYSQL, POSTGRES, SEARCH
+from ..engines import CLICKHOUSE, MYSQL, POSTGRES, SEARCH
 from ..meanings import binary, text
 from ..tables import ColumnInfo, DocumentValue, Kind
 
 BOOLEAN_RULE = "tinyint(1)=boolean"
 # Without these, PostgreSQL's NaN, infinity and distant dates would park their tables in MySQL.
 NULL_RULES = tuple(f"{name}=null" for name in ("float", "decimal", "date", "timestamp", "timestamptz"))
-# The digits of MySQL's widest decimal.
-INTEGER_DIGITS, FRACTION_DIGITS = 35, 30
+# The digits of each target's widest decimal.
+INTEGER_DIGITS = {MYSQL: 35, CLICKHOUSE: 46}
+FRACTION_DIGITS = 30
+FIRST_DATE32 = "1900-01-01"
+LAST_DATE32 = "2299-12-31"
 
 # Converts a value other than NULL.
 Conversion = Callable[[object], object]
@@ -43,6 +46,10 @@ class Rules:
             return column, lambda value: value
         if column.kind is Kind.BITS and self.source == MYSQL:
             return ColumnInfo(Kind.NUMBER), lambda value: str(int(text(value), 2))
+        if self.target == CLICKHOUSE and column.kind in (Kind.FLOAT32, Kind.FLOAT64):
+            return column, lambda value: value
+        if self.target == CLICKHOUSE and column.declaration == "date":
+            return column, valid_date32
         conversions: dict[Kind, Conversion] = {
             Kind.TEXT: self._text,
             Kind.PADDED_TEXT: self._text,
@@ -62,7 +69,7 @@ class Rules:
 
     def _unbounded_decimal(self, value: object) -> object:
         whole, _, fraction = f"{Decimal(text(value)):f}".lstrip("-").partition(".")
-        fits = len(whole) <= INTEGER_DIGITS and len(fraction.rstrip("0")) <= FRACTION_DIGITS
+        fits = len(whole) <= INTEGER_DIGITS[self.target] and len(fraction.rstrip("0")) <= FRACTION_DIGITS
         return finite(value) if fits else None
 
 
@@ -82,9 +89,21 @@ def valid_date(value: object) -> object:
     return None if text(value).endswith("BC") else value
 
 
+def valid_date32(value: object) -> object:
+    return valid_date(value) if FIRST_DATE32 <= text(value) <= LAST_DATE32 else None
+
+
+def is_binary(column: ColumnInfo) -> bool:
+    return column.kind in (Kind.BYTES, Kind.GEOMETRY) and not column.is_array
+
+
+def from_clickhouse(column: ColumnInfo, value: object) -> object:
+    is_text = isinstance(value, bytes) and not is_binary(column)
+    return binary(value).decode(errors="surrogateescape") if is_text else value
+
+
 def from_document(column: ColumnInfo, field: object) -> object:
     """A document has bytes as text if they are valid UTF-8, and otherwise in hexadecimal."""
-    is_binary = column.kind in (Kind.BYTES, Kind.GEOMETRY) and not column.is_array
-    if is_binary and isinstance(field, DocumentValue) and isinstance(field.value, str):
+    if is_binary(column) and isinstance(field, DocumentValue) and isinstance(field.value, str):
         return binary(field.value) if field.value.startswith("\\x") else field.value.encode()
     return field

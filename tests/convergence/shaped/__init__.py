@@ -1,0 +1,1 @@
+"""`--shaped`: ordered copies with row conditions and embedded rows."""

@@ -1,0 +1,117 @@
+"""Computes each table's documents with one SQL query, and compares a copy with them, without Towpath."""
+
+from collections.abc import Iterable, Sequence
+from functools import cached_property
+from typing import Any
+
+from .. import marker
+from ..comparison import SqlClient, compare_rows
+from ..engines import POSTGRES
+from ..meanings import parse_json
+from ..ordered.comparison import compare_definitions
+from ..ordered.originals import SHOWN_DIFFERENCES
+from ..ordered.targets import OWN_PREFIX, SearchTarget, Target
+from ..tables import ColumnInfo, DocumentValue, Kind, ReadError, Row
+from .rules import Embedding, Rules
+from .schema import Schema, in_dialect
+
+Document = dict[str, Any]
+NUMBERS = ("integer", "bigint", "boolean")
+SHOWN_CHARACTERS = 600
+
+
+class Documents:
+    """Reads the source when it is first needed, so the source must not change while this is in use."""
+
+    def __init__(self, source: SqlClient, schema: Schema, rules: Rules) -> None:
+        self._source = source
+        self._schema = schema
+        self._rules = rules
+        self._is_postgres = source.engine == POSTGRES
+
+    def compare(self, target: Target) -> list[str]:
+        try:
+            copies = target.read()
+        except ReadError as error:
+            return [f"{target.engine}: {error}"]
+        names = {table: target.copy_name(None, table) for table in (*self._schema.keys, marker.NAME)}
+        found = compare_definitions("table", *(dict.fromkeys(t, "present") for t in (names.values(), copies)))
+        for table, key in () if found else self._schema.keys.items():
+            rows = copies[names[table]].rows
+            if isinstance(target, SearchTarget):
+                differences = compare_documents(key, self._tables[table], rows)
+            else:
+                columns = {
+                    column: ColumnInfo(Kind.NUMBER if kind in NUMBERS else Kind.TEXT, declaration=kind)
+                    for column, kind in self._schema.columns(table).items()
+                }
+                differences = compare_rows(columns, list(key), self._tables[table], rows)
+            found += [f"table {table}: {each}" for each in differences[:SHOWN_DIFFERENCES]]
+        return [f"{target.engine}: {each}" for each in found]
+
+    @cached_property
+    def _tables(self) -> dict[str, list[Document]]:
+        self._source.execute("SET jit = off" if self._is_postgres else f"SET group_concat_max_len = {2**24}")
+        return {table: self._read(table) for table in self._schema.keys}
+
+    def _read(self, table: str) -> list[Document]:
+        fields = {each.field: self._subquery(each) for each in self._rules.embeddings if each.root == table}
+        selected = ", ".join([self._object("t0", self._schema.columns(table)), *fields.values()])
+        rows = self._source.query(f"SELECT {selected} FROM {self._rows(table, 't0')}")
+        parsed = ([parse_json(text or "null") for text in row] for row in rows)
+        return [own | dict(zip(fields, embedded, strict=True)) for own, *embedded in parsed]
+
+    def _object(self, alias: str, columns: Iterable[str]) -> str:
+        pairs = ", ".join(f"'{column}', {alias}.{column}" for column in columns)
+        return f"json_build_object({pairs})::text" if self._is_postgres else f"json_object({pairs})"
+
+    def _rows(self, table: str, alias: str) -> str:
+        tests = ["true"]
+        for test in self._rules.conditions.get(table, ()):
+            column = f"{alias}.{test.column}"
+            exact = f"CAST({column} AS BINARY)" if test.is_text and not self._is_postgres else column
+            tests.append(f"{exact} {in_dialect(self._source.engine, test.comparison)}")
+        return f"{table} {alias} WHERE {' AND '.join(tests)}"
+
+    def _subquery(self, embedding: Embedding) -> str:
+        """An array has each row of the last table once, however many paths lead to it."""
+        alias = "t0"
+        rows = ""
+        for number, join in enumerate(embedding.joins, 1):
+            values = f"SELECT {alias}.{join.left} FROM {rows}" if rows else f"{alias}.{join.left}"
+            alias = f"t{number}"
+            rows = f"{self._rows(join.table, alias)} AND {alias}.{join.right} IN ({values})"
+        item = self._object(alias, embedding.columns)
+        if all(self._schema.keys[join.table] == (join.right,) for join in embedding.joins):
+            return f"(SELECT {item} FROM {rows})"
+        order = ", ".join(f"{alias}.{column}" for column in self._schema.keys[embedding.joins[-1].table])
+        start = f"string_agg({item}, ','" if self._is_postgres else f"group_concat({item}"
+        return f"(SELECT concat('[', coalesce({start} ORDER BY {order}), ''), ']') FROM {rows})"
+
+
+def normalize(value: object) -> Any:  # noqa: ANN401
+    """A document may omit a null."""
+    if isinstance(value, DocumentValue):
+        return normalize(value.value)
+    if isinstance(value, dict):
+        return {name: kept for name, each in value.items() if (kept := normalize(each)) is not None}
+    return list(map(normalize, value)) if isinstance(value, list) else value
+
+
+def compare_documents(key: Sequence[str], expected: list[Document], copies: list[Row]) -> list[str]:
+    def label(document: Document) -> str:
+        return ", ".join(f"{column}={document.get(column)}" for column in key)
+
+    unmatched = {label(document): document for document in normalize(expected)}
+    found = []
+    for copy in normalize(copies):
+        if (original := unmatched.pop(label(copy), None)) is None:
+            found.append(f"document {label(copy)} is only in the copy")
+            continue
+        found += [
+            f'document {label(copy)}: "{field}" is {original.get(field)!r:.{SHOWN_CHARACTERS}},'
+            f" but {copy.get(field)!r:.{SHOWN_CHARACTERS}} in the copy"
+            for field in original | copy
+            if field != OWN_PREFIX and original.get(field) != copy.get(field)
+        ]
+    return found + [f"document {each} is missing" for each in unmatched]
