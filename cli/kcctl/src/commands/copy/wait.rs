@@ -148,7 +148,7 @@ impl Waiting<'_> {
         let is_copied = is_known && status.tables.iter().all(|table| table.state == LIVE);
         if is_copied || Instant::now() >= self.next_check {
             self.next_check = Instant::now() + CHECK_INTERVAL;
-            let mut problems = self.problems(&status).await?;
+            let mut problems = self.problems(&status, backlog).await?;
             problems.extend(outdated);
             let after = self.session.timeout;
             if is_copied || problems.is_empty() {
@@ -213,7 +213,11 @@ impl Waiting<'_> {
     }
 
     /// Returns what may be blocking the copy, and prints what is new.
-    async fn problems(&mut self, status: &CopyStatus) -> Result<Vec<String>, CommandError> {
+    async fn problems(
+        &mut self,
+        status: &CopyStatus,
+        backlog: Option<Duration>,
+    ) -> Result<Vec<String>, CommandError> {
         let mut problems = Vec::new();
         for table in status.tables.iter().filter(|table| table.state == PARKED) {
             let (name, reason) = (sanitize_line(&table.name), problem(table).unwrap_or_default());
@@ -235,10 +239,22 @@ impl Waiting<'_> {
                     "{connector}: {}",
                     with_fix(&reason.message, &reason.fix)
                 ));
-                if self.unblocked_at.elapsed() >= REPORT_INTERVAL {
+                // A source that postpones a stale table's reload keeps its sinks behind, but needs no intervention.
+                let is_delay = backlog.is_some()
+                    && connector == self.goal.source
+                    && reason.severity == Severity::Degraded
+                    && reason.code == "incomplete-copy";
+                let since = if is_delay {
+                    self.began_at
+                } else {
+                    self.unblocked_at
+                };
+                if since.elapsed() >= REPORT_INTERVAL {
                     self.warn_once(format!("{connector} {}", reason.code), &text);
                 }
-                problems.push(text);
+                if !is_delay {
+                    problems.push(text);
+                }
             }
         }
         Ok(problems)

@@ -91,6 +91,24 @@ fn ordered_wait_ignores_live_tables_of_a_replayed_history() {
 }
 
 #[test]
+fn ordered_wait_outlasts_a_postponed_reload_but_not_a_failing_source() {
+    let cluster = running();
+    let mut status = report(vec![table("orders", "LIVE", 3)]);
+    status.lag_ms = Some(86_400_000);
+    cluster.answer(STATUS, 200, &status);
+    // The checks are a second apart, so the third comes after the timeout.
+    let postponed = ("degraded", "waits for another reload");
+    for (severity, message) in [postponed, postponed, postponed, ("failing", "lost transactions")] {
+        let reason = json!({"code": "incomplete-copy", "severity": severity, "message": message, "fix": "", "tasks": []});
+        let health =
+            json!({"name": "shop-source", "verdict": severity, "reasons": [reason], "is_partial": false});
+        cluster.answer("GET /connectors/shop-source/health", 200, &health);
+    }
+    let output = cluster.replicate("--ordered --wait --timeout=2s");
+    assert_reports(&output, 1, &["lost transactions"]);
+}
+
+#[test]
 fn resync_waits_for_the_other_sinks_after_one_has_failed() {
     let cluster = running();
     let accepted = json!({"id": 7, "target_state": "RUNNING", "sinks": ["shop-sink", "gone"]});

@@ -54,6 +54,8 @@ pub(crate) struct Schema {
     stored: Option<Arc<str>>,
     /// Whether the state has changed since the last catalog.
     is_changed: bool,
+    /// Saves a search for stale tables at every commit.
+    may_have_stale: bool,
     has_sent_all: bool,
     /// Whether this run has listed the server's tables, which changed filters may select differently.
     has_listed: bool,
@@ -133,6 +135,7 @@ impl Schema {
             state,
             stored: None,
             is_changed: true,
+            may_have_stale: true,
             has_sent_all: false,
             has_listed: false,
             wants_survey: true,
@@ -205,6 +208,11 @@ impl Schema {
             .values()
             .filter(|entry| entry.is_stale && entry.id != 0 && !entry.is_withheld);
         stale.map(|entry| entry.id).collect()
+    }
+
+    pub(crate) fn has_stale(&mut self) -> bool {
+        self.may_have_stale = self.may_have_stale && !self.stale().is_empty();
+        self.may_have_stale
     }
 
     pub(crate) fn reload(&mut self, id: u64, how: Reload, reason: &str) {

@@ -3,6 +3,7 @@
 
 mod backoff;
 mod events;
+mod spread;
 mod upkeep;
 
 use std::collections::BTreeMap;
@@ -21,6 +22,7 @@ use towpath_copy::source::Writer;
 use towpath_mysql_wire::{BinlogReader, LogPosition};
 
 use self::backoff::Backoff;
+use self::spread::SinkSpread;
 use super::checks::{Checks, has_restarted_since, server_time};
 use super::connect::{Server, stream_error};
 use super::group::{Group, HeldRows};
@@ -49,8 +51,12 @@ pub(super) struct Session {
     is_replaying: bool,
     /// Whether a sink has more transactions than the server had at the last check.
     is_behind_sink: bool,
-    /// The tables that wait for a refresh, because a sink is still loading them or has just done so.
-    stale: Vec<String>,
+    /// The tables that wait for a refresh, because a sink is still loading them or has just done so. Each ID maps to
+    /// the time of the last check before the table became stale.
+    stale: BTreeMap<u64, i64>,
+    /// The time of the last check that the stream has passed, or 0.
+    settled_time: i64,
+    spread: SinkSpread,
     /// By table ID.
     backoffs: BTreeMap<u64, Backoff>,
     /// Why the binlog last lacked a change's rows, and when.
@@ -125,7 +131,9 @@ impl Session {
             is_seeking: true,
             is_replaying: true,
             is_behind_sink: false,
-            stale: Vec::new(),
+            stale: BTreeMap::new(),
+            settled_time: 0,
+            spread: SinkSpread::default(),
             backoffs: BTreeMap::new(),
             unreadable: None,
             needs_maintenance: true,

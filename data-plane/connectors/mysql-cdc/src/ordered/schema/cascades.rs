@@ -76,7 +76,9 @@ impl Schema {
     pub(super) fn mark_stale<'a>(&mut self, keys: impl IntoIterator<Item = &'a TableId>) {
         for key in keys {
             if let Some(entry) = self.state.entries.get_mut(key).filter(|entry| !entry.is_stale) {
-                (entry.is_stale, self.stored) = (true, None);
+                entry.is_stale = true;
+                self.may_have_stale = true;
+                self.stored = None;
             }
         }
     }

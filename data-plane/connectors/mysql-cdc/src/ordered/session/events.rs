@@ -328,9 +328,13 @@ impl Session {
             self.send_catalog().await?;
         }
         self.offset.pass(gtid);
-        // A session can set any time for its statements.
-        self.writer
-            .commit(self.offset.position, time.min(self.checks.time));
+        // A session can set any time for its statements. While a table is stale, only checks advance the time.
+        let limit = if self.schema.has_stale() {
+            0
+        } else {
+            self.checks.time
+        };
+        self.writer.commit(self.offset.position, time.min(limit));
         self.counts.transactions += 1;
         self.note_boundary();
         Ok(())

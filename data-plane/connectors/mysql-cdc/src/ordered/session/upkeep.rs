@@ -17,8 +17,6 @@ use crate::ordered::checks::{Check, server_time};
 use crate::ordered::schema::Reload;
 use crate::stream::start::unread;
 
-/// A sink that is this many microseconds behind another does not delay a refresh.
-const MAX_SINK_SPREAD: i64 = 60_000_000;
 /// How many microseconds the copy of a dropped table waits for a new table with its name.
 const DROP_DELAY: u64 = 5_000_000;
 /// How long the cause of a reload is reported. A session that repeats it keeps the finding.
@@ -80,21 +78,25 @@ impl Session {
         if let Some(survey) = survey {
             self.schema.adopt(survey);
         }
-        let sinks = Vec::from_iter(
+        let mut sinks = Vec::from_iter(
             reports
                 .iter()
                 .filter(|report| report.run == self.offset.run && report.has_catalog),
         );
         self.is_behind_sink = sinks.iter().any(|sink| sink.position > self.offset.position);
         self.is_replaying = self.is_behind_sink || sinks.len() < reports.len().max(1);
+        self.spread.remove_lagging(&mut sinks, Instant::now());
         let is_backing_off = self.refresh_stale(&sinks, time);
+        self.settled_time = time;
         self.send_catalog().await?;
         self.send_due_drops(time);
         if is_surveyed && self.schema.is_defined() {
             if let Some(run) = &mut self.scheduled {
                 run.is_reached |= time >= run.time && self.stale.is_empty();
             }
-            self.writer.advance(self.offset.position, time);
+            // The lag and `--wait` rely on live tables having every change up to a commit's time.
+            let complete_until = self.stale.values().copied().min().unwrap_or(time);
+            self.writer.advance(self.offset.position, complete_until);
             // A verification waits for this position, and must not compare a stale table that its sink considers live.
             if !is_backing_off {
                 self.writer.set_catalog_position(time.unsigned_abs());
@@ -126,21 +128,14 @@ impl Session {
             .is_some_and(|run| time >= run.time && !run.is_reached);
         let now = Instant::now();
         let mut is_backing_off = false;
-        let newest = sinks
-            .iter()
-            .map(|sink| sink.commit_time)
-            .max()
-            .unwrap_or_default();
-        self.stale.clear();
+        let postponed = mem::take(&mut self.stale);
         self.backoffs.retain(|id, _| self.writer.table(*id).is_some());
         for id in self.schema.stale() {
             let Some(table) = self.writer.table(id) else {
                 continue;
             };
-            let current = sinks
+            let mut copies = sinks
                 .iter()
-                .filter(|sink| sink.commit_time + MAX_SINK_SPREAD >= newest);
-            let mut copies = current
                 .flat_map(|sink| sink.tables.iter())
                 .filter(|copy| copy.id == id);
             let rows = copies.clone().map(|copy| copy.loaded_rows).max().unwrap_or(0);
@@ -161,7 +156,8 @@ impl Session {
             } else {
                 is_backing_off = true;
             }
-            self.stale.extend(table.name.as_ref().map(ToString::to_string));
+            let since = postponed.get(&id).copied().unwrap_or(self.settled_time);
+            self.stale.insert(id, since);
         }
         is_backing_off
     }
@@ -221,10 +217,12 @@ impl Session {
                 connector,
             ));
         }
-        if !self.stale.is_empty() {
+        let stale = self.schema.copied().filter(|(id, _)| self.stale.contains_key(id));
+        let stale = Vec::from_iter(stale.map(|(_, name)| name.to_string()));
+        if !stale.is_empty() {
             let message = format!(
                 "the copies of {} wait for another reload, because the sink cannot follow a cascade into them",
-                listed(&self.stale)
+                listed(&stale)
             );
             findings.push(incomplete_copy(
                 message,

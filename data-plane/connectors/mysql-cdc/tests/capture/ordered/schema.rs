@@ -5,7 +5,7 @@ use towpath_copy::references::Folder;
 use towpath_mysql_wire::{Flavor, quote_literal};
 
 use super::follower::Follower;
-use crate::support::{Database, TABLE, connector, flavors, has_mysql, plugin};
+use crate::support::{DEADLINE, Database, TABLE, connector, flavors, has_mysql, plugin};
 use crate::validation::findings;
 
 /// A type, a literal, and its text in the stream.
@@ -187,13 +187,42 @@ async fn a_repeated_reload_for_cascades_waits_is_reported_and_survives_a_restart
     let sql = "DELETE FROM @_other.p; SELECT CAST(UNIX_TIMESTAMP(NOW(6)) * 1000000 AS SIGNED)";
     let deleted_at: i64 = database.sql(sql).await[0].parse().unwrap();
     follower
-        .until(|follower| follower.commit.time > deleted_at && follower.finding("another reload").is_some())
+        .until(|follower| follower.finding("another reload").is_some())
         .await;
+    // Neither a later check, which a new table's load needs, nor a later transaction may advance the time.
+    database.sql("CREATE TABLE later (id int PRIMARY KEY)").await;
+    follower
+        .until(|follower| follower.replicas.len() == 2 && follower.replica("later").loads > 0)
+        .await;
+    database
+        .sql("SET timestamp = UNIX_TIMESTAMP() + 1; INSERT INTO later VALUES (1); SET timestamp = DEFAULT")
+        .await;
+    follower
+        .until(|follower| follower.replica("later").lines() == ["1"])
+        .await;
+    assert!(follower.commit.time < deleted_at);
     assert!(follower.commit.catalog_position < deleted_at.unsigned_abs());
     assert_eq!(follower.replica("far").lines(), ["2"]);
 
     follower.restart(&mut database).await;
     follower.assert_equal(&mut database).await;
+    assert!(follower.commit.time > deleted_at);
+
+    // Each reload advances the time, although cascades keep arriving.
+    follower.loaded_rows = 0;
+    let sql = "INSERT INTO @_other.p VALUES (1); DELETE FROM @_other.p";
+    let cascades = async {
+        for _ in 0..2 {
+            let time = follower.commit.time;
+            let loads = follower.replica("far").loads;
+            while follower.replica("far").loads == loads {
+                database.sql(sql).await;
+                follower.poll().await.unwrap();
+            }
+            assert!(follower.commit.time > time);
+        }
+    };
+    tokio::time::timeout(DEADLINE, cascades).await.unwrap();
 }
 
 #[tokio::test]
