@@ -3,7 +3,7 @@
 use towpath_connect::ConfigKey;
 use towpath_connect::config_def::Validator;
 pub use towpath_connect::copy::{CASTS, DEFAULT_SCHEMA, EMBED, ORDERED, REPLACES, SOURCE, WHERE, topic};
-use towpath_connector_kit::key::{int, long};
+use towpath_connector_kit::key::{int, long, optional};
 
 pub const CHECK_DEFINITIONS: &str = "copy.check.definitions";
 pub const CHECK_EXISTING: &str = "copy.check.existing";
@@ -18,9 +18,13 @@ pub const RECORD_MAX_BYTES: &str = "copy.record.max.bytes";
 pub const SCAN_MAX_MS: &str = "copy.scan.max.ms";
 pub const SCAN_MIN_BYTES: &str = "copy.scan.min.bytes";
 
-/// The configuration keys of [`Settings`](crate::source::Settings), to add to a source's `ConfigDef`.
+/// The keys of [`Settings`](crate::source::Settings) and of row conditions, to add to a source's `ConfigDef`.
 pub fn writer_keys() -> Vec<ConfigKey> {
     vec![
+        optional(WHERE).doc(
+            "With `copy.ordered`, the rows to copy: `TABLE: CONDITION` rules separated by semicolons, such as \
+             `articles: status = 'published' AND deleted_at IS NULL`.",
+        ),
         long(LOAD_WINDOW_BYTES, 32 << 20).valid(Validator::AtLeast(1024)).low().doc(
             "With `copy.ordered`, how far loads may be ahead of the sink. The window shrinks to keep live tables fresh.",
         ),

@@ -4,6 +4,7 @@
 
 pub mod adoption;
 pub mod cells;
+pub mod conditions;
 pub mod connector;
 pub mod keys;
 pub mod messages;
@@ -13,5 +14,6 @@ pub mod render;
 pub mod sink;
 pub mod source;
 mod spill;
+pub mod tokens;
 pub mod translation;
 pub mod verify;

@@ -9,6 +9,7 @@ use towpath_cdc::modes::{FailureMode, TimeMode};
 use towpath_cdc::{CommonSettings, QueryTimeout, TableId};
 use towpath_connect::{ConfigMap, Result};
 use towpath_connector_kit::{SettingError, Values};
+use towpath_copy::conditions::Conditions;
 use towpath_mysql_history::HistorySettings;
 use towpath_mysql_types::TypeOptions;
 
@@ -34,6 +35,8 @@ pub(crate) struct Settings {
     pub(crate) connection: towpath_mysql_wire::Settings,
     /// Set with `copy.ordered`.
     pub(crate) ordered: Option<OrderedSettings>,
+    /// Empty unless the copy is ordered.
+    pub(crate) conditions: Conditions,
     pub(crate) history: HistorySettings,
     pub(crate) types: TypeOptions,
     pub(crate) gtids: GtidSettings,
@@ -87,8 +90,12 @@ impl Settings {
     }
 
     pub(crate) fn read(values: &Values<'_, Class>) -> Result<Self, SettingError> {
+        let conditions = Conditions::from_config(values.given)?;
         if values.given.is_ordered_copy() {
-            return ordered::read_settings(values);
+            return Ok(Self {
+                conditions,
+                ..ordered::read_settings(values)?
+            });
         }
         let common = CommonSettings::read(values, "database")?;
         refuse_unsupported(values, &common)?;
@@ -97,6 +104,7 @@ impl Settings {
             class: values.flavour,
             behavior_version: values.given.behavior_version(),
             ordered: None,
+            conditions,
             history: HistorySettings::read(values, &common)?,
             types: TypeOptions {
                 modes: common.modes.clone(),

@@ -6,6 +6,7 @@ use towpath_cdc::filter::{Patterns, Selection};
 use towpath_cdc::{CommonSettings, Operation, QueryTimeout, SnapshotWhen, TableId};
 use towpath_connect::{ConfigMap, Result};
 use towpath_connector_kit::{SettingError, Values};
+use towpath_copy::conditions::Conditions;
 use towpath_postgres_types::{Catalog, KeyChoice, TypeOptions};
 
 use crate::keys::Postgres;
@@ -20,6 +21,8 @@ pub(crate) struct Settings {
     pub(crate) connection: towpath_postgres_wire::Settings,
     /// Set with `copy.ordered`.
     pub(crate) ordered: Option<OrderedSettings>,
+    /// Empty unless the copy is ordered.
+    pub(crate) conditions: Conditions,
     pub(crate) slot: SlotSettings,
     pub(crate) publication: PublicationSettings,
     pub(crate) types: TypeOptions,
@@ -103,8 +106,12 @@ impl Settings {
     }
 
     pub(crate) fn read(values: &Values<'_, Postgres>) -> Result<Self, SettingError> {
+        let conditions = Conditions::from_config(values.given)?;
         if values.given.is_ordered_copy() {
-            return ordered::read_settings(values);
+            return Ok(Self {
+                conditions,
+                ..ordered::read_settings(values)?
+            });
         }
         if !values.is("plugin.name", "pgoutput") {
             return Err(SettingError::unknown_value("plugin.name", "`pgoutput`"));
@@ -118,6 +125,7 @@ impl Settings {
         let connection = towpath_postgres_wire::Settings::from_config(values.given)?;
         Ok(Self {
             ordered: None,
+            conditions,
             slot: SlotSettings::read(values)?,
             publication: PublicationSettings::read(values)?,
             types: TypeOptions {

@@ -2,6 +2,7 @@
 #![cfg(test)]
 
 mod adoption;
+mod conditions;
 mod seeded;
 mod sink;
 mod stream;

@@ -26,7 +26,10 @@ impl Scan {
         connection: &mut Connection,
         definition: &Arc<Definition>,
     ) -> Result<Self, Problem> {
-        let mut query = Self::select(connection, definition, "").await?;
+        let clause = definition
+            .condition()
+            .map(|condition| format!("WHERE {condition}"));
+        let mut query = Self::select(connection, definition, &clause.unwrap_or_default()).await?;
         if definition.is_transactional {
             return Ok(query);
         }

@@ -5,6 +5,7 @@
 
 mod cascades;
 mod catalog;
+mod conditions;
 mod definition;
 mod foldings;
 mod rows;
@@ -159,7 +160,7 @@ impl Schema {
     /// Returns `None` while the table cannot be loaded, because it or an ancestor awaits its definition.
     pub(crate) fn definition(&self, id: u64) -> Option<Arc<Definition>> {
         let entry = self.state.entries.get(&self.key_of(id)?)?;
-        let is_waiting = entry.is_unknown || entry.is_blocked || entry.vacated_at.is_some();
+        let is_waiting = entry.is_unknown || entry.is_blocked || entry.is_muted || entry.vacated_at.is_some();
         self.sent.get(&id).filter(|_| !is_waiting).cloned()
     }
 

@@ -11,7 +11,7 @@ use towpath_cdc::auto_backfill::size_finding;
 use towpath_cdc::validation::listed;
 use towpath_cdc::{TableId, TextMask};
 use towpath_copy::adoption;
-use towpath_copy::keys::{CHECK_DEFINITIONS, ORDERED};
+use towpath_copy::keys::{CHECK_DEFINITIONS, ORDERED, WHERE};
 use towpath_copy::messages::{Type, TypeKind};
 use towpath_copy::translation::encode_definitions;
 use towpath_mysql_wire::{Error, Flavor, quote_identifier};
@@ -108,6 +108,7 @@ impl Checker<'_> {
         let unreadable = self.check_reading(&schema, tables).await?;
         self.check_table_locks(&schema, &unreadable, account).await?;
         self.check_definitions(&schema);
+        self.check_conditions(&schema);
         self.check_lost_attributes(&schema).await?;
 
         let user = format!(
@@ -270,6 +271,18 @@ impl Checker<'_> {
             }
         }
         Ok(())
+    }
+
+    /// A misspelled table is an error, because the intended one would be copied whole.
+    fn check_conditions(&mut self, schema: &Schema) {
+        let names = Vec::from_iter(
+            schema
+                .copied()
+                .map(|(_, id)| (id.namespace.as_str(), id.name.as_str())),
+        );
+        for message in self.settings.conditions.check_tables(&names) {
+            self.findings.error(WHERE, message);
+        }
     }
 
     fn check_definitions(&mut self, schema: &Schema) {

@@ -1,5 +1,6 @@
 //! Tests the source of an ordered copy.
 
+mod conditions;
 pub(crate) mod follower;
 mod scans;
 mod schema;

@@ -1,6 +1,7 @@
 //! Builds the stream's table definitions from a survey, after column filters and masks. The number of queries does not
 //! depend on the number of tables, and none waits for a locked table. They need [`super::prepare_session`].
 
+mod conditions;
 mod expressions;
 mod flaws;
 mod indexes;
@@ -11,6 +12,7 @@ use std::str::FromStr;
 
 use towpath_cdc::TextMask;
 use towpath_connect::Result;
+use towpath_copy::conditions::Filter;
 use towpath_copy::messages::{Column, Name, Problem, Table, Type, TypeKind};
 use towpath_postgres_wire::{Connection, Tuple, quote_identifier};
 
@@ -44,6 +46,7 @@ pub(crate) struct Definition {
     pub(crate) table: Table,
     pub(crate) surveyed: Surveyed,
     pub(crate) flaws: Vec<Flaw>,
+    pub(super) filter: Option<Filter>,
     /// Whether the publication names the table, which keeps it from being made unlogged.
     pub(super) is_named: bool,
     /// See [`Publication::coverage`](crate::auto_backfill::survey::Publication::coverage).
@@ -79,6 +82,8 @@ impl Definitions {
         for table in surveyed {
             let oid = table.listed.oid;
             let mut definition = Definition::new(table, &columns, &types, settings);
+            let members = columns.get(&oid).map_or(&[][..], Vec::as_slice);
+            definition.add_filter(&settings.conditions, members, &types);
             let indexes = indexes::take(&mut indexes, &definition.surveyed);
             definition.discards_generated = survey.publication.discards_generated;
             definition.choose_key(&indexes);
@@ -89,7 +94,7 @@ impl Definitions {
             definition.is_managed = inspector.managed.contains(&oid);
             definition.flaws = inspector.flaws(&definition);
             definition.add_indexes(indexes, &mut wanted);
-            definition.add_generators(columns.get(&oid).map_or(&[], Vec::as_slice), &mut wanted);
+            definition.add_generators(members, &mut wanted);
             definition.shrink_to_fit();
             tables.insert(oid, definition);
         }
@@ -123,9 +128,14 @@ impl Definitions {
     pub(super) fn agrees_on(&self, other: &Self, oid: u32) -> bool {
         let [own, others] = [self, other].map(|all| {
             move || {
-                all.tables
-                    .get(&oid)
-                    .map(|one| (&one.table, &one.flaws, one.fingerprint()))
+                all.tables.get(&oid).map(|one| {
+                    (
+                        &one.table,
+                        &one.flaws,
+                        one.fingerprint(),
+                        one.filter.as_ref().map(Filter::mark),
+                    )
+                })
             }
         });
         std::ptr::eq(self, other) || own() == others()
@@ -194,6 +204,7 @@ impl Definition {
             table,
             surveyed,
             flaws: Vec::new(),
+            filter: None,
             is_named: false,
             coverage: 0,
             is_managed: false,
@@ -403,8 +414,13 @@ impl Definition {
         })
     }
 
-    /// Selects the columns of [`Table::layout`].
+    /// Selects the columns of [`Table::layout`]. The query ends in a condition.
     pub(crate) fn select(&self) -> String {
+        format!("{} WHERE {}", self.select_all(), self.condition())
+    }
+
+    /// Like [`Self::select`], but without the row condition, which could prune partitions and leave them unlocked.
+    pub(super) fn select_all(&self) -> String {
         let listed = &self.surveyed.listed;
         let only = if listed.is_partitioned { "" } else { "ONLY " };
         format!("SELECT {} FROM {only}{}", self.select_list(), quoted(&listed.id))

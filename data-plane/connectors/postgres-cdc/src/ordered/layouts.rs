@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeSet, HashSet};
 
+use towpath_copy::conditions::{Filter, Test};
 use towpath_copy::messages::Layout;
 use towpath_postgres_wire::{Cell, Relation, RelationColumn, Tuple};
 
@@ -20,6 +21,8 @@ pub(super) struct Mapping {
     key: Vec<String>,
     /// The position and the labels of each enum column.
     enums: Vec<(usize, HashSet<Vec<u8>>)>,
+    /// The tests of the row condition, each with the position of its column.
+    tests: Vec<(usize, Test)>,
 }
 
 impl Mapping {
@@ -48,12 +51,17 @@ impl Mapping {
                     .clone(),
             )
         };
+        let mut tests = Vec::new();
+        for test in definition.filter.iter().flat_map(Filter::tests) {
+            tests.push((ids.iter().position(|id| *id == test.column)?, test.clone()));
+        }
         let mut enums = Vec::new();
         for (index, column) in relation.columns.iter().enumerate() {
+            let is_tested = tests.iter().any(|(position, _)| *position == index);
             if let Some(labels) = definitions
                 .types
                 .labels(column.type_oid)
-                .filter(|_| definition.is_verbatim(ids[index]))
+                .filter(|_| is_tested || definition.is_verbatim(ids[index]))
             {
                 enums.push((
                     index,
@@ -76,12 +84,13 @@ impl Mapping {
                     .collect(),
             },
             enums,
+            tests,
         };
         // The server logs a partition's changes with that partition's identity.
         (definition.surveyed.own.is_partitioned || mapping.is_identified_by(relation)).then_some(mapping)
     }
 
-    /// Whether the old rows of the table or partition have what identifies a row of the copy.
+    /// Whether the old rows of the table or partition have what identifies a row of the copy. A row condition needs them whole.
     pub(super) fn is_identified_by(&self, relation: &Relation) -> bool {
         let is_logged = |name: &String| {
             relation
@@ -89,7 +98,28 @@ impl Mapping {
                 .iter()
                 .any(|one| one.is_identity && one.name == *name)
         };
-        relation.replica_identity == b'f' || (!self.key.is_empty() && self.key.iter().all(is_logged))
+        relation.replica_identity == b'f'
+            || (self.tests.is_empty() && !self.key.is_empty() && self.key.iter().all(is_logged))
+    }
+
+    /// Whether a row meets the row condition. `old` supplies its unchanged values. Returns `None` if a value is missing.
+    #[inline]
+    pub(super) fn admits(&self, row: Option<&Tuple>, old: Option<&Tuple>) -> Option<bool> {
+        for (position, test) in &self.tests {
+            let mut cell = row?.cells().nth(*position)?;
+            if cell == Cell::Unchanged {
+                cell = old?.cells().nth(*position)?;
+            }
+            let value = match cell {
+                Cell::Text(text) => Some(text),
+                Cell::Null => None,
+                Cell::Unchanged => return None,
+            };
+            if !test.accepts(value) {
+                return Some(false);
+            }
+        }
+        Some(true)
     }
 
     /// Whether the row may have an enum label that the definition lacks. The server does not announce new labels.

@@ -241,7 +241,11 @@ fn begin_work(
 ///
 /// The first plan of a table inlines and caches the SQL functions in its indexes, which can need the usual search path.
 async fn lock(connection: &mut Connection, group: &[&Definition]) -> Result<Option<Error>> {
-    let queries = String::from_iter(group.iter().map(|definition| definition.select() + " LIMIT 0;"));
+    let queries = String::from_iter(
+        group
+            .iter()
+            .map(|definition| definition.select_all() + " LIMIT 0;"),
+    );
     let error = connection
         .query(&format!("SAVEPOINT s; SET LOCAL search_path TO DEFAULT; {queries} SET LOCAL search_path = pg_catalog; RELEASE s"))
         .await

@@ -232,6 +232,8 @@ impl Session {
     pub(super) fn findings(&self) -> Vec<Finding> {
         let mut findings = withheld_findings(&self.writer, listed);
         findings.extend(self.loads.delays.findings(&self.writer));
+        let conditions = &self.checks.database.settings.conditions;
+        findings.extend(conditions.finding(self.writer.tables()));
         findings.extend(size_finding(self.offset.tables.len()));
         findings.extend(self.tables.reading.inheritance.clone());
         findings

@@ -5,6 +5,7 @@ pub(super) mod upgrade;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use towpath_copy::conditions::{Conditions, Mark};
 use towpath_copy::messages::{Problem, Table};
 use tracing::info;
 
@@ -24,6 +25,8 @@ pub(super) struct Tracked {
     print: Fingerprint,
     /// The IDs of the columns that those settings have ever hidden. They match names, which a migration can change.
     hidden: BTreeSet<u32>,
+    /// The row condition, which protects the rows even after a rename.
+    condition: Option<Mark>,
     /// Not stored.
     withheld: Option<Problem>,
     /// The versions of the columns at the last check that the stream has passed. `None` until it has passed one in this
@@ -124,10 +127,11 @@ impl Tables {
     }
 
     /// Adopts a later catalog. `empty` has the new partitions without rows.
-    pub(super) fn apply(&mut self, reading: &Arc<Reading>, empty: &BTreeSet<u64>) {
+    pub(super) fn apply(&mut self, reading: &Arc<Reading>, empty: &BTreeSet<u64>, conditions: &Conditions) {
         let is_first = self.version == 0;
         self.reading = Arc::clone(reading);
         self.hide_in_detached_partitions();
+        let marks = self.marks_by_relation();
         self.version += 1;
         self.tracked
             .retain(|oid, _| reading.definitions.tables.contains_key(oid));
@@ -142,9 +146,17 @@ impl Tables {
             }
             let was_withheld = tracked.withheld.is_some();
             tracked.hidden.extend(definition.hidden_columns());
-            tracked.withheld = tracked.exposure(definition).or_else(|| definition.problem());
+            let previous = tracked.condition;
+            let mut relations = definition.surveyed.relations();
+            tracked.condition = relations.find_map(|one| marks.get(&one.storage.oid).copied());
+            let escape = conditions.update_mark(&mut tracked.condition, definition.filter.as_ref());
+            tracked.withheld = escape
+                .or_else(|| tracked.exposure(definition))
+                .or_else(|| definition.problem());
             let need = if tracked.generation == 0 {
                 Need::Generation("its earlier changes are not in the stream")
+            } else if tracked.condition != previous {
+                Need::Generation("its row condition changed")
             } else if was_withheld && tracked.withheld.is_none() {
                 Need::Generation("it is no longer withheld")
             } else {
@@ -156,6 +168,15 @@ impl Tables {
             };
             self.demand(oid, need);
         }
+    }
+
+    /// The marks of the filtered tables and of their partitions, whose rows stay protected when they are detached or attached.
+    fn marks_by_relation(&self) -> BTreeMap<u64, Mark> {
+        let marks = self.tracked.values().flat_map(|tracked| {
+            let relations = tracked.print.storage.iter();
+            relations.map_while(|one| Some((one.oid, tracked.condition?)))
+        });
+        marks.collect()
     }
 
     /// A detached partition is a new table with its parent's rows, which the parent's masks no longer match.
@@ -321,7 +342,7 @@ impl Tracked {
     }
 
     /// Three parts separated by `/`: the refresh with a flag for `settled`, those versions, and the fingerprint with the
-    /// generation. Each version is XORed with the previous one, which is usually equal.
+    /// generation. Each version is XORed with the previous one, which is usually equal. A row condition adds a fourth part.
     fn encode(&self) -> String {
         let versions = self.settled.iter().flatten();
         let deltas: Vec<_> = versions
@@ -333,8 +354,11 @@ impl Tracked {
         print.retired.extend(self.hidden.iter().copied().map(u64::from));
         print.evidence.partitions.extend(&self.lost);
         let header = pack(&[[self.refresh, self.settled.is_some().into()]], |header| header);
+        let condition = self.condition.map_or_else(String::new, |mark| {
+            format!("/{}", pack(&[mark], |mark| mark.map(u64::from)))
+        });
         format!(
-            "{header}/{}/{}",
+            "{header}/{}/{}{condition}",
             pack(&deltas, |delta| [delta]),
             print.encode(self.generation)
         )
@@ -358,6 +382,8 @@ impl Tracked {
             .filter_map(|id| id.try_into().ok())
             .collect();
         let settled = (is_settled != 0).then_some(versions);
+        let mark = |numbers: [u64; 3]| numbers.map(|number| number.try_into().unwrap_or_default());
+        let condition = unpack(parts.next().unwrap_or_default(), mark)?.pop();
         Some((
             oid,
             Self {
@@ -367,6 +393,7 @@ impl Tracked {
                 settled,
                 lost,
                 hidden,
+                condition,
                 ..Self::default()
             },
         ))

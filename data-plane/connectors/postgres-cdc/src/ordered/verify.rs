@@ -86,9 +86,10 @@ impl SnapshotReader for Reader {
         // of indexes, which may omit schemas.
         let sql = format!(
             "ROLLBACK TO unlocked; SET LOCAL search_path TO DEFAULT; \
-             DECLARE verified NO SCROLL CURSOR FOR SELECT {} FROM {}; SET LOCAL search_path = pg_catalog",
+             DECLARE verified NO SCROLL CURSOR FOR SELECT {} FROM {} WHERE {}; SET LOCAL search_path = pg_catalog",
             joined(table.columns.iter().map(|column| quote_identifier(&column.name))),
-            rows_of(&definition.surveyed.listed, &settings)
+            rows_of(&definition.surveyed.listed, &settings),
+            definition.condition()
         );
         self.run(&sql).await.map(drop)
     }

@@ -14,7 +14,7 @@ use towpath_cdc::auto_backfill::size_finding;
 use towpath_cdc::validation::listed;
 use towpath_connect::Result;
 use towpath_connect::copy::ORDERED;
-use towpath_copy::keys::CHECK_DEFINITIONS;
+use towpath_copy::keys::{CHECK_DEFINITIONS, WHERE};
 use towpath_copy::messages::user_type::Kind;
 use towpath_copy::messages::{Column, Type, TypeKind, UserType};
 use towpath_copy::translation::encode_definitions;
@@ -118,6 +118,7 @@ pub(super) async fn check(
         let names = listed(&Vec::from_iter(names));
         findings.validation_only(ORDERED, format!("{names} cannot be copied: {reason}; {fix}"));
     }
+    check_conditions(&definitions, publication.settings, findings);
     check_truncations(&definitions, publication.settings, findings);
     check_policies(publication.tables, findings);
     report_omitted(connection, &definitions, findings).await?;
@@ -145,6 +146,15 @@ fn need(kind: FlawKind) -> Option<&'static str> {
         FlawKind::Privilege => Some("to be readable for the connector's role"),
         FlawKind::Unpublished => Some("to be published by its owner"),
         FlawKind::RowSecurity | FlawKind::Publication | FlawKind::Unsupported => None,
+    }
+}
+
+/// A misspelled table is an error, because the intended one would be copied whole.
+fn check_conditions(definitions: &Definitions, settings: &Settings, findings: &mut Findings) {
+    let names = definitions.tables.values().map(|table| &table.surveyed.listed.id);
+    let names = Vec::from_iter(names.map(|id| (id.namespace.as_str(), id.name.as_str())));
+    for message in settings.conditions.check_tables(&names) {
+        findings.error(WHERE, message);
     }
 }
 

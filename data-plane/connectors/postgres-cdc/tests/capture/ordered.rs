@@ -1,5 +1,6 @@
 //! Tests the source of an ordered copy: its loads, its advice and its recovery.
 
+mod conditions;
 pub(crate) mod follower;
 mod scans;
 mod schemas;

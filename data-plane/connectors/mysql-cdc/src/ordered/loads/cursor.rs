@@ -5,11 +5,17 @@
 
 use bytes::Bytes;
 use towpath_copy::cells::{self, Cell, Cells};
+use towpath_copy::connector::readers::unreadable;
+use towpath_copy::messages::Problem;
 use towpath_mysql_types::TextCodec;
-use towpath_mysql_wire::quote_identifier;
+use towpath_mysql_wire::{Connection, quote_identifier};
 
 use crate::ordered::schema::Definition;
 use crate::snapshot::keys::range_condition;
+use crate::snapshot::tables::quoted;
+
+/// About how many rows a query with a row condition examines. The limit lets a scan pause even if no row matches.
+const RANGE_ROWS: u32 = 20_000;
 
 #[derive(Clone)]
 pub(super) struct Cursor {
@@ -73,45 +79,85 @@ impl Cursor {
         let has_same_order = parts.next()? == self.signature.as_bytes();
         self.maximum = parts.next()?.to_vec();
         self.after = parts.next()?.to_vec();
-        (has_same_order && self.remaining_rows().is_some()).then_some(self)
+        (has_same_order && self.rows_through(&self.maximum, "TRUE").is_some()).then_some(self)
     }
 
     pub(super) fn encode(&self) -> Bytes {
         cells::encode([self.signature.as_bytes(), &self.maximum, &self.after].map(Cell::Value))
     }
 
-    pub(super) fn has_maximum(&self) -> bool {
-        !self.maximum.is_empty()
-    }
-
-    pub(super) fn set_maximum(&mut self, row: &[u8]) {
-        copy_key(&self.columns, row, &mut self.maximum);
-    }
-
     pub(super) fn advance(&mut self, row: &[u8]) {
         copy_key(&self.columns, row, &mut self.after);
     }
 
-    /// The clauses that select the row with the largest key.
-    pub(super) fn last_row(&self) -> String {
-        format!(
-            "FORCE INDEX (PRIMARY) ORDER BY {} DESC LIMIT 1",
-            self.names(" DESC, ")
-        )
+    /// Plans the next query. Returns the clauses that follow the table's name, and the cursor after the query's range
+    /// unless that ends the table.
+    pub(super) async fn next_range(
+        &mut self,
+        connection: &mut Connection,
+        definition: &Definition,
+    ) -> Result<(String, Option<Self>), Problem> {
+        let malformed = || unreadable("one of its keys is malformed");
+        if self.maximum.is_empty() {
+            let last = format!(
+                "FORCE INDEX (PRIMARY) ORDER BY {} DESC LIMIT 1",
+                self.names(" DESC, ")
+            );
+            self.maximum = self
+                .read_key(connection, definition, &last)
+                .await?
+                .unwrap_or_default();
+        }
+        let remaining = self.rows_through(&self.maximum, "TRUE").ok_or_else(malformed)?;
+        let Some(condition) = definition.condition() else {
+            return Ok((remaining, None));
+        };
+        let boundary = format!("{remaining} LIMIT 1 OFFSET {RANGE_ROWS}");
+        let end = self.read_key(connection, definition, &boundary).await?;
+        let clauses = self.rows_through(end.as_ref().unwrap_or(&self.maximum), &condition);
+        let next = end.map(|after| Self {
+            after,
+            ..self.clone()
+        });
+        Ok((clauses.ok_or_else(malformed)?, next))
     }
 
-    /// The clauses that select the unread rows. Returns `None` if a key is malformed.
-    pub(super) fn remaining_rows(&self) -> Option<String> {
+    /// Reads only the key of the row that `clauses` select, because the row condition may exclude that row.
+    async fn read_key(
+        &self,
+        connection: &mut Connection,
+        definition: &Definition,
+        clauses: &str,
+    ) -> Result<Option<Vec<u8>>, Problem> {
+        let sql = format!(
+            "SELECT {} FROM {} {clauses}",
+            self.names(", "),
+            quoted(&definition.name)
+        );
+        let Some(row) = connection.query(&sql).await.map_err(unreadable)?.pop() else {
+            return Ok(None);
+        };
+        let mut key = Vec::new();
+        let mut buffer = Vec::new();
+        for (column, cell) in self.columns.iter().zip(row.cells()) {
+            let text = column.codec.print_queried(cell.unwrap_or_default(), &mut buffer);
+            Cell::Value(text.map_err(unreadable)?).write(&mut key);
+        }
+        Ok(Some(key))
+    }
+
+    /// The clauses that select the unread rows up to the key `end`. Returns `None` if a key is malformed.
+    fn rows_through(&self, end: &[u8], condition: &str) -> Option<String> {
         let after = Vec::from_iter(Cells::new(&self.after));
-        let maximum = Vec::from_iter(Cells::new(&self.maximum));
+        let end = Vec::from_iter(Cells::new(end));
         let compare = |index: usize, operator: &str, cell: &Cell<'_>| {
             let column = self.columns.get(index)?;
             let literal = column.codec.key_literal(cell.value()?)?;
             Some(format!("{} {operator} {literal}", column.quoted_name))
         };
-        let range = range_condition(&after, &maximum, compare).ok()?;
+        let range = range_condition(&after, &end, compare).ok()?;
         Some(format!(
-            "FORCE INDEX (PRIMARY) WHERE {range} ORDER BY {}",
+            "FORCE INDEX (PRIMARY) WHERE {range} AND {condition} ORDER BY {}",
             self.names(", ")
         ))
     }

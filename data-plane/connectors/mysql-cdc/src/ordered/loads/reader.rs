@@ -233,22 +233,21 @@ async fn read_from(
     chunks: &mut Chunks,
 ) -> Result<(), Problem> {
     let mut row = Vec::new();
-    if !cursor.has_maximum() {
-        let mut last = Scan::select(connection, definition, &cursor.last_row()).await?;
-        while last.next(connection, &mut row).await? {
-            cursor.set_maximum(&row);
+    loop {
+        let (clauses, next) = cursor.next_range(connection, definition).await?;
+        let mut scan = Scan::select(connection, definition, &clauses).await?;
+        while scan.next(connection, &mut row).await? {
+            if !chunks.has_room(row.len()) && chunks.send_scanned(cursor.encode()).await.is_break() {
+                return Ok(());
+            }
+            cursor.advance(&row);
+            push_row(chunks, &mut row);
         }
-    }
-    let clauses = cursor
-        .remaining_rows()
-        .ok_or_else(|| unreadable("its largest key is malformed"))?;
-    let mut scan = Scan::select(connection, definition, &clauses).await?;
-    while scan.next(connection, &mut row).await? {
-        if !chunks.has_room(row.len()) && chunks.send_scanned(cursor.encode()).await.is_break() {
+        let Some(next) = next else { break };
+        cursor = next;
+        if chunks.send_scanned(cursor.encode()).await.is_break() {
             return Ok(());
         }
-        cursor.advance(&row);
-        push_row(chunks, &mut row);
     }
     chunks.finish_scan(cursor.encode());
     Ok(())

@@ -188,6 +188,10 @@ impl Schema {
             let reached = keys.filter(|(.., further)| {
                 next == Event::Delete || further.parent_columns.iter().any(is_updated)
             });
+            // The sink lacks the excluded rows, so it cannot find their children.
+            let reason = reason.or(child
+                .filter()
+                .map(|_| "passes through a table with a row condition"));
             queue.extend(reached.map(|further| (further, next, reason)));
         }
         found
@@ -202,6 +206,14 @@ impl Schema {
             && !child.shape.computed_from(key.columns.clone()).is_empty()
         {
             return Err("changes a generated column");
+        }
+        if event.next(key) == Some(Event::Update)
+            && let Some(filter) = child.filter()
+        {
+            let mut columns = key.columns.iter().filter_map(|name| child.shape.column(name));
+            if columns.any(|column| filter.tests_column(column.id)) {
+                return Err("changes a column that a row condition tests");
+            }
         }
         let copies_values = event == Event::Update && key.on_update == Some(Reaction::Cascade);
         let folding = |(index, name): (usize, &String)| {

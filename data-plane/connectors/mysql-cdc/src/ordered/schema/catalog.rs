@@ -106,11 +106,14 @@ impl Schema {
                 .filter(|view| view.is_shadow == original.is_some());
             let view = cached.unwrap_or_else(|| {
                 let is_admitted = self.scope.admits(&entry.name);
-                Arc::new(entry.build_view(&self.scope.settings.common, is_admitted, original.as_ref()))
+                let mut view = entry.build_view(&self.scope.settings.common, is_admitted, original.as_ref());
+                entry.add_filter(&mut view, &self.scope.settings.conditions, original.as_ref());
+                Arc::new(view)
             });
             let exists = entry.has_columns() || entry.flaw.is_some();
-            // A table with hidden columns can be renamed back into the filter.
-            let has_hidden = entry.shape.columns.iter().any(|column| column.hidden_by != 0);
+            // A table with hidden columns or rows can be renamed back into the filter.
+            let has_hidden =
+                entry.condition.is_some() || entry.shape.columns.iter().any(|column| column.hidden_by != 0);
             if exists && view.is_admitted && !view.is_shadow {
                 copied.insert(key.clone());
             } else if (exists || entry.is_unknown || entry.is_other_object)

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use towpath_cdc::{CommonSettings, TableId, TextMask};
 use towpath_copy::cells::Cell;
+use towpath_copy::conditions::Filter;
 use towpath_copy::messages::{Column, Index, IndexPart, Name, Problem, Table, Type, TypeKind};
 use towpath_mysql_ddl::shape::{self, ColumnType, IndexKind, Part, Shape};
 use towpath_mysql_types::{TextCodec, ValueError};
@@ -34,6 +35,7 @@ pub(super) struct View {
     pub(super) is_shadow: bool,
     /// One for each column of the shape.
     pub(super) fields: Vec<Field>,
+    pub(super) filter: Option<Filter>,
     /// The columns, the key and the indexes, and a problem with them.
     pub(super) table: Table,
 }
@@ -53,7 +55,7 @@ pub(super) enum Treatment {
 }
 
 impl Definition {
-    /// The query for the rows that [`Self::encode`] takes.
+    /// The query for the rows that [`Self::encode`] takes, without [`Self::condition`].
     pub(crate) fn select(&self) -> String {
         let columns = Vec::from_iter(
             self.fields()
@@ -218,6 +220,7 @@ impl Entry {
             is_admitted,
             is_shadow: original.is_some(),
             fields,
+            filter: None,
             table,
         }
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use towpath_cdc::TableId;
 use towpath_copy::cells;
+use towpath_copy::conditions::Filter;
 use towpath_copy::messages::{Layout, Problem};
 use towpath_copy::source::RowChange;
 use towpath_mysql_ddl::shape::{IndexKind, is_same_name};
@@ -104,8 +105,10 @@ impl Schema {
             };
             let [old, new] = [&old, &new].map(|image| mapped.cells(image.as_ref()));
             let row = Row { old: &old, new: &new };
-            if let Some(layout) = &mapped.layout {
-                emit(layout, mapped.change(row, &mut buffer)?);
+            if let Some(layout) = &mapped.layout
+                && let Some(change) = mapped.change(row, &mut buffer)?
+            {
+                emit(layout, change);
             }
             if cascades {
                 self.emit_cascades(mapped, row, emit)?;
@@ -180,7 +183,7 @@ impl Schema {
         let definition = self
             .sent
             .get(&entry.id)
-            .filter(|definition| definition.table.withheld.is_none());
+            .filter(|definition| definition.table.withheld.is_none() && !entry.is_muted);
         if entry.is_unknown || (definition.is_none() && !self.children.contains_key(&key)) {
             return None;
         }
@@ -246,7 +249,25 @@ impl Mapped {
         cells
     }
 
-    fn change(&self, row: Row<'_>, buffer: &mut Vec<u8>) -> Result<RowChange, RowError> {
+    /// Whether the row has new cells, and they meet the row condition.
+    fn admits(&self, row: Row<'_>, buffer: &mut Vec<u8>) -> Result<bool, RowError> {
+        if row.new.is_empty() {
+            return Ok(false);
+        }
+        for test in self.view.filter.iter().flat_map(Filter::tests) {
+            let value = match row.new[test.position] {
+                Cell::Value(value) if test.is_null_test() => Some(value),
+                _ => self.print(row, test.position, buffer)?,
+            };
+            if !test.accepts(value) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Returns `None` if the row condition excludes both the old and the new row.
+    fn change(&self, row: Row<'_>, buffer: &mut Vec<u8>) -> Result<Option<RowChange>, RowError> {
         let copied = || {
             self.view
                 .fields
@@ -255,21 +276,21 @@ impl Mapped {
                 .filter(|(_, field)| field.is_copied())
         };
         let identity = || copied().map(|(position, field)| field.identifies.then_some(position));
-        if row.new.is_empty() {
-            return self
-                .encode(row.before(), identity(), buffer)
-                .map(RowChange::Delete);
+        let was_copied = self.admits(row.before(), buffer)?;
+        if !self.admits(row, buffer)? {
+            let old = was_copied.then(|| self.encode(row.before(), identity(), buffer));
+            return Ok(old.transpose()?.map(RowChange::Delete));
         }
         let new = self.encode(row, copied().map(|(position, _)| Some(position)), buffer)?;
-        if row.old.is_empty() {
-            return Ok(RowChange::Insert(new));
+        if !was_copied {
+            return Ok(Some(RowChange::Insert(new)));
         }
         let needs_old =
             self.view.table.key.is_empty() || identity().flatten().any(|position| row.changes(position));
         let old = needs_old
             .then(|| self.encode(row.before(), identity(), buffer))
             .transpose()?;
-        Ok(RowChange::Update { old, new })
+        Ok(Some(RowChange::Update { old, new }))
     }
 
     /// Encodes the new cells at these positions, and a null for each `None`.
@@ -285,24 +306,34 @@ impl Mapped {
                 cells::Cell::Null.write(&mut out);
                 continue;
             };
-            let field = &self.view.fields[position];
-            let text = match (row.new[position], row.old.get(position).copied()) {
-                (Cell::Null, _) | (Cell::Absent, Some(Cell::Null)) => Ok(None),
-                (Cell::Value(value), _) | (Cell::Absent, Some(Cell::Value(value))) => field
-                    .codec
-                    .print_logged(self.map.columns[position], value, buffer)
-                    .map(Some),
-                (Cell::JsonDiff(diff), Some(Cell::Value(old))) => {
-                    TextCodec::print_patched(old, diff, buffer).map(Some)
-                }
-                (Cell::Absent | Cell::JsonDiff(_), _) => Err(ValueError::NoPlaceholder),
-            };
-            match text {
-                Ok(text) => field.write(text, &mut out),
-                Err(ValueError::UnknownLabel) => return Err(RowError::UnknownLabel),
-                Err(error) => return Err(RowError::Other(field.problem(error))),
-            }
+            self.view.fields[position].write(self.print(row, position, buffer)?, &mut out);
         }
         Ok(out.into())
+    }
+
+    /// The text of a new cell, before any mask.
+    #[inline]
+    fn print<'a>(
+        &self,
+        row: Row<'a>,
+        position: usize,
+        buffer: &'a mut Vec<u8>,
+    ) -> Result<Option<&'a [u8]>, RowError> {
+        let field = &self.view.fields[position];
+        let text = match (row.new[position], row.old.get(position).copied()) {
+            (Cell::Null, _) | (Cell::Absent, Some(Cell::Null)) => Ok(None),
+            (Cell::Value(value), _) | (Cell::Absent, Some(Cell::Value(value))) => field
+                .codec
+                .print_logged(self.map.columns[position], value, buffer)
+                .map(Some),
+            (Cell::JsonDiff(diff), Some(Cell::Value(old))) => {
+                TextCodec::print_patched(old, diff, buffer).map(Some)
+            }
+            (Cell::Absent | Cell::JsonDiff(_), _) => Err(ValueError::NoPlaceholder),
+        };
+        text.map_err(|error| match error {
+            ValueError::UnknownLabel => RowError::UnknownLabel,
+            error => RowError::Other(field.problem(error)),
+        })
     }
 }

@@ -7,6 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use towpath_cdc::TableId;
+use towpath_copy::conditions::Mark;
 use towpath_mysql_ddl::shape::Shape;
 use tracing::info;
 
@@ -65,6 +66,13 @@ pub(super) struct Entry {
     pub(super) is_ambiguous: bool,
     /// Set while the name is free for its shadow table: when a survey first saw that, or 0 before.
     pub(super) vacated_at: Option<i64>,
+    /// The row condition, which protects the rows even after a rename.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) condition: Option<Mark>,
+    /// Whether rows are skipped because the table has lost its rule. That rule may have moved to a name which the table
+    /// gets later in the binlog.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_muted: bool,
     #[serde(skip)]
     pub(super) view: Option<Arc<View>>,
 }

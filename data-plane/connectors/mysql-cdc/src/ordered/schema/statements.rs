@@ -171,10 +171,12 @@ impl Schema {
         let (Some(Edited { shape, rewritten }), Some(entry)) = (edited, self.touch(name)) else {
             return self.lose(name, NOT_UNDERSTOOD);
         };
+        // A row condition can test an excluded column.
+        let matters = |column: &Column| column.hidden_by != EXCLUDED || entry.condition.is_some();
         if shape
             .columns
             .iter()
-            .any(|column| rewritten.contains(&column.id) && column.hidden_by != EXCLUDED)
+            .any(|column| rewritten.contains(&column.id) && matters(column))
         {
             entry.reload(
                 Reload::Generation,
@@ -238,10 +240,12 @@ impl Schema {
             .filter_map(|name| self.entry(name))
             .flat_map(|entry| &entry.shape.columns);
         let hidden = Vec::from_iter(columns.filter(|column| column.hidden_by != 0).cloned());
+        let condition = names.iter().find_map(|name| self.entry(name)?.condition);
         for name in names {
             let Some(entry) = self.touch(name) else { continue };
             entry.reload(Reload::Refresh, "a statement has removed or exchanged rows");
-            // Hidden values stay hidden in the table that receives them.
+            // Hidden rows and values stay hidden in the table that receives them.
+            entry.condition = entry.condition.or(condition);
             for column in entry
                 .shape
                 .columns
@@ -313,6 +317,8 @@ impl Schema {
 impl Entry {
     /// Continues with another table. The copy of a shadow table's original has the same rows, so it can take changes.
     fn take_over(&mut self, arrival: Self, is_shadow: bool) {
+        self.condition = self.condition.or(arrival.condition);
+        self.is_muted |= arrival.is_muted;
         if arrival.is_unknown {
             (self.is_unknown, self.vacated_at) = (true, None);
             return self.reload(Reload::Generation, REPLACED);

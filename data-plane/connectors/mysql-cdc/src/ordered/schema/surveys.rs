@@ -63,7 +63,9 @@ impl Schema {
         };
         if survey.is_listing && !self.has_listed {
             (self.has_listed, self.state.is_complete, self.is_changed) = (true, true, true);
+            self.unmute_tables();
         }
+        self.mark_possible_renames(&survey, &mentioned);
         for (name, shown) in survey.tables {
             let key = self.scope.key(&name);
             let database = TableId {

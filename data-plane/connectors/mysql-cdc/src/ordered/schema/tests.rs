@@ -354,6 +354,72 @@ fn hidden_column_stays_hidden_under_a_new_name_until_the_rules_change() {
 }
 
 #[test]
+fn excluded_rows_stay_hidden_under_a_new_name_until_their_rule_is_removed() {
+    let rule = ("copy.where", "t: b = 1");
+    for (sql, table) in [
+        ("ALTER TABLE t RENAME COLUMN b TO c", "t"),
+        ("ALTER TABLE t MODIFY b text", "t"),
+        ("RENAME TABLE t TO u", "u"),
+        ("RENAME TABLE t TO x; RENAME TABLE x TO u", "u"),
+        ("CREATE TABLE u LIKE t; RENAME TABLE t TO x, u TO t, x TO u", "u"),
+        (
+            "CREATE TABLE u LIKE t; ALTER TABLE t EXCHANGE PARTITION p WITH TABLE u",
+            "u",
+        ),
+        ("ALTER TABLE t CONVERT PARTITION p TO TABLE u", "u"),
+        ("CREATE TABLE _t_new LIKE t; RENAME TABLE _t_new TO u", "u"),
+        ("ALTER TABLE t RENAME u, ALGORITHM=COPY", "u"),
+        ("ALTER TABLE t FROBNICATE", "u"),
+    ] {
+        let mut schema = surveyed(TABLE, &[rule]);
+        schema.run(sql);
+        if !schema.is_defined() {
+            schema.request_survey();
+            let tables = [
+                (name("t"), Shown::Missing),
+                (name("u"), schema.scope.parse("db", TABLE)),
+            ];
+            schema.adopt(Survey {
+                tables: tables.into(),
+                is_listing: true,
+                time_ms: 1,
+            });
+            schema.publish();
+        }
+        let stored = schema.stored();
+        for (rules, is_withheld) in [
+            ("t: b = 1; other: b = 1", true),
+            ("u: id = 1", false),
+            ("", false),
+        ] {
+            let withheld = open(&stored, &[(rule.0, rules)]).table(table).withheld;
+            assert_eq!(withheld.is_some(), is_withheld, "{sql} with {rules}");
+        }
+    }
+}
+
+#[test]
+fn row_condition_makes_tables_stale_only_if_a_cascade_passes_through_or_changes_it() {
+    for (rule, reaction, stale) in [
+        ("p: id = 1; c: m = 1", "CASCADE", ""),
+        ("m: id = 1", "CASCADE", "c"),
+        ("m: id = 1", "SET NULL", ""),
+        ("m: p IS NULL", "SET NULL", "m"),
+    ] {
+        let tables = format!(
+            "CREATE TABLE p (id int); CREATE TABLE m (id int, p int, FOREIGN KEY (p) REFERENCES p (id) ON DELETE {reaction}); \
+             CREATE TABLE c (m int, FOREIGN KEY (m) REFERENCES m (id) ON DELETE CASCADE)"
+        );
+        let found = surveyed(&tables, &[("copy.where", rule)]).unfollowed_cascades();
+        assert_eq!(
+            String::from_iter(found.into_keys().map(|table| table.name)),
+            stale,
+            "{rule} {reaction}"
+        );
+    }
+}
+
+#[test]
 fn key_is_a_unique_index_of_required_columns_that_stay_distinct() {
     let table = "CREATE TABLE t (a char(5) PRIMARY KEY, b int UNIQUE, c int NOT NULL UNIQUE)";
     for (rule, key) in [

@@ -204,6 +204,9 @@ impl Session {
     pub(crate) fn findings(&self, connector: &str) -> Vec<Finding> {
         let mut findings = withheld_findings(&self.writer, listed);
         findings.extend(self.loads.delays.findings(&self.writer));
+        if self.schema.is_defined() {
+            findings.extend(self.server.settings.conditions.finding(self.writer.tables()));
+        }
         findings.extend(size_finding(self.offset.tables.len()));
         let recent = self
             .unreadable

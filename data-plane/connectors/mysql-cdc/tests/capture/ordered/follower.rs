@@ -97,6 +97,8 @@ pub(crate) struct Follower {
     /// The scheduled run of the next task.
     pub(crate) run: Option<u64>,
     pub(crate) accepts_scans: bool,
+    /// Includes the changes that a loading table skips.
+    pub(crate) received_changes: usize,
     /// The size that is reported for every table.
     pub(crate) loaded_rows: u64,
 }
@@ -347,6 +349,7 @@ impl Follower {
     }
 
     fn change(&mut self, changes: &[Change], layouts: &[Layout], state: LoadState) {
+        self.received_changes += changes.len();
         for change in changes {
             let layout = &layouts[change.layout as usize];
             let replica = self.by_id(layout.table);

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use towpath_connect::Result;
+use towpath_copy::conditions::Filter;
 use towpath_postgres_wire::{Connection, Tuple, quote_identifier, quote_literal};
 
 use super::{Definition, field, grouped, oid_of};
@@ -163,6 +164,13 @@ impl<'a> Inspector<'a> {
             ));
         }
         flaws.extend(self.publication_flaw(table).filter(|_| may_publish));
+        if let Some(problem) = definition.filter.as_ref().and_then(Filter::problem) {
+            flaws.push(Flaw::with_advice(
+                FlawKind::Unsupported,
+                &problem.reason,
+                &problem.fix,
+            ));
+        }
         flaws
     }
 
@@ -183,14 +191,18 @@ impl<'a> Inspector<'a> {
 
     /// `FULL` is advised even if a unique index would do, because a migration that dropped that index would break updates.
     fn identity_flaw(&self, definition: &Definition) -> Option<Flaw> {
-        let (table, is_keyless) = (&definition.surveyed, definition.table.key.is_empty());
+        let table = &definition.surveyed;
+        let is_filtered = definition.filter.is_some();
+        let needs_old_rows = is_filtered || definition.table.key.is_empty();
         let is_lacking = |relation: &Relation| {
             self.survey.rejects_writes(relation)
-                || (is_keyless && !relation.is_partitioned && !relation.has_full_identity)
+                || (needs_old_rows && !relation.is_partitioned && !relation.has_full_identity)
         };
         let first = table.relations().find(|relation| is_lacking(relation))?;
         let reason = if self.survey.publication_action(table) == Some("DROP") && first.is_logged {
             "the server rejects the application's updates and deletes, because it is published without a replica identity"
+        } else if is_filtered {
+            "its row condition needs `REPLICA IDENTITY FULL`"
         } else if table.own.is_partitioned {
             "a partition has no replica identity that identifies rows of the copy"
         } else if first.identity.is_empty() && !first.has_full_identity {
@@ -205,7 +217,7 @@ impl<'a> Inspector<'a> {
             return Some(Flaw::with_advice(
                 FlawKind::Identity,
                 reason,
-                &self.restricted_advice(first),
+                &self.restricted_advice(definition, first),
             ));
         }
         Some(Flaw::with_statements(
@@ -216,14 +228,20 @@ impl<'a> Inspector<'a> {
     }
 
     /// Publishing generated columns is only advice, because it changes what the publication's other readers receive.
-    fn restricted_advice(&self, relation: &Relation) -> String {
-        let advice = "give it a primary key of copied, published columns as its replica identity, or exclude it and \
-                      drop it from the publication; with `FULL`, a publication that omits one of its columns would make its updates fail";
+    fn restricted_advice(&self, definition: &Definition, relation: &Relation) -> String {
+        let remedy = match definition.filter {
+            Some(_) => "remove its row condition",
+            None => "give it a primary key of copied, published columns as its replica identity",
+        };
+        let advice = format!(
+            "{remedy}, or exclude it and drop it from the publication; with `FULL`, a publication that omits one of its \
+             columns would make its updates fail"
+        );
         let is_omitted = |one: &Attribute| one.is_generated && !one.is_published;
         let can_publish =
             self.survey.checks_generated_identity && !self.survey.publication.discards_generated;
         if !can_publish || !relation.attributes.iter().any(is_omitted) {
-            return advice.to_owned();
+            return advice;
         }
         format!(
             "{advice}. If it has no virtual column and only this copy reads the publication, you can instead run `{};`, which \

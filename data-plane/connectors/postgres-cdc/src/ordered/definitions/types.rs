@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use bytes::Bytes;
 use towpath_connect::Result;
+use towpath_copy::conditions::OperandType;
 use towpath_copy::messages::user_type::Kind;
 use towpath_copy::messages::{Column, Composite, Enumeration, Label, Name, Type, TypeKind, UserType};
 use towpath_postgres_wire::{Connection, Tuple, quote_literal};
@@ -251,6 +252,23 @@ impl Types {
                 kind,
             });
         }
+    }
+
+    /// Returns `None` if a row condition cannot compare the type's values.
+    pub(super) fn operand_type(&self, oid: u32) -> Option<OperandType> {
+        let row = self.types.get(&oid)?;
+        Some(match (row.class, row.name.name.as_str()) {
+            ('d', _) => self.operand_type(self.members(oid).first()?.type_oid)?,
+            ('e', _) => {
+                OperandType::Labels(self.labels(oid)?.iter().map(|label| label.text.clone()).collect())
+            }
+            ('b', "text" | "varchar" | "name" | "citext") => OperandType::Text,
+            ('b', "bpchar") => OperandType::PaddedText,
+            ('b', "bool") => OperandType::Boolean,
+            ('b', "int2" | "int4" | "int8") => OperandType::Integer,
+            ('b', "uuid") => OperandType::Uuid,
+            _ => return None,
+        })
     }
 
     fn members(&self, oid: u32) -> &[Member] {

@@ -91,7 +91,7 @@ impl Work {
             Self::Keys(table, plan, keys) => {
                 connection.query(PLAN_BY_KEY).await?;
                 for keys in keys.chunks(KEYS_PER_QUERY) {
-                    let sql = format!("{} WHERE {}", table.select, plan.key_condition(keys.len()));
+                    let sql = format!("{} AND ({})", table.select, plan.key_condition(keys.len()));
                     let texts = Vec::from_iter(
                         keys.iter()
                             .flat_map(|key| Cells::new(key))

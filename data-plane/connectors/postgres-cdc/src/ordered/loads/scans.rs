@@ -16,7 +16,7 @@ use crate::ordered::definitions::{Definition, field, grouped};
 
 /// The first version with TID range scans.
 const MIN_VERSION: u32 = 140_000;
-/// The pages of one query. The limit lets a scan pause in a long stretch of empty pages.
+/// The pages of one query. The limit lets a scan pause in a long stretch without copied rows.
 const RANGE_PAGES: u64 = 8192;
 
 /// Leaves only the TID range scan, which returns rows in order. `ORDER BY ctid` would add a sort.
@@ -83,6 +83,7 @@ struct KeyColumn {
 /// How to scan a table in one snapshot.
 pub(super) struct ScanPlan {
     columns: String,
+    condition: String,
     leaves: Vec<Leaf>,
     key: Vec<KeyColumn>,
 }
@@ -167,6 +168,7 @@ impl ScanPlan {
             };
             let plan = Self {
                 columns: definition.select_list(),
+                condition: definition.condition(),
                 leaves: leaves.remove(&oid)?.into_iter().collect::<Option<_>>()?,
                 key: definition.table.key.iter().map(find).collect::<Option<_>>()?,
             };
@@ -211,8 +213,8 @@ impl ScanPlan {
         })?;
         let page = from.end.min(from.page.saturating_add(RANGE_PAGES));
         let sql = format!(
-            "SELECT {}, ctid FROM {} AND ctid >= '({},{})' AND ctid < '({page},0)'",
-            self.columns, leaf.source, from.page, from.item
+            "SELECT {}, ctid FROM {} AND {} AND ctid >= '({},{})' AND ctid < '({page},0)'",
+            self.columns, leaf.source, self.condition, from.page, from.item
         );
         Some((
             sql,

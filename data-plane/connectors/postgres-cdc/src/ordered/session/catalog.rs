@@ -55,7 +55,8 @@ impl Session {
             }
         }
         let former = self.tables.oids();
-        self.tables.apply(&latest, &empty);
+        self.tables
+            .apply(&latest, &empty, &self.checks.database.settings.conditions);
         for (oid, old) in &previous.definitions.tables {
             if let Some((new, tracked)) = self.tables.get(*oid) {
                 self.bounds.forget_changed(old, new, &tracked.lost);

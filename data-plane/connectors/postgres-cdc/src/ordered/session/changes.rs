@@ -141,40 +141,24 @@ impl Session {
             self.counts.filtered += 1;
             return Ok(());
         };
-        let (buffer, counts) = (&mut self.relations.buffer, &mut self.counts);
-        let mut row = |tuple: &Tuple, old: Option<&Tuple>| {
-            if buffer.capacity() < tuple.byte_len() {
-                *buffer = BytesMut::with_capacity(tuple.byte_len().max(BUFFER_BYTES));
-            }
-            match old {
-                Some(old) => mapping
-                    .encoder
-                    .encode(updated_cells(old, tuple).map(|(cell, _)| cell), buffer),
-                None => mapping.encoder.encode(tuple.cells(), buffer),
-            }
-            // The rest of a large row's allocation would keep all of it alive.
-            if buffer.len() > BUFFER_BYTES {
-                std::mem::take(buffer).freeze()
-            } else {
-                buffer.split().freeze()
-            }
-        };
-        let (change, count) = match message {
-            // A row filter that the publication had at the time can turn an update into such an insert.
-            Message::Insert { new, .. } if new.cells().any(|cell| matches!(cell, Cell::Unchanged)) => {
-                self.demand(oid, Need::Generation("an insert lacks a value"));
+        let change = match row_change(mapping, message, &mut self.relations.buffer) {
+            Ok(Some(change)) => change,
+            Ok(None) => {
+                self.counts.filtered += 1;
                 return Ok(());
             }
-            Message::Insert { new, .. } => (RowChange::Insert(row(new, None)), &mut counts.created),
-            Message::Update { old, new, .. } => {
-                let (new, old) = (row(new, old.as_ref()), old.as_ref().map(|old| row(old, None)));
-                (RowChange::Update { old, new }, &mut counts.updated)
+            Err(need) => {
+                self.demand(oid, need);
+                return Ok(());
             }
-            Message::Delete { old, .. } => (RowChange::Delete(row(old, None)), &mut counts.deleted),
-            _ => (RowChange::Truncate, &mut 0),
         };
-        *count += 1;
-        counts.streamed += 1;
+        match change {
+            RowChange::Insert(_) => self.counts.created += 1,
+            RowChange::Update { .. } => self.counts.updated += 1,
+            RowChange::Delete(_) => self.counts.deleted += 1,
+            RowChange::Truncate | RowChange::Cascade { .. } => {}
+        }
+        self.counts.streamed += 1;
         if self.writer.change(&mapping.layout, change).is_err() {
             // Its loads then fail with the reason, for as long as the row exists.
             self.demand(oid, Need::Generation("a row is too large"));
@@ -233,4 +217,53 @@ impl Session {
         self.relations.announced.insert(oid, announced);
         Ok(())
     }
+}
+
+/// Returns what a message means for the copy, or `None` if the row condition excludes its rows.
+#[inline]
+fn row_change(
+    mapping: &Mapping,
+    message: &Message,
+    buffer: &mut BytesMut,
+) -> Result<Option<RowChange>, Need> {
+    const INCOMPLETE: Need = Need::Generation("a change lacks a value");
+    let mut row = |tuple: &Tuple, old: Option<&Tuple>| {
+        if buffer.capacity() < tuple.byte_len() {
+            *buffer = BytesMut::with_capacity(tuple.byte_len().max(BUFFER_BYTES));
+        }
+        match old {
+            Some(old) => mapping
+                .encoder
+                .encode(updated_cells(old, tuple).map(|(cell, _)| cell), buffer),
+            None => mapping.encoder.encode(tuple.cells(), buffer),
+        }
+        // The rest of a large row's allocation would keep all of it alive.
+        if buffer.len() > BUFFER_BYTES {
+            std::mem::take(buffer).freeze()
+        } else {
+            buffer.split().freeze()
+        }
+    };
+    let admits = |row, old| mapping.admits(row, old).ok_or(INCOMPLETE);
+    Ok(match message {
+        // A row filter that the publication had at the time can turn an update into such an insert.
+        Message::Insert { new, .. } if new.cells().any(|cell| cell == Cell::Unchanged) => {
+            return Err(INCOMPLETE);
+        }
+        Message::Insert { new, .. } => admits(Some(new), None)?.then(|| RowChange::Insert(row(new, None))),
+        Message::Update { old, new, .. } => {
+            let old = old.as_ref();
+            match (admits(old, None)?, admits(Some(new), old)?) {
+                (true, true) => Some(RowChange::Update {
+                    new: row(new, old),
+                    old: old.map(|old| row(old, None)),
+                }),
+                (true, false) => old.map(|old| RowChange::Delete(row(old, None))),
+                (false, true) => Some(RowChange::Insert(row(new, old))),
+                (false, false) => None,
+            }
+        }
+        Message::Delete { old, .. } => admits(Some(old), None)?.then(|| RowChange::Delete(row(old, None))),
+        _ => Some(RowChange::Truncate),
+    })
 }

@@ -1,0 +1,103 @@
+//! Binds a table's row condition to its columns, and prints it for MySQL.
+
+use std::collections::BTreeSet;
+
+use towpath_cdc::TableId;
+use towpath_copy::conditions::{Conditions, Dialect, Filter, Operand, OperandType};
+use towpath_mysql_ddl::shape::ColumnType;
+use towpath_mysql_wire::{quote_identifier, quote_literal};
+
+use super::definition::View;
+use super::state::Entry;
+use super::surveys::{Shown, Survey};
+use super::{Definition, Reload, Schema};
+
+const DIALECT: Dialect = Dialect {
+    quote_identifier,
+    quote_literal,
+    exact_text: |column| format!("CAST(CONVERT({column} USING utf8mb4) AS BINARY)"),
+    // `IS NULL` would also match a zero date in a `NOT NULL` column.
+    is_null: "<=> NULL",
+};
+
+impl Definition {
+    /// The SQL condition for the copied rows, unless all are copied.
+    pub(crate) fn condition(&self) -> Option<String> {
+        Some(self.view.filter.as_ref()?.sql(&DIALECT))
+    }
+}
+
+impl Entry {
+    pub(super) fn filter(&self) -> Option<&Filter> {
+        self.view.as_ref()?.filter.as_ref()
+    }
+
+    /// Completes a new view. `original` is the table whose rule applies to a shadow table.
+    pub(super) fn add_filter(
+        &mut self,
+        view: &mut View,
+        conditions: &Conditions,
+        original: Option<&TableId>,
+    ) {
+        let operands = self.shape.columns.iter().map(|column| Operand {
+            id: column.id,
+            name: &column.name,
+            r#type: operand_type(&column.r#type),
+        });
+        let name = original.unwrap_or(&self.name);
+        view.filter = conditions.filter(&name.namespace, &name.name, operands);
+        let previous = self.condition;
+        let escape = conditions.update_mark(&mut self.condition, view.filter.as_ref());
+        if self.condition != previous {
+            self.is_muted |= self.condition.is_none();
+            self.reload(Reload::Generation, "its row condition has changed");
+        }
+        if let Some(problem) = escape.or_else(|| view.filter.as_ref()?.problem().cloned()) {
+            view.table.withheld = Some(problem);
+        }
+    }
+}
+
+impl Schema {
+    /// If a filtered table has vanished without a statement, as in a gap of the binlog, any table that has appeared
+    /// without one may have its rows.
+    pub(super) fn mark_possible_renames(&mut self, survey: &Survey, mentioned: &BTreeSet<TableId>) {
+        let mut missing = survey.tables.iter().filter(|(name, shown)| {
+            matches!(shown, Shown::Missing) && !mentioned.contains(&self.scope.key(name))
+        });
+        let Some(mark) =
+            missing.find_map(|(name, _)| self.entry(name).filter(|entry| entry.has_columns())?.condition)
+        else {
+            return;
+        };
+        for (name, shown) in &survey.tables {
+            if !matches!(shown, Shown::Missing)
+                && !self.entry(name).is_some_and(Entry::has_columns)
+                && let Some(entry) = self.touch(name)
+            {
+                entry.condition.get_or_insert(mark);
+            }
+        }
+    }
+
+    /// Call this once the stream has passed every rename that preceded this run's configuration.
+    pub(super) fn unmute_tables(&mut self) {
+        for entry in self.state.entries.values_mut().filter(|entry| entry.is_muted) {
+            entry.is_muted = false;
+            entry.reload(Reload::Generation, "its row condition was removed");
+        }
+    }
+}
+
+fn operand_type(column: &ColumnType) -> OperandType {
+    match column.name.as_str() {
+        "tinyint" | "bit" => OperandType::Flag,
+        "uuid" => OperandType::Uuid,
+        // Without strict mode, an invalid value is stored as the empty label.
+        "enum" => OperandType::Labels([&column.labels[..], &[String::new()]].concat()),
+        "char" => OperandType::PaddedText,
+        _ if !column.collation.is_empty() => OperandType::Text,
+        _ if column.integer_bytes().is_some() => OperandType::Integer,
+        _ => OperandType::Other,
+    }
+}

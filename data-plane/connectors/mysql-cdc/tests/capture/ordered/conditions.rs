@@ -1,0 +1,125 @@
+//! Tests row conditions.
+
+use towpath_copy::keys::WHERE;
+use towpath_mysql_wire::Flavor;
+
+use super::follower::Follower;
+use crate::support::{Database, flavors};
+
+#[tokio::test]
+async fn stream_loads_and_verification_select_the_same_rows_of_each_type() {
+    for flavor in flavors().await {
+        // The type, the test, a value that passes it, and one that does not.
+        let mut cases = vec![
+            ("bigint unsigned", "IN (-2, 18446744073709551615)", "~0", "~1"),
+            ("int zerofill", "<> 1", "2", "NULL"),
+            ("bool", "= true", "1", "2"),
+            ("bit(1)", "IN (true, 2)", "1", "0"),
+            (
+                "varchar(9) CHARSET latin1",
+                r"= 'é''\;'",
+                r"'é''\\;'",
+                r"'É''\\;'",
+            ),
+            ("varchar(9)", "= ''", "''", "' '"),
+            ("char(3) CHARSET utf16", "= 'a'", "'a '", "'á'"),
+            ("enum('2','1')", "<> '1'", "'invalid'", "'1'"),
+            ("datetime", "IS NULL", "NULL", "0"),
+            ("timestamp NULL", "IS NOT NULL", "0", "NULL"),
+        ];
+        if flavor == Flavor::MariaDb {
+            cases.push((
+                "uuid",
+                "= 'A0EEBC99-9C0B-4EF8-BB6D-6BB9BD380A11'",
+                "'a0eebc999c0b4ef8bb6d6bb9bd380a11'",
+                "uuid()",
+            ));
+        }
+        let mut database = Database::create(flavor, "SET sql_mode = ''").await;
+        let mut rules = String::new();
+        let mut changes = Vec::new();
+        for (n, (kind, test, yes, no)) in cases.iter().enumerate() {
+            let key = ["PRIMARY KEY", ""][n % 2];
+            let sql = format!(
+                "CREATE TABLE t{n} (v {kind}, id int {key}, KEY (v, id)); \
+                 INSERT INTO t{n} VALUES ({yes}, 1), ({no}, 2), ({yes}, 3), ({no}, 4), ({yes}, 5)"
+            );
+            database.sql(&sql).await;
+            rules += &format!("t{n}: v {test};");
+            changes.push(format!(
+                "UPDATE t{n} SET v = {no}, id = 8 WHERE id = 1; UPDATE t{n} SET v = {yes}, id = 1 WHERE id = 2; \
+                 DELETE FROM t{n} WHERE id IN (3, 4); INSERT INTO t{n} VALUES ({yes}, 6), ({no}, 7); UPDATE t{n} SET id = id + 10"
+            ));
+        }
+        database.set(&[(WHERE, &rules), ("column.exclude.list", r".*\.v")]);
+        let mut follower = Follower::start(&mut database).await;
+        for (sql, expected) in [
+            ("DO 1", ["1", "3", "5"]),
+            (&changes.join("; "), ["11", "15", "16"]),
+        ] {
+            database.sql(sql).await;
+            follower.assert_equal(&mut database).await;
+            for (n, case) in cases.iter().enumerate() {
+                let replica = follower.replica(&format!("t{n}"));
+                assert_eq!(replica.lines(), expected, "{flavor:?} {case:?}");
+                assert_eq!(replica.loads, 1);
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn scan_pauses_and_advances_without_a_matching_row() {
+    for flavor in flavors().await {
+        let mut database = Database::create(
+            flavor,
+            "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t WITH RECURSIVE s (n) AS \
+             (SELECT 0 UNION ALL SELECT n + 1 FROM s WHERE n < 209) SELECT a.n * 210 + b.n FROM s a, s b",
+        )
+        .await;
+        database.set(&[
+            (WHERE, "t: id IN (40000, 40001, 40002, 44099)"),
+            ("copy.scan.min.bytes", "0"),
+            ("copy.scan.max.ms", "0"),
+        ]);
+        let mut follower = Follower::start(&mut database).await;
+        follower.accepts_scans = true;
+        let has_cursor = |follower: &mut Follower| {
+            let mut requests = follower.replicas.values().flat_map(|one| &one.request);
+            requests.any(|request| !request.cursor.is_empty())
+        };
+        follower.until(has_cursor).await;
+        assert!(follower.replica("t").rows.is_empty());
+        follower.catch_up(&mut database).await;
+        assert_eq!(
+            follower.replica("t").lines(),
+            ["40000", "40001", "40002", "44099"]
+        );
+    }
+}
+
+#[tokio::test]
+async fn rule_that_follows_a_rename_protects_the_earlier_changes_too() {
+    for flavor in flavors().await {
+        let mut database = Database::create(
+            flavor,
+            "CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE other (id int)",
+        )
+        .await;
+        database.set(&[(WHERE, "t: id = 1")]);
+        let mut follower = Follower::start(&mut database).await;
+        follower.catch_up(&mut database).await;
+        follower.kill();
+        database
+            .sql("INSERT INTO t VALUES (1), (2); RENAME TABLE t TO u")
+            .await;
+        for (rules, rows) in [("u: id = 1", "1"), ("", "1,2")] {
+            database.set(&[(WHERE, rules)]);
+            follower.restart(&mut database).await;
+            follower.assert_equal(&mut database).await;
+            assert_eq!(follower.replica("u").lines().join(","), rows);
+        }
+        assert_eq!(follower.received_changes, 0);
+        assert_eq!(follower.replica("other").loads, 1);
+    }
+}

@@ -1,0 +1,178 @@
+//! Tests row conditions.
+
+use towpath_connect::copy::LoadState;
+use towpath_copy::cells::{self, Cell};
+use towpath_copy::keys::WHERE;
+use towpath_copy::messages::{LoadMode, ScanRequest};
+
+use super::follower::Follower;
+use crate::support::{Database, connector};
+
+const TABLES: &str = "CREATE TYPE state AS ENUM ('draft', 'live'); \
+    CREATE TABLE t (id int PRIMARY KEY, s state) PARTITION BY LIST (id); CREATE TABLE t1 PARTITION OF t FOR VALUES IN (1); \
+    CREATE TABLE t2 (s state, id int NOT NULL); ALTER TABLE t ATTACH PARTITION t2 DEFAULT; \
+    CREATE TABLE other (id int PRIMARY KEY); INSERT INTO t VALUES (1, 'live'), (2, 'draft')";
+const FULL: &str =
+    "ALTER TABLE public.t1 REPLICA IDENTITY FULL; ALTER TABLE public.t2 REPLICA IDENTITY FULL;";
+
+#[tokio::test]
+async fn stream_and_loads_select_the_same_rows_of_each_type() {
+    let uuid = "'A0EEBC99-9C0B-4EF8-BB6D-6BB9BD380A11'";
+    // The type, the test, a value that passes it, and one that does not.
+    let cases = [
+        ("int8", "NOT IN (-1, 18446744073709551615)", "0", "-1"),
+        ("int2", "<> 1", "2", "NULL"),
+        ("bool", "= false", "false", "true"),
+        ("uuid", &format!("= {uuid}"), uuid, "gen_random_uuid()"),
+        ("citext", r"= 'é''\;$1'", r"'é''\;$1'", r"'É''\;$1'"),
+        ("text", "= ''", "''", "' '"),
+        ("code", "= 'a'", "'a'", "'A'"),
+        ("state", "<> 'draft'", "'live'", "'draft'"),
+        ("pair", "IS NULL", "NULL", "'(,)'"),
+        ("json", "IS NOT NULL", "'null'", "NULL"),
+    ];
+    let mut database = Database::create(
+        "CREATE EXTENSION citext; CREATE DOMAIN code AS char(3); CREATE TYPE state AS ENUM ('draft', 'live'); \
+         CREATE TYPE pair AS (a int, b int)",
+    )
+    .await;
+    let mut rules = String::new();
+    let mut changes = String::new();
+    for (n, (kind, test, yes, no)) in cases.iter().enumerate() {
+        let key = ["PRIMARY KEY", ""][n % 2];
+        let sql = format!(
+            "CREATE TABLE t{n} (v {kind}, id int {key}); ALTER TABLE t{n} REPLICA IDENTITY FULL; \
+             INSERT INTO t{n} VALUES ({yes}, 1), ({no}, 2), ({yes}, 3), ({no}, 4), ({yes}, 5)"
+        );
+        database.sql(&sql).await;
+        rules += &format!("t{n}: v {test};");
+        changes += &format!(
+            "UPDATE t{n} SET v = {no}, id = 8 WHERE id = 1; UPDATE t{n} SET v = {yes}, id = 1 WHERE id = 2; \
+             DELETE FROM t{n} WHERE id IN (3, 4); INSERT INTO t{n} VALUES ({yes}, 6), ({no}, 7); UPDATE t{n} SET id = id + 10;"
+        );
+    }
+    database.set(&[(WHERE, &rules), ("column.exclude.list", r".*\.v")]);
+    let mut follower = Follower::start(&mut database).await;
+    for (sql, expected) in [("SELECT 1", ["1", "3", "5"]), (&changes, ["11", "15", "16"])] {
+        database.sql(sql).await;
+        follower.catch_up(&mut database).await;
+        for (n, case) in cases.iter().enumerate() {
+            let replica = follower.replica(&format!("t{n}"));
+            assert_eq!(replica.lines(), expected, "{case:?}");
+            assert_eq!(replica.loads, 1);
+        }
+    }
+}
+
+#[tokio::test]
+async fn row_enters_with_its_unchanged_values_and_scans_skip_excluded_rows() {
+    let mut database = Database::create(
+        "CREATE TABLE t (id int PRIMARY KEY, s text, body text); \
+         ALTER TABLE t REPLICA IDENTITY FULL, ALTER body SET STORAGE EXTERNAL; \
+         INSERT INTO t SELECT n, 'draft', repeat('x', 9000) FROM generate_series(1, 3) n",
+    )
+    .await;
+    database.set(&[
+        (WHERE, "t: body IS NOT NULL AND s = 'live'"),
+        ("column.mask.with.1.chars", "public.t.s"),
+    ]);
+    let mut follower = Follower::start(&mut database).await;
+    follower.mode = Some(LoadMode::Scans);
+    follower.catch_up(&mut database).await;
+    database.sql("UPDATE t SET s = 'live' WHERE id = 2").await;
+    follower.catch_up(&mut database).await;
+    let expected = [format!("2 * {}", "x".repeat(9000))];
+    let replica = follower.replica("t");
+    assert_eq!(replica.lines(), expected);
+    assert_eq!(replica.loads, 1);
+
+    replica.rows.clear();
+    replica.load = LoadState::Wanted;
+    replica.request = Some(ScanRequest {
+        keys: [b"1", b"2", b"3"]
+            .map(|key| cells::encode([Cell::Value(key)]))
+            .to_vec(),
+        ..ScanRequest::default()
+    });
+    follower.catch_up(&mut database).await;
+    assert_eq!(follower.replica("t").lines(), expected);
+}
+
+#[tokio::test]
+async fn condition_needs_the_full_identity_and_reloads_only_its_table() {
+    let mut database = Database::create(TABLES).await;
+    database.set(&[(WHERE, "t: s <> 'draft'")]);
+    let mut follower = Follower::start(&mut database).await;
+    follower.catch_up(&mut database).await;
+    let fix = follower.replica("t").table.withheld.clone().unwrap().fix;
+    database.sql(fix.split('`').nth(1).unwrap()).await;
+    follower.catch_up(&mut database).await;
+    database.sql("ALTER TYPE state ADD VALUE 'new'").await;
+    database.sql("UPDATE t SET id = 3, s = 'new' WHERE id = 1").await;
+    follower.catch_up(&mut database).await;
+    for (rules, rows, loads) in [
+        ("public.t: s NOT IN ('draft')", "3 new", 1),
+        ("t: s = 'draft'", "2 draft", 2),
+        ("", "2 draft,3 new", 3),
+    ] {
+        database.set(&[(WHERE, rules)]);
+        follower.restart(&mut database).await;
+        follower.catch_up(&mut database).await;
+        assert_eq!(follower.replica("t").lines().join(","), rows);
+        assert_eq!(
+            ["t", "other"].map(|name| follower.replica(name).loads),
+            [loads, 1]
+        );
+    }
+}
+
+#[tokio::test]
+async fn migration_that_escapes_the_condition_parks_the_table() {
+    for (sql, parked) in [
+        ("ALTER TABLE t RENAME TO u", "u"),
+        ("ALTER TABLE t RENAME s TO status", "t"),
+        ("ALTER TABLE t ALTER s TYPE text", "t"),
+        ("ALTER TYPE state RENAME VALUE 'draft' TO 'hidden'", "t"),
+        ("ALTER TABLE t2 REPLICA IDENTITY DEFAULT", "t"),
+        ("ALTER TABLE t DETACH PARTITION t2", "t2"),
+    ] {
+        let mut database = Database::create(&format!("{TABLES}; {FULL}")).await;
+        database.set(&[(WHERE, "t: s <> 'draft'"), ("column.exclude.list", r".*\.s.*")]);
+        let mut follower = Follower::start(&mut database).await;
+        follower.catch_up(&mut database).await;
+        database
+            .sql(&format!("UPDATE t2 SET id = 3; {sql}; UPDATE t2 SET id = 4"))
+            .await;
+        follower.catch_up(&mut database).await;
+        follower.restart(&mut database).await;
+        follower.catch_up(&mut database).await;
+        let replica = follower.replica(parked);
+        assert!(
+            replica
+                .table
+                .withheld
+                .as_ref()
+                .expect(sql)
+                .reason
+                .contains("row condition")
+        );
+        assert!(replica.lines().iter().all(|line| line == "1"), "{sql}");
+    }
+}
+
+#[tokio::test]
+async fn validation_rejects_a_condition_that_would_not_apply() {
+    let mut database = Database::create(TABLES).await;
+    for (is_ordered, expected) in [
+        ("false", "needs `copy.ordered=true`"),
+        ("true", "not among the copied"),
+    ] {
+        database.set(&[(WHERE, "t1: id = 1"), ("copy.ordered", is_ordered)]);
+        let mut results = (towpath_postgres_cdc::plugins()[0].config_def)().validate(&database.config);
+        connector()
+            .validate_with_warnings(&database.config, &mut results)
+            .await;
+        let result = results.iter().find(|result| result.name == WHERE).unwrap();
+        assert!(result.errors.concat().contains(expected), "{result:?}");
+    }
+}

@@ -1,0 +1,116 @@
+//! Row conditions (`copy.where`). A source binds a table's rule to its columns, and gets a [`Filter`] that tests logged
+//! rows and prints the SQL for loads and verifications.
+
+mod filter;
+mod syntax;
+
+use towpath_connect::{ConfigMap, Finding, FindingKind, Severity};
+use towpath_connector_kit::SettingError;
+
+pub use self::filter::{Dialect, Filter, Operand, OperandType, Test};
+use self::syntax::Rule;
+use crate::keys::{ORDERED, WHERE};
+use crate::messages::{Problem, Table};
+
+const SUPPORTED: &str = "write `TABLE: CONDITION`, where the condition tests columns with `=`, `<>`, `[NOT] IN (…)` or \
+    `IS [NOT] NULL`, joined by `AND`. Values are integers, `true`, `false` or 'text'";
+
+/// What an offset stores of a table's filter: the checksums of the schema and the name that matched a rule, and of the
+/// bound condition. A table whose mark changes must be reloaded.
+pub type Mark = [u32; 3];
+
+/// The rules of one source. At most one applies to any table.
+#[derive(Clone, Debug, Default)]
+pub struct Conditions {
+    rules: Vec<Rule>,
+}
+
+impl Conditions {
+    /// # Errors
+    /// If the rules are malformed, or the source is not ordered and so would send every row.
+    pub fn from_config(config: &ConfigMap) -> Result<Self, SettingError> {
+        let rules = syntax::parse(config.get(WHERE).unwrap_or_default())
+            .map_err(|error| SettingError::new(WHERE, format!("cannot be parsed: {error}; {SUPPORTED}")))?;
+        if !rules.is_empty() && !config.is_ordered_copy() {
+            let message = format!("needs `{ORDERED}=true`, because the other format would send every row");
+            return Err(SettingError::new(WHERE, message));
+        }
+        let mut sorted = Vec::from_iter(&rules);
+        sorted.sort_by_key(|&rule| (&rule.table, &rule.schema));
+        for pair in sorted.windows(2) {
+            if pair[0].applies_to(pair[1].schema.as_deref().unwrap_or_default(), &pair[1].table) {
+                let name = pair[1].name();
+                let message = format!("has several rules for table \"{name}\"; join them with `AND`");
+                return Err(SettingError::new(WHERE, message));
+            }
+        }
+        Ok(Self { rules })
+    }
+
+    /// Returns `None` if the table has no rule. An unqualified rule applies in every schema.
+    pub fn filter<'a>(
+        &self,
+        schema: &str,
+        table: &str,
+        columns: impl Iterator<Item = Operand<'a>>,
+    ) -> Option<Filter> {
+        let rule = self.rules.iter().find(|rule| rule.applies_to(schema, table))?;
+        Some(Filter::bind(rule, schema, &Vec::from_iter(columns)))
+    }
+
+    /// Updates a table's stored mark. Returns a problem if the table has no filter only because it was renamed: it then
+    /// keeps the mark, until it gets a rule or the rule for its former name is removed.
+    pub fn update_mark(&self, mark: &mut Option<Mark>, filter: Option<&Filter>) -> Option<Problem> {
+        let escaped = mark.filter(|_| filter.is_none()).and_then(|[schema, table, _]| {
+            self.rules.iter().find(|rule| {
+                checksum(&rule.table) == table
+                    && rule.schema.as_ref().is_none_or(|own| checksum(own) == schema)
+            })
+        });
+        let Some(name) = escaped.map(Rule::name) else {
+            *mark = filter.map(Filter::mark);
+            return None;
+        };
+        Some(Problem::new(
+            format!("it has rows of the filtered table \"{name}\", but no row condition"),
+            format!("give it a rule in `{WHERE}` (`--where`), or exclude it"),
+        ))
+    }
+
+    /// Reports the first rule whose table has vanished or become ambiguous since validation.
+    pub fn finding<'a>(&self, copied: impl Iterator<Item = &'a Table>) -> Option<Finding> {
+        let names = copied.filter_map(|table| table.name.as_ref());
+        let names = Vec::from_iter(names.map(|name| (name.schema.as_str(), name.name.as_str())));
+        let message = self.check_tables(&names).into_iter().next()?;
+        Some(Finding::new(FindingKind::Setting, Severity::Notice, message, "").with_key(WHERE))
+    }
+
+    /// Describes each rule that does not name exactly one of the copied tables, which are given as schema and name.
+    pub fn check_tables(&self, copied: &[(&str, &str)]) -> Vec<String> {
+        let check = |rule: &Rule| {
+            let mut named = copied
+                .iter()
+                .filter(|(schema, table)| rule.applies_to(schema, table));
+            let problem = match (named.next(), named.next()) {
+                (Some(_), None) => return None,
+                (None, _) => {
+                    "is not among the copied tables; correct the name, including its letter case, or \
+                              remove the condition"
+                        .to_owned()
+                }
+                (Some((first, table)), Some((second, _))) => {
+                    format!("is ambiguous; write `{first}.{table}` or `{second}.{table}`")
+                }
+            };
+            Some(format!(
+                "`{WHERE}` names table \"{}\", which {problem}",
+                rule.name()
+            ))
+        };
+        self.rules.iter().filter_map(check).collect()
+    }
+}
+
+fn checksum(text: &str) -> u32 {
+    crc32fast::hash(text.as_bytes())
+}

@@ -1,0 +1,250 @@
+//! A condition that is bound to a table's columns. Each literal becomes the text that the source prints for that value,
+//! so testing a row only compares bytes. [`Test::accepts`] and [`Filter::sql`] must agree on every row.
+
+use std::collections::BTreeSet;
+
+use super::syntax::{Comparison, Literal, Rule};
+use super::{Mark, checksum};
+use crate::keys::WHERE;
+use crate::messages::Problem;
+
+/// The most columns or labels that a message suggests.
+const MAX_CHOICES: usize = 30;
+
+/// A column of the source's table, before masks and column filters.
+#[derive(Clone, Debug)]
+pub struct Operand<'a> {
+    pub id: u32,
+    pub name: &'a str,
+    pub r#type: OperandType,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum OperandType {
+    Integer,
+    /// An integer that also stands for a boolean, as MySQL's `TINYINT` does.
+    Flag,
+    /// Printed as `t` or `f`.
+    Boolean,
+    Uuid,
+    Text,
+    /// Text whose trailing spaces do not count.
+    PaddedText,
+    Labels(Vec<String>),
+    /// Can only be tested for null.
+    Other,
+    /// Cannot be tested, because the log lacks its values.
+    Generated,
+}
+
+/// An engine's SQL.
+#[derive(Debug)]
+pub struct Dialect {
+    pub quote_identifier: fn(&str) -> String,
+    pub quote_literal: fn(&str) -> String,
+    /// Turns a quoted column into text that compares byte for byte.
+    pub exact_text: fn(&str) -> String,
+    /// Follows a quoted column, and is true for nothing but null.
+    pub is_null: &'static str,
+}
+
+#[derive(Clone, Debug)]
+pub struct Filter {
+    /// The checksums of the table's schema and name.
+    name: [u32; 2],
+    tests: Result<Vec<Test>, Problem>,
+}
+
+/// The comparison of one column.
+#[derive(Clone, Debug)]
+pub struct Test {
+    /// The [`Operand::id`].
+    pub column: u32,
+    /// The column's index among the operands.
+    pub position: usize,
+    name: String,
+    r#type: OperandType,
+    is_negated: bool,
+    /// Empty for `IS NULL`.
+    values: BTreeSet<String>,
+}
+
+impl Filter {
+    pub(super) fn bind(rule: &Rule, schema: &str, columns: &[Operand<'_>]) -> Self {
+        let bind = |comparison: &Comparison| {
+            Test::bind(comparison, columns).map_err(|reason| {
+                Problem::new(
+                    format!(
+                        "its row condition tests column \"{}\", which {reason}",
+                        comparison.column
+                    ),
+                    format!("correct its rule in `{WHERE}` (`--where`)"),
+                )
+            })
+        };
+        Self {
+            name: [checksum(schema), checksum(&rule.table)],
+            tests: rule.comparisons.iter().map(bind).collect(),
+        }
+    }
+
+    /// Why the condition does not fit the table, which the source must then withhold.
+    pub fn problem(&self) -> Option<&Problem> {
+        self.tests.as_ref().err()
+    }
+
+    /// The tests that a row must pass. Empty if there is a [`Self::problem`].
+    pub fn tests(&self) -> &[Test] {
+        self.tests.as_deref().unwrap_or_default()
+    }
+
+    pub fn tests_column(&self, id: u32) -> bool {
+        self.tests().iter().any(|test| test.column == id)
+    }
+
+    /// The condition for a `WHERE` clause. It needs no parentheses beside `AND`.
+    pub fn sql(&self, dialect: &Dialect) -> String {
+        match &self.tests {
+            Ok(tests) => Vec::from_iter(tests.iter().map(|test| test.sql(dialect))).join(" AND "),
+            Err(_) => "FALSE".to_owned(),
+        }
+    }
+
+    /// Offsets store the result, so a change to this function reloads all filtered tables.
+    pub fn mark(&self) -> Mark {
+        let tests = BTreeSet::from_iter(self.tests().iter().map(|test| {
+            let values = String::from_iter(test.values.iter().flat_map(|value| [value, "\0"]));
+            format!(
+                "{} {} {} {values}",
+                test.column,
+                test.is_negated,
+                test.values.len()
+            )
+        }));
+        [self.name[0], self.name[1], checksum(&String::from_iter(tests))]
+    }
+}
+
+impl Test {
+    /// The error continues "the column".
+    fn bind(comparison: &Comparison, columns: &[Operand<'_>]) -> Result<Self, String> {
+        let Some(position) = columns.iter().position(|column| column.name == comparison.column) else {
+            let names = choices(columns.iter().map(|column| column.name));
+            return Err(format!("does not exist (its columns are {names})"));
+        };
+        let Operand { id, r#type, .. } = &columns[position];
+        if *r#type == OperandType::Generated {
+            return Err("is generated, so the log lacks its values".to_owned());
+        }
+        let is_text = matches!(r#type, OperandType::Text | OperandType::PaddedText);
+        if is_text && comparison.is_negated && !comparison.literals.is_empty() {
+            return Err(
+                "is text and allows only `=` and `IN`, because a negation would copy rows that spell the \
+                        value differently"
+                    .to_owned(),
+            );
+        }
+        let values = comparison.literals.iter().map(|literal| r#type.print(literal));
+        Ok(Self {
+            column: *id,
+            position,
+            name: comparison.column.clone(),
+            r#type: r#type.clone(),
+            is_negated: comparison.is_negated,
+            values: values.collect::<Result<_, _>>()?,
+        })
+    }
+
+    /// Whether [`Self::accepts`] ignores the content of a value.
+    pub fn is_null_test(&self) -> bool {
+        self.values.is_empty()
+    }
+
+    /// Tests a value as the source prints it.
+    pub fn accepts(&self, value: Option<&[u8]>) -> bool {
+        if self.is_null_test() {
+            return value.is_none() != self.is_negated;
+        }
+        let Some(mut text) = value.and_then(|value| str::from_utf8(value).ok()) else {
+            return false;
+        };
+        if self.r#type == OperandType::PaddedText {
+            text = text.trim_end_matches(' ');
+        }
+        // An unknown label can be the new name of an excluded one.
+        if let OperandType::Labels(labels) = &self.r#type
+            && self.is_negated
+            && !labels.iter().any(|label| label == text)
+        {
+            return false;
+        }
+        self.values.contains(text) != self.is_negated
+    }
+
+    fn sql(&self, dialect: &Dialect) -> String {
+        let column = (dialect.quote_identifier)(&self.name);
+        let not = if self.is_negated { "NOT " } else { "" };
+        if self.is_null_test() {
+            return format!("{not}({column} {})", dialect.is_null);
+        }
+        let values = self.values.iter().map(String::as_str);
+        let list = |print: fn(&str) -> String| Vec::from_iter(values.map(print)).join(", ");
+        match &self.r#type {
+            OperandType::Integer | OperandType::Flag => format!("{column} {not}IN ({})", list(str::to_owned)),
+            OperandType::Boolean => format!("{column} {not}IN ({})", list(dialect.quote_literal)),
+            // No lock keeps a label from being renamed during a load, so the query lists the accepted ones.
+            OperandType::Labels(labels) if self.is_negated => {
+                let accepted = labels.iter().filter(|label| !self.values.contains(*label));
+                let list = String::from_iter(accepted.map(|label| (dialect.quote_literal)(label) + ", "));
+                format!("{} IN ({list}NULL)", (dialect.exact_text)(&column))
+            }
+            _ => format!(
+                "{} {not}IN ({})",
+                (dialect.exact_text)(&column),
+                list(dialect.quote_literal)
+            ),
+        }
+    }
+}
+
+impl OperandType {
+    /// Returns the source's text for the literal. The error continues "the column".
+    fn print(&self, literal: &Literal) -> Result<String, String> {
+        let needs = |what: &str| Err(format!("must be compared with {what}"));
+        match (self, literal) {
+            (Self::Integer | Self::Flag, Literal::Integer(number)) => Ok(number.to_string()),
+            (Self::Flag, Literal::Boolean(value)) => Ok(u8::from(*value).to_string()),
+            (Self::Integer | Self::Flag, _) => needs("an unquoted integer"),
+            (Self::Boolean, Literal::Boolean(value)) => Ok(if *value { "t" } else { "f" }.to_owned()),
+            (Self::Boolean, _) => needs("`true` or `false`"),
+            (Self::Uuid, Literal::Text(text)) if is_uuid(text) => Ok(text.to_ascii_lowercase()),
+            (Self::Uuid, _) => needs("a hyphenated UUID in single quotes"),
+            (Self::Text, Literal::Text(text)) => Ok(text.clone()),
+            (Self::PaddedText, Literal::Text(text)) => Ok(text.trim_end_matches(' ').to_owned()),
+            (Self::Text | Self::PaddedText, _) => needs("text in single quotes"),
+            (Self::Labels(labels), Literal::Text(text)) if labels.contains(text) => Ok(text.clone()),
+            (Self::Labels(labels), _) => {
+                let labels = choices(labels.iter().map(String::as_str));
+                needs(&format!("one of its labels ({labels}) in single quotes"))
+            }
+            (Self::Other | Self::Generated, _) => Err(
+                "allows only `IS [NOT] NULL`, because it is not an integer, boolean, UUID, enum or text"
+                    .to_owned(),
+            ),
+        }
+    }
+}
+
+fn is_uuid(text: &str) -> bool {
+    text.split('-').map(str::len).eq([8, 4, 4, 4, 12])
+        && text.chars().all(|c| c == '-' || c.is_ascii_hexdigit())
+}
+
+fn choices<'a>(names: impl Iterator<Item = &'a str>) -> String {
+    let mut names = Vec::from_iter(names.filter(|name| !name.is_empty()));
+    if names.len() > MAX_CHOICES {
+        names.truncate(MAX_CHOICES);
+        names.push("…");
+    }
+    names.join(", ")
+}
