@@ -5,6 +5,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use towpath_types::copy::{EMBED, WHERE};
 use towpath_types::{
     BEHAVIOR_VERSION, ConnectorConfig, ConnectorKind, Epoch, Implementation, PluginKind, ProcessId,
     RateLimit, Revision, SessionId, TargetState, UnitState, UnknownWord, WorkerId,
@@ -260,11 +261,12 @@ impl Worker {
         })
     }
 
-    /// Whether the worker can run this class with `copy.ordered`. An older one would ignore the key.
-    pub fn has_ordered_copies(&self, class: &str) -> bool {
-        self.plugins
-            .iter()
-            .any(|plugin| plugin.has_ordered_copies && plugin.is_called(class))
+    /// Whether the worker can run this class as an ordered copy. An older one would ignore the keys that it lacks.
+    pub fn can_copy(&self, class: &str, config: &ConnectorConfig) -> bool {
+        let is_shaped = shaping_key(config).is_some();
+        self.plugins.iter().any(|plugin| {
+            plugin.has_ordered_copies && (plugin.has_shaping || !is_shaped) && plugin.is_called(class)
+        })
     }
 
     /// Finds the connector plugin that a `connector.class` names, by class or alias.
@@ -288,6 +290,16 @@ pub struct Plugin {
     /// Whether the plugin supports `copy.ordered`. No command's outcome may depend on it, because older nodes do not keep it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_ordered_copies: bool,
+    /// The same for a source's `copy.where`, or a sink's `copy.embed`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_shaping: bool,
+}
+
+/// The configured key that needs [`Plugin::has_shaping`], if any.
+pub(crate) fn shaping_key(config: &ConnectorConfig) -> Option<&'static str> {
+    [WHERE, EMBED]
+        .into_iter()
+        .find(|key| config.get(key).is_some_and(|value| !value.trim().is_empty()))
 }
 
 impl Plugin {

@@ -248,6 +248,7 @@ mod tests {
             version: String::new(),
             implementation: None,
             has_ordered_copies: false,
+            has_shaping: false,
         };
         let unit = UnitId::Connector(name.clone());
         let report = |epoch| UnitReport {

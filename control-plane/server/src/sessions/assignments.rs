@@ -147,13 +147,13 @@ fn look(
         return None;
     }
     let revision = state.assignment_revision(worker);
-    // An older worker would run a tenant's connector unchecked, and an ordered copy in the other format. It stops such a
-    // unit now, and the planner moves it.
+    // An older worker would run a tenant's connector unchecked, and an ordered copy in the other format or
+    // unfiltered. It stops such a unit now, and the planner moves it.
     let may_run = |desired: &DesiredUnit| {
         let class = || desired.config.get("connector.class").unwrap_or_default().trim();
         let is_checked = session.offer.supports(features::TENANTS)
             || tenants.owner_of(desired.unit.connector_name().as_str()).is_none();
-        is_checked && (!desired.config.is_ordered_copy() || known.has_ordered_copies(class()))
+        is_checked && (!desired.config.is_ordered_copy() || known.can_copy(class(), &desired.config))
     };
     let wanted = || {
         let units = state.desired_units(worker).into_iter().filter(may_run);

@@ -354,6 +354,22 @@ async fn ordered_copy_is_neither_validated_nor_run_by_an_older_worker() {
 }
 
 #[tokio::test]
+async fn row_condition_is_not_run_by_a_worker_that_would_ignore_it() {
+    let cluster = Cluster::in_memory().await;
+    let worker = ScriptedWorker::start(cluster.grpc, able_worker("old:8083")).await;
+    let mut config = source("db");
+    config["copy.where"] = json!("t: id = 1");
+    assert_eq!(put(&cluster, "in", &config).await.status, 201);
+    cluster
+        .wait_for("/connectors/in/health", |health| {
+            health.text.contains("with `copy.where`: upgrade one")
+        })
+        .await;
+    assert!(worker.running().is_empty());
+    cluster.stop().await;
+}
+
+#[tokio::test]
 async fn pipeline_status_does_not_trust_an_outdated_report() {
     let cluster = Cluster::in_memory().await;
     let mut options = able_worker("new:8083");

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use towpath_types::{Implementation, Selector, WorkerId};
+use towpath_types::copy::ORDERED;
+use towpath_types::{ConnectorConfig, Implementation, Selector, WorkerId};
 
+use crate::model::shaping_key;
 use crate::{ClusterState, Connector, Worker};
 
 /// Connected workers that get no units because they cannot use Kafka, each with the reason.
@@ -18,8 +20,12 @@ pub enum PlacementError {
     NoPlugin { class: String, draining: usize },
     #[error("no worker can run `{class}` in Java{}: one needs Java, and the jars on its `plugin.path`", draining_note(.draining))]
     NoJar { class: String, draining: usize },
-    #[error("no worker can run `{class}` with `copy.ordered`{}: upgrade one", draining_note(.draining))]
-    NoOrderedCopies { class: String, draining: usize },
+    #[error("no worker can run `{class}` with `{key}`{}: upgrade one", draining_note(.draining))]
+    NoOrderedCopies {
+        class: String,
+        key: &'static str,
+        draining: usize,
+    },
     #[error(
         "no worker with the plugin `{class}` meets `{requirement}` of `worker.selector`{}: start one whose \
          `worker.labels` do, or change the selector",
@@ -63,6 +69,7 @@ pub(super) struct Needs<'a> {
     class: &'a str,
     runs_in_java: bool,
     is_ordered_copy: bool,
+    config: &'a ConnectorConfig,
     /// `None` if the selector cannot be parsed, which validation normally prevents. No worker matches then.
     selector: Option<Selector>,
 }
@@ -73,6 +80,7 @@ impl<'a> Needs<'a> {
             class: connector.class(),
             runs_in_java: connector.runs_in_java(),
             is_ordered_copy: connector.config.is_ordered_copy(),
+            config: &connector.config,
             selector: connector.selector().parse().ok(),
         }
     }
@@ -84,7 +92,7 @@ impl<'a> Needs<'a> {
 
     fn plugin_is_on(&self, worker: &Worker) -> bool {
         if self.is_ordered_copy {
-            worker.has_ordered_copies(self.class)
+            worker.can_copy(self.class, self.config)
         } else if self.runs_in_java {
             worker.has_connector(self.class, Implementation::Java)
         } else {
@@ -162,7 +170,8 @@ fn obstacle(
         .filter(|worker| needs.plugin_is_on(worker))
         .collect();
     if able.is_empty() && needs.is_ordered_copy {
-        return Some(PlacementError::NoOrderedCopies { class, draining });
+        let key = shaping_key(needs.config).unwrap_or(ORDERED);
+        return Some(PlacementError::NoOrderedCopies { class, key, draining });
     }
     if able.is_empty() && needs.runs_in_java {
         return Some(PlacementError::NoJar { class, draining });

@@ -155,6 +155,7 @@ impl Cluster {
                 version: "1.0".to_owned(),
                 implementation: None,
                 has_ordered_copies: false,
+                has_shaping: false,
             }],
             held: Vec::new(),
         }))
