@@ -78,7 +78,7 @@ impl Filter {
                         "its row condition tests column \"{}\", which {reason}",
                         comparison.column
                     ),
-                    format!("correct its rule in `{WHERE}` (`--where`)"),
+                    format!("correct its rule in `{WHERE}`"),
                 )
             })
         };

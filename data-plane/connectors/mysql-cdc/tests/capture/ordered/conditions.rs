@@ -73,10 +73,13 @@ async fn scan_pauses_and_advances_without_a_matching_row() {
     for flavor in flavors().await {
         let mut database = Database::create(
             flavor,
-            "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t WITH RECURSIVE s (n) AS \
-             (SELECT 0 UNION ALL SELECT n + 1 FROM s WHERE n < 209) SELECT a.n * 210 + b.n FROM s a, s b",
+            "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (0)",
         )
         .await;
+        for bit in 0..16 {
+            let sql = format!("INSERT INTO t SELECT id + (1 << {bit}) FROM t LIMIT 16384");
+            database.sql(&sql).await;
+        }
         database.set(&[
             (WHERE, "t: id IN (40000, 40001, 40002, 44099)"),
             ("copy.scan.min.bytes", "0"),
