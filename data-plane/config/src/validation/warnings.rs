@@ -3,6 +3,7 @@
 
 mod clients;
 mod debezium_jars;
+mod filters;
 mod java_converters;
 mod keys;
 mod mirror;
@@ -136,6 +137,7 @@ impl SettingsCheck<'_> {
         warnings.extend(clients::check(config, connector.kind(), self.worker));
         warnings.extend(runs::check(config, connector.kind(), connector.implementation));
         warnings.extend(mirror::check(config, connector.class, self.worker.config));
+        warnings.extend(filters::check(config));
         warnings.extend(written_files::warnings(config, connector.kind()));
         warnings.extend(self.inherited_converters());
         java_converters::suggest(&mut warnings, self);

@@ -478,3 +478,15 @@ fn mirror_maker_defaults_for_isolation_and_compression_get_warnings() {
         assert_eq!(keys, expected, "{more} {worker}");
     }
 }
+
+#[test]
+fn value_filter_gets_a_warning_only_in_a_copy() {
+    let by_value = "io.confluent.connect.transforms.Filter$Value";
+    for (class, is_copy, expected) in [(by_value, true, 1), (by_value, false, 0), (FILTER, true, 0)] {
+        let mut found = warnings(&json!({
+            "auto.backfill": is_copy.to_string(), "transforms": "a, b", "transforms.b.type": class,
+        }));
+        found.retain(|warning| warning.message.contains("stays in the target"));
+        assert_eq!(found.len(), expected, "{class} {is_copy}");
+    }
+}
