@@ -282,7 +282,7 @@ pub(crate) enum PatchCommand {
     /// Changes offsets of a stopped connector
     #[command(alias = "offset")]
     Offsets(PatchOffsetsArgs),
-    /// Changes a pipeline's tables or format (Towpath only)
+    /// Changes a pipeline's tables, rules or format (Towpath only)
     #[command(alias = "pipelines")]
     Pipeline(PatchPipelineArgs),
     /// Changes a log level until the workers restart

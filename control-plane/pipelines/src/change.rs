@@ -1,4 +1,4 @@
-//! Changes a stored pipeline: adds and removes tables, or switches its format.
+//! Changes a stored pipeline: adds and removes tables and rules, or switches its format.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,6 +16,7 @@ use crate::members::Members;
 use crate::pipeline::{Connector, Pipeline};
 use crate::report::{Action, Code, Finding, Report, listed};
 use crate::request::warn_of_idle;
+use crate::shaping::RuleEdit;
 use crate::switch;
 use crate::tables::{EXCLUDE_LIST, INCLUDE_LIST, Selection, Table};
 
@@ -40,17 +41,27 @@ pub async fn change(
     members: &Members,
     request: &ChangePipelineRequest,
 ) -> Result<PipelinePlan, ClusterError> {
-    let parsed = Pipeline::from_stored(members, stored)
-        .and_then(|pipeline| Ok((Edit::parse(&pipeline, request)?, pipeline)));
-    let (edit, mut pipeline) = match parsed {
+    let parsed = Pipeline::from_stored(members, stored).and_then(|pipeline| {
+        let rules = RuleEdit::from_change(&pipeline, request)?;
+        let edit = Edit::parse(&pipeline, request)?;
+        if edit.is_none() && rules.is_empty() && !request.ordered {
+            return Err(RequestError::NoChange.into());
+        }
+        Ok((edit, rules, pipeline))
+    });
+    let (edit, rules, mut pipeline) = match parsed {
         Ok(parsed) => parsed,
         Err(finding) => return Ok(Report::refusal(finding)),
     };
     let mut report = Report::default();
     report.hide_secrets(&pipeline);
     let outcome = Box::pin(async {
-        if let Some(edit) = &edit {
-            edit.plan(cluster, stored, &mut pipeline, &mut report).await?;
+        if edit.is_some() || !rules.is_empty() {
+            let mut checker = Checker::new(cluster, stored, &mut report);
+            let before = plan(cluster, &mut checker, &mut pipeline, edit.as_ref(), &rules).await?;
+            if let Some(edit) = &edit {
+                edit.report(&pipeline, &before, &mut report);
+            }
         } else if switch::is_needed(&pipeline) {
             switch::plan(cluster, stored, &mut pipeline, &mut report).await?;
         }
@@ -61,6 +72,12 @@ pub async fn change(
         Ok(())
     })
     .await;
+    for warning in pipeline.warnings.drain(..) {
+        report.warning(warning);
+    }
+    if !rules.is_empty() {
+        report.restate(&pipeline);
+    }
     for connector in pipeline.connectors() {
         let action = if patch(connector, stored).is_empty() {
             Action::Keep
@@ -72,15 +89,43 @@ pub async fn change(
     report.finish(outcome)
 }
 
+/// Edits and checks the pipeline, and returns the tables that it had before. Tables and rules change together, so that an
+/// added table is never loaded without its condition.
+async fn plan(
+    cluster: &dyn Cluster,
+    checker: &mut Checker<'_>,
+    pipeline: &mut Pipeline,
+    edit: Option<&Edit>,
+    rules: &[RuleEdit],
+) -> Result<Vec<Table>, ClusterError> {
+    let baseline = checker.read_baseline(pipeline).await?;
+    for rule in rules {
+        rule.apply(pipeline, &baseline.tables);
+    }
+    if let Some(edit) = edit {
+        pipeline.select(&edit.selection);
+    }
+    let needs_tables =
+        |one: &Connector| one.config.contains_key(copy::WHERE) || one.config.contains_key(copy::EMBED);
+    if let Some(edit) = edit.filter(|edit| !edit.added.is_empty()) {
+        checker.check_addition(pipeline, &baseline).await?;
+        let revisions = cluster.revisions(&pipeline.source.name).await?;
+        if !edit.adopts_copies && !edit.were_selected(checker.tables(), &revisions) {
+            checker.refuse_earlier_copies();
+        }
+    } else if !rules.is_empty() || pipeline.connectors().any(needs_tables) {
+        checker.check_rules(pipeline, &baseline).await?;
+    } else {
+        checker.check_removal(pipeline).await?;
+    }
+    Ok(baseline.tables)
+}
+
 impl Edit {
-    /// Returns `None` for a request that only asks for the ordered format.
+    /// Returns `None` for a request that changes no tables.
     fn parse(pipeline: &Pipeline, request: &ChangePipelineRequest) -> Result<Option<Self>, Finding> {
         if request.add_tables.is_empty() && request.remove_tables.is_empty() {
-            return if request.ordered {
-                Ok(None)
-            } else {
-                Err(RequestError::NoChange.into())
-            };
+            return Ok(None);
         }
         if request.ordered && switch::is_needed(pipeline) {
             return Err(RequestError::TablesWithSwitch.into());
@@ -130,25 +175,7 @@ impl Edit {
         }))
     }
 
-    async fn plan(
-        &self,
-        cluster: &dyn Cluster,
-        stored: &StoredConnectors,
-        pipeline: &mut Pipeline,
-        report: &mut Report,
-    ) -> Result<(), ClusterError> {
-        let mut checker = Checker::new(cluster, stored, report);
-        let baseline = checker.read_baseline(pipeline).await?;
-        pipeline.select(&self.selection);
-        if self.added.is_empty() {
-            checker.check_removal(pipeline).await?;
-        } else {
-            checker.check_addition(pipeline, &baseline).await?;
-            let revisions = cluster.revisions(&pipeline.source.name).await?;
-            if !self.adopts_copies && !self.were_selected(checker.tables(), &revisions) {
-                checker.refuse_earlier_copies();
-            }
-        }
+    fn report(&self, pipeline: &Pipeline, before: &[Table], report: &mut Report) {
         for sink in pipeline.sinks.iter().filter(|_| pipeline.from.is_mysql()) {
             if let Some(database) = database_on_source(&pipeline.source.config, &sink.config)
                 && self.selection.reaches(&database)
@@ -159,10 +186,9 @@ impl Edit {
         }
         // Without any table, the source has not been checked.
         if !report.tables.is_empty() {
-            self.report_unmatched(&baseline.tables, report);
-            self.report_unrequested(&baseline.tables, report);
+            self.report_unmatched(before, report);
+            self.report_unrequested(before, report);
         }
-        Ok(())
     }
 
     /// Whether each table is in one of the source's revisions. Its copy is then this pipeline's own.
@@ -242,7 +268,9 @@ async fn store(
             continue;
         }
         if let Err(mut error) = cluster.apply(&connector.name, Step::Patch(patch)).await {
-            if is_partial {
+            if is_partial && stored[&pipeline.source.name].config.is_ordered_copy() {
+                error.message = format!("only some connectors were updated, so repeat the change: {error}");
+            } else if is_partial {
                 error.message = format!(
                     "the switch is not complete, and the copy is not updated until you repeat \
                      `kcctl patch pipeline {} --ordered`: {error}",

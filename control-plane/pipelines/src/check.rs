@@ -238,7 +238,7 @@ impl<'a> Checker<'a> {
         let mut config = pipeline.source.config.clone();
         let needed = if pipeline.is_ordered() {
             config.insert(CHECK, copy::topic(&pipeline.name));
-            copy::ORDERED
+            ordered::newest_key(&config)
         } else {
             BACKFILL
         };

@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 
 use towpath_rest::shell_word;
 use towpath_types::ConnectorConfig;
-use towpath_types::copy::CASTS;
+use towpath_types::copy::{CASTS, EMBED, WHERE};
 use towpath_types::references::is_reference;
 
 use crate::cluster::{StoredConnector, StoredConnectors};
 use crate::parameters::is_password;
 use crate::pipeline::{Connector, Pipeline, TASKS};
 use crate::report::{Code, Finding, listed};
+use crate::shaping::RuleKind;
 use crate::targets::sinks_of;
 
 /// The key in which `kcctl apply` notes where a connector came from.
@@ -70,7 +71,12 @@ fn differing_keys(wanted: &Connector, stored: &StoredConnector) -> Vec<String> {
     let updates = updates(wanted, stored);
     let is_optional = |key: &str| wanted.optional.iter().any(|client| client.key == key);
     let is_secret = |key: &str| wanted.secrets().any(|(secret, _)| secret == key);
+    let changed_rules = |key: &str| {
+        let mut kinds = RuleKind::ALL.into_iter();
+        kinds.find(|kind| kind.key() == key && kind.rules(&wanted.config) != kind.rules(&stored.config))
+    };
     let differs = |key: &&str| match stored.config.get(key) {
+        _ if [WHERE, EMBED].contains(key) => changed_rules(key).is_some(),
         _ if ["name", SOURCE_KEY].contains(key) => false,
         _ if updates.contains_key(key) => false,
         None => wanted.config.contains_key(key) && !is_optional(key),
@@ -79,8 +85,9 @@ fn differing_keys(wanted: &Connector, stored: &StoredConnector) -> Vec<String> {
         Some(value) if value.starts_with(SECRET_REFERENCE) && is_secret(key) => false,
         value => value != wanted.config.get(key),
     };
-    let quoted = |key: &str| match stored.config.get(key) {
-        Some(rules) if key == CASTS && !rules.is_empty() => {
+    let quoted = |key: &str| match (changed_rules(key), stored.config.get(key)) {
+        (Some(kind), _) => format!("`{}` (it has {})", kind.field(), kind.options(&stored.config)),
+        (None, Some(rules)) if key == CASTS && !rules.is_empty() => {
             let rules = shell_word(rules);
             format!("`{key}` (to keep its rules, add `--cast {rules}` before any new ones)")
         }

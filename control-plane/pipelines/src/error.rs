@@ -4,6 +4,7 @@ use towpath_types::Chain;
 
 use crate::glob::{MAX_GLOBS, MAX_LENGTH};
 use crate::report::{Code, Finding};
+use crate::shaping::{MAX_RULE_BYTES, RuleKind};
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RequestError {
@@ -50,12 +51,25 @@ pub(crate) enum RequestError {
     #[error("`{0}` can be used only with `--ordered`")]
     NeedsOrdered(Field),
     #[error(
+        "`{0}` needs the ordered format; add `--ordered` to a new pipeline, or first switch an existing one with \
+         `kcctl patch pipeline NAME --ordered`"
+    )]
+    RulesNeedOrdered(Field),
+    #[error("`{}` needs a value of the form {}", .0.field(), .0.form())]
+    RuleForm(RuleKind),
+    #[error("`{1}` names \"{0}\" twice; write one rule for it")]
+    RepeatedRule(String, Field),
+    #[error("`{0}` is too long; its values can have {MAX_RULE_BYTES} bytes in total")]
+    LongRules(Field),
+    #[error("`--embed` needs an Elasticsearch or OpenSearch target; in a database, join the copied tables")]
+    NoSearchTarget,
+    #[error(
         "`{0}` is too long; use wildcards, and at most {MAX_GLOBS} globs with names of {MAX_LENGTH} characters"
     )]
     LongGlobs(Field),
     #[error("`{0}` has a name without a database, but the pipeline has no default one; write DATABASE.TABLE")]
     Unqualified(Field),
-    #[error("no change was requested; use `--add-tables`, `--remove-tables` or `--ordered`")]
+    #[error("no change was requested; use an option such as `--add-tables`, `--where` or `--ordered`")]
     NoChange,
     #[error(
         "tables cannot be added or removed together with a switch to `--ordered`; make one change after the other"
@@ -127,6 +141,9 @@ impl std::fmt::Display for Field {
             "source_url" => f.write_str("--from"),
             "target_urls" => f.write_str("--to"),
             "casts" => f.write_str("--cast"),
+            "conditions" => f.write_str("--where"),
+            "target_schemas" => f.write_str("--target-schema"),
+            "embeds" => f.write_str("--embed"),
             name => write!(f, "--{}", name.replace('_', "-")),
         }
     }
@@ -143,7 +160,12 @@ impl RequestError {
             Self::OrderedTasks | Self::NoTasks => "tasks",
             Self::TablesWithSwitch | Self::OrderedTarget(_) => "ordered",
             Self::NoChange => "",
+            Self::NoSearchTarget => "embeds",
+            Self::RuleForm(kind) => kind.field().0,
             Self::Glob(field)
+            | Self::RulesNeedOrdered(field)
+            | Self::RepeatedRule(_, field)
+            | Self::LongRules(field)
             | Self::Setting(field)
             | Self::Reserved(_, field)
             | Self::Partitions(_, field)

@@ -17,6 +17,7 @@ mod pipeline;
 mod report;
 mod request;
 mod settings;
+mod shaping;
 mod switch;
 mod tables;
 mod targets;

@@ -17,6 +17,7 @@ use crate::settings::{
     AIVEN_SINK, BOTH, ClientSetting, JDBC_SINK, MYSQL_SOURCE, POSTGRES_SOURCE, SINK, SINK_CLIENTS, SOURCE,
     SOURCE_CLIENTS, Settings, needed,
 };
+use crate::shaping::RuleEdit;
 use crate::tables::{EXCLUDE_LIST, INCLUDE_LIST, Implied, Selection, Table};
 use crate::{parameters, targets};
 
@@ -41,11 +42,11 @@ pub(crate) struct Pipeline {
     pub(crate) has_default_tables: bool,
     /// The globs of `--exclude-tables`.
     pub(crate) excluded: Vec<Glob>,
-    /// One warning for each setting that the user has replaced although an exact copy needs it.
+    /// The warnings about the request itself, such as a replaced setting that an exact copy needs.
     pub(crate) warnings: Vec<Finding>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Connector {
     pub(crate) name: String,
     pub(crate) config: ConnectorConfig,
@@ -104,7 +105,7 @@ impl Pipeline {
         for sink in &mut sinks {
             warnings.extend(sink.customize(sink_custom.clone()));
         }
-        Ok(Self {
+        let mut pipeline = Self {
             name: name.to_owned(),
             from: from.engine,
             to: Some(targets[0].engine),
@@ -113,7 +114,11 @@ impl Pipeline {
             source,
             sinks,
             warnings,
-        })
+        };
+        for edit in RuleEdit::from_creation(&pipeline, request)? {
+            edit.apply(&mut pipeline, &[]);
+        }
+        Ok(pipeline)
     }
 
     /// # Errors

@@ -169,8 +169,8 @@ impl<'a> Planner<'a> {
             let (name, differences) = (&self.pipeline.name, differences.join(", and "));
             let message = format!("nothing was changed: pipeline \"{name}\" exists, but {differences}");
             let fix = format!(
-                "choose another NAME; to add or remove tables, use `kcctl patch pipeline {name}`; for other changes, \
-                 add `--dry-run`, and pass its output to `kcctl apply`"
+                "choose another NAME; to change the tables, `--where`, `--target-schema` or `--embed`, use \
+                 `kcctl patch pipeline {name}`; for other changes, add `--dry-run`, and pass its output to `kcctl apply`"
             );
             self.report
                 .error(Finding::general(message).with_code(Code::Differs).with_fix(fix));

@@ -39,7 +39,7 @@ impl Pipeline {
             let (field, part) = self::origin(key).filter(|_| !is_custom(key))?;
             Some(format!("{part}`{field}`"))
         });
-        if let Some((field @ Field("source_url" | "target_urls"), _)) = origin
+        if let Some((field @ Field("source_url" | "target_urls" | "conditions" | "embeds"), _)) = origin
             && !message.contains(&format!("`{field}`"))
         {
             message = format!("`{field}`: {message}");
@@ -85,6 +85,8 @@ fn origin(key: &str) -> Option<(Field, &'static str)> {
         EXCLUDE_LIST => ("exclude_tables", ""),
         TASKS => ("tasks", ""),
         copy::CASTS => ("casts", ""),
+        copy::WHERE => ("conditions", ""),
+        copy::EMBED => ("embeds", ""),
         _ => return None,
     };
     Some((Field(field), part))

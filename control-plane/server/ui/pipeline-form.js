@@ -30,8 +30,18 @@ const input = (placeholder, more) =>
   h("input", { placeholder, autocomplete: "off", autocapitalize: "off", spellcheck: "false", ...more });
 
 /**
+ * @param {string} example
+ * @returns {HTMLTextAreaElement}
+ */
+const rulesInput = (example) =>
+  h("textarea", { rows: 2, placeholder: `e.g. ${example}`, autocapitalize: "off", spellcheck: "false" });
+
+/** @param {HTMLTextAreaElement} control */
+const rulesIn = (control) => control.value.split("\n").filter((line) => line.trim());
+
+/**
  * @param {string} label
- * @param {HTMLInputElement} control
+ * @param {HTMLInputElement | HTMLTextAreaElement} control
  * @param {string} hint
  */
 function field(label, control, hint) {
@@ -69,6 +79,9 @@ class PipelineForm {
     target_urls: input("postgresql://USER:PASSWORD@HOST:5432/DATABASE", { required: true }),
     tables: input("All of the schema public, or of the MySQL database"),
     exclude_tables: input("None"),
+    conditions: rulesInput("articles: status = 'published'"),
+    target_schemas: rulesInput("public=shop"),
+    embeds: rulesInput("articles.author: authors(name) ON author_id=id"),
   };
   ordered = h("input", { type: "radio", name: "format", checked: true });
   status = h("p.grow", { role: "status" }, h("span.muted", NOT_CHECKED));
@@ -149,7 +162,19 @@ class PipelineForm {
         ),
         this.buttons.choose,
       ),
+      this.rulesCard(),
     ];
+  }
+
+  rulesCard() {
+    const { conditions, target_schemas, embeds } = this.fields;
+    return card(
+      "Rules",
+      h("small.muted", "Optional, and only for the ordered format. Write one rule on each line."),
+      field("Row conditions", conditions, "Copies only the matching rows, as in `--where`."),
+      field("Target schemas", target_schemas, "Lets several databases share one target, as in `--target-schema`."),
+      field("Embedded rows", embeds, "Adds joined rows to search documents, as in `--embed`."),
+    );
   }
 
   edited() {
@@ -198,6 +223,9 @@ class PipelineForm {
       target_urls: [target_urls.value.trim()],
       tables: globsIn(tables),
       exclude_tables: globsIn(exclude_tables),
+      conditions: rulesIn(this.fields.conditions),
+      target_schemas: rulesIn(this.fields.target_schemas),
+      embeds: rulesIn(this.fields.embeds),
       ordered: this.ordered.checked,
       return_findings: true,
     };
@@ -239,7 +267,7 @@ class PipelineForm {
 
   async choose() {
     const [widest, current] = await Promise.all([
-      widestPlan((tables) => this.check({ tables, exclude_tables: [] })),
+      widestPlan((tables) => this.check({ tables, exclude_tables: [], conditions: [], embeds: [] })),
       this.check(),
     ]);
     this.show(current);

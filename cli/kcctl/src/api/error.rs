@@ -42,6 +42,8 @@ pub(crate) enum ApiError {
     NeedsTowpath { url: String, what: &'static str },
     #[error("{url} has no pipelines API: it is plain Kafka Connect or an older Towpath")]
     NoPipelines { url: String },
+    #[error("the server is too old for `--where`, `--target-schema` and `--embed`")]
+    NoShaping,
 }
 
 impl ApiError {
@@ -154,7 +156,7 @@ impl ApiError {
                  logs of these workers"
                     .into(),
             ),
-            Self::NoPipelines { .. } => Some(
+            Self::NoPipelines { .. } | Self::NoShaping => Some(
                 "upgrade Towpath's control plane and workers, or use the kcctl of their release; `kcctl info` shows the \
                  cluster's version"
                     .into(),

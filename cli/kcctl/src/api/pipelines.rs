@@ -2,7 +2,7 @@
 
 use percent_encoding::utf8_percent_encode;
 use reqwest::Method;
-use serde_json::json;
+use serde_json::{Value, json};
 use towpath_wire::v1;
 use towpath_wire::v1::pipelines_client::PipelinesClient;
 
@@ -13,6 +13,15 @@ use super::rest::ENCODED;
 use crate::untrusted_text::sanitize_trace;
 
 const WHAT: &str = "a pipeline";
+/// The request fields that older servers lack. Their REST API rejects them, but their gRPC API would ignore them.
+const SHAPING_FIELDS: [&str; 6] = [
+    "conditions",
+    "target_schemas",
+    "embeds",
+    "remove_conditions",
+    "remove_target_schemas",
+    "remove_embeds",
+];
 
 impl Client for PipelinesClient<TracedChannel> {
     fn from_channel(channel: TracedChannel) -> Self {
@@ -45,10 +54,11 @@ impl Cluster {
         &self,
         request: &v1::CreatePipelineRequest,
     ) -> Result<v1::PipelinePlan, ApiError> {
+        let body = self.supported_body(json!(request)).await?;
         self.require_pipelines(match self {
             Self::Rest(rest) => {
                 let path = pipeline_path(&request.name, "/check");
-                rest.send_long(Method::POST, &path, Some(&json!(request))).await
+                rest.send_long(Method::POST, &path, Some(&body)).await
             }
             Self::Grpc(grpc) => grpc.ask_long(PipelinesClient::check, request.clone()).await,
         })
@@ -58,10 +68,11 @@ impl Cluster {
         &self,
         request: &v1::CreatePipelineRequest,
     ) -> Result<v1::PipelinePlan, ApiError> {
+        let body = self.supported_body(json!(request)).await?;
         self.require_pipelines(match self {
             Self::Rest(rest) => {
                 let path = pipeline_path(&request.name, "");
-                rest.send_long(Method::PUT, &path, Some(&json!(request))).await
+                rest.send_long(Method::PUT, &path, Some(&body)).await
             }
             Self::Grpc(grpc) => grpc.ask_long(PipelinesClient::create, request.clone()).await,
         })
@@ -71,16 +82,10 @@ impl Cluster {
         &self,
         request: &v1::ChangePipelineRequest,
     ) -> Result<v1::PipelinePlan, ApiError> {
+        let body = self.supported_body(json!(request)).await?;
         self.require_pipelines(match self {
             Self::Rest(rest) => {
                 let path = pipeline_path(&request.name, "");
-                let mut body = json!(request);
-                // An older server rejects the field.
-                if !request.adopt
-                    && let Some(fields) = body.as_object_mut()
-                {
-                    fields.remove("adopt");
-                }
                 rest.send_long(Method::PATCH, &path, Some(&body)).await
             }
             Self::Grpc(grpc) => grpc.ask_long(PipelinesClient::change, request.clone()).await,
@@ -115,13 +120,37 @@ impl Cluster {
         Ok(deleted.resources)
     }
 
-    /// Maps the error for an unknown route or method to `NoPipelines`.
+    /// Omits the unused fields that an older server would reject. Fails if the server would ignore a used one.
+    async fn supported_body(&self, mut body: Value) -> Result<Value, ApiError> {
+        if let Some(fields) = body.as_object_mut() {
+            fields.retain(|name, value| match name.as_str() {
+                "adopt" => *value == json!(true),
+                name => !SHAPING_FIELDS.contains(&name) || *value != json!([]),
+            });
+        }
+        if let Self::Grpc(grpc) = self
+            && SHAPING_FIELDS.iter().any(|name| body.get(name).is_some())
+        {
+            let listed = Box::pin(grpc.ask(PipelinesClient::list, v1::ListPipelinesRequest {})).await;
+            if !self.require_pipelines(listed)?.supports_shaping {
+                return Err(ApiError::NoShaping);
+            }
+        }
+        Ok(body)
+    }
+
+    /// Maps the error for an unknown route or method to `NoPipelines`, and that for an unknown field to `NoShaping`.
     fn require_pipelines<T>(&self, answer: Result<T, ApiError>) -> Result<T, ApiError> {
         let answer = answer.map_err(|error| match self {
             Self::Rest(rest) => rest.map_unsupported(error, WHAT),
             Self::Grpc(_) => map_unsupported(error, WHAT),
         });
+        let lacks_shaping = |message: &str| {
+            let mut names = SHAPING_FIELDS.iter();
+            names.any(|name| message.contains(&format!("unknown field `{name}`")))
+        };
         answer.map_err(|error| match error {
+            ApiError::Refused { message, .. } if lacks_shaping(&message) => ApiError::NoShaping,
             ApiError::NeedsTowpath { url, .. } => ApiError::NoPipelines { url },
             // The message may quote a database's names and errors.
             ApiError::Refused { status, message } => ApiError::refused(status, &sanitize_trace(&message)),

@@ -58,6 +58,17 @@ struct PipelineArgs {
     /// column, or rename-table:NAME. Can be repeated; to add a rule to a pipeline, also repeat its existing ones
     #[arg(long = "cast", value_name = "SELECTOR=RULE", requires = "ordered")]
     casts: Vec<String>,
+    /// With --ordered, copy only the rows of a table that match, as in "articles: status = 'published'". Can be repeated
+    #[arg(long = "where", value_name = "TABLE: CONDITION")]
+    conditions: Vec<String>,
+    /// With --ordered, put the tables of a schema or MySQL database into another schema, as in public=shop. A target
+    /// without schemas uses it as a prefix. Can be repeated
+    #[arg(long = "target-schema", value_name = "SOURCE=TARGET")]
+    target_schemas: Vec<String>,
+    /// With --ordered, add joined rows to the documents in search targets, as in
+    /// 'articles.author: authors(name) ON author_id=id'. Can be repeated
+    #[arg(long = "embed", value_name = "TABLE.FIELD: JOINS")]
+    embeds: Vec<String>,
     /// The number of sink tasks. Each table is written by one task. Must be 1 with --ordered
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     tasks: u32,
@@ -207,7 +218,9 @@ fn request(args: &PipelineArgs) -> Result<v1::CreatePipelineRequest, ReplicateEr
         sink_config: parse_settings(&args.sink_config, "--sink-config")?,
         allow_existing: args.dry_run,
         return_findings: true,
-        ..Default::default()
+        conditions: args.conditions.clone(),
+        target_schemas: args.target_schemas.clone(),
+        embeds: args.embeds.clone(),
     })
 }
 

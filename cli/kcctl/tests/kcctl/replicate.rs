@@ -295,3 +295,12 @@ fn dry_run_prints_files_without_passwords_that_apply_accepts() {
     }
     assert_eq!(cluster.0.changes(), [CHECK; 2]);
 }
+
+#[test]
+fn older_server_is_named_as_the_reason_for_a_rejected_condition() {
+    let message = "The body is not a valid request: unknown field `conditions`, expected one of `tables`";
+    let cluster = Cluster::with(CREATE, 400, &json!({"error_code": 400, "message": message}));
+    let output = format!("{:?}", cluster.replicate("--ordered --where=t:id=1"));
+    assert!(output.contains("too old for `--where`"), "{output}");
+    assert_eq!(cluster.bodies(CREATE)[0]["conditions"], json!(["t:id=1"]));
+}

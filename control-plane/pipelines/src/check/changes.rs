@@ -2,10 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use towpath_types::copy::EMBED;
+
 use super::ordered::Preparation;
 use super::{BACKFILL, Checker, Contents, EXISTING, Stage};
 use crate::cluster::ClusterError;
-use crate::pipeline::Pipeline;
+use crate::pipeline::{Connector, Pipeline};
 use crate::report::{Code, Finding, listed};
 use crate::tables::Table;
 use crate::validation::Validation;
@@ -62,10 +64,42 @@ impl Checker<'_> {
         }
         let preparation = self.check_ordered_loads(pipeline).await?;
         for sink in &mut pipeline.sinks {
-            if let Some(infos) = self.validate_ordered_sink(sink, &baseline.preparation).await? {
-                self.accept_warnings(&sink.name, &infos);
-                self.check_ordered_sink(sink, &preparation).await?;
+            self.check_changed_sink(sink, baseline, &preparation).await?;
+        }
+        Ok(())
+    }
+
+    /// Checks the source, and the sinks that have other rules or may embed a removed table. Other targets may be down.
+    pub(crate) async fn check_rules(
+        &mut self,
+        pipeline: &mut Pipeline,
+        baseline: &Baseline,
+    ) -> Result<(), ClusterError> {
+        let preparation = self.check_ordered_loads(pipeline).await?;
+        let loses_tables = self.report.tables.len() < baseline.tables.len();
+        for sink in &mut pipeline.sinks {
+            let is_changed = sink.config != *self.stored[&sink.name].config;
+            if is_changed || (loses_tables && sink.config.contains_key(EMBED)) {
+                self.check_changed_sink(sink, baseline, &preparation).await?;
             }
+        }
+        Ok(())
+    }
+
+    async fn check_changed_sink(
+        &mut self,
+        sink: &mut Connector,
+        baseline: &Baseline,
+        preparation: &Preparation,
+    ) -> Result<(), ClusterError> {
+        let mut before = sink.clone();
+        before.config.clone_from(&self.stored[&sink.name].config);
+        if let Some(infos) = self
+            .validate_ordered_sink(&mut before, &baseline.preparation)
+            .await?
+        {
+            self.accept_warnings(&sink.name, &infos);
+            self.check_ordered_sink(sink, preparation).await?;
         }
         Ok(())
     }

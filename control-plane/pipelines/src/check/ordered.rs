@@ -1,18 +1,19 @@
 //! The checks of `--ordered`. The source's validation describes its tables, and each sink's checks its target against that.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
-use towpath_types::copy::{ORDERED, REPLACES};
+use towpath_types::copy::{EMBED, ORDERED, REPLACES, WHERE};
 use towpath_types::debezium::topics::CHECK_OVERRIDES;
-use towpath_types::references;
+use towpath_types::{ConnectorConfig, references};
 use towpath_wire::v1::ConfigWarningKind;
 
 use super::{Checker, EXISTING, SLOT, Severity, Stage};
 use crate::cluster::ClusterError;
 use crate::compare;
 use crate::pipeline::{Connector, Pipeline};
-use crate::report::{Code, Finding};
+use crate::report::{Code, Finding, listed};
+use crate::shaping::RuleKind;
 use crate::validation::Validation;
 
 /// The key of the sink's warnings about names that are taken in the target.
@@ -54,6 +55,8 @@ impl Checker<'_> {
                 None => (Stage::New, if_occupied),
                 // An existing target may be down while another is added. A dry run can lead to a change of any sink.
                 Some(old) if compare::is_unchanged(sink, old) && if_occupied == Severity::Error => continue,
+                // The tables move, so their new names must be free.
+                Some(_) if !self.new_target_schemas(sink).is_empty() => (Stage::Loading, if_occupied),
                 Some(_) => (Stage::Existing, Severity::Ignored),
             };
             self.check_ordered_sink(sink, &preparation).await?;
@@ -107,6 +110,7 @@ impl Checker<'_> {
         sink: &mut Connector,
         preparation: &Preparation,
     ) -> Result<(), ClusterError> {
+        self.check_target_schemas(sink);
         let Some(mut infos) = self.validate_ordered_sink(sink, preparation).await? else {
             return Ok(());
         };
@@ -126,8 +130,8 @@ impl Checker<'_> {
         }
         let fix = match self.stage {
             Stage::New => {
-                "you can also choose another database or index prefix in `--to`. A pipeline adopts only a copy that \
-                 was made under its NAME, from the same database at the same address"
+                "you can also choose another database or index prefix in `--to`, or add `--target-schema`. A pipeline \
+                 adopts only a copy that was made under its NAME, from the same database at the same address"
             }
             Stage::Loading | Stage::Existing => "",
         };
@@ -140,6 +144,33 @@ impl Checker<'_> {
         }
         self.report_ordered(&sink.name, &mut infos);
         Ok(())
+    }
+
+    fn new_target_schemas<'a>(&self, sink: &'a Connector) -> BTreeSet<&'a str> {
+        let mut rules = RuleKind::TargetSchema.rules(&sink.config);
+        if let Some(stored) = self.stored.get(&sink.name) {
+            let known = RuleKind::TargetSchema.rules(&stored.config);
+            rules.retain(|rule| !known.contains(rule));
+        }
+        rules
+    }
+
+    /// With a misspelled source schema, the tables would be copied to the place that the user wants to avoid.
+    fn check_target_schemas(&mut self, sink: &Connector) {
+        let kind = RuleKind::TargetSchema;
+        let schemas = BTreeSet::from_iter(self.report.tables.iter().map(|table| table.schema.clone()));
+        let schemas = Vec::from_iter(schemas);
+        for rule in self.new_target_schemas(sink) {
+            let schema = kind.subject(rule, &[]).join(".");
+            if !schemas.is_empty() && !schemas.contains(&schema) {
+                let message = format!(
+                    "`--target-schema` names \"{schema}\", but the copied tables are in {}",
+                    listed(&schemas)
+                );
+                self.report
+                    .error(Finding::general(message).with_key(kind.field().0));
+            }
+        }
     }
 
     pub(super) async fn validate_ordered_sink(
@@ -157,11 +188,7 @@ impl Checker<'_> {
         if let Some(fingerprint) = preparation.fingerprint.filter(|_| self.stage == Stage::New) {
             config.insert(FINGERPRINT, fingerprint.to_string());
         }
-        let needed = if config.contains_key(REPLACES) {
-            REPLACES
-        } else {
-            ORDERED
-        };
+        let needed = newest_key(&config);
         self.validate(sink, config, needed).await
     }
 
@@ -174,4 +201,10 @@ impl Checker<'_> {
         }
         self.report_validation(name, infos);
     }
+}
+
+/// The key that a worker must define, so that it ignores none of an ordered connector's settings.
+pub(super) fn newest_key(config: &ConnectorConfig) -> &'static str {
+    let mut keys = [WHERE, EMBED, REPLACES].into_iter();
+    keys.find(|key| config.contains_key(key)).unwrap_or(ORDERED)
 }

@@ -10,4 +10,5 @@ mod memory;
 mod ordered;
 mod properties;
 mod requests;
+mod shaping;
 mod switch;

@@ -1,4 +1,4 @@
-//! `patch pipeline`: adds or removes tables, or switches to the ordered format.
+//! `patch pipeline`: adds or removes tables and rules, or switches to the ordered format.
 
 use std::collections::BTreeSet;
 
@@ -31,6 +31,24 @@ pub(crate) struct PatchPipelineArgs {
     /// Stop updating these tables. Their copies remain
     #[arg(long, value_name = "GLOBS", group = "change")]
     remove_tables: Vec<String>,
+    /// Set or replace a table's row condition, and reload the table
+    #[arg(long = "where", value_name = "TABLE: CONDITION", group = "change")]
+    conditions: Vec<String>,
+    /// Copy all rows of this table again
+    #[arg(long = "remove-where", value_name = "TABLE", group = "change")]
+    remove_conditions: Vec<String>,
+    /// Move the copies of a schema's tables, in all targets
+    #[arg(long = "target-schema", value_name = "SOURCE=TARGET", group = "change")]
+    target_schemas: Vec<String>,
+    /// Move the copies of this schema's tables back to their default place
+    #[arg(long = "remove-target-schema", value_name = "SOURCE", group = "change")]
+    remove_target_schemas: Vec<String>,
+    /// Set or replace an embedded field, in all search targets
+    #[arg(long = "embed", value_name = "TABLE.FIELD: JOINS", group = "change")]
+    embeds: Vec<String>,
+    /// Remove this embedded field
+    #[arg(long = "remove-embed", value_name = "TABLE.FIELD", group = "change")]
+    remove_embeds: Vec<String>,
     /// Switch to the ordered format. This cannot be undone
     #[arg(long, group = "change", conflicts_with_all = ["add_tables", "remove_tables"])]
     ordered: bool,
@@ -55,7 +73,12 @@ pub(crate) async fn run(session: &Session<'_>, args: &PatchPipelineArgs) -> Resu
         dry_run: args.dry_run,
         return_findings: true,
         adopt: args.adopt,
-        ..Default::default()
+        conditions: args.conditions.clone(),
+        remove_conditions: args.remove_conditions.clone(),
+        target_schemas: args.target_schemas.clone(),
+        remove_target_schemas: args.remove_target_schemas.clone(),
+        embeds: args.embeds.clone(),
+        remove_embeds: args.remove_embeds.clone(),
     };
     session
         .printer

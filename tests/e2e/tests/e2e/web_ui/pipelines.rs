@@ -47,6 +47,12 @@ async fn create(browser: &Browser, name: &str, source: &Postgres<'_>, copy: &Pos
     browser.sees("[aria-label=Findings] .detail", "Target URL").await;
     browser.sees("label:has([aria-invalid=true])", "Target URL").await;
     browser.fill("Target URL", &copy.url()).await;
+    for label in ["Row conditions", "Target schemas", "Embedded rows"] {
+        browser.fill(label, "orders").await;
+        browser.click("Start pipeline").await;
+        browser.sees("label:has([aria-invalid=true])", label).await;
+        browser.fill(label, " ").await;
+    }
     browser.press("Choose tables…", ENTER).await;
     browser.sees("dialog", "2 of 3 tables selected").await;
     browser.click("public.a,o*").await;

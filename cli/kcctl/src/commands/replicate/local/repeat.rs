@@ -36,7 +36,7 @@ pub(super) async fn update(
     given: &CreatePipelineRequest,
     pipeline: &Pipeline,
 ) -> Result<PipelinePlan, CommandError> {
-    let stored = session.cluster.stored(true).await?;
+    let mut stored = session.cluster.stored(true).await?;
     let mut plan = create(session, given).await?;
     // The plan names the connector of each URL. Another host or user is refused before any login.
     let request = &mut given.clone();
@@ -48,6 +48,20 @@ pub(super) async fn update(
     }
     if *request != *given {
         plan = create(session, request).await?;
+    }
+    // The connectors are stopped, so these rules take effect only if the rest of the request is accepted too.
+    if let Some(change) = rule_change(request, &plan, |name| Some(&stored.get(name)?.config)) {
+        let mut changed = Box::pin(session.cluster.change_pipeline(&change)).await?;
+        changed.findings.retain(|finding| finding.code != "not-running");
+        if !changed.is_valid {
+            return Ok(changed);
+        }
+        session
+            .printer
+            .note("Changed `--where`, `--target-schema` or `--embed` to match this command");
+        stored = session.cluster.stored(true).await?;
+        plan = create(session, request).await?;
+        plan.findings.extend(changed.findings);
     }
     if let Some((planned, source)) = plan.connectors.first().zip(stored.get(&pipeline.source)) {
         let wanted = plan::config(planned, |_| String::new());
@@ -78,6 +92,16 @@ pub(super) async fn update(
         finding.fix = "repeat the earlier options; or run with `--remove` first, after which all tables are loaded again".to_owned();
     }
     warn_of_alias(session, &plan, pipeline);
+    resume(session, pipeline, &mut plan).await?;
+    Ok(plan)
+}
+
+async fn resume(
+    session: &Session<'_>,
+    pipeline: &Pipeline,
+    plan: &mut PipelinePlan,
+) -> Result<(), CommandError> {
+    let stored = session.cluster.stored(true).await?;
     let sinks = pipeline.targets.iter().map(|target| &target.sink);
     for name in sinks.chain([&pipeline.source]) {
         if stored.get(name).and_then(|connector| connector.state) == Some(TargetState::Stopped) {
@@ -89,7 +113,68 @@ pub(super) async fn update(
             }
         }
     }
-    Ok(plan)
+    Ok(())
+}
+
+/// Returns the change that replaces the stored rules with the request's, if the server has refused it and they differ.
+fn rule_change<'a>(
+    request: &CreatePipelineRequest,
+    plan: &PipelinePlan,
+    stored: impl Fn(&str) -> Option<&'a ConnectorConfig>,
+) -> Option<ChangePipelineRequest> {
+    let mut change = ChangePipelineRequest::default();
+    let mut has_other_tables = false;
+    for planned in &plan.connectors {
+        let Some(old) = stored(&planned.name) else {
+            continue;
+        };
+        let new = plan::config(planned, |_| String::new());
+        let differs = |key| old.get(key) != new.get(key);
+        has_other_tables |= FILTERS.into_iter().any(differs);
+        if differs(copy::WHERE) {
+            change
+                .remove_conditions
+                .extend(old.get(copy::WHERE).map(str::to_owned));
+            change.conditions = Vec::from_iter(new.get(copy::WHERE).map(str::to_owned));
+        }
+        if differs(copy::EMBED) {
+            change
+                .remove_embeds
+                .extend(old.get(copy::EMBED).map(str::to_owned));
+            change.embeds = Vec::from_iter(new.get(copy::EMBED).map(str::to_owned));
+        }
+        if target_schemas(old) != target_schemas(&new) {
+            change.remove_target_schemas.extend(target_schemas(old));
+            change.target_schemas = target_schemas(&new);
+        }
+    }
+    if plan.is_valid || change == ChangePipelineRequest::default() {
+        return None;
+    }
+    // A new rule may name a new table.
+    if has_other_tables {
+        select_tables(&mut change, request);
+    }
+    change.name.clone_from(&request.name);
+    change.return_findings = true;
+    Some(change)
+}
+
+/// Returns a sink's target schemas, each as `SOURCE=TARGET`.
+fn target_schemas(sink: &ConnectorConfig) -> Vec<String> {
+    let casts = sink.get(copy::CASTS).unwrap_or_default().split(',');
+    let names = casts.filter_map(|rule| rule.split_once("=rename-schema:"));
+    names
+        .map(|(source, target)| format!("{source}={target}"))
+        .collect()
+}
+
+fn select_tables(change: &mut ChangePipelineRequest, request: &CreatePipelineRequest) {
+    change.add_tables.clone_from(&request.tables);
+    change.remove_tables.clone_from(&request.exclude_tables);
+    if request.tables.is_empty() {
+        change.add_tables.push("*".to_owned());
+    }
 }
 
 /// Stores the source's new password for a removal. Unlike [`update`], it needs no other options, and no target.
@@ -162,15 +247,11 @@ async fn check_tables(
     }
     let mut change = ChangePipelineRequest {
         name: request.name.clone(),
-        add_tables: request.tables.clone(),
-        remove_tables: request.exclude_tables.clone(),
         dry_run: true,
         return_findings: true,
         ..ChangePipelineRequest::default()
     };
-    change
-        .add_tables
-        .extend(request.tables.is_empty().then(|| "*".to_owned()));
+    select_tables(&mut change, request);
     // Only this call checks added tables as strictly as those of a new pipeline.
     let mut plan = session.cluster.change_pipeline(&change).await?;
     if plan.is_valid {

@@ -179,6 +179,48 @@ async fn stored_pipeline_does_not_run_with_its_old_options() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn repeated_command_replaces_its_rules() {
+    let services = Services::require(&[Service::Postgres]).await.unwrap();
+    let source = Postgres::create(&services, "rules").await;
+    let copy = Postgres::create(&services, "rules_copy").await;
+    create_tables(&source, &["orders", "notes"]).await;
+    source
+        .run("ALTER TABLE orders REPLICA IDENTITY FULL; ALTER TABLE notes REPLICA IDENTITY FULL")
+        .await;
+    let user = User::new();
+    let ends = format!("--from {} --to {}", source.url(), copy.url());
+    for (rules, table, ids) in [
+        (
+            "--tables orders --where orders:id=1 --target-schema public=a",
+            "a.orders",
+            "1\n",
+        ),
+        ("--where notes:id=2 --target-schema public=b", "b.notes", "2\n"),
+        ("--tables orders", "public.orders", "1\n2\n"),
+    ] {
+        let mut process = user.start(&format!("{ends} {rules}"));
+        await_line(&mut process, "Following changes").await;
+        let query = format!("SELECT id FROM {table} ORDER BY 1");
+        wait_until_eq(rules, TIMEOUT, ids.to_owned(), || copy.sql(&query))
+            .await
+            .unwrap();
+        assert!(process.terminate(TIMEOUT).await.unwrap().success());
+    }
+    user.run(
+        &format!("{ends} --tables orders --where orders:id>1"),
+        1,
+        "`--where`",
+    )
+    .await;
+    user.run(
+        &format!("{ends} --tables orders --where orders:id=2 --once"),
+        0,
+        "Equal: 1 row",
+    )
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn once_leaves_only_the_copy_and_can_be_repeated() {
     let services = Services::require(&[Service::Postgres]).await.unwrap();
     let source = Postgres::create(&services, "once").await;
