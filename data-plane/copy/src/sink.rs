@@ -26,6 +26,6 @@ pub use self::settings::Settings;
 pub use self::state::{Checkpoint, CopyState, Status, Stored, StoredTable, TableCopy};
 pub use self::target::{
     Action, Alteration, Atomicity, Deletion, FaultKind, Inspection, Jobs, MAX_PAGE_BYTES, Mark, Move, Page,
-    Pages, Place, Publication, Role, RowSet, TableFault, Target, TargetError,
+    Pages, Place, ProgressReporter, Publication, Role, RowSet, TableFault, Target, TargetError,
 };
 pub use self::task::CopyTask;

@@ -2,6 +2,7 @@
 //! The sink, validation and `kcctl verify` share this code, so that their results agree.
 
 mod check;
+mod embedding;
 mod json;
 mod names;
 mod rules;
@@ -15,11 +16,12 @@ use std::sync::Arc;
 use towpath_connect::{ConfigMap, Result};
 
 pub use self::check::{Checked, encode_definitions};
+pub use self::embedding::{EmbedRules, EmbedSyntaxError, Embeddings};
 pub(crate) use self::names::table_collision;
 pub use self::rules::{RuleError, Rules};
 pub use self::spelling::canonical;
 pub use self::values::{Converted, from_hex, to_hex};
-use crate::messages::{Name, Problem, Table};
+use crate::messages::{Conversion, Name, Problem, Table, TypeKind};
 use crate::sink::Settings;
 
 /// The types, names and values that a target can have.
@@ -42,6 +44,11 @@ pub trait Dialect: Debug + Send + Sync {
     /// The default cast rules, which the user's `copy.casts` overrides. They do not apply to key and foreign key columns.
     fn default_rules(&self) -> &'static str {
         ""
+    }
+
+    /// The sink's `copy.embed` rules. `None` unless the target implements `Table.embeddings`.
+    fn embed_rules(&self) -> Option<&EmbedRules> {
+        None
     }
 
     /// Returns a table's name in the target. `schema` is `None` for the source's default schema.
@@ -80,6 +87,12 @@ pub struct Limits {
     pub has_exact_json_numbers: bool,
     /// Whether the target may reformat floats and JSON, even from a source for which [`Dialect::is_native`] is true.
     pub respells_native: bool,
+    /// Whether floats can be NaN or infinite, even without [`Dialect::holds_special_values`].
+    pub holds_special_floats: bool,
+    /// The first and last year of a date, if the range is narrower than 1 to 9999.
+    pub date_years: Option<(u32, u32)>,
+    /// Like `date_years`, for timestamps and instants.
+    pub timestamp_years: Option<(u32, u32)>,
 }
 
 /// The dialect of a target that takes every definition as it is.
@@ -102,7 +115,30 @@ impl Limits {
         json_depth: 127,
         has_exact_json_numbers: true,
         respells_native: false,
+        holds_special_floats: false,
+        date_years: None,
+        timestamp_years: None,
     };
+
+    /// Returns a conversion that has only the limits for values of `kind`.
+    fn to_conversion(self, kind: TypeKind) -> Conversion {
+        let years = match kind {
+            TypeKind::Date => self.date_years,
+            TypeKind::Timestamp | TypeKind::Instant => self.timestamp_years,
+            _ => None,
+        };
+        let (first_year, last_year) = years.unwrap_or_default();
+        let is_float = matches!(kind, TypeKind::Float32 | TypeKind::Float64);
+        Conversion {
+            holds_nul: self.holds_nul,
+            holds_special_values: is_float && self.holds_special_floats,
+            has_exact_json_numbers: self.has_exact_json_numbers,
+            json_depth: self.json_depth as u64,
+            first_year,
+            last_year,
+            ..Conversion::default()
+        }
+    }
 }
 
 impl Dialect for Verbatim {

@@ -86,6 +86,33 @@ pub trait TargetReader: SnapshotReader {
     fn has_snapshots(&self) -> bool {
         true
     }
+
+    /// The IDs of the tables whose rows a table's documents embed, as of the last [`Self::begin`].
+    fn embedded_tables(&self, _table: u64) -> Vec<u64> {
+        Vec::new()
+    }
+
+    /// Begins to compare a table's embedded rows with the target's tables, in all documents or in those with these IDs.
+    async fn open_embedded(&mut self, _table: u64, _documents: Option<&[String]>) -> Result<()> {
+        Ok(())
+    }
+
+    /// Checks the next documents, and returns their count. A count of 0 ends the table.
+    async fn check_embedded(&mut self, _outdated: &mut Vec<OutdatedDocument>) -> Result<usize> {
+        Ok(0)
+    }
+}
+
+/// A document whose embedded rows differ from the target's tables.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OutdatedDocument {
+    pub id: String,
+    /// Changes with each write of the document.
+    pub version: i64,
+    /// The values of the row's key.
+    pub key: Vec<Vec<u8>>,
+    /// The fields that differ.
+    pub fields: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq)]

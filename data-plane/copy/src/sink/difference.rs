@@ -14,6 +14,8 @@ pub struct Difference<'a> {
     pub changes_indexes: bool,
     /// Whether the user-defined types differ.
     pub changes_types: bool,
+    /// Whether the embedded fields or the join columns differ.
+    pub changes_joins: bool,
 }
 
 impl<'a> Difference<'a> {
@@ -23,6 +25,7 @@ impl<'a> Difference<'a> {
             dropped_columns: old.columns.iter().filter(is_dropped).collect(),
             changes_indexes: old.indexes != new.indexes || old.references != new.references,
             changes_types: old.types != new.types,
+            changes_joins: old.embeddings != new.embeddings || old.join_columns != new.join_columns,
             ..Self::default()
         };
         // Ignore `fill`, the value that existing rows get: it matters only when a column is added.

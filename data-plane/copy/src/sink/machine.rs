@@ -8,6 +8,7 @@ mod casts;
 mod catalog;
 mod catch_up;
 mod drains;
+mod embedding;
 mod entries;
 mod families;
 mod faults;
@@ -86,6 +87,10 @@ pub struct Machine {
     is_translated: bool,
     atomicity: Atomicity,
     max_locks: usize,
+    /// See [`Target::commit_interval`].
+    pub(super) commit_interval: Duration,
+    /// When the commit interval after the last commit ends.
+    commit_due_at: Instant,
     /// The target's current marks. If the open transaction does not commit, the marked tables must be reloaded.
     marks: Vec<Mark>,
     /// The source's collations. They are not rolled back, because an unused entry is harmless.
@@ -206,6 +211,8 @@ impl Machine {
             is_translated: false,
             atomicity: target.atomicity(),
             max_locks: target.max_locks(),
+            commit_interval: target.commit_interval(),
+            commit_due_at: now,
             marks: target.marks(),
             foldings: foldings
                 .iter()
@@ -295,6 +302,9 @@ impl Machine {
             } else if self.open.is_unfinished && now >= self.active_at + UNFINISHED_TIMEOUT {
                 self.abandon();
                 self.input.is_suspended = true;
+            } else if self.is_collecting() {
+                self.input.records.clear();
+                return Ok(None);
             } else {
                 self.flush();
                 let open = &mut self.open;
@@ -341,6 +351,7 @@ impl Machine {
         }
         let open = take(&mut self.open);
         self.committed_rows += open.rows;
+        self.commit_due_at = now + self.commit_interval;
         self.may_have_stray_pages &= !open.has_trimmed_all;
         if let Some(job) = open.job {
             self.job.insert(job).journal = open.journal;

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -17,6 +18,9 @@ use crate::translation::Dialect;
 pub const MAX_PAGE_BYTES: usize = 256 << 10;
 /// The length at which a key's value is cut in a message.
 const MAX_KEY_CHARS: usize = 100;
+
+/// Replaces the activity in the sink's status with a description of the target's progress.
+pub type ProgressReporter = Box<dyn Fn(String) + Send + Sync>;
 
 /// A database or search index that holds a copy. The sink decides what to do; a target only performs [`Action`]s, and
 /// never retries. Methods are never called concurrently, and may take hours. `towpath-copy-conformance` tests this
@@ -88,10 +92,20 @@ pub trait Target: Send + Sized {
         usize::MAX
     }
 
+    /// How long the sink collects changes after a commit, for a target that prefers few large writes. Unless it is zero,
+    /// a source transaction that fits the sink's buffer also arrives in one `Write`. Loads, schema changes and cascades
+    /// do not wait. The interval may change at any time.
+    fn commit_interval(&self) -> Duration {
+        Duration::ZERO
+    }
+
     /// Returns the stored marks: those that `open` read, plus those set since. A commit clears them all.
     fn marks(&self) -> Vec<Mark> {
         Vec::new()
     }
+
+    /// Receives the reporter that the next call of `execute` may use during slow work.
+    fn set_progress_reporter(&mut self, _reporter: ProgressReporter) {}
 
     /// Performs the actions in order, and may pipeline them. Actions of one kind often arrive for many tables in a row.
     ///

@@ -8,6 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use tokio::time::Instant;
+use towpath_connect::copy::CopyReport;
 use towpath_connect::error::Chain;
 use towpath_connect::record::SinkPlace;
 use towpath_connect::{
@@ -20,7 +21,7 @@ use tracing::warn;
 use super::lookup::Found;
 use super::machine::{Machine, Step, activity};
 use super::settings::Settings;
-use super::target::{Jobs, TableFault, Target, TargetError};
+use super::target::{Jobs, ProgressReporter, TableFault, Target, TargetError};
 
 const RECONNECT_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));
 /// The only partition that the source writes.
@@ -240,6 +241,7 @@ impl<T: Target> Started<T> {
     async fn perform_steps(&mut self, partition: &TopicPartition) -> Result<(), TargetError> {
         let machine = self.machine.as_mut().expect("a connection has a machine");
         machine.is_repeating = self.outage.is_some();
+        machine.commit_interval = self.target.commit_interval();
         let mut has_sought = false;
         machine.poll_job(|| self.target.jobs().is_some_and(Jobs::is_ready));
         while let Some(step) = machine.step(Instant::now())? {
@@ -250,6 +252,8 @@ impl<T: Target> Started<T> {
                 Step::Execute(actions) => {
                     let mut report = machine.report();
                     report.activity = actions.iter().find_map(activity).or(report.activity);
+                    let reporter = progress_reporter(self.context.clone(), report.clone());
+                    self.target.set_progress_reporter(reporter);
                     self.context.report_copy(report);
                     let span = self
                         .context
@@ -290,7 +294,7 @@ impl<T: Target> Started<T> {
                 }
             }
         }
-        if !has_sought && !machine.is_in_transaction() {
+        if !has_sought && !machine.is_in_transaction() && !machine.is_collecting() {
             self.outage = None;
             self.backoff.reset();
         }
@@ -300,6 +304,14 @@ impl<T: Target> Started<T> {
         }
         Ok(())
     }
+}
+
+fn progress_reporter(context: SinkTaskContext, report: CopyReport) -> ProgressReporter {
+    Box::new(move |activity| {
+        let mut report = report.clone();
+        report.activity = Some(activity);
+        context.report_copy(report);
+    })
 }
 
 fn jobs(target: &mut impl Target) -> &mut dyn Jobs {

@@ -10,7 +10,7 @@ use towpath_connect::{ConfigMap, ConfigWarning};
 use super::values::{from_hex, to_hex};
 use super::{Translator, table_collision};
 use crate::keys::{CASTS, CHECK_DEFINITIONS, ORDERED};
-use crate::messages::{Column, Name, Problem, Table};
+use crate::messages::{Column, ForeignKey, Name, Problem, Table};
 
 /// How many notes are shown. A missing collation alone can cause one for each table.
 const MAX_NOTES: usize = 5;
@@ -18,8 +18,17 @@ const MAX_NOTES: usize = 5;
 /// A table's schema, name, key and columns. Each column is its ID, its name, and an index into the shared column properties.
 type Outline = (String, String, Vec<u32>, Vec<(u32, String, usize)>);
 
+/// Follows a column's encoded properties. An older worker skips it as an unknown field of the [`Column`].
+#[derive(prost::Message)]
+struct ColumnKeys {
+    #[prost(message, repeated, tag = "1000")]
+    foreign_keys: Vec<ForeignKey>,
+}
+
 #[derive(Debug, Default)]
 pub struct Checked {
+    /// The source's database engine.
+    pub engine: String,
     /// The validation warnings. A warning for the key `copy.ordered` means that a table would be parked.
     pub warnings: Vec<ConfigWarning>,
     /// The translated definitions of the tables that can be copied, without the source's indexes.
@@ -41,11 +50,12 @@ pub fn encode_definitions<'a>(engine: &str, tables: impl IntoIterator<Item = &'a
             let name = std::mem::take(&mut column.name);
             let next = shared.len();
             column.fill = None;
-            (
-                id,
-                name,
-                *shared.entry(to_hex(&column.encode_to_vec())).or_insert(next),
-            )
+            let keys = table.foreign_keys.iter().filter(|key| key.column == id);
+            let keys = ColumnKeys {
+                foreign_keys: keys.cloned().collect(),
+            };
+            let properties = [column.encode_to_vec(), keys.encode_to_vec()].concat();
+            (id, name, *shared.entry(to_hex(&properties)).or_insert(next))
         });
         let Name { schema, name } = table.name.clone().unwrap_or_default();
         outlines.push((schema, name, table.key.clone(), columns.collect()));
@@ -60,9 +70,15 @@ fn decode_definitions(text: &str) -> Option<(String, Vec<Table>)> {
     let (engine, encoded, outlines): (String, BTreeMap<String, usize>, Vec<Outline>) =
         serde_json::from_str(text).ok()?;
     let mut shared = BTreeMap::new();
+    let mut shared_keys = BTreeMap::new();
     let mut tables = Vec::new();
     for (hex, number) in encoded {
-        shared.insert(number, Column::decode(from_hex(hex.as_bytes())?.as_slice()).ok()?);
+        let properties = from_hex(hex.as_bytes())?;
+        shared.insert(number, Column::decode(properties.as_slice()).ok()?);
+        shared_keys.insert(
+            number,
+            ColumnKeys::decode(properties.as_slice()).ok()?.foreign_keys,
+        );
     }
     for (id, (schema, name, key, columns)) in (1..).zip(outlines) {
         let column = |(id, name, number)| {
@@ -72,10 +88,14 @@ fn decode_definitions(text: &str) -> Option<(String, Vec<Table>)> {
                 ..shared.get(&number)?.clone()
             })
         };
+        let foreign_keys = columns
+            .iter()
+            .filter_map(|(_, _, number)| shared_keys.get(number));
         tables.push(Table {
             id,
             name: Some(Name { schema, name }),
             key,
+            foreign_keys: foreign_keys.flatten().cloned().collect(),
             columns: columns.into_iter().map(column).collect::<Option<_>>()?,
             ..Table::default()
         });
@@ -120,6 +140,7 @@ impl Translator {
                 .into_iter()
                 .map(|remark| ConfigWarning::new(CASTS, remark)),
         );
+        checked.engine = engine;
         checked.definitions = sources;
         checked
     }

@@ -10,6 +10,7 @@
 //! A table that is altered during a round is retried in the next round.
 
 mod cascades;
+mod embedded;
 mod overlay;
 mod pairs;
 mod readers;
@@ -109,6 +110,14 @@ impl Comparison<'_> {
     }
 
     fn compare(&mut self, subjects: &mut Subjects) -> Outcome<()> {
+        self.compare_rows(subjects)?;
+        for (id, subject) in subjects {
+            self.check_embedded(*id, subject)?;
+        }
+        Ok(())
+    }
+
+    fn compare_rows(&mut self, subjects: &mut Subjects) -> Outcome<()> {
         loop {
             let pending = Vec::from_iter(subjects.iter().filter(|(_, subject)| !subject.is_done));
             if pending.is_empty() {

@@ -57,6 +57,9 @@ struct Total {
 pub struct Hit {
     #[serde(rename = "_id")]
     pub id: String,
+    /// 0 without [`Scroll::with_versions`].
+    #[serde(rename = "_version", default)]
+    pub version: i64,
     #[serde(rename = "_routing")]
     pub routing: Option<String>,
     #[serde(rename = "_source")]
@@ -70,6 +73,7 @@ pub struct Scroll {
     /// The query that selects documents. `None` selects all.
     query: Option<Json>,
     omits_source: bool,
+    has_versions: bool,
     /// The server's scroll ID. `None` before the first page, or if the result was too small to need a scroll.
     id: Option<String>,
     /// The number of documents, according to the first page.
@@ -84,6 +88,7 @@ impl Scroll {
             index: index.to_owned(),
             query: None,
             omits_source: false,
+            has_versions: false,
             id: None,
             total: None,
             returned: 0,
@@ -97,6 +102,11 @@ impl Scroll {
 
     pub fn without_source(mut self) -> Self {
         self.omits_source = true;
+        self
+    }
+
+    pub fn with_versions(mut self) -> Self {
+        self.has_versions = true;
         self
     }
 
@@ -172,6 +182,9 @@ impl Scroll {
         let search = path(&self.index, "/_search?allow_partial_search_results=false");
         let query = self.query.clone().unwrap_or_else(|| json!({ "match_all": {} }));
         let mut body = json!({ "size": SAMPLE_DOCUMENTS, "query": query });
+        if self.has_versions {
+            body["version"] = true.into();
+        }
         if self.omits_source {
             body["_source"] = false.into();
         }

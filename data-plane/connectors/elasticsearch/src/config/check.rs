@@ -3,6 +3,7 @@
 use towpath_connect::ConfigMap;
 use towpath_connect::config_def::KeyResult;
 use towpath_connector_kit::SettingError;
+use towpath_copy::keys::EMBED;
 use towpath_search_client::config::tls;
 use towpath_search_client::flavour::Flavour;
 use towpath_search_client::login::Login;
@@ -44,6 +45,14 @@ fn problems(flavour: Flavour, topics: &[String], values: &Values<'_>) -> Vec<Set
     };
     existing_resources(&existing, topics, values, &mut found);
     found.extend(super::events::conflicts(values));
+    let has_embeds = values
+        .given
+        .get(EMBED)
+        .is_some_and(|rules| !rules.trim().is_empty());
+    if has_embeds && !values.given.is_ordered_copy() {
+        let message = "only an ordered copy can embed rows; set `copy.ordered=true`, or remove this key";
+        on_each(&[EMBED], message, &mut found);
+    }
     found.extend(Login::read(flavour, values.given).err());
     found.extend(tls::read(flavour, values.given).err());
     found

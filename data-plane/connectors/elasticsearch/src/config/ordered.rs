@@ -3,7 +3,8 @@
 use towpath_connect::config_def::{ConfigValue, Default, Validator, invalid};
 use towpath_connect::{ConfigDef, ConfigMap, ConfigWarning};
 use towpath_connector_kit::key::{DefineAll, flag, optional, text};
-use towpath_copy::keys::{CHECK_TABLES, ORDERED};
+use towpath_copy::keys::{CHECK_TABLES, EMBED, ORDERED};
+use towpath_copy::translation::EmbedRules;
 use towpath_search_client::flavour::Flavour;
 use towpath_search_target::PREFIX;
 
@@ -49,6 +50,10 @@ pub(crate) fn define(def: ConfigDef, flavour: Flavour) -> ConfigDef {
         text(PREFIX, "").valid(Validator::Custom(check_prefix)).doc(
             "With `copy.ordered`, the start of all index and alias names. Changing it begins a new copy.",
         ),
+        optional(EMBED).valid(Validator::Custom(check_embed)).doc(
+            "With `copy.ordered`, the rows of other tables that documents embed, as rules separated by semicolons, \
+             such as `articles.author: authors(name) ON author_id=id`.",
+        ),
         optional(CHECK_TABLES).low().internal().doc("For validation: the key of warnings about names that are taken."),
     ]);
     let def = towpath_copy::sink::Settings::keys()
@@ -71,6 +76,11 @@ fn check_prefix(key: &str, value: &ConfigValue) -> Result<(), String> {
     }
 }
 
+fn check_embed(_key: &str, value: &ConfigValue) -> Result<(), String> {
+    let rules = value.to_text().unwrap_or_default().parse::<EmbedRules>();
+    rules.map(drop).map_err(|error| error.to_string())
+}
+
 fn unused_keys(flavour: Flavour, config: &ConfigMap) -> Vec<ConfigWarning> {
     let definition = config::definition(flavour);
     let warnings = definition.keys().iter().filter_map(|key| {
@@ -88,7 +98,7 @@ fn unused_keys(flavour: Flavour, config: &ConfigMap) -> Vec<ConfigWarning> {
         {
             None
         } else if !config.is_ordered_copy() {
-            name.starts_with("copy.").then(|| unused("without"))
+            (name.starts_with("copy.") && name != EMBED).then(|| unused("without"))
         } else if is_in(&REFUSED) {
             let message = format!(
                 "with `{ORDERED}`, the source's tables decide the indexes and documents; remove this key"

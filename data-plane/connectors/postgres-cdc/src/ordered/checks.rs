@@ -187,6 +187,7 @@ async fn checksum(database: &mut Database) -> Result<Option<String>> {
         "pg_class WHERE relpersistence <> 't' AND relkind IN ('r', 'p', 'i', 'I')".to_owned(),
         format!("pg_attribute WHERE attrelid >= 16384 AND attnum > 0 AND attrelid NOT IN {TEMPORARY}"),
         format!("pg_index WHERE indrelid NOT IN {TEMPORARY}"),
+        format!("pg_constraint WHERE contype = 'f' AND conrelid NOT IN {TEMPORARY}"),
         format!("pg_type WHERE oid >= 16384 AND typelem = 0 AND typrelid NOT IN {TEMPORARY}"),
     ];
     let whole = [

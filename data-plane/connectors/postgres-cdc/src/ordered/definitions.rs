@@ -4,6 +4,7 @@
 mod conditions;
 mod expressions;
 mod flaws;
+mod foreign_keys;
 mod indexes;
 mod types;
 
@@ -77,6 +78,7 @@ impl Definitions {
         let used = columns.values().flatten().map(|member| member.type_oid).collect();
         let types = Types::read(connection, used, &settings.slot.name).await?;
         let mut indexes = indexes::read(connection, &surveyed).await?;
+        let mut foreign_keys = foreign_keys::read(connection).await?;
         let inspector = Inspector::read(connection, &survey, settings).await?;
         let (mut tables, mut wanted) = (BTreeMap::new(), Vec::new());
         for table in surveyed {
@@ -95,6 +97,9 @@ impl Definitions {
             definition.flaws = inspector.flaws(&definition);
             definition.add_indexes(indexes, &mut wanted);
             definition.add_generators(members, &mut wanted);
+            let mut keys = foreign_keys.remove(&oid).unwrap_or_default();
+            keys.retain(|key| definition.table.column(key.column).is_some());
+            definition.table.foreign_keys = keys;
             definition.shrink_to_fit();
             tables.insert(oid, definition);
         }

@@ -191,9 +191,10 @@ impl SourceReader for Reader {
 fn source_table(definition: &Definition) -> SourceTable {
     let storage = definition.surveyed.relations().map(|relation| relation.storage);
     SourceTable {
-        // A new index is no reason to compare a table again.
+        // A new index or foreign key is no reason to compare a table again.
         definition: Table {
             indexes: Vec::new(),
+            foreign_keys: Vec::new(),
             ..definition.table.clone()
         },
         storage: joined(storage.map(|storage| format!("{} {}", storage.file, storage.link_version))),

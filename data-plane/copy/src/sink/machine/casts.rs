@@ -15,7 +15,7 @@ use crate::messages::{
 };
 use crate::sink::state::{TableCopy, name_of};
 use crate::sink::target::{FaultKind, Place, Role, TableFault};
-use crate::translation::{Converted, table_collision};
+use crate::translation::{Converted, Embeddings, table_collision};
 
 const OTHER_CONVERSION: &str = "a column's type or cast rule has changed";
 
@@ -32,8 +32,13 @@ pub(super) struct Cast {
 }
 
 impl Machine {
-    pub(super) fn translate(&self, source: Table) -> (Table, Option<Arc<Translation>>) {
+    pub(super) fn translate(
+        &self,
+        source: Table,
+        embeddings: &Embeddings,
+    ) -> (Table, Option<Arc<Translation>>) {
         let (mut table, translation) = self.translator.translate(&self.stream.engine, &source);
+        embeddings.apply(&mut table);
         if let Some(visible) = self
             .tables
             .with_id(source.id)
@@ -45,15 +50,16 @@ impl Machine {
         (table, translation.map(Arc::new))
     }
 
-    /// Returns a catalog of the tables that must be translated again, because the cast rules or the target's version changed.
+    /// Returns a catalog of the tables that must be translated again, because the rules or the target's version changed.
     pub(super) fn retranslation(&mut self) -> Option<Catalog> {
         if self.is_translated || self.stream.engine.is_empty() {
             return None;
         }
+        let embeddings = self.embeddings();
         let outdated = self.tables.iter().filter_map(|table| {
             let wanted = table.wanted.as_deref()?;
             let source = table.source()?;
-            let (definition, translation) = self.translate(source.clone());
+            let (definition, translation) = self.translate(source.clone(), &embeddings);
             (definition != *wanted || translation != table.translation).then(|| source.clone())
         });
         let tables = Vec::from_iter(outdated);

@@ -107,7 +107,7 @@ impl Machine {
         Ok(())
     }
 
-    pub(super) fn catalog(&mut self, catalog: Catalog) {
+    pub(super) fn catalog(&mut self, mut catalog: Catalog) {
         for folding in &catalog.foldings {
             if self
                 .foldings
@@ -151,8 +151,10 @@ impl Machine {
                     .update(number, |table| depart(table, Departure::Unspecified, cohort));
             }
         }
+        let embeddings = self.resolve_embeddings(&mut catalog.tables);
         for definition in catalog.tables {
-            let (definition, translation) = self.translate(definition);
+            self.adopt_foreign_keys(&definition);
+            let (definition, translation) = self.translate(definition, &embeddings);
             let known = self.tables.with_id(definition.id);
             if known.is_none_or(|table| {
                 table.wanted.as_deref() != Some(&definition) || table.translation != translation

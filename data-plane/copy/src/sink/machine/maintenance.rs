@@ -18,6 +18,8 @@ const INSPECTION_COST_FACTOR: u32 = 20;
 const MAX_INSPECTION_INTERVAL: Duration = Duration::from_secs(30);
 /// How often to retry a publication or load that is waiting for other tables in its cohort or family.
 const COHORT_INTERVAL: Duration = Duration::from_secs(1);
+/// How often a table checks whether the tables that it embeds are loaded.
+const EMBEDDED_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The kind of a maintenance step. Only steps of the same kind share a transaction.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -38,7 +40,8 @@ impl Machine {
             .chain([self.catch_up_due_at(), self.job_due_at()])
             .flatten()
             .filter(|_| self.has_current_catalog() && !self.open.has_records);
-        steps.chain(self.reporting.due_at()).min()
+        let commit = (self.is_collecting() && !self.open.is_unfinished).then_some(self.commit_due_at);
+        steps.chain(commit).chain(self.reporting.due_at()).min()
     }
 
     /// Takes the faults that [`Step::Inspect`] has found.
@@ -134,6 +137,8 @@ impl Machine {
         };
         if self.has_job(number) {
             self.schedule.postpone(number, self.now + jobs::POLL_INTERVAL);
+        } else if !table.is_misnamed() && !table.has_failed() && self.awaits_embedded(&table) {
+            self.schedule.postpone(number, self.now + EMBEDDED_INTERVAL);
         } else if table.is_publishable() {
             self.plan_publication(&table);
         } else {

@@ -196,6 +196,7 @@ impl Machine {
         }
         findings.extend(self.divergence_notice());
         findings.extend(self.cast_findings());
+        findings.extend(self.embedding_findings());
         findings
     }
 

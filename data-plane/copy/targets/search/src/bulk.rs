@@ -17,11 +17,12 @@ use towpath_search_client::requests::{Action, action_line, parsed};
 
 use crate::Session;
 use crate::documents::Shape;
+use crate::embedding::layout::Embedded;
 use crate::errors::{ForTable, Result, diverged, engine_rejection, rejected};
 
 const BULK_PATH: &str = "/_bulk?filter_path=items.*.status,items.*.result,items.*.error";
 /// The default of `http.max_content_length`. Servers may disconnect on a larger request, which looks like an outage.
-const MAX_REQUEST_BYTES: usize = 100 << 20;
+pub(crate) const MAX_REQUEST_BYTES: usize = 100 << 20;
 /// The queue is flushed at this size, which limits memory use even with large bulk settings.
 const MAX_QUEUED_BYTES: usize = 16 << 20;
 
@@ -84,17 +85,32 @@ impl Session {
         } else {
             shape.row_id(row)
         };
-        self.enqueue(shape, id, Some(row)).await
+        self.changes.record(shape, &id, Some(row));
+        if shape.embedded.is_empty() {
+            return self.enqueue(shape, id, Some((row, &Embedded::default()))).await;
+        }
+        self.unjoined.push(shape, id, row);
+        if self.unjoined.is_full() {
+            Box::pin(self.flush()).await?;
+        }
+        Ok(())
     }
 
     pub(crate) async fn delete(&mut self, shape: &Arc<Shape>, id: String) -> Result<()> {
         if self.sentinels.get(&shape.index) == Some(&id) {
             self.sentinels.remove(&shape.index);
         }
+        self.changes.record(shape, &id, None);
         self.enqueue(shape, id, None).await
     }
 
     pub(crate) async fn flush(&mut self) -> Result<()> {
+        self.send_queue().await?;
+        Box::pin(self.join_rows()).await?;
+        self.send_queue().await
+    }
+
+    async fn send_queue(&mut self) -> Result<()> {
         let Queue { text, mut writes } = take(&mut self.queue);
         let cluster = Arc::clone(&self.cluster);
         let mut limit = cluster.batching.records;
@@ -138,13 +154,19 @@ impl Session {
         Ok(())
     }
 
-    async fn enqueue(&mut self, shape: &Arc<Shape>, id: String, row: Option<&[u8]>) -> Result<()> {
+    /// Queues a document, or with `None`, its deletion.
+    pub(crate) async fn enqueue(
+        &mut self,
+        shape: &Arc<Shape>,
+        id: String,
+        row: Option<(&[u8], &Embedded)>,
+    ) -> Result<()> {
         let Queue { text, writes } = &mut self.queue;
         let start = text.as_bytes().len();
         let action = row.map_or(Action::Delete, |_| Action::Index);
         action_line(text, action, &shape.index, &id, self.state.next_version());
-        if let Some(row) = row {
-            shape.write(text, row);
+        if let Some((row, embedded)) = row {
+            shape.write(text, row, embedded);
         }
         let end = text.as_bytes().len();
         let write = Write {
@@ -158,7 +180,7 @@ impl Session {
         writes.push(write);
         let batching = &self.cluster.batching;
         if end >= MAX_QUEUED_BYTES || writes.len() >= batching.records * batching.in_flight {
-            Box::pin(self.flush()).await?;
+            Box::pin(self.send_queue()).await?;
         }
         Ok(())
     }

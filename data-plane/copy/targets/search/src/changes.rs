@@ -18,7 +18,7 @@ use crate::errors::{Result, changed_by_pipeline, diverged};
 /// How many stored documents are read at once. They can have large values, so this bounds memory use.
 const MAX_READS: usize = 100;
 /// The maximum number of digests in one query. The default of `index.max_terms_count` is 65,536.
-const MAX_TERMS: usize = 10_000;
+pub(crate) const MAX_TERMS: usize = 10_000;
 const MISSING_ROW: &str = "the source changed a row that the copy lacks";
 
 impl Session {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use reqwest::Method;
 use serde_json::{Map, Value as Json, json};
 use towpath_connect::{ConfigDef, ConfigMap, ConnectorError, Result};
-use towpath_copy::keys::REPLACES;
+use towpath_copy::keys::{EMBED, REPLACES};
 use towpath_copy::messages::Name;
 use towpath_search_client::admin::{Admin, encoded};
 use towpath_search_client::client::Client;
@@ -45,12 +45,13 @@ impl Cluster {
         let definition = keys::proxy(keys::batching(keys::connection(ConfigDef::new()), flavour));
         let values = definition.parse(config)?;
         let connection = read_connection(flavour, config, &values)?;
+        let mut names = Names::new(config.get(PREFIX).unwrap_or_default().trim(), connector);
+        let rules = config.get(EMBED).unwrap_or_default().parse();
+        names.embed_rules =
+            rules.map_err(|error| ConnectorError::config(format!("cannot parse `{EMBED}`: {error}")))?;
         Ok(Arc::new(Self {
             admin: Admin::new(Arc::new(Client::new(&connection)?), &connection),
-            names: Arc::new(Names::new(
-                config.get(PREFIX).unwrap_or_default().trim(),
-                connector,
-            )),
+            names: Arc::new(names),
             batching: read_batching(&values),
             replaced_sink: config
                 .get(REPLACES)

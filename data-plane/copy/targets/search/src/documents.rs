@@ -19,13 +19,14 @@ use towpath_search_client::kind::Kind;
 use towpath_search_client::names::usable_id;
 
 use crate::cluster::Object;
+use crate::embedding::layout::{Embedded, EmbeddedField};
 use crate::errors::changed_by_pipeline;
 use crate::names::field_name;
 use crate::state::Index;
 
 /// An extra field of hashes, by which the sink can find documents however their columns are mapped. It lists, in order:
-/// a digest of the whole row if the table is keyless, a digest of each of [`Shape::digested`], and the checksums of the
-/// values if the index has an ingest pipeline.
+/// a digest of the whole row if the table is keyless, a digest of each of [`Shape::digested`], the digests of the
+/// embedded rows, and the checksums of the values if the index has an ingest pipeline.
 pub(crate) const DIGESTS: &str = "_towpath";
 /// The mapping types that take JSON objects.
 const OBJECT_TYPES: [&str; 6] = [
@@ -45,30 +46,31 @@ struct Digests {
     digests: Vec<String>,
 }
 
-struct Field {
-    column: u32,
-    name: String,
+pub(crate) struct Field {
+    pub(crate) column: u32,
+    pub(crate) name: String,
     /// The kind of the values, or of an array's elements.
-    kind: TypeKind,
+    pub(crate) kind: TypeKind,
     /// Whether the values are JSON arrays. The search engines need no special mapping for those.
     is_array: bool,
     /// Whether the column is an unsigned 64-bit integer. Indexes created by earlier releases map those as `double`.
     is_unsigned: bool,
     /// The mapping type, if a template has chosen it.
-    template_type: Option<String>,
+    pub(crate) template_type: Option<String>,
 }
 
 /// The fields of a table's columns, in order.
-pub(crate) struct Fields(Vec<Field>);
+pub(crate) struct Fields(pub(crate) Vec<Field>);
 
 /// The layout of a table's rows as documents of one index.
 pub(crate) struct Shape {
     pub(crate) place: Place,
     pub(crate) index: String,
     pub(crate) fields: Fields,
+    pub(crate) embedded: Vec<EmbeddedField>,
     /// The positions of the key's columns.
     key: Vec<usize>,
-    /// The foreign keys that are looked up by a digest, because searching their own fields could miss rows.
+    /// The foreign keys and joins that are looked up by a digest, because searching their fields could miss rows.
     digested: Vec<Reference>,
     /// `None` if the index has no checksums. The salt prevents guessing a redacted value from its checksum.
     checksum_salt: Option<String>,
@@ -117,16 +119,23 @@ impl Shape {
             place: place.clone(),
             index: index.name.clone(),
             fields,
+            embedded: table
+                .embeddings
+                .iter()
+                .map(|embedding| EmbeddedField::new(table, embedding, index))
+                .collect(),
             key: Vec::new(),
             digested: Vec::new(),
             checksum_salt: index.has_checksums.then(|| index.identity.clone()),
         };
         shape.key = shape.positions(&table.key).collect();
+        let joins = table.join_columns.iter().filter(|column| table.key != [**column]);
         shape.digested = table
             .references
             .iter()
-            .filter(|reference| !shape.is_searchable(reference))
             .cloned()
+            .chain(joins.copied().map(join_reference))
+            .filter(|reference| !shape.is_searchable(reference))
             .collect();
         shape
     }
@@ -155,6 +164,13 @@ impl Shape {
         let fields = self.fields.0.iter().filter(is_new);
         let mut properties =
             Object::from_iter(fields.map(|field| (field.name.clone(), field.mapping(unsigned_type))));
+        for field in self.embedded.iter().filter(|_| old.is_none()) {
+            properties.extend(
+                field
+                    .mapping(unsigned_type)
+                    .map(|mapping| (field.name.clone(), mapping)),
+            );
+        }
         if self.has_digests() {
             properties.insert(
                 DIGESTS.to_owned(),
@@ -184,6 +200,8 @@ impl Shape {
         old.fields.0.iter().all(is_kept)
             && !self.place.definition.columns.iter().any(needs_fill)
             && self.digested.iter().all(has_digest)
+            && self.place.definition.embeddings == old.place.definition.embeddings
+            && !(self.has_checksums() && self.place.definition.is_joined())
     }
 
     pub(crate) fn row_id(&self, row: &[u8]) -> String {
@@ -207,7 +225,7 @@ impl Shape {
     }
 
     /// Appends a complete row's document, on one line.
-    pub(crate) fn write(&self, out: &mut Text, row: &[u8]) {
+    pub(crate) fn write(&self, out: &mut Text, row: &[u8], embedded: &Embedded) {
         out.push_byte(b'{');
         let mut separator = "";
         let mut member = |out: &mut Text, name: &str| {
@@ -219,6 +237,10 @@ impl Shape {
             member(out, &field.name);
             field.write(out, cell.value());
         }
+        for (field, value) in self.embedded.iter().zip(&embedded.values) {
+            member(out, &field.name);
+            out.push(value);
+        }
         if self.has_digests() {
             let mut digests = Vec::from_iter(self.is_keyless().then(|| self.row_digest(row)));
             digests.extend(
@@ -226,6 +248,7 @@ impl Shape {
                     .iter()
                     .filter_map(|reference| self.reference_digest(reference, row)),
             );
+            digests.extend(embedded.digests());
             if self.has_checksums() {
                 let checksums = Cells::new(row)
                     .enumerate()
@@ -298,7 +321,7 @@ impl Shape {
     }
 
     fn has_digests(&self) -> bool {
-        self.is_keyless() || !self.digested.is_empty() || self.has_checksums()
+        self.is_keyless() || !self.digested.is_empty() || !self.embedded.is_empty() || self.has_checksums()
     }
 
     /// Returns `COLUMN:HASH`. Nulls have no checksum, so existing documents stay valid when a column is added.
@@ -348,7 +371,7 @@ impl Shape {
 }
 
 impl Field {
-    fn mapping(&self, unsigned_type: &str) -> Json {
+    pub(crate) fn mapping(&self, unsigned_type: &str) -> Json {
         let mut mapping = kind_of(self.kind).mapping();
         if self.is_unsigned {
             mapping["type"] = unsigned_type.into();
@@ -356,11 +379,11 @@ impl Field {
         mapping
     }
 
-    fn canonical<'a>(&self, value: &'a [u8]) -> Cow<'a, [u8]> {
+    pub(crate) fn canonical<'a>(&self, value: &'a [u8]) -> Cow<'a, [u8]> {
         canonical(if self.is_array { TypeKind::Json } else { self.kind }, value)
     }
 
-    fn write(&self, out: &mut Text, value: Option<&[u8]>) {
+    pub(crate) fn write(&self, out: &mut Text, value: Option<&[u8]>) {
         let Some(value) = value.map(String::from_utf8_lossy) else {
             return out.push(b"null");
         };
@@ -378,7 +401,7 @@ impl Field {
     }
 
     /// Converts a cell's text to the format used in documents, without JSON quotes.
-    fn text<'a>(&self, value: &'a str) -> Cow<'a, str> {
+    pub(crate) fn text<'a>(&self, value: &'a str) -> Cow<'a, str> {
         match self.kind {
             TypeKind::Boolean if !self.is_array => if value == "t" { "true" } else { "false" }.into(),
             TypeKind::Timestamp | TypeKind::Instant => value
@@ -428,6 +451,14 @@ impl Field {
             |json: &str| json.starts_with('"') || (!is_container(json) && json.len() <= MAX_NUMBER_BYTES);
         serde_json::from_str::<Vec<&RawValue>>(text)
             .is_ok_and(|elements| elements.iter().all(|element| is_scalar(element.get())))
+    }
+}
+
+/// Describes a join column as a foreign key without actions, so that it is looked up in the same way.
+pub(crate) fn join_reference(column: u32) -> Reference {
+    Reference {
+        columns: vec![column],
+        ..Reference::default()
     }
 }
 

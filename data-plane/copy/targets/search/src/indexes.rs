@@ -1,12 +1,14 @@
 //! Creates, alters, renames, publishes and drops the tables' indexes. Readers see the result only after the commit.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde_json::{Value as Json, json};
 use sha2::{Digest, Sha256};
 use towpath_connect::ConnectorError;
 use towpath_copy::cells::{self, Cell, Cells};
-use towpath_copy::messages::{Name, Problem};
+use towpath_copy::keys::EMBED;
+use towpath_copy::messages::{Name, Problem, Table};
 use towpath_copy::sink::{Alteration, FaultKind, Place, Publication, Role};
 use towpath_search_client::admin::encoded;
 use towpath_search_client::index::{PIPELINE_KEYS, has_ingest_pipeline, identity, stores_source};
@@ -97,14 +99,8 @@ impl Session {
         let (name, definition, mut template_aliases) = self.create_from_templates(alias).await?;
         // Remove the aliases that templates added, so that searches do not see the index while it is incomplete.
         let early_aliases = object(&definition["aliases"]);
-        cluster
-            .change_aliases(
-                early_aliases
-                    .keys()
-                    .map(|alias| remove_alias(&name, alias))
-                    .collect(),
-            )
-            .await?;
+        let removals = early_aliases.keys().map(|alias| remove_alias(&name, alias));
+        cluster.change_aliases(removals.collect()).await?;
         template_aliases.extend(early_aliases);
         // An alias can have only one write index. Keeping the flag would prevent creating the template's next index.
         for definition in template_aliases.values_mut().filter_map(Json::as_object_mut) {
@@ -113,8 +109,6 @@ impl Session {
 
         let mappings = &definition["mappings"];
         let settings = &definition["settings"]["index"];
-        let field_type =
-            |(name, mapping): (String, Json)| (name, mapping["type"].as_str().unwrap_or("object").to_owned());
         let is_reload = self.state.index(visible(place).mark()).is_some()
             || !cluster.replaceable(alias).await?.is_empty();
         let is_hidden = is_reload && settings["hidden"] != "true";
@@ -124,14 +118,12 @@ impl Session {
             alias: alias.to_owned(),
             identity: self.state.identify(&definition),
             is_hidden,
-            template_fields: object(&mappings["properties"])
-                .into_iter()
-                .map(field_type)
-                .collect(),
+            template_fields: template_fields(mappings, &place.definition),
             template_aliases,
             replaces: None,
             has_checksums: has_ingest_pipeline(settings) || !pipelines.is_empty(),
             template_digest: template_digest(&definition),
+            joined_indexes: self.joined_indexes(&place.definition),
         };
         self.state.set_index(place.mark(), Some(index));
         if !stores_source(&mappings["_source"], settings) || mappings["_routing"]["required"] == true {
@@ -140,7 +132,22 @@ impl Session {
             );
             return Err(rejected(place, reason, "remove that from the template"));
         }
-        let mut changes = raised_field_limit(place.definition.columns.len(), settings);
+        if self.index(place)?.has_checksums && place.definition.is_joined() {
+            let reason =
+                format!("its index has an ingest pipeline, but `{EMBED}` must read documents back unchanged");
+            return Err(rejected(
+                place,
+                reason,
+                "remove the pipeline from the index and its template",
+            ));
+        }
+        let embedded = place
+            .definition
+            .embeddings
+            .iter()
+            .map(|field| 1 + field.columns.len());
+        let mut changes =
+            raised_field_limit(place.definition.columns.len() + embedded.sum::<usize>(), settings);
         changes.extend(pipelines);
         if is_hidden {
             changes.insert("index.hidden".to_owned(), true.into());
@@ -246,7 +253,10 @@ impl Session {
                 .map(|column| (old.position(column.id), column.fill.as_deref())),
         );
         let kept = Vec::from_iter(origins.iter().filter_map(|(at, _)| *at));
+        let mut done = 0;
         while !hits.is_empty() {
+            self.report_progress(altered, done, scroll.total());
+            done += hits.len();
             for hit in hits {
                 let stored = old.read(hit.source.as_deref(), &kept)?;
                 let stored = Vec::from_iter(Cells::new(&stored));
@@ -330,6 +340,18 @@ pub(crate) fn write_block(name: &str, found: &Json) -> Option<Problem> {
         format!("index \"{name}\" is {state}"),
         format!("in the target, run `{request}`"),
     ))
+}
+
+/// Returns the type of each mapped field. The columns of an embedded field are listed as `FIELD.COLUMN`.
+fn template_fields(mappings: &Json, table: &Table) -> BTreeMap<String, String> {
+    let mut fields = object(&mappings["properties"]);
+    for parent in table.embeddings.iter().map(|embedding| &embedding.field) {
+        let columns = object(&mappings["properties"][parent]["properties"]).into_iter();
+        fields.extend(columns.map(|(name, mapping)| (format!("{parent}.{name}"), mapping)));
+    }
+    let field_type =
+        |(name, mapping): (String, Json)| (name, mapping["type"].as_str().unwrap_or("object").to_owned());
+    fields.into_iter().map(field_type).collect()
 }
 
 /// Hashes the parts of a new index's definition that decide which documents it accepts.

@@ -11,6 +11,7 @@ mod caveats;
 mod changes;
 mod cluster;
 mod documents;
+mod embedding;
 mod errors;
 mod indexes;
 mod inspection;
@@ -30,14 +31,15 @@ use towpath_connect::target::TargetDeclaration;
 use towpath_connect::{ConfigMap, ConfigWarning, ConnectorError, TopicPartition};
 use towpath_copy::messages::Problem;
 use towpath_copy::sink::{
-    Action, Atomicity, FaultKind, Found, Inspection, Lookup, Mark, Page, Pages, Place, Role, Stored,
-    TableFault, Target, TargetError, TargetPlugin,
+    Action, Atomicity, FaultKind, Found, Inspection, Lookup, Mark, Page, Pages, Place, ProgressReporter,
+    Role, Stored, TableFault, Target, TargetError, TargetPlugin,
 };
 use towpath_copy::translation::Dialect;
 use towpath_copy::verify::TargetReader;
 
 use self::bulk::Queue;
 use self::cluster::Cluster;
+use self::embedding::{Changes, Roots, Unjoined};
 use self::errors::{ForTable, Result, diverged};
 use self::state::State;
 
@@ -58,6 +60,11 @@ struct Session {
     /// For each index, the ID of one document that should exist. Inspections read it to detect an emptied index.
     sentinels: HashMap<String, String>,
     has_journal_mapping: bool,
+    /// The tables that embed rows, as of the last commit.
+    roots: Roots,
+    unjoined: Unjoined,
+    changes: Changes,
+    on_progress: Option<ProgressReporter>,
 }
 
 #[async_trait]
@@ -92,19 +99,36 @@ impl Target for SearchTarget {
             queue: Queue::default(),
             sentinels: HashMap::new(),
             has_journal_mapping: false,
+            roots: Roots::default(),
+            unjoined: Unjoined::default(),
+            changes: Changes::default(),
+            on_progress: None,
         };
         session.switch_aliases().await?;
         session.state.apply_trims().await?;
         let stored = session.state.to_stored().await?;
+        // The caller reports a state that cannot be decoded.
+        if let Ok(decoded) = stored.decode() {
+            session.roots.update(&decoded.tables, &session.state);
+        }
         self.session = Some(session);
         Ok(stored)
+    }
+
+    fn set_progress_reporter(&mut self, reporter: ProgressReporter) {
+        if let Some(session) = &mut self.session {
+            session.on_progress = Some(reporter);
+        }
     }
 
     async fn execute(&mut self, actions: &[Action]) -> Result<()> {
         let session = self.session()?;
         for action in actions {
             if let Err(mut error) = session.perform(action).await {
-                if matches!(action, Action::Load(..) | Action::Write(_) | Action::Alter(_)) {
+                if matches!(
+                    action,
+                    Action::Load(..) | Action::Write(_) | Action::Alter(_) | Action::Commit(_)
+                ) {
                     error = session.reclassify(error).await;
                 }
                 return session.fail(error).await;
@@ -176,7 +200,10 @@ impl SearchTarget {
 impl Session {
     async fn perform(&mut self, action: &Action) -> Result<()> {
         match action {
-            Action::Begin { expected, token, .. } => self.state.begin(*expected, *token)?,
+            Action::Begin { expected, token, .. } => {
+                self.state.begin(*expected, *token)?;
+                self.changes = self.roots.watch();
+            }
             Action::Create(place) => self.create(place).await.for_table(place)?,
             Action::Load(place, loads) => self.load(place, loads).await?,
             Action::Index { .. } | Action::NoWait => {}
@@ -191,6 +218,9 @@ impl Session {
             }
             Action::Prune(place, _) => return Err(diverged(place, "a partition was dropped").into()),
             Action::Alter(alterations) => {
+                // Alter embedded tables first, so that the rewrite of a root can already join them.
+                let mut alterations = Vec::from_iter(alterations);
+                alterations.sort_by_key(|alteration| !alteration.definition.embeddings.is_empty());
                 for alteration in alterations {
                     self.alter(alteration).await.for_table(&alteration.place)?;
                 }
@@ -202,6 +232,7 @@ impl Session {
             Action::Append(pages) => self.append(pages).await?,
             Action::Trim(pages) => self.state.trim(pages.as_ref()),
             Action::Commit(checkpoint) => {
+                Box::pin(self.update_roots(checkpoint)).await?;
                 self.state.commit(checkpoint).await?;
                 self.switch_aliases().await?;
                 self.state.apply_trims().await?;
@@ -250,6 +281,7 @@ impl Session {
 
     async fn roll_back(&mut self) -> Result<()> {
         self.queue = Queue::default();
+        self.unjoined = Unjoined::default();
         if self.state.roll_back() {
             // Delete the indexes that the transaction created, because they count towards the shard limit.
             self.delete_unused(&self.cluster.aliases().await?).await;

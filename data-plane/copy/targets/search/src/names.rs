@@ -2,7 +2,7 @@
 
 use sha2::{Digest, Sha256};
 use towpath_copy::messages::{Name, Problem, Table, TypeKind};
-use towpath_copy::translation::{Dialect, Limits};
+use towpath_copy::translation::{Dialect, EmbedRules, Limits};
 use towpath_search_client::names::{RESERVED_NAMES, valid_index_name};
 
 use crate::documents::{DIGESTS, UNSIGNED_LONG, kind_of};
@@ -18,6 +18,7 @@ pub(crate) struct Names {
     pub(crate) state: String,
     /// A hash that identifies the sink. It is the suffix of every table's index name.
     tag: String,
+    pub(crate) embed_rules: EmbedRules,
 }
 
 impl Names {
@@ -31,6 +32,7 @@ impl Names {
             connector: connector.to_owned(),
             state,
             tag,
+            embed_rules: EmbedRules::default(),
         }
     }
 
@@ -93,6 +95,10 @@ impl Dialect for Names {
 
     fn default_rules(&self) -> &'static str {
         "tinyint(1)=boolean"
+    }
+
+    fn embed_rules(&self) -> Option<&EmbedRules> {
+        Some(&self.embed_rules)
     }
 
     fn table_name(&self, schema: Option<&str>, name: &str) -> Result<Name, String> {

@@ -59,6 +59,9 @@ pub(crate) struct Index {
     /// A hash of what index templates contributed when the index was created.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) template_digest: String,
+    /// For each join of `copy.embed`, the index with which all documents agree. Empty if some may be outdated.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) joined_indexes: Vec<String>,
 }
 
 /// A committed replacement of a table's index, for which the aliases may still have to be moved.
@@ -228,6 +231,19 @@ impl State {
         entry.index(table.role)
     }
 
+    /// Returns the index that has this alias as of the open transaction.
+    pub(crate) fn visible_index(&self, alias: &str) -> Option<&Index> {
+        let changed = &self.transaction.changed;
+        let unchanged = self
+            .committed
+            .iter()
+            .filter(|(number, _)| !changed.contains_key(number));
+        let mut indexes = unchanged
+            .chain(changed)
+            .filter_map(|(_, entry)| entry.visible.as_ref());
+        indexes.find(|index| index.alias == alias)
+    }
+
     pub(crate) fn set_index(&mut self, table: Mark, index: Option<Index>) {
         let entry = self.entry(table.number);
         match table.role {
@@ -378,8 +394,12 @@ impl State {
             let before = self.committed.remove(&number).unwrap_or_default();
             let kept = set_aside.remove(&number);
             self.head.kept.extend(kept.iter().map(|index| index.name.clone()));
-            let old = before.visible;
-            let new = kept.or(entry.visible.clone());
+            let mut old = before.visible;
+            let mut new = kept.or(entry.visible.clone());
+            // A change of only this field must not cause a switch, which would fail for a closed index.
+            for index in old.iter_mut().chain(&mut new) {
+                index.joined_indexes.clear();
+            }
             if old != new {
                 self.head.switches.push(Switch { old, new });
             }

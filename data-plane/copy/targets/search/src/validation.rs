@@ -8,7 +8,7 @@ use serde_json::{Value as Json, json};
 use towpath_connect::error::Chain;
 use towpath_connect::{ConfigMap, ConfigWarning, Result};
 use towpath_copy::adoption;
-use towpath_copy::keys::{CHECK_TABLES, ORDERED, REPLACES};
+use towpath_copy::keys::{CHECK_TABLES, EMBED, ORDERED, REPLACES};
 use towpath_copy::messages::{Name, Problem};
 use towpath_copy::sink::Settings;
 use towpath_copy::translation::Checked;
@@ -65,12 +65,23 @@ async fn check(config: &ConfigMap, warnings: &mut Vec<ConfigWarning>) -> Result<
         return Ok(());
     }
     let settings = Settings::from_config(config)?;
-    let mut checked = settings.translator(cluster.names.clone()).check(config);
+    let translator = settings.translator(cluster.names.clone());
+    let mut checked = translator.check(config);
     warnings.append(&mut checked.warnings);
     warnings.extend(caveats::warnings(&checked.definitions));
     if checked.tables.is_empty() {
         return Ok(());
     }
+    let embeddings = translator.embeddings(&checked.engine, checked.definitions.iter());
+    for (_, Problem { reason, fix }) in embeddings.problems {
+        warnings.push(ConfigWarning::new(ORDERED, format!("{reason}; {fix}")));
+    }
+    warnings.extend(
+        embeddings
+            .warnings
+            .into_iter()
+            .map(|message| ConfigWarning::new(EMBED, message)),
+    );
     check_permissions(&cluster, warnings).await;
     let mut adopted = BTreeSet::new();
     if let Some(source) = adoption::requested(config) {

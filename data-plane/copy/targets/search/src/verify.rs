@@ -4,18 +4,20 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use towpath_connect::{ConfigMap, Result};
+use towpath_connect::{ConfigMap, ConnectorError, Result};
 use towpath_copy::cells::{Cell, Cells};
 use towpath_copy::messages::Table;
+use towpath_copy::sink::TableCopy;
 use towpath_copy::translation::Translator;
 use towpath_copy::verify::{
-    ColumnMismatch, RowConsumer, SinkState, SnapshotReader, TargetReader, TargetTable,
+    ColumnMismatch, OutdatedDocument, RowConsumer, SinkState, SnapshotReader, TargetReader, TargetTable,
 };
 use towpath_search_client::index::identity;
 use towpath_search_client::scroll::{Hit, Scroll};
 
 use crate::cluster::{Cluster, object};
 use crate::documents::{DIGESTS, Fields};
+use crate::embedding::audit::Audit;
 use crate::names::{alias_of, field_name};
 use crate::state::State;
 
@@ -23,6 +25,9 @@ struct Reader {
     cluster: Arc<Cluster>,
     translator: Translator,
     scan: Option<Scan>,
+    audit: Option<Audit>,
+    /// The tables that embed rows or are embedded, by their source IDs, as of the last `begin`.
+    joined: BTreeMap<u64, TableCopy>,
 }
 
 struct Scan {
@@ -39,7 +44,16 @@ pub(crate) fn open(config: &ConfigMap) -> Result<Box<dyn TargetReader>> {
         cluster,
         translator,
         scan: None,
+        audit: None,
+        joined: BTreeMap::new(),
     }))
+}
+
+impl Reader {
+    /// The target's definition of a table that embeds rows or is embedded.
+    fn definition(&self, table: u64) -> Option<&Table> {
+        self.joined.get(&table)?.wanted.as_deref()
+    }
 }
 
 #[async_trait]
@@ -83,6 +97,9 @@ impl SnapshotReader for Reader {
         if let Some(scan) = self.scan.take() {
             scan.scroll.close().await;
         }
+        if let Some(audit) = self.audit.take() {
+            audit.scroll.close().await;
+        }
     }
 }
 
@@ -108,7 +125,41 @@ impl TargetReader for Reader {
         if !state.switches().is_empty() {
             return Ok(None);
         }
-        SinkState::from_stored(&state.to_stored().await?)
+        let stored = state.to_stored().await?;
+        let tables = stored.decode()?.tables.into_iter();
+        let joined = tables.filter(|table| table.wanted.as_deref().is_some_and(Table::is_joined));
+        self.joined = joined
+            .filter_map(|table| Some((table.progress.id?, table)))
+            .collect();
+        SinkState::from_stored(&stored)
+    }
+
+    fn embedded_tables(&self, table: u64) -> Vec<u64> {
+        let names = Vec::from_iter(self.definition(table).into_iter().flat_map(Table::embedded_names));
+        let embedded = self
+            .joined
+            .iter()
+            .filter(|(_, other)| names.contains(&other.name()));
+        embedded.map(|(id, _)| *id).collect()
+    }
+
+    async fn open_embedded(&mut self, table: u64, documents: Option<&[String]>) -> Result<()> {
+        self.close().await;
+        let state = State::read(&self.cluster).await?;
+        let audit = self
+            .joined
+            .get(&table)
+            .and_then(|root| Audit::new(&self.cluster, state, root, documents));
+        self.audit = Some(audit.ok_or_else(|| ConnectorError::retriable("the table no longer embeds rows"))?);
+        Ok(())
+    }
+
+    async fn check_embedded(&mut self, outdated: &mut Vec<OutdatedDocument>) -> Result<usize> {
+        let audit = self
+            .audit
+            .as_mut()
+            .expect("a table is opened before it is checked");
+        audit.check_page(&self.cluster, outdated).await
     }
 
     async fn inspect(&mut self, tables: &[&Table]) -> Result<BTreeMap<u64, TargetTable>> {
@@ -119,6 +170,9 @@ impl TargetReader for Reader {
                 storage.push_str(&identity(index));
                 let mut fields = object(&index["mappings"]["properties"]);
                 fields.remove(DIGESTS);
+                for embedding in self.definition(table.id).iter().flat_map(|root| &root.embeddings) {
+                    fields.remove(&embedding.field);
+                }
                 let missing = table
                     .columns
                     .iter()

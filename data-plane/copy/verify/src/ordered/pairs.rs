@@ -105,5 +105,6 @@ pub(super) fn adopt_ids(tables: &mut [SourceTable], state: &SinkState) {
         table.key = key;
         table.references = references;
         table.indexes = Vec::new();
+        table.foreign_keys = Vec::new();
     }
 }

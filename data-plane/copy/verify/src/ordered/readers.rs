@@ -26,7 +26,7 @@ const MAX_BATCH_ROWS: usize = 16_384;
 pub(super) struct Reader<'a, R: SnapshotReader + ?Sized> {
     context: &'a Context<'a>,
     side: Side,
-    reader: Box<R>,
+    pub(super) reader: Box<R>,
     /// When [`SnapshotReader::is_blocking`] was last called.
     checked: Instant,
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use towpath_cdc::TableId;
-use towpath_copy::messages::{Catalog, Name, Problem, Table};
+use towpath_copy::messages::{Catalog, ForeignKey, Name, Problem, Table};
 
 use super::state::{Entry, Flaw};
 use super::statements::shadowed;
@@ -197,6 +197,26 @@ impl Schema {
         Some(Problem::new(format!("{subject} {reason}"), fix))
     }
 
+    /// The single-column foreign keys between copied tables.
+    fn foreign_keys(&self, entry: &Entry, copied: &Table) -> Vec<ForeignKey> {
+        let keys = entry.shape.foreign_keys.iter().filter_map(|key| {
+            let ([column], [parent_column]) = (&key.columns[..], &key.parent_columns[..]) else {
+                return None;
+            };
+            let parent = self
+                .state
+                .entries
+                .get(&key.parent)
+                .filter(|parent| parent.id != 0)?;
+            Some(ForeignKey {
+                column: copied.column(entry.shape.column(column)?.id)?.id,
+                parent: Some(Name::new(&parent.name.namespace, &parent.name.name)),
+                parent_column: parent.shape.column(parent_column)?.name.clone(),
+            })
+        });
+        keys.collect()
+    }
+
     /// Returns `old` if that is still valid.
     fn define(
         &mut self,
@@ -206,6 +226,7 @@ impl Schema {
     ) -> Option<Arc<Definition>> {
         let entry = self.state.entries.get(key)?;
         let (view, references) = (entry.view.clone()?, self.references(entry));
+        let foreign_keys = self.foreign_keys(entry, &view.table);
         let problems = [
             self.problem(entry, "it"),
             view.table.withheld.clone(),
@@ -240,6 +261,7 @@ impl Schema {
         if let Some(old) = old.filter(|old| Arc::ptr_eq(&old.view, &view))
             && (old.table.generation, old.table.refresh) == (generation, refresh)
             && (&old.table.withheld, &old.table.references) == (&withheld, &references)
+            && old.table.foreign_keys == foreign_keys
         {
             return Some(Arc::clone(old));
         }
@@ -252,6 +274,7 @@ impl Schema {
                 refresh,
                 withheld,
                 references,
+                foreign_keys,
                 ..view.table.clone()
             },
             name: entry.name.clone(),

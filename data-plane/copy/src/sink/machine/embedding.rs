@@ -1,0 +1,103 @@
+//! Keeps the definitions in line with `copy.embed`, and loads embedded tables before the tables that embed them.
+
+use std::sync::Arc;
+
+use foldhash::HashSet;
+use towpath_connect::{Finding, FindingKind, Severity};
+
+use super::Machine;
+use crate::keys::EMBED;
+use crate::messages::{StagingPhase, Table};
+use crate::sink::state::TableCopy;
+use crate::sink::tables::cohort_of;
+use crate::translation::Embeddings;
+
+impl Machine {
+    pub(super) fn embeddings(&self) -> Embeddings {
+        let sources = self.copied().map(|(_, source)| source);
+        self.translator.embeddings(&self.stream.engine, sources)
+    }
+
+    /// Resolves the rules with a catalog's definitions. Adds the other tables that the result may change to `listed`.
+    pub(super) fn resolve_embeddings(&self, listed: &mut Vec<Table>) -> Embeddings {
+        if !self.translator.can_embed() {
+            for table in listed {
+                table.foreign_keys.clear();
+            }
+            return Embeddings::default();
+        }
+        let ids = HashSet::from_iter(listed.iter().map(|table| table.id));
+        let others = || self.copied().filter(|(wanted, _)| !ids.contains(&wanted.id));
+        let sources = others().map(|(_, source)| source).chain(listed.iter());
+        let embeddings = self.translator.embeddings(&self.stream.engine, sources);
+        let affected = others().filter(|(wanted, _)| embeddings.may_change(wanted));
+        listed.extend(affected.map(|(_, source)| source.clone()));
+        embeddings
+    }
+
+    /// Stores a table's new foreign keys apart from its other changes, because they alone must not cause a reload.
+    pub(super) fn adopt_foreign_keys(&mut self, source: &Table) {
+        let is_outdated = |known: &&TableCopy| {
+            known
+                .source()
+                .is_some_and(|old| old.foreign_keys != source.foreign_keys)
+        };
+        if let Some(known) = self.tables.with_id(source.id).filter(is_outdated) {
+            self.tables.update(known.progress.number, |table| {
+                let translation = table.translation.as_mut().map(Arc::make_mut);
+                if let Some(old) = translation.and_then(|translation| translation.source.as_mut()) {
+                    old.foreign_keys.clone_from(&source.foreign_keys);
+                }
+            });
+        }
+    }
+
+    /// Whether a table's load or publication should wait for a table that it embeds. Documents are then written once,
+    /// and are complete when they become visible. The target updates them in any case.
+    pub(super) fn awaits_embedded(&self, root: &TableCopy) -> bool {
+        let is_awaited = |table: &TableCopy| {
+            // Tables can embed each other, a cohort waits for all its members, and a family for an unpublished load.
+            let is_root = table.wanted.iter().any(|wanted| !wanted.embeddings.is_empty());
+            let may_await_root = (is_root && table.progress.number >= root.progress.number)
+                || cohort_of(table).is_some()
+                || (root.is_publishable() && table.progress.phase() == StagingPhase::Unspecified);
+            table.needs_load() && table.problem().is_none() && !may_await_root
+        };
+        let mut names = root.wanted.iter().flat_map(|wanted| wanted.embedded_names());
+        root.needs_load()
+            && names.any(|name| {
+                self.tables
+                    .iter()
+                    .any(|table| table.name() == name && is_awaited(table))
+            })
+    }
+
+    /// Reports the rules whose own table is not copied. Any other unusable rule parks its table.
+    pub(super) fn embedding_findings(&self) -> Vec<Finding> {
+        if !self.committed.has_catalog {
+            return Vec::new();
+        }
+        let unmatched = self
+            .embeddings()
+            .problems
+            .into_iter()
+            .filter(|(roots, _)| roots.is_empty());
+        let findings = unmatched.map(|(_, problem)| {
+            Finding::new(
+                FindingKind::IncompleteCopy,
+                Severity::Degraded,
+                problem.reason,
+                problem.fix,
+            )
+            .with_key(EMBED)
+        });
+        findings.collect()
+    }
+
+    /// The target's and the source's definition of each copied table.
+    fn copied(&self) -> impl Iterator<Item = (&Table, &Table)> {
+        self.tables
+            .iter()
+            .filter_map(|table| table.wanted.as_deref().zip(table.source()))
+    }
+}

@@ -1,0 +1,236 @@
+//! Parses and resolves rules without a target.
+
+use std::sync::Arc;
+
+use rand::rngs::SmallRng;
+use rand::seq::IndexedRandom;
+use rand::{Rng, SeedableRng};
+
+use super::rules::JoinClause;
+use super::*;
+use crate::messages::ForeignKey;
+use crate::translation::{Dialect, Limits, Verbatim, encode_definitions};
+
+const PIECES: [&str; 16] = [
+    "a", "B", "é", "1", "_", "on", " ", ".", ",", ":", ";", "(", ")", "=", "\"", "`",
+];
+
+#[derive(Debug)]
+struct Documents(EmbedRules);
+
+impl Dialect for Documents {
+    fn is_native(&self, _: &str) -> bool {
+        false
+    }
+
+    fn limits(&self) -> Limits {
+        Limits::NONE
+    }
+
+    fn embed_rules(&self) -> Option<&EmbedRules> {
+        Some(&self.0)
+    }
+
+    fn table_name(&self, schema: Option<&str>, name: &str) -> Result<Name, String> {
+        Verbatim.table_name(schema, name)
+    }
+
+    fn column_identity(&self, name: &str) -> Result<String, String> {
+        Ok(name.replace('.', "_"))
+    }
+
+    fn adapt(&self, _: &mut Table, _: &str) -> Result<Vec<String>, Problem> {
+        Ok(Vec::new())
+    }
+}
+
+/// Writes random rules to `text`, and returns what they mean.
+struct Generator {
+    random: SmallRng,
+    text: String,
+}
+
+impl Generator {
+    fn name(&mut self, after: &str) -> String {
+        let count = self.random.random_range(1..4);
+        let name = String::from_iter(PIECES.choose_multiple(&mut self.random, count).copied());
+        self.text += after;
+        self.text += ["", " ", "\n"].choose(&mut self.random).unwrap();
+        if name.chars().all(char::is_alphanumeric) {
+            self.text += &name;
+        } else {
+            self.text += &format!("\"{}\"", name.replace('"', "\"\""));
+        }
+        name
+    }
+
+    fn table(&mut self, after: &str) -> Name {
+        let first = self.name(after);
+        if self.random.random() {
+            Name::new(first, self.name("."))
+        } else {
+            Name::new("", first)
+        }
+    }
+
+    fn rule(&mut self, after: &str) -> Rule {
+        let mut rule = Rule {
+            root: self.table(after),
+            field: self.name("."),
+            joins: Vec::new(),
+            columns: Vec::new(),
+        };
+        let last = self.random.random_range(0..3);
+        for at in 0..=last {
+            let table = self.table(if at == 0 { ":" } else { "," });
+            if at == last {
+                let separators = &["(", ",", ","][..self.random.random_range(1..=3)];
+                rule.columns = separators.iter().map(|after| self.name(after)).collect();
+                self.text += ")";
+            }
+            let on = self.random.random_bool(0.5).then(|| On {
+                outer: self.name(" oN "),
+                own: self.name("="),
+            });
+            rule.joins.push(JoinClause { table, on });
+        }
+        rule
+    }
+}
+
+/// The first column is the key. `COLUMN>PARENT` is a foreign key, and `name` is case-insensitive text.
+fn table(schema: &str, name: &str, columns: &str) -> Table {
+    let mut table = Table {
+        name: Some(Name::new(schema, name)),
+        key: vec![1],
+        ..Table::default()
+    };
+    for (id, column) in (1..).zip(columns.split(' ')) {
+        let (name, parent) = column.split_once('>').unwrap_or((column, ""));
+        let kind = if name == "name" {
+            TypeKind::Text
+        } else {
+            TypeKind::Int32
+        };
+        table.columns.push(Column {
+            id,
+            name: name.to_owned(),
+            r#type: Some(Type {
+                kind: kind.into(),
+                ..Type::default()
+            }),
+            collation: (name == "name").then(|| Name::new("", "utf8mb4_general_ci")),
+            ..Column::default()
+        });
+        table
+            .foreign_keys
+            .extend((!parent.is_empty()).then(|| ForeignKey {
+                column: id,
+                parent: Some(Name::new(schema, parent)),
+                parent_column: "id".to_owned(),
+            }));
+    }
+    table
+}
+
+/// Resolves the rules as validation does.
+fn resolve(rules: &str) -> Embeddings {
+    let tables = [
+        table("blog", "posts", "id author>users editor>users parent>posts name"),
+        table("blog", "users", "id name"),
+        table("blog", "links", "id post>posts tag>tags"),
+        table("blog", "tags", "id name"),
+        table("shop", "tags", "id"),
+    ];
+    let definitions = encode_definitions("mysql", &tables);
+    let config = [(crate::keys::CHECK_DEFINITIONS, definitions.as_str())]
+        .into_iter()
+        .collect();
+    let translator = Translator::from_config(Arc::new(Documents(rules.parse().unwrap())), &config).unwrap();
+    translator.embeddings("mysql", translator.check(&config).definitions.iter())
+}
+
+#[test]
+fn random_rules_are_parsed_exactly_and_damaged_ones_never_panic() {
+    for seed in 0..2000 {
+        let mut generator = Generator {
+            random: SmallRng::seed_from_u64(seed),
+            text: String::new(),
+        };
+        let rules = vec![generator.rule(""), generator.rule(";")];
+        let Generator { mut random, mut text } = generator;
+        assert_eq!(text.parse::<EmbedRules>().unwrap().0, rules, "{text}");
+
+        let mut ends = [0; 2].map(|_| text.floor_char_boundary(random.random_range(0..=text.len())));
+        ends.sort_unstable();
+        text.replace_range(ends[0]..ends[1], PIECES.choose(&mut random).unwrap());
+        for rule in text.parse::<EmbedRules>().unwrap_or_default().0 {
+            assert!(
+                (1..=3).contains(&rule.joins.len()) && !rule.columns.is_empty(),
+                "{text}"
+            );
+        }
+    }
+}
+
+#[test]
+fn unsupported_syntax_is_refused_with_the_supported_form() {
+    let long = "b(c); a.f: ".repeat(10_000) + "b(c)";
+    for joins in [
+        "",
+        "b",
+        "b()",
+        "b(*)",
+        "b(count(c))",
+        "b(c), d(e)",
+        "b, c, d, e(f)",
+        "b(c) ON a.x=b.y",
+        "b(c) ON x=y AND v=w",
+        &long,
+    ] {
+        let error = format!("a.f: {joins}").parse::<EmbedRules>().unwrap_err();
+        assert!(error.to_string().contains("a rule is `TABLE.FIELD: "), "{error}");
+    }
+}
+
+#[test]
+fn the_only_foreign_key_in_either_direction_replaces_on() {
+    let inferred = resolve("posts.tags: links, tags(name)");
+    let explicit = resolve("blog.posts.tags: links ON id=post, blog.tags(name) ON tag=id");
+    assert_eq!(inferred.problems, []);
+    assert_eq!(inferred.fields, explicit.fields);
+}
+
+#[test]
+fn an_unusable_rule_names_its_cause() {
+    for (rules, expected) in [
+        ("posts.f: people(name)", "no copied table is named \"people\""),
+        ("tags.f: links(id)", "write `SCHEMA.tags`"),
+        ("posts.f: users(name)", "add `ON author=id` or `ON editor=id`"),
+        ("posts.f: posts(name)", "add `ON id=parent` or `ON parent=id`"),
+        ("posts.f: tags(name)", "no single-column foreign key"),
+        (
+            "posts.f: users(name) ON id=author",
+            "previous table's column first",
+        ),
+        ("posts.f: users(name) ON name=id", "cannot be compared exactly"),
+        (
+            "posts.f: links(name)",
+            "\"blog.links\" has no copied column \"name\"",
+        ),
+        ("posts.f: links(id, id)", "listed twice"),
+        ("posts.name: links(id)", "has a column with that name"),
+        ("posts.\"a.b\": links(id)", "does not allow that field name"),
+        ("posts.f: links(id); blog.posts.f: links(tag)", "another rule"),
+    ] {
+        let (roots, Problem { reason, fix }) = resolve(rules).problems.remove(0);
+        assert!(format!("{reason}; {fix}").contains(expected), "{reason}; {fix}");
+        assert!(!roots.is_empty());
+    }
+}
+
+#[test]
+fn a_case_insensitive_join_gets_a_warning() {
+    assert_eq!(resolve("posts.f: users(id) ON name=name").warnings.len(), 1);
+    assert_eq!(resolve("posts.f: users(name) ON author=id").warnings.len(), 0);
+}
