@@ -9,6 +9,7 @@ mod pipeline;
 mod results;
 mod runs;
 mod server;
+mod targets;
 mod usage;
 mod workload;
 
@@ -20,6 +21,7 @@ use self::loads::LoadCase;
 use self::results::Results;
 use self::runs::Bench;
 use self::server::Server;
+use self::targets::Target;
 use self::workload::Workload;
 use crate::Outcome;
 use crate::cdc::{name, selected};
@@ -40,6 +42,9 @@ pub(crate) struct Args {
     /// Instead, run these cases once each, with a large table beside a live one (native and ordered only)
     #[arg(long, value_enum, value_delimiter = ',', conflicts_with_all = ["only", "runs", "scale", "perf"])]
     loads: Vec<LoadCase>,
+    /// Instead, copy from PostgreSQL into this kind of target (native, ordered and local only)
+    #[arg(long, value_enum, conflicts_with_all = ["only", "loads", "perf"])]
+    target: Option<Target>,
     /// The number of rows in the large table
     #[arg(long, default_value_t = 2_000_000, requires = "loads", value_parser = clap::value_parser!(u32).range(1..))]
     rows: u32,
@@ -81,6 +86,9 @@ pub(crate) struct Args {
 pub(crate) async fn run(args: &Args) -> Outcome<()> {
     if !args.loads.is_empty() {
         return Box::pin(loads::run(args)).await;
+    }
+    if let Some(target) = args.target {
+        return Box::pin(targets::run(args, target)).await;
     }
     let mut cases = selected(&args.only);
     cases.retain(|case| args.only.contains(case) || *case != Case::TenMillion);

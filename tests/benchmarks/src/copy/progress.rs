@@ -35,7 +35,7 @@ pub(super) enum Destination<'d> {
 
 impl Runtime<'_> {
     /// The CPU time and the peak resident bytes, summed over the processes.
-    pub(super) fn usage(&self) -> Outcome<(Duration, u64)> {
+    pub(crate) fn usage(&self) -> Outcome<(Duration, u64)> {
         let (mut cpu, mut peak_bytes) = (Duration::ZERO, 0);
         for &pid in &self.pids {
             let usage = Usage::of(pid).map_err(|reason| format!("cannot measure process {pid}: {reason}"))?;

@@ -9,18 +9,23 @@ use crate::Outcome;
 /// A latency includes up to one interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Returns the sorted latencies in milliseconds, from the first row.
-pub(super) async fn measure(pipeline: &Pipeline<'_>) -> Outcome<Vec<f64>> {
-    let (tables, count) = (&pipeline.workload.tables, pipeline.workload.changed.rows);
-    let (table, existing) = (&tables.names[0], tables.rows);
-    let inserts = format!(
+/// Adds `count` rows to a narrow table that has `existing` rows.
+pub(super) fn insert_statement(table: &str, existing: u32, count: u32) -> String {
+    format!(
         "DO $$ DECLARE began timestamptz := clock_timestamp(); BEGIN FOR n IN 1..{count} LOOP \
            PERFORM pg_sleep_until(began + n * interval '1 ms'); \
            INSERT INTO {table} SELECT {existing} + n, customer, city, quantity, price, note, clock_timestamp() \
              FROM {table} WHERE id = 1; \
            COMMIT; \
          END LOOP; END $$"
-    );
+    )
+}
+
+/// Returns the sorted latencies in milliseconds, from the first row.
+pub(super) async fn measure(pipeline: &Pipeline<'_>) -> Outcome<Vec<f64>> {
+    let (tables, count) = (&pipeline.workload.tables, pipeline.workload.changed.rows);
+    let (table, existing) = (&tables.names[0], tables.rows);
+    let inserts = insert_statement(table, existing, count);
     let target = &pipeline.target.postgres()?.client;
     let sql = format!(
         "SELECT id, date_part('epoch', clock_timestamp()::timestamp - created) * 1000 \
