@@ -119,7 +119,7 @@ impl Endpoint {
             return Err(UrlError::Delimiter);
         }
         let (user, password) = split_once(url.login, ':').unwrap_or((url.login, ""));
-        let (host, port, path) = if let Some(default_port) = declaration.default_port {
+        let (host, port, path) = if let Some(default_port) = declaration.port_of(url.scheme) {
             let (host, port) = parse_address(url.hosts)?;
             (host, port.unwrap_or(default_port), parse_path(url.path, engine)?)
         } else {

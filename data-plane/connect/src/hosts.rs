@@ -86,7 +86,8 @@ pub fn check(host: Option<&str>, port: Option<u16>) -> Result<(), ForbiddenHost>
 pub fn check_target(target: &TargetDeclaration, config: &ConfigMap) -> crate::Result<()> {
     let text = config.get(URL).unwrap_or_default().trim();
     let url = DatabaseUrl::parse(text).filter(|url| target.has_scheme(url.scheme));
-    match (url, target.default_port) {
+    let default_port = url.as_ref().and_then(|url| target.port_of(url.scheme));
+    match (url, default_port) {
         (Some(_), None) if file_path(text).is_some() => Ok(()),
         (Some(url), Some(default_port)) if url.login.is_empty() && url.query.is_empty() => {
             let (host, port) = split_port(url.hosts, default_port);

@@ -135,8 +135,9 @@ impl App {
     }
 
     pub(crate) async fn delete(&self, name: &str) -> Result<(), ApiError> {
+        let targets = self.connected_targets();
         let (slot, copy) = self
-            .read(|state| (retained_slot(state, name), retained_copy(state, name)))
+            .read(|state| (retained_slot(state, name), retained_copy(state, name, &targets)))
             .await?;
         self.delete_with_notices(name, slot, copy).await
     }

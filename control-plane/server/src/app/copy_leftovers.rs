@@ -1,6 +1,7 @@
 //! Describes what a deleted connector of an ordered copy leaves behind, apart from a slot. It reads only the
 //! configuration. Nothing is removed, because a recreated connector resumes from it.
 
+use towpath_pipelines::DeclaredTarget;
 use towpath_state::ClusterState;
 use towpath_types::target::is_search_sink;
 use towpath_types::{ConnectorConfig, ConnectorKind, copy};
@@ -9,7 +10,7 @@ use towpath_types::{ConnectorConfig, ConnectorKind, copy};
 const MAX_NAME_BYTES: usize = 63;
 
 /// Returns `None` for other connectors, and for one that has never started.
-pub(super) fn retained_copy(state: &ClusterState, name: &str) -> Option<String> {
+pub(super) fn retained_copy(state: &ClusterState, name: &str, targets: &[DeclaredTarget]) -> Option<String> {
     let connector = state.connector(name)?;
     let has_started = connector.tasks_made_from.is_some() || !connector.topics.is_empty();
     if !connector.config.is_ordered_copy() || !has_started {
@@ -18,7 +19,7 @@ pub(super) fn retained_copy(state: &ClusterState, name: &str) -> Option<String> 
     let (what, removal) = if connector.kind == ConnectorKind::Sink {
         (
             "the copy and the sink's state remain in the target",
-            sink_removal(name, &connector.config),
+            sink_removal(name, &connector.config, targets),
         )
     } else {
         (
@@ -44,10 +45,14 @@ fn source_removal(config: &ConnectorConfig) -> Option<String> {
     Some(text)
 }
 
-pub(super) fn sink_removal(name: &str, config: &ConnectorConfig) -> String {
+pub(super) fn sink_removal(name: &str, config: &ConnectorConfig, targets: &[DeclaredTarget]) -> String {
     let url = config.get("connection.url").unwrap_or_default().trim();
     let schema = format!("_towpath_{name}");
-    if is_search_sink(config) {
+    let class = config.get("connector.class");
+    let declared = targets.iter().find(|target| class == Some(&target.class));
+    if let Some(advice) = declared.and_then(|target| target.declaration.removal_advice.as_ref()) {
+        advice.replace("{sink}", name)
+    } else if is_search_sink(config) {
         format!(
             "delete the hidden index whose name ends in \"towpath-{}\"",
             name.to_lowercase()

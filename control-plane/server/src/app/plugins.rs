@@ -55,6 +55,11 @@ impl App {
     /// Lists the targets that plugins declare, sorted by class. The newest version of a class takes precedence.
     pub(super) async fn declared_targets(&self) -> Result<Vec<DeclaredTarget>, ApiError> {
         self.await_workers(|_| true).await?;
+        Ok(self.connected_targets())
+    }
+
+    /// Like [`Self::declared_targets`], without waiting for a worker.
+    pub(super) fn connected_targets(&self) -> Vec<DeclaredTarget> {
         let workers = self.node.directory.sessions();
         let mut plugins = Vec::from_iter(offered(&workers).filter(|plugin| plugin.target.is_some()));
         plugins.sort_by(|a, b| a.class.cmp(&b.class).then_with(|| by_version(b, a)));
@@ -65,7 +70,7 @@ impl App {
                 declaration: plugin.target.clone()?,
             })
         });
-        Ok(targets.collect())
+        targets.collect()
     }
 
     /// Returns a plugin's configuration keys as a JSON array. `version` may be a range.

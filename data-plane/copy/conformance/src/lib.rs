@@ -22,6 +22,7 @@ mod values;
 use std::any::Any;
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::Duration;
 
 use towpath_connect::ConfigMap;
 use towpath_copy::keys::{ORDERED, SOURCE};
@@ -79,6 +80,13 @@ pub fn check_in_memory(seeds: Range<u64>, past_failures: &[u64]) {
             .chain(past_failures.iter().copied().filter(|_| !is_verbose))
         {
             failures.extend(run(&scenario, seed, Server::default(), is_verbose).err());
+            if seed.is_multiple_of(4) {
+                let server = Server {
+                    commit_interval: Duration::from_secs(1),
+                    ..Server::default()
+                };
+                failures.extend(run(&scenario, seed, server, is_verbose).err());
+            }
         }
     }
     assert!(failures.is_empty(), "{}", failures.join("\n"));

@@ -415,6 +415,7 @@ impl Machine {
                 self.active_at = self.now;
                 self.open.has_records = true;
                 self.open.is_unfinished = batch.commit.is_none();
+                self.expedite(&batch);
                 if let Err(interruption) = self.apply(batch) {
                     return self.interrupt(interruption);
                 }

@@ -61,6 +61,9 @@ impl Translator {
         })?;
         if !is_native {
             table.types.clear();
+        } else if self.move_types(table) {
+            // The predicate of a dropped partition has the types' old names.
+            translation.keeps_expressions = false;
         }
         self.check_column_names(&name, source, &table.columns)?;
         translation.notes.extend(self.dialect.adapt(table, engine)?);
@@ -125,17 +128,14 @@ impl Translator {
             neutral.kind()
         };
         let kind = choice.kind.unwrap_or(own);
-        let limits = self.limits();
+        let limits = self.limits().to_conversion(kind);
         let conversion = Conversion {
             source_kind: widest(neutral.kind()).into(),
             cast_kind: widest(kind).into(),
             is_array: neutral.is_array,
             fallback: choice.fallback.into(),
-            holds_nul: limits.holds_nul,
-            holds_special_values: self.dialect.holds_special_values(),
-            has_exact_json_numbers: limits.has_exact_json_numbers,
-            json_depth: limits.json_depth as u64,
-            ..Conversion::default()
+            holds_special_values: limits.holds_special_values || self.dialect.holds_special_values(),
+            ..limits
         };
         neutral.is_array &= self.dialect.holds_arrays();
         if !neutral.is_array {

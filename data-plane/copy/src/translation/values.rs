@@ -115,6 +115,7 @@ impl Conversion {
             },
             TypeKind::Float32 | TypeKind::Float64 => float(kind, text()?).map(into_bytes),
             TypeKind::Date | TypeKind::Timestamp | TypeKind::Instant => match is_calendar_date(text()?) {
+                Some(true) if !self.holds_year(value) => return None,
                 Some(true) => Some(canonical(kind, value)),
                 Some(false) => return Some(Converted::Changed(None)),
                 None => None,
@@ -124,6 +125,11 @@ impl Conversion {
         ordinary
             .or_else(|| self.holds_special_values.then(|| canonical(kind, value)))
             .map(Converted::Exact)
+    }
+
+    fn holds_year(&self, date: &[u8]) -> bool {
+        let year = || str::from_utf8(date.get(..4)?).ok()?.parse().ok();
+        self.last_year == 0 || year().is_some_and(|year| (self.first_year..=self.last_year).contains(&year))
     }
 
     fn holds_digits(&self, number: &str) -> bool {

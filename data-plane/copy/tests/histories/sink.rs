@@ -2,6 +2,7 @@
 
 mod cascades;
 mod holds;
+mod intervals;
 mod stored;
 
 use std::mem::discriminant;

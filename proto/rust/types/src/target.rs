@@ -1,6 +1,8 @@
 //! What the target of an ordered copy declares about its URLs. Workers report it with their plugins, so that the
 //! control plane can turn `--to URL` into a sink's configuration.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use crate::ConnectorConfig;
@@ -23,6 +25,12 @@ pub struct TargetDeclaration {
     pub default_port: Option<u16>,
     /// The accepted query parameters. Those named `user` and `password` also receive the URL's login.
     pub parameters: Vec<UrlParameter>,
+    /// The schemes whose default port is not `default_port`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub scheme_ports: BTreeMap<String, u16>,
+    /// See [`Self::with_removal_advice`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub removal_advice: Option<String>,
 }
 
 /// A URL's parameter, and the sink's key that receives its decoded value.
@@ -41,6 +49,8 @@ impl TargetDeclaration {
             example: example.to_owned(),
             default_port: None,
             parameters: Vec::new(),
+            scheme_ports: BTreeMap::new(),
+            removal_advice: None,
         }
     }
 
@@ -76,6 +86,28 @@ impl TargetDeclaration {
             "`{key}` must end in `password`, `secret` or `token`"
         );
         self.with_parameter(name, key)
+    }
+
+    /// Adds a scheme that has its own default port, such as one for TLS.
+    #[must_use]
+    pub fn with_scheme(mut self, scheme: &str, default_port: u16) -> Self {
+        let scheme = scheme.to_ascii_lowercase();
+        self.schemes.push(scheme.clone());
+        self.scheme_ports.insert(scheme, default_port);
+        self
+    }
+
+    /// Sets the instruction for removing a deleted sink's state. `{sink}` stands for the sink's name.
+    #[must_use]
+    pub fn with_removal_advice(mut self, advice: &str) -> Self {
+        self.removal_advice = Some(advice.to_owned());
+        self
+    }
+
+    /// The default port of `scheme`, or `None` if the URL names a file.
+    pub fn port_of(&self, scheme: &str) -> Option<u16> {
+        let own = self.scheme_ports.get(&scheme.to_ascii_lowercase());
+        own.copied().or(self.default_port)
     }
 
     /// Whether URLs with this scheme, in any case, belong to the target.

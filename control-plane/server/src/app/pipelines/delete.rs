@@ -13,6 +13,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use http::StatusCode;
 use tokio::time::{Instant, timeout};
+use towpath_pipelines::DeclaredTarget;
 use towpath_pipelines::members::Members;
 use towpath_raft::Reads as _;
 use towpath_state::{ClusterState, Connector};
@@ -120,9 +121,10 @@ impl Deletion<'_> {
         let listed = self
             .ask(Step::ListTopics(format!("{}.", members.name)), STEP_TIMEOUT)
             .await;
+        let targets = self.app.connected_targets();
         let (ownership, copies) = self
             .app
-            .read(|state| (self.ownership(state), copies(state, members)))
+            .read(|state| (self.ownership(state), copies(state, members, &targets)))
             .await?;
         let mut ownership = ownership?;
         self.resources = ownership.database_resources();
@@ -404,12 +406,12 @@ fn stored<'s>(state: &'s ClusterState, name: &str) -> Result<&'s Connector, ApiE
         .ok_or_else(|| ApiError::ConnectorNotFound(name.to_owned()))
 }
 
-fn copies(state: &ClusterState, members: &Members) -> Vec<Resource> {
+fn copies(state: &ClusterState, members: &Members, targets: &[DeclaredTarget]) -> Vec<Resource> {
     let copy = |sink: &String| {
         let config = &state.connector(sink)?.config;
         let more = match config.get("offsets.table") {
             _ if config.is_ordered_copy() => {
-                format!(", with the sink's state; {}", sink_removal(sink, config))
+                format!(", with the sink's state; {}", sink_removal(sink, config, targets))
             }
             Some(table) if !table.is_empty() => format!(", with the table \"{table}\", which sinks share"),
             _ => String::new(),

@@ -2,6 +2,7 @@
 //! `Target`.
 
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use towpath_connect::{ConfigMap, ConnectorError};
@@ -44,6 +45,7 @@ pub struct Server {
     pub(crate) real: Option<RealServer>,
     pub atomicity: Atomicity,
     pub max_locks: Option<usize>,
+    pub commit_interval: Duration,
     pub dialect: Option<Arc<dyn Dialect>>,
     pub lookups: usize,
     /// `None` if the target has no jobs.
@@ -144,6 +146,10 @@ impl Target for Connection {
 
     fn max_locks(&self) -> usize {
         self.server.lock().unwrap().max_locks.unwrap_or(usize::MAX)
+    }
+
+    fn commit_interval(&self) -> Duration {
+        self.server.lock().unwrap().commit_interval
     }
 
     fn marks(&self) -> Vec<Mark> {

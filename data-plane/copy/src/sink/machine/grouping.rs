@@ -39,6 +39,24 @@ impl Locks {
 }
 
 impl Machine {
+    /// Whether the open transaction's changes stay in memory, to be written together with later ones.
+    pub(in crate::sink) fn is_collecting(&self) -> bool {
+        let open = &self.open;
+        !self.commit_interval.is_zero()
+            && open.has_records
+            && open.actions.is_empty()
+            && open.cascades.queue.is_empty()
+            && (open.is_unfinished || self.now < self.commit_due_at)
+    }
+
+    /// Ends the commit interval early if `batch` has more than changes. The source waits for a load's progress.
+    pub(super) fn expedite(&mut self, batch: &Batch) {
+        let mut kinds = batch.entries.iter().map(|entry| &entry.kind);
+        if kinds.any(|kind| !matches!(kind, Some(Kind::Transaction(_)))) {
+            self.commit_due_at = self.now;
+        }
+    }
+
     /// How many tables one maintenance transaction can handle within the target's lock limit.
     pub(super) fn max_maintenance_tables(&self) -> usize {
         (self.max_locks / LOCKS_PER_LOAD).clamp(1, MAX_TABLES)
