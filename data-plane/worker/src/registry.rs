@@ -16,6 +16,8 @@ pub fn plugins() -> Vec<Plugin> {
     all.extend(towpath_transforms::plugins());
     #[cfg(feature = "avro")]
     all.extend(towpath_avro::plugins());
+    #[cfg(feature = "clickhouse")]
+    all.extend(towpath_clickhouse_target::plugins());
     #[cfg(feature = "datagen")]
     all.extend(towpath_datagen::plugins());
     #[cfg(feature = "elasticsearch")]

@@ -64,6 +64,7 @@ pub enum Service {
     Prometheus,
     /// For [`crate::link::Link`].
     Toxiproxy,
+    ClickHouse,
     Minio,
     Azurite,
     FakeGcs,
@@ -108,6 +109,7 @@ impl Service {
             Self::Otelcol => "otelcol",
             Self::Prometheus => "prometheus",
             Self::Toxiproxy => "toxiproxy",
+            Self::ClickHouse => "clickhouse",
             Self::Minio => "minio",
             Self::Azurite => "azurite",
             Self::FakeGcs => "fake-gcs",

@@ -122,6 +122,11 @@ impl Services {
         self.database("POSTGRES_STANDBY")
     }
 
+    /// ClickHouse's HTTP URL, without a trailing slash. The user `app` has the password `secret`.
+    pub fn clickhouse_url(&self) -> &str {
+        self.get("CLICKHOUSE_URL")
+    }
+
     /// The OpenSearch URL, without a trailing slash.
     pub fn opensearch_url(&self) -> &str {
         self.get("OPENSEARCH_URL")

@@ -1,5 +1,6 @@
 //! `kcctl replicate --ordered`, with the source and the sink on different workers.
 
+mod clickhouse;
 mod command;
 mod delete;
 mod dev;
@@ -11,6 +12,7 @@ mod readme;
 mod recovery;
 mod resources;
 mod setup;
+mod shaping;
 mod switch;
 mod targets;
 mod verify;

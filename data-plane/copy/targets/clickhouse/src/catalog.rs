@@ -1,0 +1,119 @@
+//! Reads what the server has in the copy's two databases. These system tables need no privileges.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::client::Client;
+use crate::errors::RequestError;
+use crate::sql::literal;
+use crate::storage::{Storage, view_comment_prefix};
+
+#[derive(Default)]
+pub(crate) struct Catalog {
+    /// The objects in the user's database, by name.
+    pub(crate) views: BTreeMap<String, Object>,
+    /// The objects in the storage database, by name.
+    pub(crate) tables: BTreeMap<String, Object>,
+}
+
+/// A table or a view.
+#[derive(Deserialize)]
+pub(crate) struct Object {
+    database: String,
+    pub(crate) name: String,
+    pub(crate) uuid: String,
+    engine: String,
+    pub(crate) comment: String,
+    pub(crate) parts: Option<u64>,
+    pub(crate) rows: Option<u64>,
+    /// The database and name of each materialized view that reads the inserts.
+    dependents: Vec<(String, String)>,
+}
+
+/// A user's materialized view on a storage.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Dependent {
+    pub(crate) name: String,
+    /// Changes when the view is recreated. `None` if the sink's user may not see the view.
+    uuid: Option<String>,
+}
+
+/// The type of each column, by table and column name.
+#[derive(Default)]
+pub(crate) struct Columns(pub(crate) BTreeMap<String, BTreeMap<String, String>>);
+
+impl Catalog {
+    pub(crate) async fn read(client: &Client) -> Result<Self, RequestError> {
+        // Counting the rows of a user's table could query another server.
+        let query = format!(
+            "SELECT database, name, uuid, engine, comment, active_parts, total_rows, \
+             arrayZip(dependencies_database, dependencies_table) FROM system.tables WHERE database = {} UNION ALL \
+             SELECT database, name, uuid, engine, comment, NULL, NULL, [] FROM system.tables WHERE database = {}",
+            literal(&client.storage_database),
+            literal(&client.database)
+        );
+        let mut catalog = Self::default();
+        for object in client.query::<Object>(&query).await? {
+            let objects = if object.database == client.database {
+                &mut catalog.views
+            } else {
+                &mut catalog.tables
+            };
+            objects.insert(object.name.clone(), object);
+        }
+        Ok(catalog)
+    }
+
+    /// Returns a storage's table, unless it was dropped, renamed or replaced.
+    pub(crate) fn find(&self, storage: &Storage) -> Option<&Object> {
+        self.tables
+            .get(&storage.table)
+            .filter(|table| table.uuid == storage.uuid)
+    }
+
+    /// Whether an object that this sink did not create has this name in the user's database.
+    pub(crate) fn is_foreign(&self, client: &Client, name: &str) -> bool {
+        let is_own =
+            |view: &Object| view.engine == "View" && view.comment.starts_with(&view_comment_prefix(client));
+        !self.views.get(name).is_none_or(is_own)
+    }
+
+    pub(crate) async fn dependents(
+        &self,
+        client: &Client,
+        table: &str,
+    ) -> Result<Vec<Dependent>, RequestError> {
+        let mut dependents = Vec::new();
+        for (database, name) in self.tables.get(table).map_or(&[][..], |table| &table.dependents) {
+            let query = format!(
+                "SELECT uuid FROM system.tables WHERE database = {} AND name = {}",
+                literal(database),
+                literal(name)
+            );
+            dependents.push(Dependent {
+                name: format!("{database}.{name}"),
+                uuid: client.query(&query).await?.pop().map(|(uuid,)| uuid),
+            });
+        }
+        Ok(dependents)
+    }
+}
+
+impl Columns {
+    pub(crate) async fn read(client: &Client, database: &str) -> Result<Self, RequestError> {
+        let query = format!(
+            "SELECT table, name, type FROM system.columns WHERE database = {}",
+            literal(database)
+        );
+        let mut columns = Self::default();
+        for (table, name, data_type) in client.query(&query).await? {
+            columns.0.entry(table).or_default().insert(name, data_type);
+        }
+        Ok(columns)
+    }
+
+    pub(crate) fn type_of(&self, table: &str, column: &str) -> Option<&String> {
+        self.0.get(table)?.get(column)
+    }
+}

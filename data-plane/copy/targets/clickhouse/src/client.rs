@@ -1,0 +1,193 @@
+//! Sends statements to ClickHouse's HTTP interface. It never retries.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use percent_encoding::percent_decode_str;
+use reqwest::header::AUTHORIZATION;
+use reqwest::{Response, Url};
+use serde::de::DeserializeOwned;
+use towpath_connect::ConfigMap;
+use towpath_connect::database_url::{DatabaseUrl, split_port};
+use towpath_connect::target::URL;
+use towpath_connector_kit::SettingError;
+use towpath_copy::sink::TargetPlugin;
+use towpath_http_client::{Credentials, Proxy, Tls, Verification, check_host, read_body};
+
+use crate::ClickHouseTarget;
+use crate::errors::RequestError;
+use crate::plugin::{PASSWORD, TLS_SCHEME, TRUST_STORE, USER};
+use crate::sql::identifier;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Longer than the two minutes for which the server waits for a table's lock.
+const READ_TIMEOUT: Duration = Duration::from_secs(300);
+/// Below the server's `keep_alive_timeout`, so that no request meets a closing connection.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
+/// An error can quote its statement, and has its code's name at the end.
+const MAX_ERROR_BYTES: usize = 16 << 20;
+const DEFAULT_MAX_QUERY_BYTES: usize = 256 << 10;
+/// The settings on which correctness depends, and which a user's profile could change.
+const SETTINGS: [(&str, &str); 18] = [
+    ("async_insert", "0"),
+    ("data_type_default_nullable", "0"),
+    ("http_write_exception_in_output_format", "0"),
+    ("join_use_nulls", "0"),
+    ("limit", "0"),
+    ("output_format_json_quote_64bit_integers", "0"),
+    ("use_query_cache", "0"),
+    ("use_skip_indexes_if_final_exact_mode", "1"),
+    // An insert becomes one part, which readers see all at once.
+    ("max_insert_threads", "1"),
+    ("min_insert_block_size_bytes", "268435456"),
+    ("min_insert_block_size_rows", "16777216"),
+    // A limit fails the query instead of truncating its result.
+    ("join_overflow_mode", "throw"),
+    ("read_overflow_mode", "throw"),
+    ("result_overflow_mode", "throw"),
+    ("set_overflow_mode", "throw"),
+    ("timeout_overflow_mode", "throw"),
+    // The server rewrites parts in the background, while the stream continues.
+    ("alter_sync", "0"),
+    ("mutations_sync", "0"),
+];
+
+pub(crate) struct Client {
+    http: reqwest::Client,
+    url: Url,
+    pub(crate) login: Credentials,
+    /// The database of the views.
+    pub(crate) database: String,
+    /// The database of the storages and the sink's state.
+    pub(crate) storage_database: String,
+}
+
+/// A statement, followed by the rows if it is an insert.
+pub(crate) struct Request {
+    pub(crate) body: Vec<u8>,
+    statement_bytes: usize,
+}
+
+impl Request {
+    /// Starts an insert, to whose `body` the caller appends rows in RowBinary.
+    pub(crate) fn with_rows(statement: &str) -> Self {
+        format!("{statement} FORMAT RowBinary\n").into()
+    }
+
+    pub(crate) fn row_bytes(&self) -> usize {
+        self.body.len() - self.statement_bytes
+    }
+}
+
+impl From<String> for Request {
+    fn from(statement: String) -> Self {
+        Self {
+            statement_bytes: statement.len(),
+            body: statement.into_bytes(),
+        }
+    }
+}
+
+impl Client {
+    pub(crate) fn from_config(config: &ConfigMap) -> Result<Arc<Self>, SettingError> {
+        Self::new(config.get("name").unwrap_or_default(), config)
+    }
+
+    pub(crate) fn new(sink: &str, config: &ConfigMap) -> Result<Arc<Self>, SettingError> {
+        let get = |key: &str| config.get(key).filter(|value| !value.is_empty());
+        let (url, database) = get(URL)
+            .and_then(parse_url)
+            .ok_or_else(|| SettingError::new(URL, "must have the form `clickhouse://HOST:PORT/DATABASE`"))?;
+        check_host(URL, &url)?;
+        if url.scheme() == "http" && get(TRUST_STORE).is_some() {
+            return Err(SettingError::new(
+                TRUST_STORE,
+                format!("needs a `{TLS_SCHEME}://` URL"),
+            ));
+        }
+        let tls = Tls::read(
+            "",
+            |key| get(key).filter(|_| key == TRUST_STORE),
+            Verification::Full,
+        )?;
+        let http = towpath_http_client::builder(&tls, &Proxy::Direct)?
+            .connect_timeout(CONNECT_TIMEOUT)
+            .read_timeout(READ_TIMEOUT)
+            .pool_idle_timeout(IDLE_TIMEOUT)
+            .no_gzip()
+            .build()
+            .map_err(|cause| SettingError::new(URL, format!("cannot be used: {cause}")))?;
+        Ok(Arc::new(Self {
+            http,
+            url,
+            login: Credentials::new(get(USER).unwrap_or("default"), get(PASSWORD).unwrap_or_default()),
+            storage_database: format!("{database}_towpath_{sink}"),
+            database,
+        }))
+    }
+
+    /// Returns the quoted, qualified name of a view.
+    pub(crate) fn view(&self, name: &str) -> String {
+        format!("{}.{}", identifier(&self.database), identifier(name))
+    }
+
+    /// Returns the quoted, qualified name of a table in the storage database.
+    pub(crate) fn table(&self, name: &str) -> String {
+        format!("{}.{}", identifier(&self.storage_database), identifier(name))
+    }
+
+    /// Runs a statement that has no result.
+    pub(crate) async fn execute(&self, request: impl Into<Request>) -> Result<(), RequestError> {
+        // An error can follow status 200.
+        match self.text(request).await?.trim() {
+            "" => Ok(()),
+            error => Err(RequestError::from_response(200, error)),
+        }
+    }
+
+    /// Runs a query with a small result. `T` is a tuple or a struct with the columns in order.
+    pub(crate) async fn query<T: DeserializeOwned>(&self, query: &str) -> Result<Vec<T>, RequestError> {
+        let text = self.text(format!("{query} FORMAT JSONCompactEachRow")).await?;
+        let rows = text.lines().map(serde_json::from_str);
+        rows.collect::<Result<_, _>>()
+            .map_err(|_| RequestError::malformed())
+    }
+
+    pub(crate) async fn query_one<T: DeserializeOwned>(&self, query: &str) -> Result<T, RequestError> {
+        self.query(query).await?.pop().ok_or_else(RequestError::malformed)
+    }
+
+    pub(crate) async fn text(&self, request: impl Into<Request>) -> Result<String, RequestError> {
+        Ok(self.send(request.into()).await?.text().await?)
+    }
+
+    pub(crate) async fn send(&self, request: Request) -> Result<Response, RequestError> {
+        let max_query_bytes = DEFAULT_MAX_QUERY_BYTES.max(2 * request.statement_bytes);
+        let post = self
+            .http
+            .post(self.url.clone())
+            .query(&[("max_query_size", max_query_bytes)])
+            .header(AUTHORIZATION, self.login.basic_header());
+        let mut response = post.body(request.body).send().await?;
+        if response.status().is_success() {
+            return Ok(response);
+        }
+        let mut body = Vec::new();
+        read_body(&mut response, &mut body, MAX_ERROR_BYTES).await?;
+        Err(RequestError::from_response(
+            response.status().as_u16(),
+            &String::from_utf8_lossy(&body),
+        ))
+    }
+}
+
+/// Returns the HTTP URL and the database.
+fn parse_url(text: &str) -> Option<(Url, String)> {
+    let url = DatabaseUrl::parse(text.trim())?;
+    let (host, port) = split_port(url.hosts, ClickHouseTarget::declaration().port_of(url.scheme)?);
+    let is_tls = url.scheme.eq_ignore_ascii_case(TLS_SCHEME);
+    let scheme = if is_tls { "https" } else { "http" };
+    let http = Url::parse_with_params(&format!("{scheme}://{host}:{port}/"), SETTINGS).ok()?;
+    let path = if url.path.is_empty() { "default" } else { url.path };
+    Some((http, percent_decode_str(path).decode_utf8().ok()?.into_owned()))
+}

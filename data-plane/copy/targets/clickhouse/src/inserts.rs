@@ -1,0 +1,339 @@
+//! Builds one `INSERT … SELECT FROM input(…)` for a storage.
+//!
+//! An input row has `_deleted`, the fields, and `_row` if the table is keyless. If any row has unchanged values, all
+//! rows also have the columns of a [`Join`], so that large values never leave the server.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use foldhash::HashMap;
+use towpath_copy::cells::{Cell, Cells};
+use towpath_copy::messages::Problem;
+use towpath_copy::sink::{FaultKind, Place, TableFault};
+
+use crate::client::{Client, Request};
+use crate::errors::{EMPTIED, MISSING_ROW, Result, diverged, guard};
+use crate::lookup::matching_rows;
+use crate::session::Session;
+use crate::sql::{list, literal};
+use crate::state::State;
+use crate::storage::{Field, Storage};
+
+/// What an insert does to one key.
+pub(crate) enum Change {
+    Delete,
+    Complete(Bytes),
+    /// A row with unchanged cells.
+    Partial(Bytes, Box<Origin>),
+}
+
+/// The stored row that has a change's unchanged values.
+#[derive(Clone)]
+pub(crate) struct Origin {
+    pub(crate) key: Bytes,
+    /// Whether a missing row is a fault. If not, the change is skipped: in a replay, a later one has deleted the row.
+    pub(crate) is_required: bool,
+}
+
+pub(crate) struct Insert<'a> {
+    place: &'a Place,
+    storage: &'a Storage,
+    request: Request,
+    /// Whether the server will certainly store a row.
+    adds_rows: bool,
+}
+
+/// The parts of an insert's statement.
+struct Statement {
+    inputs: Vec<String>,
+    /// Each written column and its value, starting with the fields.
+    outputs: Vec<(String, String)>,
+    join: String,
+    conditions: Vec<String>,
+}
+
+/// Joins the input with the stored rows that are [`Origin`]s.
+struct Join<'a> {
+    key: Vec<&'a Field>,
+    /// The origins' keys, in RowBinary.
+    origins: Vec<u8>,
+    /// The positions of the fields that any row leaves unchanged.
+    kept: BTreeSet<usize>,
+}
+
+impl<'a> Insert<'a> {
+    pub(crate) fn new(session: &mut Session, place: &'a Place, storage: &'a Storage) -> Self {
+        Self {
+            place,
+            storage,
+            request: Statement::new(session, place, storage).into_request(&session.client, storage),
+            adds_rows: true,
+        }
+    }
+
+    pub(crate) fn from_changes(
+        session: &mut Session,
+        place: &'a Place,
+        storage: &'a Storage,
+        changes: &HashMap<Bytes, Change>,
+    ) -> Result<Self, TableFault> {
+        let mut statement = Statement::new(session, place, storage);
+        let join = Join::plan(place, storage, changes)?;
+        if let Some(join) = &join {
+            join.extend(&mut statement, &session.client, storage);
+        }
+        let mut request = statement.into_request(&session.client, storage);
+        let out = &mut request.body;
+        for (key, change) in changes {
+            out.push(matches!(change, Change::Delete).into());
+            match change {
+                Change::Delete => encode_tombstone(place, storage, key, out)?,
+                Change::Complete(row) | Change::Partial(row, _) => {
+                    encode_row(place, &storage.fields, &mut Cells::new(row), out)?;
+                }
+            }
+            if let Some(join) = &join {
+                join.encode(place, key, change, out)?;
+            }
+        }
+        Ok(Self {
+            place,
+            storage,
+            request,
+            adds_rows: changes
+                .values()
+                .any(|change| !matches!(change, Change::Partial(..))),
+        })
+    }
+
+    /// Appends the next row of `cells`.
+    pub(crate) fn push_row(&mut self, cells: &mut Cells<'_>, state: &mut State) -> Result<(), TableFault> {
+        let out = &mut self.request.body;
+        out.push(0);
+        encode_row(self.place, &self.storage.fields, cells, out)?;
+        if self.storage.key.is_empty() {
+            out.extend(state.next_version().to_le_bytes());
+        }
+        Ok(())
+    }
+
+    pub(crate) fn push_keyless_tombstone(&mut self, number: u64) {
+        let out = &mut self.request.body;
+        out.push(1);
+        for field in &self.storage.fields {
+            field.data_type.encode_placeholder(out);
+        }
+        out.extend(number.to_le_bytes());
+    }
+
+    pub(crate) fn row_bytes(&self) -> usize {
+        self.request.row_bytes()
+    }
+
+    /// Sends the insert, unless it is empty. Does not wait for the response.
+    pub(crate) async fn start(self, session: &mut Session) -> Result<()> {
+        if self.row_bytes() == 0 {
+            return Ok(());
+        }
+        if self.adds_rows && !self.storage.has_rows {
+            session
+                .state
+                .update(self.place.mark(), |storage| storage.has_rows = true);
+        }
+        session.start_insert(self.place, self.request).await
+    }
+}
+
+impl Statement {
+    fn new(session: &mut Session, place: &Place, storage: &Storage) -> Self {
+        let mut inputs = vec!["_deleted UInt8".to_owned()];
+        inputs.extend(storage.fields.iter().map(Field::declaration));
+        let mut names = Vec::from_iter(storage.fields.iter().map(Field::quoted));
+        names.push("_deleted".to_owned());
+        if storage.key.is_empty() {
+            inputs.push("_row UInt64".to_owned());
+            names.push("_row".to_owned());
+        }
+        let mut outputs = Vec::from_iter(names.iter().map(|name| (name.clone(), format!("_new.{name}"))));
+        outputs.push(("_version".to_owned(), session.state.next_version().to_string()));
+        let mut conditions = vec![session.state.guard()];
+        // Without this guard, the insert would hide a user's truncation from the next inspection.
+        if session
+            .state
+            .committed_storage(place.mark())
+            .is_some_and(|committed| committed.has_rows)
+        {
+            let is_empty = format!(
+                "(SELECT count() FROM {}) = 0",
+                session.client.table(&storage.table)
+            );
+            conditions.push(guard(&is_empty, EMPTIED));
+        }
+        Self {
+            inputs,
+            outputs,
+            join: String::new(),
+            conditions,
+        }
+    }
+
+    fn into_request(self, client: &Client, storage: &Storage) -> Request {
+        let (names, values): (Vec<_>, Vec<_>) = self.outputs.into_iter().unzip();
+        Request::with_rows(&format!(
+            "INSERT INTO {} ({}) SELECT {} FROM input({}) AS _new {} WHERE {}",
+            client.table(&storage.table),
+            list(names),
+            list(values),
+            literal(&list(self.inputs)),
+            self.join,
+            self.conditions.join(" AND ")
+        ))
+    }
+}
+
+impl<'a> Join<'a> {
+    /// Returns `None` if no change is partial.
+    fn plan(
+        place: &Place,
+        storage: &'a Storage,
+        changes: &HashMap<Bytes, Change>,
+    ) -> Result<Option<Self>, TableFault> {
+        let mut join = Self {
+            key: storage.fields_of(&storage.key),
+            origins: Vec::new(),
+            kept: BTreeSet::new(),
+        };
+        for change in changes.values() {
+            if let Change::Partial(row, origin) = change {
+                encode_row(
+                    place,
+                    join.key.iter().copied(),
+                    &mut Cells::new(&origin.key),
+                    &mut join.origins,
+                )?;
+                let unchanged = Cells::new(row)
+                    .enumerate()
+                    .filter(|(_, cell)| *cell == Cell::Unchanged);
+                join.kept.extend(unchanged.map(|(at, _)| at));
+            }
+        }
+        Ok((!join.origins.is_empty()).then_some(join))
+    }
+
+    fn extend(&self, statement: &mut Statement, client: &Client, storage: &Storage) {
+        statement
+            .inputs
+            .push("_is_partial UInt8, _is_required UInt8".to_owned());
+        let mut equalities = Vec::new();
+        for (index, field) in self.key.iter().enumerate() {
+            statement
+                .inputs
+                .push(format!("_origin_{index} {}", field.data_type));
+            equalities.push(format!("_new._origin_{index} = _old.{}", field.quoted()));
+        }
+        for at in &self.kept {
+            statement.inputs.push(format!("_keeps_{at} UInt8"));
+            let (name, value) = &mut statement.outputs[*at];
+            *value = format!("if(_keeps_{at}, _old.{name}, {value})");
+        }
+        let key = list(self.key.iter().map(|field| field.quoted()));
+        statement.join = format!(
+            "LEFT JOIN (SELECT * FROM {}) AS _old ON {}",
+            matching_rows(client, storage, &key, &self.key, &self.origins),
+            equalities.join(" AND ")
+        );
+        // Without a match, `_old._version` is 0. One condition keeps the server from filtering before the guard.
+        statement.conditions.push(format!(
+            "({}) = (NOT _is_partial OR _old._version != 0)",
+            guard("_is_required AND _old._version = 0", MISSING_ROW)
+        ));
+    }
+
+    /// Appends the input columns that [`Self::extend`] has added.
+    fn encode(
+        &self,
+        place: &Place,
+        key: &Bytes,
+        change: &Change,
+        out: &mut Vec<u8>,
+    ) -> Result<(), TableFault> {
+        let fields = self.key.iter().copied();
+        let Change::Partial(row, origin) = change else {
+            out.extend([0, 0]);
+            encode_row(place, fields, &mut Cells::new(key), out)?;
+            out.resize(out.len() + self.kept.len(), 0);
+            return Ok(());
+        };
+        out.extend([1, origin.is_required.into()]);
+        encode_row(place, fields, &mut Cells::new(&origin.key), out)?;
+        let kept = Cells::new(row)
+            .enumerate()
+            .filter(|(at, _)| self.kept.contains(at));
+        out.extend(kept.map(|(_, cell)| u8::from(cell == Cell::Unchanged)));
+        Ok(())
+    }
+}
+
+/// Appends the next cell for each of `fields`, in RowBinary.
+pub(crate) fn encode_row<'a>(
+    place: &Place,
+    fields: impl IntoIterator<Item = &'a Field> + Clone,
+    cells: &mut Cells<'_>,
+    out: &mut Vec<u8>,
+) -> Result<(), TableFault> {
+    let row = cells.rest();
+    for (field, cell) in fields.clone().into_iter().zip(cells) {
+        if cell == Cell::Unchanged {
+            field.data_type.encode_placeholder(out);
+        } else if field.data_type.encode(cell.value(), out).is_none() {
+            let row = place.describe_cells(fields.into_iter().map(|field| field.id), row);
+            return Err(unfit(place, field, cell, row));
+        }
+    }
+    Ok(())
+}
+
+fn encode_tombstone(
+    place: &Place,
+    storage: &Storage,
+    key: &[u8],
+    out: &mut Vec<u8>,
+) -> Result<(), TableFault> {
+    for field in &storage.fields {
+        let Some((_, cell)) = storage
+            .key
+            .iter()
+            .zip(Cells::new(key))
+            .find(|(id, _)| **id == field.id)
+        else {
+            field.data_type.encode_placeholder(out);
+            continue;
+        };
+        field
+            .data_type
+            .encode(cell.value(), out)
+            .ok_or_else(|| unfit(place, field, cell, None))?;
+    }
+    Ok(())
+}
+
+#[cold]
+fn unfit(place: &Place, field: &Field, cell: Cell<'_>, row: Option<String>) -> TableFault {
+    let name = &field.alias;
+    if cell == Cell::Null {
+        // A change can be older than the definition that made its column NOT NULL.
+        return diverged(
+            place,
+            &format!("its column \"{name}\" has a NULL, but is not nullable"),
+        );
+    }
+    let row = row.unwrap_or_else(|| "a row".to_owned());
+    let reason = format!(
+        "its column \"{name}\" has a value that is no {} in {row}",
+        field.data_type.scalar
+    );
+    place.fault(
+        FaultKind::Rejected,
+        Problem::new(reason, "correct the value, or cast the column to `text`"),
+    )
+}

@@ -1,0 +1,168 @@
+//! Detects outside changes to the copy, drops unused tables and columns, and adapts the pace to the server's merges.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use towpath_connect::{Finding, FindingKind, Severity};
+use towpath_copy::sink::{Inspection, Place, Role};
+
+use crate::catalog::{Catalog, Columns};
+use crate::errors::{EMPTIED, RequestError, Result, diverged};
+use crate::session::Session;
+use crate::sql::identifier;
+use crate::storage::{LOAD_PREFIX, Storage};
+
+pub(crate) const STORAGE_LOST: &str = "its table was dropped or replaced in the target";
+/// The parts that a table can have while merges keep up. By default, the server itself delays inserts from 1,000.
+const HEALTHY_PARTS: u64 = 100;
+const DELAY_PER_PART_MS: u64 = 10;
+/// Keeps commits frequent enough for `towpath_copy::adoption` to notice a running sink.
+const MAX_MERGE_DELAY: Duration = Duration::from_secs(2);
+
+impl Session {
+    pub(crate) async fn inspect(&mut self, tables: &[Place]) -> Result<Inspection> {
+        let catalog = Catalog::read(&self.client).await?;
+        let columns = Columns::read(&self.client, &self.client.storage_database).await?;
+        // After this check, the catalog is known to have no table of a newer task.
+        self.state.check_fence().await?;
+        let mut inspection = Inspection::default();
+        for place in tables {
+            let Some(storage) = self.state.storage(place.mark()) else {
+                inspection.faults.push(diverged(place, STORAGE_LOST));
+                continue;
+            };
+            let comment = catalog.views.get(&storage.view).map(|view| &view.comment);
+            if let Some(reason) = loss(storage, &catalog).or_else(|| damage(storage, &catalog, &columns)) {
+                inspection.faults.push(diverged(place, reason));
+            } else if place.role == Role::Visible && comment != Some(&storage.view_comment(&self.client)) {
+                inspection
+                    .faults
+                    .push(diverged(place, "its view was dropped or replaced in the target"));
+            } else {
+                inspection
+                    .findings
+                    .extend(self.drop_columns(storage, &columns).await?);
+                inspection
+                    .findings
+                    .extend(self.check_dependents(storage, &catalog).await?);
+            }
+        }
+        inspection.findings.extend(self.drop_unused(&catalog).await?);
+        inspection.findings.extend(self.adapt_pace(&catalog));
+        Ok(inspection)
+    }
+
+    async fn drop_columns(&self, storage: &Storage, columns: &Columns) -> Result<Vec<Finding>> {
+        let mut findings = Vec::new();
+        for name in &storage.dropped {
+            if columns.type_of(&storage.table, name).is_none() {
+                continue;
+            }
+            let table = self.client.table(&storage.table);
+            if let Some(error) = self
+                .attempt(format!("ALTER TABLE {table} DROP COLUMN {}", identifier(name)))
+                .await?
+            {
+                let message = format!(
+                    "the source has dropped column \"{name}\", but it remains in {table} with default values: {error}"
+                );
+                let fix = "remove the column from the materialized views and indexes that use it";
+                findings.push(Finding::new(
+                    FindingKind::Setting,
+                    Severity::Degraded,
+                    message,
+                    fix,
+                ));
+            }
+        }
+        Ok(findings)
+    }
+
+    async fn check_dependents(&self, storage: &Storage, catalog: &Catalog) -> Result<Vec<Finding>> {
+        if storage.missed_by.is_empty() {
+            return Ok(Vec::new());
+        }
+        let dependents = catalog.dependents(&self.client, &storage.table).await?;
+        let outdated = dependents.iter().filter(|view| storage.missed_by.contains(view));
+        let findings = outdated.map(|view| {
+            let message = format!(
+                "materialized view \"{}\" has missed a reload or truncation of \"{}\"",
+                view.name, storage.view
+            );
+            Finding::new(
+                FindingKind::IncompleteCopy,
+                Severity::Notice,
+                message,
+                "recreate and refill the view",
+            )
+        });
+        Ok(findings.collect())
+    }
+
+    /// Drops the storages that were replaced, dropped or abandoned.
+    async fn drop_unused(&self, catalog: &Catalog) -> Result<Option<Finding>> {
+        let used = BTreeSet::from_iter(self.state.storages().map(|storage| &storage.table));
+        let mut finding = None;
+        for name in catalog.tables.keys() {
+            if !name.starts_with(LOAD_PREFIX) || used.contains(name) {
+                continue;
+            }
+            let table = self.client.table(name);
+            let statement = format!("DROP TABLE IF EXISTS {table} SETTINGS max_table_size_to_drop = 0");
+            if let Some(error) = self.attempt(statement).await? {
+                let message = format!("the copy no longer uses {table}, but cannot drop it: {error}");
+                finding = Some(Finding::new(
+                    FindingKind::Setting,
+                    Severity::Notice,
+                    message,
+                    "drop the table",
+                ));
+            }
+        }
+        Ok(finding)
+    }
+
+    fn adapt_pace(&mut self, catalog: &Catalog) -> Option<Finding> {
+        let table = catalog.tables.values().max_by_key(|table| table.parts)?;
+        let parts = table.parts?;
+        let excess = parts.saturating_sub(HEALTHY_PARTS);
+        self.merge_delay = Duration::from_millis(excess * DELAY_PER_PART_MS).min(MAX_MERGE_DELAY);
+        (excess > 0).then(|| {
+            let table = self.client.table(&table.name);
+            let message = format!("the sink writes less often, because {table} has {parts} parts");
+            Finding::new(
+                FindingKind::NoProgress,
+                Severity::Notice,
+                message,
+                "check the server's merges",
+            )
+        })
+    }
+
+    /// Runs a statement that the copy can do without. Returns the server's refusal, if any.
+    async fn attempt(&self, statement: String) -> Result<Option<RequestError>> {
+        match self.client.execute(statement).await {
+            Err(error) if error.is_outage() => Err(error.into()),
+            outcome => Ok(outcome.err()),
+        }
+    }
+}
+
+/// Says why a committed storage no longer has its rows, if so.
+pub(crate) fn loss(storage: &Storage, catalog: &Catalog) -> Option<&'static str> {
+    match catalog.find(storage) {
+        Some(table) => (storage.has_rows && table.rows == Some(0)).then_some(EMPTIED),
+        None => Some(STORAGE_LOST),
+    }
+}
+
+/// Says why a storage cannot take inserts as described, if so. Columns that a user has added are allowed.
+pub(crate) fn damage(storage: &Storage, catalog: &Catalog, columns: &Columns) -> Option<&'static str> {
+    if catalog.find(storage).is_none() {
+        return Some(STORAGE_LOST);
+    }
+    let mut fields = storage.fields.iter();
+    fields
+        .any(|field| columns.type_of(&storage.table, &field.name) != Some(&field.data_type.to_string()))
+        .then_some("its columns were changed in the target")
+}

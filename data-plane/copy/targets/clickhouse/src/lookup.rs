@@ -1,0 +1,117 @@
+//! Finds stored rows by other columns than the key: the children of a cascade, and the rows that a keyless table
+//! deletes. Both compare a *digest*, an expression that has a Bloom filter index.
+
+use bytes::Buf;
+use foldhash::HashMap;
+use towpath_copy::cells::Cells;
+use towpath_copy::messages::Reference;
+use towpath_copy::sink::{BUCKET_CHARS, Found, Lookup};
+
+use crate::client::Client;
+use crate::errors::RequestError;
+use crate::rows::Rows;
+use crate::sql::{bytes_literal, list, literal};
+use crate::storage::{Field, Storage};
+use crate::values::{ColumnType, Scalar};
+
+pub(crate) fn row_digest(storage: &Storage) -> String {
+    digest(storage.fields.iter().map(Field::quoted))
+}
+
+pub(crate) fn reference_digest(storage: &Storage, reference: &Reference) -> String {
+    let fields = storage.fields_of(&reference.columns);
+    digest(fields.iter().enumerate().map(|(index, field)| {
+        let name = field.quoted();
+        if !reference.is_folded(index) || field.data_type.scalar != Scalar::Text {
+            return name;
+        }
+        // A text and its `towpath_copy::sink::bucket` have the same result.
+        format!("if(match({name}, '^[ -~]*$'), lower(trimRight(substring({name}, 1, {BUCKET_CHARS}))), '')")
+    }))
+}
+
+fn digest(values: impl Iterator<Item = String>) -> String {
+    format!(
+        "cityHash64({})",
+        list(values.map(|value| format!("ifNull(cityHash64({value}), 0)")))
+    )
+}
+
+/// Returns the text after `FROM` that selects the current rows in which `expressions` are as in one of `samples`.
+/// `samples` are rows of `fields`, in RowBinary.
+pub(crate) fn matching_rows(
+    client: &Client,
+    storage: &Storage,
+    expressions: &str,
+    fields: &[&Field],
+    samples: &[u8],
+) -> String {
+    format!(
+        "{} AND ({expressions}) IN (SELECT {expressions} FROM format(RowBinary, {}, {}))",
+        storage.current_rows(client),
+        literal(&list(fields.iter().map(|field| field.declaration()))),
+        bytes_literal(samples)
+    )
+}
+
+pub(crate) async fn find_children(
+    client: &Client,
+    storage: &Storage,
+    lookup: &Lookup,
+    found: &mut Found,
+) -> Result<(), RequestError> {
+    let fields = storage.fields_of(&lookup.reference.columns);
+    let mut samples = Vec::new();
+    for tuple in &lookup.buckets {
+        let start = samples.len();
+        let mut cells = fields.iter().zip(Cells::new(tuple));
+        if !cells.all(|(field, cell)| field.data_type.encode(cell.value(), &mut samples).is_some()) {
+            // No stored row has a value that its type cannot hold.
+            samples.truncate(start);
+        }
+    }
+    let digest = reference_digest(storage, &lookup.reference);
+    let source = matching_rows(client, storage, &digest, &fields, &samples);
+    let mut rows = Rows::select(client, &selection(&storage.fields_of(&lookup.columns)), &source).await?;
+    while let Some(row) = rows.next_cells().await? {
+        found.push(row);
+    }
+    Ok(())
+}
+
+/// Returns the `_row` numbers for `wanted`, which counts whole rows in RowBinary. Returns `None` if any is missing.
+pub(crate) async fn find_row_numbers(
+    client: &Client,
+    storage: &Storage,
+    mut wanted: HashMap<Vec<u8>, u64>,
+) -> Result<Option<Vec<u64>>, RequestError> {
+    let mut numbers = Vec::new();
+    let Some(most) = wanted.values().max() else {
+        return Ok(Some(numbers));
+    };
+    let fields = Vec::from_iter(&storage.fields);
+    let samples = Vec::from_iter(wanted.keys().flatten().copied());
+    let source = format!(
+        "{} LIMIT {most} BY {}",
+        matching_rows(client, storage, &row_digest(storage), &fields, &samples),
+        list(storage.fields.iter().map(Field::quoted))
+    );
+    let mut columns = selection(&fields);
+    columns.insert(0, ("_row".to_owned(), Scalar::UInt64.required()));
+    let mut rows = Rows::select(client, &columns, &source).await?;
+    while let Some(mut row) = rows.next().await? {
+        let number = row.get_u64_le();
+        if let Some(count @ 1..) = wanted.get_mut(&*row) {
+            *count -= 1;
+            numbers.push(number);
+        }
+    }
+    Ok(wanted.values().all(|count| *count == 0).then_some(numbers))
+}
+
+fn selection(fields: &[&Field]) -> Vec<(String, ColumnType)> {
+    fields
+        .iter()
+        .map(|field| (field.quoted(), field.data_type))
+        .collect()
+}

@@ -1,0 +1,170 @@
+//! Dispatches a transaction's actions, and runs its inserts concurrently.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+use towpath_connect::ConnectorError;
+use towpath_copy::messages::Problem;
+use towpath_copy::sink::{Action, FaultKind, Mark, Place, TargetError};
+
+use crate::catalog::{Catalog, Columns};
+use crate::client::{Client, Request};
+use crate::errors::{ForTable, Result, diverged};
+use crate::inspection::{STORAGE_LOST, damage};
+use crate::journal::{self, Trim};
+use crate::state::State;
+use crate::storage::Storage;
+
+/// The most inserts in flight. The next insert is encoded meanwhile.
+const MAX_INSERTS: usize = 4;
+
+/// The task's in-memory state. It is valid until an error of the whole target.
+pub(crate) struct Session {
+    pub(crate) client: Arc<Client>,
+    pub(crate) state: State,
+    /// The extra time between inserts that lets the server's merges catch up.
+    pub(crate) merge_delay: Duration,
+    /// The catalog, if the open transaction has read it.
+    catalog: Option<Arc<Catalog>>,
+    inserts: JoinSet<Result<()>>,
+    trims: Vec<Trim>,
+}
+
+impl Session {
+    /// Fences all earlier tasks, and completes the last commit's DDL.
+    pub(crate) async fn open(client: &Arc<Client>) -> Result<Self> {
+        journal::create(client).await?;
+        let mut session = Self {
+            client: Arc::clone(client),
+            state: State::take_over(client).await?,
+            merge_delay: Duration::ZERO,
+            catalog: None,
+            inserts: JoinSet::new(),
+            trims: Vec::new(),
+        };
+        session.apply_switches().await?;
+        Ok(session)
+    }
+
+    pub(crate) async fn execute(&mut self, actions: &[Action]) -> Result<()> {
+        if !self.merge_delay.is_zero() && actions.iter().any(|action| matches!(action, Action::Load(..))) {
+            // The commit interval does not apply to loads.
+            tokio::time::sleep(self.merge_delay).await;
+        }
+        for action in actions {
+            if !matches!(action, Action::Load(..) | Action::Index { .. }) {
+                self.flush().await?;
+            }
+            self.perform(action).await?;
+        }
+        self.flush().await
+    }
+
+    async fn perform(&mut self, action: &Action) -> Result<()> {
+        match action {
+            Action::Begin { expected, token, .. } => {
+                self.catalog = None;
+                self.trims.clear();
+                self.state.begin(*expected, *token)?;
+            }
+            Action::Create(place) => self.create(place).await?,
+            Action::Load(place, loads) => self.load(place, loads).await?,
+            Action::Index { .. } | Action::NoWait => {}
+            Action::Write(sets) => self.write(sets).await?,
+            Action::Prune(place, _) => return Err(diverged(place, "a partition was dropped").into()),
+            Action::Alter(alterations) => self.alter(alterations).await?,
+            Action::Rename(place, name) => self.rename(place, &name.name).await?,
+            Action::Publish(publication) => self.publish(&publication.staging).await?,
+            Action::Drop(place) => self.state.set_storage(place.mark(), None),
+            Action::SetAside(place) => self.set_aside(place),
+            Action::Append(pages) => journal::append(&self.client, &mut self.state, pages).await?,
+            Action::Trim(pages) => self.trims.push(Trim::new(pages.as_ref(), &mut self.state)),
+            Action::Commit(checkpoint) => {
+                self.state.commit(checkpoint).await?;
+                self.apply_switches().await?;
+                for trim in &self.trims {
+                    trim.apply(&self.client, &self.state).await?;
+                }
+            }
+            Action::Rollback => self.state.roll_back(),
+        }
+        Ok(())
+    }
+
+    /// Returns `outcome`, after a rollback if it is a table's fault.
+    pub(crate) async fn roll_back_on_fault(&mut self, outcome: Result<()>) -> Result<()> {
+        let Err(TargetError::Table(mut fault)) = outcome else {
+            return outcome;
+        };
+        // The replay will meet the errors of the other inserts again.
+        while self.inserts.join_next().await.is_some() {}
+        // A takeover or a lost database must not be blamed on one table.
+        self.state.check_fence().await?;
+        let table = Mark {
+            number: fault.number,
+            role: fault.role,
+        };
+        // The error code cannot tell a damaged storage, which a reload repairs, from a user's broken materialized view.
+        if let (FaultKind::Rejected, Some(storage)) = (fault.kind, self.state.storage(table)) {
+            let catalog = Catalog::read(&self.client).await?;
+            let columns = Columns::read(&self.client, &self.client.storage_database).await?;
+            if let Some(reason) = damage(storage, &catalog, &columns) {
+                fault.kind = FaultKind::Diverged;
+                fault.problem = Problem::new(reason, "");
+            }
+        }
+        self.state.roll_back();
+        Err(fault.into())
+    }
+
+    pub(crate) fn storage(&self, place: &Place) -> Result<Arc<Storage>> {
+        let storage = self.state.storage(place.mark()).cloned();
+        storage.ok_or_else(|| diverged(place, STORAGE_LOST).into())
+    }
+
+    pub(crate) async fn catalog(&mut self) -> Result<Arc<Catalog>> {
+        let catalog = match self.catalog.take() {
+            Some(catalog) => catalog,
+            None => Arc::new(Catalog::read(&self.client).await?),
+        };
+        Ok(Arc::clone(self.catalog.insert(catalog)))
+    }
+
+    /// Stores marks, so that these tables are reloaded unless the transaction commits.
+    pub(crate) async fn mark(&mut self, places: impl IntoIterator<Item = &Place>) -> Result<()> {
+        let mut marks = Vec::from_iter(places.into_iter().map(Place::mark));
+        marks.retain(|mark| self.state.needs_mark(*mark));
+        if marks.is_empty() {
+            return Ok(());
+        }
+        // A write of the state would fail the guards of the inserts in flight.
+        self.flush().await?;
+        self.state.mark(&marks).await
+    }
+
+    /// Starts an insert. A later call, at the latest [`Self::flush`], returns its error.
+    pub(crate) async fn start_insert(&mut self, place: &Place, request: Request) -> Result<()> {
+        self.await_inserts(MAX_INSERTS - 1).await?;
+        let client = Arc::clone(&self.client);
+        let place = place.clone();
+        self.inserts
+            .spawn(async move { client.execute(request).await.for_table(&place) });
+        // Lets the request start before this thread encodes the next one.
+        tokio::task::yield_now().await;
+        Ok(())
+    }
+
+    async fn flush(&mut self) -> Result<()> {
+        self.await_inserts(0).await
+    }
+
+    async fn await_inserts(&mut self, remaining: usize) -> Result<()> {
+        while self.inserts.len() > remaining
+            && let Some(joined) = self.inserts.join_next().await
+        {
+            joined.map_err(|cause| ConnectorError::bug("an insert did not finish").with_source(cause))??;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,188 @@
+//! Describes the table that stores a copy's rows, and derives its DDL. Descriptions are part of the stored state.
+//!
+//! A storage and its columns keep their first names, so that users' materialized views survive renames. A keyless
+//! table is ordered by `_row`, a unique number, which keeps its parts from overlapping while it is only appended to.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use towpath_copy::messages::{Column, Table};
+use uuid::Uuid;
+
+use crate::catalog::Dependent;
+use crate::client::Client;
+use crate::dialect::{column_type, unused_name, view_name};
+use crate::lookup::{reference_digest, row_digest};
+use crate::sql::{identifier, list, literal};
+use crate::values::ColumnType;
+
+/// The start of a storage's name until it is published. Its [`Storage::serial`] follows.
+pub(crate) const LOAD_PREFIX: &str = "_load_";
+pub(crate) const STORAGE_COMMENT: &str = "Written by Towpath";
+/// By default the server syncs nothing, so a power cut could keep the position and lose rows. With synced merges, it
+/// need not keep their inputs for minutes.
+pub(crate) const DURABILITY: &str = "fsync_after_insert = 1, fsync_part_directory = 1, min_rows_to_fsync_after_merge = 1, old_parts_lifetime = 10";
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Storage {
+    /// The table's current name.
+    pub(crate) table: String,
+    /// The name that the table gets at the commit, if it is being published.
+    #[serde(skip)]
+    pub(crate) destination: Option<String>,
+    pub(crate) view: String,
+    pub(crate) uuid: String,
+    /// The version at the table's creation. A row with a lower one is a late write to an earlier table of this name.
+    pub(crate) serial: u64,
+    /// In the order of a row's cells.
+    pub(crate) fields: Vec<Field>,
+    /// The IDs of the key's columns.
+    pub(crate) key: Vec<u32>,
+    /// The columns that the source has dropped. Inspections drop them, once the view no longer selects them.
+    pub(crate) dropped: Vec<String>,
+    /// Whether the table has rows or tombstones. Only an outside change can then empty it.
+    pub(crate) has_rows: bool,
+    /// The materialized views that existed when this table replaced another, and so have not seen its first rows.
+    pub(crate) missed_by: Vec<Dependent>,
+}
+
+/// A column of a storage.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Field {
+    pub(crate) id: u32,
+    pub(crate) name: String,
+    /// The column's name in the view.
+    pub(crate) alias: String,
+    pub(crate) data_type: ColumnType,
+}
+
+impl Field {
+    pub(crate) fn new(column: &Column, name: String) -> Self {
+        Self {
+            id: column.id,
+            name,
+            alias: column.name.clone(),
+            data_type: column_type(column),
+        }
+    }
+
+    pub(crate) fn quoted(&self) -> String {
+        identifier(&self.name)
+    }
+
+    pub(crate) fn declaration(&self) -> String {
+        format!("{} {}", self.quoted(), self.data_type)
+    }
+}
+
+impl Storage {
+    /// Describes an empty table. Its columns keep the names that they have in the storage that it will replace.
+    pub(crate) fn new(definition: &Table, serial: u64, replaced: Option<&Self>) -> Self {
+        let earlier = replaced.map_or(&[][..], |storage| &storage.fields);
+        let mut fields = Vec::<Field>::new();
+        for column in &definition.columns {
+            let is_taken = |name: &str| earlier.iter().chain(&fields).any(|field| field.name == name);
+            let name = match earlier.iter().find(|field| field.alias == column.name) {
+                Some(field) => field.name.clone(),
+                None => unused_name(&column.name, is_taken),
+            };
+            fields.push(Field::new(column, name));
+        }
+        Self {
+            table: format!("{LOAD_PREFIX}{serial}"),
+            destination: None,
+            view: view_name(definition).to_owned(),
+            uuid: Uuid::new_v4().to_string(),
+            serial,
+            fields,
+            key: definition.key.clone(),
+            dropped: Vec::new(),
+            has_rows: false,
+            missed_by: Vec::new(),
+        }
+    }
+
+    /// The table's name after the commit.
+    pub(crate) fn final_name(&self) -> &str {
+        self.destination.as_ref().unwrap_or(&self.table)
+    }
+
+    pub(crate) fn field(&self, id: u32) -> Option<&Field> {
+        self.fields.iter().find(|field| field.id == id)
+    }
+
+    pub(crate) fn fields_of(&self, ids: &[u32]) -> Vec<&Field> {
+        ids.iter().filter_map(|id| self.field(*id)).collect()
+    }
+
+    /// Returns the text after `FROM` that selects the current rows. More conditions can follow with `AND`.
+    pub(crate) fn current_rows(&self, client: &Client) -> String {
+        format!(
+            "{} AS _towpath FINAL WHERE _towpath._version >= {}",
+            client.table(&self.table),
+            self.serial
+        )
+    }
+
+    /// Returns the definitions of the Bloom filter indexes for lookups, by name. A name changes with the expression.
+    pub(crate) fn indexes(&self, definition: &Table) -> BTreeMap<String, String> {
+        let references = definition
+            .references
+            .iter()
+            .map(|reference| reference_digest(self, reference));
+        let digests = references.chain(self.key.is_empty().then(|| row_digest(self)));
+        let index = |digest: String| {
+            let name = format!("_towpath_{:08x}", crc32fast::hash(digest.as_bytes()));
+            (name, format!("{digest} TYPE bloom_filter(0.001) GRANULARITY 1"))
+        };
+        digests.map(index).collect()
+    }
+
+    pub(crate) fn create_table(&self, client: &Client, definition: &Table) -> String {
+        let mut elements = Vec::from_iter(self.fields.iter().map(Field::declaration));
+        let mut order = list(self.fields_of(&self.key).into_iter().map(Field::quoted));
+        if self.key.is_empty() {
+            elements.push("_row UInt64 CODEC(Delta, LZ4)".to_owned());
+            order.push_str("_row");
+        }
+        elements.push("_version UInt64, _deleted UInt8".to_owned());
+        elements.extend(
+            self.indexes(definition)
+                .iter()
+                .map(|(name, index)| format!("INDEX {name} {index}")),
+        );
+        format!(
+            "CREATE TABLE {} UUID {} ({}) ENGINE ReplacingMergeTree(_version, _deleted) ORDER BY ({order}) \
+             SETTINGS {DURABILITY} COMMENT {}",
+            client.table(&self.table),
+            literal(&self.uuid),
+            list(elements),
+            literal(STORAGE_COMMENT)
+        )
+    }
+
+    /// With `DEFINER`, readers need no privileges on the storage.
+    pub(crate) fn create_view(&self, client: &Client) -> String {
+        let column = |field: &Field| format!("_towpath.{} AS {}", field.quoted(), identifier(&field.alias));
+        format!(
+            "CREATE OR REPLACE VIEW {} DEFINER = CURRENT_USER SQL SECURITY DEFINER AS (SELECT {} FROM {}) COMMENT {}",
+            client.view(&self.view),
+            list(self.fields.iter().map(column)),
+            self.current_rows(client),
+            literal(&self.view_comment(client))
+        )
+    }
+
+    pub(crate) fn view_comment(&self, client: &Client) -> String {
+        view_comment_prefix(client) + &identifier(&self.table)
+    }
+
+    pub(crate) fn has_same_view(&self, other: &Self) -> bool {
+        self.uuid == other.uuid && self.view == other.view && self.fields == other.fields
+    }
+}
+
+/// The start of the comment that identifies this sink's views.
+pub(crate) fn view_comment_prefix(client: &Client) -> String {
+    format!("{STORAGE_COMMENT} to {}.", identifier(&client.storage_database))
+}

@@ -1,0 +1,92 @@
+//! Creates storages, and plans which ones become visible under which names. Readers notice nothing before the commit.
+
+use towpath_copy::messages::Problem;
+use towpath_copy::sink::{FaultKind, Place, Role};
+
+use crate::dialect::{stem, unused_name, view_name};
+use crate::errors::{ForTable, Result, diverged};
+use crate::inspection::loss;
+use crate::session::Session;
+use crate::storage::{STORAGE_COMMENT, Storage};
+
+impl Session {
+    /// Gives a table an empty storage, for a load or a truncation.
+    pub(crate) async fn create(&mut self, place: &Place) -> Result<()> {
+        let serial = self.state.next_version();
+        let replaced = self.state.storage(visible(place).mark());
+        let mut storage = Storage::new(&place.definition, serial, replaced.map(AsRef::as_ref));
+        let statement = storage.create_table(&self.client, &place.definition);
+        self.client.execute(statement).await.for_table(place)?;
+        if place.role == Role::Visible {
+            self.choose_destination(place, &mut storage).await?;
+        }
+        self.state.set_storage(place.mark(), Some(storage));
+        Ok(())
+    }
+
+    pub(crate) async fn publish(&mut self, staging: &Place) -> Result<()> {
+        let place = visible(staging);
+        let mut storage = Storage::clone(&*self.storage(staging)?);
+        let catalog = self.catalog().await?;
+        if let Some(reason) = loss(&storage, &catalog) {
+            return Err(diverged(staging, reason).into());
+        }
+        view_name(&place.definition).clone_into(&mut storage.view);
+        self.require_free_name(&place, &storage.view).await?;
+        self.choose_destination(&place, &mut storage).await?;
+        self.state.set_storage(staging.mark(), None);
+        self.state.set_storage(place.mark(), Some(storage));
+        Ok(())
+    }
+
+    pub(crate) async fn rename(&mut self, place: &Place, name: &str) -> Result<()> {
+        self.require_free_name(place, name).await?;
+        self.state
+            .update(place.mark(), |storage| name.clone_into(&mut storage.view));
+        Ok(())
+    }
+
+    pub(crate) fn set_aside(&mut self, place: &Place) {
+        self.state.update(place.mark(), |storage| {
+            storage.view = format!("{}_dropped_{:x}", stem(&storage.view), storage.serial);
+            storage.destination = Some(storage.view.clone());
+        });
+        self.state.set_aside(place.number);
+    }
+
+    /// A storage takes the name of the one that it replaces, because materialized views follow that name.
+    async fn choose_destination(&mut self, place: &Place, storage: &mut Storage) -> Result<()> {
+        let catalog = self.catalog().await?;
+        // A storage that the state does not list is left from a lost state, and can be replaced.
+        let is_taken = |name: &str| {
+            self.state.storages().any(|other| other.final_name() == name)
+                || catalog
+                    .tables
+                    .get(name)
+                    .is_some_and(|table| table.comment != STORAGE_COMMENT)
+        };
+        let destination = match self.state.storage(place.mark()) {
+            Some(replaced) => replaced.final_name().to_owned(),
+            None => unused_name(&storage.view, is_taken),
+        };
+        storage.missed_by = catalog.dependents(&self.client, &destination).await?;
+        storage.destination = Some(destination);
+        Ok(())
+    }
+
+    async fn require_free_name(&mut self, place: &Place, name: &str) -> Result<()> {
+        if !self.catalog().await?.is_foreign(&self.client, name) {
+            return Ok(());
+        }
+        let reason = format!("the target already has \"{name}\", which this sink did not create");
+        let problem = Problem::new(reason, "rename or drop that table or view");
+        Err(place.fault(FaultKind::Rejected, problem).into())
+    }
+}
+
+fn visible(place: &Place) -> Place {
+    Place {
+        role: Role::Visible,
+        ..place.clone()
+    }
+}

@@ -1,0 +1,35 @@
+<clickhouse>
+    <profiles>
+        <default/>
+        <!-- Settings that a copy must override. -->
+        <awkward>
+            <data_type_default_nullable>1</data_type_default_nullable>
+            <join_use_nulls>1</join_use_nulls>
+            <max_table_size_to_drop>1</max_table_size_to_drop>
+        </awkward>
+    </profiles>
+    <users>
+        <!-- clickhouse-local logs in as this user, without a password. -->
+        <default>
+            <password/>
+        </default>
+        <app>
+            <password>secret</password>
+        </app>
+        <!-- The privileges that the manual lists, for the databases whose names start with `limited`. -->
+        <limited>
+            <profile>awkward</profile>
+            <password>secret</password>
+            <grants>
+                <query>GRANT SELECT, INSERT, ALTER TABLE, CREATE DATABASE, CREATE TABLE, CREATE VIEW, DROP TABLE, DROP VIEW ON limited*.*</query>
+                <query>GRANT TABLE ENGINE ON ReplacingMergeTree</query>
+            </grants>
+        </limited>
+        <analyst>
+            <password>secret</password>
+            <grants>
+                <query>GRANT SELECT ON limited_shop.orders</query>
+            </grants>
+        </analyst>
+    </users>
+</clickhouse>
