@@ -16,7 +16,7 @@ use crate::members::Members;
 use crate::pipeline::{Connector, Pipeline};
 use crate::report::{Action, Code, Finding, Report, listed};
 use crate::request::warn_of_idle;
-use crate::shaping::RuleEdit;
+use crate::shaping::{RuleEdit, TABLE_RULE_KEYS};
 use crate::switch;
 use crate::tables::{EXCLUDE_LIST, INCLUDE_LIST, Selection, Table};
 
@@ -75,7 +75,7 @@ pub async fn change(
     for warning in pipeline.warnings.drain(..) {
         report.warning(warning);
     }
-    if !rules.is_empty() {
+    if !rules.is_empty() || has_table_rules(&pipeline) {
         report.restate(&pipeline);
     }
     for connector in pipeline.connectors() {
@@ -105,20 +105,26 @@ async fn plan(
     if let Some(edit) = edit {
         pipeline.select(&edit.selection);
     }
-    let needs_tables =
-        |one: &Connector| one.config.contains_key(copy::WHERE) || one.config.contains_key(copy::EMBED);
     if let Some(edit) = edit.filter(|edit| !edit.added.is_empty()) {
         checker.check_addition(pipeline, &baseline).await?;
         let revisions = cluster.revisions(&pipeline.source.name).await?;
         if !edit.adopts_copies && !edit.were_selected(checker.tables(), &revisions) {
             checker.refuse_earlier_copies();
         }
-    } else if !rules.is_empty() || pipeline.connectors().any(needs_tables) {
+    } else if !rules.is_empty() || has_table_rules(pipeline) {
         checker.check_rules(pipeline, &baseline).await?;
     } else {
         checker.check_removal(pipeline).await?;
     }
     Ok(baseline.tables)
+}
+
+/// Whether the pipeline has rules that removing a table can break.
+fn has_table_rules(pipeline: &Pipeline) -> bool {
+    let mut keys = pipeline
+        .connectors()
+        .flat_map(|connector| connector.config.keys());
+    keys.any(|key| TABLE_RULE_KEYS.contains(&key))
 }
 
 impl Edit {

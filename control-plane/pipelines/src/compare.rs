@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 
 use towpath_rest::shell_word;
 use towpath_types::ConnectorConfig;
-use towpath_types::copy::{CASTS, EMBED, WHERE};
+use towpath_types::copy::CASTS;
 use towpath_types::references::is_reference;
 
 use crate::cluster::{StoredConnector, StoredConnectors};
 use crate::parameters::is_password;
 use crate::pipeline::{Connector, Pipeline, TASKS};
 use crate::report::{Code, Finding, listed};
-use crate::shaping::RuleKind;
+use crate::shaping::{RuleKind, TABLE_RULE_KEYS};
 use crate::targets::sinks_of;
 
 /// The key in which `kcctl apply` notes where a connector came from.
@@ -76,7 +76,7 @@ fn differing_keys(wanted: &Connector, stored: &StoredConnector) -> Vec<String> {
         kinds.find(|kind| kind.key() == key && kind.rules(&wanted.config) != kind.rules(&stored.config))
     };
     let differs = |key: &&str| match stored.config.get(key) {
-        _ if [WHERE, EMBED].contains(key) => changed_rules(key).is_some(),
+        _ if TABLE_RULE_KEYS.contains(key) => changed_rules(key).is_some(),
         _ if ["name", SOURCE_KEY].contains(key) => false,
         _ if updates.contains_key(key) => false,
         None => wanted.config.contains_key(key) && !is_optional(key),

@@ -17,7 +17,7 @@ use crate::settings::{
     AIVEN_SINK, BOTH, ClientSetting, JDBC_SINK, MYSQL_SOURCE, POSTGRES_SOURCE, SINK, SINK_CLIENTS, SOURCE,
     SOURCE_CLIENTS, Settings, needed,
 };
-use crate::shaping::RuleEdit;
+use crate::shaping::{RuleEdit, TABLE_RULE_KEYS};
 use crate::tables::{EXCLUDE_LIST, INCLUDE_LIST, Implied, Selection, Table};
 use crate::{parameters, targets};
 
@@ -132,9 +132,11 @@ impl Pipeline {
         };
         let connector = |name: &String| {
             let config = ConnectorConfig::clone(&stored.get(name)?.config);
+            // A patch has options for the rules, so findings name those instead of the keys.
+            let custom = config.keys().filter(|key| !TABLE_RULE_KEYS.contains(key));
             Some(Connector {
                 name: name.clone(),
-                custom: config.keys().map(str::to_owned).collect(),
+                custom: custom.map(str::to_owned).collect(),
                 config,
                 optional: Vec::new(),
             })

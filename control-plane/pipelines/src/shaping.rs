@@ -13,6 +13,8 @@ use crate::pipeline::Pipeline;
 use crate::report::Finding;
 use crate::tables::Table;
 
+/// The settings whose rules name tables.
+pub(crate) const TABLE_RULE_KEYS: [&str; 2] = [copy::WHERE, copy::EMBED];
 /// Separates the names in the cast rule that stores a target schema.
 const RENAME_SCHEMA: &str = "=rename-schema:";
 /// The limit for all values of one option, which is also the connectors' limit for a setting.
@@ -204,8 +206,6 @@ impl RuleEdit {
         );
         let connectors = pipeline.sinks.iter_mut().chain([&mut pipeline.source]);
         for connector in connectors.filter(|connector| kind.applies_to(&connector.config)) {
-            // Findings then name the option instead of the key.
-            connector.custom.remove(kind.key());
             let mut entries = kind.entries(connector.config.get(kind.key()).unwrap_or_default());
             let before = BTreeSet::from_iter(entries.clone());
             let is_edited =
