@@ -28,7 +28,7 @@ pub struct RuleError {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Rule {
-    /// What the rule applies to: a type name, or the trailing parts of a qualified table or column name.
+    /// What the rule applies to: a type or schema name, or the trailing parts of a qualified table or column name.
     selector: Vec<String>,
     action: Action,
 }
@@ -40,6 +40,7 @@ pub(super) enum Action {
     Fallback(Fallback),
     Rename(String),
     RenameTable(String),
+    RenameSchema(String),
 }
 
 /// What the rules say about one column.
@@ -65,7 +66,7 @@ impl Rules {
                 Action::Keep => choice.kind = None,
                 Action::Fallback(fallback) => choice.fallback = *fallback,
                 Action::Rename(name) => choice.name = Some(name),
-                Action::RenameTable(_) => {}
+                Action::RenameTable(_) | Action::RenameSchema(_) => {}
             }
         }
     }
@@ -78,6 +79,10 @@ impl Rules {
         names
             .max_by_key(|(specificity, _)| *specificity)
             .map(|(_, name)| name)
+    }
+
+    pub(super) fn schema_name(&self, schema: &str) -> Option<&str> {
+        self.0.iter().rev().find_map(|rule| rule.schema_name(schema))
     }
 
     /// Describes each rule that applies to none of these source tables.
@@ -124,17 +129,19 @@ impl Rule {
         let action = match action.split_once(':') {
             Some(("rename", name)) => Action::Rename(unquoted(name.trim())?),
             Some(("rename-table", name)) => Action::RenameTable(unquoted(name.trim())?),
+            Some(("rename-schema", name)) => Action::RenameSchema(unquoted(name.trim())?),
             _ => {
                 let known = ACTIONS
                     .into_iter()
                     .find(|(word, _)| word.eq_ignore_ascii_case(action));
                 known.map(|(_, action)| action).ok_or(
-                    "must end with `text`, `binary`, `boolean`, `keep`, `null`, `park`, `rename:NAME` or \
-                     `rename-table:NAME`",
+                    "must end with `text`, `binary`, `boolean`, `keep`, `null`, `park`, `rename:NAME`, \
+                     `rename-table:NAME` or `rename-schema:NAME`",
                 )?
             }
         };
         match (&action, selector.len()) {
+            (Action::RenameSchema(_), 2..) => Err("must begin with `SCHEMA`"),
             (Action::RenameTable(_), 3..) => Err("must begin with `TABLE` or `SCHEMA.TABLE`"),
             (Action::Rename(_), 1) | (_, 4..) => {
                 Err("must begin with `TABLE.COLUMN` or `SCHEMA.TABLE.COLUMN`")
@@ -146,7 +153,9 @@ impl Rule {
     fn matches(&self, table: &Table) -> bool {
         table.name.as_ref().is_some_and(|name| {
             let mut columns = table.columns.iter();
-            self.table_name(name).is_some() || columns.any(|column| self.specificity(name, column).is_some())
+            self.table_name(name).is_some()
+                || self.schema_name(&name.schema).is_some()
+                || columns.any(|column| self.specificity(name, column).is_some())
         })
     }
 
@@ -165,11 +174,18 @@ impl Rule {
         self.selects(&[&table.schema, &table.name]).then_some(name)
     }
 
+    fn schema_name(&self, schema: &str) -> Option<&str> {
+        let Action::RenameSchema(name) = &self.action else {
+            return None;
+        };
+        (self.selector == [schema]).then_some(name)
+    }
+
     /// Ranks the rule for a column, or returns `None` if it does not apply.
     /// Rules that name the column outrank rules for a type.
     fn specificity(&self, table: &Name, column: &Column) -> Option<(usize, u8)> {
         match &self.selector[..] {
-            _ if matches!(self.action, Action::RenameTable(_)) => None,
+            _ if matches!(self.action, Action::RenameTable(_) | Action::RenameSchema(_)) => None,
             [selector] => Some((1, type_specificity(selector, column.r#type.as_ref()?)?)),
             path => self
                 .selects(&[&table.schema, &table.name, &column.name])
@@ -205,6 +221,7 @@ impl fmt::Display for Rule {
         match &self.action {
             Action::Rename(name) => write!(f, "{selector}=rename:{}", quoted(name)),
             Action::RenameTable(name) => write!(f, "{selector}=rename-table:{}", quoted(name)),
+            Action::RenameSchema(name) => write!(f, "{selector}=rename-schema:{}", quoted(name)),
             Action::Retype(_) | Action::Keep | Action::Fallback(_) => {
                 let known = ACTIONS.into_iter().find(|(_, action)| *action == self.action);
                 write!(f, "{selector}={}", known.ok_or(fmt::Error)?.0)

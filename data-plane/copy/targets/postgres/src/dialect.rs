@@ -30,7 +30,9 @@ impl Dialect for PostgresDialect {
     }
 
     fn table_name(&self, schema: Option<&str>, name: &str) -> Result<Name, String> {
-        Ok(Name::new(schema.unwrap_or("public"), checked_length(name)?))
+        let schema = checked_length(schema.unwrap_or("public"))
+            .map_err(|defect| format!("has a schema that {defect}"))?;
+        Ok(Name::new(schema, checked_length(name)?))
     }
 
     fn column_identity(&self, name: &str) -> Result<String, String> {

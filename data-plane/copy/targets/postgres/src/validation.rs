@@ -122,7 +122,7 @@ impl Checker<'_> {
         for Name { schema, name } in tables.iter().map(|(_, table)| present(&table.name)) {
             if is_reserved(schema) {
                 self.checks.errors.push(format!(
-                    "table \"{schema}.{name}\" is in a reserved schema; exclude it"
+                    "table \"{schema}.{name}\" is in a reserved schema; exclude it, or choose another with `--target-schema`"
                 ));
             } else {
                 schemas.push(schema);

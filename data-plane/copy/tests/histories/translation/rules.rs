@@ -50,6 +50,7 @@ fn malformed_rules_are_named_in_the_error() {
         "a=rename:b",
         "a.b=rename:",
         "a.b.c=rename-table:d",
+        "a.b=rename-schema:c",
     ] {
         let error = format!("json=text,{rule}")
             .parse::<Rules>()
