@@ -34,7 +34,8 @@ struct PipelineArgs {
     /// The source: postgresql://, mysql:// or mariadb://USER[:PASSWORD]@HOST[:PORT]/DATABASE, with ?auth=iam for RDS IAM
     #[arg(long, value_name = "URL", required = true)]
     from: Option<String>,
-    /// The target: a database URL, or elasticsearch:// or opensearch://HOST[:PORT][/INDEX_PREFIX], with +https for TLS,
+    /// The target: a database URL, including clickhouse://, or
+    /// elasticsearch:// or opensearch://HOST[:PORT][/INDEX_PREFIX], with +https for TLS,
     /// and ?api-key=KEY or ?aws-region=REGION for those logins. `kcctl get plugins` lists the targets of plugins.
     /// With --ordered, repeat the option for several targets, or repeat the command to add one
     #[arg(long, value_name = "URL", required = true)]

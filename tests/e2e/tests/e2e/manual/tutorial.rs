@@ -14,7 +14,7 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 const PROLOGUE: &str =
     r#"set -e; eval "$(tests/services env)"; kcctl() { "$KCCTL" --cluster "$CLUSTER" "$@"; }"#;
 /// How the steps start that only read, and that a user repeats until the copy has caught up.
-const READS: [&str; 2] = ["kcctl get", "curl -sS \""];
+const READ: &str = "curl -sS \"";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tutorial_commands_print_what_the_page_shows() {
@@ -23,18 +23,18 @@ async fn tutorial_commands_print_what_the_page_shows() {
         .unwrap();
     let folder = tempfile::tempdir().unwrap();
     let mut page = read("docs/start/tutorial.md");
-    for name in ["news", "articles", "authors"] {
+    for name in ["news", "articles", "authors", "tags"] {
         page = page.replace(name, &unique_name(name).replace('-', "_"));
     }
     let (_server, url) = start_server(&page, folder.path()).await;
-    let (_, steps) = page.split_once("## Create two tables").unwrap();
+    let (_, steps) = page.split_once("## Create the tables").unwrap();
     let (steps, _) = steps.split_once("## Clean up").unwrap();
     let mut blocks = steps.split("```").skip(1).step_by(2).peekable();
     while let Some(block) = blocks.next() {
         let commands = block.strip_prefix("sh\n").unwrap();
         let shown = blocks.next_if(|next| next.starts_with("text\n"));
         let shown = shown.unwrap_or_default().trim_start_matches("text\n");
-        if READS.iter().any(|start| commands.starts_with(start)) {
+        if commands.starts_with(READ) {
             wait_until("the output", TIMEOUT, || run(&url, commands, shown))
                 .await
                 .unwrap();
