@@ -80,6 +80,16 @@ impl Session {
             .await
     }
 
+    /// A fault would also reload every other marked table. If there is one, the next inspection reports the fault.
+    fn report_missing_row(&mut self, place: &Place) -> Result<()> {
+        if self.state.marks().all(|mark| mark == place.mark()) {
+            return Err(diverged(place, MISSING_ROW).into());
+        }
+        self.state
+            .update(place.mark(), |storage| storage.lacks_rows = true);
+        Ok(())
+    }
+
     async fn write_keyless(&mut self, sets: &[&RowSet]) -> Result<()> {
         let place = &sets[0].place;
         let storage = self.storage(place)?;
@@ -103,7 +113,10 @@ impl Session {
         let numbers = find_row_numbers(&self.client, &storage, wanted)
             .await
             .for_table(place)?;
-        for number in numbers.ok_or_else(|| diverged(place, MISSING_ROW))? {
+        let Some(numbers) = numbers else {
+            return self.report_missing_row(place);
+        };
+        for number in numbers {
             insert.push_keyless_tombstone(number);
         }
         insert.start(self).await

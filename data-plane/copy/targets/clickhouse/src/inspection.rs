@@ -7,7 +7,7 @@ use towpath_connect::{Finding, FindingKind, Severity};
 use towpath_copy::sink::{Inspection, Place, Role};
 
 use crate::catalog::{Catalog, Columns};
-use crate::errors::{EMPTIED, RequestError, Result, diverged};
+use crate::errors::{EMPTIED, MISSING_ROW, RequestError, Result, diverged};
 use crate::session::Session;
 use crate::sql::identifier;
 use crate::storage::{LOAD_PREFIX, Storage};
@@ -151,6 +151,7 @@ impl Session {
 /// Says why a committed storage no longer has its rows, if so.
 pub(crate) fn loss(storage: &Storage, catalog: &Catalog) -> Option<&'static str> {
     match catalog.find(storage) {
+        Some(_) if storage.lacks_rows => Some(MISSING_ROW),
         Some(table) => (storage.has_rows && table.rows == Some(0)).then_some(EMPTIED),
         None => Some(STORAGE_LOST),
     }

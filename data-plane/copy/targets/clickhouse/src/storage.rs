@@ -42,6 +42,8 @@ pub(crate) struct Storage {
     pub(crate) dropped: Vec<String>,
     /// Whether the table has rows or tombstones. Only an outside change can then empty it.
     pub(crate) has_rows: bool,
+    /// Whether a change has not found its row, so that the table must be reloaded.
+    pub(crate) lacks_rows: bool,
     /// The materialized views that existed when this table replaced another, and so have not seen its first rows.
     pub(crate) missed_by: Vec<Dependent>,
 }
@@ -98,6 +100,7 @@ impl Storage {
             key: definition.key.clone(),
             dropped: Vec::new(),
             has_rows: false,
+            lacks_rows: false,
             missed_by: Vec::new(),
         }
     }

@@ -90,7 +90,7 @@ impl Driver {
 
     pub(crate) async fn finish(&mut self) -> Result<(), TargetError> {
         let table = StoredTable {
-            number: 1,
+            number: self.place.number,
             name: Name::default(),
             status: Status::Live,
             reason: String::new(),

@@ -139,6 +139,30 @@ async fn unchanged_values_survive_updates_and_key_changes_in_one_part() {
 }
 
 #[tokio::test]
+async fn a_missing_keyless_row_reloads_only_its_own_table() {
+    let database = Database::new("keyless").await;
+    let mut driver = Driver::open(&database.config()).await;
+    driver.redefine(|table| table.key.clear());
+    driver.load(&["1,0,a", "1,0,a"]).await.unwrap();
+    let valid = driver.delete("1,0,a");
+    driver.place.number = 2;
+    driver.redefine(|table| table.name = Some(Name::new("", "stale")));
+    driver.load(&[]).await.unwrap();
+    let missing = driver.delete("1,0,a");
+
+    driver.begin(valid).await.unwrap();
+    driver
+        .target
+        .execute(std::slice::from_ref(&missing))
+        .await
+        .unwrap();
+    driver.finish().await.unwrap();
+    assert_eq!(database.sql(ORDERS).await, "1\t0\ta");
+    assert_eq!(driver.inspect().await.faults[0].number, 2);
+    assert_eq!(fault(driver.commit(missing).await).kind, FaultKind::Diverged);
+}
+
+#[tokio::test]
 async fn a_truncation_shows_at_the_commit_and_frees_a_table_of_any_size() {
     let database = Database::new("truncation").await;
     let mut driver = Driver::with_rows(&database.config(), &["1,0,old"]).await;
