@@ -42,6 +42,15 @@ fn refuses(keys: &[(&str, &str)], at: &[&str]) {
 }
 
 #[test]
+fn embedding_needs_an_ordered_copy_and_valid_rules() {
+    let rule = ("copy.embed", "a.b: c(d)");
+    let ordered = ("copy.ordered", "true");
+    refuses(&[rule], &["copy.embed"]);
+    refuses(&[("copy.embed", "a.b: c"), ordered], &["copy.embed"]);
+    assert_eq!(problems(Flavour::Confluent, &[rule, ordered]), [""; 0]);
+}
+
+#[test]
 fn defaults_match_the_java_connectors() {
     let settings = Settings::read(Flavour::Confluent, &config(&[])).unwrap();
     let batching = &settings.batching;

@@ -1,5 +1,7 @@
 //! What locks, jobs, kills and rejected rows cost a table, and the tables around it.
 
+use std::time::Duration;
+
 use towpath_copy::sink::{Action, Atomicity, FaultKind};
 use towpath_copy_conformance::model::database::Database;
 use towpath_copy_conformance::model::jobs::Pace;
@@ -100,6 +102,19 @@ async fn other_tables_stay_fresh_during_each_kind_of_job() {
         pipeline.settle();
     }
     assert_eq!(pipeline.contents().reloads, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn first_load_is_published_right_after_its_index_job() {
+    let mut pipeline = with_large_table();
+    pipeline.settings.job_min_rows = Some(1);
+    pipeline.server().jobs = Some(Pace::new(0));
+    pipeline.restart_sink();
+    pipeline.run();
+    assert!(pipeline.server().pace().steps > 0);
+    tokio::time::advance(Duration::from_millis(100)).await;
+    pipeline.run();
+    assert_eq!(pipeline.row_counts(), [1, 1, usize::from(ROWS)]);
 }
 
 #[tokio::test(start_paused = true)]

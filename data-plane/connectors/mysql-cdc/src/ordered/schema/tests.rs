@@ -469,9 +469,11 @@ fn references_follow_renames_and_wait_for_unknown_parents() {
         &format!("{TABLE}; CREATE TABLE c (t int, FOREIGN KEY (t) REFERENCES t (id) ON DELETE CASCADE)"),
         &[],
     );
-    let child = schema.table("c");
+    let mut child = schema.table("c");
     assert_eq!(child.references[0].parent, Some(schema.table("t").id));
     schema.run("ALTER TABLE t RENAME COLUMN id TO n, RENAME p");
+    child.foreign_keys[0].parent = schema.table("p").name;
+    child.foreign_keys[0].parent_column = "n".to_owned();
     assert_eq!(schema.table("c"), child);
     assert_eq!(
         schema

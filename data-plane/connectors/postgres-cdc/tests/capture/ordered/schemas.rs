@@ -298,6 +298,28 @@ async fn masks_apply_to_loads_changes_and_fills_and_a_masked_key_makes_the_table
 }
 
 #[tokio::test]
+async fn new_single_column_foreign_key_is_sent_without_a_reload() {
+    let mut database = Database::create(
+        "CREATE TABLE p (id int PRIMARY KEY, n int, UNIQUE (id, n)); \
+         CREATE TABLE t (id int PRIMARY KEY, p int, FOREIGN KEY (id, p) REFERENCES p (id, n))",
+    )
+    .await;
+    let mut follower = Follower::start(&mut database).await;
+    follower.catch_up(&mut database).await;
+    database
+        .sql("ALTER TABLE t ADD FOREIGN KEY (p) REFERENCES p")
+        .await;
+    follower.catch_up(&mut database).await;
+    let expected = towpath_copy::messages::ForeignKey {
+        column: 2,
+        parent: Some(Name::new("public", "p")),
+        parent_column: "id".to_owned(),
+    };
+    assert_eq!(follower.replica("t").table.foreign_keys, [expected]);
+    assert_eq!(follower.replica("t").loads, 1);
+}
+
+#[tokio::test]
 async fn rename_or_detach_does_not_reveal_a_hidden_column() {
     let mut database = Database::create(
         "CREATE TABLE t (id int PRIMARY KEY, secret text); CREATE TABLE p (LIKE t INCLUDING ALL) PARTITION BY LIST (id); \

@@ -11,8 +11,8 @@ use towpath_connect::copy::{LoadState, TableState};
 use towpath_copy::cells::{self, Cell};
 use towpath_copy::messages::entry::Kind;
 use towpath_copy::messages::{
-    Batch, Catalog, Change, Column, Commit, LoadBegin, LoadEnd, LoadRows, Name, Operation, Start, Table,
-    Transaction, Type, TypeKind,
+    Batch, Catalog, Change, Column, Commit, ForeignKey, LoadBegin, LoadEnd, LoadRows, Name, Operation, Start,
+    Table, Transaction, Type, TypeKind,
 };
 use towpath_copy::record;
 use towpath_copy::sink::{Action, Machine, Settings, Step, Target, TargetError};
@@ -97,6 +97,22 @@ impl Blog {
         let tables = vec![self.tables[at].clone()];
         self.send(vec![Kind::Catalog(Catalog {
             position: self.position,
+            tables,
+            ..Catalog::default()
+        })]);
+        self.settle().await;
+    }
+
+    /// Repeats an old catalog with a foreign key from the child's second column, as a source does after an upgrade.
+    pub(crate) async fn replay_with_foreign_key(&mut self, child: &str, parent: &str) {
+        let at = self.find(child);
+        self.tables[at].foreign_keys.push(ForeignKey {
+            column: 2,
+            parent: Some(Name::new("blog", parent)),
+            parent_column: "id".to_owned(),
+        });
+        let tables = self.tables.clone();
+        self.send(vec![Kind::Catalog(Catalog {
             tables,
             ..Catalog::default()
         })]);
@@ -304,7 +320,7 @@ impl Blog {
                     .read_pages(target.read_journal(&pages).await.unwrap())
                     .unwrap(),
                 Step::Inspect(tables) => {
-                    machine.inspected(&target.inspect(&tables).await.unwrap().faults, self.now)
+                    machine.inspected(&target.inspect(&tables).await.unwrap().faults, self.now);
                 }
                 Step::Seek(offset) => self.delivered = offset,
                 other => panic!("{other:?}"),

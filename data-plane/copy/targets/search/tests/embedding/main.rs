@@ -200,6 +200,32 @@ async fn documents_follow_rules_reloads_and_schema_changes() {
 }
 
 #[tokio::test]
+async fn a_new_foreign_key_causes_no_reload_and_serves_a_later_rule() {
+    let mut blog = with_author(&opensearch().await, "keys");
+    blog.alter("authors", |_, _| {}).await;
+    let versions = blog.hits("articles", "/_version").await;
+    blog.replay_with_foreign_key("articles", "authors").await;
+    assert_eq!(blog.hits("articles", "/_version").await, versions);
+
+    blog.embed("articles.author: authors(name)").await;
+    blog.assert_field("author/name", json!(["Ann"])).await;
+    blog.remove().await;
+}
+
+#[tokio::test]
+async fn documents_whose_joined_rows_exceed_one_page_are_complete() {
+    let mut blog = Blog::new(&opensearch().await, "large", &[ARTICLES, AUTHORS]);
+    let name = "-".repeat(2 << 20);
+    for id in 0..10 {
+        blog.commit(&[format!("articles +{id},{id}"), format!("authors +{id},{name},")]);
+    }
+    blog.embed("articles.author: authors(id, name) ON author_id=id")
+        .await;
+    blog.assert_field("author/id", (0..10).collect()).await;
+    blog.remove().await;
+}
+
+#[tokio::test]
 async fn a_blocked_root_catches_up_without_stopping_its_embedded_table() {
     let mut blog = with_author(&opensearch().await, "blocked");
     blog.embed(AUTHOR).await;
