@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from tests.convergence.cluster import Cluster
-from tests.convergence.engines import MARIADB, MYSQL, POSTGRES
+from tests.convergence.engines import CLICKHOUSE, MARIADB, MYSQL, POSTGRES
 from tests.convergence.observer.sources import Sources
 from tests.convergence.servers import SERVICES, Servers
 from tests.operations.checks import CheckError, expect, run_test
@@ -26,6 +26,7 @@ from . import (
     unleash,
     wagtail,
     wordpress,
+    wordpress_search,
 )
 from .copies import Copy, Ends
 from .observation import observe
@@ -38,18 +39,23 @@ class Scenario:
     package: str = POSTGRES
     brokers: tuple[str, ...] = ("kafka",)
     ends: Ends = field(default_factory=Ends)
+    # The observer's rounds need a copy of every table and row.
+    is_observed: bool = True
 
 
 TARGETS = (POSTGRES, MYSQL, "opensearch")
 SCENARIOS = {
-    "wagtail": Scenario(wagtail.run, "wagtail"),
+    "wagtail": Scenario(wagtail.run, "wagtail", ends=Ends(targets=(POSTGRES, CLICKHOUSE))),
     "unleash": Scenario(unleash.run, "unleash"),
     "synapse": Scenario(synapse.run, "synapse", ends=Ends(postgres_options="TEMPLATE template0 LOCALE 'C'")),
-    "pgbench": Scenario(pgbench.run),
+    "pgbench": Scenario(pgbench.run, ends=Ends(targets=(POSTGRES, CLICKHOUSE))),
     "faults": Scenario(faults.run, brokers=faults.BROKERS),
     "wordpress": Scenario(wordpress.run, "wordpress", ends=Ends(MYSQL, (POSTGRES, MYSQL, "elasticsearch"))),
+    "wordpress-search": Scenario(
+        wordpress_search.run, "wordpress", ends=Ends(MYSQL, ("elasticsearch",)), is_observed=False
+    ),
     "mediawiki": Scenario(mediawiki.run, "mediawiki", ends=Ends(MARIADB, TARGETS, casts=("binary=text",))),
-    "roundcube": Scenario(roundcube.run, "roundcube", ends=Ends(MYSQL, TARGETS)),
+    "roundcube": Scenario(roundcube.run, "roundcube", ends=Ends(MYSQL, (*TARGETS, CLICKHOUSE))),
     "online-change": Scenario(online_change.run, "sysbench", ends=Ends(MYSQL, TARGETS)),
 }
 NAMES = (*SCENARIOS, "kills")
@@ -77,7 +83,10 @@ def run_scenario(name: str, programs: Path, folder: Path, settings: tuple[str, .
     with Cluster(programs, kafka, folder) as cluster, ExitStack() as cleanup:
         copy = Copy(servers, cluster, folder, cleanup, scenario.ends, sources)
         copy.settings = settings
-        observe(copy, sources, scenario.run)
+        if scenario.is_observed:
+            observe(copy, sources, scenario.run)
+        else:
+            scenario.run(copy)
         expect("the processes that ended unexpectedly", cluster.exited_processes(), [])
         return copy.summary()
 

@@ -15,7 +15,7 @@ from tests.convergence.json_http import request
 from tests.convergence.observer.sources import Sources
 from tests.convergence.ordered.originals import Original
 from tests.convergence.ordered.status import ReloadWatch, necessary_advice, read_status
-from tests.convergence.ordered.targets import SearchTarget, SqlTarget, new_target
+from tests.convergence.ordered.targets import ClickHouseTarget, SearchTarget, SqlTarget, new_target
 from tests.convergence.pipeline import Pipeline, sink_name
 from tests.convergence.servers import Servers
 from tests.convergence.verification import EQUAL, verify_once
@@ -69,7 +69,7 @@ class Copy:
         self.pipeline.sinks = [target.sink for target in self.targets]
         cleanup.callback(self.pipeline.delete)
         self._script_statements = self._further_fixes = 0
-        self._contents = ""
+        self.contents = ""
 
     def reconnect(self) -> None:
         self.source = self.cleanup.enter_context(closing(connect_sql(self.source_url)))
@@ -122,7 +122,7 @@ class Copy:
         eventually_equal("the copy's differences and health reasons", findings, [])
         self.verify()
         expect("the tasks' failures", self.pipeline.past_failures(), [])
-        self._contents = str(original)
+        self.contents = str(original)
         say(f"equal, healthy and verified: {original}")
 
     def verify(self) -> None:
@@ -145,7 +145,7 @@ class Copy:
         expected = int(self.source.query(query)[0][0])
         expect(f"whether `{query}` finds rows", expected > 0, True)
         for target in self.targets:
-            if isinstance(target, SqlTarget):
+            if isinstance(target, SqlTarget | ClickHouseTarget):
                 with target.connect() as client:
                     expect(f"`{query}` in {target.engine}", int(client.query(query)[0][0]), expected)
 
@@ -162,6 +162,6 @@ class Copy:
 
     def summary(self) -> str:
         return (
-            f"{self._contents} are equal; statements in the script: {self._script_statements};"
+            f"{self.contents} are equal; statements in the script: {self._script_statements};"
             f" further advice followed: {self._further_fixes}"
         )

@@ -47,3 +47,4 @@ def run(copy: Copy) -> None:
         say("verified under writes")
         await_transactions(copy, 10 * TRANSACTIONS_PER_SECOND)
     copy.check_equal()
+    copy.check_count("pgbench_history JOIN pgbench_accounts USING (aid) WHERE delta = abalance")

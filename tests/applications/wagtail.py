@@ -18,5 +18,6 @@ def run(copy: Copy) -> None:
     answers = wagtail("new", copy.source_url, "migrate", "write", "query")
     say("upgraded")
     copy.check_equal()
+    copy.check_count("wagtailcore_page p JOIN wagtailcore_revision r ON r.id = p.live_revision_id WHERE live")
     expect("Wagtail's answers on the copy", wagtail("new", copy.target_url, "query"), answers)
     say("Wagtail's queries give the same answers on the copy")

@@ -11,7 +11,7 @@ wordpress_home=$(packages_folder wordpress "${packages[@]}")
 
 fetch() { fetch_php && build_once "$wordpress_home" unpack_packages "${packages[@]}"; }
 
-tool() { # DATABASE_URL install|write|upgrade
+tool() { # DATABASE_URL install|write|publish|rename|withdraw|upgrade
     fetch
     run_php "$files/wordpress/steps.php" "$wordpress_home/usr/share/wordpress/" "$@"
 }

@@ -185,7 +185,7 @@ class ClickHouseTarget(Target):
 
     def _storage(self, view: str) -> str:
         ((definition,),) = self.client.query(f"SHOW CREATE TABLE {quote(CLICKHOUSE, view)}")
-        return str(re.findall(r"FROM (.*?)\s+FINAL", definition)[0])
+        return str(re.findall(r"FROM (.*) AS \w+\s+FINAL", definition)[0])
 
     def drop_table(self, random: Random) -> None:
         view = random.choice(self.names())

@@ -12,7 +12,7 @@ define('DB_USER', $database['user']);
 define('DB_PASSWORD', $database['pass']);
 define('DB_CHARSET', 'utf8mb4');
 define('WP_SITEURL', 'http://blog.invalid');
-define('WP_INSTALLING', $step !== 'write');
+define('WP_INSTALLING', in_array($step, ['install', 'upgrade'], true));
 define('DISABLE_WP_CRON', true);
 define('WP_HTTP_BLOCK_EXTERNAL', true);
 $table_prefix = 'wp_';
@@ -65,6 +65,35 @@ function write_posts(wpdb $wpdb): void
     set_transient('feed', new WP_Error('offline', 'No feed'));
 }
 
+function publish_drafts(): void
+{
+    $author = wp_create_user('guest', 'secret');
+    $category = wp_create_category('Locks');
+    foreach (get_posts(['post_status' => 'draft', 'numberposts' => 3]) as $post) {
+        wp_update_post(['ID' => $post->ID, 'post_status' => 'publish', 'post_author' => $author]);
+        wp_set_post_categories($post->ID, [$category]);
+        wp_add_post_tags($post->ID, 'canals');
+    }
+}
+
+// Writes no row of wp_posts.
+function rename_author_and_tag(): void
+{
+    wp_update_user(['ID' => username_exists('guest'), 'display_name' => "Zoë O'Neill"]);
+    wp_update_term(get_term_by('slug', 'canals', 'post_tag')->term_id, 'post_tag', ['name' => 'Waterways']);
+}
+
+function withdraw_content(): void
+{
+    $posts = get_posts(['author' => 1, 'fields' => 'ids']);
+    wp_update_post(['ID' => $posts[0], 'post_status' => 'private']);
+    wp_trash_post($posts[1]);
+    wp_delete_object_term_relationships($posts[2], ['category', 'post_tag']);
+    wp_delete_term(get_term_by('slug', 'canals', 'post_tag')->term_id, 'post_tag');
+    wp_delete_category(get_cat_ID('Locks'));
+    wp_delete_user(username_exists('guest'));
+}
+
 function upgrade_blog(): void
 {
     create_plugin_table(
@@ -81,5 +110,8 @@ function upgrade_blog(): void
 match ($step) {
     'install' => install_blog(),
     'write' => write_posts($wpdb),
+    'publish' => publish_drafts(),
+    'rename' => rename_author_and_tag(),
+    'withdraw' => withdraw_content(),
     'upgrade' => upgrade_blog(),
 };
