@@ -4,7 +4,9 @@ import ctypes
 import sys
 
 # The listener lives only as long as the queries run, so the second one never ends.
-QUERIES = "SYSTEM START LISTEN HTTP; SELECT sleep(3) FROM system.zeros SETTINGS max_block_size = 1 FORMAT Null"
+QUERIES = (
+    "SYSTEM START LISTEN HTTP; SELECT sleep(3) FROM system.zeros SETTINGS max_block_size = 1 FORMAT Null"
+)
 
 
 def main(library: str, *options: str) -> None:
