@@ -95,6 +95,8 @@ impl Definitions {
                 .coverage(&definition.surveyed, definition.is_named);
             definition.is_managed = inspector.managed.contains(&oid);
             definition.flaws = inspector.flaws(&definition);
+            let flaw = definition.default_flaw(&columns, connection.server_version());
+            definition.flaws.extend(flaw);
             definition.add_indexes(indexes, &mut wanted);
             definition.add_generators(members, &mut wanted);
             let mut keys = foreign_keys.remove(&oid).unwrap_or_default();

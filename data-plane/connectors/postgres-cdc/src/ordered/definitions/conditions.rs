@@ -1,10 +1,12 @@
 //! Binds a table's row condition to its columns, and prints it for PostgreSQL.
 
+use std::collections::HashMap;
+
 use towpath_copy::conditions::{Conditions, Dialect, Operand, OperandType};
 use towpath_postgres_wire::{quote_identifier, quote_literal};
 
-use super::Definition;
 use super::types::{Member, Types};
+use super::{Definition, Flaw, FlawKind, oid_of};
 use crate::auto_backfill::fingerprint::EXCLUDED;
 
 /// The treatment of an excluded column that a condition tests. Like a copied column, it must be readable and published,
@@ -45,6 +47,33 @@ impl Definition {
             }
         }
         self.filter = Some(filter);
+    }
+
+    /// In an old row that predates a column, these server versions log null instead of the column's default. A row that
+    /// leaves the condition or is deleted would then stay in the copy.
+    pub(super) fn default_flaw(&self, columns: &HashMap<u32, Vec<Member>>, version: u32) -> Option<Flaw> {
+        let filter = self.filter.as_ref()?;
+        if !matches!(version, 150_000..150_006 | 160_000..160_002) {
+            return None;
+        }
+        let fills = Vec::from_iter(
+            self.surveyed
+                .relations()
+                .filter_map(|relation| columns.get(&oid_of(relation)))
+                .flatten()
+                .filter(|member| member.fill.is_some()),
+        );
+        let column = columns.get(&self.surveyed.listed.oid)?.iter().find(|member| {
+            filter.tests_column(member.id) && fills.iter().any(|filled| filled.name == member.name)
+        })?;
+        Some(Flaw::with_advice(
+            FlawKind::Unsupported,
+            format!(
+                "its row condition tests column \"{}\", whose default this server version omits from the log",
+                column.name
+            ),
+            "update PostgreSQL to at least 15.6 or 16.2",
+        ))
     }
 
     /// The SQL condition for the copied rows.

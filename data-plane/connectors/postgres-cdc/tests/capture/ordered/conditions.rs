@@ -98,6 +98,29 @@ async fn row_enters_with_its_unchanged_values_and_scans_skip_excluded_rows() {
     assert_eq!(follower.replica("t").lines(), expected);
 }
 
+/// `TOWPATH_POSTGRES_VERSION=15.5` selects a server that omits the default.
+#[tokio::test]
+async fn row_that_predates_its_tested_column_leaves_the_copy_or_the_table_is_parked() {
+    let mut database = Database::create(
+        "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1), (2), (3); \
+         ALTER TABLE t REPLICA IDENTITY FULL, ADD s text DEFAULT 'live'",
+    )
+    .await;
+    database.set(&[(WHERE, "t: s = 'live'")]);
+    let mut follower = Follower::start(&mut database).await;
+    follower.catch_up(&mut database).await;
+    database
+        .sql("UPDATE t SET s = 'draft' WHERE id = 1; DELETE FROM t WHERE id = 2")
+        .await;
+    follower.catch_up(&mut database).await;
+    let replica = follower.replica("t");
+    if matches!(database.version(), 150_000..150_006 | 160_000..160_002) {
+        assert!(replica.table.withheld.as_ref().unwrap().fix.contains("15.6"));
+    } else {
+        assert_eq!(replica.lines(), ["3 live"]);
+    }
+}
+
 #[tokio::test]
 async fn condition_needs_the_full_identity_and_reloads_only_its_table() {
     let mut database = Database::create(TABLES).await;
