@@ -199,8 +199,13 @@ impl<'a> Inspector<'a> {
                 || (needs_old_rows && !relation.is_partitioned && !relation.has_full_identity)
         };
         let first = table.relations().find(|relation| is_lacking(relation))?;
+        let is_restricted = table
+            .relations()
+            .any(|relation| self.restricted.contains(&oid_of(relation)));
         let reason = if self.survey.publication_action(table) == Some("DROP") && first.is_logged {
             "the server rejects the application's updates and deletes, because it is published without a replica identity"
+        } else if is_filtered && is_restricted {
+            "its row condition needs `REPLICA IDENTITY FULL`, which a column list or an unpublished generated column prevents"
         } else if is_filtered {
             "its row condition needs `REPLICA IDENTITY FULL`"
         } else if table.own.is_partitioned {
@@ -210,10 +215,7 @@ impl<'a> Inspector<'a> {
         } else {
             "its replica identity has an excluded, masked or generated column"
         };
-        if table
-            .relations()
-            .any(|relation| self.restricted.contains(&oid_of(relation)))
-        {
+        if is_restricted {
             return Some(Flaw::with_advice(
                 FlawKind::Identity,
                 reason,
@@ -229,13 +231,13 @@ impl<'a> Inspector<'a> {
 
     /// Publishing generated columns is only advice, because it changes what the publication's other readers receive.
     fn restricted_advice(&self, definition: &Definition, relation: &Relation) -> String {
-        let remedy = match definition.filter {
-            Some(_) => "remove its row condition",
-            None => "give it a primary key of copied, published columns as its replica identity",
+        let first_step = match definition.filter {
+            Some(_) => "remove its row condition and ",
+            None => "",
         };
         let advice = format!(
-            "{remedy}, or exclude it and drop it from the publication; with `FULL`, a publication that omits one of its \
-             columns would make its updates fail"
+            "{first_step}give it a primary key of copied, published columns as its replica identity, or exclude it and drop \
+             it from the publication; with `FULL`, a publication that omits one of its columns would make its updates fail"
         );
         let is_omitted = |one: &Attribute| one.is_generated && !one.is_published;
         let can_publish =

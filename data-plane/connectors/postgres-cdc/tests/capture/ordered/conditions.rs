@@ -184,6 +184,27 @@ async fn migration_that_escapes_the_condition_parks_the_table() {
 }
 
 #[tokio::test]
+async fn virtual_column_is_named_as_the_obstacle_to_a_condition() {
+    let mut database = Database::create(
+        "CREATE TABLE other (id int PRIMARY KEY); CREATE TABLE t (id int PRIMARY KEY); \
+         ALTER TABLE t REPLICA IDENTITY FULL",
+    )
+    .await;
+    if database.version() < 180_000 {
+        return;
+    }
+    database
+        .sql("ALTER TABLE t ADD v int GENERATED ALWAYS AS (id) VIRTUAL")
+        .await;
+    database.set(&[(WHERE, "t: id = 1")]);
+    let mut follower = Follower::start(&mut database).await;
+    follower.catch_up(&mut database).await;
+    let problem = follower.replica("t").table.withheld.clone().unwrap();
+    assert!(problem.reason.contains("generated column"), "{problem:?}");
+    assert!(problem.fix.contains("as its replica identity"), "{problem:?}");
+}
+
+#[tokio::test]
 async fn validation_rejects_a_condition_that_would_not_apply() {
     let mut database = Database::create(TABLES).await;
     for (is_ordered, expected) in [
