@@ -50,15 +50,13 @@ pub(super) async fn update(
         plan = create(session, request).await?;
     }
     // The connectors are stopped, so these rules take effect only if the rest of the request is accepted too.
-    if let Some(change) = rule_change(request, &plan, |name| Some(&stored.get(name)?.config)) {
+    if let Some(change) = rule_change(request, &plan, pipeline, |name| Some(&stored.get(name)?.config)) {
         let mut changed = Box::pin(session.cluster.change_pipeline(&change)).await?;
         changed.findings.retain(|finding| finding.code != "not-running");
         if !changed.is_valid {
             return Ok(changed);
         }
-        session
-            .printer
-            .note("Changed `--where`, `--target-schema` or `--embed` to match this command");
+        report_rules(session, &change);
         stored = session.cluster.stored(true).await?;
         plan = create(session, request).await?;
         plan.findings.extend(changed.findings);
@@ -84,16 +82,42 @@ pub(super) async fn update(
             }
         }
     }
+    advise_on_differences(&mut plan, pipeline);
+    warn_of_alias(session, &plan, pipeline);
+    resume(session, pipeline, &mut plan).await?;
+    Ok(plan)
+}
+
+/// A forgotten `--where` copies the rows that it excluded, so the warning quotes it.
+fn report_rules(session: &Session<'_>, change: &ChangePipelineRequest) {
+    session
+        .printer
+        .note("Changed `--where`, `--target-schema` or `--embed` to match this command");
+    for earlier in &change.remove_conditions {
+        let text =
+            format!("this replaces `--where \"{earlier}\"`; a table without a condition gets all rows");
+        session.printer.warning(&sanitize_line(&text));
+    }
+}
+
+fn advise_on_differences(plan: &mut PipelinePlan, pipeline: &Pipeline) {
+    let mut fix = "repeat the earlier options; ".to_owned();
+    if !has_all_targets(plan, pipeline) {
+        fix.push_str("to change `--where`, `--target-schema` or `--embed`, give every target in `--to`; ");
+    }
+    fix.push_str("or run with `--remove` first, after which all tables are loaded again");
     for finding in plan
         .findings
         .iter_mut()
         .filter(|finding| finding.code == "differs")
     {
-        finding.fix = "repeat the earlier options; or run with `--remove` first, after which all tables are loaded again".to_owned();
+        finding.fix.clone_from(&fix);
     }
-    warn_of_alias(session, &plan, pipeline);
-    resume(session, pipeline, &mut plan).await?;
-    Ok(plan)
+}
+
+fn has_all_targets(plan: &PipelinePlan, pipeline: &Pipeline) -> bool {
+    let mut targets = pipeline.targets.iter();
+    targets.all(|target| plan.connectors.iter().any(|planned| planned.name == target.sink))
 }
 
 async fn resume(
@@ -120,8 +144,13 @@ async fn resume(
 fn rule_change<'a>(
     request: &CreatePipelineRequest,
     plan: &PipelinePlan,
+    pipeline: &Pipeline,
     stored: impl Fn(&str) -> Option<&'a ConnectorConfig>,
 ) -> Option<ChangePipelineRequest> {
+    // The change would also reach the targets that the command omits, as when it only adds one.
+    if !has_all_targets(plan, pipeline) {
+        return None;
+    }
     let mut change = ChangePipelineRequest::default();
     let mut has_other_tables = false;
     for planned in &plan.connectors {

@@ -221,6 +221,33 @@ async fn repeated_command_replaces_its_rules() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn repeated_command_changes_rules_only_with_every_target() {
+    let services = Services::require(&[Service::Postgres]).await.unwrap();
+    let source = Postgres::create(&services, "omitted").await;
+    let first = Postgres::create(&services, "omitted_first").await;
+    let second = Postgres::create(&services, "omitted_second").await;
+    create_tables(&source, &["orders"]).await;
+    source.run("ALTER TABLE orders REPLICA IDENTITY FULL").await;
+    let user = User::new();
+    let one = format!("--from {} --to {}", source.url(), first.url());
+    let both = format!("{one} --to {} --target-schema public=a", second.url());
+    let mut process = user.start(&format!("{both} --where orders:id=1"));
+    await_line(&mut process, "Following changes").await;
+    assert!(process.terminate(TIMEOUT).await.unwrap().success());
+
+    for rules in [
+        "--target-schema public=b --where orders:id=1",
+        "--target-schema public=a",
+    ] {
+        user.run(&format!("{one} {rules} --once"), 1, "give every target")
+            .await;
+    }
+    user.run(&format!("{both} --once"), 0, "replaces `--where \"orders:id=1\"`")
+        .await;
+    assert_eq!(second.sql("SELECT count(*) FROM a.orders").await, "2\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn once_leaves_only_the_copy_and_can_be_repeated() {
     let services = Services::require(&[Service::Postgres]).await.unwrap();
     let source = Postgres::create(&services, "once").await;
