@@ -157,7 +157,8 @@ async fn wait(
         added: &added,
         removed: &removed,
         must_catch_up: plan::must_catch_up(plan),
-        is_continued: false,
+        // A changed rule reloads only some tables, so the row counts of the others are outdated.
+        is_continued: !args.ordered && args.add_tables.is_empty() && args.remove_tables.is_empty(),
     };
     Box::pin(goal.wait(session, outcomes)).await
 }

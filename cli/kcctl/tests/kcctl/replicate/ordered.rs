@@ -70,6 +70,15 @@ fn patch_wait_ignores_reports_from_before_the_change() {
 }
 
 #[test]
+fn patch_wait_for_a_rule_does_not_report_earlier_loads() {
+    changing(vec![table("orders", "LIVE", 3)])
+        .run("patch pipeline shop --wait --remove-where=notes")
+        .succeeds(
+            "Updated connector shop-source\nConnector shop-sink is unchanged\nTable public.orders is live\n",
+        );
+}
+
+#[test]
 fn patch_wait_names_a_table_that_never_appears() {
     let output = changing(Vec::new()).run("patch pipeline shop --add-tables=orders --wait --timeout=2s");
     assert_reports(&output, 1, &["has not added or removed public.orders"]);
