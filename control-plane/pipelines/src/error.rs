@@ -33,6 +33,8 @@ pub(crate) enum RequestError {
     OntoItself,
     #[error("`copy.ordered` cannot be set; `--ordered` sets it for all connectors")]
     OrderedSetting(Field),
+    #[error("`{}` cannot be set in `{}`; use `{}`", .0.key(), .1, .0.field())]
+    RuleSetting(RuleKind, Field),
     #[error("`--to` can be repeated only with `--ordered`; add that, or create a pipeline for each target")]
     SeveralTargets,
     #[error("`--to` names the same target twice; remove one")]
@@ -170,6 +172,7 @@ impl RequestError {
             | Self::Reserved(_, field)
             | Self::Partitions(_, field)
             | Self::OrderedSetting(field)
+            | Self::RuleSetting(_, field)
             | Self::NeedsOrdered(field)
             | Self::LongGlobs(field)
             | Self::Unqualified(field) => field.0,

@@ -17,7 +17,7 @@ use crate::settings::{
     AIVEN_SINK, BOTH, ClientSetting, JDBC_SINK, MYSQL_SOURCE, POSTGRES_SOURCE, SINK, SINK_CLIENTS, SOURCE,
     SOURCE_CLIENTS, Settings, needed,
 };
-use crate::shaping::{RuleEdit, TABLE_RULE_KEYS};
+use crate::shaping::{RuleEdit, RuleKind, TABLE_RULE_KEYS};
 use crate::tables::{EXCLUDE_LIST, INCLUDE_LIST, Implied, Selection, Table};
 use crate::{parameters, targets};
 
@@ -356,6 +356,11 @@ fn parse_settings(pairs: &BTreeMap<String, String>, field: Field) -> Result<Conn
         }
         if key == copy::ORDERED {
             return Err(RequestError::OrderedSetting(field));
+        }
+        // The options put these into the connectors that support them.
+        let mut kinds = [RuleKind::Condition, RuleKind::Embed].into_iter();
+        if let Some(kind) = kinds.find(|kind| kind.key() == key) {
+            return Err(RequestError::RuleSetting(kind, field));
         }
         // The checks and `--wait` rely on these.
         if [

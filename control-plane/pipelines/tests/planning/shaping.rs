@@ -110,6 +110,13 @@ fn rules_that_would_have_no_effect_are_refused() {
         &cluster().create(to_database),
         &["`--embed` needs an Elasticsearch"],
     );
+    for (field, key, fix) in [
+        ("sink_config", "copy.where", "`--sink-config`; use `--where`"),
+        ("source_config", "copy.embed", "`--source-config`; use `--embed`"),
+    ] {
+        let misplaced = request_with(field, json!({key: EMPTY}));
+        assert_refused(&cluster().create(misplaced), &[fix]);
+    }
     let older_workers = Memory::new();
     assert_refused(
         &older_workers.create(request()),
