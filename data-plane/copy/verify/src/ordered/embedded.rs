@@ -12,7 +12,7 @@ use super::{Comparison, Subject, is_loading, name_of};
 use crate::context::{Outcome, Pacer, Stop};
 use crate::host::Side;
 
-/// A scan stops at this many outdated documents, which bounds memory use and the size of a recheck's query.
+/// A scan stops at this many outdated documents, which bounds memory use. Elasticsearch rejects a recheck of more IDs.
 const MAX_SUSPECTS: usize = 10_000;
 /// One recheck is not enough, because a row can change and change back within one transaction of the sink.
 const RECHECKS: usize = 2;
@@ -43,6 +43,7 @@ impl Comparison<'_> {
         progress.begin(format!("checking the embedded rows of {}", subject.name));
         let mut suspects = self.find_outdated(id, None)?;
         let is_partial = suspects.len() >= MAX_SUSPECTS;
+        suspects.truncate(MAX_SUSPECTS);
         for _ in 0..RECHECKS {
             if suspects.is_empty() {
                 break;
