@@ -10,6 +10,7 @@ use crate::keys::EMBED;
 use crate::messages::{StagingPhase, Table};
 use crate::sink::state::TableCopy;
 use crate::sink::tables::cohort_of;
+use crate::sink::target::{FaultKind, Role, TableFault};
 use crate::translation::Embeddings;
 
 impl Machine {
@@ -52,13 +53,26 @@ impl Machine {
         }
     }
 
+    /// Whether a maintenance step failed because its commit cannot update a table's embedded rows in their current
+    /// index. Each retry would repeat that update, including the step that starts a requested reload.
+    pub(super) fn must_reload_root(&self, fault: &TableFault) -> bool {
+        let root = self.tables.get(fault.number).filter(|table| is_root(table));
+        let Some(root) = root.filter(|_| fault.role == Role::Visible) else {
+            return false;
+        };
+        let awaits_reload = root.needs_load()
+            && root.following(Role::Visible).is_some()
+            && root.progress.phase() == StagingPhase::Unspecified
+            && !root.is_misnamed();
+        fault.kind == FaultKind::Diverged || (fault.kind == FaultKind::Rejected && awaits_reload)
+    }
+
     /// Whether a table's load or publication should wait for a table that it embeds. Documents are then written once,
     /// and are complete when they become visible. The target updates them in any case.
     pub(super) fn awaits_embedded(&self, root: &TableCopy) -> bool {
         let is_awaited = |table: &TableCopy| {
             // Tables can embed each other, a cohort waits for all its members, and a family for an unpublished load.
-            let is_root = table.wanted.iter().any(|wanted| !wanted.embeddings.is_empty());
-            let may_await_root = (is_root && table.progress.number >= root.progress.number)
+            let may_await_root = (is_root(table) && table.progress.number >= root.progress.number)
                 || cohort_of(table).is_some()
                 || (root.is_publishable() && table.progress.phase() == StagingPhase::Unspecified);
             table.needs_load() && table.problem().is_none() && !may_await_root
@@ -100,4 +114,9 @@ impl Machine {
             .iter()
             .filter_map(|table| table.wanted.as_deref().zip(table.source()))
     }
+}
+
+/// Whether the table's documents embed rows.
+fn is_root(table: &TableCopy) -> bool {
+    table.wanted.iter().any(|wanted| !wanted.embeddings.is_empty())
 }

@@ -164,6 +164,12 @@ impl Machine {
             }
         } else if fault.role == Role::Staging && is_loaded && fault.kind != FaultKind::Locked {
             self.isolate(fault);
+        } else if self.must_reload_root(fault) {
+            let role = if is_loaded { Role::Staging } else { Role::Visible };
+            self.isolate(&TableFault {
+                role,
+                ..fault.clone()
+            });
         } else {
             self.delay_maintenance(fault, &maintenance, cost);
         }

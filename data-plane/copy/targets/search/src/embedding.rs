@@ -88,6 +88,10 @@ impl Roots {
         }
     }
 
+    pub(crate) fn contains(&self, number: u64) -> bool {
+        self.0.keys().any(|mark| mark.number == number)
+    }
+
     /// Returns an empty record of changes for a new transaction.
     pub(crate) fn watch(&self) -> Changes {
         let mut changes = Changes::default();

@@ -263,9 +263,10 @@ impl Session {
         if !self.state.is_intact(&index, &settings) {
             return Some(errors::index_lost());
         }
-        // A rejected load is retried in the same index, which a corrected template does not affect.
-        let is_rejected_load = fault.kind == FaultKind::Rejected && fault.role == Role::Staging;
-        (is_rejected_load && self.has_outdated_template(&index).await.ok()?)
+        // Loads and embedded rows are retried in the same index, which a corrected template does not affect.
+        let keeps_index = fault.role == Role::Staging || self.roots.contains(fault.number);
+        let is_stuck = fault.kind == FaultKind::Rejected && keeps_index;
+        (is_stuck && self.has_outdated_template(&index).await.ok()?)
             .then(|| Problem::new("its index template has changed", ""))
     }
 

@@ -148,7 +148,11 @@ impl Blog {
     pub(crate) async fn recover(&mut self) {
         for _ in 0..20 {
             self.settle().await;
-            if self.findings().is_empty() {
+            let findings = self.sink.as_ref().unwrap().1.findings();
+            if findings
+                .iter()
+                .all(|finding| finding.message.contains("was reloaded"))
+            {
                 return;
             }
         }

@@ -299,6 +299,69 @@ async fn a_template_can_map_embedded_fields_but_not_add_a_pipeline() {
 }
 
 #[tokio::test]
+async fn a_corrected_template_reloads_a_root_that_rejected_its_recheck() {
+    // A table that embeds itself is rechecked by its own publication, and the other by that of "authors".
+    for (name, rule) in [
+        ("recheck", AUTHOR),
+        ("own", "articles.author: articles(name) ON author_id=id"),
+    ] {
+        let mut blog = Blog::new(
+            &opensearch().await,
+            name,
+            &["articles *id author_id name", AUTHORS],
+        );
+        let path = format!("/_index_template/{}", blog.prefix);
+        let pattern = format!("{}articles*", blog.prefix);
+        let template = |kind: &str| {
+            let author = json!({ "properties": { "name": { "type": kind } } });
+            let content = json!({ "mappings": { "properties": { "author": author } } });
+            Some(json!({ "index_patterns": [pattern], "priority": 500, "template": content }))
+        };
+        blog.request("PUT", &path, template("long")).await;
+        blog.commit(&["articles +1,1,Ann", "authors +1,7,"]);
+        blog.embed(rule).await;
+        blog.alter("authors", |table, rows| {
+            table.generation += 1;
+            rows[0] = "1,Ann,".to_owned();
+        })
+        .await;
+        let findings = blog.findings();
+        assert!(findings.contains("\"blog.articles\" is parked"), "{findings}");
+
+        blog.request("PUT", &path, template("keyword")).await;
+        blog.recover().await;
+        blog.assert_field("author/name", json!(["Ann"])).await;
+        blog.request("DELETE", &path, None).await;
+        blog.remove().await;
+    }
+}
+
+#[tokio::test]
+async fn a_resync_reloads_a_root_that_rejected_its_recheck() {
+    let mut blog = with_author(&opensearch().await, "resync");
+    let path = format!("/_index_template/{}", blog.prefix);
+    let pattern = format!("{}articles*", blog.prefix);
+    let content = json!({ "mappings": { "properties": { "author": { "type": "nested" } } } });
+    let template = json!({ "index_patterns": [pattern], "priority": 500, "template": content });
+    blog.request("PUT", &path, Some(template)).await;
+    blog.embed(AUTHOR).await;
+    let limit = json!({ "index.mapping.nested_objects.limit": 0 });
+    blog.request("PUT", "articles/_settings", Some(limit)).await;
+    blog.alter("authors", |table, rows| {
+        table.generation += 1;
+        rows[0] = "1,Bo,".to_owned();
+    })
+    .await;
+    assert!(blog.findings().contains("\"blog.articles\" is parked"));
+
+    blog.alter("articles", |table, _| table.refresh += 1).await;
+    blog.recover().await;
+    blog.assert_field("author/name", json!(["Bo"])).await;
+    blog.request("DELETE", &path, None).await;
+    blog.remove().await;
+}
+
+#[tokio::test]
 async fn verification_finds_an_edited_embedded_row() {
     let mut blog = with_author(&opensearch().await, "verify");
     blog.commit(&["articles +2,1"]);
