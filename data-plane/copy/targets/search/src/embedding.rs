@@ -195,6 +195,13 @@ impl Session {
         let was_current = self.index(place)?.joined_indexes == joined;
         match changes.rows_for(shape).filter(|_| was_current) {
             Some(rows) if *is_writable || rows.is_empty() => {
+                // These queries can be slow even if they find nothing, which would look like a hanging write.
+                if let Some(report) = &self.on_progress
+                    && rows.len() >= MIN_REPORTED_DOCUMENTS
+                {
+                    let alias = alias_of(&place.definition);
+                    report(format!("finding the outdated documents of \"{alias}\""));
+                }
                 let mut checked = 0;
                 for rows in rows.chunks(ROWS_PER_QUERY) {
                     checked = self.rebuild(shape, outdated_query(rows), checked).await?;

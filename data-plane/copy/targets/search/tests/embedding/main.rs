@@ -166,6 +166,17 @@ async fn a_fan_out_reports_progress_and_writes_only_outdated_documents() {
 }
 
 #[tokio::test]
+async fn many_changed_rows_are_reported_even_if_no_document_embeds_them() {
+    let mut blog = with_author(&opensearch().await, "bulk");
+    blog.embed(AUTHOR).await;
+    blog.commit(&Vec::from_iter((2..=1001).map(|id| format!("authors +{id},Bo,"))));
+    blog.settle().await;
+    let activities = blog.activities.lock().unwrap().concat();
+    assert!(activities.contains("finding the outdated"), "{activities}");
+    blog.remove().await;
+}
+
+#[tokio::test]
 async fn documents_follow_rules_reloads_and_schema_changes() {
     let mut blog = with_author(&elasticsearch().await, "rules");
     blog.embed("").await;
