@@ -4,6 +4,7 @@
         <!-- Settings that a copy must override. -->
         <awkward>
             <data_type_default_nullable>1</data_type_default_nullable>
+            <final>1</final>
             <join_use_nulls>1</join_use_nulls>
             <max_table_size_to_drop>1</max_table_size_to_drop>
         </awkward>

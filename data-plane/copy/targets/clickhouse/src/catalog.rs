@@ -28,7 +28,7 @@ pub(crate) struct Object {
     pub(crate) parts: Option<u64>,
     pub(crate) rows: Option<u64>,
     /// The database and name of each materialized view that reads the inserts.
-    dependents: Vec<(String, String)>,
+    pub(crate) dependents: Vec<(String, String)>,
 }
 
 /// A user's materialized view on a storage.
@@ -49,7 +49,8 @@ impl Catalog {
         let query = format!(
             "SELECT database, name, uuid, engine, comment, active_parts, total_rows, \
              arrayZip(dependencies_database, dependencies_table) FROM system.tables WHERE database = {} UNION ALL \
-             SELECT database, name, uuid, engine, comment, NULL, NULL, [] FROM system.tables WHERE database = {}",
+             SELECT database, name, uuid, engine, comment, NULL, NULL, \
+             arrayZip(dependencies_database, dependencies_table) FROM system.tables WHERE database = {}",
             literal(&client.storage_database),
             literal(&client.database)
         );

@@ -28,15 +28,20 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_ERROR_BYTES: usize = 16 << 20;
 const DEFAULT_MAX_QUERY_BYTES: usize = 256 << 10;
 /// The settings on which correctness depends, and which a user's profile could change.
-const SETTINGS: [(&str, &str); 18] = [
+const SETTINGS: [(&str, &str); 22] = [
     ("async_insert", "0"),
     ("data_type_default_nullable", "0"),
+    ("final", "0"),
     ("http_write_exception_in_output_format", "0"),
     ("join_use_nulls", "0"),
     ("limit", "0"),
+    ("offset", "0"),
     ("output_format_json_quote_64bit_integers", "0"),
     ("use_query_cache", "0"),
     ("use_skip_indexes_if_final_exact_mode", "1"),
+    // DDL follows its commit, so a user's dictionary or view that forbade it would stop all tables.
+    ("check_referential_table_dependencies", "0"),
+    ("check_table_dependencies", "0"),
     // An insert becomes one part, which readers see all at once.
     ("max_insert_threads", "1"),
     ("min_insert_block_size_bytes", "268435456"),

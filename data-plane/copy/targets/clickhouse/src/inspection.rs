@@ -45,6 +45,9 @@ impl Session {
                 inspection
                     .findings
                     .extend(self.check_dependents(storage, &catalog).await?);
+                if place.role == Role::Visible {
+                    inspection.findings.extend(self.check_view(storage, &catalog));
+                }
             }
         }
         inspection.findings.extend(self.drop_unused(&catalog).await?);
@@ -97,6 +100,22 @@ impl Session {
             )
         });
         Ok(findings.collect())
+    }
+
+    /// ClickHouse accepts a materialized view on a view, but never runs it.
+    fn check_view(&self, storage: &Storage, catalog: &Catalog) -> Option<Finding> {
+        let (database, name) = catalog.views.get(&storage.view)?.dependents.first()?;
+        let message = format!(
+            "materialized view \"{database}.{name}\" receives no rows, because \"{}\" is a view",
+            storage.view
+        );
+        let fix = format!("recreate it on {}", self.client.table(&storage.table));
+        Some(Finding::new(
+            FindingKind::IncompleteCopy,
+            Severity::Notice,
+            message,
+            fix,
+        ))
     }
 
     /// Drops the storages that were replaced, dropped or abandoned.

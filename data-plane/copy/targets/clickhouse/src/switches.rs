@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, Object};
 use crate::errors::{RequestError, Result};
 use crate::session::Session;
-use crate::storage::{LOAD_PREFIX, Storage};
+use crate::sql::literal;
+use crate::storage::{LOAD_PREFIX, STORAGE_COMMENT, Storage};
 
 impl Session {
     pub(crate) async fn apply_switches(&mut self) -> Result<()> {
@@ -31,7 +32,7 @@ impl Session {
                     .execute(format!("DROP VIEW IF EXISTS {}", self.client.view(&old.view)))
                     .await?;
             }
-            if catalog.find(old).is_some()
+            if let Some(found) = catalog.find(old)
                 && switch
                     .new
                     .as_ref()
@@ -39,7 +40,7 @@ impl Session {
             {
                 // The next inspection drops the table, where a failure does not stop the stream.
                 self.state.check_fence().await?;
-                self.rename_table(&old.table, &format!("{LOAD_PREFIX}{}_dropped", old.serial))
+                self.rename_table(found, &format!("{LOAD_PREFIX}{}_dropped", old.serial))
                     .await?;
             }
         }
@@ -54,7 +55,7 @@ impl Session {
         };
         self.state.check_fence().await?;
         if !catalog.tables.contains_key(&storage.table) {
-            self.rename_table(&found.name, &storage.table).await?;
+            self.rename_table(found, &storage.table).await?;
         } else if found.name != storage.table {
             let names = [&found.name, &storage.table].map(|name| client.table(name));
             client
@@ -70,10 +71,21 @@ impl Session {
         }
     }
 
-    async fn rename_table(&self, old: &str, new: &str) -> Result<(), RequestError> {
-        let names = [old, new].map(|name| self.client.table(name));
-        self.client
-            .execute(format!("RENAME TABLE {}", names.join(" TO ")))
-            .await
+    async fn rename_table(&self, table: &Object, name: &str) -> Result<(), RequestError> {
+        let client = &self.client;
+        let old = client.table(&table.name);
+        let new = client.table(name);
+        if table.dependents.is_empty() {
+            return client.execute(format!("RENAME TABLE {old} TO {new}")).await;
+        }
+        // A rename would silently detach the materialized views from their name. Instead, an empty table keeps them
+        // until another storage replaces it.
+        let comment = literal(STORAGE_COMMENT);
+        client
+            .execute(format!(
+                "CREATE TABLE IF NOT EXISTS {new} AS {old} COMMENT {comment}"
+            ))
+            .await?;
+        client.execute(format!("EXCHANGE TABLES {old} AND {new}")).await
     }
 }

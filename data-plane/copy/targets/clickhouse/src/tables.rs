@@ -57,7 +57,7 @@ impl Session {
     /// A storage takes the name of the one that it replaces, because materialized views follow that name.
     async fn choose_destination(&mut self, place: &Place, storage: &mut Storage) -> Result<()> {
         let catalog = self.catalog().await?;
-        // A storage that the state does not list is left from a lost state, and can be replaced.
+        // A storage that the state does not list is left from a lost state or a dropped table, and can be replaced.
         let is_taken = |name: &str| {
             self.state.storages().any(|other| other.final_name() == name)
                 || catalog

@@ -1,6 +1,7 @@
 //! Users' grants, materialized views and manual changes, and a server whose merges lag.
 
-use towpath_copy::sink::{FaultKind, Target};
+use towpath_copy::messages::Name;
+use towpath_copy::sink::{Action, FaultKind, Target};
 
 use crate::database::Database;
 use crate::driver::{Driver, ORDERS, fault};
@@ -37,6 +38,46 @@ async fn grants_and_materialized_views_survive_a_reload_and_their_gaps_are_repor
     assert!(driver.findings().await.contains("has dropped column \"n\""));
     database.sql("DROP VIEW $views.log").await;
     assert_eq!(driver.findings().await, "");
+}
+
+#[tokio::test]
+async fn a_materialized_view_follows_a_table_that_is_dropped_and_created_again() {
+    let database = Database::new("recreated").await;
+    let mut driver = Driver::with_rows(&database.config(), &["1,1,a"]).await;
+    database.sql(CREATE_LOG).await;
+    for removal in [Action::Drop, Action::SetAside] {
+        driver.commit(removal(driver.place.clone())).await.unwrap();
+        assert_eq!(database.sql("SELECT count() FROM $storage.orders").await, "0");
+        driver.load(&["2,2,b"]).await.unwrap();
+        driver.commit(driver.put(&["3,5,c"])).await.unwrap();
+        assert!(driver.findings().await.contains("log\" has missed a reload"));
+    }
+    assert_eq!(database.sql("SELECT * FROM $views.log").await, "3\t2\n3\t2");
+    let kept = database.sql("SHOW TABLES FROM $views LIKE '%dropped%'").await;
+    assert_eq!(
+        database.sql(&format!("SELECT count() FROM $views.{kept}")).await,
+        "2"
+    );
+}
+
+#[tokio::test]
+async fn a_materialized_view_on_a_view_is_reported() {
+    let database = Database::new("misplaced").await;
+    let mut driver = Driver::with_rows(&database.config(), &[]).await;
+    database.sql(&CREATE_LOG.replace("$storage", "$views")).await;
+    assert!(driver.findings().await.contains("log\" receives no rows"));
+}
+
+#[tokio::test]
+async fn a_dictionary_does_not_stop_a_rename() {
+    let database = Database::new("dictionary").await;
+    let mut driver = Driver::with_rows(&database.config(), &["1,0,a"]).await;
+    let dictionary = "CREATE DICTIONARY $views.bodies (id Int32, body String) PRIMARY KEY id \
+        SOURCE(CLICKHOUSE(DB '$views' TABLE 'orders')) LAYOUT(COMPLEX_KEY_HASHED()) LIFETIME(0)";
+    database.sql(dictionary).await;
+    let rename = Action::Rename(driver.place.clone(), Name::new("", "sales"));
+    driver.commit(rename).await.unwrap();
+    assert_eq!(database.sql("SHOW TABLES FROM $views").await, "bodies\nsales");
 }
 
 #[tokio::test]

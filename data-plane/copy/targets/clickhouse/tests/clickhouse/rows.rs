@@ -105,6 +105,16 @@ async fn a_replay_keeps_a_reinserted_row_and_follows_an_interrupted_rename() {
 }
 
 #[tokio::test]
+async fn deleting_the_last_row_is_no_outside_change() {
+    // The user's profile sets `final`, which hides tombstones.
+    let database = Database::new("last_row").await;
+    let mut driver = Driver::with_rows(&database.config(), &["1,0,a"]).await;
+    driver.commit(driver.delete("1")).await.unwrap();
+    driver.commit(driver.put(&["2,0,b"])).await.unwrap();
+    assert_eq!(database.sql(ORDERS).await, "2\t0\tb");
+}
+
+#[tokio::test]
 async fn unchanged_values_survive_updates_and_key_changes_in_one_part() {
     let database = Database::new("unchanged").await;
     let large = format!("1,0,{}", "x".repeat(1_000_000));
