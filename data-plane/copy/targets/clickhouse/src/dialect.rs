@@ -10,6 +10,8 @@ pub(crate) const MAX_NAMES_BYTES: usize = 213;
 /// The room that the storage database's name must leave for a [`stem`] and its suffix.
 pub(crate) const MIN_TABLE_NAME_BYTES: usize = MAX_STEM_BYTES + 32;
 const MAX_STEM_BYTES: usize = 64;
+/// The server saves these names without their quotes in a key or an index, and then misreads or cannot load the table.
+const UNQUOTED_KEYWORDS: [&str; 6] = ["false", "inf", "infinity", "nan", "not", "true"];
 const MAX_PRECISION: u8 = 76;
 /// The scale of a decimal whose precision is unconstrained, or above [`MAX_PRECISION`].
 const DEFAULT_SCALE: u8 = 30;
@@ -129,6 +131,9 @@ pub(crate) fn stem(name: &str) -> String {
     let mut stem = name.replace(|c: char| !c.is_alphanumeric(), "_");
     if !stem.starts_with(char::is_alphabetic) {
         stem.insert(0, 'x');
+    }
+    if UNQUOTED_KEYWORDS.contains(&stem.to_ascii_lowercase().as_str()) {
+        stem.push('_');
     }
     while file_name_bytes(&stem) > MAX_STEM_BYTES {
         stem.pop();

@@ -229,3 +229,20 @@ async fn columns_widen_in_place_and_can_have_any_name() {
         names.join("\t") + "\n1\t-1\t2000-01-01\n2\t4294967296\t\\N\n3\t\\N\t\\N"
     );
 }
+
+#[tokio::test]
+async fn the_server_can_load_a_table_whose_key_has_the_names_of_keywords() {
+    let database = Database::new("keywords").await;
+    let mut driver = Driver::open(&database.config()).await;
+    driver.redefine(|table| {
+        table.key = vec![1, 2, 3];
+        for (column, name) in table.columns.iter_mut().zip(["not", "True", "inf"]) {
+            column.name = name.to_owned();
+        }
+    });
+    driver.load(&["1,0,a"]).await.unwrap();
+    // As at a restart, the server parses the definition that it has saved.
+    database.sql("DETACH TABLE $storage.orders SYNC").await;
+    database.sql("ATTACH TABLE $storage.orders").await;
+    assert_eq!(database.sql("SELECT * FROM $views.orders").await, "1\t0\ta");
+}
