@@ -17,8 +17,7 @@ const OTHER_HISTORY: &str = "the source may lack transactions that the copy has"
 const OTHER_LOG: &str = "the source could not continue where it had stopped reading its log";
 const RECORDS_MISSING: &str = "the topic no longer has changes that the copy lacks";
 const NOT_COPIED: &str = "the source had stopped sending changes";
-const OTHER_GENERATION: &str =
-    "its settings in the source have changed, or rows may have changed in a way that the log does not explain";
+const OTHER_GENERATION: &str = "its settings in the source have changed, or rows may have changed in a way that the log does not explain";
 const OLDER_DEFINITION: &str = "the source has sent an older definition than the copy has";
 const OTHER_KEY: &str = "the key has changed";
 pub(super) const OTHER_REFRESH: &str =
