@@ -5,7 +5,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from tests.convergence.cluster import Cluster
-from tests.convergence.engines import TARGETS
+from tests.convergence.engines import ORDERED_TARGETS
 from tests.convergence.servers import Servers
 from tests.operations.checks import CheckError, run_test
 
@@ -16,7 +16,7 @@ from .trial import Trial
 
 def behavior(arguments: argparse.Namespace, folder: Path) -> None:
     cases, recordings = load(), read_recordings()
-    servers = Servers(["kafka", "apicurio", "minio", "azurite", *TARGETS])
+    servers = Servers(["kafka", "apicurio", "minio", "azurite", *ORDERED_TARGETS])
     kafka = servers.addresses["KAFKA_BOOTSTRAP"]
     # The cluster stops first, so that nothing uses the databases that are dropped.
     with ExitStack() as cleanup, Cluster(arguments.programs, kafka, folder, workers=1) as cluster:

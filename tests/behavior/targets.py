@@ -13,8 +13,9 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
+from tests.convergence.clickhouse_client import ClickHouseClient
 from tests.convergence.comparison import connect_sql
-from tests.convergence.engines import POSTGRES, SOURCES, TARGETS
+from tests.convergence.engines import CLICKHOUSE, POSTGRES, SOURCES, TARGETS
 from tests.convergence.json_http import OPENER, request
 from tests.convergence.search_client import SearchClient
 from tests.convergence.servers import SERVICES, Servers
@@ -68,6 +69,19 @@ def read_tables(url: str) -> list[str]:
                 f"  {name} {info.declaration}{clauses[name]}" for name, info in contents.columns.items()
             ]
             lines += sorted(compact(list(row.values())) for row in contents.rows)
+    return lines
+
+
+def read_views(url: str) -> list[str]:
+    lines = []
+    for view, contents in sorted(ClickHouseClient(url).read_all().items()):
+        assert contents.columns
+        lines += [
+            f"view {view}",
+            *(f"  {name} {info.declaration}" for name, info in contents.columns.items()),
+        ]
+        rows = ([printable(v) if isinstance(v, bytes) else v for v in row.values()] for row in contents.rows)
+        lines += sorted(map(compact, rows))
     return lines
 
 
@@ -144,6 +158,9 @@ class Targets:
         if kind in SOURCES:
             url = self._cleanup.enter_context(self._servers.database(kind, name))
             return Target(jdbc_url(url), lambda: read_tables(url))
+        if kind == CLICKHOUSE:
+            url = self._cleanup.enter_context(self._servers.database(kind, name))
+            return Target(url, lambda: read_views(url))
         if kind in TARGETS:
             client = SearchClient(self._cleanup.enter_context(self._servers.database(kind, f"{name}.")))
             return Target(client.address, lambda: read_indexes(client))

@@ -54,9 +54,13 @@ class Trial:
         self._await(sources, lambda case, ends: self._missing_records(case, ends, case.record_counts[0]))
         self._execute("changes")
         self._await(sources, lambda case, ends: self._missing_records(case, ends, case.record_counts[-1]))
+        copies = [case for case in sinks if "test.replicate" in case.keys]
+        sinks = [case for case in sinks if case not in copies]
         for case in sinks:
             self._create_sink(case)
         self._await(sinks, self._uncommitted_records)
+        for case in copies:
+            self._replicate(case)
         return self._read([case for case in cases if case.name not in self.errors])
 
     def _name(self, case: Case) -> str:
@@ -103,6 +107,21 @@ class Trial:
         else:
             topics = [topic for topic in self._topics.names(self._tag) if self._is_input(case, topic)]
         self._create(case, {"topics": ",".join(topics)})
+
+    def _replicate(self, case: Case) -> None:
+        target = self._targets.create(case.keys["test.output"], self._name(case))
+        self._outputs[case.name] = target
+        # Another name than the case's, so that the stream is not recorded.
+        pipeline = f"{self._name(case)}_copy"
+        source = self._servers.url(case.keys["test.input"], self._tag)
+        options = [f"--from={source}", f"--to={target.address}", *case.keys["test.replicate"].split()]
+        result = self._cluster.kcctl("replicate", pipeline, "--ordered", "--wait", *options)
+        if result.returncode:
+            self.errors[case.name] = result.stdout
+            return
+        found = self._cluster.request("GET", f"/connectors/{pipeline}-sink/config")["connector.class"]
+        if found != case.keys["connector.class"]:
+            self.errors[case.name] = f"its sink is {found}"
 
     def _missing_records(self, case: Case, ends: Offsets, expected: int) -> str | None:
         count = sum(end for (topic, _), end in ends.items() if self._is_output(case, topic))
