@@ -9,7 +9,7 @@ test.read.back  a sink reads this source's records with the same converters
 test.input      a sink's records: a file in `inputs/`, or the source whose table `items` it reads
 test.output     the kind of a sink's target
 test.table      a statement that prepares the target database
-test.replicate  the options of an ordered copy, which creates the sink; `test.input` is then the source's engine
+test.replicate  the options of an ordered copy that creates the sink; `test.input` is then its source's engine
 """
 
 import configparser
