@@ -244,6 +244,8 @@ impl Machine {
             committed_rows: 0,
         };
         machine.isolate_marked();
+        // The first report must already tell whether the rules have changed.
+        machine.is_translated = machine.retranslation().is_none() && !machine.stream.engine.is_empty();
         Ok(machine)
     }
 

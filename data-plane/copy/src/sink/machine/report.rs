@@ -131,13 +131,15 @@ impl Machine {
         // The reader ignores lower runs, so the source must start a higher one.
         let run = self.input.reader.cursor().run;
         let is_stored = run == stream.run;
+        // Until changed rules are applied, a table can look live although it needs a reload or another name.
+        let follows_rules = self.is_translated || stream.engine.is_empty();
         reporting.last = CopyReport {
             run,
             sequence: if is_stored { stream.sequence } else { 0 },
             wants_start: is_stored && stream.wants_start,
             position: stream.position,
             commit_time: stream.time,
-            has_catalog: is_stored && stream.has_catalog,
+            has_catalog: is_stored && stream.has_catalog && follows_rules,
             request: stream.request,
             activity: self
                 .open

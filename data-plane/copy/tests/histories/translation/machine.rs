@@ -98,15 +98,8 @@ impl Sink {
             ..Batch::default()
         };
         self.topic.extend(record::encode(1, position, &batch, 1 << 20));
-        let settings = Settings {
-            casts: self.rules.parse().unwrap(),
-            ..Settings::default()
-        };
         let now = Instant::now();
-        let server = Arc::<Mutex<Server>>::default();
-        server.lock().unwrap().dialect = Some(Arc::new(Strict));
-        let mut machine =
-            Machine::new(settings, &Connection::new(&server), &self.stored, "", 1, now).unwrap();
+        let mut machine = self.start(now);
         machine.receive((0..).zip(self.topic.iter().cloned()).collect());
         machine.rewind();
         while let Some(step) = machine.step(now).unwrap() {
@@ -120,7 +113,19 @@ impl Sink {
                 machine.read_pages(pages.cloned().collect()).unwrap();
             }
         }
-        machine.report().tables[0].clone()
+        let report = machine.report();
+        assert!(report.has_catalog);
+        report.tables[0].clone()
+    }
+
+    fn start(&self, now: Instant) -> Machine {
+        let settings = Settings {
+            casts: self.rules.parse().unwrap(),
+            ..Settings::default()
+        };
+        let server = Arc::<Mutex<Server>>::default();
+        server.lock().unwrap().dialect = Some(Arc::new(Strict));
+        Machine::new(settings, &Connection::new(&server), &self.stored, "", 1, now).unwrap()
     }
 
     fn perform(&mut self, action: Action) {
@@ -171,6 +176,15 @@ fn changed_values_are_counted_under_source_names_until_a_reload() {
     assert_eq!(sink.send(Vec::new()).state, TableState::Loading);
     assert_eq!(sink.load("0000-00-00 1").changed, []);
     assert_eq!(sink.written, row("0000-00-00 1.0"));
+}
+
+#[test]
+fn first_report_lacks_the_catalog_until_changed_rules_are_applied() {
+    let mut sink = Sink::live();
+    assert!(sink.start(Instant::now()).report().has_catalog);
+    sink.rules = "date=text".to_owned();
+    assert!(!sink.start(Instant::now()).report().has_catalog);
+    assert_eq!(sink.send(Vec::new()).state, TableState::Loading);
 }
 
 #[test]
