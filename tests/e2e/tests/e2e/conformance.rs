@@ -32,9 +32,13 @@ struct Destinations {
 
 impl Destinations {
     async fn start(name: &str) -> Self {
-        let services = Services::require(&[Service::Kafka, Service::OpenSearch, Service::Postgres])
-            .await
-            .unwrap();
+        let needed = [
+            Service::Kafka,
+            Service::OpenSearch,
+            Service::Postgres,
+            Service::ClickHouse,
+        ];
+        let services = Services::require(&needed).await.unwrap();
         let lines = worker_lines(&services, &["picky"]).await;
         let cluster = Cluster::start_with_lines(services.kafka_bootstrap(), lines).await;
         let topic = unique_name(name);
@@ -91,6 +95,13 @@ impl Destinations {
                 "connection.url": self.services.opensearch_url(), "key.ignore": "true", "schema.ignore": "true",
                 "max.retries": "0",
             }),
+            "ClickHouseCopySinkConnector" => {
+                let server = self.services.clickhouse_url().replace("http:", "clickhouse:");
+                json!({
+                    "connection.url": format!("{server}/broken"), "connection.user": "app",
+                    "connection.password": "secret", "copy.ordered": "true",
+                })
+            }
             "HttpSinkConnector" if class.starts_with("io.aiven.") => {
                 json!({"http.url": self.endpoint.url, "http.authorization.type": "none", "max.retries": "0"})
             }
@@ -140,6 +151,17 @@ async fn no_sink_skips_or_commits_a_record_while_its_pipeline_is_broken() {
         ] {
             let mut config = destinations.broken(&class).await;
             merge(&mut config, errors);
+            // An ordered copy never skips a record, so it refuses these settings.
+            if config["copy.ordered"] == "true" {
+                let path = "/connectors/ordered/config";
+                let (status, answer) = cluster.rest.call(Method::PUT, path, Some(&config)).await;
+                assert_eq!(status, StatusCode::BAD_REQUEST, "{class}: {answer}");
+                assert!(
+                    answer.to_string().contains("no record may be skipped"),
+                    "{class}: {answer}"
+                );
+                continue;
+            }
             names.push(unique_name(&format!("{class}-{suffix}")));
             cluster.rest.create(names.last().unwrap(), config).await;
         }
