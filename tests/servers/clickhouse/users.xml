@@ -26,6 +26,15 @@
                 <query>GRANT TABLE ENGINE ON ReplacingMergeTree</query>
             </grants>
         </limited>
+        <!-- Can also see that the server is in no cluster. -->
+        <informed>
+            <password>secret</password>
+            <grants>
+                <query>GRANT ALL ON limited*.*</query>
+                <query>GRANT TABLE ENGINE ON ReplacingMergeTree</query>
+                <query>GRANT SELECT ON system.clusters</query>
+            </grants>
+        </informed>
         <analyst>
             <password>secret</password>
             <grants>

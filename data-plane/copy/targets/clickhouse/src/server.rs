@@ -39,16 +39,12 @@ pub(crate) async fn probe(client: &Client) -> Result<Arc<ClickHouseDialect>> {
     {
         return Err(too_old());
     }
-    if is_cloud || is_clustered(client).await? {
-        let what = if is_cloud {
-            "ClickHouse Cloud"
-        } else {
-            "part of a cluster"
-        };
+    if is_cloud {
         return Err(ConnectorError::config(format!(
-            "the target is {what}; {ONE_SERVER}"
+            "the target is ClickHouse Cloud; {ONE_SERVER}"
         )));
     }
+    refuse_cluster(client).await?;
     if let Some((name, engine)) = databases(client)
         .await?
         .iter()
@@ -71,17 +67,28 @@ pub(crate) async fn probe(client: &Client) -> Result<Arc<ClickHouseDialect>> {
     }))
 }
 
-async fn is_clustered(client: &Client) -> Result<bool> {
+async fn refuse_cluster(client: &Client) -> Result<()> {
     let clusters =
         "SELECT cluster FROM system.clusters GROUP BY cluster HAVING max(is_local) > min(is_local)";
     match client.query::<(String,)>(clusters).await {
         Err(error) if error.is_any(&["ACCESS_DENIED"]) => {}
-        outcome => return Ok(!outcome?.is_empty()),
+        Err(error) => return Err(error.into()),
+        Ok(names) if names.is_empty() => return Ok(()),
+        Ok(_) => {
+            return Err(ConnectorError::config(format!(
+                "the target is part of a cluster; {ONE_SERVER}"
+            )));
+        }
     }
     // Replicas define this macro by convention, and every user can read it.
     match client.query::<(String,)>("SELECT getMacro('replica')").await {
-        Err(error) if error.is_any(&["NO_ELEMENTS_IN_CONFIG"]) => Ok(false),
-        outcome => Ok(!outcome?.is_empty()),
+        Err(error) if error.is_any(&["NO_ELEMENTS_IN_CONFIG"]) => Ok(()),
+        Err(error) => Err(error.into()),
+        Ok(_) => Err(ConnectorError::config(format!(
+            "the target has the macro `replica`, so it may be part of a cluster; {ONE_SERVER}; if it is a single \
+             server, run in ClickHouse: GRANT SELECT ON system.clusters TO {};",
+            identifier(&client.login.user)
+        ))),
     }
 }
 

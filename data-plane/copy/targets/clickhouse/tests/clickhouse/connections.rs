@@ -71,6 +71,11 @@ async fn old_replicated_and_cloud_servers_are_refused() {
         ("version()", "'24.8.1'", "too old"),
         ("getSetting('cloud_mode')", "true", "is ClickHouse Cloud"),
         ("getMacro('replica')", "'one'", "part of a cluster"),
+        (
+            "system.clusters",
+            "values('cluster String, is_local UInt8', ('two', 0), ('two', 1))",
+            "is part of a cluster",
+        ),
         ("name, engine", "name, 'Replicated'", "has the engine Replicated"),
     ] {
         database.sql("CREATE DATABASE IF NOT EXISTS $views").await;
@@ -84,6 +89,26 @@ async fn old_replicated_and_cloud_servers_are_refused() {
         let errors = errors(&through(&proxy, &database)).await;
         assert!(errors.contains(reason), "{errors}");
     }
+}
+
+#[tokio::test]
+async fn a_single_server_with_a_replica_macro_is_accepted_after_the_advised_grant() {
+    let database = Database::new("macro").await;
+    let server = database.url.clone();
+    let proxy = Mock::start(move |mut request: Request| {
+        request.body = String::from_utf8_lossy(&request.body)
+            .replace("getMacro('replica')", "'one'")
+            .into();
+        forward(server.clone(), request)
+    });
+    let mut config = through(&proxy, &database);
+    let refusal = errors(&config).await;
+    assert!(
+        refusal.contains("GRANT SELECT ON system.clusters TO `limited`;"),
+        "{refusal}"
+    );
+    config.insert("connection.user", "informed");
+    assert_eq!(errors(&config).await, "");
 }
 
 #[tokio::test]
