@@ -18,8 +18,10 @@ use crate::report::note;
 const USER: &str = "app";
 const PASSWORD: &str = "secret";
 const TABLE: &str = "orders_0";
-/// A time includes up to one interval.
+/// A latency includes up to one interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
+/// The interval for the end of a copy or backlog. At [`POLL_INTERVAL`], the queries would take a third of a core from it.
+const END_INTERVAL: Duration = Duration::from_millis(100);
 /// The aggregate is too quick to time once.
 const AGGREGATES: u32 = 20;
 /// By default, MaterializedPostgreSQL would sleep for up to ten seconds before it noticed the backlog.
@@ -218,7 +220,7 @@ impl<'r> Run<'r> {
         loop {
             match self.send(&sql).await? {
                 (StatusCode::OK, rows) if !rows.is_empty() => return Ok(()),
-                (StatusCode::OK | StatusCode::NOT_FOUND, _) => tokio::time::sleep(POLL_INTERVAL).await,
+                (StatusCode::OK | StatusCode::NOT_FOUND, _) => tokio::time::sleep(END_INTERVAL).await,
                 (_, text) => return Err(format!("ClickHouse rejected `{sql}`: {text}").into()),
             }
         }
