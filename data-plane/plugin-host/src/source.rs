@@ -50,6 +50,8 @@ struct Running {
     polls_ahead: bool,
     /// The number of records handed to the runtime.
     taken: u64,
+    /// The value of `taken` in the last commit that the task was told of.
+    taken_at_commit: u64,
     /// The source partitions whose offsets the task has requested and is waiting for.
     asked_offsets: Option<Vec<OffsetMap>>,
     /// Whether the transaction boundaries of the next batch have arrived. If so, the current `poll` must return that
@@ -207,6 +209,7 @@ impl SourceTask for HostedSourceTask {
             is_in_snapshot: false,
             polls_ahead: false,
             taken: 0,
+            taken_at_commit: 0,
             asked_offsets: None,
             is_batch_announced: false,
             committed: HashMap::new(),
@@ -264,6 +267,13 @@ impl SourceTask for HostedSourceTask {
         // Report the written and skipped records first, because the commit covers them.
         self.report_done_records();
         let running = self.running()?;
+        // With exactly-once, a poll that times out ends in an empty commit. A task that was told of it during that poll
+        // could acknowledge the records that the poll is about to return.
+        let is_empty = durable.is_empty() && running.taken == running.taken_at_commit;
+        if is_empty && running.is_poll_in_flight && running.context.is_exactly_once() {
+            return Ok(());
+        }
+        running.taken_at_commit = running.taken;
         let durable = durable
             .iter()
             .map(|(partition, offset)| (key_of(partition), offset.clone()));

@@ -139,9 +139,8 @@ public final class ProbeSource extends SourceConnector {
         @Override
         public void commit() {
             if (probe.get("singly") > 0) {
-                // Long enough for a poll that runs beside it.
-                Probe.rest();
-                Probe.rest();
+                // Long enough for a poll that runs beside it, and for the worker's wait for a poll to time out.
+                LockSupport.parkNanos(TimeUnit.MILLISECONDS.toNanos(1500));
                 probe.note("acknowledges " + next);
             }
             probe.note("committed " + context.offsetStorageReader().offset(PARTITION));
