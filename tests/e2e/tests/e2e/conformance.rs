@@ -99,7 +99,7 @@ impl Destinations {
                 let server = self.services.clickhouse_url().replace("http:", "clickhouse:");
                 json!({
                     "connection.url": format!("{server}/broken"), "connection.user": "app",
-                    "connection.password": "secret", "copy.ordered": "true",
+                    "connection.password": "secret", "copy.ordered": "true", "copy.source": "lines",
                 })
             }
             "HttpSinkConnector" if class.starts_with("io.aiven.") => {
