@@ -13,7 +13,7 @@ from tests.convergence.cluster import Cluster
 from tests.convergence.engines import CLICKHOUSE, MARIADB, MYSQL, POSTGRES
 from tests.convergence.observer.sources import Sources
 from tests.convergence.servers import SERVICES, Servers
-from tests.operations.checks import CheckError, expect, run_test
+from tests.operations.checks import CheckError, run_test
 
 from . import (
     faults,
@@ -87,7 +87,7 @@ def run_scenario(name: str, programs: Path, folder: Path, settings: tuple[str, .
             observe(copy, sources, scenario.run)
         else:
             scenario.run(copy)
-        expect("the processes that ended unexpectedly", cluster.exited_processes(), [])
+        cluster.check_running()
         return copy.summary()
 
 

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from tests.convergence.cluster import free_addresses
 from tests.convergence.json_http import request
+from tests.convergence.ports import free_addresses
 from tests.convergence.servers import SERVICES
 from tests.operations.checks import eventually, eventually_equal, expect
 

@@ -193,8 +193,7 @@ def run_on_kafka(
         with closing(run_cases(environment, cases, arguments.jobs)) as finished:
             for result in finished:
                 yield result
-                if exited := cluster.exited_processes():
-                    raise RuntimeError(f"{', '.join(exited)} ended unexpectedly: see the logs in {logs}")
+                cluster.check_running()
 
 
 def run_without_kafka(

@@ -2,7 +2,6 @@
 
 import shutil
 import signal
-import socket
 import subprocess
 import tempfile
 import threading
@@ -12,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from .json_http import HttpError, request
+from .ports import free_addresses, release
 from .waiting import wait_until
 
 # Offsets are committed rarely enough that a kill leaves events to replay.
@@ -25,12 +25,7 @@ consumer.heartbeat.interval.ms=500
 """
 # A killed worker is noticed at its closed port, so the lease only has to outlast a busy machine.
 LEASE_MS = 15_000
-
-
-def free_addresses(count: int) -> list[str]:
-    with ExitStack() as stack:
-        listeners = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)]
-        return [f"127.0.0.1:{listener.getsockname()[1]}" for listener in listeners]
+QUOTED_LINES = 15
 
 
 class Cluster:
@@ -60,6 +55,7 @@ class Cluster:
             for number in range(self._workers):
                 self._start_worker(number)
             wait_until(lambda: self.exited_processes() or self._has_workers(), 60)
+            self.check_running()
             if not self._has_workers():
                 raise RuntimeError(f"the cluster did not start: see the logs in {self._logs}")
         except BaseException:
@@ -73,6 +69,7 @@ class Cluster:
                 process.kill()
                 process.wait()
             self._processes.clear()
+        release(self._rest, self._grpc, self._peer)
         shutil.rmtree(self._folder)
 
     def _start(self, name: str, program: str, *arguments: str) -> None:
@@ -85,7 +82,7 @@ class Cluster:
         properties = self._folder / f"{name}.properties"
         properties.write_text(
             f"{WORKER_SETTINGS}bootstrap.servers={self._kafka}\ncontrol.plane.endpoints={self._grpc}\n"
-            f"worker.id={name}\nworker.admin.listener={free_addresses(1)[0]}\n"
+            f"worker.id={name}\nworker.admin.listener=127.0.0.1:0\n"
         )
         self._start(name, "towpath-worker", str(properties))
 
@@ -113,6 +110,15 @@ class Cluster:
         """Returns the processes that have ended without being killed."""
         with self._lock:
             return [name for name, process in self._processes.items() if process.poll() is not None]
+
+    def check_running(self) -> None:
+        """Raises an error that quotes the log of a process that has exited, because CI keeps no logs."""
+        with self._lock:
+            for name, process in self._processes.items():
+                if (status := process.poll()) is not None:
+                    log = self._logs / f"{name}.log"
+                    end = "\n".join(log.read_text(errors="replace").splitlines()[-QUOTED_LINES:])
+                    raise RuntimeError(f"{name} exited with status {status}; {log} ends with:\n{end}")
 
     @property
     def kills(self) -> int:

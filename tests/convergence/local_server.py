@@ -38,10 +38,6 @@ class LocalProcess(Cluster):
             raise RuntimeError(f"towpath did not start: see the logs in {self._logs}")
         self.check_running()
 
-    def check_running(self) -> None:
-        for name in self.exited_processes():
-            raise RuntimeError(f"towpath ended unexpectedly: see {self._logs / name}.log")
-
     def kill(self) -> None:
         self.check_running()
         self.reap()

@@ -5,7 +5,7 @@ from dataclasses import replace
 from pathlib import Path
 from signal import SIGCONT, SIGSTOP, SIGTERM
 
-from tests.convergence.cluster import free_addresses
+from tests.convergence.ports import free_addresses
 from tests.operations.checks import CheckError, eventually, expect
 
 from .engines import Container, Engine, Spec

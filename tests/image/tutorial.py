@@ -10,9 +10,9 @@ from urllib.parse import urlsplit
 
 from confluent_kafka import Consumer, TopicPartition
 
-from tests.convergence.cluster import free_addresses
 from tests.convergence.engines import POSTGRES
 from tests.convergence.json_http import request
+from tests.convergence.ports import free_addresses
 from tests.convergence.servers import SERVICES, Servers
 from tests.convergence.topics import Topics
 from tests.operations.checks import eventually, expect, run_program

@@ -4,8 +4,8 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
-from tests.convergence.cluster import free_addresses
 from tests.convergence.json_http import OPENER, HttpError, request
+from tests.convergence.ports import free_addresses
 
 from .checks import CheckError, eventually
 

@@ -110,7 +110,7 @@ def check_copy(source: str, servers: Servers, cluster: Cluster, folder: Path) ->
             execute(copy, *script(source, "changes"))
         execute(copy, *MIGRATION)
         copy.check_equal()
-        expect("the processes that ended unexpectedly", cluster.exited_processes(), [])
+        cluster.check_running()
 
 
 def script(engine: str, name: str) -> list[str]:
