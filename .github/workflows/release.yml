@@ -32,6 +32,8 @@ jobs:
       - uses: actions/checkout@v5
       - name: Build
         run: deploy/release release
+        env:
+          TOWPATH_COMMIT: ${{ github.sha }}
       - name: Run the demo from the archive
         run: |
           tar --extract --file release/towpath-*-linux-*.tar.gz --strip-components=1 --directory "$RUNNER_TEMP"

@@ -1,6 +1,6 @@
-# syntax=docker/dockerfile:1
 # All of Towpath's programs in one image; see docs/start/installing.md. From the root of the repository:
 #   docker build -f deploy/docker/Dockerfile -t towpath .
+# It uses no BuildKit feature, because Debian 12's Docker defaults to the classic builder.
 
 FROM rust:1.95-bookworm AS build
 # The image has a C and C++ compiler, make and perl; TLS and compression are built from source.
@@ -9,13 +9,15 @@ RUN apt-get update \
     && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY . .
-# The caches are no part of a layer.
-RUN --mount=type=cache,target=/usr/local/cargo/registry \
-    --mount=type=cache,target=/src/target \
-    cargo install --locked --profile dist --path cli/towpath --features programs,kerberos --root /programs
-RUN --mount=type=cache,target=/usr/local/cargo/registry \
-    --mount=type=cache,target=/root/.m2 \
-    deploy/stage /programs/bin /staged
+# A copy of the sources may have CRLF line ends, or no execute permissions.
+RUN grep -rlIZ "$(printf '\r')" . | xargs -0r sed -i 's/\r$//' \
+    && chmod -R 755 deploy data-plane/java-host
+# The commit that the programs report: 40 hexadecimal digits, or empty if it is unknown. The context has no `.git`.
+ARG TOWPATH_COMMIT=""
+# The intermediate files would add gigabytes to the layer.
+RUN cargo install --locked --profile dist --path cli/towpath --features programs,kerberos --root /programs \
+    && rm -rf target
+RUN deploy/stage /programs/bin /staged
 
 # Debian 13 has Java 21. Programs built on Debian 12 run on it.
 FROM debian:trixie-slim
@@ -29,12 +31,16 @@ RUN mkdir -p /usr/share/man/man1 /usr/share/towpath/plugins /opt/kafka/plugins \
     && useradd --system --uid 999 --gid 999 --home-dir /var/lib/towpath --shell /usr/sbin/nologin towpath \
     && install --directory --owner 999 --group 0 --mode 775 /var/lib/towpath \
     && apt-get update \
-    && apt-get install --yes --no-install-recommends ca-certificates curl libsasl2-modules-gssapi-mit unzip $JAVA \
+    && apt-get install --yes --no-install-recommends ca-certificates curl libsasl2-modules-gssapi-mit tini unzip $JAVA \
     && apt-get clean \
     && rm -rf /var/lib/apt/lists/*
 COPY --from=build /staged/ /usr/local/
 COPY deploy/docker/towpath-health deploy/docker/towpath-start /usr/local/bin/
 COPY deploy/strimzi/kafka_connect_run.sh /opt/kafka/
+# COPY keeps the checkout's permissions and line ends.
+RUN set -- /usr/local/bin/towpath-health /usr/local/bin/towpath-start /opt/kafka/kafka_connect_run.sh \
+    && sed -i 's/\r$//' "$@" \
+    && chmod 755 "$@"
 # The JVM takes the encoding of file names from the locale.
 ENV LANG=C.UTF-8
 # The control plane listens on 127.0.0.1 unless told otherwise, which nobody outside a container can reach.
@@ -50,5 +56,8 @@ WORKDIR /var/lib/towpath
 VOLUME /var/lib/towpath
 EXPOSE 8083 8084 7083
 HEALTHCHECK --interval=10s --retries=9 --start-period=5m CMD ["towpath-health"]
+# tini reaps orphans, forwards signals, and exits with the command's code. `-s` lets it run under `docker run --init` too.
+# It signals only its child: a worker stops its plugins' processes itself, after their tasks.
+ENTRYPOINT ["/usr/bin/tini", "-s", "--"]
 # Programs stop in order on SIGTERM, Docker's default.
 CMD ["towpath-start"]
