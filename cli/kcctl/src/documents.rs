@@ -1,7 +1,6 @@
 //! Reads connector documents from files, directories or standard input. A file holds one or more JSON or YAML
 //! documents, or one configuration as Java properties.
 
-mod comments;
 mod error;
 mod fields;
 mod repeated;
@@ -14,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
-use towpath_config_files::{properties, text};
+use towpath_config_files::{json_comments, properties, text};
 use towpath_types::{ConnectorConfig, TargetState};
 
 pub(crate) use self::error::DocumentError;
@@ -271,7 +270,7 @@ fn parse_values(
     // In YAML, `//` is part of a value.
     let json = match syntax {
         Some(Syntax::Yaml) => text.to_owned(),
-        _ => comments::blanked(text),
+        _ => json_comments::blanked(text),
     };
     let starts_with_comment = syntax == Some(Syntax::Json) && text.trim_start().starts_with('/');
     if starts_with_comment || json.trim_start().starts_with(['{', '[']) {
@@ -319,7 +318,8 @@ pub(crate) fn read_json<T: DeserializeOwned>(file: &Path) -> Result<T, DocumentE
     } else {
         read_text(file)?
     };
-    serde_json::from_str(&comments::blanked(&text)).map_err(|source| DocumentError::Json { origin, source })
+    serde_json::from_str(&json_comments::blanked(&text))
+        .map_err(|source| DocumentError::Json { origin, source })
 }
 
 fn read_stdin() -> Result<String, DocumentError> {

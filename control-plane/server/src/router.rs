@@ -19,6 +19,7 @@ use crate::app::{Node, REQUEST_DEADLINE};
 use crate::error::ApiError;
 use crate::forward::{Forward, to_leader};
 use crate::hop::{REST_PREFIX, SCHEME};
+use crate::rest::body::without_comments;
 use crate::rest::query::Query;
 use crate::rest::reply::{self, RestError};
 use crate::rest::{check_media, read_body};
@@ -106,6 +107,7 @@ impl RestApi {
             &head.method
         };
         let body = read_body(method, &head.headers, body, route.max_body_bytes).await?;
+        let body = without_comments(body)?;
         if route.is_strict {
             route.reject_undeclared(&Query::parse(head.uri.query()), &body)?;
         }

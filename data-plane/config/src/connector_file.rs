@@ -1,8 +1,9 @@
 //! Parses the connector files of a standalone worker. A file is a flat JSON object, the JSON body of a create request,
-//! or Java properties. The format is detected from the content, not the file extension.
+//! or Java properties. The format is detected from the content, not the file extension. JSON may have comments.
 
 use indexmap::IndexMap;
 use serde_json::value::RawValue;
+use towpath_config_files::json_comments;
 use towpath_connect::properties::{self, PropertiesError};
 use towpath_types::{ConnectorConfig, TargetState};
 
@@ -61,8 +62,8 @@ pub enum ConnectorFileError {
 /// When the content is not a valid connector definition.
 pub fn parse(path: &str, content: &[u8]) -> Result<ConnectorFile, ConnectorFileError> {
     // A leading `{` means JSON, because no realistic property name starts with one.
-    let json = properties::decode(content).filter(|text| text.trim_start().starts_with('{'));
-    let Some(json) = json else {
+    let json = properties::decode(content).map(|text| json_comments::blanked(&text));
+    let Some(json) = json.filter(|text| text.trim_start().starts_with('{')) else {
         return from_properties(path, content);
     };
     let object: Object = serde_json::from_str(&json).map_err(|source| ConnectorFileError::Malformed {

@@ -3,8 +3,11 @@
 
 mod offsets;
 
+use axum::body::Bytes;
 use indexmap::IndexMap;
+use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
+use towpath_config_files::json_comments;
 use towpath_types::{ConnectorConfig, TargetState};
 
 use crate::app::NewConnector;
@@ -20,10 +23,10 @@ pub(crate) enum BodyError {
     #[error("Malformed JSON: {0}")]
     Malformed(serde_json::Error),
     #[error(
-        "Malformed JSON: a comment starts at line {line} column {column}, but JSON has no comments; remove it, or \
-         send the file with `kcctl apply`"
+        "Malformed JSON: the body has no line breaks, so a comment hides the rest of it. `curl -d @FILE` removes line \
+         breaks: use `curl --data-binary @FILE`"
     )]
-    Comment { line: usize, column: usize },
+    CommentHidesRest,
     #[error("Cannot deserialize value: expected a JSON object but got {found}")]
     NoObject { found: &'static str },
     #[error("Cannot deserialize value of key '{key}': expected {expected} but got {found}")]
@@ -45,6 +48,25 @@ pub(crate) enum BodyError {
 }
 
 type Object = IndexMap<String, Box<RawValue>>;
+
+/// Replaces the comments in a JSON body with spaces. The length stays the same, so the request can still be forwarded.
+pub(crate) fn without_comments(body: Bytes) -> Result<Bytes, BodyError> {
+    // The parser reports invalid UTF-8.
+    let Some(text) = str::from_utf8(&body).ok().filter(|text| text.contains('/')) else {
+        return Ok(body);
+    };
+    let json = json_comments::blanked(text);
+
+    let ends_in_comment = json.trim_end().len() < text.trim_end().len();
+    if ends_in_comment
+        && !text.trim_end().contains(['\n', '\r'])
+        && serde_json::from_str::<IgnoredAny>(json.trim_start_matches('\u{feff}'))
+            .is_err_and(|error| error.is_eof())
+    {
+        return Err(BodyError::CommentHidesRest);
+    }
+    Ok(json.into())
+}
 
 /// Parses the body of `POST /connectors`, and trims the name.
 pub(crate) fn create_request(body: &[u8]) -> Result<NewConnector, BodyError> {
@@ -128,15 +150,7 @@ fn object(body: &[u8]) -> Result<Object, BodyError> {
 }
 
 fn parse<'de, T: serde::Deserialize<'de>>(text: &'de [u8]) -> Result<T, BodyError> {
-    serde_json::from_slice(text).map_err(|error| {
-        // Both numbers start at 1, and the column counts bytes.
-        let (line, column) = (error.line(), error.column());
-        let text = text.split(|byte| *byte == b'\n').nth(line.saturating_sub(1));
-        match text.and_then(|text| text.get(column.saturating_sub(1)..)) {
-            Some([b'/', b'/' | b'*', ..]) => BodyError::Comment { line, column },
-            _ => BodyError::Malformed(error),
-        }
-    })
+    serde_json::from_slice(text).map_err(BodyError::Malformed)
 }
 
 /// Converts a JSON scalar to a string. Numbers and booleans keep their original text: `1.50`, `1e5`, `true`.
@@ -259,21 +273,29 @@ mod tests {
     }
 
     #[test]
-    fn json_comment_is_named_as_the_cause() {
-        for (body, position) in [
-            ("{\n \"a\": \"1\", // why\n \"b\": \"2\"}", "line 2 column 12"),
-            ("{\"a\": \"1\" /* why */}", "line 1 column 11"),
-            ("{\"a\": // why\n1}", "line 1 column 7"),
-            ("// why\n{}", "line 1 column 1"),
-            ("{} // why", "line 1 column 4"),
+    fn comments_are_skipped_outside_strings() {
+        let entry = r#""url": "jdbc:mysql://db/a?b=/*c*/""#;
+        for body in [
+            format!("{{\n {entry} // why\n}}"),
+            format!("{{{entry} /* why */}}"),
+            format!("\u{feff}// why\r\n{{{entry}}}"),
+            format!("{{{entry}}} // why"),
         ] {
-            let message = refused(body);
-            assert!(
-                message.contains(&format!("a comment starts at {position},")),
-                "{message}"
-            );
+            let config = config(&without_comments(body.into()).unwrap()).unwrap();
+            assert_eq!(config.get("url"), Some("jdbc:mysql://db/a?b=/*c*/"));
         }
-        assert!(!refused(r#"{"url": "http://a" "b": "1"}"#).contains("comment"));
+
+        let unterminated = without_comments("{\"a\": 1 /* why }".into()).unwrap();
+        assert_eq!(
+            config(&unterminated).unwrap_err().to_string(),
+            "Malformed JSON: expected `,` or `}` at line 1 column 9"
+        );
+    }
+
+    #[test]
+    fn line_comment_in_a_body_that_lost_its_line_breaks_is_explained() {
+        let joined = without_comments(r#"{  "a": "1", // why  "b": "2"}"#.into());
+        assert!(joined.unwrap_err().to_string().contains("--data-binary"));
     }
 
     #[test]

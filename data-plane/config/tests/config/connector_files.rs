@@ -88,6 +88,15 @@ fn create_request_file_yields_name_config_and_initial_state() {
 }
 
 #[test]
+fn json_file_may_have_comments() {
+    let file = read("// The source.\n{\"name\": \"j\", /* where */ \"url\": \"jdbc:mysql://db/a\"}");
+    assert_eq!(
+        entries(&file),
+        [("name", Some("j")), ("url", Some("jdbc:mysql://db/a"))]
+    );
+}
+
+#[test]
 fn create_request_with_an_invalid_name_or_initial_state_is_rejected() {
     assert_eq!(
         refused(r#"{"name": "j", "config": {"name": "other"}}"#),

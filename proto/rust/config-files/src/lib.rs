@@ -1,4 +1,5 @@
-//! Reads text and properties files that users write.
+//! Reads the text, properties and JSON files that users write.
 
+pub mod json_comments;
 pub mod properties;
 pub mod text;

@@ -2,7 +2,7 @@
 
 /// Replaces each comment with spaces, so that a parse error still names the right line and column. A block comment that
 /// does not end is kept: the parser then rejects it, instead of the rest of the file being dropped.
-pub(super) fn blanked(json: &str) -> String {
+pub fn blanked(json: &str) -> String {
     let mut out = String::with_capacity(json.len());
     let mut rest = json;
     while !rest.is_empty() {
