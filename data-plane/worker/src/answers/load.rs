@@ -83,12 +83,25 @@ pub(super) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Returns the resident memory, or `None` on systems without `/proc`.
+/// Returns the resident memory without mapped files, such as the program itself, which the kernel can reclaim. Returns
+/// `None` on systems without `/proc`.
 pub(crate) fn memory_bytes(pid: u32) -> Option<u64> {
-    let pages = std::fs::read_to_string(format!("/proc/{pid}/statm")).ok()?;
-    let resident: u64 = pages.split(' ').nth(1)?.parse().ok()?;
-    let page = u64::try_from(rustix::param::page_size()).ok()?;
-    resident.checked_mul(page)
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    memory_bytes_of(&status)
+}
+
+fn memory_bytes_of(status: &str) -> Option<u64> {
+    let kibibytes = |field: &str| {
+        let value = status.lines().find_map(|line| line.strip_prefix(field))?;
+        value.split_whitespace().next()?.parse::<u64>().ok()
+    };
+
+    let resident = match kibibytes("RssAnon:") {
+        Some(anonymous) => anonymous + kibibytes("RssShmem:").unwrap_or(0),
+        // Some sandboxes, such as gVisor, report only the total.
+        None => kibibytes("VmRSS:")?,
+    };
+    resident.checked_mul(1_024)
 }
 
 /// Returns the CPU time of all threads, including finished ones, or `None` on systems without `/proc`.
@@ -116,6 +129,15 @@ mod tests {
         let stat = "17 (a) b) S 1 17 17 0 -1 4194560 900 0 0 0 250 50 7 7 20 0 12 0 100 1 1\n";
         assert_eq!(cpu_time_of(stat, 100), Some(Duration::from_secs(3)));
         assert_eq!(cpu_time_of("17 (a", 100), None);
+    }
+
+    #[test]
+    fn memory_excludes_mapped_files() {
+        let status =
+            "VmRSS:\t  116736 kB\nRssAnon:\t   15000 kB\nRssFile:\t  101376 kB\nRssShmem:\t     360 kB\n";
+        assert_eq!(memory_bytes_of(status), Some(15 << 20));
+        assert_eq!(memory_bytes_of("VmRSS:\t2048 kB\n"), Some(2 << 20));
+        assert_eq!(memory_bytes_of("State:\tZ (zombie)\n"), None);
     }
 
     #[test]
