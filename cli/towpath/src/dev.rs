@@ -16,6 +16,7 @@ use towpath_types::{ConnectorConfig, TargetState};
 use towpath_worker::{SettingsError, WorkerSettings};
 
 use self::worker::WorkerArgs;
+use crate::addresses::{AddressError, GRPC, REST};
 use crate::api::{Api, ApiError};
 use crate::demo::{self, DemoError, DemoOptions};
 use crate::kafka::{self, Broker, BrokerError};
@@ -27,12 +28,14 @@ use crate::printer::Printer;
 pub(crate) struct DevArgs {
     #[command(flatten)]
     worker: WorkerArgs,
-    /// Port of the REST API on 127.0.0.1; 0 picks a free port
-    #[arg(long, default_value_t = 8083)]
-    rest_port: u16,
-    /// Port of the gRPC API on 127.0.0.1; 0 picks a free port
-    #[arg(long, default_value_t = 7083)]
-    grpc_port: u16,
+    /// Port of the REST API; 0 picks a free port [default: 8083]. The host is 127.0.0.1, unless
+    /// TOWPATH_REST_ADDRESS has another host:port
+    #[arg(long)]
+    rest_port: Option<u16>,
+    /// Port of the gRPC API; 0 picks a free port [default: 7083]. The host is 127.0.0.1, unless
+    /// TOWPATH_GRPC_ADDRESS has another host:port
+    #[arg(long)]
+    grpc_port: Option<u16>,
     /// Fill a SQLite table and move its rows through Kafka into a file
     #[arg(long)]
     demo: bool,
@@ -60,6 +63,8 @@ pub(crate) enum DevError {
         option: &'static str,
         features: &'static str,
     },
+    #[error(transparent)]
+    Address(#[from] AddressError),
     #[error("the worker's settings cannot be used")]
     Settings(#[from] SettingsError),
     #[error("Kafka cannot be used")]
@@ -117,7 +122,7 @@ pub(crate) async fn run(
     }
     for key in worker::apply(&chosen, &mut config) {
         printer.error(&format!(
-            "warning: `{key}` is ignored, because `towpath dev` runs alone on 127.0.0.1, without TLS or logins"
+            "warning: `{key}` is ignored, because `towpath dev` runs alone, without TLS or logins"
         ));
     }
     let mut settings = WorkerSettings::new(config, WorkerKind::Distributed)?;
@@ -134,8 +139,8 @@ pub(crate) async fn run(
         ..Protection::default()
     };
     let planes = Planes::start(PlanesOptions {
-        rest_listeners: vec![(format!("127.0.0.1:{}", args.rest_port), protection)],
-        grpc_address: format!("127.0.0.1:{}", args.grpc_port),
+        rest_listeners: vec![(REST.address(args.rest_port)?, protection)],
+        grpc_address: GRPC.address(args.grpc_port)?,
         settings,
         clients,
         storage: Storage::Memory,
@@ -177,6 +182,10 @@ fn announce(planes: &Planes, broker: &Broker, printer: &mut Printer) {
     if let Some(notice) = towpath_telemetry::unoptimized::notice() {
         printer.error(&format!("note: {notice}"));
     }
+    if let Some(warning) = planes.exposure_warning() {
+        printer.error(&warning);
+    }
+
     printer.line(&format!("Towpath {}", env!("CARGO_PKG_VERSION")));
     printer.line(&format!("REST     http://{}", planes.rest_address));
     printer.line(&format!("gRPC     {}", planes.grpc_address));

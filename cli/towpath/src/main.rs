@@ -2,6 +2,7 @@
 //! disk and can grow into a cluster; `standalone` is the equivalent of `connect-standalone`; `replicate` runs one
 //! copy of a database.
 
+mod addresses;
 mod api;
 mod certs;
 mod credentials;

@@ -11,6 +11,8 @@ use towpath_server::{Config, ControlPlane, RunError, Running, Security, StartErr
 use towpath_transport::{Authority, AuthorityError, Dialer, Protection, Subject, Tls};
 use towpath_worker::{RunningWorker, Worker, WorkerError, WorkerSettings};
 
+use crate::addresses::local;
+
 /// How long the worker may take to register.
 const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(10);
 /// No other worker could take over, so a short lease would only stop the tasks when the disk is slow.
@@ -44,7 +46,7 @@ pub(crate) struct PlanesOptions {
     pub(crate) reports_start: bool,
 }
 
-/// A running control plane and worker.
+/// A running control plane and worker. The addresses are those at which this machine reaches them.
 pub(crate) struct Planes {
     pub(crate) rest_address: SocketAddr,
     pub(crate) grpc_address: SocketAddr,
@@ -92,7 +94,8 @@ impl Planes {
             config.drain_deadline = DISK_DRAIN_DEADLINE;
         }
         let control_plane = ControlPlane::start(config, stop_control_plane.clone()).await?;
-        let (rest_address, grpc_address) = (control_plane.rest_address, control_plane.grpc_address);
+        let rest_address = local(control_plane.rest_address);
+        let grpc_address = local(control_plane.grpc_address);
         prepare(grpc_address, tls.clone())
             .await
             .map_err(PlanesError::Preparation)?;
@@ -118,6 +121,23 @@ impl Planes {
             control_plane,
             worker,
             stop_control_plane,
+        })
+    }
+
+    /// Returns a warning if other machines can reach the API, for a process whose API has no login.
+    pub(crate) fn exposure_warning(&self) -> Option<String> {
+        let listeners = [self.control_plane.rest_address, self.control_plane.grpc_address];
+        let exposed: Vec<String> = listeners
+            .iter()
+            .filter(|address| !address.ip().is_loopback())
+            .map(SocketAddr::to_string)
+            .collect();
+
+        (!exposed.is_empty()).then(|| {
+            format!(
+                "warning: the API listens on {}, without a login; let only trusted clients reach it",
+                exposed.join(" and ")
+            )
         })
     }
 

@@ -16,6 +16,7 @@ use towpath_transport::Protection;
 use towpath_types::NodeId;
 use towpath_worker::{SettingsError, WorkerSettings};
 
+use crate::addresses::{ANY_LOCAL_PORT, AddressError, Endpoint, GRPC, REST};
 use crate::no_kafka::{self, LogArgs, NoKafkaError};
 use crate::planes::{Planes, PlanesError, PlanesOptions};
 use crate::printer::Printer;
@@ -30,16 +31,17 @@ pub(crate) struct ReplicateArgs {
 
 #[derive(Debug, Args)]
 struct ProcessArgs {
-    /// Directory for the pipeline's settings, passwords and log [default: `$XDG_STATE_HOME/towpath/NAME`, or
-    /// `~/.local/state/towpath/NAME`]
+    /// Directory for the pipeline's settings, passwords and log [default: `$TOWPATH_DATA_DIR/pipelines/NAME`,
+    /// `$XDG_STATE_HOME/towpath/NAME`, or `~/.local/state/towpath/NAME`]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
     #[command(flatten)]
     log: LogArgs,
-    /// Serve the API and the web UI on 127.0.0.1, without a login, with REST on this port; 0 picks a free port
+    /// Serve the API and the web UI, without a login, with REST on this port; 0 picks a free port. The host is
+    /// 127.0.0.1, or that of TOWPATH_REST_ADDRESS
     #[arg(long, value_name = "PORT")]
     rest_port: Option<u16>,
-    /// Like --rest-port, with gRPC on this port
+    /// Like --rest-port, with gRPC on this port, and the host of TOWPATH_GRPC_ADDRESS
     #[arg(long, value_name = "PORT")]
     grpc_port: Option<u16>,
 }
@@ -54,6 +56,8 @@ enum ReplicateError {
     NothingToRemove(PathBuf),
     #[error("the data directory `{}` cannot be used", .0.display())]
     Directory(PathBuf, #[source] std::io::Error),
+    #[error(transparent)]
+    Address(#[from] AddressError),
     #[error("the worker's settings cannot be used")]
     Settings(#[from] SettingsError),
     #[error(transparent)]
@@ -88,7 +92,7 @@ async fn serve(
     let data_dir = match (&temporary, &args.data_dir) {
         (Some(temporary), _) => temporary.path().to_owned(),
         (None, Some(chosen)) => std::path::absolute(chosen).unwrap_or_else(|_| chosen.clone()),
-        (None, None) => directory::default(copy.name()).ok_or(ReplicateError::NoHome)?,
+        (None, None) => directory::default(copy.name(), printer).ok_or(ReplicateError::NoHome)?,
     };
     if copy.is_removal() && !data_dir.exists() {
         return Err(ReplicateError::NothingToRemove(data_dir));
@@ -111,6 +115,15 @@ async fn serve(
     };
     if args.data_dir.is_some() {
         server.remove_command += &format!(" --data-dir {}", shell_word(&data_dir.to_string_lossy()));
+    }
+    if let Some(warning) = planes.exposure_warning() {
+        printer.error(&warning);
+    }
+    if args.rest_port.is_none() && REST.configured().is_some() {
+        printer.error(&format!(
+            "note: `{}` applies only with `--rest-port`, because this command's API has no login",
+            REST.variable
+        ));
     }
     if args.serves_api() {
         let url = format!("http://{}", planes.rest_address);
@@ -140,22 +153,29 @@ impl ProcessArgs {
         let mut config = no_kafka::worker_config();
         self.log.apply(&mut config);
         let mut settings = WorkerSettings::new(config, WorkerKind::Distributed)?;
-        let address = |port: Option<u16>| format!("127.0.0.1:{}", port.unwrap_or(0));
-        let rest = (address(self.rest_port), Protection::default());
+        let rest = (listen_address(REST, self.rest_port)?, Protection::default());
         Ok(PlanesOptions {
             rest_listeners: Vec::from_iter(self.serves_api().then_some(rest)),
-            grpc_address: address(self.grpc_port),
+            grpc_address: listen_address(GRPC, self.grpc_port)?,
             clients: no_kafka::open(data_dir, &mut settings).await?,
             settings,
             storage: Storage::Disk {
                 data_dir: data_dir.to_owned(),
                 // The default of `towpath server`, which can open the same directory.
                 node: NodeId(1),
-                peer_address: address(None),
+                peer_address: ANY_LOCAL_PORT.to_owned(),
                 advertised_host: None,
                 group: Group::Alone,
             },
             reports_start: false,
         })
+    }
+}
+
+/// The image sets the variables for every command, so they alone must not open an API that has no login.
+fn listen_address(endpoint: Endpoint, port: Option<u16>) -> Result<String, AddressError> {
+    match port {
+        Some(_) => endpoint.address(port),
+        None => Ok(ANY_LOCAL_PORT.to_owned()),
     }
 }

@@ -17,6 +17,7 @@ use towpath_transport::Protection;
 use towpath_types::TargetState;
 use towpath_worker::{SettingsError, WorkerSettings};
 
+use crate::addresses::{ANY_LOCAL_PORT, AddressError, GRPC, REST};
 use crate::api::{Api, ApiError};
 use crate::kafka;
 use crate::offset_file::{OffsetFile, OffsetFileError, OffsetFileStore};
@@ -42,6 +43,8 @@ pub(crate) struct StandaloneArgs {
 
 #[derive(Debug, thiserror::Error)]
 enum StandaloneError {
+    #[error(transparent)]
+    Address(#[from] AddressError),
     #[error("the worker's settings cannot be used")]
     Settings(#[from] SettingsError),
     #[error("`offset.storage.file.filename` is not set; name the file where source offsets are kept")]
@@ -94,8 +97,8 @@ async fn run_until_stopped(args: StandaloneArgs, stop: CancellationToken) -> Res
     let clients = kafka::clients(&config);
     clients.cluster_id().await.map_err(StandaloneError::NoKafka)?;
     let planes = Planes::start(PlanesOptions {
-        rest_listeners: rest_listeners(&settings),
-        grpc_address: "127.0.0.1:0".to_owned(),
+        rest_listeners: rest_listeners(&settings)?,
+        grpc_address: grpc_address(&settings)?,
         settings,
         clients,
         storage: Storage::Given(Arc::new(store)),
@@ -116,28 +119,41 @@ async fn run_until_stopped(args: StandaloneArgs, stop: CancellationToken) -> Res
 }
 
 /// The first `http` listener and the first `https` one.
-fn rest_listeners(settings: &WorkerSettings) -> Vec<(String, Protection)> {
-    let first = |scheme| {
-        let listener = settings
+fn rest_listeners(settings: &WorkerSettings) -> Result<Vec<(String, Protection)>, AddressError> {
+    let mut chosen = Vec::new();
+    for scheme in [Scheme::Http, Scheme::Https] {
+        if let Some(listener) = settings
             .listeners
             .iter()
-            .find(|listener| listener.scheme == scheme)?;
-        Some((address(listener), settings.security.protection(scheme)))
-    };
-    [Scheme::Http, Scheme::Https]
-        .into_iter()
-        .filter_map(first)
-        .collect()
+            .find(|listener| listener.scheme == scheme)
+        {
+            chosen.push((address(listener, settings)?, settings.security.protection(scheme)));
+        }
+    }
+    Ok(chosen)
 }
 
-fn address(listener: &Listener) -> String {
+fn address(listener: &Listener, settings: &WorkerSettings) -> Result<String, AddressError> {
     let port = listener.port;
     match listener.host.as_str() {
-        // An empty host means the default interface, which for standalone is loopback.
-        "" => format!("127.0.0.1:{port}"),
-        host if host.contains(':') => format!("[{host}]:{port}"),
-        host => format!("{host}:{port}"),
+        // An empty host means the default interface, which is loopback unless the variable names another.
+        "" => REST.address(has_listeners(settings).then_some(port)),
+        host if host.contains(':') => Ok(format!("[{host}]:{port}")),
+        host => Ok(format!("{host}:{port}")),
     }
+}
+
+/// `listeners` replaces the variables of both APIs, so that several processes can share a machine.
+fn grpc_address(settings: &WorkerSettings) -> Result<String, AddressError> {
+    if GRPC.configured().is_some() && !has_listeners(settings) {
+        GRPC.address(None)
+    } else {
+        Ok(ANY_LOCAL_PORT.to_owned())
+    }
+}
+
+fn has_listeners(settings: &WorkerSettings) -> bool {
+    settings.config.contains_key("listeners")
 }
 
 /// Creates the connectors in order, waiting for each to start.
@@ -192,7 +208,7 @@ mod tests {
             ("listeners", listeners),
         ];
         let settings = WorkerSettings::new(file.into_iter().collect(), WorkerKind::Standalone).unwrap();
-        rest_listeners(&settings).remove(0).0
+        rest_listeners(&settings).unwrap().remove(0).0
     }
 
     #[test]

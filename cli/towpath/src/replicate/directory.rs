@@ -8,7 +8,31 @@ use std::sync::Arc;
 
 use towpath_kafka_api::KafkaClients;
 
-pub(super) fn default(name: &str) -> Option<PathBuf> {
+use crate::printer::Printer;
+
+const DATA_DIR: &str = "TOWPATH_DATA_DIR";
+
+/// Returns the directory of a pipeline without `--data-dir`.
+pub(super) fn default(name: &str, printer: &mut Printer) -> Option<PathBuf> {
+    let Some(data_dir) = std::env::var_os(DATA_DIR).and_then(|path| std::path::absolute(path).ok()) else {
+        return in_user_state(name);
+    };
+    let in_data_dir = data_dir.join("pipelines").join(name);
+
+    // An empty directory would copy everything again, and abandon the existing pipeline's replication slot.
+    match in_user_state(name).filter(|existing| existing.is_dir() && !in_data_dir.exists()) {
+        Some(existing) => {
+            printer.error(&format!(
+                "note: `{DATA_DIR}` is not used, because the pipeline's files are already in {}",
+                existing.display()
+            ));
+            Some(existing)
+        }
+        None => Some(in_data_dir),
+    }
+}
+
+fn in_user_state(name: &str) -> Option<PathBuf> {
     let state = std::env::var_os("XDG_STATE_HOME").map(PathBuf::from);
     let in_home = || Some(std::env::home_dir()?.join(".local/state"));
     let state = state.filter(|path| path.is_absolute()).or_else(in_home)?;

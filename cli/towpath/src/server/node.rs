@@ -1,6 +1,6 @@
 //! The server's control plane node. It has its own threads, so that busy tasks cannot delay elections or heartbeats.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use tokio::runtime::Runtime;
@@ -10,6 +10,7 @@ use towpath_server::{ControlPlane, Embedding, RunError};
 
 use super::ServerError;
 use super::ports::NodePorts;
+use crate::addresses::local;
 use crate::takeover::ClusterIdReader;
 
 /// The same number as in `towpath-control-plane`.
@@ -88,12 +89,4 @@ impl Node {
 
 fn joined<T>(outcome: Option<Result<T, JoinError>>) -> Result<T, RunError> {
     outcome.ok_or(RunError::Ended)?.map_err(RunError::Panicked)
-}
-
-/// Replaces a wildcard address with loopback.
-fn local(mut address: SocketAddr) -> SocketAddr {
-    if address.ip().is_unspecified() {
-        address.set_ip(IpAddr::V4(Ipv4Addr::LOCALHOST));
-    }
-    address
 }
