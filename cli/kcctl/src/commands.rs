@@ -89,7 +89,7 @@ use crate::target::Target;
 #[derive(Debug, Parser)]
 #[command(
     name = "kcctl",
-    version,
+    version = towpath_types::release::description(),
     arg_required_else_help = true,
     subcommand_required = true
 )]

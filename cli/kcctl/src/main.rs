@@ -3,5 +3,6 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
+    towpath_types::release::set_commit(option_env!("TOWPATH_COMMIT"));
     towpath_kcctl::run()
 }

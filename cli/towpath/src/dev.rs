@@ -12,7 +12,7 @@ use towpath_connect::ConfigMap;
 use towpath_kafka::TopicWatcher;
 use towpath_server::Storage;
 use towpath_transport::Protection;
-use towpath_types::{ConnectorConfig, TargetState};
+use towpath_types::{ConnectorConfig, TargetState, release};
 use towpath_worker::{SettingsError, WorkerSettings};
 
 use self::worker::WorkerArgs;
@@ -186,7 +186,7 @@ fn announce(planes: &Planes, broker: &Broker, printer: &mut Printer) {
         printer.error(&warning);
     }
 
-    printer.line(&format!("Towpath {}", env!("CARGO_PKG_VERSION")));
+    printer.line(&format!("Towpath {}", release::description()));
     printer.line(&format!("REST     http://{}", planes.rest_address));
     printer.line(&format!("gRPC     {}", planes.grpc_address));
     printer.line(&format!("Kafka    {}", broker.bootstrap_servers()));

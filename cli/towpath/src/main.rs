@@ -30,7 +30,7 @@ use clap::{Parser, Subcommand};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 use towpath_telemetry::{LogFormat, Program, Traces, init_subscriber, log_layer};
-use towpath_types::LogLevels;
+use towpath_types::{LogLevels, release};
 use tracing_subscriber::Layer as _;
 use tracing_subscriber::filter::Targets;
 
@@ -41,7 +41,7 @@ static ALLOCATOR: towpath_allocator::Allocator = towpath_allocator::Allocator;
 
 /// Kafka Connect without a JVM: control plane and worker in one process.
 #[derive(Debug, Parser)]
-#[command(name = "towpath", version)]
+#[command(name = "towpath", version = release::description())]
 struct Cli {
     /// The log level, or a list of levels by module
     #[arg(long, env = "TOWPATH_LOG", global = true, display_order = 100, value_parser = checked::<LogLevels>)]
@@ -83,6 +83,8 @@ const TRACES_DEADLINE: Duration = Duration::from_secs(2);
 
 /// Runs the program that this executable was invoked as.
 fn main() -> ExitCode {
+    release::set_commit(option_env!("TOWPATH_COMMIT"));
+
     let invoked_as = PathBuf::from(std::env::args_os().next().unwrap_or_default());
     match invoked_as.file_name().and_then(OsStr::to_str) {
         Some(name @ "towpath-control-plane") => {

@@ -28,7 +28,7 @@ const MIN_LOAD_INTERVAL_MS: u64 = 100;
 /// A Towpath control plane node. Stores connectors, assigns their tasks to workers, and serves the Kafka Connect REST
 /// API and the gRPC API for kcctl.
 #[derive(Debug, Parser)]
-#[command(name = "towpath-control-plane", version)]
+#[command(name = "towpath-control-plane", version = towpath_types::release::description())]
 pub(crate) struct Args {
     /// Write the state in --data-dir to a backup file for --restore, then exit. The node must be stopped. No other node
     /// is needed, so this can recover a cluster that has lost its majority

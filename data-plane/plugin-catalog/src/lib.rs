@@ -22,7 +22,7 @@ use towpath_connect::{
     ConfigDef, ConfigMap, ConnectorError, Converter, ConverterRole, HeaderConverter, LookupError, Plugin,
     PluginFactory, PluginKind, Predicate, Result, SinkConnector, SourceConnector, Transform,
 };
-use towpath_types::{Implementation, compare_versions};
+use towpath_types::{Implementation, VersionRange, compare_versions, release};
 
 pub use connector_instance::ConnectorInstance;
 pub use exception::PluginException;
@@ -198,6 +198,15 @@ impl InstalledPlugin {
             stage_host: None,
             aliases: Arc::default(),
             config_def: Arc::new(config_def),
+        }
+    }
+
+    /// Whether a configuration that asks for a version in `range` can use this plugin.
+    pub fn satisfies(&self, range: &VersionRange) -> bool {
+        if self.is_hosted() {
+            range.contains(self.version)
+        } else {
+            release::native_version_satisfies(self.version, range)
         }
     }
 

@@ -1,6 +1,6 @@
 //! Selects the installed plugin version that a configuration requests.
 
-use towpath_types::{Implementation, compare_versions};
+use towpath_types::{Implementation, compare_versions, release};
 pub use towpath_types::{LATEST_VERSION as LATEST, VersionRange};
 
 use crate::{InstalledPlugin, InstalledPlugins};
@@ -38,7 +38,7 @@ pub fn select<'p>(
     let Some(range) = VersionRange::parse(asked).map_err(VersionError::NotARange)? else {
         return Ok(newest);
     };
-    if range.contains(newest.version) {
+    if newest.satisfies(&range) {
         return Ok(newest);
     }
     let same_class = || {
@@ -50,8 +50,7 @@ pub fn select<'p>(
             .filter(|listed| listed.is_hosted() || !newest.is_hosted())
     };
     // The list is in ascending order, so the last match is the newest.
-    let mut found =
-        same_class().filter(|listed| listed.kind() == newest.kind() && range.contains(listed.version));
+    let mut found = same_class().filter(|listed| listed.kind() == newest.kind() && listed.satisfies(&range));
     found.next_back().ok_or_else(|| {
         // A class with several plugin kinds is listed once per kind.
         let available: Vec<&str> = same_class().map(|listed| listed.version).collect();
@@ -70,7 +69,7 @@ pub fn select_connector<'p>(
     newest: &'p InstalledPlugin,
     asked: Option<&str>,
 ) -> Result<&'p InstalledPlugin, VersionError> {
-    let has_towpath_version = !newest.is_hosted() && newest.version == env!("CARGO_PKG_VERSION");
+    let has_towpath_version = !newest.is_hosted() && newest.version == release::NUMBER;
     match select(plugins, newest, asked) {
         Err(VersionError::NotInstalled { .. }) if has_towpath_version => Ok(newest),
         selected => selected,

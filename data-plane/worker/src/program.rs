@@ -29,7 +29,7 @@ const TRACES_DEADLINE: Duration = Duration::from_secs(2);
 
 /// A Towpath worker: runs connectors and tasks, and keeps no state on disk.
 #[derive(Debug, Parser)]
-#[command(name = "towpath-worker", version)]
+#[command(name = "towpath-worker", version = towpath_types::release::description())]
 struct Args {
     /// The worker configuration, as for connect-distributed, plus `control.plane.endpoints`. Optional if the variables
     /// of Confluent's or Debezium's image are set

@@ -210,12 +210,12 @@ fn invalid_arguments_are_a_usage_error() {
 #[test]
 fn help_and_version_go_to_standard_output() {
     let kcctl = Kcctl::bare();
-    kcctl
-        .run(&["--version"])
-        .succeeds(concat!("kcctl ", env!("CARGO_PKG_VERSION"), "\n"));
-    kcctl
-        .run(&["-V"])
-        .succeeds(concat!("kcctl ", env!("CARGO_PKG_VERSION"), "\n"));
+    let version = match option_env!("TOWPATH_COMMIT").and_then(|hash| hash.get(..16)) {
+        Some(commit) => format!("kcctl {} ({commit})\n", env!("CARGO_PKG_VERSION")),
+        None => format!("kcctl {}\n", env!("CARGO_PKG_VERSION")),
+    };
+    kcctl.run(&["--version"]).succeeds(&version);
+    kcctl.run(&["-V"]).succeeds(&version);
     let commands: [&[&str]; 5] = [
         &["-h"],
         &["help"],

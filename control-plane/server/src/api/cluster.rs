@@ -42,11 +42,12 @@ pub(super) fn operations() -> Vec<Operation> {
 struct ServerInfo<'a> {
     /// The version of Kafka Connect whose API is implemented.
     version: &'a str,
+    /// The first 16 digits of Towpath's Git commit, or zeros if the build does not know it.
     commit: &'a str,
     /// Empty until a worker has reported it.
     #[schemars(with = "Option<String>")]
     kafka_cluster_id: &'a str,
-    /// Not in Kafka Connect.
+    /// Towpath's release number. Not in Kafka Connect.
     towpath_version: &'a str,
 }
 

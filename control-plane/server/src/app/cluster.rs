@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use towpath_raft::Reads as _;
-use towpath_types::Chain;
+use towpath_types::{Chain, release};
 use towpath_wire::v1;
 
 use super::App;
@@ -13,11 +13,8 @@ use crate::error::ApiError;
 
 /// The Kafka Connect version whose API is implemented. Clients check this version number.
 pub(crate) const CONTRACT_VERSION: &str = "4.3.1";
-/// The commit of this build: 16 hexadecimal digits, as in Kafka Connect.
-const COMMIT: &str = match option_env!("TOWPATH_COMMIT") {
-    Some(commit) => commit,
-    None => "0000000000000000",
-};
+/// Clients expect 16 hexadecimal digits, as in Kafka Connect.
+const UNKNOWN_COMMIT: &str = "0000000000000000";
 /// Timeout for `GET /health`, the same as in Kafka Connect.
 const HEALTH_DEADLINE: Duration = Duration::from_secs(10);
 
@@ -42,10 +39,10 @@ impl App {
             .read_local(|state| state.identity().kafka_cluster_id.clone());
         v1::GetInfoResponse {
             version: CONTRACT_VERSION.to_owned(),
-            commit: COMMIT.to_owned(),
+            commit: release::commit().unwrap_or(UNKNOWN_COMMIT).to_owned(),
             // Empty until a worker has reported it, because clients expect a string.
             kafka_cluster_id: kafka_cluster_id.unwrap_or_default(),
-            towpath_version: env!("CARGO_PKG_VERSION").to_owned(),
+            towpath_version: release::NUMBER.to_owned(),
         }
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde_json::value::RawValue;
 use towpath_pipelines::DeclaredTarget;
 use towpath_rest::plugins::PluginInfo;
-use towpath_types::{Implementation, LATEST_VERSION, PluginKind, VersionRange, compare_versions};
+use towpath_types::{Implementation, LATEST_VERSION, PluginKind, VersionRange, compare_versions, release};
 
 use super::App;
 use crate::error::ApiError;
@@ -98,9 +98,7 @@ impl App {
         let Some(range) = range else {
             return Ok(Arc::clone(&first.keys));
         };
-        let found = named
-            .iter()
-            .find(|plugin| plugin.version.as_deref().is_some_and(|own| range.contains(own)));
+        let found = named.iter().find(|plugin| satisfies(plugin, &range));
         let found = found.ok_or_else(|| ApiError::NoSuchPluginVersion {
             class: first.class.clone(),
             range: range.to_string(),
@@ -132,6 +130,14 @@ fn lookup_error(workers: &[Arc<LiveSession>], name: &str) -> ApiError {
 
 fn is_native(plugin: &OfferedPlugin) -> bool {
     plugin.implementation == Some(Implementation::Native)
+}
+
+fn satisfies(plugin: &OfferedPlugin, range: &VersionRange) -> bool {
+    match plugin.version.as_deref() {
+        Some(version) if is_native(plugin) => release::native_version_satisfies(version, range),
+        Some(version) => range.contains(version),
+        None => false,
+    }
 }
 
 fn by_version(a: &OfferedPlugin, b: &OfferedPlugin) -> Ordering {

@@ -193,7 +193,7 @@ impl SettingsCheck<'_> {
         let range = versions::VersionRange::parse(self.config().get(CONNECTOR_VERSION)?).ok()??;
         let message = "Towpath's native connector runs instead of this version; to run the original, put its JARs on \
                        `plugin.path` and set `java.host=shared`";
-        (!range.contains(connector.version))
+        (!connector.satisfies(&range))
             .then(|| Warning::new(CONNECTOR_VERSION, message, WarningKind::Advisory))
     }
 

@@ -1,8 +1,10 @@
 //! Tests of the `*.plugin.version` keys.
 
 use serde_json::json;
+use towpath_connect::ConfigDef;
+use towpath_plugin_catalog::{InstalledPlugin, InstalledPlugins, versions};
 
-use crate::fixture::{JSON, ROUTER, VERSIONED, check, source, source_config, worker};
+use crate::fixture::{self, JSON, ROUTER, VERSIONED, check, source, source_config, worker};
 
 const UNMET_9: &str = "not found that matches the version range [9,9], available versions: [4.3.1]";
 const FILE_SOURCE: &str = "org.apache.kafka.connect.file.FileStreamSourceConnector";
@@ -29,6 +31,28 @@ fn available_plugin_version_is_returned_as_submitted() {
         }
         assert!(answer.is_listed("transforms.a.regex"));
     }
+}
+
+#[test]
+fn native_plugin_still_runs_if_the_configuration_names_an_earlier_release() {
+    let constructor = fixture::plugins().find_any(ROUTER).unwrap().constructor.clone();
+    let native = InstalledPlugin::new(
+        "test.Native",
+        env!("CARGO_PKG_VERSION"),
+        ConfigDef::new,
+        constructor,
+    );
+    let jar = native.clone().in_java();
+    let selects = |plugin: &InstalledPlugin| {
+        let plugins = InstalledPlugins::of([plugin.clone()]);
+        versions::select(&plugins, plugin, Some("0.1.0")).is_ok()
+    };
+
+    assert!(selects(&native));
+    assert!(
+        !selects(&jar),
+        "a JAR's version is unrelated to Towpath's releases"
+    );
 }
 
 #[test]

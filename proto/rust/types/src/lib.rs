@@ -14,6 +14,7 @@ mod name;
 mod patterns;
 mod rate_limit;
 pub mod references;
+pub mod release;
 pub mod secrets;
 mod states;
 pub mod target;
