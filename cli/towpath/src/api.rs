@@ -86,6 +86,15 @@ impl Api {
         Ok(units.filter_map(failed).next())
     }
 
+    /// Returns the state of each task, in the order of their numbers.
+    pub(crate) async fn task_states(&self, name: &str) -> Result<Vec<v1::UnitState>, ApiError> {
+        let tasks = self.status(name).await?.unwrap_or_default().tasks;
+        Ok(tasks
+            .into_iter()
+            .map(|task| task.status.unwrap_or_default().state())
+            .collect())
+    }
+
     /// Returns `None` until a unit has reported its state.
     async fn status(&self, name: &str) -> Result<Option<v1::ConnectorStatus>, ApiError> {
         let request = v1::GetConnectorStatusRequest {

@@ -7,10 +7,12 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use serde_json::json;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 use towpath_kafka::TopicWatcher;
 use towpath_types::{ConnectorConfig, TargetState};
+use towpath_wire::v1::UnitState;
 
 use self::lines::{Lines, LinesError};
 use self::table::{TABLE, Table};
@@ -88,10 +90,17 @@ pub(crate) async fn run(
         "\nCopying the SQLite table {TABLE} through the topic {TOPIC}\ninto {}",
         sink_file.display()
     ));
-    api.create(SOURCE, (&source_config(&database)).into(), TargetState::Running)
-        .await?;
-    api.create(SINK, (&sink_config(&sink_file)).into(), TargetState::Running)
-        .await?;
+
+    for (name, config) in [
+        (SOURCE, source_config(&database)),
+        (SINK, sink_config(&sink_file)),
+    ] {
+        let request = json!({"name": name, "config": config});
+        printer.line(&format!("\nCreating the connector {name}:\n{request:#}"));
+        api.create(name, (&config).into(), TargetState::Running).await?;
+    }
+    printer.line("");
+
     let lines = Lines::new(&sink_file);
     let mut demo = Demo {
         options,
@@ -162,13 +171,14 @@ impl Demo<'_> {
             }
             self.grow()?;
             self.check_progress().await?;
-            let done = self.lines.seen() >= self.options.rows;
+            let done = self.lines.seen() >= self.options.rows && self.are_tasks_running().await?;
             if done || shown.elapsed() >= show_every {
                 shown = Instant::now();
                 let text = self.progress().await;
                 printer.live(&text);
             }
             if done {
+                self.show_status_and_records(printer).await?;
                 self.conclude(printer);
                 if !self.options.exit_when_done {
                     stop.cancelled().await;
@@ -176,6 +186,34 @@ impl Demo<'_> {
                 return Ok(());
             }
         }
+    }
+
+    /// A task's status can reach the control plane later than its first records reach the file.
+    async fn are_tasks_running(&self) -> Result<bool, DemoError> {
+        for name in [SOURCE, SINK] {
+            if self.api.task_states(name).await? != [UnitState::Running] {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    async fn show_status_and_records(&self, printer: &mut Printer) -> Result<(), DemoError> {
+        printer.line("\nStatus:");
+        for name in [SOURCE, SINK] {
+            let tasks = self.api.task_states(name).await?;
+            for (number, state) in tasks.iter().enumerate() {
+                let state = state.as_str_name().trim_start_matches("UNIT_STATE_");
+                printer.line(&format!("  {name:<12} task {number}  {state}"));
+            }
+        }
+
+        printer.line("\nThe first records in the file:");
+        for line in self.lines.first() {
+            printer.line(&format!("  {line}"));
+        }
+        printer.line("");
+        Ok(())
     }
 
     /// Prints the result and the next step.

@@ -4,6 +4,9 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
+/// How many lines are kept to show them.
+const KEPT_LINES: usize = 3;
+
 /// A failed check of the sink file.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LinesError {
@@ -27,6 +30,7 @@ pub(crate) struct Lines {
     /// The start of a line that is not completely written yet.
     rest: Vec<u8>,
     seen: u64,
+    first: Vec<String>,
 }
 
 impl Lines {
@@ -36,12 +40,18 @@ impl Lines {
             file: None,
             rest: Vec::new(),
             seen: 0,
+            first: Vec::new(),
         }
     }
 
     /// Returns the number of lines verified so far.
     pub(crate) fn seen(&self) -> u64 {
         self.seen
+    }
+
+    /// Returns the first few lines.
+    pub(crate) fn first(&self) -> &[String] {
+        &self.first
     }
 
     /// Reads and verifies the lines written since the last call.
@@ -80,6 +90,9 @@ impl Lines {
         let problem = match found.cmp(&i64::try_from(number).unwrap_or(i64::MAX)) {
             std::cmp::Ordering::Equal => {
                 self.seen = number;
+                if self.first.len() < KEPT_LINES {
+                    self.first.push(String::from_utf8_lossy(line).into_owned());
+                }
                 return Ok(());
             }
             std::cmp::Ordering::Less => "it came twice",

@@ -36,6 +36,15 @@ async fn demo_delivers_every_row_without_external_services_and_exits() {
         output.contains("all 1000 rows are in the file, each once and in order"),
         "{output}"
     );
+    for shown in [
+        r#""connector.class": "io.confluent.connect.jdbc.JdbcSourceConnector""#,
+        r#""topics": "demo-articles""#,
+        "demo-source  task 0  RUNNING",
+        "demo-sink    task 0  RUNNING",
+        r#"{"id":3,"#,
+    ] {
+        assert!(output.contains(shown), "{shown}: {output}");
+    }
     assert!(
         output.contains("in memory"),
         "it says what the built-in broker is: {output}"
