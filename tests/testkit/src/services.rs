@@ -258,6 +258,11 @@ impl Services {
         Ok(services)
     }
 
+    /// Returns the value of `TOWPATH_SERVICES_DIR` with which a script reaches these servers.
+    pub fn folder(&self) -> &Path {
+        &self.folder
+    }
+
     /// Stops the server gracefully and restarts it with the same port and data. Returns when it responds.
     pub async fn restart(&self, service: Service) -> Result<(), ServicesError> {
         self.run(&["restart", service.name()]).await.map(drop)

@@ -2,11 +2,13 @@
 
 #![cfg(test)]
 
+mod articles_example;
 mod browser;
 mod cdc;
 mod change_events;
 mod cluster;
 mod conformance;
+mod console;
 mod containers;
 mod control_plane_maintenance;
 mod control_plane_quorum;

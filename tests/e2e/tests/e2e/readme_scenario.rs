@@ -1,4 +1,4 @@
-//! The README's scenario: two JSON connector configurations copy a MariaDB table through Kafka into a search engine.
+//! The README's scenario at a larger size, with MariaDB and OpenSearch: two connectors copy tables through Kafka.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Runs the main tutorial's commands as they are written, and looks for each line of the output that it shows.
+//! Runs the second tutorial's commands as they are written, and looks for each line of the output that it shows.
 
 use std::path::Path;
 use std::time::Duration;

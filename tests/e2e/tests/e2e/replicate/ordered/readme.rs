@@ -1,26 +1,20 @@
-//! Runs the commands of the README's examples, and looks for each line of the output that it shows.
+//! Runs the commands of the README's copy and of the first connector, and looks for each line of output that they show.
 
 use std::future::ready;
 use std::path::Path;
 use std::process::Command;
 
-use towpath_testkit::{LONG_LEASE, Process, Service, Services, binary, repository_root, wait_until};
+use towpath_testkit::{LONG_LEASE, Process, Service, Services, binary, wait_until};
 
 use super::dev::RESOURCES;
 use super::{CONTENTS, Postgres, TIMEOUT};
+use crate::console::{self, Step};
 use crate::programs::program;
 
 const TABLES: &str = "CREATE TABLE customers (id int PRIMARY KEY, name text); \
     CREATE TABLE orders (id int PRIMARY KEY, customer int REFERENCES customers, total numeric(10,2)); \
     INSERT INTO customers SELECT n, 'Customer ' || n FROM generate_series(1, 100) n; \
     INSERT INTO orders SELECT n, n % 100 + 1, n / 4.0 FROM generate_series(1, 5000) n";
-
-/// A command of the README, and the output below it.
-#[derive(Debug)]
-struct Step {
-    command: String,
-    shown: Vec<String>,
-}
 
 impl Step {
     /// Replaces an example address with the test's.
@@ -46,14 +40,12 @@ impl Step {
 
     fn check_output(&self, process: &Process) -> Result<(), String> {
         let printed = process.output().unwrap();
-        for shown in &self.shown {
+        for shown in self.shown.iter().filter(|line| *line != console::OMISSION) {
             if !printed
                 .lines()
                 .any(|line| fixed_words(line) == fixed_words(shown))
             {
-                return Err(format!(
-                    "the README shows `{shown}`, but the output is:\n{printed}"
-                ));
+                return Err(format!("the page shows `{shown}`, but the output is:\n{printed}"));
             }
         }
         Ok(())
@@ -68,18 +60,11 @@ impl Step {
 }
 
 /// Returns all commands under a heading.
-fn steps<const N: usize>(heading: &str) -> [Step; N] {
-    let readme = std::fs::read_to_string(repository_root().join("README.md")).unwrap();
-    let section = readme.split("\n## ").find(|section| section.starts_with(heading));
-    let blocks = section.unwrap().split("```").skip(1).step_by(2);
-    let steps = blocks.flat_map(|block| block.split("\n$ ").skip(1)).map(|text| {
-        let mut lines = text.lines().filter(|line| *line != "…").map(str::to_owned);
-        Step {
-            command: lines.next().unwrap(),
-            shown: lines.collect(),
-        }
-    });
-    Vec::from_iter(steps).try_into().unwrap()
+fn steps<const N: usize>(path: &str, heading: &str) -> [Step; N] {
+    let page = console::page(path);
+    console::steps(console::section(&page, heading))
+        .try_into()
+        .unwrap()
 }
 
 /// The words of a line of output, without those that have a count, an address or a hash.
@@ -94,7 +79,7 @@ fn fixed_words(line: &str) -> Vec<&str> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn readme_commands_run_a_connector() {
+async fn installation_guide_commands_run_a_connector() {
     let folder = tempfile::tempdir().unwrap();
     let home = folder.path();
     let mut command = program("towpath");
@@ -104,7 +89,7 @@ async fn readme_commands_run_a_connector() {
     let mut dev = Process::spawn(command, home.join("dev.log")).unwrap();
     let line = dev.wait_for_line("REST     http", TIMEOUT).await.unwrap();
 
-    let [mut connect, create, list] = steps("Run a connector");
+    let [mut connect, create, list] = steps("docs/start/installing.md", "Try a connector");
     connect.redirect("http://127.0.0.1:8083", line.split_whitespace().last().unwrap());
     connect.run(home).await.unwrap();
     create.run(home).await.unwrap();
@@ -122,7 +107,7 @@ async fn readme_commands_copy_a_database_and_remove_its_slot() {
     let copy = Postgres::create(&services, "readme_copy").await;
     source.run(TABLES).await;
 
-    let [mut replicate, remove] = steps("Copy a database");
+    let [mut replicate, remove] = steps("README.md", "Copy a database");
     let password = services.postgres().password;
     for (name, database) in [("shop", &source), ("reports", &copy)] {
         let url = database.url().replace(&format!(":{password}@"), "@");
