@@ -1,1 +1,1 @@
-"""The image test: builds the last stage of the Dockerfile, and runs it in each of its roles."""
+"""The image test: builds the Dockerfile from existing programs, and runs the image in each of its roles."""

@@ -12,13 +12,14 @@ from pathlib import Path
 from signal import SIGKILL, Signals
 from typing import Any
 
-from tests.operations.checks import DEADLINE, eventually, run_program
+from tests.operations.checks import DEADLINE, eventually, expect, run_program
 
 from .debian import CACHE, base_archive
 
 CHECKOUT = Path(__file__).resolve().parents[2]
 DOCKERFILE = CHECKOUT / "deploy/docker/Dockerfile"
 VOLUME = "/var/lib/towpath"
+BASE_PATH = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin"
 
 
 @dataclass(frozen=True)
@@ -33,8 +34,29 @@ class Spec:
     volume: str = ""
     # Read-only mounts, by target.
     mounts: dict[str, Path] = field(default_factory=dict)
-    # `host` or `none`.
+    # `host` or `none`, or with Docker also `bridge`.
     network: str = "none"
+    # With `bridge`: the container's ports, by the address at which they are published.
+    published: dict[str, int] = field(default_factory=dict)
+    # Kubernetes' `command` replaces the entry point, so that the command becomes process 1.
+    replaces_entry_point: bool = False
+
+
+@dataclass(frozen=True)
+class Process:
+    pid: int
+    name: str
+    state: str
+    parent: int
+
+
+def list_processes(exec_prefix: list[str]) -> list[Process]:
+    """Lists a container's processes. The image has no `ps`."""
+    # A process may end between the listing and the reading.
+    text = run_program(*exec_prefix, "sh", "-c", "cat /proc/[0-9]*/stat 2>/dev/null || true")
+    rows = re.findall(r"^(\d+) \((.*)\) (\S) (\d+) ", text, re.MULTILINE)
+    expect("whether process 1 is listed", any(row[0] == "1" for row in rows), True)
+    return [Process(int(pid), name, state, int(parent)) for pid, name, state, parent in rows]
 
 
 @dataclass
@@ -58,16 +80,36 @@ class Container:
     def send(self, signal: Signals) -> None:
         run_program("sh", "-c", self.kill_command.format(signal.name.removeprefix("SIG")))
 
+    def send_to_command(self, signal: Signals) -> None:
+        """Signals the child of process 1, which cannot forward SIGSTOP or SIGKILL."""
+        (command,) = (process for process in list_processes(self.exec_prefix) if process.parent == 1)
+        self.exec("sh", "-c", f"kill -s {signal.name.removeprefix('SIG')} {command.pid}")
+
     def stop(self, signal: Signals) -> int:
         if self.process.poll() is None:
             self.send(signal)
         return self.process.wait(DEADLINE)
 
 
-def build_options(image: str, context: Path, arguments: tuple[str, ...]) -> list[str]:
-    """The folder `context` replaces the stage that compiles the programs."""
-    options = [f"--build-context=build={context}", f"--file={DOCKERFILE}", f"--tag={image}", "--network=host"]
-    return [*options, *(f"--build-arg={argument}" for argument in arguments), str(CHECKOUT)]
+@dataclass(frozen=True)
+class Build:
+    """A build of the Dockerfile's last stage."""
+
+    image: str
+    # This folder replaces the stage that compiles the programs. It contains `staged`.
+    compiled: Path
+    checkout: Path = CHECKOUT
+    arguments: tuple[str, ...] = ()
+
+    def options(self) -> list[str]:
+        arguments = [f"--build-arg={argument}" for argument in self.arguments]
+        return [f"--tag={self.image}", "--network=host", *arguments]
+
+
+def base_image() -> tuple[str, str]:
+    """Returns the image that the last stage starts from, and its Debian release."""
+    ((image, suite),) = re.findall(r"^FROM (debian:(\w+)-slim)$", DOCKERFILE.read_text(), re.MULTILINE)
+    return image, suite
 
 
 class Docker(ExitStack):
@@ -77,10 +119,10 @@ class Docker(ExitStack):
         super().__init__()
         self._folder = folder
 
-    def build(self, image: str, context: Path, *arguments: str) -> None:
-        subprocess.run(
-            ["docker", "buildx", "build", "--load", *build_options(image, context, arguments)], check=True
-        )
+    def build(self, build: Build) -> None:
+        script = CHECKOUT / "deploy/docker/build-staged"
+        code = subprocess.call([script, build.checkout, build.compiled, *build.options()])
+        expect(f"the exit code of the build of {build.image}", code, 0)
 
     @contextmanager
     def run(self, name: str, spec: Spec) -> Iterator[Container]:
@@ -89,6 +131,9 @@ class Docker(ExitStack):
         options += [f"--user={spec.user or config['User']}", f"--hostname={secrets.token_hex(6)}"]
         options += [f"--env={key}={value}" for key, value in spec.env.items()]
         options += [f"--volume={source}:{target}:ro" for target, source in spec.mounts.items()]
+        options += [f"--publish={address}:{port}" for address, port in spec.published.items()]
+        if spec.replaces_entry_point:
+            options.append("--entrypoint=")
         if spec.volume:
             options.append(f"--volume={spec.volume}:{VOLUME}")
             if not spec.volume.startswith("/"):
@@ -127,25 +172,25 @@ class Buildah(ExitStack):
 
     def _create_base(self) -> None:
         """Imitates the official image that the last stage starts from."""
-        ((base, suite),) = re.findall(r"^FROM (debian:(\w+)-slim)$", DOCKERFILE.read_text(), re.MULTILINE)
+        base, suite = base_image()
         if base in self._call("images", "--format={{.Name}}:{{.Tag}}"):
             return
         archive, container = base_archive(suite), self._call("from", "scratch")
         root = self._call("mount", container)
         run_program("tar", "-C", root, "--numeric-owner", "-xf", str(archive))
         Path(root, "etc/dpkg/dpkg.cfg.d/without-fsync").write_text("force-unsafe-io\n")
-        self._call("config", "--env=PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin", container)
+        self._call("config", f"--env={BASE_PATH}", container)
         self._call("commit", "--rm", "--format=docker", container, base)
 
-    def build(self, image: str, context: Path, *arguments: str) -> None:
+    def build(self, build: Build) -> None:
         self._create_base()
         # The OCI format has no health check.
         options = ["--format=docker", "--layers", "--pull-never", "--isolation=chroot"]
         # The default limits of buildah can exceed this process's own.
         options += ["--ulimit=nofile=1024:1024", "--ulimit=nproc=4096:4096"]
-        subprocess.run(
-            [*self._buildah, "bud", *options, *build_options(image, context, arguments)], check=True
-        )
+        dockerfile = build.checkout / DOCKERFILE.relative_to(CHECKOUT)
+        options += [f"--build-context=build={build.compiled}", f"--file={dockerfile}", *build.options()]
+        subprocess.run([*self._buildah, "bud", *options, build.checkout], check=True)
         # This fails while a container still uses a replaced image.
         subprocess.run([*self._buildah, "rmi", "--prune"], capture_output=True, check=False)
 
@@ -182,7 +227,8 @@ class Buildah(ExitStack):
             command = ["bwrap", "--unshare-pid", "--as-pid-1", "--unshare-uts", "--hostname", host]
             command += ["--unshare-net"] if spec.network == "none" else []
             command += ["--info-fd", str(writer), *self._mount_options(self._call("mount", host), host, spec)]
-            command += [*as_user, *(spec.command or config["Cmd"])]
+            entry_point = [] if spec.replaces_entry_point else config["Entrypoint"] or []
+            command += [*as_user, *entry_point, *(spec.command or config["Cmd"])]
             with log.open("wb") as file:
                 process = subprocess.Popen(command, stdout=file, stderr=file, pass_fds=[writer])
             os.close(writer)

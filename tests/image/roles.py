@@ -1,11 +1,13 @@
-"""Checks the health check in each role of the image, and the users that it can run as."""
+"""Checks the health check in each role of the image, the users that it can run as, and an idle worker."""
 
 import os
 from dataclasses import replace
 from pathlib import Path
 from signal import SIGCONT, SIGSTOP, SIGTERM
 
+from tests.convergence.json_http import send
 from tests.convergence.ports import free_addresses
+from tests.convergence.waiting import wait_until
 from tests.operations.checks import CheckError, eventually, expect
 
 from .engines import Container, Engine, Spec
@@ -13,6 +15,10 @@ from .engines import Container, Engine, Spec
 # Like a user of OpenShift, it has no entry in /etc/passwd.
 ARBITRARY_USER = "1000670000:0"
 TOPICS = {"CONFIG_STORAGE_TOPIC": "my_connect_configs", "OFFSET_STORAGE_TOPIC": "my_connect_offsets"}
+# Less than the mapped files of an unoptimized worker, but several times the memory that it allocates.
+MEMORY_BUDGET = 100_000_000
+# The worker compares its memory with the budget five times a second.
+PRESSURE_WATCH_SECONDS = 3
 SECURE_NODE = """
     towpath certs --hosts 127.0.0.1
     echo 'users: {admin: {certificate: true, roles: [admin]}}' >access.yaml
@@ -43,12 +49,25 @@ def check_isolated_roles(engine: Engine, image: str) -> None:
         ("dev", Spec(image, ("towpath", "dev")), 0, "listening"),
         ("toolbox", Spec(image, ("sleep", "infinity")), 0, ""),
         ("slow-wrapper", Spec(image, ("sh", "-c", "sleep infinity; towpath-start")), 1, "not started"),
+        ("finished-wrapper", Spec(image, ("sh", "-c", "towpath-start --help; exec sleep infinity")), 0, ""),
         ("server-without-kafka", Spec(image, env=TOPICS), 1, "not opened"),
         ("worker-without-node", Spec(image, ("towpath-worker",), env=TOPICS), 1, "disconnected"),
     ]:
         with engine.run(name, spec) as container:
             await_health(container, code, text)
         print(f"ok: {name} is {'unhealthy' if code else 'healthy'}", flush=True)
+
+
+def check_no_memory_pressure(admin: str) -> None:
+    def gauge(name: str) -> float:
+        lines = send("GET", f"http://{admin}/metrics", None, {}).decode().splitlines()
+        (sample,) = (line for line in lines if line.startswith(f"towpath_worker_{name}"))
+        return float(sample.split()[-1])
+
+    expect("the memory budget", gauge("memory_budget_bytes"), MEMORY_BUDGET)
+    has_pressure = wait_until(lambda: gauge("memory_pressure"), PRESSURE_WATCH_SECONDS)
+    expect("whether the idle worker reports memory pressure", has_pressure, False)
+    print(f"ok: an idle worker has no memory pressure with a budget of {MEMORY_BUDGET} bytes", flush=True)
 
 
 def check_node_and_worker(engine: Engine, image: str, kafka: str, folder: Path) -> None:
@@ -59,6 +78,7 @@ def check_node_and_worker(engine: Engine, image: str, kafka: str, folder: Path) 
     file.write_text(
         f"bootstrap.servers={kafka}\ngroup.id=roles\ncontrol.plane.endpoints={grpc}\n"
         f"key.converter=StringConverter\nvalue.converter=StringConverter\nworker.admin.listener = {admin}\n"
+        f"worker.memory.budget.bytes={MEMORY_BUDGET}\n"
     )
     spec, target = Spec(image, network="host"), "/etc/towpath/worker.properties"
     with (
@@ -68,11 +88,13 @@ def check_node_and_worker(engine: Engine, image: str, kafka: str, folder: Path) 
         ) as worker,
     ):
         await_health(worker, 0, '"healthy"')
+        check_no_memory_pressure(admin)
+
         expect("the node's exit code", node.stop(SIGTERM), 0)
         await_health(worker, 0, "disconnected")
-        worker.send(SIGSTOP)
+        worker.send_to_command(SIGSTOP)
         await_health(worker, 1, "timed out")
-        worker.send(SIGCONT)
+        worker.send_to_command(SIGCONT)
         expect("the worker's exit code", worker.stop(SIGTERM), 0)
     print(
         "ok: a volume of 999:999 works, and a worker stays healthy without its node unless it hangs",

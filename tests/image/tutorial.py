@@ -73,10 +73,10 @@ def read_events(kafka: str, last_id: int) -> list[str]:
     return events
 
 
-def check_tutorial(engine: Engine, image: str, servers: Servers, folder: Path) -> None:
+def check_tutorial(engine: Engine, image: str, servers: Servers, plugin: Path, folder: Path) -> None:
     kafka, file = servers.addresses["KAFKA_BOOTSTRAP"], folder / "connect-distributed.properties"
     file.write_text(MOUNTED_FILE)
-    mounts = {f"/kafka/config/{file.name}": file, "/kafka/connect/charset/charset.jar": build_plugin(folder)}
+    mounts = {f"/kafka/config/{file.name}": file, "/kafka/connect/charset/charset.jar": plugin}
     rest, grpc, peer, admin = free_addresses(4)
     env = TOPICS | {
         "BOOTSTRAP_SERVERS": kafka,
