@@ -27,6 +27,10 @@ pub(crate) enum BodyError {
          breaks: use `curl --data-binary @FILE`"
     )]
     CommentHidesRest,
+    #[error(
+        "Malformed JSON: a comma comes before the `}}` in line {line}; remove the comma after the last key"
+    )]
+    TrailingComma { line: usize },
     #[error("Cannot deserialize value: expected a JSON object but got {found}")]
     NoObject { found: &'static str },
     #[error("Cannot deserialize value of key '{key}': expected {expected} but got {found}")]
@@ -150,7 +154,25 @@ fn object(body: &[u8]) -> Result<Object, BodyError> {
 }
 
 fn parse<'de, T: serde::Deserialize<'de>>(text: &'de [u8]) -> Result<T, BodyError> {
-    serde_json::from_slice(text).map_err(BodyError::Malformed)
+    serde_json::from_slice(text).map_err(|error| {
+        if follows_trailing_comma(text, &error) {
+            BodyError::TrailingComma { line: error.line() }
+        } else {
+            BodyError::Malformed(error)
+        }
+    })
+}
+
+/// Whether the error is at a closing brace after a comma, which commenting out the last key leaves behind.
+fn follows_trailing_comma(text: &[u8], error: &serde_json::Error) -> bool {
+    // Both numbers start at 1, and the column counts bytes.
+    let lines = text.split_inclusive(|byte| *byte == b'\n');
+    let line_start: usize = lines.take(error.line().saturating_sub(1)).map(<[u8]>::len).sum();
+
+    match text.get(..line_start + error.column()) {
+        Some([before @ .., b'}']) => error.is_syntax() && before.trim_ascii_end().ends_with(b","),
+        _ => false,
+    }
 }
 
 /// Converts a JSON scalar to a string. Numbers and booleans keep their original text: `1.50`, `1e5`, `true`.
@@ -296,6 +318,18 @@ mod tests {
     fn line_comment_in_a_body_that_lost_its_line_breaks_is_explained() {
         let joined = without_comments(r#"{  "a": "1", // why  "b": "2"}"#.into());
         assert!(joined.unwrap_err().to_string().contains("--data-binary"));
+    }
+
+    #[test]
+    fn comma_before_a_commented_out_last_key_is_named() {
+        let body = "{\"config\": {\"a\": \"1\",\n// \"b\": \"2\"\n}}";
+        let error = create_request(&without_comments(body.into()).unwrap()).unwrap_err();
+        assert!(
+            error
+                .to_string()
+                .contains("a comma comes before the `}` in line 3"),
+            "{error}"
+        );
     }
 
     #[test]
