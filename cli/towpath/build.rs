@@ -23,8 +23,8 @@ fn record_commit() {
     };
     println!("cargo::rustc-env=TOWPATH_COMMIT={commit}");
 
-    // A commit changes the reflog, and a checkout changes both files. Cargo would treat a missing one as always changed.
-    for name in ["HEAD", "logs/HEAD"] {
+    // Git stores a branch in one of the two folders. Cargo would treat a missing path as always changed.
+    for name in ["HEAD", "refs/heads", "reftable"] {
         if let Some(file) = rev_parse(&["--git-path", name]).filter(|file| Path::new(file).exists()) {
             println!("cargo::rerun-if-changed={file}");
         }

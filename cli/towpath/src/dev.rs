@@ -28,12 +28,12 @@ use crate::printer::Printer;
 pub(crate) struct DevArgs {
     #[command(flatten)]
     worker: WorkerArgs,
-    /// Port of the REST API; 0 picks a free port [default: 8083]. The host is 127.0.0.1, unless
-    /// TOWPATH_REST_ADDRESS has another host:port
+    /// Port of the REST API on 127.0.0.1; 0 picks a free port. If TOWPATH_REST_ADDRESS is set, it gives the host and the
+    /// default port [default: 8083]
     #[arg(long)]
     rest_port: Option<u16>,
-    /// Port of the gRPC API; 0 picks a free port [default: 7083]. The host is 127.0.0.1, unless
-    /// TOWPATH_GRPC_ADDRESS has another host:port
+    /// Port of the gRPC API on 127.0.0.1; 0 picks a free port. If TOWPATH_GRPC_ADDRESS is set, it gives the host and the
+    /// default port [default: 7083]
     #[arg(long)]
     grpc_port: Option<u16>,
     /// Fill a SQLite table and move its rows through Kafka into a file
@@ -183,7 +183,7 @@ fn announce(planes: &Planes, broker: &Broker, printer: &mut Printer) {
         printer.error(&format!("note: {notice}"));
     }
     if let Some(warning) = planes.exposure_warning() {
-        printer.error(&warning);
+        printer.error(&format!("warning: {warning}"));
     }
 
     printer.line(&format!("Towpath {}", release::description()));

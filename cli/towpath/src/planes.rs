@@ -124,8 +124,12 @@ impl Planes {
         })
     }
 
-    /// Returns a warning if other machines can reach the API, for a process whose API has no login.
+    /// Returns a warning if other machines can reach the API and it has no login.
     pub(crate) fn exposure_warning(&self) -> Option<String> {
+        if self.tls.is_some() {
+            return None;
+        }
+
         let listeners = [self.control_plane.rest_address, self.control_plane.grpc_address];
         let exposed: Vec<String> = listeners
             .iter()
@@ -135,7 +139,7 @@ impl Planes {
 
         (!exposed.is_empty()).then(|| {
             format!(
-                "warning: the API listens on {}, without a login; let only trusted clients reach it",
+                "the API listens on {}, without a login; let only trusted clients reach it",
                 exposed.join(" and ")
             )
         })

@@ -117,7 +117,7 @@ async fn serve(
         server.remove_command += &format!(" --data-dir {}", shell_word(&data_dir.to_string_lossy()));
     }
     if let Some(warning) = planes.exposure_warning() {
-        printer.error(&warning);
+        printer.error(&format!("warning: {warning}"));
     }
     if args.rest_port.is_none() && REST.configured().is_some() {
         printer.error(&format!(

@@ -105,6 +105,9 @@ async fn run_until_stopped(args: StandaloneArgs, stop: CancellationToken) -> Res
         reports_start: true,
     })
     .await?;
+    if let Some(warning) = planes.exposure_warning() {
+        tracing::warn!("{warning}");
+    }
     tracing::info!(rest = %planes.rest_address, "the REST API answers; creating the connectors");
     let created = create_all(&planes, &args.connectors).await;
     if created.is_ok() {

@@ -141,3 +141,32 @@ fn towpath_binary_selects_the_program_by_argv0() {
         assert_eq!(version.split(' ').next(), Some(name));
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dev_listens_at_the_address_variable_and_reports_the_release_of_its_program() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut command = program("towpath");
+    command
+        .args(["dev", "--grpc-port=0"])
+        .env("TOWPATH_REST_ADDRESS", "127.0.0.2:0");
+    let mut dev = Process::spawn(command, folder.path().join("dev.log")).unwrap();
+    let line = dev
+        .wait_for_line("REST     http://127.0.0.2:", TIMEOUT)
+        .await
+        .unwrap();
+
+    let response = reqwest::get(line.split_whitespace().last().unwrap())
+        .await
+        .unwrap();
+    let info: serde_json::Value = response.json().await.unwrap();
+    let version = program("towpath").arg("--version").output().unwrap().stdout;
+
+    let number = env!("CARGO_PKG_VERSION");
+    let expected = match info["commit"].as_str().unwrap() {
+        "0000000000000000" => format!("towpath {number}\n"),
+        commit => format!("towpath {number} ({commit})\n"),
+    };
+    assert_eq!(String::from_utf8(version).unwrap(), expected);
+    assert_eq!(info["towpath_version"], number);
+    assert_eq!(info["version"], "4.3.1");
+}
