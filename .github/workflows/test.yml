@@ -1,4 +1,4 @@
-# Runs tests/run, the changed suites and the image test on each push, and every suite and new seeds each night.
+# Runs the linters, the tests, the changed suites and the image test on each push, and every suite and new seeds each night.
 name: test
 
 on:
@@ -38,7 +38,7 @@ jobs:
         with:
           key: ${{ hashFiles('.ci/run', 'tests/runner/build.sh') }}
           cache-on-failure: true
-      - name: Run the tests and the changed suites
+      - name: Run the linters, the tests and the changed suites
         if: github.event_name != 'schedule'
         run: .ci/run
         env:

@@ -10,8 +10,6 @@
     <maven.compiler.release>17</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <kafka.version>4.3.1</kafka.version>
-    <!-- `towpath plugin setup` overrides this, so that the new warnings of a newer JDK do not stop a user. -->
-    <host.warnings>-Werror</host.warnings>
   </properties>
 
   <dependencies>
@@ -94,30 +92,6 @@
       <plugin>
         <artifactId>maven-compiler-plugin</artifactId>
         <version>3.13.0</version>
-        <configuration>
-          <compilerArgs>
-            <arg>-Xlint:all,-processing,-serial,-try</arg>
-            <arg>${host.warnings}</arg>
-          </compilerArgs>
-        </configuration>
-        <executions>
-          <!-- Every warning is an error, except in Plugins.java, which has an unused `try` resource. -->
-          <execution>
-            <id>all-warnings</id>
-            <phase>process-sources</phase>
-            <goals><goal>compile</goal></goals>
-            <configuration>
-              <excludes><exclude>**/Plugins.java</exclude></excludes>
-              <implicit>none</implicit>
-              <proc>none</proc>
-              <outputDirectory>${project.build.directory}/checked</outputDirectory>
-              <compilerArgs combine.self="override">
-                <arg>-Xlint:all</arg>
-                <arg>${host.warnings}</arg>
-              </compilerArgs>
-            </configuration>
-          </execution>
-        </executions>
       </plugin>
       <plugin>
         <artifactId>maven-jar-plugin</artifactId>
@@ -159,4 +133,42 @@
       </plugin>
     </plugins>
   </build>
+
+  <profiles>
+    <!-- Only tests/check uses this, so that the new warnings of a newer JDK stop neither a user nor the tests. -->
+    <profile>
+      <id>lint</id>
+      <build>
+        <plugins>
+          <plugin>
+            <artifactId>maven-compiler-plugin</artifactId>
+            <configuration>
+              <compilerArgs>
+                <arg>-Xlint:all,-processing,-serial,-try</arg>
+                <arg>-Werror</arg>
+              </compilerArgs>
+            </configuration>
+            <executions>
+              <!-- Every warning is an error, except in Plugins.java, which has an unused `try` resource. -->
+              <execution>
+                <id>all-warnings</id>
+                <phase>process-sources</phase>
+                <goals><goal>compile</goal></goals>
+                <configuration>
+                  <excludes><exclude>**/Plugins.java</exclude></excludes>
+                  <implicit>none</implicit>
+                  <proc>none</proc>
+                  <outputDirectory>${project.build.directory}/checked</outputDirectory>
+                  <compilerArgs combine.self="override">
+                    <arg>-Xlint:all</arg>
+                    <arg>-Werror</arg>
+                  </compilerArgs>
+                </configuration>
+              </execution>
+            </executions>
+          </plugin>
+        </plugins>
+      </build>
+    </profile>
+  </profiles>
 </project>

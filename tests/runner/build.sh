@@ -12,7 +12,8 @@ has_kerberos() {
 choose_build() {
     options=(--locked)
     if has_kerberos; then options+=(--features kerberos); fi
-    export RUSTC_WORKSPACE_WRAPPER=$PWD/tests/runner/rustc
+    # The workspace's kcctl has no build script that could ask Git. Only the programs' `main` files read this.
+    if [[ -e .git ]]; then export TOWPATH_COMMIT=${TOWPATH_COMMIT-$(git rev-parse HEAD 2>/dev/null)}; fi
     # Incremental builds and debug information slow the first build, and use disk space. Panics still name their line.
     export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} CARGO_PROFILE_DEV_DEBUG=${CARGO_PROFILE_DEV_DEBUG:-false}
     # shellcheck source=deploy/system-libraries.sh
@@ -22,18 +23,8 @@ choose_build() {
 compile() ( # CARGO_COMMAND OPTION...
     # shellcheck source=deploy/huge-pages.sh
     source deploy/huge-pages.sh
-    cargo "$@" "${options[@]}"
+    cargo "$1" "${options[@]}" "${@:2}"
 )
-
-# The build runs Clippy, and cargo repeats the warnings of crates that are already built.
-build_without_warnings() { # CARGO_COMMAND OPTION...
-    local messages
-    compile "$@" && messages=$(compile "$@" --quiet --message-format json) || return
-    if grep -q '"reason":"compiler-message"' <<<"$messages"; then
-        echo "error: fix the warnings above; \`tests/run AREA/\` runs tests despite them" >&2
-        return 1
-    fi
-}
 
 # Builds select the whole workspace: for a single package, cargo would build the dependencies again with other features.
 program_targets=(--workspace --bins --exclude=towpath-{benchmarks,cluster,oracle,simulation})
@@ -41,4 +32,6 @@ program_targets=(--workspace --bins --exclude=towpath-{benchmarks,cluster,oracle
 build_programs() { compile build "${program_targets[@]}"; }
 
 # `--all-targets` would omit the suites with `test = false`. `--benches` covers the unit tests.
-build_all() { build_without_warnings build --workspace --lib --bins --examples --benches --test '*'; }
+all_targets=(--workspace --lib --bins --examples --benches --test '*')
+
+build_all() { compile build "${all_targets[@]}"; }

@@ -17,7 +17,7 @@ resumable() { # COMMAND...
     if [[ -n $is_resumed ]]; then echo "note: the earlier results do not cover your later changes"; fi
 }
 
-# Skipped tests count as passed, so their list belongs to the progress. What the lints have skipped stays in a backup
+# Skipped tests count as passed, so their list belongs to the progress. What the linters have skipped stays in a backup
 # file of this run, because they run again.
 track_skipped_tests() {
     local list=$TOWPATH_SERVICES_DIR/not-run

@@ -22,21 +22,19 @@ start_downloads() { # NAME...
 await_downloads() { wait && cat "$run_folder/downloads.log"; }
 
 build_suites() {
-    if ((${#targets[@]} > 0)); then build_without_warnings test --no-run "${targets[@]}" && build_test_programs || return; fi
-    if ((${#linted_targets[@]} > 0)); then build_without_warnings build "${linted_targets[@]}" || return; fi
+    if ((${#targets[@]} > 0)); then compile test --no-run "${targets[@]}" && build_test_programs || return; fi
     if ((${#runs[@]} > 0)); then build_programs; fi
 }
 
 # Runs suites together, so that their tests share the cores and the servers.
 run_suites() { # SUITE...
-    local plan folders targets linted_targets filter downloads runs line words
+    local plan folders targets filter downloads runs line words
     plan=$(suites plan "$@" --done "${done_suites[@]}") || fail "tests/suites.ini cannot be read"
     eval "$plan"
     printf '\nsuites: %s\n' "$*"
     start_downloads nextest "${downloads[@]}"
     stage build build_suites
     stage downloads await_downloads
-    if [[ " $* " == *" default "* ]]; then stage lints tests/check --built; fi
     track_skipped_tests
     if [[ -n ${filter[0]} ]]; then
         stage_unless_passed tests run_remaining_tests "${filter[0]}"
@@ -101,5 +99,6 @@ run_changed() {
 
 run_full() {
     stage "build all" build_all
+    stage lints tests/check
     run_suites default "${named_suites[@]}"
 }

@@ -21,7 +21,7 @@ fetch_connectors() { # NAME...
     for name in "$@"; do build_once "$java_connectors/$name" download_connector "$name"; done
 }
 
-build_java_host() { PATH="$JAVA_HOME/bin:$PATH" "$java_host_source/build" "$1"; } # FOLDER
+build_java_host() { PATH="$JAVA_HOME/bin:$PATH" "$java_host_source/build" "$@"; } # FOLDER MAVEN_ARG...
 
 # Each connector is a profile of the pom.
 download_connector() { # FOLDER NAME
@@ -32,8 +32,7 @@ download_connector() { # FOLDER NAME
 # Some of our own, for what the others do not do.
 build_own_plugins() { # FOLDER
     mkdir "$1/picky" &&
-        "$JAVA_HOME/bin/javac" -Xlint:all,-path,-processing -Werror -cp "$java_host/lib/*" -d "$1/classes" \
-            "$files"/java-plugins/*.java &&
+        "$JAVA_HOME/bin/javac" -cp "$java_host/lib/*" -d "$1/classes" "$files"/java-plugins/*.java &&
         "$JAVA_HOME/bin/jar" --create --file "$1/picky/picky.jar" -C "$1/classes" . &&
         rm -r "$1/classes"
 }
@@ -54,9 +53,19 @@ plugin_path() { # NAME...
     echo "$folder"
 }
 
+# Compiles the host and the tests' plugins, with javac's warnings as errors.
+lint() { # SCRATCH_FOLDER
+    local version plugins=$files/../e2e/java
+    local javac=("$JAVA_HOME/bin/javac" '-Xlint:all,-path,-processing' -Werror -encoding UTF-8 -cp "$java_host/lib/*")
+
+    build_java_host "$1/host" -Plint
+    "${javac[@]}" -d "$1/classes" "$files"/java-plugins/*.java
+    for version in old new; do "${javac[@]}" -d "$1/$version" "$plugins"/*.java "$plugins/$version"/*.java; done
+}
+
 link_chosen() { cp -al "${chosen[@]}" "$1"; } # FOLDER
 
-tool() { # host | plugins [NAME...] | java | maven
+tool() { # host | plugins [NAME...] | java | maven | lint SCRATCH_FOLDER
     fetch
     # Not part of `fetch`: an error in our own code must fail the tests instead of skipping them.
     build_once "$java_host" build_java_host
@@ -66,6 +75,7 @@ tool() { # host | plugins [NAME...] | java | maven
         plugins) plugin_path "${@:2}" ;;
         java) echo "$JAVA_HOME" ;;
         maven) dirname "$(command -v mvn)" ;;
+        lint) lint "$2" ;;
         *) die "say which folder: host, plugins, java or maven" ;;
     esac
 }

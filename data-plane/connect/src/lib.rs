@@ -1,7 +1,7 @@
 //! The plugin API for authors of connectors, converters and transforms: the Connect data model, records, the plugin
 //! traits, configuration definitions and errors. This crate does not depend on a Kafka client, an HTTP stack or an
 //! async runtime.
-#![deny(missing_docs)]
+#![warn(missing_docs)]
 
 mod blocks;
 pub mod config;

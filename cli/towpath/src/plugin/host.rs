@@ -88,7 +88,7 @@ impl JavaHost {
             fs::write(&file, content).on_path("write", &file)?;
         }
         let output = format!("-Dhost.folder={}", built.display());
-        let arguments = ["package", "-Dhost.warnings=-nowarn", &output];
+        let arguments = ["package", &output];
         tools::run_maven("build the Java host", built, &arguments, stop).await?;
         fs::write(built.join(STAMP), sources_id()).on_path("write", built)?;
         self.staging = Some(staging);

@@ -1,5 +1,5 @@
 //! Java regular expressions on top of `fancy-regex`. Full match and `replaceFirst` behave as in `java.util.regex`.
-#![deny(missing_docs)]
+#![warn(missing_docs)]
 
 mod class;
 mod escape;

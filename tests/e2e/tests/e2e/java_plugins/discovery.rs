@@ -45,14 +45,7 @@ impl Workshop {
     fn compile(&self, classes: &str, sources: &[&str]) {
         let folder = repository_root().join("tests/e2e/java");
         run(Command::new(self.jdk.join("bin/javac"))
-            .args([
-                "-J-XX:TieredStopAtLevel=1",
-                "-Xlint:all,-path,-processing",
-                "-Werror",
-                "-encoding",
-                "UTF-8",
-                "-cp",
-            ])
+            .args(["-J-XX:TieredStopAtLevel=1", "-encoding", "UTF-8", "-cp"])
             .arg(self.host.join("lib/*"))
             .arg("-d")
             .arg(self.at(classes))
