@@ -41,8 +41,8 @@ class Target:
 
     @property
     def option(self) -> str:
-        # `--bin=kcctl` would also name the optional copy in the crate towpath, and fail.
-        return {"lib": "--lib", "bin": "--bins"}.get(self.kind, f"--{self.kind}={self.name}")
+        # `--lib` would also compile the libraries that have no tests a second time.
+        return "--tests" if self.has_unit_tests else f"--test={self.name}"
 
     @property
     def binary_id(self) -> str:
@@ -60,10 +60,17 @@ def read_targets() -> list[Target]:
         folder = str(Path(package["manifest_path"]).resolve().parent.relative_to(ROOT))
         for target in package["targets"]:
             kind = target["kind"][0]
-            # A library's `test = false` must not hide tests that were added to it later.
-            has_unit_tests = target["test"] or kind == "lib"
-            targets.append(Target(package["name"], folder, kind, target["name"], has_unit_tests))
+            targets.append(Target(package["name"], folder, kind, target["name"], target["test"]))
     return targets
+
+
+def hidden_tests(targets: Iterable[Target]) -> Iterable[str]:
+    """Finds tests that were added to a library after it got `test = false`."""
+    for target in targets:
+        if target.kind == "lib" and not target.has_unit_tests:
+            sources = (ROOT / target.folder / "src").rglob("*.rs")
+            if any("#[cfg(test)]" in source.read_text() for source in sources):
+                yield f"{target.crate} has unit tests that never run: remove `test = false` from its [lib]"
 
 
 def e2e_module(path: Path) -> str:
@@ -123,16 +130,9 @@ class Suites:
             without_passed = f" - {starts_with(passed)}" if passed else ""
             filters.append(f"(package(={E2E}) & {starts_with(prefixes)}{without_passed})")
             executables += [target for target in self.targets if target.crate == E2E]
-        # Clippy runs in the build, so what a change touches is built even if it does not run.
-        linted = [
-            target
-            for target in self.targets
-            if f"unit:{target.crate}" in suites and target.kind in ("test", "example", "bench")
-        ]
         return {
             "folders": unique(target.folder for target in executables),
             "targets": cargo_options(executables),
-            "linted_targets": cargo_options(linted),
             "filter": [" | ".join(filters)],
             "downloads": self.words(suites, "fetch"),
             "runs": [line for line in self.lines(suites, "runs") if line not in self.lines(done, "runs")],
@@ -220,7 +220,9 @@ def main() -> None:
         files = subprocess.run(
             listing, cwd=ROOT, capture_output=True, text=True, check=False
         ).stdout.splitlines()
-        if problems := [f"error: tests/suites.ini: {problem}" for problem in suites.problems(tests, files)]:
+        problems = [f"error: tests/suites.ini: {problem}" for problem in suites.problems(tests, files)]
+        problems += [f"error: {problem}" for problem in hidden_tests(suites.targets)]
+        if problems:
             sys.exit("\n".join(problems))
     else:
         for name, values in suites.plan(arguments.suites, arguments.done).items():

@@ -38,7 +38,8 @@ run_suites() { # SUITE...
     track_skipped_tests
     if [[ -n ${filter[0]} ]]; then
         stage_unless_passed tests run_remaining_tests "${filter[0]}"
-        stop_servers
+        # The behavior test uses the servers that are running. The other stages expect new ones.
+        if [[ ${runs[0]:-} != behavior ]]; then stop_servers; fi
     fi
     for line in "${runs[@]}"; do
         read -r -a words <<<"$line"
