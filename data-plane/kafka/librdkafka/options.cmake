@@ -8,3 +8,13 @@ endif()
 
 # Histograms take over 20 kB per topic and client, and provide only percentiles, which no metric uses.
 set(WITH_HDRHISTOGRAM OFF CACHE BOOL "")
+
+# Debug information follows Cargo's profile. CMake would add it to every unoptimized build, which slows each link.
+if("$ENV{DEBUG}" STREQUAL "false")
+    set(CMAKE_C_FLAGS_DEBUG "" CACHE STRING "")
+    set(CMAKE_CXX_FLAGS_DEBUG "" CACHE STRING "")
+endif()
+
+if("$ENV{OPT_LEVEL}" STREQUAL "0" AND CMAKE_VERSION VERSION_GREATER_EQUAL 3.19)
+    set(CMAKE_PROJECT_RdKafka_INCLUDE "${CMAKE_CURRENT_LIST_DIR}/headers-once.cmake")
+endif()

@@ -29,13 +29,16 @@ impl Ends {
     /// Returns one bit for each byte, which is set if the byte ends a run.
     #[inline(always)]
     fn mask(self, block: &[u8; BLOCK]) -> u32 {
-        let (bytes, all) = (u8x16::from_array(*block), u8x16::splat);
-        let control = bytes.min(all(0x1f)).simd_eq(bytes);
-        let found = control | bytes.simd_eq(all(b'"')) | bytes.simd_eq(all(b'\\'));
-        match self {
-            Self::InJson => found.to_bitmask(),
-            Self::ForJackson => (found | bytes.max(all(0xf0)).simd_eq(bytes)).to_bitmask(),
-        }
+        let bytes = u8x16::new(*block);
+        let all = u8x16::splat;
+
+        let control = bytes.min(all(0x1f)).cmp_eq(bytes);
+        let in_json = control | bytes.cmp_eq(all(b'"')) | bytes.cmp_eq(all(b'\\'));
+        let found = match self {
+            Self::InJson => in_json,
+            Self::ForJackson => in_json | bytes.max(all(0xf0)).cmp_eq(bytes),
+        };
+        found.move_mask().cast_unsigned()
     }
 
     /// Like [`Self::mask`], for two blocks.
