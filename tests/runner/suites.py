@@ -41,8 +41,9 @@ class Target:
 
     @property
     def option(self) -> str:
-        # `--lib` would also compile the libraries that have no tests a second time.
-        return "--tests" if self.has_unit_tests else f"--test={self.name}"
+        # `--bin=kcctl` would also name the optional copy in the crate towpath, and fail. `--tests` would make Cargo
+        # ignore every `--test=NAME`.
+        return {"lib": "--lib", "bin": "--bins"}.get(self.kind, f"--{self.kind}={self.name}")
 
     @property
     def binary_id(self) -> str:

@@ -46,6 +46,7 @@ class SuitesTest(unittest.TestCase):
     def test_default_builds_no_server_tests_of_crates_and_a_later_suite_runs_only_the_rest(self) -> None:
         suites = Suites(TABLE, TARGETS)
         self.assertEqual(suites.plan(["default"], [])["folders"], ["db", "tests/e2e"])
+        self.assertEqual(suites.plan(["default"], [])["targets"][-2:], ["--lib", "--test=e2e"])
         rest = suites.plan(["db"], ["default"])
         self.assertEqual(rest["folders"], ["db/wire", "tests/e2e"])
         self.assertEqual(rest["runs"], ["oracle --seed 1"])
