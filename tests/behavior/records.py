@@ -76,11 +76,17 @@ def consume(bootstrap: str, ends: Offsets) -> dict[str, list[Message]]:
     deadline = time.monotonic() + TIMEOUT
     with closing(Consumer(settings)) as consumer:
         consumer.assign([TopicPartition(*partition, 0) for partition in ends])
-        for _ in range(sum(ends.values())):
+
+        # The streams of ordered copies keep growing, so a total count would end before the other topics do.
+        unread = dict(ends)
+        while any(count > 0 for count in unread.values()):
             message = consumer.poll(max(0, deadline - time.monotonic()))
             if message is None or message.error():
                 raise RuntimeError(f"cannot read the topics: {message.error() if message else 'timed out'}")
-            topics[str(message.topic())].append(message)
+
+            topic = str(message.topic())
+            topics[topic].append(message)
+            unread[topic, message.partition() or 0] -= 1
     return topics
 
 
