@@ -41,8 +41,8 @@ class Target:
 
     @property
     def option(self) -> str:
-        # `--bin=kcctl` would also name the optional copy in the crate towpath, and fail. `--tests` would make Cargo
-        # ignore every `--test=NAME`.
+        # `--bin=kcctl` would also name the optional copy in the crate towpath, and fail. `--tests`
+        # would make Cargo ignore every `--test=NAME`.
         return {"lib": "--lib", "bin": "--bins"}.get(self.kind, f"--{self.kind}={self.name}")
 
     @property

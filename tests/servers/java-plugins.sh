@@ -55,12 +55,13 @@ plugin_path() { # NAME...
 
 # Compiles the host and the tests' plugins, with javac's warnings as errors.
 lint() { # SCRATCH_FOLDER
-    local version plugins=$files/../e2e/java
+    local plugins=$files/../e2e/java
     local javac=("$JAVA_HOME/bin/javac" '-Xlint:all,-path,-processing' -Werror -encoding UTF-8 -cp "$java_host/lib/*")
 
     build_java_host "$1/host" -Plint
     "${javac[@]}" -d "$1/classes" "$files"/java-plugins/*.java
-    for version in old new; do "${javac[@]}" -d "$1/$version" "$plugins"/*.java "$plugins/$version"/*.java; done
+    "${javac[@]}" -d "$1/new" "$plugins"/*.java "$plugins"/new/*.java
+    "${javac[@]}" -d "$1/old" "$plugins"/old/*.java
 }
 
 link_chosen() { cp -al "${chosen[@]}" "$1"; } # FOLDER
