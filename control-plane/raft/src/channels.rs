@@ -33,7 +33,7 @@ impl Channels {
         if !self.dialer.has_tls() {
             return Ok(self.dialer.connect_lazy(&endpoint));
         }
-        // Cache the channel, because openraft asks for a new client for every linearizable read, and each would
+        // Cache the channel, because openraft asks for a new client for every read outside the lease, and each would
         // otherwise need a TLS handshake.
         let endpoint = endpoint
             .http2_keep_alive_interval(KEEPALIVE)

@@ -38,7 +38,8 @@ impl RaftConfig {
 /// votes.
 #[derive(Debug, Clone)]
 pub struct Timing {
-    /// The heartbeat interval. Also the timeout for a heartbeat, which may wait for an `fdatasync` on the other node.
+    /// The interval of heartbeats and lease renewals. Also the timeout for a heartbeat, which may wait for an
+    /// `fdatasync` on the other node.
     pub heartbeat: Duration,
     /// The election timeout: how long followers wait for the leader before they elect another. A leader stops acting as
     /// one after this long without a response from a majority. It spans several heartbeats, so that a late one does not
@@ -63,6 +64,12 @@ impl Timing {
             snapshot_part: long_operation,
             quorum: long_operation,
         }
+    }
+
+    /// How long a leader relies on the voters' promise to elect nobody else for `promised`. The rest allows for clocks
+    /// that run at different rates.
+    pub fn leader_lease(promised: Duration) -> Duration {
+        promised * 3 / 4
     }
 }
 
@@ -114,9 +121,8 @@ impl RaftConfig {
         let config = openraft::Config {
             cluster_name: "towpath".to_owned(),
             heartbeat_interval: millis(*heartbeat),
-            // `election.rs` decides when to start an election. openraft uses these timeouts only for the leader lease:
-            // how long a node refuses votes after hearing from a leader. The lease must expire before our election
-            // timeout does.
+            // `election.rs` decides when to start an election. openraft uses these timeouts only for a vote request,
+            // and for how long it refuses votes after hearing from a leader. That must end before our election timeout.
             enable_elect: false,
             election_timeout_min: millis(*election_timeout / 2),
             election_timeout_max: millis(*election_timeout * 3 / 4),

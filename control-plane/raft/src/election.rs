@@ -8,7 +8,7 @@
 //! whether they would vote for it. A node agrees if it has not heard from a leader either and its own log is not ahead.
 //! The candidate starts a real election only if a majority agrees. So a node that has merely lost its own connection
 //! cannot depose a healthy leader, and a node that cannot win does not obstruct one that can. openraft still handles
-//! votes and leases.
+//! the votes, once the node's promise to the old leader (`promise.rs`) has ended.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -25,7 +25,8 @@ use tokio_util::sync::CancellationToken;
 use crate::Timing;
 use crate::peer_disks::PeerDisks;
 use crate::peers::Peer;
-use crate::types::{LogId, Member, Raft};
+use crate::promise::Promise;
+use crate::types::{LogId, Member, Raft, Vote};
 
 /// How often a node checks whether there is a leader.
 const CHECK_EVERY: Duration = Duration::from_millis(25);
@@ -42,6 +43,10 @@ type Metrics = RaftMetrics<u64, Member>;
 pub(crate) struct PreVote {
     pub(crate) candidate: u64,
     pub(crate) last_log_id: Option<LogId>,
+    /// Makes the message a request to renew this leader's lease. Older versions ignore the field, and refuse the
+    /// pre-vote because it names no log.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) leader: Option<Vote>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,6 +73,9 @@ pub(crate) struct PreVoteAnswer {
     /// The node records known loss, backfill requests and behavior versions. Older versions omit this field.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) keeps_losses: bool,
+    /// How long the node promises to vote for nobody else, if it has renewed the leader's lease.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) promised_ms: Option<u64>,
 }
 
 /// Tracks when this node last heard from a leader, and which candidate it granted a pre-vote.
@@ -169,6 +177,7 @@ pub(crate) fn answer(raft: &Raft, timer: &ElectionTimer, asked: &PreVote) -> Pre
         keeps_user_state: true,
         keeps_verifications: true,
         keeps_losses: true,
+        promised_ms: None,
     }
 }
 
@@ -176,6 +185,7 @@ pub(crate) fn answer(raft: &Raft, timer: &ElectionTimer, asked: &PreVote) -> Pre
 pub(crate) async fn run(
     raft: Raft,
     timer: Arc<ElectionTimer>,
+    promise: Arc<Promise>,
     peer_disks: Arc<PeerDisks>,
     stop: CancellationToken,
 ) {
@@ -190,7 +200,7 @@ pub(crate) async fn run(
             timer.restart();
         } else if is_due(&metrics, &timer) {
             tokio::select! {
-                stood = try_start_election(&raft, &peer_disks, &metrics) => match stood {
+                stood = try_start_election(&raft, &promise, &peer_disks, &metrics) => match stood {
                     Ok(true) => pause = timer.election_timeout / 2,
                     Ok(false) => pause = STAGGER * rank(&metrics),
                     Err(_stopped) => return,
@@ -222,22 +232,27 @@ fn rank(metrics: &Metrics) -> u32 {
 /// Starts an election if this node wins the pre-vote. Returns whether it started one.
 async fn try_start_election(
     raft: &Raft,
+    promise: &Promise,
     peer_disks: &Arc<PeerDisks>,
     metrics: &Metrics,
 ) -> Result<bool, Fatal<u64>> {
     let question = PreVote {
         candidate: metrics.id,
         last_log_id: last_log_id(raft),
+        leader: None,
     };
     if !wins_pre_vote(peer_disks, metrics, &question).await {
         return Ok(false);
     }
-    tracing::info!(
-        node = metrics.id,
-        "no heartbeat from a leader: starting an election"
-    );
-    raft.trigger().elect().await?;
-    Ok(true)
+
+    let elect = async {
+        tracing::info!(
+            node = metrics.id,
+            "no heartbeat from a leader: starting an election"
+        );
+        raft.trigger().elect().await
+    };
+    Ok(promise.unless_bound(elect).await.transpose()?.is_some())
 }
 
 async fn wins_pre_vote(peer_disks: &Arc<PeerDisks>, metrics: &Metrics, question: &PreVote) -> bool {

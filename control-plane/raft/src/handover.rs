@@ -2,7 +2,7 @@
 //! group need not wait for an election timeout.
 //!
 //! openraft has no leadership transfer, and followers grant no vote while the leader's lease is valid. So the leader
-//! stops accepting proposals and tells all nodes, itself last, that the next term belongs to its successor, which ends
+//! stops accepting proposals and tells all nodes, itself first, that the next term belongs to its successor, which ends
 //! the lease. The successor then starts a normal election: it needs a majority, and gets no vote from a node with a
 //! longer log. If the successor fails midway, the others hold an election after their timeouts.
 
@@ -15,11 +15,12 @@ use openraft::error::Fatal;
 use openraft::storage::Snapshot;
 use openraft::{RaftMetrics, ServerState};
 use serde::{Deserialize, Serialize};
-use towpath_types::NodeId;
 
 use crate::Timing;
+use crate::lead::LeaderLease;
 use crate::peer_disks::PeerDisks;
 use crate::peers::Peer;
+use crate::promise::Promise;
 use crate::types::{Member, Raft, SnapshotMeta, Vote};
 
 /// Announces the next term and its intended leader.
@@ -38,7 +39,14 @@ pub(crate) fn is_possible(raft: &Raft) -> bool {
 
 /// Transfers leadership. Returns when another node is the leader, or on a timeout or failure. Call it only when no
 /// proposal is in flight, because the successor needs the complete log.
-pub(crate) async fn hand_over(raft: &Raft, node: NodeId, peer_disks: &Arc<PeerDisks>, timing: &Timing) {
+pub(crate) async fn hand_over(
+    raft: &Raft,
+    lease: &LeaderLease,
+    promise: &Promise,
+    peer_disks: &Arc<PeerDisks>,
+    timing: &Timing,
+) {
+    let node = peer_disks.node();
     let Some(heir) = heir(raft, timing.election_timeout).await else {
         return;
     };
@@ -46,10 +54,26 @@ pub(crate) async fn hand_over(raft: &Raft, node: NodeId, peer_disks: &Arc<PeerDi
     let message = HandOver {
         vote: Vote::new(metrics.current_term + 1, heir),
     };
+
+    // Resign durably before releasing any voter, so that not even a restart lets this node use the lease again.
+    lease.give_up();
+    match promise
+        .release(|vote| vote == metrics.vote, release(raft, &message))
+        .await
+    {
+        Ok(true) => {}
+        // Another node has become the leader in the meantime.
+        Ok(false) => return,
+        Err(error) => {
+            tracing::warn!(%node, %error, "cannot transfer leadership");
+            return;
+        }
+    }
+
     let members = metrics.membership_config.membership();
     let peer = |id: u64| Some(Peer::new(id, members.get_node(&id)?, peer_disks.clone()));
     let voters: BTreeSet<u64> = members.voter_ids().collect();
-    let others = voters.into_iter().filter(|id| ![node.get(), heir].contains(id));
+    let others = voters.into_iter().filter(|id| ![node, heir].contains(id));
     let told = others.filter_map(peer).map(async |peer| {
         // An unreachable node cannot vote either, so the failure is harmless.
         if let Err(error) = peer.hand_over(&message, timing.heartbeat).await {
@@ -57,10 +81,7 @@ pub(crate) async fn hand_over(raft: &Raft, node: NodeId, peer_disks: &Arc<PeerDi
         }
     });
     join_all(told).await;
-    if let Err(error) = release(raft, &message).await {
-        tracing::warn!(%node, %error, "cannot transfer leadership");
-        return;
-    }
+
     let asked = match peer(heir) {
         Some(peer) => peer.hand_over(&message, timing.heartbeat).await,
         None => return,
@@ -69,7 +90,7 @@ pub(crate) async fn hand_over(raft: &Raft, node: NodeId, peer_disks: &Arc<PeerDi
         tracing::warn!(%node, heir, %error, "cannot reach the next leader: the other nodes will hold an election");
         return;
     }
-    let is_led = |metrics: &Metrics| metrics.current_leader.is_some_and(|leader| leader != node.get());
+    let is_led = |metrics: &Metrics| metrics.current_leader.is_some_and(|leader| leader != node);
     let waited = raft
         .wait(Some(2 * timing.election_timeout))
         .metrics(is_led, "another leader")
@@ -109,25 +130,33 @@ fn furthest(metrics: &Metrics) -> Option<(Option<u64>, u64)> {
         .max()
 }
 
-/// Handles a leadership transfer message.
-pub(crate) async fn on_hand_over(raft: &Raft, node: u64, message: &HandOver) -> Result<(), Fatal<u64>> {
-    // A delayed message must not start an election.
-    let current_term = raft.metrics().borrow().current_term;
-    let asked_term = message.vote.leader_id().term;
-    if current_term >= asked_term {
-        tracing::debug!(
-            node,
-            current_term,
-            asked_term,
-            "ignoring a stale leadership transfer"
-        );
-        return Ok(());
-    }
-    if message.vote.leader_id().node_id == node {
+/// Handles a leadership transfer message from the node `sender`, which is 0 for a version that does not name itself.
+pub(crate) async fn on_hand_over(
+    raft: &Raft,
+    promise: &Promise,
+    sender: u64,
+    message: &HandOver,
+) -> Result<(), Fatal<u64>> {
+    let node = raft.metrics().borrow().id;
+    let asked = message.vote.leader_id();
+
+    // A delayed message, or one from a deposed leader, must neither start an election nor end another leader's lease.
+    let has_resigned = |vote: Vote| {
+        let follows_another = vote.is_committed() && ![0, vote.leader_id().node_id].contains(&sender);
+        vote.leader_id().term < asked.term && !follows_another
+    };
+    let vote = async {
+        if asked.node_id != node {
+            return release(raft, message).await;
+        }
         tracing::info!(node, "the leader is stopping and asked this node to take over");
-        return raft.trigger().elect().await;
+        raft.trigger().elect().await
+    };
+
+    if !promise.release(has_resigned, vote).await? {
+        tracing::debug!(node, sender, asked.term, "ignoring a stale leadership transfer");
     }
-    release(raft, message).await
+    Ok(())
 }
 
 /// Ends the current leader's lease on this node, or this node's own leadership. openraft does so on any message with a

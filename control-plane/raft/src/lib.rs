@@ -28,6 +28,7 @@ mod opening;
 mod origins;
 mod peer_disks;
 mod peers;
+mod promise;
 mod proposals;
 mod purging;
 mod reachability;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::future::join_all;
+use openraft::RaftMetrics;
 use openraft::error::{CheckIsLeaderError, InitializeError, RaftError};
 use openraft::storage::RaftLogStorage as _;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
@@ -19,13 +20,14 @@ use towpath_wire::v1::raft_peers_server::RaftPeersServer;
 
 use crate::election::{self, ElectionTimer};
 use crate::error_mapper::ErrorMapper;
-use crate::lead::LeaderLease;
+use crate::lead::{LeaderLease, Renewal};
 use crate::log_store::LogStore;
 use crate::machine::{Applied, Machine};
 use crate::network::Network;
 use crate::opening::{OpenError, open_disk};
 use crate::peer_disks::PeerDisks;
 use crate::peers::Peer;
+use crate::promise::Promise;
 use crate::proposals::{self, MAX_PENDING, MAX_PENDING_KIB, Proposal, Reply};
 use crate::reachability::Reachability;
 use crate::service::PeerService;
@@ -58,6 +60,7 @@ pub struct RaftStore {
     timing: Timing,
     metrics: watch::Receiver<StoreMetrics>,
     lead: Arc<LeaderLease>,
+    promise: Arc<Promise>,
     errors: ErrorMapper,
     unsupported: Arc<origins::Unsupported>,
     reachability: Arc<Reachability>,
@@ -103,9 +106,13 @@ impl RaftStore {
             .get_log_state()
             .await
             .map_err(|error| OpenError::Start(error.to_string()))?;
+        let vote = log.read_vote().await;
+        let vote = vote.map_err(|error| OpenError::Start(error.to_string()))?;
+
         let raft = Raft::new(node.get(), settings, network, log, machine).await;
         let raft = raft.map_err(|fatal| OpenError::Start(fatal.to_string()))?;
-        let mut store = Self::start(&config, raft, peer_disks, applied, closed);
+        let promise = Promise::new(raft.clone(), node.get(), vote, config.timing.election_timeout);
+        let mut store = Self::start(&config, Arc::new(promise), peer_disks, applied, closed);
         store.inherited = log_state.last_log_id.map(|last| last.index);
         let trimming = trimming::run(store.raft.clone(), log_size, config.log, store.stop.clone());
         store.tasks().spawn(trimming);
@@ -123,24 +130,26 @@ impl RaftStore {
 
     fn start(
         config: &RaftConfig,
-        raft: Raft,
+        promise: Arc<Promise>,
         peer_disks: Arc<PeerDisks>,
         applied: Arc<Applied>,
         closed: CancellationToken,
     ) -> Self {
         let node = config.node;
+        let raft = promise.raft().clone();
         let errors = ErrorMapper {
             node,
             timeout: config.timing.quorum,
         };
         let stop = CancellationToken::new();
         let (proposals, queue) = mpsc::channel(MAX_PENDING);
-        let (published, metrics) =
-            watch::channel(summary(&raft.metrics().borrow(), config.timing.election_timeout));
+        let lead = Arc::new(LeaderLease::new(config.timing.election_timeout));
+        let first = summary(&raft.metrics().borrow(), config.timing.election_timeout, &lead);
+        let (published, metrics) = watch::channel(first);
         let election_timer = Arc::new(ElectionTimer::new(&config.timing));
+
         let mut tasks = JoinSet::new();
         tasks.spawn(proposals::run(raft.clone(), errors.clone(), queue, stop.clone()));
-        let lead = Arc::new(LeaderLease::new(config.timing.election_timeout));
         tasks.spawn(publish(
             raft.metrics(),
             published,
@@ -150,9 +159,18 @@ impl RaftStore {
         tasks.spawn(election::run(
             raft.clone(),
             election_timer.clone(),
+            promise.clone(),
             peer_disks.clone(),
             stop.clone(),
         ));
+        let renewal = Renewal {
+            raft: raft.clone(),
+            lease: lead.clone(),
+            own_promise: promise.clone(),
+            peer_disks: peer_disks.clone(),
+        };
+        tasks.spawn(renewal.run(config.timing.heartbeat, stop.clone()));
+
         Self {
             node,
             raft,
@@ -166,6 +184,7 @@ impl RaftStore {
             timing: config.timing.clone(),
             metrics,
             lead,
+            promise,
             errors,
             unsupported: Arc::default(),
             reachability: Arc::new(Reachability::new(node.get())),
@@ -180,14 +199,25 @@ impl RaftStore {
     /// acknowledged.
     async fn inherited_log_applied(&self) -> Result<(), StoreError> {
         let mut metrics = self.raft.metrics();
-        let applied = metrics.wait_for(|now| {
-            // Another leader may have truncated the log since.
-            now.last_applied.map(|last| last.index) >= self.inherited.min(now.last_log_index)
-        });
+        let applied = metrics.wait_for(|now| self.has_applied_inherited_log(now));
         applied
             .await
             .map(drop)
             .map_err(|_stopped| self.errors.no_quorum())
+    }
+
+    fn has_applied_inherited_log(&self, metrics: &RaftMetrics<u64, Member>) -> bool {
+        // Another leader may have truncated the log since.
+        metrics.last_applied.map(|last| last.index) >= self.inherited.min(metrics.last_log_index)
+    }
+
+    /// Whether a read of the applied state is linearizable without asking the other nodes or waiting for the disk.
+    fn may_read_under_lease(&self) -> bool {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow();
+        !self.stop.is_cancelled()
+            && self.has_applied_inherited_log(&metrics)
+            && self.lead.covers_reads(&metrics)
     }
 
     fn tasks(&self) -> MutexGuard<'_, JoinSet<()>> {
@@ -307,6 +337,7 @@ impl RaftStore {
         PeerService::new(
             self.raft.clone(),
             self.election_timer.clone(),
+            self.promise.clone(),
             self.peer_disks.clone(),
         )
     }
@@ -374,7 +405,7 @@ impl ClusterStore for RaftStore {
 
     async fn ensure_linearizable(&self) -> Result<(), StoreError> {
         let asked = async {
-            loop {
+            while !self.may_read_under_lease() {
                 match self.raft.ensure_linearizable().await {
                     Ok(_) => return self.inherited_log_applied().await,
                     // A follower that is restarting or busy may respond to a retry.
@@ -384,6 +415,7 @@ impl ClusterStore for RaftStore {
                     Err(error) => return Err(self.errors.read_error(error)),
                 }
             }
+            Ok(())
         };
         let answered = tokio::time::timeout(self.errors.timeout, asked).await;
         answered.unwrap_or_else(|_| Err(self.errors.no_quorum()))
@@ -406,7 +438,7 @@ impl ClusterStore for RaftStore {
     }
 
     fn leads_now(&self) -> bool {
-        self.lead.is_certain()
+        self.lead.is_certain(&self.raft.metrics().borrow())
     }
 
     fn is_replicating(&self) -> bool {
@@ -454,7 +486,14 @@ impl ClusterStore for RaftStore {
         if decided.await.is_err() {
             tracing::warn!(node = %self.node, undecided = self.proposing.len(), "transferring leadership while changes are still uncommitted");
         }
-        handover::hand_over(&self.raft, self.node, &self.peer_disks, &self.timing).await;
+        handover::hand_over(
+            &self.raft,
+            &self.lead,
+            &self.promise,
+            &self.peer_disks,
+            &self.timing,
+        )
+        .await;
     }
 
     async fn shutdown(&self) {

@@ -22,7 +22,7 @@ use crate::election::{PreVote, PreVoteAnswer};
 use crate::handover::HandOver;
 use crate::peer_disks::{KnownDisks, PeerDisks};
 use crate::proposals::UNDIVIDED_BYTES;
-use crate::types::{Member, TypeConfig};
+use crate::types::{Member, TypeConfig, Vote};
 
 /// The version of the JSON format in peer messages.
 pub(crate) const FORMAT_VERSION: u32 = 1;
@@ -128,9 +128,28 @@ impl Peer {
                 keeps_user_state: false,
                 keeps_verifications: false,
                 keeps_losses: false,
+                promised_ms: None,
             }),
             answer => self.answer(answer).await,
         }
+    }
+
+    /// Asks the peer to renew the lease of the leader with this vote. Returns how long the peer promises to vote for
+    /// nobody else, or `None` if it makes no promise.
+    pub(crate) async fn renew_lease(
+        &self,
+        vote: Vote,
+        timeout: Duration,
+    ) -> Result<Option<Duration>, PeerError<Infallible>> {
+        let message = PreVote {
+            leader: Some(vote),
+            ..self.probe_message()
+        };
+
+        // gRPC's own timeout does not cover connecting, or reading the response body.
+        let answer = tokio::time::timeout(timeout, self.pre_vote(&message, timeout)).await;
+        let answer = answer.map_err(|elapsed| NetworkError::new(&elapsed))??;
+        Ok(answer.promised_ms.map(Duration::from_millis))
     }
 
     /// Returns the peer's reason for rejecting this node because one of the two has lost its disk. Returns `None` if
@@ -155,6 +174,7 @@ impl Peer {
         PreVote {
             candidate: self.peer_disks.node(),
             last_log_id: None,
+            leader: None,
         }
     }
 

@@ -14,6 +14,7 @@ use crate::election::{self, ElectionTimer, PreVote};
 use crate::handover;
 use crate::peer_disks::PeerDisks;
 use crate::peers::{FORMAT_VERSION, MESSAGE_BYTES, check_format, encode};
+use crate::promise::Promise;
 use crate::types::{LogId, Raft, TypeConfig, Vote};
 
 /// Handles messages from the other nodes. Serve it only on the peer port.
@@ -22,6 +23,7 @@ pub struct PeerService {
     node: u64,
     raft: Raft,
     election_timer: Arc<ElectionTimer>,
+    promise: Arc<Promise>,
     peer_disks: Arc<PeerDisks>,
 }
 
@@ -37,12 +39,14 @@ impl PeerService {
     pub(crate) fn new(
         raft: Raft,
         election_timer: Arc<ElectionTimer>,
+        promise: Arc<Promise>,
         peer_disks: Arc<PeerDisks>,
     ) -> RaftPeersServer<Self> {
         let service = Self {
             node: peer_disks.node(),
             raft,
             election_timer,
+            promise,
             peer_disks,
         };
         RaftPeersServer::new(service)
@@ -110,7 +114,14 @@ impl RaftPeers for PeerService {
     async fn vote(&self, request: Request<PeerRequest>) -> Result<Response<PeerAnswer>, Status> {
         let message: VoteRequest<u64> = self.open(request.get_ref())?;
         self.check_may_vote(message.last_log_id)?;
-        Ok(self.answered(&self.raft.vote(message).await))
+
+        match self.promise.unless_bound(self.raft.vote(message)).await {
+            Some(answer) => Ok(self.answered(&answer)),
+            None => Err(Status::failed_precondition(format!(
+                "node {} cannot vote until the leader's lease has ended",
+                self.node
+            ))),
+        }
     }
 
     async fn install_snapshot(&self, request: Request<PeerRequest>) -> Result<Response<PeerAnswer>, Status> {
@@ -123,17 +134,25 @@ impl RaftPeers for PeerService {
 
     async fn hand_over(&self, request: Request<PeerRequest>) -> Result<Response<PeerAnswer>, Status> {
         let message = self.open(request.get_ref())?;
-        handover::on_hand_over(&self.raft, self.node, &message)
+        let sender = request.get_ref().sender;
+        handover::on_hand_over(&self.raft, &self.promise, sender, &message)
             .await
             .map_err(|error| Status::unavailable(error.to_string()))?;
         Ok(self.answered(&Ok::<(), Infallible>(())))
     }
 
-    /// Handles a pre-vote. `canvass` is its name on the wire.
+    /// Handles a pre-vote or a lease renewal. `canvass` is their name on the wire.
     async fn canvass(&self, request: Request<PeerRequest>) -> Result<Response<PeerAnswer>, Status> {
         let message: PreVote = self.open(request.get_ref())?;
         self.check_may_vote(message.last_log_id)?;
-        let answer = election::answer(&self.raft, &self.election_timer, &message);
+        let mut answer = election::answer(&self.raft, &self.election_timer, &message);
+
+        if let Some(leader) = message.leader
+            && let Some(promised) = self.promise.renew(leader).await
+        {
+            self.election_timer.note_leader_message();
+            answer.promised_ms = u64::try_from(promised.as_millis()).ok();
+        }
         Ok(self.answered(&Ok::<_, Infallible>(answer)))
     }
 }

@@ -30,7 +30,7 @@ pub(crate) async fn publish(
             if let Some(before) = before.replace(begun) {
                 lead.note(&metrics, before);
             }
-            summary(&metrics, election_timeout)
+            summary(&metrics, election_timeout, &lead)
         };
         if let Some(reason) = &now.failure {
             tracing::error!(node = %now.node, reason, "the node is stopping, because it cannot write its log");
@@ -43,13 +43,17 @@ pub(crate) async fn publish(
     }
 }
 
-/// Converts openraft's metrics. A leader without a recent quorum acknowledgement is reported as a candidate, although
-/// openraft calls it the leader until it hears of another. A new leader may already be reassigning tasks, so the old
-/// leader must not renew worker leases.
-pub(crate) fn summary(metrics: &RaftMetrics<u64, Member>, election_timeout: Duration) -> StoreMetrics {
+/// Converts openraft's metrics. A leader with neither a lease nor a recent quorum acknowledgement is reported as a
+/// candidate, although openraft calls it the leader until it hears of another. A new leader may already be reassigning
+/// tasks, so the old leader must not renew worker leases.
+pub(crate) fn summary(
+    metrics: &RaftMetrics<u64, Member>,
+    election_timeout: Duration,
+    lead: &LeaderLease,
+) -> StoreMetrics {
     let failure = metrics.running_state.as_ref().err().and_then(failure);
     let silence = metrics.millis_since_quorum_ack.map(Duration::from_millis);
-    let hears_majority = silence.is_some_and(|silence| silence <= election_timeout);
+    let hears_majority = silence.is_some_and(|silence| silence <= election_timeout) || lead.is_held(metrics);
     let role = match metrics.state {
         _ if metrics.running_state.is_err() => Role::Stopped,
         ServerState::Leader if !hears_majority => Role::Candidate,

@@ -11,7 +11,7 @@ use towpath_raft::{ClusterStore as _, Member, RaftConfig, RaftStore, Reads as _,
 use towpath_transport::Dialer;
 use towpath_types::NodeId;
 
-use crate::network::{Listener, Network};
+use crate::network::{Interface, Listener, Network};
 use crate::support::{must_put, put, show_logs, value, wait_for_unlock, wait_until};
 
 struct Node {
@@ -114,7 +114,10 @@ impl Group {
         let listener = self.network.listen(&member.peer_address);
         let dir = TempDir::new().unwrap();
         let mut config = RaftConfig::new(NodeId(id), member, dir.path());
-        config.dialer = Dialer::in_memory(self.network.clone());
+        config.dialer = Dialer::in_memory(Arc::new(Interface {
+            network: self.network.clone(),
+            address: config.member.peer_address.clone(),
+        }));
         self._dirs.push(dir);
         (config, listener)
     }
@@ -191,6 +194,11 @@ impl Group {
     /// Stops the node's server. The node can still connect to the others.
     pub(crate) async fn deafen(&mut self, id: u64) {
         self.nodes.get_mut(&id).unwrap().server.shutdown().await;
+    }
+
+    /// Drops everything that the node sends or is sent from now on.
+    pub(crate) fn cut_off(&self, id: u64) {
+        self.network.cut_off(&self.nodes[&id].config.member.peer_address);
     }
 
     pub(crate) fn hear_again(&mut self, id: u64) {

@@ -10,6 +10,7 @@ mod election;
 mod group;
 mod handover;
 mod large_commands;
+mod lease;
 mod log_corruption;
 mod members;
 mod network;

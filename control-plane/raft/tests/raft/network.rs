@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::future::join;
@@ -10,6 +10,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, ReadHalf, W
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::CancellationToken;
 use towpath_transport::MemoryNetwork;
 
 const BACKLOG: usize = 128;
@@ -28,6 +29,21 @@ pub(crate) struct Network {
     delay_per_byte: Duration,
     listeners: Mutex<BTreeMap<String, mpsc::Sender<io::Result<DuplexStream>>>>,
     connections: Mutex<JoinSet<()>>,
+    /// Cancelled when the address is cut off.
+    cuts: Mutex<BTreeMap<String, CancellationToken>>,
+}
+
+/// The network as seen from one address.
+#[derive(Debug)]
+pub(crate) struct Interface {
+    pub(crate) network: Arc<Network>,
+    pub(crate) address: String,
+}
+
+impl MemoryNetwork for Interface {
+    fn connect(&self, address: &str) -> io::Result<DuplexStream> {
+        self.network.connect(&self.address, address)
+    }
 }
 
 impl Network {
@@ -43,10 +59,22 @@ impl Network {
         self.listeners.lock().unwrap().insert(address.to_owned(), sender);
         Listener::new(receiver)
     }
-}
 
-impl MemoryNetwork for Network {
-    fn connect(&self, address: &str) -> io::Result<DuplexStream> {
+    /// Silences all connections from and to the address, without closing them.
+    pub(crate) fn cut_off(&self, address: &str) {
+        self.cut(address).cancel();
+    }
+
+    fn cut(&self, address: &str) -> CancellationToken {
+        self.cuts
+            .lock()
+            .unwrap()
+            .entry(address.to_owned())
+            .or_default()
+            .clone()
+    }
+
+    fn connect(&self, from: &str, address: &str) -> io::Result<DuplexStream> {
         let listener = self.listeners.lock().unwrap()[address].clone();
         let ((client, client_link), (server, server_link)) = (duplex(BUFFER_BYTES), duplex(BUFFER_BYTES));
         if listener.try_send(Ok(server)).is_err() {
@@ -55,8 +83,17 @@ impl MemoryNetwork for Network {
         let ((from_client, to_client), (from_server, to_server)) = (split(client_link), split(server_link));
         let requests = relay(from_client, to_server, self.delay_per_byte);
         let responses = relay(from_server, to_client, self.delay_per_byte);
+        let from_cut = self.cut(from);
+        let to_cut = self.cut(address);
         self.connections.lock().unwrap().spawn(async move {
-            tokio::select! { biased; () = listener.closed() => {}, _ = join(requests, responses) => {} }
+            let mut relayed = std::pin::pin!(join(requests, responses));
+            tokio::select! {
+                biased;
+                () = listener.closed() => {}
+                () = from_cut.cancelled() => listener.closed().await,
+                () = to_cut.cancelled() => listener.closed().await,
+                _ = &mut relayed => {}
+            }
         });
         Ok(client)
     }

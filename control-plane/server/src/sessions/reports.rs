@@ -207,7 +207,7 @@ fn bytes_of_offset(change: &OffsetChange) -> usize {
 }
 
 /// Answers offset reads. A starting task must see its predecessor's commits, possibly made through another leader, so
-/// the reads are linearizable. One quorum check covers the whole batch.
+/// the reads are linearizable. One check covers the whole batch.
 async fn answer_reads(log: SessionLog<'_>, reads: Vec<v1::OffsetRead>) -> Result<(), SessionEnd> {
     let unavailable = log
         .store
