@@ -23,7 +23,7 @@ use tower::Service as _;
 use towpath_raft::{ClusterStore, Leader, Role, StoreMetrics};
 use towpath_telemetry::Operation;
 use towpath_transport::Dialer;
-use towpath_types::Chain;
+use towpath_types::{Chain, NodeId};
 
 use self::grpc_body::GrpcBody;
 use crate::app::REQUEST_DEADLINE;
@@ -61,7 +61,7 @@ pub(crate) struct Forward {
 enum Answering {
     /// This node.
     Here,
-    There(Channel),
+    There(NodeId, Channel),
 }
 
 /// The outcome of forwarding a request.
@@ -111,22 +111,38 @@ impl Forward {
         loop {
             let mut answer = match self.answering(deadline).await? {
                 Answering::Here => here().await,
-                Answering::There(channel) => match send(channel, request(head, path, body)?).await {
-                    Sent::Answered(response) => response,
-                    Sent::NotDelivered if self.pause_before_retry(deadline).await => continue,
-                    Sent::NotDelivered => return Err(leader::unreachable(&*self.store)),
-                    // Retry only safe methods. A repeated DELETE or POST would get a different response, and a repeated
-                    // PUT could undo another client's change.
-                    Sent::Lost if head.method.is_safe() && self.pause_before_retry(deadline).await => {
-                        continue;
+                Answering::There(leader, channel) => {
+                    match self.send_to(leader, channel, request(head, path, body)?).await {
+                        Sent::Answered(response) => response,
+                        Sent::NotDelivered if self.pause_before_retry(deadline).await => continue,
+                        Sent::NotDelivered => return Err(leader::unreachable(&*self.store)),
+                        // Retry only safe methods. A repeated DELETE or POST would get a different response, and a repeated
+                        // PUT could undo another client's change.
+                        Sent::Lost if head.method.is_safe() && self.pause_before_retry(deadline).await => {
+                            continue;
+                        }
+                        Sent::Lost => return Err(ApiError::LeaderLost),
                     }
-                    Sent::Lost => return Err(ApiError::LeaderLost),
-                },
+                }
             };
             let is_led = answer.headers_mut().remove(NOT_LEADER_HEADER).is_none();
             if is_led || !self.pause_before_retry(deadline).await {
                 return Ok(answer);
             }
+        }
+    }
+
+    /// Forwards a request. A read is abandoned as soon as another node is the leader, because the old one may be frozen
+    /// or cut off. A write waits for its outcome, which a leader that is handing over still reports.
+    async fn send_to(&self, leader: NodeId, channel: Channel, request: Request<tonic::body::Body>) -> Sent {
+        let is_read = request.method().is_safe();
+        let mut metrics = self.store.metrics();
+        let is_replaced = |now: &StoreMetrics| now.leader.as_ref().is_some_and(|known| known.node != leader);
+        let replaced = async { metrics.wait_for(is_replaced).await.is_ok() };
+
+        tokio::select! {
+            sent = send(channel, request) => sent,
+            true = replaced, if is_read => Sent::Lost,
         }
     }
 
@@ -172,7 +188,7 @@ impl Forward {
             if let Some(leader) = &leader
                 && let Some(channel) = self.connect(leader).await
             {
-                return Ok(Answering::There(channel));
+                return Ok(Answering::There(leader.node, channel));
             }
             if Instant::now() >= deadline {
                 return Err(leader::unreachable(&*self.store));

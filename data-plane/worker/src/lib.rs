@@ -149,7 +149,10 @@ impl Worker {
         let membership = reconciler.membership();
         let metrics = self.metrics(&environment, membership, &registered, &cluster_id, &kafka_error);
         let session = Session {
-            endpoints: settings.control_plane_endpoints.clone(),
+            nodes: session::Nodes::new(
+                settings.security.dialer.clone(),
+                &settings.control_plane_endpoints,
+            ),
             dialer: settings.security.dialer.clone(),
             identity: self.identity(&cluster_id, &ports),
             plugins: settings.plugins.subscribe(),

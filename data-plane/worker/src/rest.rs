@@ -151,7 +151,12 @@ async fn forward(
         let Some(request) = for_control_plane(&head, &body, &caller, &proxy.worker_id) else {
             return refused(StatusCode::URI_TOO_LONG, "The path is too long");
         };
-        let error = match channel.oneshot(request).await {
+        let sent = tokio::select! {
+            sent = channel.oneshot(request) => sent,
+            // The previous leader may be frozen or cut off.
+            Ok(()) = reconnected(proxy.control_plane.clone()), if head.method.is_safe() => continue,
+        };
+        let error = match sent {
             Ok(response) => return response.map(Body::new),
             Err(error) => error,
         };
@@ -185,6 +190,13 @@ async fn receive(body: Body) -> Option<Result<Bytes, UploadError>> {
 async fn connected(control_plane: &mut ControlPlane, deadline: Instant) -> Option<Channel> {
     let found = timeout_at(deadline, control_plane.wait_for(Option::is_some)).await;
     found.ok()?.ok()?.clone()
+}
+
+/// Waits until the worker has a new session.
+async fn reconnected(mut control_plane: ControlPlane) -> Result<(), watch::error::RecvError> {
+    control_plane.mark_unchanged();
+    control_plane.changed().await?;
+    control_plane.wait_for(Option::is_some).await.map(drop)
 }
 
 /// Builds an error response in the protocol of the request.

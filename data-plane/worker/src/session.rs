@@ -1,5 +1,5 @@
-//! The worker's session with the control plane: one gRPC stream, reopened whenever it breaks. The session runs on its
-//! own thread, and is stopped after all connectors and tasks have ended.
+//! The worker's session with the control plane: one gRPC stream, reopened whenever it breaks or another node has
+//! replaced a silent leader. The session runs on its own thread, and is stopped after all connectors and tasks have ended.
 
 mod assigned;
 mod copies;
@@ -9,6 +9,7 @@ mod gaps;
 mod health;
 mod lease;
 mod limits;
+mod nodes;
 mod open;
 mod stream;
 
@@ -17,12 +18,13 @@ use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
 use tonic::transport::Channel;
 use towpath_backoff::Backoff;
+use towpath_connect::error::Chain;
 use towpath_plugin_catalog::InstalledPlugins;
 use towpath_transport::Dialer;
 use towpath_wire::v1;
@@ -42,10 +44,11 @@ pub(crate) use health::HealthReporter;
 use lease::Lease;
 pub(crate) use lease::Term;
 pub(crate) use limits::LimitReports;
+pub(crate) use nodes::Nodes;
+use nodes::Search;
+use open::Leader;
 use stream::Stream;
 
-/// The capacity of the outgoing channel. It is small because a heartbeat has to queue behind these messages.
-const OUTGOING_LIMIT: usize = 4;
 /// The initial reconnect backoff.
 const FIRST_RECONNECT: Duration = Duration::from_millis(50);
 /// The maximum reconnect backoff while the lease is valid. It is short because a new leader is elected within a second,
@@ -94,7 +97,7 @@ pub(crate) struct SessionOutputs {
 }
 
 pub(crate) struct Session {
-    pub(crate) endpoints: Vec<String>,
+    pub(crate) nodes: Nodes,
     pub(crate) dialer: Dialer,
     pub(crate) identity: Identity,
     pub(crate) failed_after_ms: Option<u64>,
@@ -154,8 +157,12 @@ impl SessionError {
         Self::Refused { endpoint, source }
     }
 
-    fn is_redirect(&self) -> bool {
-        matches!(self, Self::Refused { source, .. } if source.metadata().contains_key(LEADER_METADATA))
+    /// The leader's address, if a follower has given it.
+    fn named_leader(&self) -> Option<&str> {
+        let Self::Refused { source, .. } = self else {
+            return None;
+        };
+        source.metadata().get(LEADER_METADATA)?.to_str().ok()
     }
 }
 
@@ -165,55 +172,124 @@ enum Ended {
     Left,
     /// The plugins have changed, so the worker registers again. Connectors and tasks keep running.
     PluginsChanged,
+    /// The leader is silent, and another node has replaced it.
+    Replaced(Box<Leader>),
+}
+
+/// The backoff and the logged errors since the last session.
+struct Retries {
+    quick: Backoff,
+    slow: Backoff,
+    reported: Vec<String>,
+    has_reported_outage: bool,
+}
+
+impl Retries {
+    fn new() -> Self {
+        Self {
+            quick: Backoff::new(FIRST_RECONNECT, MAX_RECONNECT_IN_LEASE),
+            slow: Backoff::new(FIRST_RECONNECT, MAX_RECONNECT),
+            reported: Vec::new(),
+            has_reported_outage: false,
+        }
+    }
 }
 
 impl Session {
     pub(crate) async fn run(mut self, stop: CancellationToken) {
-        let mut quick = Backoff::new(FIRST_RECONNECT, MAX_RECONNECT_IN_LEASE);
-        let mut backoff = Backoff::new(FIRST_RECONNECT, MAX_RECONNECT);
-        let mut endpoint = 0;
-        let mut reported = Vec::new();
+        let mut retries = Retries::new();
+        let mut successor = None;
         while !stop.is_cancelled() {
-            let address = self.endpoints[endpoint % self.endpoints.len()].clone();
-            let served = self.serve(&address, &stop).await;
+            let leader = match successor.take() {
+                Some(leader) => leader,
+                None => tokio::select! {
+                    leader = self.find_leader(&mut retries) => leader,
+                    () = stop.cancelled() => break,
+                },
+            };
+
+            let served = self.serve(leader, &stop).await;
             self.copies.end_session();
             self.outputs.verdicts.replace(v1::WorkerVerdicts::default());
-            let ended = match served {
+
+            match served {
                 Ok(Ended::Left) => break,
                 Ok(Ended::PluginsChanged) => {
                     self.identity.plugins = crate::registry::registered(&self.plugins.borrow_and_update());
-                    continue;
                 }
-                Err(ended) => ended,
-            };
-            self.outputs.membership.disconnected();
-            self.outputs.control_plane.send_replace(None);
-            if self.outputs.registered.send_replace(false) {
-                quick.reset();
-                backoff.reset();
-                reported.clear();
-                warn!(error = %towpath_connect::error::Chain(&ended), "lost the control plane; reconnecting");
-            } else if self.may_be_denial(&ended) {
-                // Log each distinct error, not only the first, which may just be a follower's redirect.
-                let error = towpath_connect::error::Chain(&ended).to_string();
-                if reported.len() < MAX_REPORTED && !reported.contains(&error) {
-                    warn!(error, "no session with the control plane; trying again");
-                    reported.push(error);
+                Ok(Ended::Replaced(leader)) => {
+                    warn!(
+                        endpoint = leader.endpoint,
+                        "the leader does not answer; registering with its successor"
+                    );
+                    self.mark_disconnected(&mut retries);
+                    successor = Some(*leader);
                 }
-            } else if backoff.attempts() == 0 && !self.has_lease() {
-                warn!(error = %towpath_connect::error::Chain(&ended), "the control plane is not reachable yet; retrying");
+                Err(error) => {
+                    self.handle_loss(&error, &mut retries);
+                    let wait = self.next_wait(&mut retries);
+                    tokio::select! { () = tokio::time::sleep(wait) => {}, () = stop.cancelled() => {} }
+                }
             }
-            if matches!(ended, SessionError::Foreign { .. }) && !self.has_lease() {
-                self.give_up_units();
+        }
+    }
+
+    async fn find_leader(&mut self, retries: &mut Retries) -> Leader {
+        let mut search = Search::default();
+        loop {
+            let period = self.next_wait(retries);
+            match self.nodes.ask_all(&mut search, period).await {
+                Ok(leader) => return leader,
+                Err(errors) => errors.iter().for_each(|error| self.report(error, retries)),
             }
-            endpoint = self.follow_hint(&ended, endpoint);
-            // Reconnect quickly: a new leader waits only one lease period before it reassigns this worker's units.
-            let wait = if self.has_lease() || ended.is_redirect() {
-                quick.next_wait()
-            } else {
-                backoff.next_wait()
-            };
-            tokio::select! { () = tokio::time::sleep(wait) => {}, () = stop.cancelled() => {} }
+        }
+    }
+
+    fn next_wait(&self, retries: &mut Retries) -> Duration {
+        // Reconnect quickly: a new leader waits only one lease period before it reassigns this worker's units.
+        if self.has_lease() {
+            retries.quick.next_wait()
+        } else {
+            retries.slow.next_wait()
+        }
+    }
+
+    fn handle_loss(&self, error: &SessionError, retries: &mut Retries) {
+        if self.mark_disconnected(retries) {
+            warn!(error = %Chain(error), "lost the control plane; reconnecting");
+        } else {
+            self.report(error, retries);
+        }
+
+        if matches!(error, SessionError::Foreign { .. }) && !self.has_lease() {
+            self.give_up_units();
+        }
+    }
+
+    /// Publishes that there is no session, and returns whether the worker was registered.
+    fn mark_disconnected(&self, retries: &mut Retries) -> bool {
+        self.outputs.membership.disconnected();
+        self.outputs.control_plane.send_replace(None);
+
+        let was_registered = self.outputs.registered.send_replace(false);
+        if was_registered {
+            *retries = Retries::new();
+        }
+        was_registered
+    }
+
+    /// Logs why an attempt to open a session failed, unless that is known already.
+    fn report(&self, error: &SessionError, retries: &mut Retries) {
+        if self.may_be_denial(error) {
+            // Log each distinct error, because each node may have its own.
+            let error = Chain(error).to_string();
+            if retries.reported.len() < MAX_REPORTED && !retries.reported.contains(&error) {
+                warn!(error, "no session with the control plane; trying again");
+                retries.reported.push(error);
+            }
+        } else if !retries.has_reported_outage && error.named_leader().is_none() && !self.has_lease() {
+            warn!(error = %Chain(error), "the control plane is not reachable yet; retrying");
+            retries.has_reported_outage = true;
         }
     }
 
@@ -240,7 +316,7 @@ impl Session {
             source.code(),
             Code::FailedPrecondition | Code::AlreadyExists | Code::InvalidArgument
         );
-        is_rejection || (self.dialer.has_tls() && !ended.is_redirect())
+        is_rejection || (self.dialer.has_tls() && ended.named_leader().is_none())
     }
 
     fn has_lease(&self) -> bool {
@@ -248,72 +324,58 @@ impl Session {
         lease.is_some_and(|term| term.until > Instant::now())
     }
 
-    /// Returns the index of the endpoint to try next: the leader if a follower has named it, or else the next in the
-    /// list.
-    fn follow_hint(&mut self, ended: &SessionError, endpoint: usize) -> usize {
-        let SessionError::Refused { source, .. } = ended else {
-            return endpoint + 1;
-        };
-        let Some(leader) = source
-            .metadata()
-            .get(LEADER_METADATA)
-            .and_then(|leader| leader.to_str().ok())
-        else {
-            return endpoint + 1;
-        };
-        let leader = open::with_scheme(leader, &self.dialer);
-        self.endpoints
-            .iter()
-            .position(|known| *known == leader)
-            .unwrap_or_else(|| {
-                self.endpoints.push(leader);
-                self.endpoints.len() - 1
-            })
-    }
-
-    /// Runs one session until it ends.
-    async fn serve(&mut self, endpoint: &str, stop: &CancellationToken) -> Result<Ended, SessionError> {
-        let (outgoing, receiver) = mpsc::channel(OUTGOING_LIMIT);
+    /// Registers with the leader, and runs the session until it ends.
+    async fn serve(&mut self, mut leader: Leader, stop: &CancellationToken) -> Result<Ended, SessionError> {
         let held = self.outbox.begin_session();
         let failures = self.plugins.borrow().load_failures.clone();
         let register = encode::register(&self.identity, failures, &held, self.failed_after_ms);
-        let register = FromWorker::Register(register);
+
         let first_sent = Instant::now();
-        let open::Opened {
-            channel,
-            mut incoming,
-            registered,
-        } = tokio::select! {
-            opened = open::open(&self.dialer, endpoint, (outgoing.clone(), receiver), register) => opened?,
+        let term = leader.term;
+        let mut search = Search::default();
+        let registered = tokio::select! {
+            registered = leader.register(register) => registered?,
+            next = self.nodes.successor(&mut search, term, Some(first_sent)) => return Ok(Ended::Replaced(Box::new(next))),
             () = stop.cancelled() => return Ok(Ended::Left),
         };
+        drop(search);
+
         info!(
-            endpoint,
+            endpoint = leader.endpoint,
             lease_ms = registered.lease_ms,
             units = held.len(),
             "registered with the control plane"
         );
-        self.mark_registered(endpoint, &registered);
-        let mut gaps = self.health.begin_session(&registered);
+        self.mark_registered(&leader.endpoint, &registered);
+        self.exchange(leader, &registered, first_sent, stop).await
+    }
+
+    /// Exchanges messages with the leader until the session ends. The registration was sent at `first_sent`.
+    async fn exchange(
+        &mut self,
+        mut leader: Leader,
+        registered: &v1::Registered,
+        first_sent: Instant,
+        stop: &CancellationToken,
+    ) -> Result<Ended, SessionError> {
+        let mut gaps = self.health.begin_session(registered);
         let lease = Lease::new(Duration::from_millis(u64::from(registered.lease_ms)), first_sent);
-        let mut stream = Stream::new(outgoing, lease, registered.takes_parts);
+        let mut stream = Stream::new(leader.outgoing.clone(), lease, registered.takes_parts);
         stream.kafka_state(self.kafka_error.borrow_and_update().clone());
         let mut heartbeat = beats(registered.heartbeat_interval_ms);
         let departure = self.departure.clone();
         let mut announced = pin!(departure::announce(
-            channel,
+            leader.channel.clone(),
             self.identity.worker_id.clone(),
             self.identity.process_id.clone(),
             departure.clone()
         ));
+        let term = leader.term;
+        let mut search = Search::default();
+
         loop {
             tokio::select! {
-                message = incoming.message() => {
-                    let message = message
-                        .map_err(|status| SessionError::from_status(endpoint, status))?
-                        .ok_or(SessionError::Closed)?;
-                    self.receive(&mut stream, &mut gaps, message)?;
-                }
+                message = leader.receive() => self.receive(&mut stream, &mut gaps, message?)?,
                 _tick = heartbeat.tick() => self.heartbeat(&mut stream),
                 room = stream.room(), if stream.has_messages() => {
                     stream.send_next(room.map_err(|_| SessionError::Closed)?);
@@ -335,9 +397,12 @@ impl Session {
                     stream.kafka_state(error);
                 }
                 Ok(()) = self.plugins.changed(), if !stream.has_commit_in_flight() => return Ok(Ended::PluginsChanged),
+                next = self.nodes.successor(&mut search, term, stream.unanswered_since()) => {
+                    return Ok(Ended::Replaced(Box::new(next)));
+                }
                 // Treat the connection as dead if no heartbeat is acknowledged within one lease period.
                 () = stream.silent_for_too_long() => return Err(SessionError::Closed),
-                () = stop.cancelled() => return self.leave(stream, gaps, incoming).await,
+                () = stop.cancelled() => return self.leave(stream, gaps, leader.incoming).await,
             }
         }
     }

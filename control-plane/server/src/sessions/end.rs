@@ -20,6 +20,8 @@ const FOREIGN_WORKER_METADATA: &str = "towpath-foreign-worker";
 pub(super) enum SessionEnd {
     #[error("the worker shut down gracefully")]
     Left,
+    #[error("the worker only asked whether this node is the leader")]
+    Unused,
     #[error("the worker closed the stream")]
     Closed,
     #[error("the connection is lost")]
@@ -79,7 +81,7 @@ impl SessionEnd {
     pub(super) fn to_status(&self) -> Option<Status> {
         let text = Chain(self).to_string();
         match self {
-            Self::Left | Self::Closed | Self::Lost(_) => None,
+            Self::Left | Self::Unused | Self::Closed | Self::Lost(_) => None,
             Self::Denied(status) => Some(status.clone()),
             Self::NeverRegistered => Some(Status::deadline_exceeded(text)),
             Self::BadRegistration(_) | Self::BadMessage(_) => Some(Status::invalid_argument(text)),

@@ -26,7 +26,7 @@ pub struct WorkerPort {
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RegistrationError {
-    #[error("a session begins with `register`, but the worker sent something else or nothing")]
+    #[error("a session begins with `register`, but the worker sent something else")]
     NotFirst,
     #[error("a session has one `register`, but the worker sent a second one: open a new session instead")]
     Twice,
@@ -111,12 +111,11 @@ impl Registered {
 
 /// Parses the first message of a session. `host` is the worker's remote address.
 pub(crate) fn read(
-    message: Option<v1::WorkerMessage>,
+    message: v1::WorkerMessage,
     session: SessionId,
     host: Option<IpAddr>,
 ) -> Result<Registered, RegistrationError> {
-    let Some(v1::worker_message::Message::Register(register)) = message.and_then(|message| message.message)
-    else {
+    let Some(v1::worker_message::Message::Register(register)) = message.message else {
         return Err(RegistrationError::NotFirst);
     };
     if register.worker_id.is_empty() {
@@ -263,7 +262,7 @@ mod tests {
         let message = register(vec![plugin("source", "[]"), plugin("teleporter", "[]")]);
         let Registered {
             registration, offer, ..
-        } = read(Some(message), "s1".into(), None).unwrap();
+        } = read(message, "s1".into(), None).unwrap();
         assert_eq!(registration.plugins.len(), 1);
         assert_eq!(registration.plugins[0].aliases, ["C"]);
         assert_eq!(registration.held[0].epoch, Epoch(7));
@@ -272,7 +271,7 @@ mod tests {
 
     #[test]
     fn registration_with_non_json_plugin_keys_is_rejected() {
-        let error = read(Some(register(vec![plugin("sink", "[")])), "s1".into(), None).unwrap_err();
+        let error = read(register(vec![plugin("sink", "[")]), "s1".into(), None).unwrap_err();
         assert_eq!(
             error.to_string(),
             "the configuration keys of plugin `a.b.C` are not JSON"
@@ -281,10 +280,6 @@ mod tests {
 
     #[test]
     fn first_session_message_must_be_a_registration() {
-        assert!(matches!(
-            read(None, "s1".into(), None),
-            Err(RegistrationError::NotFirst)
-        ));
         let heartbeat = v1::worker_message::Message::Heartbeat(v1::Heartbeat {
             sequence: 1,
             ..v1::Heartbeat::default()
@@ -293,7 +288,7 @@ mod tests {
             message: Some(heartbeat),
         };
         assert!(matches!(
-            read(Some(message), "s1".into(), None),
+            read(message, "s1".into(), None),
             Err(RegistrationError::NotFirst)
         ));
     }

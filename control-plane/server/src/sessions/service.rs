@@ -16,6 +16,8 @@ const MAX_OUTBOUND: usize = 32;
 
 /// The metadata key under which a follower returns the leader's address.
 const LEADER_METADATA: &str = "towpath-leader";
+/// The metadata key under which the leader returns its term, from which a worker can tell a newer leader.
+const TERM_METADATA: &str = "towpath-term";
 
 #[tonic::async_trait]
 impl WorkerSessions for Sessions {
@@ -30,9 +32,11 @@ impl WorkerSessions for Sessions {
                 "the control plane is stopping: register again",
             ));
         }
-        if leader::check(&*self.store).is_err() || !self.directory.is_leading() {
+        let metrics = self.store.metrics().borrow().clone();
+        if !metrics.is_leader() || !self.directory.is_leading() {
             return Err(not_leader(&*self.store));
         }
+
         let (outbound, messages) = mpsc::channel(MAX_OUTBOUND);
         let caller = session::Caller {
             host: request.extensions().get::<Connection>().map(|from| from.address),
@@ -40,7 +44,10 @@ impl WorkerSessions for Sessions {
         };
         self.tracker
             .spawn(session::run(self.clone(), request.into_inner(), outbound, caller));
-        Ok(Response::new(ReceiverStream::new(messages)))
+
+        let mut response = Response::new(ReceiverStream::new(messages));
+        response.metadata_mut().insert(TERM_METADATA, metrics.term.into());
+        Ok(response)
     }
 }
 

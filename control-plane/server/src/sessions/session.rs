@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::mpsc;
-use tonic::Streaming;
+use tonic::{Code, Streaming};
 use towpath_raft::Reads as _;
 use towpath_state::{Command, Registration, Replaces};
 use towpath_types::{Chain, SessionId};
@@ -50,6 +50,7 @@ pub(super) async fn run(sessions: Sessions, mut inbound: Inbound, outbound: Outb
     };
     let session = match begun {
         Ok(session) => session,
+        Err(SessionEnd::Unused) => return,
         Err(ending) => {
             tracing::warn!(error = %Chain(&ending), "worker session refused");
             if let Some(status) = ending.to_status() {
@@ -124,7 +125,15 @@ async fn introduce(
     caller: Caller,
     outbound: &Outbound,
 ) -> Result<Registered, SessionEnd> {
-    let first = inbound.message().await.map_err(SessionEnd::Lost)?;
+    let first = match inbound.message().await {
+        Ok(Some(first)) => first,
+        // An oversized or malformed message is an error to report, unlike a stream that the worker has dropped.
+        Err(status) if matches!(status.code(), Code::OutOfRange | Code::Internal) => {
+            return Err(SessionEnd::Lost(status));
+        }
+        Ok(None) | Err(_) => return Err(SessionEnd::Unused),
+    };
+
     let id = SessionId::from(uuid::Uuid::new_v4().to_string());
     let mut registered = registration::read(first, id, caller.host).map_err(SessionEnd::BadRegistration)?;
     let registration = &mut registered.registration;

@@ -1,4 +1,4 @@
-//! Opens the stream and registers.
+//! Opens a stream to the leader, and registers on it.
 
 use std::time::Duration;
 
@@ -13,26 +13,17 @@ use towpath_wire::v1::worker_sessions_client::WorkerSessionsClient;
 
 use super::{REGISTRATION_TIMEOUT, SessionError};
 
-/// The connection timeout, after which the next control plane node is tried.
+/// The connection timeout, after which the node is asked again.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The keepalive interval and timeout while a proxied request is waiting.
 const KEEPALIVE: Duration = Duration::from_secs(2);
 /// The maximum incoming message size. It must fit the whole assignment of a worker with thousands of large
 /// configurations.
 const MAX_MESSAGE_BYTES: usize = 256 * 1024 * 1024;
-
-/// Adds the URI scheme to an address that has none.
-pub(super) fn with_scheme(address: &str, dialer: &Dialer) -> String {
-    if address.contains("://") {
-        address.to_owned()
-    } else if dialer.has_tls() {
-        format!("https://{address}")
-    } else {
-        format!("http://{address}")
-    }
-}
-
-type Messages = (mpsc::Sender<v1::WorkerMessage>, mpsc::Receiver<v1::WorkerMessage>);
+/// The capacity of the outgoing channel. It is small because a heartbeat has to queue behind these messages.
+const OUTGOING_LIMIT: usize = 4;
+/// The gRPC metadata key in which the leader gives its Raft term.
+const TERM_METADATA: &str = "towpath-term";
 
 /// Returns a separate channel for proxied REST requests, which may be large. It connects on first use.
 pub(super) fn for_users(dialer: &Dialer, endpoint: &str) -> Option<Channel> {
@@ -45,58 +36,78 @@ pub(super) fn for_users(dialer: &Dialer, endpoint: &str) -> Option<Channel> {
     Some(dialer.connect_lazy(&endpoint))
 }
 
-/// An open, registered session stream.
-pub(super) struct Opened {
+/// A stream that a leader has accepted.
+pub(super) struct Leader {
+    pub(super) endpoint: String,
+    /// The leader's Raft term. Older versions do not send it.
+    pub(super) term: Option<u64>,
     /// The connection to the leader, for requests outside the stream.
     pub(super) channel: Channel,
+    pub(super) outgoing: mpsc::Sender<v1::WorkerMessage>,
     pub(super) incoming: tonic::Streaming<v1::ControlMessage>,
-    pub(super) registered: v1::Registered,
 }
 
-/// Opens a stream, sends the registration and waits for its answer.
-pub(super) async fn open(
-    dialer: &Dialer,
-    endpoint: &str,
-    (outgoing, receiver): Messages,
-    register: FromWorker,
-) -> Result<Opened, SessionError> {
+/// Opens a stream without sending anything on it. Fails unless the node is the leader.
+pub(super) async fn open(dialer: &Dialer, endpoint: &str) -> Result<Leader, SessionError> {
     let connect = |source| SessionError::Connect {
         endpoint: endpoint.to_owned(),
         source,
     };
-    let refused = |status| SessionError::from_status(endpoint, status);
     let target = dialer
         .endpoint(endpoint)
         .map_err(connect)?
         .connect_timeout(CONNECT_TIMEOUT)
         .tcp_nodelay(true);
     let channel = dialer.connect(&target).await.map_err(connect)?;
+
     let mut client = WorkerSessionsClient::new(channel.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES);
-    send(&outgoing, register).await?;
-    let registration = async {
-        let mut incoming = client
-            .open(ReceiverStream::new(receiver))
-            .await
-            .map_err(refused)?
-            .into_inner();
-        let mut answer = incoming.message().await.map_err(refused)?;
-        // Older control plane versions do not ask for this confirmation.
-        if is_confirm_request(answer.as_ref()) {
-            send(&outgoing, FromWorker::Confirmed(v1::Confirmed {})).await?;
-            answer = incoming.message().await.map_err(refused)?;
-        }
-        match answer.and_then(|message| message.message) {
-            Some(FromControlPlane::Registered(registered)) => Ok(Opened {
-                channel,
-                incoming,
-                registered,
-            }),
-            Some(_) | None => Err(SessionError::Closed),
-        }
-    };
-    tokio::time::timeout(REGISTRATION_TIMEOUT, registration)
+    let (outgoing, receiver) = mpsc::channel(OUTGOING_LIMIT);
+    let response = tokio::time::timeout(REGISTRATION_TIMEOUT, client.open(ReceiverStream::new(receiver)))
         .await
         .map_err(|_| SessionError::NotRegistered)?
+        .map_err(|status| SessionError::from_status(endpoint, status))?;
+
+    let term = response.metadata().get(TERM_METADATA);
+    Ok(Leader {
+        endpoint: endpoint.to_owned(),
+        term: term.and_then(|term| term.to_str().ok()?.parse().ok()),
+        channel,
+        outgoing,
+        incoming: response.into_inner(),
+    })
+}
+
+impl Leader {
+    /// Sends the registration and waits for its answer.
+    pub(super) async fn register(&mut self, register: v1::Register) -> Result<v1::Registered, SessionError> {
+        let registration = async {
+            // If the leader has closed the stream already, its reason follows.
+            let _closed = send(&self.outgoing, FromWorker::Register(register)).await;
+            let mut answer = self.receive().await?;
+
+            // Older control plane versions do not ask for this confirmation.
+            if matches!(answer.message, Some(FromControlPlane::Confirm(_))) {
+                send(&self.outgoing, FromWorker::Confirmed(v1::Confirmed {})).await?;
+                answer = self.receive().await?;
+            }
+
+            match answer.message {
+                Some(FromControlPlane::Registered(registered)) => Ok(registered),
+                Some(_) | None => Err(SessionError::Closed),
+            }
+        };
+        tokio::time::timeout(REGISTRATION_TIMEOUT, registration)
+            .await
+            .map_err(|_| SessionError::NotRegistered)?
+    }
+
+    /// Waits for the leader's next message. Cancel safe.
+    pub(super) async fn receive(&mut self) -> Result<v1::ControlMessage, SessionError> {
+        let message = self.incoming.message().await;
+        message
+            .map_err(|status| SessionError::from_status(&self.endpoint, status))?
+            .ok_or(SessionError::Closed)
+    }
 }
 
 async fn send(outgoing: &mpsc::Sender<v1::WorkerMessage>, message: FromWorker) -> Result<(), SessionError> {
@@ -104,10 +115,4 @@ async fn send(outgoing: &mpsc::Sender<v1::WorkerMessage>, message: FromWorker) -
         message: Some(message),
     };
     outgoing.send(message).await.map_err(|_| SessionError::Closed)
-}
-
-/// Whether the control plane asks the worker to confirm that this connection is still in use.
-fn is_confirm_request(message: Option<&v1::ControlMessage>) -> bool {
-    let said = message.and_then(|message| message.message.as_ref());
-    matches!(said, Some(FromControlPlane::Confirm(_)))
 }

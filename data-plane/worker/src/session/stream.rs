@@ -119,9 +119,14 @@ impl Stream {
         }
     }
 
+    /// When the oldest unacknowledged heartbeat was sent.
+    pub(super) fn unanswered_since(&self) -> Option<Instant> {
+        self.sent_heartbeats.values().min().copied()
+    }
+
     pub(super) async fn silent_for_too_long(&self) {
-        match self.sent_heartbeats.values().min() {
-            Some(oldest) => tokio::time::sleep_until(*oldest + self.lease.duration()).await,
+        match self.unanswered_since() {
+            Some(oldest) => tokio::time::sleep_until(oldest + self.lease.duration()).await,
             None => std::future::pending().await,
         }
     }

@@ -50,6 +50,39 @@ async fn every_node_serves_consistent_configs_across_a_leader_kill() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn source_keeps_running_while_a_frozen_leader_is_replaced() {
+    let services = Services::require(&[Service::Kafka]).await.unwrap();
+    let mut group = Group::start(services.kafka_bootstrap()).await;
+    std::fs::write(group.file("in.txt"), "one\n").unwrap();
+    let config = source(&group.file("in.txt"), "group-frozen");
+    group.nodes[0].rest.create("source", config).await;
+    group.nodes[0].rest.wait_running("source", 1).await;
+
+    let leader = group.leading().await;
+    let logged_before = group.worker_log().len();
+    let frozen = group.nodes.remove(leader);
+    frozen.process.pause().unwrap();
+
+    // A read that a follower has forwarded to the frozen leader is repeated with the next one.
+    let follower = &group.nodes[0].rest;
+    assert_eq!(follower.get("/connectors").await, json!(["source"]));
+
+    let log = || group.worker_log().split_off(logged_before);
+    wait_until("the worker to register again", READY * 2, || async {
+        log().contains("registered with the control plane")
+    })
+    .await
+    .unwrap();
+    follower.wait_running("source", 1).await;
+    assert!(
+        !log().contains("has not renewed this worker's lease"),
+        "{}",
+        log()
+    );
+    assert!(!log().contains("unit ended"), "{}", log());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn dead_node_can_be_replaced_by_an_automatically_joining_node() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let mut group = Group::start(services.kafka_bootstrap()).await;
