@@ -5,11 +5,12 @@ mod store;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::sync::{oneshot, watch};
-use towpath_raft::{Leader, Role, StoreError, StoreMetrics};
+use towpath_raft::{Leader, Role, StoreError, StoreMetrics, Timing};
 use towpath_state::{ClusterState, Command, Outcome};
 use towpath_types::{NodeId, Revision};
 
@@ -17,10 +18,15 @@ pub(crate) use self::store::NodeStore;
 use crate::agenda::{Actor, Agenda, Event, Millis};
 
 pub(crate) const NODES: usize = 3;
-/// How long an isolated leader still considers itself the leader, matching the real store's limit.
-const STALE_LEADER_MS: Millis = 800;
+/// The real store's election timeout: how long the voters' promises to a leader run, and how long an isolated leader
+/// usually still considers itself the leader.
+const ELECTION_TIMEOUT_MS: Millis = 800;
+/// The longest time for which an isolated leader considers itself the leader if openraft is waiting for its disk.
+const STALLED_LEADER_MS: Millis = 6_000;
 /// The range of delays between the old leader's last message and the next election.
-const ELECTION_MS: std::ops::RangeInclusive<Millis> = 1_000..=2_200;
+const ELECTION_MS: std::ops::RangeInclusive<Millis> = ELECTION_TIMEOUT_MS..=2_200;
+/// The rate of a leader's clock, in percent. A slow clock prolongs its lease.
+const LEADER_CLOCK_PERCENT: u32 = 90;
 
 /// How long a write waits for a majority, matching the real store's limit.
 const QUORUM_MS: Millis = 10_000;
@@ -49,6 +55,8 @@ pub(crate) struct Replica {
     metrics: Vec<watch::Sender<StoreMetrics>>,
     /// When the latest proposal will be decided. Keeps proposals from overtaking each other.
     last_decision: Millis,
+    /// When a majority last answered this node, if it has been deposed.
+    deposed_at: Millis,
 }
 
 /// A committed command and its outcome.
@@ -67,8 +75,6 @@ pub(crate) struct Group {
     pub(crate) nodes: Vec<Replica>,
     /// The node that can commit writes. Another node may briefly still consider itself the leader.
     pub(crate) leader: Option<usize>,
-    /// When the group last had a leader.
-    lost_at: Millis,
     pub(crate) term: u64,
     /// The node that is cut off from its peers.
     pub(crate) isolated: Option<usize>,
@@ -96,6 +102,7 @@ impl Group {
             revisions: Vec::new(),
             metrics: Vec::new(),
             last_decision: 0,
+            deposed_at: 0,
         };
         Self {
             agenda: Arc::clone(agenda),
@@ -104,7 +111,6 @@ impl Group {
             log: Vec::new(),
             nodes: (0..NODES).map(replica).collect(),
             leader: Some(0),
-            lost_at: 0,
             term: 1,
             isolated: None,
             writes_may_fail: true,
@@ -151,20 +157,41 @@ impl Group {
         self.nodes[node].is_up && self.nodes[node].role == Role::Leader
     }
 
-    /// Whether a majority has acknowledged the node recently enough that no other node can be the leader yet.
+    /// Whether a majority has acknowledged the node recently enough for it to renew workers' leases.
+    pub(crate) fn leads_now(&self, node: usize) -> bool {
+        self.was_answered_within(node, Duration::from_millis(ELECTION_TIMEOUT_MS))
+    }
+
+    /// Whether the node answers reads from its own state. The length of the lease is the real store's.
     pub(crate) fn has_leader_lease(&self, node: usize) -> bool {
-        let counts = self.leader == Some(node) || self.agenda.now() <= self.lost_at + STALE_LEADER_MS;
-        self.believes_it_leads(node) && counts
+        let lease = Timing::leader_lease(Duration::from_millis(ELECTION_TIMEOUT_MS));
+        self.was_answered_within(node, lease * 100 / LEADER_CLOCK_PERCENT)
+    }
+
+    fn was_answered_within(&self, node: usize, period: Duration) -> bool {
+        let silence = Duration::from_millis(self.agenda.now() - self.nodes[node].deposed_at);
+        self.believes_it_leads(node) && (self.leader == Some(node) || silence <= period)
+    }
+
+    /// The node that considers itself the leader although it has been deposed.
+    pub(crate) fn deposed_leader(&self) -> Option<usize> {
+        (0..NODES).find(|node| self.believes_it_leads(*node) && self.leader != Some(*node))
     }
 
     /// Deposes the leader and schedules an election.
     pub(crate) fn lose_leader(&mut self) {
         let Some(old) = self.leader.take() else { return };
         let now = self.agenda.now();
-        self.lost_at = now;
+        self.nodes[old].deposed_at = now;
         self.term += 1;
         let term = self.term;
-        let notices = now + self.rng.random_range(0..=STALE_LEADER_MS);
+        let is_stalled = self.rng.random_bool(0.5);
+        let longest = if is_stalled {
+            STALLED_LEADER_MS
+        } else {
+            ELECTION_TIMEOUT_MS
+        };
+        let notices = now + self.rng.random_range(0..=longest);
         self.agenda
             .add(notices, Actor::Group(old), Event::NoticeLoss { node: old, term });
         let elected = now + self.rng.random_range(ELECTION_MS);

@@ -60,7 +60,7 @@ impl ClusterStore for NodeStore {
 
     async fn ensure_linearizable(&self) -> Result<(), StoreError> {
         self.check()?;
-        if lock(&self.group).leader == Some(self.node) {
+        if lock(&self.group).has_leader_lease(self.node) {
             return Ok(());
         }
         Err(StoreError::NoQuorum { waited_ms: 10_000 })
@@ -92,7 +92,7 @@ impl ClusterStore for NodeStore {
     }
 
     fn leads_now(&self) -> bool {
-        lock(&self.group).has_leader_lease(self.node)
+        lock(&self.group).leads_now(self.node)
     }
 
     async fn shutdown(&self) {}

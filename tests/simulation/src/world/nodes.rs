@@ -53,7 +53,10 @@ impl World {
     }
 
     pub(super) fn plan_user(&mut self) {
-        let at = self.now() + self.rng.random_range(20..=1_200);
+        // A stale read needs a write to the new leader and a read from the old one in quick succession.
+        let has_deposed_leader = lock(&self.group).deposed_leader().is_some();
+        let longest_pause = if has_deposed_leader { 100 } else { 1_200 };
+        let at = self.now() + self.rng.random_range(20..=longest_pause);
         self.agenda.add(at, Actor::User(0), Event::Act);
     }
 
@@ -65,7 +68,19 @@ impl World {
         let now = self.now();
         let (number, request) = self.users.act(&mut self.rng, &workers, now);
         self.ask(number, request);
+        self.read_from_deposed_leader();
         self.plan_user();
+    }
+
+    /// Reads every connector from the node that is most likely to give a stale answer.
+    fn read_from_deposed_leader(&mut self) {
+        let Some(node) = lock(&self.group).deposed_leader() else {
+            return;
+        };
+        for name in self.users.names() {
+            let number = self.users.ask_for(&name, self.now());
+            self.ask_node(node, number, users::Request::Read(name));
+        }
     }
 
     /// Sends a request to a node that considers itself the leader, or else to a random node.
@@ -78,6 +93,10 @@ impl World {
             0 => self.rng.random_range(0..NODES),
             count => leading[self.rng.random_range(0..count)],
         };
+        self.ask_node(node, number, request);
+    }
+
+    fn ask_node(&mut self, node: usize, number: u64, request: users::Request) {
         let store = self.nodes[node].as_ref().map(|node| Arc::clone(&node.store));
         if let Some(store) = store {
             users::ask(number, request, store, Arc::clone(&self.agenda), &mut self.tasks);
