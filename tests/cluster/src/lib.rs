@@ -19,6 +19,7 @@ pub mod replicated;
 pub mod run;
 pub mod settled;
 pub mod shell;
+pub mod silent_leader;
 pub mod watch;
 pub mod work;
 

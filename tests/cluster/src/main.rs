@@ -111,6 +111,13 @@ fn tell(seed: u64, outcome: &Result<Report, RunError>, took: Duration) -> io::Re
                 report.requests,
                 report.settled_after.as_secs_f64()
             )?;
+            if let Some(gap) = report.silent_leader_gap {
+                let seconds = gap.as_secs_f64();
+                writeln!(
+                    out,
+                    "  the longest gap in the data with a frozen or cut-off leader was {seconds:.1} s"
+                )?;
+            }
             if let Some(stayed) = report.stayed {
                 writeln!(
                     out,

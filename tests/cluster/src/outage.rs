@@ -1,4 +1,4 @@
-//! The first phase of an at-least-once run: the whole control plane is down for longer than the lease. The workers have no
+//! The second phase of an at-least-once run: the whole control plane is down for longer than the lease. The workers have no
 //! `offset.storage.topic`, and nothing else is broken yet, so any duplicate is due to this outage.
 
 use std::time::Duration;

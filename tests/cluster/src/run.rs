@@ -20,6 +20,7 @@ use crate::outage::Outage;
 use crate::plan::{Delivery, Plan};
 use crate::settled;
 use crate::shell::ShellError;
+use crate::silent_leader::SilentLeader;
 use crate::watch::Watch;
 use crate::work::Work;
 
@@ -54,6 +55,8 @@ pub struct Report {
     pub hanging: usize,
     /// Source tasks that stayed on their workers through the outage of the control plane; `None` in a run without one.
     pub stayed: Option<usize>,
+    /// The longest gap in the data while the leader was frozen or cut off; `None` in a run without those faults.
+    pub silent_leader_gap: Option<Duration>,
 }
 
 struct Run<'a> {
@@ -122,6 +125,18 @@ impl Run<'_> {
         self.journal.note("everything runs");
         let stop = CancellationToken::new();
         let mut numbers = self.work.begin(self.plan)?;
+
+        let silent_leader = SilentLeader {
+            cluster: &self.cluster,
+            api: self.users.api(),
+            watch: &self.watch,
+            work: &self.work,
+            journal: &self.journal,
+        };
+        let found = silent_leader.run(&numbers).await?;
+        self.report.silent_leader_gap = Some(found.longest_gap);
+        self.report.violations.extend(found.violations);
+
         if self.plan.delivery == Delivery::AtLeastOnce {
             let outage = Outage {
                 cluster: &self.cluster,
@@ -134,6 +149,7 @@ impl Run<'_> {
             self.report.stayed = Some(found.stayed);
             self.report.violations.extend(found.violations);
         }
+
         let mut users = self.users.begin(self.plan.seed, &stop);
         faults::carry_out(self.plan, &self.cluster, &self.journal).await?;
         self.journal.note("all faults are repaired");

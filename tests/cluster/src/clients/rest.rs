@@ -40,6 +40,19 @@ impl Rest {
         Ok((status, serde_json::from_str(&text).unwrap_or(Value::Null)))
     }
 
+    /// Whether the node's metrics say that it is the leader.
+    ///
+    /// # Errors
+    /// If there is no response.
+    pub async fn is_leader(&self) -> Result<bool, reqwest::Error> {
+        let response = self.client.get(format!("{}/metrics", self.base)).send().await?;
+        Ok(response
+            .text()
+            .await?
+            .lines()
+            .any(|line| line == "towpath_leads 1"))
+    }
+
     pub(super) async fn ask(&self, request: &Request, template: &[(String, String)]) -> RequestResult {
         let (method, path, body) = in_http(request, template);
         let (status, body) = match self.call(method, &path, body.as_ref()).await {
