@@ -29,6 +29,7 @@ mod standby_names;
 mod stream;
 mod task;
 mod validation;
+mod writes;
 
 use towpath_connect::{Plugin, PluginFactory};
 

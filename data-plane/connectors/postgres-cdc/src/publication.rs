@@ -14,6 +14,7 @@ use crate::database::{Database, UNDEFINED_TABLE, is_true, joined, parsed, quoted
 use crate::partitions::Partitions;
 use crate::settings::{Creation, ReplicaIdentity, Settings};
 use crate::slot;
+use crate::writes::{CHECKS_GENERATED, refuse_unwritable};
 
 /// The errors of a statement whose catalog rows were changed by another session after they were read: a missing table,
 /// schema or entry, and a duplicate publication or entry.
@@ -25,8 +26,8 @@ pub(crate) const LACKS_IDENTITY: &str = "c.relkind = 'r' AND c.relreplident <> '
     AND (c.relreplident = 'd' AND i.indisprimary OR c.relreplident = 'i' AND i.indisreplident))";
 
 /// The comment on a publication that has stored generated columns only because PostgreSQL 18 would otherwise reject writes
-/// with `REPLICA IDENTITY FULL`. An ordered source discards their values. Without this comment, the user has chosen to publish
-/// them, and they are copied as plain columns. Databases store the text, so it must not change.
+/// with `REPLICA IDENTITY FULL`. The source discards their values. Without this comment, the user has chosen to publish
+/// them, and they are captured as plain columns. Databases store the text, so it must not change.
 pub(crate) const DISCARD_GENERATED: &str = "Towpath discards generated values";
 
 pub(crate) enum Prepared {
@@ -65,7 +66,10 @@ pub(crate) async fn prepare(database: &mut Database, has_position: bool) -> Resu
                 quote_identifier(name)
             )));
         }
-        (None, Creation::AllTables) => create(" FOR ALL TABLES"),
+        (None, Creation::AllTables) => {
+            refuse_unwritable(database, None).await?;
+            create(" FOR ALL TABLES")
+        }
         (None, Creation::NoTables) => create(""),
         (Some(row), Creation::Filtered) if is_true(row, 0) && !is_ordered => {
             return Err(ConnectorError::config(format!(
@@ -82,17 +86,9 @@ pub(crate) async fn prepare(database: &mut Database, has_position: bool) -> Resu
                 return Ok(Prepared::Existing(Vec::new()));
             }
             let tables = publishable(database, tables).await?;
-            let list = joined(tables.iter().map(|table| format!("ONLY {}", quoted(&table.id))));
             match existing {
-                None if !tables.is_empty() => create(&format!(" FOR TABLE {list}")),
-                None if settings.common.auto_backfill.is_some() => create(""),
-                None => {
-                    return Err(ConnectorError::config(format!(
-                        "the publication `{name}` cannot be created because the filters match no table; check \
-                         `table.include.list` and `schema.include.list`"
-                    )));
-                }
                 Some(oid) => return update(database, oid, &tables).await.map(Prepared::Existing),
+                None => create(&initial_tables(database, &tables).await?),
             }
         }
         (Some(_), _) => return Ok(Prepared::Existing(Vec::new())),
@@ -107,6 +103,28 @@ pub(crate) async fn prepare(database: &mut Database, has_position: bool) -> Resu
         outcome => outcome?,
     }
     Ok(Prepared::Created)
+}
+
+/// Returns the `FOR TABLE` clause of a new `filtered` publication.
+async fn initial_tables(database: &mut Database, tables: &[ListedTable]) -> Result<String> {
+    // With `auto.backfill`, unwritable tables have been removed from the list, and are added once they are fixed.
+    if database.settings.common.auto_backfill.is_none() {
+        if tables.is_empty() {
+            return Err(ConnectorError::config(format!(
+                "the publication `{}` cannot be created because the filters match no table; check \
+                 `table.include.list` and `schema.include.list`",
+                database.settings.publication.name
+            )));
+        }
+        refuse_unwritable(database, Some(&Vec::from_iter(tables))).await?;
+    }
+
+    let list = joined(tables.iter().map(|table| format!("ONLY {}", quoted(&table.id))));
+    Ok(if list.is_empty() {
+        list
+    } else {
+        format!(" FOR TABLE {list}")
+    })
 }
 
 /// Whether the publication names all of these tables except the partitions, and no other.
@@ -127,16 +145,16 @@ pub(crate) fn create_statement(settings: &Settings, version: u32, tables: &str) 
     };
     let name = quote_identifier(&settings.publication.name);
     let create = format!("CREATE PUBLICATION {name}{tables}{options}");
-    if creates_with_generated(settings, version) {
+    if creates_with_generated(version) {
         format!("{create}; {}", publish_generated_sql(settings))
     } else {
         create
     }
 }
 
-/// Whether a new publication gets [`publish_generated_sql`]. In the default format, that would change the records.
-pub(crate) fn creates_with_generated(settings: &Settings, version: u32) -> bool {
-    settings.ordered.is_some() && version >= 180_000
+/// Whether a new publication gets [`publish_generated_sql`]. Every one does, because tables and columns can be added later.
+pub(crate) fn creates_with_generated(version: u32) -> bool {
+    version >= CHECKS_GENERATED
 }
 
 /// The comment comes first, so that the source never takes the columns for plain ones.
@@ -196,7 +214,9 @@ async fn update(database: &mut Database, publication: u32, wanted: &[ListedTable
         // A new partition has been published through its parent since its creation.
         let partitions = Partitions::read(&mut database.connection).await?;
         let new = missing.filter(|table| !partitions.ancestors(table.oid).any(|oid| present.contains(&oid)));
-        unpublished.extend(new.map(|table| table.id.clone()));
+        let new = Vec::from_iter(new);
+        refuse_unwritable(database, Some(&new)).await?;
+        unpublished.extend(new.iter().map(|table| table.id.clone()));
         run(database, &format!("ALTER PUBLICATION {name} ADD TABLE {added}")).await?;
         info!(
             publication = name,
@@ -251,8 +271,19 @@ async fn run(database: &mut Database, statement: &str) -> Result<()> {
 
 async fn set_replica_identities(database: &mut Database, tables: &[ListedTable]) -> Result<()> {
     let settings = database.settings.clone();
-    for table in tables {
-        if let Some(wanted) = settings.replica_identity(&table.id) {
+    let configured = tables
+        .iter()
+        .filter_map(|table| Some((table, settings.replica_identity(&table.id)?)));
+    let configured = Vec::from_iter(configured);
+    if configured.is_empty() {
+        return Ok(());
+    }
+
+    let restricted = partly_published_tables(&mut database.connection, &settings).await?;
+    for (table, wanted) in configured {
+        if *wanted == ReplicaIdentity::Full && restricted.contains(&table.oid) {
+            warn_of_restriction(table);
+        } else {
             set_replica_identity(database, table, wanted).await?;
         }
     }
@@ -283,16 +314,20 @@ async fn prepare_partitions(database: &mut Database, captured: &[ListedTable]) -
         }
         let mut family = partitions.ancestors(table.oid).chain([table.oid]);
         if family.any(|oid| restricted.contains(&oid)) {
-            warn!(
-                partition = %table.id,
-                "`replica.identity.autoset.values` is not applied to this partition, because a column list or a \
-                 generated column could make the server reject its updates and deletes"
-            );
+            warn_of_restriction(&table);
         } else {
             set_replica_identity(database, &table, &ReplicaIdentity::Full).await?;
         }
     }
     Ok(())
+}
+
+fn warn_of_restriction(table: &ListedTable) {
+    warn!(
+        table = %table.id,
+        "`replica.identity.autoset.values` is not applied to this table, because a column list or a generated column \
+         could make the server reject its updates and deletes"
+    );
 }
 
 /// The tables of which some publication may omit a column. The server requires a published replica identity.
@@ -307,15 +342,12 @@ pub(crate) async fn partly_published_tables(
     let sql = match connection.server_version() {
         ..150_000 => return Ok(BTreeSet::new()),
         150_000..180_000 => LISTED.to_owned(),
-        180_000.. if settings.ordered.is_some() => format!(
+        180_000.. => format!(
             "{LISTED} UNION SELECT attrelid FROM pg_attribute JOIN pg_class c \
                ON c.oid = ANY (attrelid || ARRAY(SELECT relid::oid FROM pg_partition_ancestors(attrelid))) \
              WHERE attgenerated <> '' AND NOT attisdropped AND (attgenerated = 'v' OR EXISTS ( \
                SELECT FROM pg_publication p WHERE pubgencols = 'n' AND (pubname = {} OR {IN_PUBLICATION})))",
             quote_literal(&settings.publication.name)
-        ),
-        180_000.. => format!(
-            "{LISTED} UNION SELECT attrelid FROM pg_catalog.pg_attribute WHERE attgenerated <> '' AND NOT attisdropped"
         ),
     };
     let rows = connection.query(&sql).await?;
@@ -426,11 +458,8 @@ pub(crate) async fn unpublished_columns(
         ..120_000 => return Ok(Vec::new()),
         120_000..150_000 => "a.attgenerated = ''",
         150_000..180_000 => "COALESCE(a.attnum = ANY (r.prattrs), a.attgenerated = '')",
-        version if creates_with_generated(settings, version) => {
-            "COALESCE(a.attnum = ANY (r.prattrs), a.attgenerated = '' OR a.attgenerated = 's' AND (p.oid IS NULL OR p.pubgencols = 's'))"
-        }
         180_000.. => {
-            "COALESCE(a.attnum = ANY (r.prattrs), a.attgenerated = '' OR a.attgenerated = 's' AND p.pubgencols = 's')"
+            "COALESCE(a.attnum = ANY (r.prattrs), a.attgenerated = '' OR a.attgenerated = 's' AND (p.oid IS NULL OR p.pubgencols = 's'))"
         }
     };
     let sql = format!(
@@ -453,4 +482,26 @@ pub(crate) async fn unpublished_columns(
         })
     });
     Ok(columns.collect())
+}
+
+/// The generated columns that the server sends only to keep the table writable. Debezium's publication would omit them,
+/// and so do the records. With `auto.backfill`, records have generated columns anyway.
+pub(crate) async fn discarded_columns(
+    connection: &mut Connection,
+    settings: &Settings,
+    table: u32,
+) -> Result<Vec<String>> {
+    if connection.server_version() < CHECKS_GENERATED || settings.common.auto_backfill.is_some() {
+        return Ok(Vec::new());
+    }
+
+    let sql = format!(
+        "SELECT a.attname FROM pg_catalog.pg_attribute a LEFT JOIN pg_catalog.pg_publication p ON p.pubname = {} \
+         WHERE a.attrelid = {table} AND a.attgenerated = 's' AND NOT a.attisdropped \
+         AND (p.oid IS NULL OR pg_catalog.obj_description(p.oid, 'pg_publication') = '{DISCARD_GENERATED}') AND NOT EXISTS ( \
+           SELECT FROM pg_catalog.pg_publication_rel WHERE prpubid = p.oid AND prrelid = {table} AND prattrs IS NOT NULL)",
+        quote_literal(&settings.publication.name)
+    );
+    let rows = connection.query(&sql).await?;
+    Ok(rows.iter().filter_map(|row| parsed(row, 0)).collect())
 }

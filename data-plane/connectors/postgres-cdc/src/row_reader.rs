@@ -24,7 +24,7 @@ use crate::database::{Database, joined, parsed};
 use crate::on_demand::visibility::{Gate, may_split_record};
 use crate::on_demand::{Reader, is_locked};
 use crate::position::Position;
-use crate::publication::{row_filters, unpublished_columns};
+use crate::publication::{discarded_columns, row_filters, unpublished_columns};
 use crate::record_key::describe_unpublished;
 use crate::records::Records;
 use crate::settings::Settings;
@@ -80,6 +80,7 @@ impl PostgresSession {
             unpublished_columns(&mut self.database.connection, settings, &[reader.oid]).await?;
         // With `auto.backfill`, the task reads the generated columns of a change from the table.
         unpublished.retain(|one| !one.is_generated || settings.common.auto_backfill.is_none());
+        let discarded = discarded_columns(&mut self.database.connection, settings, reader.oid).await?;
         let modes = &settings.common.modes;
         let has_two_money_forms = modes.decimal == DecimalMode::String
             && !modes.release.is_at_least(3, 6)
@@ -91,6 +92,9 @@ impl PostgresSession {
                     return Err(ConnectorError::config(describe_unpublished(table, one)));
                 }
                 Some(_) => variations.push((index, Variation::Omitted)),
+                None if discarded.contains(&column.name) && !reader.captured.layout.is_key_column(index) => {
+                    variations.push((index, Variation::Omitted));
+                }
                 None if has_two_money_forms && column.type_name == "money" => {
                     let (read, streamed) = (Value::from("1.0"), Value::from("1.00"));
                     variations.push((index, Variation::Spelled { read, streamed }));

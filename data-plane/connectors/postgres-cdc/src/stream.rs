@@ -3,6 +3,7 @@
 mod bookmark;
 mod completion;
 mod decoder;
+mod discard;
 mod feed;
 mod key_guard;
 mod link;
@@ -135,6 +136,7 @@ impl Stream {
                     if let Message::Type { oid, schema, name } = &message {
                         self.database.catalog.announce_type(*oid, schema, name);
                     }
+                    self.decoder.relations.discard_generated(&mut message)?;
                     if let Some(relation) = self.decoder.needed_relation(&message) {
                         self.describe(relation, records).await?;
                     }

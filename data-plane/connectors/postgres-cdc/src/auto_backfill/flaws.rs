@@ -5,6 +5,7 @@ use towpath_postgres_wire::quote_identifier;
 use super::survey::{Attribute, Relation, Survey, Surveyed};
 use crate::database::quoted;
 use crate::settings::Settings;
+use crate::writes::rejection;
 
 impl Survey {
     pub(super) fn flaw(&self, table: &Surveyed, settings: &Settings) -> Option<String> {
@@ -57,10 +58,7 @@ impl Survey {
     }
 
     pub(crate) fn rejects_writes(&self, relation: &Relation) -> bool {
-        let is_omitted = |one: &Attribute| one.is_generated && !one.is_published;
-        let is_missing = !relation.has_full_identity && relation.identity.is_empty();
-        let is_incomplete = self.checks_generated_identity && relation.identity_columns().any(is_omitted);
-        !relation.is_partitioned && (is_missing || is_incomplete)
+        rejection(relation, self.checks_generated_identity).is_some()
     }
 
     /// Describes a table whose changes the server does not send under its name, even if it is in the publication.

@@ -12,6 +12,7 @@ use crate::database::{is_true, joined, parsed};
 use crate::partitions::Partitions;
 use crate::publication::{DISCARD_GENERATED, creates_with_generated, unpublished_columns};
 use crate::settings::Settings;
+use crate::writes::CHECKS_GENERATED;
 
 /// The lowest OID of a type that is not built in.
 pub(crate) const FIRST_USER_OID: u32 = 16384;
@@ -41,8 +42,8 @@ const ATTRIBUTES: &str = "SELECT a.attrelid, a.attname, a.atttypid, a.atttypmod,
     a.attnotnull AND NOT EXISTS (SELECT FROM pg_catalog.pg_constraint n WHERE n.conrelid = a.attrelid \
       AND n.contype = 'n' AND NOT n.convalidated AND n.conkey = ARRAY[a.attnum]), a.atthasmissing, \
     CASE WHEN a.attgenerated <> '' THEN (SELECT d.oid FROM pg_catalog.pg_attrdef d WHERE d.adrelid = a.attrelid \
-      AND d.adnum = a.attnum) END, pg_catalog.has_column_privilege(a.attrelid, a.attnum, 'SELECT') \
-    FROM pg_catalog.pg_attribute a WHERE a.attnum > 0";
+      AND d.adnum = a.attnum) END, pg_catalog.has_column_privilege(a.attrelid, a.attnum, 'SELECT'), \
+    a.attgenerated = 'v' FROM pg_catalog.pg_attribute a WHERE a.attnum > 0";
 
 /// The state of the catalog at one moment, provided that it is read in a `REPEATABLE READ` transaction.
 pub(crate) struct Survey {
@@ -118,6 +119,7 @@ pub(crate) struct Attribute {
     /// Whether the rows that are older than the column have a value that is stored only in the catalog.
     pub(crate) has_missing_value: bool,
     pub(crate) is_generated: bool,
+    pub(crate) is_virtual: bool,
     pub(crate) is_readable: bool,
     pub(crate) is_published: bool,
     /// See [`Column::parts`].
@@ -173,7 +175,7 @@ impl Survey {
             role: role.first().and_then(|row| parsed(row, 0)).unwrap_or_default(),
             tables,
             publication,
-            checks_generated_identity: connection.server_version() >= 180_000,
+            checks_generated_identity: connection.server_version() >= CHECKS_GENERATED,
         })
     }
 }
@@ -192,7 +194,7 @@ impl Publication {
             return Ok(Self {
                 is_via_root: settings.publication.is_via_root,
                 has_all_operations: true,
-                discards_generated: creates_with_generated(settings, connection.server_version()),
+                discards_generated: creates_with_generated(connection.server_version()),
                 ..Self::default()
             });
         };
@@ -352,6 +354,7 @@ impl Attribute {
             is_required: is_true(row, 5),
             has_missing_value: is_true(row, 6),
             is_generated: expression.is_some(),
+            is_virtual: is_true(row, 9),
             is_readable: row.text(8) != Some("f"),
             is_published: true,
             is_enum: is_enum && expression.is_none(),
@@ -379,7 +382,7 @@ fn modes_digest(options: &TypeOptions) -> u64 {
     ])
 }
 
-async fn read_relations(
+pub(crate) async fn read_relations(
     connection: &mut Connection,
     settings: &Settings,
     oids: &[u32],

@@ -7,6 +7,7 @@ use towpath_connect::{ConnectorError, ErrorKind, Result, SchemaRef};
 use towpath_postgres_wire::{Message, Relation, Tuple};
 
 use super::completion::{Completion, with_generated_columns};
+use super::discard::Discarded;
 use super::key_guard::{Doubt, KeyGuard, NewKeys};
 use super::reselect::Reselection;
 use crate::auto_backfill::{Reaction, TableKey};
@@ -22,10 +23,13 @@ pub(super) struct Relations {
     excluded: HashSet<u32>,
     /// With `auto.backfill`, the names of the captured tables that could not be described.
     undescribed: HashMap<u32, String>,
+    /// Whether any table has had discarded columns. Most streams then need no lookup per change.
+    has_discarded: bool,
 }
 
 struct Announced {
     relation: Relation,
+    discarded: Option<Discarded>,
     captured: Captured,
     reselection: Option<Reselection>,
     key_guard: Option<KeyGuard>,
@@ -50,6 +54,7 @@ impl Announced {
         let settings = database.settings.clone();
         let is_copied = settings.common.auto_backfill.is_some() && !settings.common.signals.is_table(id);
         let mut complete = relation.clone();
+        let discarded = Discarded::take_from(&mut complete, database).await?;
         if is_copied {
             complete = with_generated_columns(complete, database).await?;
         }
@@ -68,6 +73,7 @@ impl Announced {
                 observed: None,
             }),
             relation,
+            discarded,
             captured,
             key_guard,
         })
@@ -106,8 +112,30 @@ impl Relations {
             }
             announced => Some(announced?),
         };
+        self.has_discarded |= announced.as_ref().is_some_and(|table| table.discarded.is_some());
         self.tables.insert(oid, announced);
         Ok(())
+    }
+
+    /// Removes the discarded columns from a row change. Must be called before anything else reads its cells.
+    pub(super) fn discard_generated(&self, message: &mut Message) -> Result<()> {
+        let (oid, tuples) = match message {
+            _ if !self.has_discarded => return Ok(()),
+            Message::Insert { relation, new } => (*relation, [None, Some(new)]),
+            Message::Update {
+                relation, old, new, ..
+            } => (*relation, [old.as_mut(), Some(new)]),
+            Message::Delete { relation, old, .. } => (*relation, [Some(old), None]),
+            _ => return Ok(()),
+        };
+        let table = self.tables.get(&oid).and_then(Option::as_ref);
+        let Some(discarded) = table.and_then(|table| table.discarded.as_ref()) else {
+            return Ok(());
+        };
+        tuples
+            .into_iter()
+            .flatten()
+            .try_for_each(|tuple| discarded.remove_from(tuple))
     }
 
     /// With `auto.backfill`, compares a change with the baseline, and returns whether it is emitted. `partition` is the

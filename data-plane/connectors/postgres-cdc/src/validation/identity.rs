@@ -3,14 +3,17 @@
 
 use std::collections::BTreeMap;
 
-use towpath_postgres_wire::{Connection, Error, Tuple, quote_literal};
+use towpath_cdc::validation::MAX_LISTED;
+use towpath_connect::ConnectorError;
+use towpath_postgres_wire::{Connection, Error, Tuple};
 
 use super::advice::full_identity;
 use super::publication::Publication;
 use super::tables::{Table, Tables};
 use super::{Findings, names};
 use crate::database::{is_true, parsed};
-use crate::settings::{ReplicaIdentity, Settings};
+use crate::settings::ReplicaIdentity;
+use crate::writes::unwritable_tables;
 
 const KEY: &str = "publication.name";
 
@@ -109,33 +112,42 @@ impl<'a> Identities<'a> {
         &self,
         connection: &mut Connection,
         findings: &mut Findings,
-    ) -> Result<(), Error> {
+    ) -> Result<(), ConnectorError> {
         let published = self.publication.tables_needing_identity();
         let mut keyless = published.clone();
         keyless.retain(|table| self.identity(table) == Some(Identity::Missing));
         check_keyless(connection, keyless, self.publication.tables, findings).await?;
-        if connection.server_version() < 180_000 {
-            return Ok(());
-        }
-        let sql = unpublished_generated_columns(self.publication.settings);
-        let generated = by_oid(connection.query(&sql).await?);
-        let is_affected = |table: &&Table| match (generated.get(&table.oid), self.identity(table)) {
-            (Some(_), Some(Identity::Full)) => true,
-            (Some(row), Some(Identity::PrimaryKey)) => is_true(row, 1),
-            (Some(row), Some(Identity::Index)) => is_true(row, 2),
-            _ => false,
-        };
-        let affected: Vec<_> = published.iter().copied().filter(is_affected).collect();
-        if !affected.is_empty() {
-            let message = format!(
-                "the publication makes the server refuse UPDATE and DELETE on these tables, whose replica identity has a \
-                 generated column that is not published: {}; once the publication exists, run `ALTER PUBLICATION {} SET \
-                 (publish_generated_columns = stored);`. A virtual column cannot be published, so its table needs an \
-                 identity without it",
-                names(&affected),
-                self.publication.quoted
-            );
-            findings.warning(KEY, message);
+
+        let is_full = |table: &&&Table| self.configured(table) == Some(&ReplicaIdentity::Full);
+        let full = published.iter().filter(is_full).map(|table| table.oid).collect();
+        let unwritable = unwritable_tables(connection, self.publication.settings, &full).await?;
+        let affected = unwritable.iter().filter_map(|found| {
+            let table = published.iter().find(|table| table.oid == found.oid)?;
+            // Another configured identity replaces the current one before the table is published.
+            (self.configured(table).is_none() || is_full(&table)).then_some((found, *table))
+        });
+        for (found, table) in affected.take(MAX_LISTED) {
+            let is_published = self.publication.publishes(table);
+            // With `auto.backfill`, the task withholds such a table from a `filtered` publication, and keeps running.
+            if !is_published && !self.publication.withholds_unwritable() {
+                findings.error(KEY, found.refusal());
+            } else if found.is_configured {
+                let message = format!(
+                    "`FULL` is not applied, because the server would refuse UPDATE and DELETE on {}",
+                    found.description
+                );
+                findings.warning("replica.identity.autoset.values", message);
+            } else {
+                let message = format!(
+                    "the publication makes the server refuse UPDATE and DELETE on {}",
+                    found.description
+                );
+                if is_published {
+                    findings.data_loss(KEY, message);
+                } else {
+                    findings.warning(KEY, message);
+                }
+            }
         }
         Ok(())
     }
@@ -185,17 +197,4 @@ async fn check_keyless(
         }
     }
     Ok(())
-}
-
-/// A query for the tables with such columns, and whether one is in the primary key or in the identity index.
-fn unpublished_generated_columns(settings: &Settings) -> String {
-    let name = quote_literal(&settings.publication.name);
-    format!(
-        "SELECT a.attrelid, bool_or(i.indisprimary), bool_or(i.indisreplident) FROM pg_catalog.pg_attribute a \
-         LEFT JOIN pg_catalog.pg_index i ON i.indrelid = a.attrelid AND a.attnum = ANY (i.indkey) \
-         WHERE NOT a.attisdropped AND (a.attgenerated = 'v' OR a.attgenerated = 's' AND NOT EXISTS ( \
-           SELECT FROM pg_catalog.pg_publication p \
-           LEFT JOIN pg_catalog.pg_publication_rel r ON r.prpubid = p.oid AND r.prrelid = a.attrelid \
-           WHERE p.pubname = {name} AND COALESCE(a.attnum = ANY (r.prattrs), p.pubgencols = 's'))) GROUP BY 1"
-    )
 }

@@ -6,7 +6,7 @@ use towpath_connect::ConnectorError;
 use towpath_postgres_wire::{Connection, Error};
 
 use super::script::Script;
-use super::tables::Tables;
+use super::tables::{Table, Tables};
 use super::{Findings, names};
 use crate::auto_backfill::survey::Publication;
 use crate::database::parsed;
@@ -49,6 +49,24 @@ pub(super) async fn check(
                 findings,
                 &format!("a {kind} column is added to {names}"),
                 "add a primary key first",
+            );
+        }
+        let has_condition = |table: &Table| {
+            let filter = settings
+                .conditions
+                .filter(&table.id.namespace, &table.id.name, std::iter::empty());
+            table.is_captured && filter.is_some()
+        };
+        let filtered = tables.matching(&has_condition);
+        if !is_enabled && !is_required && !filtered.is_empty() {
+            let fix = format!(
+                "a row condition needs `REPLICA IDENTITY FULL`, so add only stored generated columns, or set `{KEY}=true` \
+                 to get an event trigger that keeps the table writable"
+            );
+            warn(
+                findings,
+                &format!("a virtual column is added to {}", names(&filtered)),
+                &fix,
             );
         }
         // Without the trigger, every table has this risk.

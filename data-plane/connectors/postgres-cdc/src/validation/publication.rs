@@ -12,6 +12,7 @@ use super::server::{Hosting, Server};
 use super::tables::{Table, Tables};
 use super::{Findings, USER, names};
 use crate::database::{is_true, joined, parsed};
+use crate::publication::create_statement;
 use crate::settings::{Creation, Settings};
 
 const NAME: &str = "publication.name";
@@ -29,6 +30,7 @@ pub(super) struct Publication<'a> {
     pub(super) tables: &'a Tables,
     pub(super) quoted: String,
     existing: Option<Existing>,
+    server_version: u32,
 }
 
 struct Existing {
@@ -84,11 +86,17 @@ impl<'a> Publication<'a> {
             tables,
             quoted: quote_identifier(&settings.publication.name),
             existing,
+            server_version: connection.server_version(),
         })
     }
 
     fn creation(&self) -> Creation {
         self.settings.publication.creation
+    }
+
+    /// Whether the task omits a table whose writes the server would refuse, instead of failing.
+    pub(super) fn withholds_unwritable(&self) -> bool {
+        self.creation() == Creation::Filtered && self.settings.common.auto_backfill.is_some()
     }
 
     /// Whether the table's changes will be published once the task has started.
@@ -174,15 +182,10 @@ impl<'a> Publication<'a> {
             _ if captured.is_empty() => (captured, String::new()),
             _ => (captured, format!(" FOR TABLE {}", publication_list(captured))),
         };
-        let options = if self.is_via_root() {
-            " WITH (publish_via_partition_root = true)"
-        } else {
-            ""
-        };
         format!(
-            "{}CREATE PUBLICATION {}{contents}{options};",
+            "{}{};",
             missing_identities(published, self.tables),
-            self.quoted
+            create_statement(self.settings, self.server_version, &contents)
         )
     }
 

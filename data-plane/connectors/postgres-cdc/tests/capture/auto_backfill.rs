@@ -441,7 +441,9 @@ async fn validation_rejects_tables_that_do_not_fit_into_an_offset() {
 
 #[tokio::test]
 async fn locked_table_with_a_generated_column_does_not_stop_the_others() {
-    let generated = "ALTER TABLE t ADD x int GENERATED ALWAYS AS (v * 2) STORED";
+    // The connector's own publication would have the values on PostgreSQL 18, and the task would not read the table.
+    let generated =
+        "ALTER TABLE t ADD x int GENERATED ALWAYS AS (v * 2) STORED; CREATE PUBLICATION dbz_publication";
     let mut pipeline = Pipeline::create(&format!("{PLAIN}; {generated}")).await;
     let mut task = pipeline.start(None).await;
     pipeline.database.sql("UPDATE t SET v = v + 1").await;

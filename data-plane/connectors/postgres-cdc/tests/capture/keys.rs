@@ -115,7 +115,7 @@ async fn advice_for_an_unlogged_key_gets_past_the_delete_and_keeps_later_ones() 
 async fn generated_key_column_is_not_dropped_from_the_key() {
     let mut database = Database::create(
         "CREATE TABLE t (tenant int, name text, login text GENERATED ALWAYS AS (lower(name)) STORED, \
-         PRIMARY KEY (tenant, login))",
+         PRIMARY KEY (tenant, login)); CREATE PUBLICATION dbz_publication FOR ALL TABLES",
     )
     .await;
     let words = "public.t lack the key column `login`";

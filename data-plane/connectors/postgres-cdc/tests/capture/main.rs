@@ -8,6 +8,7 @@ mod advice;
 mod auto_backfill;
 mod failover;
 mod findings;
+mod generated;
 mod identity_trigger;
 mod keys;
 mod metrics;

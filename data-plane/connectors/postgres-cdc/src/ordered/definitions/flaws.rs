@@ -231,6 +231,20 @@ impl<'a> Inspector<'a> {
 
     /// Publishing generated columns is only advice, because it changes what the publication's other readers receive.
     fn restricted_advice(&self, definition: &Definition, relation: &Relation) -> String {
+        let is_virtual = |one: &&Attribute| one.is_virtual && !one.column.is_dropped();
+        if let Some(column) = relation
+            .attributes
+            .iter()
+            .find(is_virtual)
+            .filter(|_| definition.filter.is_some())
+        {
+            return format!(
+                "drop the virtual column `{}` or recreate it as `STORED`, or else remove the row condition and use a \
+                 primary key as its replica identity",
+                column.name
+            );
+        }
+
         let first_step = match definition.filter {
             Some(_) => "remove its row condition and ",
             None => "",

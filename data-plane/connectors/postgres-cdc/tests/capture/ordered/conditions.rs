@@ -6,7 +6,7 @@ use towpath_copy::keys::WHERE;
 use towpath_copy::messages::{LoadMode, ScanRequest};
 
 use super::follower::Follower;
-use crate::support::{Database, connector};
+use crate::support::{Database, connector, warnings};
 
 const TABLES: &str = "CREATE TYPE state AS ENUM ('draft', 'live'); \
     CREATE TABLE t (id int PRIMARY KEY, s state) PARTITION BY LIST (id); CREATE TABLE t1 PARTITION OF t FOR VALUES IN (1); \
@@ -201,7 +201,27 @@ async fn virtual_column_is_named_as_the_obstacle_to_a_condition() {
     follower.catch_up(&mut database).await;
     let problem = follower.replica("t").table.withheld.clone().unwrap();
     assert!(problem.reason.contains("generated column"), "{problem:?}");
-    assert!(problem.fix.contains("as its replica identity"), "{problem:?}");
+    assert!(
+        problem.fix.contains("`v` or recreate it as `STORED`"),
+        "{problem:?}"
+    );
+    assert!(
+        warnings(&database.config)
+            .await
+            .contains("a virtual column is added to public.t;")
+    );
+    database
+        .sql("INSERT INTO t VALUES (1), (2); DELETE FROM t WHERE id = 2")
+        .await;
+
+    database
+        .sql("ALTER TABLE t DROP v, ADD v int GENERATED ALWAYS AS (id) STORED")
+        .await;
+    follower
+        .until(|all| all.replica("t").table.withheld.is_none())
+        .await;
+    follower.catch_up(&mut database).await;
+    assert_eq!(follower.replica("t").lines(), ["1"]);
 }
 
 #[tokio::test]

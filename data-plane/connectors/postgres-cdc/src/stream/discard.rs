@@ -1,0 +1,45 @@
+//! Removes the [discarded columns](discarded_columns) from a table's announcement and changes, so that the rest of the
+//! stream sees what the server would send without `publish_generated_columns`.
+
+use towpath_connect::{ConnectorError, Result};
+use towpath_postgres_wire::{Relation, Tuple};
+
+use crate::database::Database;
+use crate::publication::discarded_columns;
+
+/// The positions of the discarded columns in the tuples that the server sends.
+pub(super) struct Discarded(Vec<usize>);
+
+impl Discarded {
+    /// Removes the columns from `relation`. Those in the record key stay, because different rows would share a key.
+    pub(super) async fn take_from(relation: &mut Relation, database: &mut Database) -> Result<Option<Self>> {
+        let names = discarded_columns(&mut database.connection, &database.settings, relation.oid).await?;
+        if names.is_empty() {
+            return Ok(None);
+        }
+
+        let described = database
+            .catalog
+            .describe_relation(&mut database.connection, relation)
+            .await?;
+        let key = database.settings.common.filters.key_of(&described.table);
+        let is_discarded =
+            |index: &usize| names.contains(&relation.columns[*index].name) && !key.contains(index);
+        let positions = Vec::from_iter((0..relation.columns.len()).filter(is_discarded));
+        for &position in positions.iter().rev() {
+            relation.columns.remove(position);
+        }
+        Ok((!positions.is_empty()).then_some(Self(positions)))
+    }
+
+    pub(super) fn remove_from(&self, tuple: &mut Tuple) -> Result<()> {
+        let kept = tuple
+            .cells()
+            .enumerate()
+            .filter(|(index, _)| !self.0.contains(index));
+        let cells = Vec::from_iter(kept.map(|(_, cell)| cell));
+        *tuple = Tuple::from_cells(&cells)
+            .ok_or_else(|| ConnectorError::bug("a row grew when columns were removed"))?;
+        Ok(())
+    }
+}
