@@ -43,6 +43,11 @@ impl ConfigDef {
 
     /// Adds a key. An existing key with the same name is replaced and keeps its position.
     pub fn define(mut self, key: ConfigKey) -> Self {
+        if let Some(ignored) = &key.ignored {
+            // A plugin that embeds another one's keys renames them.
+            self.unsupported.push(ignored.with_name(&key.name));
+        }
+
         match self.keys.iter_mut().find(|k| k.name == key.name) {
             Some(old) => *old = key,
             None => self.keys.push(key),
@@ -50,8 +55,8 @@ impl ConfigDef {
         self
     }
 
-    /// Declares a key of the original Java plugin that has no effect in Towpath. To list the key in the REST API, also
-    /// pass it to [`ConfigDef::define`].
+    /// Declares a key of the original Java plugin that has no effect in Towpath. To list the key in the REST API,
+    /// define it with [`ConfigKey::without_effect`] instead.
     pub fn unsupported(mut self, key: UnsupportedKey) -> Self {
         self.unsupported.push(key);
         self

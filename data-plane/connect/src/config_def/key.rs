@@ -1,6 +1,6 @@
 //! The definition of a single configuration key.
 
-use super::Validator;
+use super::{UnsupportedKey, Validator};
 
 /// The type of a key, which determines how its value is parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -117,6 +117,8 @@ pub struct ConfigKey {
     pub recommend: Recommend,
     /// Whether the key is hidden from REST API responses, because only the connector sets it, for its tasks.
     pub internal: bool,
+    /// The warning of a key that has no effect. See [`ConfigKey::without_effect`].
+    pub ignored: Option<UnsupportedKey>,
 }
 
 macro_rules! constructors {
@@ -144,6 +146,7 @@ impl ConfigKey {
             dependents: Vec::new(),
             recommend: Recommend::Nothing,
             internal: false,
+            ignored: None,
         }
     }
 
@@ -206,6 +209,13 @@ impl ConfigKey {
     pub fn doc(mut self, text: impl Into<String>) -> Self {
         self.documentation = text.into();
         self
+    }
+
+    /// Declares that the key has no effect. `reason` becomes both its documentation and the warning for a user who
+    /// sets it, except to one of `equivalent_values`, which match what the plugin does anyway.
+    pub fn without_effect(mut self, reason: &str, equivalent_values: &[&str]) -> Self {
+        self.ignored = Some(UnsupportedKey::ignored(&self.name, reason).unless(equivalent_values));
+        self.doc(format!("Has no effect: {reason}."))
     }
 
     /// Sets how a UI displays the key: its group, position in the group, field width and label.

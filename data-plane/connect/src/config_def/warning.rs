@@ -79,6 +79,13 @@ impl UnsupportedKey {
         &self.name
     }
 
+    pub(super) fn with_name(&self, name: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            ..self.clone()
+        }
+    }
+
     pub(super) fn matches(&self, key: &str) -> bool {
         match self.name.strip_suffix('*') {
             Some(prefix) => key.starts_with(prefix),

@@ -100,14 +100,13 @@ const AIVEN_SWITCHES: &[Switch] = &[
 ];
 
 pub(crate) fn declare(mut def: ConfigDef, flavour: Flavour) -> ConfigDef {
-    let listed = flavour.pick(CONFLUENT_LISTED, AIVEN_LISTED);
-    for (names, reason, _) in listed {
+    for (names, reason, harmless) in flavour.pick(CONFLUENT_LISTED, AIVEN_LISTED) {
         for name in names.split(' ') {
-            let doc = format!("Has no effect: {reason}.");
-            def = def.define(ConfigKey::string(name).default("").low().doc(doc));
+            let key = ConfigKey::string(name).default("").low();
+            def = def.define(key.without_effect(reason, harmless));
         }
     }
-    for (names, reason, harmless) in listed.iter().chain(flavour.pick(CONFLUENT_UNLISTED, &[])) {
+    for (names, reason, harmless) in flavour.pick(CONFLUENT_UNLISTED, &[]) {
         for name in names.split(' ') {
             def = def.unsupported(UnsupportedKey::ignored(name, *reason).unless(harmless));
         }

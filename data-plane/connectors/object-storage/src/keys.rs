@@ -57,15 +57,13 @@ impl ConnectorClass for Flavour {
         for (name, advice) in self.refused() {
             keys.push(secret(*name).doc(format!("Not supported: {advice}.")).low());
         }
-        let mut unsupported = self.credentials_providers();
         for (names, reason) in self.pick(INERT_IN_CONFLUENT, &[]).iter().chain(self.inert()) {
             for name in names.split(' ') {
-                keys.push(text(name, "").doc(format!("Has no effect: {reason}.")).low());
-                unsupported.push(UnsupportedKey::ignored(name, *reason));
+                keys.push(text(name, "").without_effect(reason, &[]).low());
             }
         }
         let definition = ConfigDef::new().define_all(keys);
-        unsupported
+        self.credentials_providers()
             .into_iter()
             .fold(definition, ConfigDef::unsupported)
             .warn_with(warnings::check(self))

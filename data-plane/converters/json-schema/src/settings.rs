@@ -17,12 +17,10 @@ const SCHEMAS_CACHE: &str = "schemas.cache.config";
 const FAIL_INVALID: &str = "json.fail.invalid.schema";
 const INDENT: &str = "json.indent.output";
 
+const JAVA_CLASSES_ONLY: &str = "it applies to Java classes only";
 /// Keys of Confluent's serializers that apply only to Java classes, which converters do not use. Each is listed with
 /// its default.
-const JAVA_CLASS_KEYS: [(&str, Option<&str>); 11] = [
-    ("json.fail.unknown.properties", Some("true")),
-    ("json.oneof.for.nullables", Some("true")),
-    ("json.schema.spec.version", Some("draft_7")),
+const JAVA_CLASS_KEYS: [(&str, Option<&str>); 8] = [
     ("json.write.dates.iso8601", Some("false")),
     ("json.envelope.detection", Some("false")),
     ("json.default.property.inclusion", None),
@@ -97,9 +95,7 @@ pub(crate) fn config_def() -> ConfigDef {
     JAVA_CLASS_KEYS
         .into_iter()
         .fold(def, |def, (key, default)| {
-            def.unsupported(
-                UnsupportedKey::ignored(key, "it applies to Java classes only").unless(default.as_slice()),
-            )
+            def.unsupported(UnsupportedKey::ignored(key, JAVA_CLASSES_ONLY).unless(default.as_slice()))
         })
         .unsupported(UnsupportedKey::ignored(
             "json.validate.before.domain.rules",
@@ -161,10 +157,8 @@ fn without_effect() -> Vec<ConfigKey> {
     vec![
         flag("json.fail.unknown.properties", true)
             .low()
-            .doc("Has no effect: it applies only to Java classes."),
-        flag("json.oneof.for.nullables", true)
-            .doc("Has no effect: it applies only to schemas derived from Java classes."),
-        text("json.schema.spec.version", "draft_7")
-            .doc("Has no effect: it applies only to schemas derived from Java classes."),
+            .without_effect(JAVA_CLASSES_ONLY, &["true"]),
+        flag("json.oneof.for.nullables", true).without_effect(JAVA_CLASSES_ONLY, &["true"]),
+        text("json.schema.spec.version", "draft_7").without_effect(JAVA_CLASSES_ONLY, &["draft_7"]),
     ]
 }

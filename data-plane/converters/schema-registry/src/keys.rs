@@ -6,6 +6,8 @@ use towpath_connect::config_def::{ConfigValue, Validator, invalid};
 use towpath_connect::{ConfigDef, ConfigKey, ConfigMap};
 use towpath_connector_kit::key::{DefineAll, flag, int, list, optional, secret, text};
 
+use self::warnings::NO_RULES;
+
 /// The prefix that TLS keys must have, and that the other HTTP client keys may have.
 pub(crate) const CLIENT_PREFIX: &str = "schema.registry.";
 /// The only key for which the form with [`CLIENT_PREFIX`] overrides the plain form, as in Confluent's client.
@@ -33,7 +35,7 @@ pub fn config_keys(def: ConfigDef) -> ConfigDef {
 
 /// Adds only the timeout, proxy and TLS keys, for a converter that has its own names for the other registry keys.
 pub fn transport_keys(def: ConfigDef) -> ConfigDef {
-    warnings::declare_tls(def.define_all([proxy(), timeouts(), tls()].concat()))
+    def.define_all([proxy(), timeouts(), tls()].concat())
 }
 
 /// The keys that are accepted with and without [`CLIENT_PREFIX`].
@@ -247,13 +249,13 @@ fn rules() -> Vec<ConfigKey> {
         list("rule.executors", "")
             .low()
             .doc("Not supported; schemas with rules are refused."),
-        list("rule.actions", "").low().doc("Not supported."),
+        list("rule.actions", "").low().without_effect(NO_RULES, &[]),
         flag("rule.service.loader.enable", true)
             .low()
-            .doc("Has no effect: there are no rules."),
+            .without_effect(NO_RULES, &["false"]),
         flag("rule.metrics.enable", true)
             .low()
-            .doc("Has no effect: there are no rules."),
+            .without_effect(NO_RULES, &["false"]),
     ]
 }
 
@@ -274,7 +276,10 @@ fn tls() -> Vec<ConfigKey> {
     let key = |name: &str| format!("{CLIENT_PREFIX}{name}");
 
     let kind = |name: &str| {
-        text(key(name), "JKS").doc("Has no effect: the store type is detected from the file's content.")
+        text(key(name), "JKS").without_effect(
+            "JKS, PKCS#12 and PEM stores are recognized by their content",
+            &["JKS", "PKCS12", "PEM"],
+        )
     };
     let mut keys = vec![
         optional(key("ssl.truststore.location"))
@@ -295,7 +300,10 @@ fn tls() -> Vec<ConfigKey> {
             .doc("Set to an empty string to disable verification of the server's host name."),
     ];
     keys.extend(TLS_WITHOUT_EFFECT.map(|(name, default)| {
-        let key = ConfigKey::string(key(name)).low().doc("Has no effect.");
+        let reason = "TLS 1.2 and 1.3 are used, with a fixed set of cipher suites";
+        let key = ConfigKey::string(key(name))
+            .low()
+            .without_effect(reason, default.as_slice());
         match default {
             Some(default) => key.default(default),
             None => key.default_null(),

@@ -5,6 +5,9 @@ use towpath_connect::config_def::Validator;
 use towpath_connector_kit::key::{DefineAll, flag, int, list, optional, secret, text};
 use towpath_search_client::login;
 
+const DETECTED_STORE_TYPE: &str = "JKS, PKCS#12 and PEM stores are recognized by their content";
+const STORE_TYPES: [&str; 3] = ["JKS", "PKCS12", "PEM"];
+
 pub(super) fn conversion(def: ConfigDef, null_values: &str) -> ConfigDef {
     def.define_all([
         flag("key.ignore", false)
@@ -51,7 +54,7 @@ pub(super) fn tls(def: ConfigDef, prefix: &str) -> ConfigDef {
             .doc("The password of the store; PEM and the certificates of JKS need none."),
         text(key("truststore.type"), "JKS")
             .low()
-            .doc("Has no effect: the store type is detected from the file's content."),
+            .without_effect(DETECTED_STORE_TYPE, &STORE_TYPES),
         secret(key("truststore.certificates"))
             .low()
             .doc("The trusted CA certificates, in PEM."),
@@ -63,7 +66,7 @@ pub(super) fn tls(def: ConfigDef, prefix: &str) -> ConfigDef {
             .doc("The password of the store; PEM and the certificates of JKS need none."),
         text(key("keystore.type"), "JKS")
             .low()
-            .doc("Has no effect: the store type is detected from the file's content."),
+            .without_effect(DETECTED_STORE_TYPE, &STORE_TYPES),
         secret(key("keystore.key"))
             .low()
             .doc("This client's private key in PEM."),
@@ -110,13 +113,13 @@ pub(super) fn legacy(def: ConfigDef) -> ConfigDef {
     def.define_all([
         text("type.name", "")
             .low()
-            .doc("Has no effect: search engines no longer have types."),
+            .without_effect("search engines no longer have mapping types", &["_doc"]),
         list("topic.index.map", "")
             .low()
             .doc("`topic:index` for topics whose index has another name."),
         flag("auto.create.indices.at.start", true)
             .low()
-            .doc("Has no effect: an index is created when its first record arrives."),
+            .without_effect("an index is created for its first record", &["false"]),
     ])
 }
 

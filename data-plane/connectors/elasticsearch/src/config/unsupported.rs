@@ -7,12 +7,6 @@ use towpath_search_client::flavour::Flavour;
 pub(super) fn declare(def: ConfigDef, flavour: Flavour) -> ConfigDef {
     let tls = |name: &str| format!("{}ssl.{name}", flavour.tls_prefix());
     let mut keys = vec![
-        UnsupportedKey::ignored("type.name", "search engines no longer have mapping types").unless(&["_doc"]),
-        UnsupportedKey::ignored(
-            "auto.create.indices.at.start",
-            "an index is created for its first record",
-        )
-        .unless(&["false"]),
         UnsupportedKey::ignored("auth.type", "the credentials that are set choose the login")
             .unless(&["BASIC", "API_KEY"]),
         UnsupportedKey::blocking(tls("engine.factory.class"), "use a trust store and a key store"),

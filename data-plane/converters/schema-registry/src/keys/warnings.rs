@@ -3,9 +3,10 @@
 use towpath_connect::config_def::{ConfigWarning, UnsupportedKey};
 use towpath_connect::{ConfigDef, ConfigMap};
 
-use super::{CLIENT_PREFIX, TLS_WITHOUT_EFFECT, USER_INFO, without_prefixes};
+use super::{CLIENT_PREFIX, USER_INFO, without_prefixes};
 
-const NO_RULES: &str = "rules of data contracts are not run, and schemas that have them are refused";
+pub(super) const NO_RULES: &str =
+    "rules of data contracts are not run, and schemas that have them are refused";
 const NO_CLAIMS: &str = "tokens are passed to the registry without a check of their claims";
 const NEGATIVE_CACHE: &str = "a refusal of the registry is cached for 5 seconds";
 
@@ -30,7 +31,7 @@ const CLIENT_KEYS: [Ignored; 6] = [
     ("missing.*", NEGATIVE_CACHE, &[]),
 ];
 
-const SERIALIZER_KEYS: [Ignored; 11] = [
+const SERIALIZER_KEYS: [Ignored; 8] = [
     (
         "propagate.schema.tags",
         "a new schema version does not inherit the tags of the previous one",
@@ -49,9 +50,6 @@ const SERIALIZER_KEYS: [Ignored; 11] = [
     ),
     ("url.randomize", "use `schema.registry.url.randomize`", &["false"]),
     ("execution.environment", NO_RULES, &[]),
-    ("rule.actions", NO_RULES, &[]),
-    ("rule.service.loader.enable", NO_RULES, &["false"]),
-    ("rule.metrics.enable", NO_RULES, &["false"]),
     ("validation.rules.executor.class", NO_RULES, &[]),
     ("validation.rules.fail.fast", NO_RULES, &["false"]),
 ];
@@ -71,19 +69,10 @@ pub(super) fn declare(def: ConfigDef) -> ConfigDef {
     );
     plain
         .chain(prefixed)
-        .fold(declare_tls(def), ConfigDef::unsupported)
+        .fold(def, ConfigDef::unsupported)
         .unsupported(validation.unless(&["DISABLED"]))
         .warn_with(ignored_while_registering)
         .warn_with(credentials_without_source)
-}
-
-pub(super) fn declare_tls(def: ConfigDef) -> ConfigDef {
-    TLS_WITHOUT_EFFECT.into_iter().fold(def, |def, (name, default)| {
-        let advice = "TLS 1.2 and 1.3 are used, with a fixed set of cipher suites";
-        def.unsupported(
-            UnsupportedKey::ignored(format!("{CLIENT_PREFIX}{name}"), advice).unless(default.as_slice()),
-        )
-    })
 }
 
 fn filled<'c>(config: &'c ConfigMap, key: &str) -> Option<&'c str> {
