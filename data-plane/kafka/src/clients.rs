@@ -131,10 +131,10 @@ impl RdKafkaClients {
             },
         ];
         let translated = self.translate(Client::Admin, &[("client.id", "connector-adminclient")], &layers)?;
-        // Validation reports a connector's overrides, and some unprefixed keys also configure the worker.
+        // Validation reports a connector's overrides, and the worker reports its unprefixed metrics keys.
         let mut warnings = translated.warnings.clone();
         warnings
-            .retain(|Warning { key, .. }| key.starts_with("admin.") && !key.starts_with("admin.override."));
+            .retain(|Warning { key, .. }| !key.starts_with("admin.override.") && !key.starts_with("metric"));
         self.warn_once("", "admin.", &warnings);
         Ok(Admin::new(translated, Arc::clone(&self.admins)))
     }
@@ -360,11 +360,15 @@ impl KafkaClients for RdKafkaClients {
         Ok(Box::new(producer))
     }
 
+    fn creates_internal_topics(&self) -> bool {
+        compacted::is_creation_enabled(&self.worker)
+    }
+
     async fn ensure_topic(&self, owner: &ClientOwner, topic: &NewTopic) -> Result<(), ClientError> {
         if self.is_ensured(&topic.name) {
             return Ok(());
         }
-        compacted::ensure(&self.admin(&owner.overrides)?, topic).await?;
+        compacted::ensure(&self.admin(&owner.overrides)?, topic, &self.worker).await?;
         self.ensured().insert(topic.name.clone());
         Ok(())
     }

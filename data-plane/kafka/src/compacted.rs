@@ -10,7 +10,8 @@ use rdkafka::error::KafkaError;
 use rdkafka::message::{Headers, Message};
 use rdkafka::metadata::MetadataTopic;
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
-use towpath_kafka_api::{ClientError, CompactedRecord, CompactedTopic, NewTopic};
+use towpath_connect::ConfigMap;
+use towpath_kafka_api::{ClientError, CompactedRecord, CompactedTopic, INTERNAL_TOPIC_CREATION, NewTopic};
 use towpath_librdkafka::{Authenticated, ErrorCode, ResilientConsumer};
 
 use crate::admin::{Admin, blocking};
@@ -26,14 +27,29 @@ const OPEN_TRANSACTION_PAUSE: Duration = Duration::from_millis(50);
 /// A warning is logged after waiting this long for open transactions.
 const LONG_WAIT: Duration = Duration::from_secs(5);
 
-/// Creates the topic if it does not exist, and otherwise checks that it is compacted.
-pub(crate) async fn ensure(admin: &Admin, topic: &NewTopic) -> Result<(), ClientError> {
-    let mut topic = topic.clone();
-    topic.configs.insert("cleanup.policy", "compact");
-    if admin.create_topic(&topic).await? {
-        tracing::info!(topic = topic.name, partitions = topic.partitions, "topic created");
-        return Ok(());
+pub(crate) fn is_creation_enabled(worker: &ConfigMap) -> bool {
+    let value = worker.get(INTERNAL_TOPIC_CREATION).unwrap_or_default();
+    !value.trim().eq_ignore_ascii_case("false")
+}
+
+/// Creates the topic if it does not exist and the worker configuration allows it, and otherwise checks that it is
+/// compacted.
+pub(crate) async fn ensure(admin: &Admin, topic: &NewTopic, worker: &ConfigMap) -> Result<(), ClientError> {
+    if is_creation_enabled(worker) {
+        let mut topic = topic.clone();
+        topic.configs.insert("cleanup.policy", "compact");
+        if admin.create_topic(&topic).await? {
+            tracing::info!(topic = topic.name, partitions = topic.partitions, "topic created");
+            return Ok(());
+        }
+    } else if !admin.topic_exists(&topic.name).await? {
+        return Err(ClientError::Config(format!(
+            "topic \"{}\" does not exist, and `{INTERNAL_TOPIC_CREATION}` is `false`; create the topic with \
+             `cleanup.policy=compact` and restart the failed tasks, or set the key to `true`",
+            topic.name
+        )));
     }
+
     match admin.cleanup_policy(&topic.name).await {
         Some(policy) if policy.trim() != "compact" => {
             Err(ClientError::Config(not_compacted(&topic.name, &policy)))

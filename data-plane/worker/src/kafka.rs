@@ -26,7 +26,7 @@ pub(crate) struct KafkaWatch {
     pub(crate) clients: Arc<dyn KafkaClients>,
     /// The Kafka cluster id, set by the first successful check.
     pub(crate) cluster_id: Arc<OnceLock<String>>,
-    /// The source offsets topic, if exactly-once sources are enabled. No source task can start without it.
+    /// The source offsets topic, if no source task can start without it.
     pub(crate) offsets_topic: Option<NewTopic>,
     pub(crate) offsets_warning: Once,
     /// Why Kafka is unavailable. `None` while it is available, and before the first check.
@@ -93,7 +93,7 @@ impl KafkaWatch {
                 Err(error @ ClientError::Retriable(_)) => return Err(error),
                 // Sinks do not need the topic, so the worker stays usable. Source tasks fail with this error.
                 Err(error) => self.offsets_warning.call_once(|| {
-                    warn!(error = %Chain(&error), "the offsets topic cannot be used, so exactly-once sources cannot start");
+                    warn!(error = %Chain(&error), "the offsets topic cannot be used, so source tasks cannot start");
                 }),
             }
         }

@@ -227,7 +227,7 @@ impl Worker {
         KafkaWatch {
             clients: Arc::clone(&self.clients),
             cluster_id,
-            offsets_topic: offsets_topic(&self.settings),
+            offsets_topic: offsets_topic(&self.settings, &*self.clients),
             offsets_warning: std::sync::Once::new(),
             error,
         }
@@ -298,11 +298,12 @@ impl Worker {
     }
 }
 
-/// The topic for source offsets, if source tasks write in transactions.
-fn offsets_topic(settings: &WorkerSettings) -> Option<NewTopic> {
+/// The topic for source offsets, if source tasks cannot start without it.
+fn offsets_topic(settings: &WorkerSettings, clients: &dyn KafkaClients) -> Option<NewTopic> {
     let offsets = settings.offsets_in_kafka.as_deref()?;
     let topic = offsets.topic.as_ref()?;
-    (offsets.support == ExactlyOnceSource::Enabled).then(|| topic.clone())
+    let is_required = offsets.support == ExactlyOnceSource::Enabled || !clients.creates_internal_topics();
+    is_required.then(|| topic.clone())
 }
 
 impl RunningWorker {

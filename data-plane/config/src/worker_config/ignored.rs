@@ -2,9 +2,6 @@
 
 use super::{Membership, WorkerConfig, WorkerKind, config_providers, keys, providers_of};
 
-/// The reason why `response.http.headers.config` has no effect.
-const NO_HEADERS: &str = "the REST API sets no such headers: put a proxy in front of it that does";
-
 impl WorkerConfig {
     /// Returns the keys that only Kafka Connect's Java worker uses, or only the other kind of Towpath worker.
     pub fn inapplicable_keys(&self) -> Vec<&str> {
@@ -23,7 +20,22 @@ impl WorkerConfig {
 
     /// Returns the keys that have no effect, each with what the worker does instead. A key is omitted if its value
     /// already matches what the worker does.
-    pub fn keys_without_effect(&self) -> Vec<(String, &'static str)> {
+    pub fn keys_without_effect(&self) -> Vec<(String, String)> {
+        let kind = match self.membership {
+            Membership::Cluster(_) => WorkerKind::Distributed,
+            Membership::Standalone { .. } => WorkerKind::Standalone,
+        };
+        let declared = keys::definition(kind).warnings(&self.file).into_iter();
+        let declared = declared.map(|warning| (warning.key, warning.message));
+
+        let conditional = self.conditionally_ignored_keys().into_iter();
+        let conditional = conditional.map(|(key, reason)| (key, reason.to_owned()));
+
+        declared.chain(conditional).collect()
+    }
+
+    /// Returns the keys whose effect depends on other keys, or that have no definition.
+    fn conditionally_ignored_keys(&self) -> Vec<(String, &'static str)> {
         let keys = self.file.iter();
         let mut found: Vec<(String, &'static str)> = keys
             .filter_map(|(key, value)| {
@@ -69,10 +81,6 @@ impl WorkerConfig {
                 if !value.is_empty() && self.http_headers.allow_origin.is_empty() =>
             {
                 Some("it applies only together with `access.control.allow.origin`")
-            }
-            "response.http.headers.config" if !value.is_empty() => Some(NO_HEADERS),
-            "topic.tracking.allow.reset" if !self.topic_tracking_reset => {
-                Some("the topics of a connector can always be reset: have a proxy refuse `/topics/reset`")
             }
             _ => None,
         }

@@ -3,7 +3,7 @@
 
 use towpath_connect::config_def::{ConfigValue, Validator, invalid};
 use towpath_connect::{ConfigDef, ConfigKey};
-use towpath_kafka_api::Client;
+use towpath_kafka_api::{Client, INTERNAL_TOPIC_CREATION};
 use towpath_types::parse_labels;
 
 use super::WorkerKind;
@@ -42,7 +42,7 @@ const DEFAULT_HEADER_CONVERTER: &str = "org.apache.kafka.connect.storage.SimpleH
 /// Defines the keys that Towpath uses, with their validators and their descriptions for the manual.
 pub fn definition(kind: WorkerKind) -> ConfigDef {
     let of_kind = match kind {
-        WorkerKind::Distributed => distributed().to_vec(),
+        WorkerKind::Distributed => [&offsets_topic()[..], &distributed()].concat(),
         WorkerKind::Standalone => vec![
             ConfigKey::string(OFFSET_FILE)
                 .high()
@@ -181,8 +181,10 @@ fn topics() -> [ConfigKey; 4] {
         on("topic.creation.enable")
             .doc("Whether source connectors with `topic.creation.*` settings create their topics."),
         on("topic.tracking.enable").doc("Whether the worker reports which topics each connector uses."),
-        on("topic.tracking.allow.reset")
-            .doc("No effect: a connector's list of active topics can always be reset."),
+        on("topic.tracking.allow.reset").without_effect(
+            "the topics of a connector can always be reset; have a proxy refuse `/topics/reset`",
+            &["true"],
+        ),
     ]
 }
 
@@ -215,7 +217,8 @@ fn rest() -> [ConfigKey; 9] {
             "The origins whose web pages may call the REST API (CORS): comma-separated origins or patterns, or `*` for all.",
         ),
         header("access.control.allow.methods").doc("The methods that CORS requests may use. Empty means `GET,POST,HEAD`."),
-        header("response.http.headers.config").doc("No effect. To set response headers, use a proxy."),
+        header("response.http.headers.config")
+            .without_effect("the REST API sets no such headers; put a proxy in front of it that does", &[]),
         ConfigKey::list(REST_EXTENSIONS)
             .default("")
             .valid(Validator::UniqueItems)
@@ -224,7 +227,7 @@ fn rest() -> [ConfigKey; 9] {
     .map(ConfigKey::low)
 }
 
-fn distributed() -> [ConfigKey; 10] {
+fn offsets_topic() -> [ConfigKey; 4] {
     [
         ConfigKey::int(OFFSETS_PARTITIONS)
             .default("25")
@@ -236,6 +239,19 @@ fn distributed() -> [ConfigKey; 10] {
             .valid(Validator::Custom(positive_or_default))
             .low()
             .doc("The replication factor with which the offsets topic is created; -1 for the broker's default."),
+        ConfigKey::string(OFFSETS_TOPIC).default_null().high().doc(
+            "The topic in which sources store their offsets, in Kafka Connect's format. If unset, only the control \
+             plane stores them.",
+        ),
+        ConfigKey::boolean(INTERNAL_TOPIC_CREATION).default("true").doc(
+            "Whether a missing `offset.storage.topic`, or a connector's `offsets.storage.topic`, is created \
+             (KIP-1209). If `false`, source tasks fail with an error that names the missing topic.",
+        ),
+    ]
+}
+
+fn distributed() -> [ConfigKey; 7] {
+    [
         ConfigKey::string(GROUP_ID)
             .high()
             .doc("The name of the cluster. All its workers must have the same value."),
@@ -247,10 +263,6 @@ fn distributed() -> [ConfigKey; 10] {
                 "`enabled`: source tasks write records and offsets in transactions (EOS). `preparing`: the step \
                  between `disabled` and `enabled` in a rolling restart. Both need `offset.storage.topic`.",
             ),
-        ConfigKey::string(OFFSETS_TOPIC).default_null().high().doc(
-            "The topic in which sources store their offsets, in Kafka Connect's format. If unset, only the control \
-             plane stores them.",
-        ),
         ConfigKey::list("control.plane.endpoints")
             .default("http://127.0.0.1:7083")
             .valid(Validator::SomeUniqueItems)

@@ -6,7 +6,9 @@ use towpath_plugin_catalog::InstalledPlugins;
 use crate::worker_keys::{STANDALONE, distributed, read};
 
 /// Kafka Connect worker keys whose values are checked by the component that uses them, such as a Kafka client.
-const PASSED_ON: [&str; 35] = [
+const PASSED_ON: [&str; 37] = [
+    "bootstrap.resolve.timeout.ms",
+    "metadata.cluster.check.enable",
     "client.dns.lookup",
     "key.converter.schemas.enable",
     "value.converter.schemas.enable",
@@ -78,7 +80,8 @@ const INAPPLICABLE: [&str; 29] = [
 ];
 
 /// The keys that Towpath uses, with valid values.
-const USED: [&str; 24] = [
+const USED: [&str; 25] = [
+    "internal.topics.automatic.creation.enable=false",
     "offset.storage.partitions=5",
     "offset.storage.replication.factor=-1",
     "bootstrap.servers=a:1",
@@ -195,7 +198,8 @@ fn removed_or_unusable_keys_are_reported_as_having_no_effect() {
 
 #[test]
 fn unsupported_rest_settings_are_reported_with_the_reason() {
-    let headers = "the REST API sets no such headers: put a proxy in front of it that does";
+    let headers =
+        "this key is not supported: the REST API sets no such headers; put a proxy in front of it that does";
     let loggers = "the logger endpoints are served on the same listeners as the rest of the REST API";
     for (line, reason) in [
         (
@@ -207,11 +211,11 @@ fn unsupported_rest_settings_are_reported_with_the_reason() {
         ("admin.listeners=http://:1", loggers),
         (
             "topic.tracking.allow.reset=false",
-            "the topics of a connector can always be reset: have a proxy refuse `/topics/reset`",
+            "this key is not supported: the topics of a connector can always be reset; have a proxy refuse `/topics/reset`",
         ),
     ] {
         let (key, _) = line.split_once('=').unwrap();
         let found = distributed(line).keys_without_effect();
-        assert_eq!(found, [(key.to_owned(), reason)], "{line}");
+        assert_eq!(found, [(key.to_owned(), reason.to_owned())], "{line}");
     }
 }

@@ -31,6 +31,9 @@ pub use transactions::{CompactedRecord, CompactedTopic, NewTopic, TransactionalP
 
 pub use towpath_connect::RawHeader;
 
+/// The worker key that says whether missing offsets topics are created (KIP-1209).
+pub const INTERNAL_TOPIC_CREATION: &str = "internal.topics.automatic.creation.enable";
+
 /// An error from a Kafka client. The message names the topic, group or setting concerned and never contains a secret.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ClientError {
@@ -385,6 +388,11 @@ pub trait KafkaClients: Send + Sync {
         owner: &ClientOwner,
         transactional_id: &str,
     ) -> Result<Box<dyn TransactionalProducer>, ClientError>;
+
+    /// Whether [`Self::ensure_topic`] may create a topic. See [`INTERNAL_TOPIC_CREATION`].
+    fn creates_internal_topics(&self) -> bool {
+        true
+    }
 
     /// Creates a compacted topic unless it exists. `owner` holds the connector's admin client overrides.
     ///

@@ -27,6 +27,8 @@ pub(super) enum Rule {
     Elsewhere(#[expect(dead_code, reason = "for the reader of the table")] &'static str),
     /// Has no librdkafka equivalent. Holds the warning text.
     Without(&'static str),
+    /// Like `Without`, but the first text is a value that matches what librdkafka does, and so needs no warning.
+    WithoutUnless(&'static str, &'static str),
 }
 
 pub(super) fn apply(draft: &mut Draft<'_>) {
@@ -83,7 +85,8 @@ fn apply_row(draft: &mut Draft<'_>, row: &Row) {
             }
         }
         Rule::Elsewhere(_) => {}
-        Rule::Without(what_happens) => draft.warn(key, what_happens),
+        Rule::WithoutUnless(equivalent, _) if value.eq_ignore_ascii_case(equivalent) => {}
+        Rule::Without(what_happens) | Rule::WithoutUnless(_, what_happens) => draft.warn(key, what_happens),
     }
 }
 

@@ -4,7 +4,9 @@ use std::num::NonZeroUsize;
 
 use towpath_kafka_api::Client::{self, Admin, Consumer, Producer};
 
-use super::rules::Rule::{self, Elsewhere, Flag, Local, LocalFlag, Lower, Number, Text, Without};
+use super::rules::Rule::{
+    self, Elsewhere, Flag, Local, LocalFlag, Lower, Number, Text, Without, WithoutUnless,
+};
 use super::rules::millis;
 
 pub(super) struct Row {
@@ -31,6 +33,7 @@ const JVM_TLS: &str = "does nothing: TLS is done by OpenSSL, not by the JVM";
 const KERBEROS: &str = "does nothing: Kerberos tickets are renewed after half of their lifetime";
 const LOGIN: &str =
     "does nothing: tokens are refreshed after 80% of their lifetime, with retries at most 10 s apart";
+const RACKS: &str = "does nothing: producers choose partitions regardless of their leaders' racks";
 const TOKEN_CHECK: &str = "does nothing: tokens are checked by the broker, not by the client";
 
 const fn row(key: &'static str, clients: &'static [Client], rule: Rule) -> Row {
@@ -45,10 +48,27 @@ pub(super) const ROWS: &[Row] = &[
         A,
         Without("does nothing: the brokers of `bootstrap.servers` are asked"),
     ),
+    row(
+        "bootstrap.resolve.timeout.ms",
+        ALL,
+        WithoutUnless(
+            "0",
+            "does nothing: the brokers' names are looked up again until they resolve",
+        ),
+    ),
     row("client.dns.lookup", ALL, Text("client.dns.lookup")),
     row("client.id", ALL, Text("client.id")),
     row("client.rack", C, Text("client.rack")),
+    row("client.rack", P, Without(RACKS)),
     row("connections.max.idle.ms", ALL, Elsewhere("connection")),
+    row(
+        "metadata.cluster.check.enable",
+        ALL,
+        WithoutUnless(
+            "false",
+            "does nothing: brokers are not asked to check for misrouted connections",
+        ),
+    ),
     row("metadata.max.age.ms", ALL, Elsewhere("connection")),
     row(
         "metadata.max.idle.ms",
@@ -122,6 +142,11 @@ pub(super) const ROWS: &[Row] = &[
             local.buffer_memory = NonZeroUsize::new(bytes).unwrap_or(NonZeroUsize::MIN);
         }),
     ),
+    row(
+        "buffer.memory.allocation.strategy",
+        P,
+        Without("does nothing: memory is allocated for each record, up to `buffer.memory`"),
+    ),
     row("compression.gzip.level", P, Elsewhere("producer")),
     row("compression.lz4.level", P, Elsewhere("producer")),
     row("compression.type", P, Lower("compression.type")),
@@ -148,6 +173,7 @@ pub(super) const ROWS: &[Row] = &[
     ),
     row("partitioner.class", P, Elsewhere("producer")),
     row("partitioner.ignore.keys", P, Elsewhere("producer")),
+    row("partitioner.rack.aware", P, WithoutUnless("false", RACKS)),
     row("retries", P, Elsewhere("producer")),
     row(
         "retries",
@@ -242,6 +268,16 @@ pub(super) const ROWS: &[Row] = &[
     row("sasl.login.retry.backoff.max.ms", ALL, Without(LOGIN)),
     row("sasl.login.retry.backoff.ms", ALL, Without(LOGIN)),
     row("sasl.mechanism", ALL, Elsewhere("security")),
+    row(
+        "sasl.oauthbearer.allow.unverified.audience",
+        ALL,
+        Without(TOKEN_CHECK),
+    ),
+    row(
+        "sasl.oauthbearer.allow.unverified.issuer",
+        ALL,
+        Without(TOKEN_CHECK),
+    ),
     row("sasl.oauthbearer.assertion.algorithm", ALL, Elsewhere("security")),
     row("sasl.oauthbearer.assertion.claim.aud", ALL, Elsewhere("security")),
     row(

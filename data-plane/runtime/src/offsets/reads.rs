@@ -78,7 +78,8 @@ async fn read(
 /// created. A wrong cleanup policy is accepted, because the control plane stores the offsets too.
 ///
 /// # Errors
-/// When it is unknown whether the topic exists.
+/// When it is unknown whether the topic exists, or it is missing and the worker is configured not to create it. Its
+/// name may then be misspelled, and the source would start again from the beginning.
 pub(super) async fn ensure_exists(
     clients: &dyn KafkaClients,
     admin: &ClientOwner,
@@ -90,6 +91,10 @@ pub(super) async fn ensure_exists(
         Err(error) => error,
     };
     let exists = clients.topic_exists(admin, &topic.name).await?;
+    if !exists && !clients.creates_internal_topics() {
+        return Err(error);
+    }
+
     if exists {
         warn!(topic = topic.name, %error, "the offsets topic is used although Kafka Connect would refuse it");
     } else {

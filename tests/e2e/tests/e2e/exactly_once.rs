@@ -1,6 +1,7 @@
 //! Sources that deliver exactly once.
 
 mod expiry;
+mod internal_topics;
 mod java;
 mod jdbc_source;
 mod offsets;

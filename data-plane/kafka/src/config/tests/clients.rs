@@ -183,7 +183,7 @@ fn translation_table_has_a_test_for_every_row() {
         let elsewhere =
             row.key.starts_with("sasl.") || row.key.starts_with("ssl.") || row.key == "security.protocol";
         let done = TRANSLATED.iter().any(|(key, ..)| *key == row.key)
-            || matches!(row.rule, Rule::Without(_))
+            || matches!(row.rule, Rule::Without(_) | Rule::WithoutUnless(..))
             || local.contains(&row.key)
             || several.contains(&row.key)
             || row.key == "group.remote.assignor"
@@ -196,13 +196,24 @@ fn translation_table_has_a_test_for_every_row() {
 #[test]
 fn unsupported_key_warning_explains_the_actual_behavior() {
     for row in ROWS {
-        let Rule::Without(what_happens) = row.rule else {
+        let (Rule::Without(what_happens) | Rule::WithoutUnless(_, what_happens)) = row.rule else {
             continue;
         };
         for &client in row.clients {
             let (_, warnings) = one(client, row.key, "1", "");
             assert_eq!(warnings, [format!("`x.override.{}`: {what_happens}", row.key)]);
         }
+    }
+}
+
+#[test]
+fn unsupported_key_needs_no_warning_if_its_value_matches_librdkafka() {
+    for (key, value) in [
+        ("bootstrap.resolve.timeout.ms", "0"),
+        ("metadata.cluster.check.enable", "FALSE"),
+        ("partitioner.rack.aware", "false"),
+    ] {
+        assert_eq!(one(Producer, key, value, key), (None, vec![]));
     }
 }
 
