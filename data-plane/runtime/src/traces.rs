@@ -5,6 +5,7 @@
 
 mod client;
 pub(crate) mod headers;
+pub(crate) mod outbox;
 mod request;
 mod sampling;
 mod writes;

@@ -2,6 +2,7 @@
 //! events, and routes each event to the topic for its type.
 
 mod config;
+mod span_context;
 mod wrapping;
 
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use towpath_connect::{
 };
 
 use self::config::{OnUpdate, Placement, Settings};
+use self::span_context::SpanContext;
 use self::wrapping::Wrapping;
 use super::envelope::{self, AFTER, DELETE, OPERATION, TIMESTAMP, UPDATE};
 use super::json_payload;
@@ -26,6 +28,7 @@ pub(super) struct EventRouter {
     topics: RegexRouter,
     /// Wraps the payload with additional columns. If `None`, the record value is just the payload.
     wrapping: Option<Wrapping>,
+    span_context: Option<SpanContext>,
     /// Deduplicates the schemas inferred from JSON payloads, so that equal schemas share one allocation.
     payload_schemas: SchemaCache<SchemaRef>,
     /// Whether the warning about a non-JSON payload has been logged.
@@ -38,6 +41,7 @@ impl EventRouter {
         Ok(Self {
             topics: RegexRouter::new(&settings.routing)?,
             wrapping: Wrapping::from_settings(&settings),
+            span_context: SpanContext::from_settings(&settings, config),
             settings,
             payload_schemas: SchemaCache::new(),
             has_warned: false,
@@ -139,6 +143,9 @@ impl EventRouter {
             .as_struct()
             .ok_or_else(|| not_a_struct(after, "Read Outbox Event"))?;
         let (schema, payload) = self.payload(row)?;
+        if let Some(span_context) = &mut self.span_context {
+            span_context.propagate(row, &mut record.headers);
+        }
         let columns = &self.settings.columns;
         let topic = envelope::text(row, &columns.route)?.ok_or_else(|| {
             ConnectorError::data(format!(

@@ -8,6 +8,7 @@ use towpath_testkit::http::{Mock, reply};
 use towpath_testkit::{Service, Services, wait_until};
 
 use crate::cluster::Cluster;
+use crate::java_plugins::debezium::Shop;
 use crate::news_database::{News, merge, search};
 use crate::traces::{Span, drawn, exporting_to, received};
 
@@ -53,6 +54,77 @@ async fn record_trace_extends_from_database_row_to_search_document() {
     wait_until("the trace", TIMEOUT, has_arrived).await.unwrap();
     check_messaging_attributes(&received(&collector.received), services.kafka_bootstrap());
     check_http_requests(&cluster, &collector.received).await;
+}
+
+/// Inserts an outbox row without a trace context and then one with it. Only the second may be traced.
+async fn outbox_row_continues_its_trace(trace: &str, settings: serde_json::Value) {
+    const APPLICATION_SPAN: &str = "b7ad6b7169203331";
+    let services = Services::require(&[Service::Kafka, Service::Postgres, Service::Otelcol])
+        .await
+        .unwrap();
+    let collector = services.otelcol();
+    let cluster = Cluster::start_in(services.kafka_bootstrap(), exporting_to(&collector.grpc)).await;
+    let shop = Shop::create(&services, &format!("outbox_{}", &trace[..4])).await;
+    let name = &shop.database;
+    let trace = format!("{trace}{:024x}", std::process::id());
+    shop.sql(&format!(
+        "CREATE TABLE outbox (id int PRIMARY KEY, aggregatetype text, aggregateid text, payload text, tracingspancontext text); \
+         INSERT INTO outbox VALUES (1, '{name}', 'a', 'plain', NULL), \
+                                   (2, '{name}', 'a', 'traced', 'traceparent=00-{trace}-{APPLICATION_SPAN}-01')"
+    ))
+    .await;
+
+    services.topics().create(name, 1, "delete").await.unwrap();
+
+    let mut source = shop.native_source();
+    let router = json!({
+        "table.include.list": "public.outbox",
+        "transforms": "outbox",
+        "transforms.outbox.type": "io.debezium.transforms.outbox.EventRouter",
+        "transforms.outbox.route.topic.replacement": "${routedByValue}",
+    });
+    merge(&mut source, router);
+    merge(&mut source, settings);
+    cluster.rest.create(name, source).await;
+    let sink = json!({
+        "connector.class": "FileStreamSink", "file": cluster.file("events.txt"), "topics": name,
+        "value.converter.schemas.enable": "false", "value.converter": "JsonConverter",
+    });
+    cluster.rest.create("events", sink).await;
+
+    let has_arrived = || async {
+        let mut spans = received(&collector.received);
+        spans.retain(|span| span.trace == trace);
+        let drawn = drawn(&spans, APPLICATION_SPAN, 0);
+        let expected = [
+            format!(": poll {name} "),
+            format!(": send {name} "),
+            format!(": process {name} "),
+        ];
+        if expected.iter().all(|span| drawn.contains(span)) {
+            Ok(())
+        } else {
+            Err(drawn)
+        }
+    };
+    wait_until("the trace", TIMEOUT, has_arrived).await.unwrap();
+    let mut sent = received(&collector.received);
+    sent.retain(|span| span.name == format!("send {name}"));
+    assert_eq!(sent.len(), 1, "{sent:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn outbox_trace_reaches_the_sink_although_the_source_samples_nothing() {
+    outbox_row_continues_its_trace("a0a0a0a0", json!({ "tracing.sampling.ratio": "0" })).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn outbox_rows_without_a_context_can_be_excluded_from_tracing() {
+    let settings = json!({
+        "tracing.sampling.ratio": "1",
+        "transforms.outbox.tracing.with.context.field.only": "true",
+    });
+    outbox_row_continues_its_trace("b0b0b0b0", settings).await;
 }
 
 /// Returns the values of these attributes, separated by spaces. A missing one is `-`.

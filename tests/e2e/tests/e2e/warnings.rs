@@ -1,6 +1,8 @@
 //! A setting that is not honored is reported by validation and by `kcctl`. If it affects what is written, a new
 //! connector is rejected.
 
+mod without_effect;
+
 use reqwest::Method;
 use serde_json::{Value, json};
 use towpath_testkit::{Service, Services};

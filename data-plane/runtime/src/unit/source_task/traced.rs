@@ -11,6 +11,7 @@ use towpath_kafka_api::{ClientIdentity, OutgoingRecord, RecordProducer};
 use towpath_telemetry::spans::{Failure, TraceContext};
 
 use super::processing::{Processed, Processing, Unprocessed};
+use crate::traces::outbox::OutboxRows;
 use crate::traces::{Message, Period, StageFailure, StageTimes, TaskTraces, add_link, headers};
 use crate::unit::TaskStart;
 use crate::unit::supervise::UnitContext;
@@ -64,6 +65,8 @@ impl TraceHooks for Untraced {
 
 pub(super) struct SourceTraces {
     task: TaskTraces,
+    /// Set if every record must be checked for a trace context after its transforms.
+    outbox: Option<OutboxRows>,
     polled: Period,
     /// The identity in the task's span attributes.
     producer: Option<ClientIdentity>,
@@ -88,13 +91,15 @@ struct CurrentRecord {
 /// Creates the tracing state of a starting task, or returns `None` if tracing is disabled.
 pub(super) fn for_task(context: &UnitContext, start: &TaskStart) -> Option<SourceTraces> {
     let exporter = context.environment.traces.as_ref();
-    TaskTraces::new(exporter, &context.spec.unit, &start.config).map(SourceTraces::new)
+    let task = TaskTraces::new(exporter, &context.spec.unit, &start.config)?;
+    Some(SourceTraces::new(task, OutboxRows::from_config(&start.config)))
 }
 
 impl SourceTraces {
-    fn new(task: TaskTraces) -> Self {
+    fn new(task: TaskTraces, outbox: Option<OutboxRows>) -> Self {
         Self {
             task,
+            outbox,
             polled: Period::at(now()),
             producer: None,
             current: None,
@@ -192,7 +197,7 @@ impl SourceTraces {
         &mut self,
         processing: &mut Processing,
         source: SourceRecord,
-        context: TraceContext,
+        context: Option<TraceContext>,
     ) -> Result<Option<Processed>, Box<Unprocessed>> {
         let mut stages = StageTimes::default();
         let mut failed = None;
@@ -203,9 +208,11 @@ impl SourceTraces {
         // A transform may have added a trace context, for example from a column of an outbox table.
         let ready = processed.as_ref().ok().and_then(Option::as_ref);
         let context = match ready.and_then(|ready| headers::from_kafka_headers(&ready.record.headers)) {
-            Some(found) if found.is_sampled() => found.child(),
-            Some(_) => return processed,
+            Some(found) => found.is_sampled().then(|| found.child()),
             None => context,
+        };
+        let Some(context) = context else {
+            return processed;
         };
         self.task.poll(&context, self.polled);
         add_link(&mut self.batch, &context);
@@ -231,7 +238,8 @@ impl SourceTraces {
 impl TraceHooks for SourceTraces {
     #[inline]
     fn try_skip_tracing(&mut self, source: &SourceRecord) -> bool {
-        source.record.headers.is_empty() && self.current.is_none() && self.task.skips_next()
+        let may_have_context = self.outbox.is_some() || !source.record.headers.is_empty();
+        !may_have_context && self.current.is_none() && self.task.skips_next()
     }
 
     #[inline(never)]
@@ -243,9 +251,13 @@ impl TraceHooks for SourceTraces {
         if self.current.is_some() {
             self.end_skipped();
         }
-        let Some(context) = self.task.begin_trace(&source.record.headers) else {
-            return processing.process(source);
+        let context = match self.outbox {
+            Some(OutboxRows::WithContext) => None,
+            Some(OutboxRows::All) | None => self.task.begin_trace(&source.record.headers),
         };
+        if context.is_none() && self.outbox.is_none() {
+            return processing.process(source);
+        }
         self.process_sampled(processing, source, context)
     }
 

@@ -23,6 +23,7 @@ const ROUTE_BY_FIELD: &str = "route.by.field";
 const ROUTE_REGEX: &str = "route.topic.regex";
 const ROUTE_REPLACEMENT: &str = "route.topic.replacement";
 const TOMBSTONES: &str = "route.tombstone.on.empty.payload";
+pub(super) const SPAN_CONTEXT: &str = "tracing.span.context.field";
 
 /// How to handle an UPDATE of a row in the outbox table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +58,7 @@ pub(super) struct Columns {
     pub(super) route: String,
     pub(super) timestamp: Option<String>,
     pub(super) schema_version: Option<String>,
+    pub(super) span_context: Option<String>,
 }
 
 /// How the payload becomes the value of the record.
@@ -86,7 +88,7 @@ const MISSING: [(&str, bool); 2] = [("error", true), ("ignore", false)];
 const NULLS: [(&str, bool); 2] = [("ignore", false), ("optional_bytes", true)];
 
 pub(in crate::debezium) fn config_def() -> ConfigDef {
-    routing_keys(payload_keys(column_keys()))
+    tracing_keys(routing_keys(payload_keys(column_keys())))
 }
 
 fn column_keys() -> ConfigDef {
@@ -102,10 +104,9 @@ fn column_keys() -> ConfigDef {
             "the event ID, which is written to the `id` header",
         ),
         column(EVENT_KEY, "aggregateid", "the record key"),
-        column(
-            EVENT_TYPE,
-            "type",
-            "the event type. Setting only this key has no effect",
+        text(EVENT_TYPE, "type").low().without_effect(
+            "the event type is copied only if `table.fields.additional.placement` lists its column",
+            &["type"],
         ),
         column(EVENT_PAYLOAD, "payload", "the value of the record"),
         optional(EVENT_TIMESTAMP)
@@ -171,16 +172,23 @@ fn routing_keys(def: ConfigDef) -> ConfigDef {
         flag(TOMBSTONES, false)
             .high()
             .doc("Whether an empty payload produces a tombstone."),
-        without_effect(text("tracing.span.context.field", "tracingspancontext")),
-        without_effect(text("tracing.operation.name", "debezium-read")),
-        without_effect(flag("tracing.with.context.field.only", false)),
     ])
 }
 
-/// Marks a tracing key as having no effect. Debezium also ignores these keys unless the OpenTelemetry Java agent is
-/// present.
-fn without_effect(key: ConfigKey) -> ConfigKey {
-    key.high().doc("Has no effect: the transform emits no spans.")
+fn tracing_keys(def: ConfigDef) -> ConfigDef {
+    def.define_all([
+        text(SPAN_CONTEXT, "tracingspancontext").high().doc(
+            "The outbox table column that contains the application's trace context, as Java properties. Its \
+             `traceparent`, `tracestate` and `baggage` become headers. Empty for none.",
+        ),
+        text("tracing.operation.name", "debezium-read")
+            .high()
+            .without_effect("spans have fixed names, such as `poll` and the connector's name", &[]),
+        // The runtime reads this key, because it decides which records are traced.
+        flag("tracing.with.context.field.only", false)
+            .high()
+            .doc("Whether only rows with a trace context are traced. Otherwise, the others are sampled like any record."),
+    ])
 }
 
 fn check_additional(key: &str, value: &ConfigValue) -> std::result::Result<(), String> {
@@ -262,5 +270,6 @@ fn columns(parsed: &ParsedConfig) -> Columns {
         route: column(ROUTE_BY_FIELD),
         timestamp: optional(EVENT_TIMESTAMP),
         schema_version: optional(SCHEMA_VERSION),
+        span_context: optional(SPAN_CONTEXT),
     }
 }

@@ -76,3 +76,56 @@ fn value_schema_is_named_after_the_routed_topic() {
         assert_eq!(name, format!("s.shop.outbox.{topic}.Value"));
     }
 }
+
+const PARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
+
+/// Routes a row whose column `type` holds `context`, and returns the headers other than `id`.
+fn trace_headers(column: &str, context: &str) -> Vec<String> {
+    let data: Json = serde_json::from_str(include_str!("../../../testdata/debezium.json")).unwrap();
+    let row = json!({
+        "id": "e1", "aggregatetype": "order", "aggregateid": "17", "type": context, "payload": "x", "v": 1, "at": 1, "plain": 1,
+    });
+    let source = json!({ "connector": "mysql", "ts_ms": 1 });
+    let event = json!({ "before": null, "after": row, "source": source, "op": "c", "ts_ms": 950 });
+    let record = Text::new(data["schemas"].clone()).record(&json!({ "value": ["outbox", event] }));
+
+    let config = [("tracing.span.context.field", column)].into_iter().collect();
+    let mut router = transform("io.debezium.transforms.outbox.EventRouter", &config).unwrap();
+    let routed = router.apply(record, RecordOrigin::Source).unwrap().unwrap();
+
+    let headers = routed.headers.iter().filter(|header| &*header.key != "id");
+    headers
+        .map(|header| format!("{}: {}", header.key, header.value.as_str().unwrap()))
+        .collect()
+}
+
+#[test]
+fn outbox_trace_context_in_java_properties_becomes_headers() {
+    let stored = format!(
+        "#Mon Jan 04 10:00:00 UTC 2027\r\ntracestate=shop\\=7\r\ntraceparent={PARENT}\r\nother=1\r\n"
+    );
+
+    let headers = trace_headers("type", &stored);
+
+    assert_eq!(
+        headers,
+        [format!("traceparent: {PARENT}"), "tracestate: shop=7".to_owned()]
+    );
+}
+
+#[test]
+fn outbox_row_without_a_usable_trace_context_is_routed_without_trace_headers() {
+    let valid = format!("traceparent={PARENT}");
+    for (column, context) in [
+        ("type", "#no current span\n"),
+        ("type", PARENT),
+        ("type", "traceparent=\\uZZ"),
+        ("type", &valid.replace("b7ad6b7169203331", "0000000000000000")),
+        ("type", &format!("{valid}-00\ntracestate=a")),
+        ("v", &valid),
+        ("missing", &valid),
+        ("", &valid),
+    ] {
+        assert_eq!(trace_headers(column, context), [""; 0], "{column}: {context}");
+    }
+}

@@ -66,6 +66,14 @@ impl<'s> Shop<'s> {
             "value.converter.schemas.enable": "false",
         })
     }
+
+    /// Like [`Self::source`], for the native connector and without transforms.
+    pub(crate) fn native_source(&self) -> Value {
+        let mut source = self.source();
+        let keys = source.as_object_mut().unwrap();
+        keys.retain(|key, _| key != "java.host" && !key.starts_with("transforms"));
+        source
+    }
 }
 
 /// Replays the change events in the sink's file into rows by ID. The result matches the table if no event is missing.
