@@ -18,6 +18,10 @@ ARG TOWPATH_COMMIT=""
 RUN cargo install --locked --profile dist --path cli/towpath --features programs,kerberos --root /programs \
     && rm -rf target
 RUN deploy/stage /programs/bin /staged
+# Debezium's Java plugins, which `ENABLE_DEBEZIUM_*` variables enable. The script has the defaults.
+ARG DEBEZIUM=""
+ARG DEBEZIUM_VERSION=""
+RUN deploy/docker/stage-debezium /staged $DEBEZIUM
 
 # Debian 13 has Java 21. Programs built on Debian 12 run on it.
 FROM debian:trixie-slim

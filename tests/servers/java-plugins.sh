@@ -9,6 +9,7 @@ mapfile -t java_host_files < <(find "$java_host_source" -type f | sort)
 java_host=$(cache_folder java-host "${java_host_files[@]}")
 java_connectors=$(cache_folder java-connectors "$files/java-plugins/pom.xml")
 published_connectors=(file mirror debezium-postgres debezium-mysql debezium-mariadb debezium-jdbc mongodb iceberg)
+scripting_repository="$TOWPATH_CACHE/debezium-scripting-3.5.0.Final"
 own_plugins=$(cache_folder java-own-plugins "$files"/java-plugins/*.java)
 
 fetch() { fetch_connectors file; }
@@ -27,6 +28,22 @@ build_java_host() { PATH="$JAVA_HOME/bin:$PATH" "$java_host_source/build" "$@"; 
 download_connector() { # FOLDER NAME
     cp "$files/java-plugins/pom.xml" "$java_connectors/$2.xml" &&
         maven -f "$java_connectors/$2.xml" -P "$2" dependency:copy-dependencies -DincludeScope=runtime "-DoutputDirectory=$1"
+}
+
+# Prints a Maven repository whose only release of Debezium's scripted transforms is copied from Maven Central.
+repository() {
+    need_command curl curl ca-certificates
+    build_once "$scripting_repository" download_scripting
+    echo "$scripting_repository"
+}
+
+download_scripting() { # FOLDER
+    local file version=${scripting_repository##*-} artifact=io/debezium/debezium-scripting
+    for file in "$artifact/$version/debezium-scripting-$version".jar{,.sha1}; do
+        curl --fail --silent --show-error --location --create-dirs --output "$1/$file" \
+            "https://repo.maven.apache.org/maven2/$file" || return
+    done
+    echo "<metadata><version>$version</version></metadata>" >"$1/$artifact/maven-metadata.xml"
 }
 
 # Some of our own, for what the others do not do.
@@ -66,7 +83,7 @@ lint() { # SCRATCH_FOLDER
 
 link_chosen() { cp -al "${chosen[@]}" "$1"; } # FOLDER
 
-tool() { # host | plugins [NAME...] | java | maven | lint SCRATCH_FOLDER
+tool() { # host | plugins [NAME...] | java | maven | repository | lint SCRATCH_FOLDER
     fetch
     # Not part of `fetch`: an error in our own code must fail the tests instead of skipping them.
     build_once "$java_host" build_java_host
@@ -76,7 +93,8 @@ tool() { # host | plugins [NAME...] | java | maven | lint SCRATCH_FOLDER
         plugins) plugin_path "${@:2}" ;;
         java) echo "$JAVA_HOME" ;;
         maven) dirname "$(command -v mvn)" ;;
+        repository) repository ;;
         lint) lint "$2" ;;
-        *) die "say which folder: host, plugins, java or maven" ;;
+        *) die "say which folder: host, plugins, java, maven or repository" ;;
     esac
 }

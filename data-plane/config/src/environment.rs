@@ -32,9 +32,8 @@ const CONFLUENT_DEFAULTS: [(&str, &str); 1] = [(
 const MONITORING_INTERCEPTORS: &str = "io.confluent.monitoring.clients.interceptor.";
 
 /// The prefixes of variables that configure the images' JVM, or add jars to it.
-const JVM_PREFIXES: [&str; 17] = [
+const JVM_PREFIXES: [&str; 16] = [
     "ENABLE_CHRONICLE_QUEUE",
-    "ENABLE_DEBEZIUM_",
     "ENABLE_JFR",
     "ENABLE_JMX_EXPORTER",
     "ENABLE_JOLOKIA",

@@ -6,6 +6,7 @@ pub mod debezium;
 mod exception;
 pub mod folders;
 mod installed;
+pub mod optional;
 pub mod stages;
 pub mod versions;
 

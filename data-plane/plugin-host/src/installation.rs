@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use towpath_connect::ConfigMap;
 use towpath_connect::error::Chain;
 pub use towpath_plugin_catalog::folders::MANIFEST;
+use towpath_plugin_catalog::optional::OptionalPlugins;
 use towpath_types::missing_class::LoadFailures;
 
 use crate::java;
@@ -55,14 +56,16 @@ pub fn is_host(folder: &Path) -> bool {
 
 /// The folders that a worker scans in addition to `plugin.path`. They need not exist.
 pub fn plugin_folders() -> Vec<PathBuf> {
-    match std::env::var_os(PLUGIN_DIR) {
+    let mut folders = match std::env::var_os(PLUGIN_DIR) {
         Some(folder) if folder.is_empty() => Vec::new(),
         Some(folder) => vec![folder.into()],
         None => user_plugins()
             .into_iter()
             .chain([SYSTEM_PLUGINS.into()])
             .collect(),
-    }
+    };
+    folders.extend(OptionalPlugins::from_environment().folders);
+    folders
 }
 
 /// A program of the JDK, such as `javac`: the one in `JAVA_HOME`, or else its bare name.

@@ -11,6 +11,7 @@ use towpath_config::environment::{
     to_properties,
 };
 use towpath_connect::{ConfigMap, ConnectorError};
+use towpath_plugin_catalog::optional::OptionalPlugins;
 use tracing::{info, warn};
 
 const LISTENERS: &str = "listeners";
@@ -131,6 +132,13 @@ pub fn variables() -> Variables {
     std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
         .collect()
+}
+
+/// Logs the `ENABLE_DEBEZIUM_*` variables that add no plugin. They apply with or without an image's other variables.
+pub(crate) fn warn_of_missing_plugins() {
+    for (variable, reason) in OptionalPlugins::from_environment().ignored {
+        warn!(variable, reason, "a variable that enables a plugin has no effect");
+    }
 }
 
 /// Logs names only, because values may be secrets.

@@ -192,6 +192,7 @@ impl WorkerSettings {
         plugins: Vec<Plugin>,
         expected_keys: &[&str],
     ) -> Result<Self, SettingsError> {
+        environment::warn_of_missing_plugins();
         // Scan for plugins before resolving references, because a config provider may be a Java plugin.
         let (plugin_watch, hosted) = PluginWatch::scan(&file);
         let resolve = providers::resolver(&file, &hosted).map_err(SettingsError::Providers)?;

@@ -34,6 +34,12 @@ const PROVIDED: [(&str, &str); 6] = [
     ("org.apache.kafka", "connect-transforms"),
     ("org.slf4j", "slf4j-api"),
 ];
+/// The plugin with Debezium's scripted transforms. Its pom names no script engine.
+const SCRIPTING: (&str, &str) = ("io.debezium", "debezium-scripting");
+/// Debezium's library must use the Java host's Jackson, because it passes Jackson's types to Kafka's JsonConverter.
+const JACKSON: (&str, &str) = ("com.fasterxml.jackson.core", "*");
+/// Debezium is built against Groovy 4.
+const GROOVY_VERSION: &str = "4.0.32";
 /// The version matches the Java host's pom, so that Maven downloads its plugin only once.
 const COPY_GOAL: &str = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies";
 
@@ -169,24 +175,55 @@ impl Repository {
 
     /// The repository has no credentials here, because Maven prints its URL. Maven reads them from `settings.xml`.
     fn pom(&self, coordinates: &Coordinates) -> String {
-        let Coordinates { group, artifact, .. } = coordinates;
-        let version = coordinates.version.as_deref().unwrap_or_default();
         let url = shown(&self.0).replace('&', "&amp;");
         let id = if url == CENTRAL { "central" } else { "towpath" };
-        let exclusions = PROVIDED.map(|(group, artifact)| {
+        let provided = PROVIDED
+            .into_iter()
+            .chain(is_scripting(coordinates).then_some(JACKSON));
+        let exclusions = provided.map(|(group, artifact)| {
             format!("<exclusion><groupId>{group}</groupId><artifactId>{artifact}</artifactId></exclusion>")
         });
+        let exclusions: String = exclusions.collect();
+        let dependencies = roots(coordinates).into_iter().map(|(group, artifact, version)| {
+            format!(
+                "<dependency><groupId>{group}</groupId><artifactId>{artifact}</artifactId><version>{version}</version>\
+                 <exclusions>{exclusions}</exclusions></dependency>"
+            )
+        });
+
         format!(
             "<project><modelVersion>4.0.0</modelVersion>\
              <groupId>io.towpath</groupId><artifactId>plugin-install</artifactId><version>1</version>\
              <repositories><repository><id>{id}</id><url>{url}</url></repository></repositories>\
-             <dependencies><dependency>\
-             <groupId>{group}</groupId><artifactId>{artifact}</artifactId><version>{version}</version>\
-             <exclusions>{}</exclusions>\
-             </dependency></dependencies></project>",
-            exclusions.concat()
+             <dependencies>{}</dependencies></project>",
+            dependencies.collect::<String>()
         )
     }
+}
+
+fn is_scripting(coordinates: &Coordinates) -> bool {
+    (coordinates.group.as_str(), coordinates.artifact.as_str()) == SCRIPTING
+}
+
+/// Returns the group, artifact and version of what Maven must resolve for a plugin's jar.
+fn roots(coordinates: &Coordinates) -> Vec<(&str, &str, &str)> {
+    let (group, artifact) = (coordinates.group.as_str(), coordinates.artifact.as_str());
+    let version = coordinates.version.as_deref().unwrap_or_default();
+    if !is_scripting(coordinates) {
+        return vec![(group, artifact, version)];
+    }
+
+    // Debezium 3.5 split `debezium-core`.
+    let library = if towpath_types::compare_versions(version, "3.5").is_lt() {
+        "debezium-core"
+    } else {
+        "debezium-connect-plugins"
+    };
+    vec![
+        (group, library, version),
+        ("org.apache.groovy", "groovy-jsr223", GROOVY_VERSION),
+        ("org.apache.groovy", "groovy-json", GROOVY_VERSION),
+    ]
 }
 
 /// Returns the highest version in `maven-metadata.xml` that is not a prerelease. The file's `release` element is only
@@ -220,6 +257,25 @@ fn is_prerelease(version: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn plugin_with_scripted_transforms_gets_the_library_of_its_release() {
+        for (version, library) in [
+            ("2.7.4.Final", "debezium-core"),
+            ("3.4.0.Final", "debezium-core"),
+            ("3.5.0.Final", "debezium-connect-plugins"),
+            ("3.10.1.Final", "debezium-connect-plugins"),
+        ] {
+            let coordinates = Coordinates {
+                group: "io.debezium".to_owned(),
+                artifact: "debezium-scripting".to_owned(),
+                version: Some(version.to_owned()),
+                extension: None,
+                classifier: None,
+            };
+            assert_eq!(roots(&coordinates)[0], ("io.debezium", library, version));
+        }
+    }
 
     #[test]
     fn plugin_default_version_is_the_highest_stable_one() {

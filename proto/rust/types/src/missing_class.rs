@@ -18,6 +18,14 @@ const WELL_KNOWN: [(&str, &str); 11] = [
     ("io.debezium.connector.vitess.", "io.debezium:debezium-connector-vitess"),
 ];
 
+/// Debezium's transforms that evaluate a script.
+const SCRIPTED: [&str; 2] = [
+    "io.debezium.transforms.Filter",
+    "io.debezium.transforms.ContentBasedRouter",
+];
+/// The Debezium connectors that the container image contains by default. See `deploy/docker/stage-debezium`.
+const IN_IMAGE: [&str; 3] = ["mongodb", "oracle", "sqlserver"];
+
 /// The installed classes that a worker could not load, each with sentences that give the cause and the fix.
 pub type LoadFailures = BTreeMap<String, String>;
 
@@ -36,13 +44,28 @@ pub fn load_failure<'a>(failures: &'a LoadFailures, name: &str) -> Option<&'a st
 
 /// Returns a sentence with the command that installs a well-known class.
 pub fn install_advice(class: &str) -> Option<String> {
+    if SCRIPTED.contains(&class) {
+        return Some(
+            "Run `towpath plugin install io.debezium:debezium-scripting` on each worker, which also installs Groovy. \
+             In Towpath's container image, set `ENABLE_DEBEZIUM_SCRIPTING=true` instead."
+                .to_owned(),
+        );
+    }
+
     let (_, coordinates) = WELL_KNOWN
         .iter()
         .find(|(package, _)| class.starts_with(package))?;
-    Some(format!(
+    let mut advice = format!(
         "Run `towpath plugin install {coordinates}` on each worker; append `:VERSION` for a release other than the newest. \
          These coordinates are unverified; if they do not resolve, pass the URL of the vendor's plugin archive."
-    ))
+    );
+
+    let database = coordinates.strip_prefix("io.debezium:debezium-connector-");
+    if let Some(database) = database.filter(|database| IN_IMAGE.contains(database)) {
+        let database = database.to_ascii_uppercase();
+        advice += &format!(" In Towpath's container image, set `ENABLE_DEBEZIUM_{database}=true` instead.");
+    }
+    Some(advice)
 }
 
 #[cfg(test)]
@@ -69,5 +92,12 @@ mod tests {
         );
         assert!(advice.contains("unverified"), "{advice}");
         assert_eq!(install_advice("io.debezium.connector.oracles.Source"), None);
+    }
+
+    #[test]
+    fn install_advice_names_a_variable_only_for_plugins_in_the_image() {
+        let advice = |class| install_advice(&format!("io.debezium.connector.{class}")).unwrap();
+        assert!(advice("oracle.OracleConnector").contains("`ENABLE_DEBEZIUM_ORACLE=true`"));
+        assert!(!advice("vitess.VitessConnector").contains("ENABLE_"));
     }
 }

@@ -324,6 +324,46 @@ async fn incomplete_variables_are_reported_by_the_image_and_the_worker() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn plugin_variables_that_cannot_be_honored_are_reported() {
+    let services = Services::require(&[Service::Kafka]).await.unwrap();
+    let mut container = Container::new(&debezium_variables(services.kafka_bootstrap(), "optional"));
+    let plugins = container.folder.path().join("optional");
+    std::fs::create_dir_all(plugins.join("debezium-oracle")).unwrap();
+    container.set("TOWPATH_OPTIONAL_PLUGIN_DIR", plugins.to_str().unwrap());
+    let variables = [
+        ("ENABLE_DEBEZIUM_ORACLE", "true", None),
+        ("ENABLE_DEBEZIUM_DB2", "false", None),
+        (
+            "ENABLE_DEBEZIUM_SCRIPTING",
+            "true",
+            Some("debezium-scripting does not exist"),
+        ),
+        (
+            "ENABLE_DEBEZIUM_MONGODB",
+            "yes",
+            Some("must be `true` or `false`"),
+        ),
+        ("ENABLE_DEBEZIUM_KC_REST_EXTENSION", "true", Some("not supported")),
+    ];
+    for (variable, value, _) in variables {
+        container.set(variable, value);
+    }
+
+    let log = container.start(READY).await.output().unwrap();
+
+    for (variable, _, reason) in variables {
+        let line = log
+            .lines()
+            .find(|line| line.contains("WARN") && line.contains(variable));
+        assert_eq!(line.is_some(), reason.is_some(), "{variable}: {log}");
+        assert!(
+            line.unwrap_or_default().contains(reason.unwrap_or_default()),
+            "{log}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn worker_warns_about_keys_that_variables_add_to_its_file() {
     const KEY: &str = "value.converter.schemas.enable";
     for (moved, is_warned) in [(String::new(), true), (format!("{KEY}=false"), false)] {

@@ -10,6 +10,7 @@ mod install;
 mod mirror;
 mod probe;
 mod replica;
+mod scripting;
 mod stages;
 
 use std::path::Path;

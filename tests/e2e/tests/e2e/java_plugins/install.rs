@@ -15,13 +15,13 @@ use crate::sequence_load::{connector, unique_name};
 const COORDINATES: &str = "org.mongodb.kafka:mongo-kafka-connect:2.0.1";
 const CLASS: &str = "com.mongodb.kafka.connect.MongoSourceConnector";
 
-async fn tool_path(services: &Services, service: Service, name: &str) -> PathBuf {
+pub(super) async fn tool_path(services: &Services, service: Service, name: &str) -> PathBuf {
     services.tool(service, &[name]).await.unwrap().trim().into()
 }
 
 /// The environment of a user with an empty home directory. Maven still finds the jars that the tests have fetched,
 /// because Java takes the home directory from the user database.
-async fn environment(services: &Services, home: &Path) -> Environment {
+pub(super) async fn environment(services: &Services, home: &Path) -> Environment {
     let jdk = tool_path(services, Service::JavaPlugins, "java").await;
     vec![
         ("HOME", home.display().to_string()),
@@ -33,13 +33,14 @@ async fn environment(services: &Services, home: &Path) -> Environment {
 }
 
 /// Returns the command's output, as an error if it failed.
-async fn install(
+pub(super) async fn install(
     services: &Services,
+    repository_of: Service,
     log: PathBuf,
     environment: Environment,
     coordinates: &str,
 ) -> Result<String, String> {
-    let files = tool_path(services, Service::MongoDb, "repository").await;
+    let files = tool_path(services, repository_of, "repository").await;
     let repository = Mock::start(move |request| {
         let content = fs::read(files.join(request.uri.path().trim_start_matches('/')));
         content.map_or_else(|_| reply(404, ""), |content| reply(200, content))
@@ -86,14 +87,21 @@ async fn installed_mongodb_connector_moves_records_without_a_worker_restart() {
     );
 
     let log = cluster.file("install.log");
-    let output = install(&services, log, environment.clone(), COORDINATES).await;
+    let output = install(&services, Service::MongoDb, log, environment.clone(), COORDINATES).await;
     let output = output.unwrap();
     assert!(
         output.contains("Building the Java host") && output.contains(CLASS),
         "{output}"
     );
     let without_driver = format!("{COORDINATES}:jar");
-    let error = install(&services, cluster.file("plain.log"), environment, &without_driver).await;
+    let error = install(
+        &services,
+        Service::MongoDb,
+        cluster.file("plain.log"),
+        environment,
+        &without_driver,
+    )
+    .await;
     let error = error.unwrap_err();
     assert!(error.contains("no usable connector"), "{error}");
     let is_listed = || async {
