@@ -54,6 +54,8 @@ pub(crate) struct Planes {
     pub(crate) dialer: Dialer,
     /// The certificate for `grpc_address`, if that port is restricted to this process.
     pub(crate) tls: Option<Tls>,
+    /// The addresses at which other machines can use the API without a login.
+    exposed: Vec<String>,
     control_plane: Running,
     worker: RunningWorker,
     stop_control_plane: CancellationToken,
@@ -82,7 +84,7 @@ impl Planes {
         let mut config = Config {
             security,
             rest_address: "127.0.0.1:0".to_owned(),
-            rest_listeners: options.rest_listeners,
+            rest_listeners: options.rest_listeners.clone(),
             grpc_address: options.grpc_address,
             storage: options.storage,
             reports_start: options.reports_start,
@@ -94,6 +96,7 @@ impl Planes {
             config.drain_deadline = DISK_DRAIN_DEADLINE;
         }
         let control_plane = ControlPlane::start(config, stop_control_plane.clone()).await?;
+        let exposed = exposed_addresses(&control_plane, &options.rest_listeners, tls.as_ref()).await;
         let rest_address = local(control_plane.rest_address);
         let grpc_address = local(control_plane.grpc_address);
         prepare(grpc_address, tls.clone())
@@ -118,6 +121,7 @@ impl Planes {
             grpc_address,
             dialer,
             tls,
+            exposed,
             control_plane,
             worker,
             stop_control_plane,
@@ -126,21 +130,10 @@ impl Planes {
 
     /// Returns a warning if other machines can reach the API and it has no login.
     pub(crate) fn exposure_warning(&self) -> Option<String> {
-        if self.tls.is_some() {
-            return None;
-        }
-
-        let listeners = [self.control_plane.rest_address, self.control_plane.grpc_address];
-        let exposed: Vec<String> = listeners
-            .iter()
-            .filter(|address| !address.ip().is_loopback())
-            .map(SocketAddr::to_string)
-            .collect();
-
-        (!exposed.is_empty()).then(|| {
+        (!self.exposed.is_empty()).then(|| {
             format!(
                 "the API listens on {}, without a login; let only trusted clients reach it",
-                exposed.join(" and ")
+                self.exposed.join(" and ")
             )
         })
     }
@@ -160,6 +153,32 @@ impl Planes {
         self.stop_control_plane.cancel();
         self.control_plane.join().await
     }
+}
+
+/// Returns the addresses that are not loopback and require no login. `tls` is set if gRPC is restricted to this process.
+async fn exposed_addresses(
+    node: &Running,
+    listeners: &[(String, Protection)],
+    tls: Option<&Tls>,
+) -> Vec<String> {
+    let mut open = Vec::new();
+    for (index, (address, protection)) in listeners.iter().enumerate() {
+        if protection.requires_login() {
+            continue;
+        }
+        // The node reports the bound address of its first listener only.
+        if index == 0 {
+            open.push(node.rest_address);
+        } else if let Ok(resolved) = tokio::net::lookup_host(address).await {
+            open.extend(resolved.take(1));
+        }
+    }
+    if tls.is_none() {
+        open.push(node.grpc_address);
+    }
+
+    open.retain(|address| !address.ip().is_loopback());
+    open.iter().map(SocketAddr::to_string).collect()
 }
 
 /// Gives the node's gRPC and peer ports a certificate that only this process trusts, and returns the worker's dialer.
@@ -188,13 +207,11 @@ mod tests {
         answer.lines().next().unwrap_or_default().to_owned()
     }
 
-    #[tokio::test(flavor = "multi_thread")]
-    async fn health_check_fails_until_startup_completes() {
-        let broker = Broker::start(None, &[]).unwrap();
+    async fn start(broker: &Broker, rest_listeners: Vec<(String, Protection)>) -> Planes {
         let config = crate::dev::worker_config(broker.bootstrap_servers());
         let settings = WorkerSettings::new(config, WorkerKind::Distributed).unwrap();
-        let planes = Planes::start(PlanesOptions {
-            rest_listeners: vec![("127.0.0.1:0".to_owned(), Protection::default())],
+        Planes::start(PlanesOptions {
+            rest_listeners,
             grpc_address: "127.0.0.1:0".to_owned(),
             clients: crate::kafka::clients(&settings.config),
             settings,
@@ -202,7 +219,33 @@ mod tests {
             reports_start: true,
         })
         .await
-        .unwrap();
+        .unwrap()
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn listener_without_a_login_is_reported_next_to_one_with_a_login() {
+        let broker = Broker::start(None, &[]).unwrap();
+        let authority = Authority::generate().unwrap();
+        let mutual_tls = Protection {
+            tls: Some(authority.in_process_tls(Subject::from_name("node:1")).unwrap()),
+            ..Protection::default()
+        };
+
+        for (host, is_reported) in [("127.0.0.1", false), ("0.0.0.0", true)] {
+            let listeners = vec![
+                ("0.0.0.0:0".to_owned(), mutual_tls.clone()),
+                (format!("{host}:0"), Protection::default()),
+            ];
+            let planes = start(&broker, listeners).await;
+            assert_eq!(planes.exposure_warning().is_some(), is_reported, "{host}");
+            planes.stop().await.unwrap();
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn health_check_fails_until_startup_completes() {
+        let broker = Broker::start(None, &[]).unwrap();
+        let planes = start(&broker, vec![("127.0.0.1:0".to_owned(), Protection::default())]).await;
         assert_eq!(
             health(planes.rest_address).await,
             "HTTP/1.1 503 Service Unavailable"

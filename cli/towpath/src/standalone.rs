@@ -148,11 +148,17 @@ fn address(listener: &Listener, settings: &WorkerSettings) -> Result<String, Add
 
 /// `listeners` replaces the variables of both APIs, so that several processes can share a machine.
 fn grpc_address(settings: &WorkerSettings) -> Result<String, AddressError> {
-    if GRPC.configured().is_some() && !has_listeners(settings) {
-        GRPC.address(None)
-    } else {
-        Ok(ANY_LOCAL_PORT.to_owned())
+    if GRPC.configured().is_some() {
+        if !has_listeners(settings) {
+            return GRPC.address(None);
+        }
+        // The container image always sets the variable, so this is no warning.
+        tracing::info!(
+            "`{}` has no effect, because `listeners` is set; remove that key to serve gRPC at the variable's address",
+            GRPC.variable
+        );
     }
+    Ok(ANY_LOCAL_PORT.to_owned())
 }
 
 fn has_listeners(settings: &WorkerSettings) -> bool {

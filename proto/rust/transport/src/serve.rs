@@ -87,6 +87,13 @@ impl Protection {
         self.accepts_plain_text() && self.passwords.is_none()
     }
 
+    /// Whether every client must present a password or a certificate.
+    pub fn requires_login(&self) -> bool {
+        let requires_certificate = |tls: &Tls| tls.configs().client_auth == crate::tls::ClientAuth::Required;
+        self.passwords.is_some()
+            || (!self.allows_plain_text && self.tls.as_ref().is_some_and(requires_certificate))
+    }
+
     /// Warns if other machines can use this address without TLS. `remedy` names the setting that turns it on.
     pub fn warn_if_exposed(&self, address: SocketAddr, remedy: &str) {
         if self.accepts_plain_text() && !address.ip().to_canonical().is_loopback() {

@@ -65,6 +65,7 @@ pub(crate) struct Configs {
     /// The server-side configuration. `None` without a local certificate.
     pub(crate) server: Option<ServerConfig>,
     pub(crate) client: ClientConfig,
+    pub(crate) client_auth: ClientAuth,
     chain: Vec<CertificateDer<'static>>,
     clients: Option<Arc<dyn ClientCertVerifier>>,
     servers: Arc<WebPkiServerVerifier>,
@@ -289,6 +290,7 @@ impl Configs {
         Ok(Self {
             server,
             client,
+            client_auth: settings.client_auth,
             chain,
             clients,
             servers,
