@@ -16,7 +16,7 @@ impl<E: Error + ?Sized> Chain<'_, E> {
             if text.contains(&cause) {
                 text
             } else {
-                format!("{text}: {cause}")
+                with_cause(&text, &cause)
             }
         })
     }
@@ -28,9 +28,14 @@ impl<E: Error + ?Sized> Chain<'_, E> {
 
 impl<E: Error + ?Sized> fmt::Display for Chain<'_, E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.0)?;
-        self.causes().try_for_each(|cause| write!(f, ": {cause}"))
+        let causes = self.causes().map(ToString::to_string);
+        f.write_str(&causes.fold(self.0.to_string(), |text, cause| with_cause(&text, &cause)))
     }
+}
+
+/// Some messages match Kafka Connect's, and already end with the separator.
+fn with_cause(text: &str, cause: &str) -> String {
+    format!("{}: {cause}", text.strip_suffix(": ").unwrap_or(text))
 }
 
 #[cfg(test)]

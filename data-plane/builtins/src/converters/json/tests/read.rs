@@ -256,7 +256,7 @@ fn syntax_error_reports_the_position_without_the_payload() {
     let chain = towpath_connect::error::Chain(&error).to_string();
     assert_eq!(
         chain,
-        "Converting byte[] to Kafka Connect data failed due to serialization error: : invalid JSON at byte 10: \
+        "Converting byte[] to Kafka Connect data failed due to serialization error: invalid JSON at byte 10: \
          expected null, true or false"
     );
 }
