@@ -25,6 +25,7 @@ mod pipelines;
 mod placement;
 mod plugins;
 mod preview;
+mod readiness;
 mod records;
 mod runs;
 mod shown;

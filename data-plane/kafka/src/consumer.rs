@@ -569,6 +569,10 @@ impl GroupConsumer for TaskConsumer {
         Some(self.stats.lag()? + self.peeked.records().len() as u64)
     }
 
+    fn has_read_to_end(&mut self) -> bool {
+        self.is_at_end()
+    }
+
     async fn close(&mut self) {
         let end = Instant::now() + CLOSE_TIMEOUT;
         self.reset_recreated_on_close().await;

@@ -142,6 +142,14 @@ impl ClientStats {
         self.lock().as_ref()?.lag()
     }
 
+    /// Whether a consumer's latest report covers this many partitions, and shows no lag.
+    pub(crate) fn has_no_lag_in(&self, partitions: usize) -> bool {
+        self.latest().is_some_and(|latest| {
+            let reported: usize = latest.topics.iter().map(|topic| topic.partitions.len()).sum();
+            reported == partitions && latest.lag() == Some(0)
+        })
+    }
+
     /// Whether a consumer has connected to its coordinator several times without ever sending a heartbeat. That is
     /// all that librdkafka shows if the coordinator lacks the protocol of `group.protocol=consumer`.
     pub(crate) fn never_heartbeats(&self) -> bool {

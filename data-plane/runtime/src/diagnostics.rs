@@ -9,6 +9,7 @@ mod gaps;
 mod late_writes;
 mod notes;
 mod progress;
+mod readiness;
 mod requests;
 mod runs;
 mod skips;
@@ -38,6 +39,9 @@ pub(crate) use self::gaps::Listing;
 use self::gaps::QueuedGaps;
 use self::progress::Progress;
 pub(crate) use self::progress::{NO_PROGRESS_AFTER, NoProgress};
+use self::readiness::Readiness;
+pub(crate) use self::readiness::SinkInput;
+pub use self::readiness::TaskReadiness;
 use self::requests::TaskRequests;
 pub use self::runs::RunProgress;
 pub(crate) use self::skips::SkipStreak;
@@ -201,6 +205,7 @@ struct State {
     wait: Option<Wait>,
     skips: Skips,
     progress: Progress,
+    readiness: Readiness,
     observed: Observed,
     gaps: QueuedGaps,
     /// The end of the last lease that has expired, after which another worker may run the unit.
@@ -316,6 +321,7 @@ impl UnitHistory {
         let mut state = self.lock();
         state.wait = None;
         state.skips.end_streak();
+        state.readiness = Readiness::new(&self.meter);
         state.observed.clear_run();
         state.next_start = next_start.map(|wait| time + wait);
         push(&mut state.failures, PastFailure { time, message }, MAX_FAILURES);
@@ -329,6 +335,7 @@ impl UnitHistory {
         state.wait = None;
         state.skips = Skips::new(self.meter.skipped.get());
         state.progress = Progress::default();
+        state.readiness = Readiness::new(&self.meter);
         state.observed.clear_run();
         self.starts.attempts.add(1);
     }

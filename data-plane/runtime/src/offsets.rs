@@ -1,5 +1,6 @@
 //! Source offset storage, in the control plane (through [`OffsetStore`]) and in Kafka topics.
 
+mod current;
 pub(crate) mod fences;
 pub(crate) mod newest;
 pub(crate) mod reads;
@@ -16,6 +17,7 @@ use async_trait::async_trait;
 use towpath_connect::{OffsetMap, Result};
 use towpath_types::{Epoch, UnitId};
 
+pub use current::current_offsets;
 pub use retained::RetainedOffsets;
 
 /// A task's offset commit: the latest offset of each source partition that has advanced.

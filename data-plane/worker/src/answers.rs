@@ -171,6 +171,7 @@ impl Answering {
             Some(Question::MeasureLoad(question)) => self.measure(question).await,
             Some(Question::Records(question)) => self.records(question).await,
             Some(Question::CheckPositions(question)) => self.positions(&question),
+            Some(Question::CheckReadiness(question)) => self.check_readiness(question),
             Some(Question::CheckRun(question)) => self.check_run(&question),
             Some(Question::CheckBacklog(question)) => self.check_backlog(question, deadline).await,
             Some(Question::ReadSinkOffsets(question)) => self.read_sink_offsets(question, deadline).await,
@@ -203,6 +204,21 @@ impl Answering {
                 "the connector instance does not run on this worker".to_owned(),
             ),
         }
+    }
+
+    fn check_readiness(&self, question: v1::CheckReadiness) -> Answer {
+        let name = towpath_types::ConnectorName::new(question.connector).ok();
+        let tasks = name
+            .iter()
+            .flat_map(|name| self.environment.diagnostics.check_readiness(name))
+            .map(|task| v1::TaskReadiness {
+                task: task.task,
+                epoch: task.epoch.get(),
+                pending: task.pending.map(str::to_owned),
+            });
+        Answer::ReadinessChecked(v1::ReadinessChecked {
+            tasks: tasks.collect(),
+        })
     }
 
     async fn group_offsets(&self, connector: &str, raw: &ConfigMap) -> Answer {

@@ -1,11 +1,11 @@
-//! Reads health verdicts, and acknowledges known loss. Kafka Connect and older Towpath versions have neither.
+//! Reads health verdicts and readiness, and acknowledges known loss. Kafka Connect and older Towpath versions lack these.
 
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde_json::json;
 use serde_json::value::RawValue;
-use towpath_rest::health::{AcknowledgeLoss, ConnectorHealth, LossAcknowledged};
+use towpath_rest::health::{AcknowledgeLoss, ConnectorHealth, ConnectorReadiness, LossAcknowledged};
 use towpath_wire::v1;
 use towpath_wire::v1::verdicts_client::VerdictsClient;
 
@@ -36,6 +36,18 @@ impl Cluster {
                 let request = v1::GetVerdictRequest { name: name.into() };
                 let answer = grpc.ask(VerdictsClient::get, request).await;
                 answer.map(|health| Some(health.into()))
+            }
+        })
+    }
+
+    /// Returns `None` if the server cannot tell.
+    pub(crate) async fn readiness(&self, name: &str) -> Result<Option<ConnectorReadiness>, ApiError> {
+        default_if_unsupported(match self {
+            Self::Rest(rest) => rest.get(&connector_path(name, "/readiness")).await,
+            Self::Grpc(grpc) => {
+                let request = v1::GetReadinessRequest { name: name.into() };
+                let answer = grpc.ask(VerdictsClient::get_readiness, request).await;
+                answer.map(|readiness| Some(readiness.into()))
             }
         })
     }

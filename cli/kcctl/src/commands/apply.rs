@@ -43,8 +43,8 @@ pub(crate) struct ApplyArgs {
     /// .kcctl-source file with its name
     #[arg(long)]
     pub(crate) prune: bool,
-    /// Wait up to --timeout until the connectors and their tasks reach their target state, then show their
-    /// health
+    /// Wait up to --timeout until the connectors reach their target state and each task has moved its first records
+    /// or has none, then show their health
     #[arg(long)]
     pub(crate) wait: bool,
     #[command(flatten)]

@@ -169,6 +169,12 @@ async fn ask(session: &Session<'_>, name: &str, shown: Shown) -> Result<Descript
         health: session.verdict_of(name).await,
         copies,
     };
+    if let Some(health) = &description.health
+        && let Some(status) = &description.status
+        && super::health::is_status_outdated(status, health)
+    {
+        description.status = if_found(cluster.status(name).await)?;
+    }
     if !shown.secrets {
         description.hide_secrets(session).await;
     }

@@ -87,8 +87,16 @@ pub(super) async fn info(session: &Session<'_>, output: OutputArgs) -> Result<()
 
 pub(super) async fn connectors(session: &Session<'_>, output: OutputArgs) -> Result<(), CommandError> {
     let mut statuses = session.cluster.statuses().await?;
-    statuses.sort_by(|a, b| (&a.kind, &a.name).cmp(&(&b.kind, &b.name)));
     let verdicts = session.verdicts().await;
+    let is_outdated = |status: &ConnectorStatus| {
+        let verdict = verdicts.get(&status.name);
+        verdict.is_some_and(|verdict| super::health::is_status_outdated(status, verdict))
+    };
+    if statuses.iter().any(is_outdated) {
+        statuses = session.cluster.statuses().await?;
+    }
+    statuses.sort_by(|a, b| (&a.kind, &a.name).cmp(&(&b.kind, &b.name)));
+
     match output.format() {
         Format::Table => {
             print_table(

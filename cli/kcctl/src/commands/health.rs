@@ -1,9 +1,9 @@
 //! Formats the server's health verdicts for `get`, `describe` and `apply`. kcctl does not judge health itself.
 
-use towpath_rest::health::{ConnectorHealth, HealthReason, Severity};
+use towpath_rest::health::{ConnectorHealth, HealthReason, Severity, Verdict};
 use towpath_rest::iso;
 
-use crate::api::{ConfigWarning, Verdicts, WarningKind};
+use crate::api::{ConfigWarning, ConnectorStatus, Verdicts, WarningKind};
 use crate::session::Session;
 use crate::style::Style;
 use crate::untrusted_text::sanitize_line;
@@ -45,6 +45,16 @@ impl Session<'_> {
         };
         problems(health).map(line).collect()
     }
+}
+
+/// Whether failed units were restarted between the request for the status and the later one for the verdict, as happens
+/// right after an edit.
+pub(super) fn is_status_outdated(status: &ConnectorStatus, health: &ConnectorHealth) -> bool {
+    let tasks = status.tasks.iter().map(|task| &task.status);
+    health.verdict == Verdict::Healthy
+        && tasks
+            .chain([&status.connector])
+            .any(|unit| unit.state == "FAILED")
 }
 
 /// Returns the verdict, marked if reasons may be missing.

@@ -169,3 +169,58 @@ fn apply_wait_names_the_reasons_in_a_timeout() {
     let expected = format!("after 2s, task 0 is UNASSIGNED\n{REASON}\n");
     assert!(code == 1 && stderr.contains(&expected), "{stderr}");
 }
+
+fn queue_readiness(server: &RestServer, is_current: bool, pending: &[&str]) {
+    let pending = Vec::from_iter(
+        pending
+            .iter()
+            .map(|activity| json!({"task": 0, "activity": activity})),
+    );
+    let readiness = json!({"name": "src", "is_current": is_current, "pending": pending, "is_partial": false});
+    server.answer("GET /connectors/src/readiness", 200, &readiness.to_string());
+}
+
+fn queue_task_state(server: &RestServer, state: &str) {
+    let tasks = json!([{"id": 0, "state": state}]);
+    let status = json!({"name": "src", "connector": {"state": "RUNNING"}, "tasks": tasks, "type": "source"});
+    server.answer(
+        "GET /connectors?expand=status",
+        200,
+        &json!({"src": {"status": status}}).to_string(),
+    );
+}
+
+#[test]
+fn apply_wait_names_what_a_running_task_waits_for() {
+    let server = server(1, "RUNNING");
+    queue_readiness(&server, true, &["waiting for its partitions"]);
+    let (code, stderr) = apply_unchanged(&server, &["--wait", "--timeout", "2s"]);
+    assert!(
+        code == 1 && stderr.contains("after 2s, task 0 is waiting for its partitions"),
+        "{stderr}"
+    );
+}
+
+#[test]
+fn apply_wait_ignores_the_failure_of_an_earlier_configuration() {
+    let server = server(1, "FAILED");
+    for state in ["FAILED", "RUNNING"] {
+        queue_task_state(&server, state);
+    }
+    for is_current in [false, false, true] {
+        queue_readiness(&server, is_current, &[]);
+    }
+    assert_eq!(apply_unchanged(&server, &["--wait"]), (0, String::new()));
+}
+
+#[test]
+fn get_connectors_does_not_show_a_failed_task_that_the_verdict_has_seen_replaced() {
+    let server = server(1, "FAILED");
+    queue_task_state(&server, "RESTARTING");
+    queue_verdict(&server, &healthy(true));
+    let stdout = Kcctl::for_server(&server).run(&["get", "connectors"]).stdout;
+    assert!(
+        stdout.contains("0: RESTARTING") && stdout.contains("healthy (partial)"),
+        "{stdout}"
+    );
+}

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use tonic::{Request, Response};
-use towpath_rest::health::{AcknowledgeLoss, ConnectorHealth, LossAcknowledged};
+use towpath_rest::health::{AcknowledgeLoss, ConnectorHealth, ConnectorReadiness, LossAcknowledged};
 use towpath_wire::v1;
 use towpath_wire::v1::verdicts_server::Verdicts;
 
@@ -28,6 +28,18 @@ pub(super) fn operations() -> Vec<Operation> {
                 200,
                 "The verdict. The status is 200 even for a failing connector.",
             )
+            .error(404, NO_CONNECTOR),
+        Operation::new("connector.status", Need::Connector(Viewer))
+            .grpc("Verdicts/GetReadiness")
+            .rest(
+                "GET /connectors/{name}/readiness",
+                "getConnectorReadiness",
+                readiness,
+            )
+            .summary("Get whether a connector's tasks have begun to move data")
+            .description("A task that has not confirmed its first records yet commits early, once per start.")
+            .not_in_kafka_connect()
+            .returns::<ConnectorReadiness>(200, "The readiness. The status is 200 even if tasks are pending.")
             .error(404, NO_CONNECTOR),
         Operation::new("connector.list", Need::Anywhere(Viewer)).grpc("Verdicts/List"),
         Operation::audited("connector.acknowledge", Need::Connector(Operator))
@@ -55,6 +67,11 @@ async fn get(call: Call) -> Answer {
     )))
 }
 
+async fn readiness(call: Call) -> Answer {
+    let readiness = call.app.readiness(&call.name).await?;
+    Ok(reply::ok(&ConnectorReadiness::from(readiness)))
+}
+
 async fn acknowledge(call: Call) -> Answer {
     let request = if call.body.is_empty() {
         AcknowledgeLoss::default()
@@ -79,6 +96,14 @@ impl Verdicts for GrpcApi {
     async fn get(&self, request: Request<v1::GetVerdictRequest>) -> GrpcResult<v1::ConnectorHealth> {
         let app = self.app_for(&request)?;
         Ok(Response::new(app.verdict(&request.get_ref().name).await?))
+    }
+
+    async fn get_readiness(
+        &self,
+        request: Request<v1::GetReadinessRequest>,
+    ) -> GrpcResult<v1::ConnectorReadiness> {
+        let app = self.app_for(&request)?;
+        Ok(Response::new(app.readiness(&request.get_ref().name).await?))
     }
 
     async fn acknowledge(

@@ -1,18 +1,20 @@
-//! Reads offsets. Source offsets come from the state, and sink offsets from the consumer group, which only a worker can
-//! reach.
+//! Reads offsets from where they are committed: the state, a sink's consumer group, or the offsets topics of an
+//! exactly-once source. Only a worker can reach the last two.
 
 use std::sync::Arc;
 
-use towpath_state::ClusterState;
+use towpath_state::{ClusterState, SourcePartition};
 use towpath_types::{ConnectorConfig, ConnectorKind, UnitId, WorkerId};
+use towpath_wire::features;
+use towpath_wire::v1::change_offsets::Change;
 use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
-use towpath_wire::v1::{ConsumerGroupOffsets, Offset};
+use towpath_wire::v1::{ChangeOffsets, ConsumerGroupOffsets, Offset, ReadOffsets};
 
 use super::App;
 use super::asking::error_from_answer;
 use crate::error::ApiError;
-use crate::sessions::LiveSession;
+use crate::sessions::{LiveSession, kafka_offsets_of, offsets_of};
 
 /// Where a connector's offsets are stored.
 enum OffsetLocation {
@@ -20,6 +22,12 @@ enum OffsetLocation {
     InGroup {
         config: Arc<ConnectorConfig>,
         owner: Option<WorkerId>,
+    },
+    InTopics {
+        request: Box<ChangeOffsets>,
+        owner: Option<WorkerId>,
+        /// The state's copy, which lags behind the topics and can go back.
+        copy: Vec<Offset>,
     },
 }
 
@@ -44,7 +52,38 @@ impl App {
                     other => Err(error_from_answer(other)),
                 }
             }
+            OffsetLocation::InTopics { request, owner, copy } => Ok(self
+                .read_offsets_topics(*request, owner.as_ref())
+                .await?
+                .unwrap_or(copy)),
         }
+    }
+
+    /// Returns `None` if all workers are too old. Any other failure is an error, because the copy may be older than an
+    /// earlier response.
+    async fn read_offsets_topics(
+        &self,
+        request: ChangeOffsets,
+        owner: Option<&WorkerId>,
+    ) -> Result<Option<Vec<Offset>>, ApiError> {
+        let able = || async {
+            let mut workers = self.owner_first(owner).await?;
+            workers.retain(|worker| worker.offer.supports(features::READ_OFFSETS));
+            Ok::<_, ApiError>(workers)
+        };
+        if able().await?.is_empty() {
+            return Ok(None);
+        }
+
+        let mut offsets = match self
+            .ask_with_retries(able, &Request::ChangeOffsets(request))
+            .await?
+        {
+            Answer::Offsets(answer) => answer.offsets,
+            other => return Err(error_from_answer(other)),
+        };
+        offsets.sort_by_cached_key(|offset| SourcePartition::parse(&offset.partition_json).ok());
+        Ok(Some(offsets))
     }
 
     /// Returns the connected workers. The one that runs the connector comes first, because it is known to reach Kafka.
@@ -60,16 +99,33 @@ impl App {
 
 fn kept(state: &ClusterState, name: &str) -> Option<OffsetLocation> {
     let info = state.connector_info(name)?;
+    let owner = state.owner_of(&UnitId::Connector(info.name.clone())).cloned();
     if info.kind == ConnectorKind::Sink {
-        let owner = state.owner_of(&UnitId::Connector(info.name.clone())).cloned();
         return Some(OffsetLocation::InGroup {
             config: Arc::clone(info.config),
             owner,
         });
     }
+
     let offsets = state.offsets(name).map(|(partition, offset)| Offset {
         partition_json: partition.as_str().to_owned(),
         offset_json: Some(offset.as_str().to_owned()),
     });
-    Some(OffsetLocation::Here(offsets.collect()))
+    if state.kafka_offsets(name).is_none_or(|marks| marks.tasks == 0) {
+        return Some(OffsetLocation::Here(offsets.collect()));
+    }
+
+    let request = ChangeOffsets {
+        connector: name.to_owned(),
+        config: Some((&*state.connector(name)?.config_for_workers()).into()),
+        change: Some(Change::Read(ReadOffsets {})),
+        kept: offsets_of(state, name),
+        in_kafka: kafka_offsets_of(state, name),
+        ..ChangeOffsets::default()
+    };
+    Some(OffsetLocation::InTopics {
+        request: Box::new(request),
+        owner,
+        copy: offsets.collect(),
+    })
 }

@@ -129,6 +129,7 @@ impl LiveSession {
         let queue = match request {
             Request::CheckRun(_)
             | Request::CheckPositions(_)
+            | Request::CheckReadiness(_)
             | Request::Verify(_)
             | Request::RequestCommit(_) => Some(&self.run_checks),
             Request::CheckBacklog(_) | Request::ReadSinkOffsets(_) => Some(&self.kafka_checks),

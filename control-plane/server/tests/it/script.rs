@@ -219,7 +219,7 @@ pub(crate) fn change_offsets(question: v1::ChangeOffsets) -> v1::worker_answer::
     use v1::worker_answer::Answer;
     let changes = match question.change.unwrap() {
         Change::Alter(changes) | Change::Check(changes) => changes.changes,
-        Change::Reset(_) => Vec::new(),
+        Change::Reset(_) | Change::Read(_) => Vec::new(),
     };
     if changes
         .iter()

@@ -396,6 +396,7 @@ async fn answer(request: v1::WorkerRequest, says: &mpsc::Sender<v1::WorkerMessag
         v1::worker_request::Request::Records(_)
         | v1::worker_request::Request::CheckSettings(_)
         | v1::worker_request::Request::CheckPositions(_)
+        | v1::worker_request::Request::CheckReadiness(_)
         | v1::worker_request::Request::CheckRun(_)
         | v1::worker_request::Request::PreviewTransforms(_)
         | v1::worker_request::Request::ReadSinkOffsets(_)

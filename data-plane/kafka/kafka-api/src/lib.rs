@@ -339,6 +339,11 @@ pub trait GroupConsumer: Send {
     fn lag(&self) -> Option<u64> {
         None
     }
+
+    /// Whether the current assignment is known to have no unread records. [`Self::lag`] may predate the assignment.
+    fn has_read_to_end(&mut self) -> bool {
+        self.lag() == Some(0)
+    }
 }
 
 /// The task that a client belongs to, and its connector's client overrides.

@@ -404,6 +404,11 @@ impl BatchConsumer {
         unread.collect()
     }
 
+    /// Whether every assigned partition has been read to its end in the last fetch response. Never blocks.
+    pub fn has_read_to_end(&mut self) -> bool {
+        prefetch::has_read_to_end(&self.inner, &mut self.positions)
+    }
+
     /// Returns a partition's end in the last fetch response, or 0 before the first.
     pub fn known_end(&self, partition: &TopicPartition) -> i64 {
         prefetch::watermarks(&self.inner, partition).1

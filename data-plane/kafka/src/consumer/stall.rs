@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use towpath_connect::{Finding, FindingKind, Severity};
+use towpath_librdkafka::BatchConsumer;
 
 use super::TaskConsumer;
 
@@ -12,6 +13,35 @@ const LONGEST_TOPIC_NAME: usize = 249;
 const PRODUCER_WAIT: Duration = Duration::from_secs(60);
 
 impl TaskConsumer {
+    /// With `group.protocol=consumer`, librdkafka reports no empty assignment, and its statistics omit heartbeats. Only the
+    /// member epoch shows that a consumer without partitions has joined its group.
+    pub(super) async fn check_membership(&mut self) {
+        let is_unknown = self.has_new_protocol && !self.has_joined && self.own.is_empty();
+        let Some(group) = self
+            .consumer
+            .as_ref()
+            .filter(|_| is_unknown)
+            .map(BatchConsumer::group_view)
+        else {
+            return;
+        };
+        self.has_joined = group
+            .metadata()
+            .await
+            .is_ok_and(|member| member.generation_id > 0);
+    }
+
+    pub(super) fn is_at_end(&mut self) -> bool {
+        if self.own.is_empty() {
+            return self.has_joined;
+        }
+
+        // Only the statistics account for open transactions, whose records a `read_committed` consumer cannot read.
+        let is_fetched = self.stats.has_no_lag_in(self.own.len())
+            || self.consumer.as_mut().is_some_and(BatchConsumer::has_read_to_end);
+        is_fetched && self.peeked.records().is_empty()
+    }
+
     /// A broker that auto-creates topics turns a misspelled name into an empty topic. A topic that existed before the
     /// task, or has ever had a record, is only idle.
     pub(super) fn find_auto_created(&self) -> Option<Finding> {
@@ -60,8 +90,8 @@ impl TaskConsumer {
         if !self.own.is_empty() || self.watched.topics().is_empty() {
             return None;
         }
-        let reason = if self.has_new_protocol && !self.connection.has_error() && self.stats.never_heartbeats()
-        {
+        let is_outside = self.has_new_protocol && !self.has_joined;
+        let reason = if is_outside && !self.connection.has_error() && self.stats.never_heartbeats() {
             "`group.protocol=consumer` needs Kafka 4.0 or later. Set `consumer.override.group.protocol=classic`"
         } else if unavailable.coordinator {
             "its coordinator is unavailable. Start the brokers that have replicas of `__consumer_offsets`"

@@ -93,6 +93,10 @@ impl UnitHistory {
     /// Records the outcome of a sink's `pre_commit`.
     pub(crate) fn set_flush_error(&self, error: Option<&ConnectorError>) {
         let summary = error.map(trace::summary);
-        self.lock().progress.flush_error = summary;
+        let mut state = self.lock();
+        state.progress.flush_error = summary;
+        if error.is_none() {
+            state.readiness.note_flush();
+        }
     }
 }

@@ -36,9 +36,7 @@ impl Diagnostics {
     /// Asks a connector's tasks on this worker to commit after their current poll.
     pub fn request_commit(&self, connector: &ConnectorName) {
         for history in self.histories(connector) {
-            let mut pending = history.requests.lock();
-            (pending.has_commit, pending.last_commit_at) = (true, Some(Instant::now()));
-            history.requests.arrived.notify_one();
+            history.requests.request_commit();
         }
     }
 
@@ -81,6 +79,13 @@ impl Diagnostics {
 }
 
 impl TaskRequests {
+    pub(super) fn request_commit(&self) {
+        let mut pending = self.lock();
+        pending.has_commit = true;
+        pending.last_commit_at = Some(Instant::now());
+        self.arrived.notify_one();
+    }
+
     /// Returns whether a commit was requested since the last call.
     pub(crate) fn take_commit(&self) -> bool {
         std::mem::take(&mut self.lock().has_commit)

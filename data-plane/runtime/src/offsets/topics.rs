@@ -93,6 +93,21 @@ impl<'a> OffsetsTopics<'a> {
         Ok(read)
     }
 
+    /// Like [`Self::read`], but skips the topics that have been deleted.
+    pub(super) async fn read_existing(
+        &self,
+        names: &[String],
+    ) -> Result<Vec<(Topic, TopicOffsets)>, TopicsError> {
+        let owner = self.owner("admin.override.");
+        let mut existing = Vec::new();
+        for name in names {
+            if self.clients.topic_exists(&owner, name).await? {
+                existing.push(self.settings.topic_named(name));
+            }
+        }
+        self.read(&existing).await
+    }
+
     fn owner(&self, prefix: &str) -> ClientOwner {
         ClientOwner {
             connector: Arc::clone(&self.connector),

@@ -14,6 +14,7 @@ mod limits;
 mod offsets_without_records;
 mod ordered_copies;
 mod plugins;
+mod readiness;
 mod record_errors;
 mod record_notifications;
 mod side_output;

@@ -1,4 +1,4 @@
-//! Alters or resets the offsets of a stopped connector, or checks those for a running source.
+//! Alters or resets the offsets of a stopped connector, or reads or checks those of a running source.
 
 use std::time::Duration;
 
@@ -8,6 +8,7 @@ use towpath_connect::error::Chain;
 use towpath_connect::{ConfigMap, ConnectorError, ErrorKind};
 use towpath_plugin_catalog::ConnectorInstance;
 use towpath_runtime::alteration::{Alteration, Altered, Change, Entry, alter};
+use towpath_runtime::offsets::{KeptOffsets, current_offsets};
 use towpath_types::Epoch;
 use towpath_wire::v1;
 use towpath_wire::v1::change_offsets::Change as Wanted;
@@ -21,12 +22,18 @@ impl Answering {
         let deadline = Instant::now() + timeout;
         let connector = question.connector.clone();
         let config = config_map(question.config.unwrap_or_default());
+        let kept = match kept_offsets(question.kept, question.in_kafka) {
+            Ok(kept) => kept,
+            Err(cause) => return error(500, Chain(&cause).to_string()),
+        };
+
         let change = match question.change {
             Some(Wanted::Alter(changes)) => match entries(changes.changes) {
                 Ok(entries) => Change::Alter(entries),
                 Err(cause) => return error(400, format!("Malformed JSON: {cause}")),
             },
             Some(Wanted::Reset(_)) => Change::Reset,
+            Some(Wanted::Read(_)) => return self.read_offsets(&connector, &config, kept, timeout).await,
             Some(Wanted::Check(offsets)) => {
                 return match tokio::time::timeout(timeout, self.check_offsets(&config, offsets)).await {
                     Ok(Ok(())) => Answer::OffsetsChanged(v1::OffsetsChanged::default()),
@@ -39,10 +46,7 @@ impl Answering {
             }
             None => return error(500, "the request does not say what to change".to_owned()),
         };
-        let kept = match kept_offsets(question.kept, question.in_kafka) {
-            Ok(kept) => kept,
-            Err(cause) => return error(500, Chain(&cause).to_string()),
-        };
+
         let request = Alteration {
             connector: &connector,
             config: &config,
@@ -59,6 +63,36 @@ impl Answering {
                 error(u32::from(refused.status), refused.to_string())
             }
         }
+    }
+
+    async fn read_offsets(
+        &self,
+        connector: &str,
+        config: &ConfigMap,
+        kept: KeptOffsets,
+        timeout: Duration,
+    ) -> Answer {
+        let read = current_offsets(&self.environment, connector, config, kept);
+        let cause = match tokio::time::timeout(timeout, read).await {
+            Ok(Ok(offsets)) => {
+                let offsets = offsets.iter().map(|(partition, offset)| v1::Offset {
+                    partition_json: json(partition),
+                    offset_json: Some(json(offset)),
+                });
+                return Answer::Offsets(v1::OffsetsAnswer {
+                    offsets: offsets.collect(),
+                });
+            }
+            Ok(Err(cause)) => Chain(&cause).to_string(),
+            Err(_elapsed) => {
+                "the read timed out; check the brokers, and for an open transaction on the offsets topic"
+                    .to_owned()
+            }
+        };
+        error(
+            500,
+            format!("Failed to retrieve offsets for source connector {connector}: {cause}"),
+        )
     }
 
     /// The control plane asks this only of the native CDC connectors, whose `alter_offsets` changes nothing.

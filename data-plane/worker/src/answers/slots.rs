@@ -37,6 +37,7 @@ impl Slots {
             Some(
                 Request::CheckRun(_)
                 | Request::CheckPositions(_)
+                | Request::CheckReadiness(_)
                 | Request::MeasureUsage(_)
                 | Request::ScaleTasks(_)
                 | Request::Verify(_)

@@ -33,6 +33,8 @@ const FEATURES: &[&str] = &[
     towpath_wire::features::PIPELINE_STATUS,
     towpath_wire::features::PREVIEW,
     towpath_wire::features::RATE_LIMITS,
+    towpath_wire::features::READINESS,
+    towpath_wire::features::READ_OFFSETS,
     towpath_wire::features::TENANTS,
     towpath_wire::features::VERIFY,
 ];

@@ -1,4 +1,4 @@
-//! The health verdict of a connector.
+//! The health verdict and the readiness of a connector.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -63,6 +63,38 @@ pub struct AcknowledgeLoss {
 pub struct LossAcknowledged {
     /// The number of losses that were cleared, counted per cause and table or partition.
     pub acknowledged: u64,
+}
+
+/// A connector is ready if its status is as intended, `is_current` is true, and no task is pending.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ConnectorReadiness {
+    pub name: String,
+    /// False while the status still describes the tasks of an earlier configuration.
+    pub is_current: bool,
+    /// The tasks that are not ready, by task ID.
+    pub pending: Vec<PendingTask>,
+    /// A task's worker is too old to report its readiness, so that task is not listed.
+    pub is_partial: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(inline)]
+pub struct PendingTask {
+    pub task: u32,
+    /// What the task is doing, such as `waiting for its partitions`.
+    pub activity: String,
+}
+
+impl From<v1::ConnectorReadiness> for ConnectorReadiness {
+    fn from(readiness: v1::ConnectorReadiness) -> Self {
+        let pending = |v1::PendingTask { task, activity }| PendingTask { task, activity };
+        Self {
+            name: readiness.name,
+            is_current: readiness.is_current,
+            pending: readiness.pending.into_iter().map(pending).collect(),
+            is_partial: readiness.is_partial,
+        }
+    }
 }
 
 impl Verdict {

@@ -19,3 +19,7 @@ pub const ORDERED_COPIES: &str = "ordered-copies";
 pub const CLEAN_UP: &str = "clean-up";
 /// The worker reports the positions of tasks, and its CDC sources resync in the default format.
 pub const PIPELINE_STATUS: &str = "pipeline-status";
+/// The worker reads a source's offsets from the offsets topics on request.
+pub const READ_OFFSETS: &str = "read-offsets";
+/// The worker reports whether its tasks have begun to move data.
+pub const READINESS: &str = "readiness";

@@ -1,5 +1,7 @@
 //! `kcctl` with a directory of connectors, on a real cluster.
 
+mod readiness;
+
 use std::fs;
 use std::time::Duration;
 

@@ -1,9 +1,12 @@
-//! `apply --wait`: polls the statuses until every connector is ready, has failed, or the timeout has passed.
+//! `apply --wait`: polls until every connector is ready, has failed, or the timeout has passed. The server says when the
+//! tasks have begun to move data. If it cannot, their status must stay the same for a while instead.
 
 use std::collections::HashMap;
 use std::time::Duration;
 
+use futures::{StreamExt, stream};
 use tokio::time::{Instant, sleep};
+use towpath_rest::health::ConnectorReadiness;
 use towpath_types::TargetState;
 
 use super::plan::{Plan, has_schedule};
@@ -16,9 +19,39 @@ use crate::session::Session;
 use crate::untrusted_text::sanitize_line;
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// How long a changed connector must stay ready or failed. A status does not say which configuration it belongs to, so
-/// right after a change it may still describe the old tasks.
+/// How long a changed connector must stay ready or failed if the server cannot report its readiness. A status does not say
+/// which configuration it belongs to, so right after a change it may still describe the old tasks.
 const SETTLE_TIME: Duration = Duration::from_secs(3);
+/// The most readiness requests in flight.
+const CONCURRENT_REQUESTS: usize = 16;
+
+/// What the server has reported about a connector's tasks, in addition to their status.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Startup {
+    /// The status may describe an earlier configuration, for this reason.
+    Outdated(String),
+    /// A task has not moved data yet.
+    Pending(String),
+    Complete,
+    /// The server or a worker does not report readiness.
+    Unknown,
+}
+
+impl From<ConnectorReadiness> for Startup {
+    fn from(readiness: ConnectorReadiness) -> Self {
+        match readiness.pending.first() {
+            _ if !readiness.is_current => {
+                Self::Outdated("its tasks do not have the new configuration yet".to_owned())
+            }
+            Some(first) => Self::Pending(sanitize_line(&format!(
+                "task {} is {}",
+                first.task, first.activity
+            ))),
+            None if readiness.is_partial => Self::Unknown,
+            None => Self::Complete,
+        }
+    }
+}
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Readiness {
@@ -33,6 +66,7 @@ struct Watched<'a> {
     /// Whether a schedule starts and stops the connector, so that it need not reach `wanted`.
     is_scheduled: bool,
     settle_time: Duration,
+    startup: Startup,
     readiness: Readiness,
     /// When `readiness` last changed.
     since: Instant,
@@ -48,6 +82,11 @@ pub(super) async fn until_ready(session: &Session<'_>, plans: &[Plan<'_>], batch
         session
             .printer
             .waiting_for(format!("{pending} connector(s) to become ready"));
+
+        // The statuses are read second, so that they are at least as recent.
+        stream::iter(&mut watched)
+            .for_each_concurrent(CONCURRENT_REQUESTS, |one| one.refresh_startup(session))
+            .await;
         let statuses = session.cluster.statuses().await;
         let by_name: HashMap<_, _> = statuses
             .iter()
@@ -61,6 +100,7 @@ pub(super) async fn until_ready(session: &Session<'_>, plans: &[Plan<'_>], batch
                 (Ok(_), Some(status)) => one.readiness_of(status),
             });
         }
+
         if Instant::now() + POLL_INTERVAL > deadline || watched.iter().all(Watched::is_settled) {
             break;
         }
@@ -115,17 +155,38 @@ impl<'a> Watched<'a> {
             } else {
                 Duration::ZERO
             },
+            startup: Startup::Outdated(String::new()),
             readiness: Readiness::Pending(String::new()),
             since: Instant::now(),
         }
     }
 
+    async fn refresh_startup(&mut self, session: &Session<'_>) {
+        let is_final = match self.startup {
+            Startup::Unknown => true,
+            // While the status is pending, the connector may have no tasks yet, or be restarting them.
+            Startup::Complete => self.is_settled(),
+            Startup::Outdated(_) | Startup::Pending(_) => false,
+        };
+        if is_final {
+            return;
+        }
+
+        self.startup = match session.cluster.readiness(self.name).await {
+            Ok(Some(readiness)) => readiness.into(),
+            Ok(None) => Startup::Unknown,
+            Err(error) => Startup::Outdated(format!("its readiness cannot be read: {error}")),
+        };
+    }
+
     fn readiness_of(&self, status: &ConnectorStatus) -> Readiness {
         let follows_schedule =
             self.is_scheduled && ["RUNNING", "STOPPED"].contains(&status.connector.state.as_str());
-        match readiness(status, self.wanted) {
-            Readiness::Pending(_) if follows_schedule => Readiness::Ready,
-            readiness => readiness,
+        match (readiness(status, self.wanted), &self.startup) {
+            (Readiness::Pending(_) | Readiness::Ready, _) if follows_schedule => Readiness::Ready,
+            (Readiness::Ready | Readiness::Failed(_), Startup::Outdated(text))
+            | (Readiness::Ready, Startup::Pending(text)) => Readiness::Pending(text.clone()),
+            (readiness, _) => readiness,
         }
     }
 
@@ -137,7 +198,8 @@ impl<'a> Watched<'a> {
     }
 
     fn is_settled(&self) -> bool {
-        !matches!(self.readiness, Readiness::Pending(_)) && self.since.elapsed() >= self.settle_time
+        let is_trusted = self.startup != Startup::Unknown || self.since.elapsed() >= self.settle_time;
+        is_trusted && !matches!(self.readiness, Readiness::Pending(_))
     }
 }
 
@@ -180,12 +242,13 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn status_is_settled_only_after_the_settle_time() {
+    async fn status_without_readiness_is_settled_only_after_the_settle_time() {
         let mut watched = Watched {
             name: "orders",
             wanted: None,
             is_scheduled: false,
             settle_time: SETTLE_TIME,
+            startup: Startup::Unknown,
             readiness: Readiness::Pending(String::new()),
             since: Instant::now(),
         };

@@ -24,7 +24,7 @@ const ALLOWED: [(&str, &str); 12] = [
          GET:C GET:C/config GET:C/status GET:C/diagnostics GET:C/events GET:C/tasks GET:C/tasks/{task}/status GET:C/topics \
          GET:C/offsets Connectors/Get Connectors/GetStatus Connectors/GetDiagnostics Connectors/ListTasks \
          Connectors/GetTopics Connectors/GetOffsets Events/List GET:C/load GET:C/warnings Connectors/GetWarnings \
-         GET:/pipelines/{name} Pipelines/Describe",
+         GET:/pipelines/{name} Pipelines/Describe GET:C/readiness Verdicts/GetReadiness",
     ),
     (
         "viewer operator editor admin",

@@ -169,9 +169,24 @@ pub(super) fn progress(
     all
 }
 
+/// Whether every partition has had a fetch response, and has been read to the end that it showed.
+pub(super) fn has_read_to_end(consumer: &ResilientConsumer, positions: &mut Positions) -> bool {
+    progress(consumer, positions, |_| true).iter().all(|progress| {
+        let (_, high) = raw_watermarks(consumer, &progress.partition);
+        progress.unread.is_empty() && high == progress.unread.end
+    })
+}
+
 /// Returns the first and the end offset according to the last fetch response. They are equal if they are unknown.
 pub(super) fn watermarks(consumer: &ResilientConsumer, partition: &TopicPartition) -> (i64, i64) {
-    let (mut low, mut high) = (0, 0);
+    let (low, high) = raw_watermarks(consumer, partition);
+    (low.max(0), high.max(0))
+}
+
+/// Like [`watermarks`], but an unknown offset is negative.
+fn raw_watermarks(consumer: &ResilientConsumer, partition: &TopicPartition) -> (i64, i64) {
+    let mut low = -1;
+    let mut high = -1;
     let topic = CString::new(&*partition.topic).unwrap_or_default();
     let rk = consumer.client().native_ptr();
     // SAFETY: the client is alive, and the call writes only the two offsets.
@@ -184,5 +199,5 @@ pub(super) fn watermarks(consumer: &ResilientConsumer, partition: &TopicPartitio
             &raw mut high,
         )
     };
-    (low.max(0), high.max(0))
+    (low, high)
 }

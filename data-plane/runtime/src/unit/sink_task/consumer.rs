@@ -93,6 +93,10 @@ impl Consumer {
         self.client.lag()
     }
 
+    pub(super) fn has_read_to_end(&mut self) -> bool {
+        self.client.has_read_to_end()
+    }
+
     /// Whether the task's status shows a problem with Kafka.
     pub(super) fn is_blocked(&self) -> bool {
         self.connection.is_blocked()

@@ -234,6 +234,7 @@ impl SinkLoop {
             traces.put(count, now() - began.elapsed());
         }
         self.consumer.assignment.record_delivered(self.batch.positions());
+        self.context.history.note_put();
         if std::mem::take(&mut self.health.awaits_put) {
             self.collect_plugin_findings();
         }

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use towpath_connect::{Finding, FindingKind, Severity};
 
 use super::SinkLoop;
-use crate::diagnostics::{FINDINGS_INTERVAL, NO_PROGRESS_AFTER, NoProgress};
+use crate::diagnostics::{FINDINGS_INTERVAL, NO_PROGRESS_AFTER, NoProgress, SinkInput};
 
 /// How long a run waits for a task's first assignment, in which it finds losses. A surplus task may never get one.
 const ASSIGNMENT_WAIT: Duration = Duration::from_secs(15);
@@ -58,8 +58,30 @@ impl HealthCheck {
 }
 
 impl SinkLoop {
+    /// Reports what the task's readiness depends on until it has read a record.
+    fn report_input(&mut self) {
+        let consumer = &mut self.consumer;
+        let is_assigned = self.health.awaits_assignment_until.is_none();
+        self.context.history.note_sink_input(|| {
+            // A consumer joins its group only once one of its topics exists.
+            let lacks_all_topics = |missing: Finding| missing.severity == Severity::Failing;
+            match consumer.assignment.count() {
+                0 if is_assigned || consumer.missing_input().is_some_and(lacks_all_topics) => {
+                    SinkInput::NoPartitions
+                }
+                // Not every group protocol reports an empty assignment.
+                0 if consumer.has_read_to_end() => SinkInput::NoPartitions,
+                0 => SinkInput::Joining,
+                _ if consumer.has_read_to_end() => SinkInput::NoLag,
+                _ => SinkInput::Unread,
+            }
+        });
+    }
+
     pub(super) fn check_health(&mut self) {
         self.collect_losses();
+        self.report_input();
+
         let (history, consumer, now) = (&self.context.history, &self.consumer, Instant::now());
         let is_joining = self
             .health

@@ -156,6 +156,7 @@ impl Polling {
 
     /// Tracks the idle period of a run. Only consecutive empty polls of one task instance count.
     fn note_activity(&mut self, is_empty: bool, meter: &TaskMeter, context: &UnitContext) {
+        context.history.note_poll(is_empty, || self.task.activity());
         let catch_up = &context.history.catch_up;
         let was_empty = std::mem::replace(&mut self.was_empty, is_empty);
         if !(was_empty && is_empty) {

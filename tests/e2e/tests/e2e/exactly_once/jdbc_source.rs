@@ -1,5 +1,7 @@
 //! The JDBC source, with a task for each table.
 
+use std::time::Instant;
+
 use serde_json::{Value, json};
 use towpath_testkit::{Service, Services, wait_for_count};
 
@@ -137,5 +139,39 @@ async fn tables_are_copied_exactly_once_across_task_count_changes() {
         copy.cluster.rest.wait_running(&name, count).await;
         copy.more_rows().await;
     }
+    copy.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn offsets_api_never_goes_back_across_restarts_and_task_count_changes() {
+    let mut copy = Copy::begin("eos-shown", 3).await;
+    let name = copy.name.clone();
+    let mut shown = 0;
+    for (method, path, tasks) in [
+        (reqwest::Method::POST, "tasks/0/restart", None),
+        (reqwest::Method::PUT, "config", Some(2)),
+        (reqwest::Method::POST, "tasks/1/restart", None),
+    ] {
+        copy.wait_progress(1).await;
+        let body = tasks.map(|tasks| copy.config(tasks));
+        let path = format!("/connectors/{name}/{path}");
+        let (status, answer) = copy.cluster.rest.call(method, &path, body.as_ref()).await;
+        assert!(status.is_success(), "{answer}");
+        copy.more_rows().await;
+
+        let deadline = Instant::now() + TIMEOUT;
+        while shown < u64::from(copy.rows) * TABLES.len() as u64 {
+            let latest = copy.progress().await;
+            assert!(
+                latest >= shown && Instant::now() < deadline,
+                "{latest} after {shown}"
+            );
+            shown = latest;
+        }
+    }
+
+    let stop = format!("/connectors/{name}/stop");
+    copy.cluster.rest.call(reqwest::Method::PUT, &stop, None).await;
+    assert_eq!(copy.progress().await, shown);
     copy.finish().await;
 }

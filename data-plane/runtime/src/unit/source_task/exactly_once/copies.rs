@@ -1,5 +1,5 @@
-//! Sends copies of the committed offsets to the control plane, which serves them in the API. They are sent in the
-//! background, so an unavailable control plane does not block the task.
+//! Sends copies of the committed offsets to the control plane, for backups and in case the offsets topic is lost. They
+//! are sent in the background, so an unavailable control plane does not block the task. The API reads the topic instead.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,11 +36,7 @@ pub(super) struct Copies {
 impl Copies {
     pub(super) fn new(context: &UnitContext, stored: &StoredOffsets) -> Self {
         let settings = context.environment.settings;
-        let mut pending = NewestOffsets::default();
-        for missing in stored.missing_from_store() {
-            pending.put(missing);
-        }
-        Self {
+        let mut copies = Self {
             store: Arc::clone(&context.environment.offsets),
             unit: context.spec.unit.clone(),
             epoch: context.spec.epoch,
@@ -48,10 +44,17 @@ impl Copies {
             interval: settings.offset_flush_interval,
             timeout: settings.offset_flush_timeout,
             due_at: Instant::now() + settings.offset_flush_interval,
-            pending,
+            pending: NewestOffsets::default(),
             sending: JoinSet::new(),
             sent: Vec::new(),
+        };
+
+        // These include the offsets of other tasks, so a later copy could replace newer ones.
+        for missing in stored.missing_from_store() {
+            copies.pending.put(missing);
         }
+        copies.send();
+        copies
     }
 
     pub(super) fn due_at(&self) -> Instant {

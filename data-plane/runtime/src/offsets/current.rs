@@ -1,0 +1,58 @@
+//! Reads the offsets from which a source would resume, for the API. Exactly-once tasks send their copies to the control
+//! plane late and in no common order, so only the offsets topics can tell.
+
+use std::collections::HashSet;
+
+use towpath_connect::{ConfigMap, OffsetMap, Result};
+
+use super::KeptOffsets;
+use super::newest::newest;
+use super::topic_form::canonical;
+use super::topics::{OffsetsTopics, TopicsError};
+use crate::unit::{Environment, client_error};
+
+/// Returns each source partition's latest offset, chosen as a starting task would. `config` has unresolved secrets.
+/// Waits for open transactions on the offsets topics.
+///
+/// # Errors
+/// When a secret cannot be resolved, or an offsets topic cannot be read.
+pub async fn current_offsets(
+    environment: &Environment,
+    connector: &str,
+    config: &ConfigMap,
+    kept: KeptOffsets,
+) -> Result<Vec<(OffsetMap, OffsetMap)>> {
+    let (Some(settings), Some(marks)) = (environment.offsets_in_kafka.as_deref(), &kept.in_kafka) else {
+        return Ok(kept.offsets);
+    };
+
+    let topics = OffsetsTopics {
+        clients: environment.clients.as_ref(),
+        fences: &environment.fences,
+        settings,
+        connector: connector.into(),
+        task: 0,
+        config: &environment.resolved(config)?.config,
+    };
+    let in_kafka = topics
+        .read_existing(&marks.topics)
+        .await
+        .map_err(|error| match error {
+            TopicsError::Client(error) => client_error(error),
+            TopicsError::Offset(error) => error,
+        })?;
+
+    let stored = kept.offsets.iter().map(|(partition, _)| partition);
+    let written = in_kafka.iter().flat_map(|(_, offsets)| offsets.iter());
+    let mut seen = HashSet::new();
+    let offsets = stored
+        .chain(written.map(|(partition, _)| partition))
+        .filter(|partition| seen.insert(canonical(Some(partition))))
+        .filter_map(|partition| {
+            Some((
+                partition.clone(),
+                newest(&in_kafka, &kept, partition)?.offset.clone(),
+            ))
+        });
+    Ok(offsets.collect())
+}
