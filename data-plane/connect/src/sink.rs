@@ -1,5 +1,7 @@
 //! Sink connectors and sink tasks.
 
+mod calls;
+mod group;
 mod topic_id;
 
 use std::borrow::Cow;
@@ -10,6 +12,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
+pub use self::calls::{ReportFlusher, SinkCalls};
+pub use self::group::{ConsumerGroup, GroupMetadata};
 pub use self::topic_id::TopicChange;
 use crate::config::ConfigMap;
 use crate::config_def::{ConfigWarning, KeyResult};
@@ -157,63 +161,22 @@ pub trait SinkTask: Send {
     /// Called when these partitions are revoked from the task, even if `pre_commit` failed.
     async fn close(&mut self, _partitions: &[TopicPartition]) {}
 
+    /// Like [`close`](Self::close), for a task that can fail to close. The runtime calls only this method, and an error
+    /// fails the task. Not part of the stable API.
+    #[doc(hidden)]
+    async fn try_close(&mut self, partitions: &[TopicPartition]) -> Result<()> {
+        self.close(partitions).await;
+        Ok(())
+    }
+
+    /// The rules by which the task is called. Called once, after `start` succeeds. Not part of the stable API.
+    #[doc(hidden)]
+    fn calls(&self) -> SinkCalls {
+        SinkCalls::Native
+    }
+
     /// Releases all resources. Called once, and only if `start` succeeded.
     async fn stop(&mut self);
-}
-
-/// Identifies a member of a consumer group, so that Kafka can reject its commits after it has been replaced.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(alias = "ConsumerGroupMetadata")]
-#[expect(missing_docs, reason = "named as in Kafka")]
-pub struct GroupMetadata {
-    pub group_id: String,
-    pub generation_id: i32,
-    pub member_id: String,
-    pub group_instance_id: Option<String>,
-}
-
-/// The task's consumer group, for sinks that commit offsets in their own Kafka transactions. Implemented by the
-/// runtime.
-#[async_trait]
-pub trait ConsumerGroup: std::fmt::Debug + Send + Sync {
-    /// Returns the task's current group membership.
-    ///
-    /// # Errors
-    /// If the consumer is closed.
-    async fn metadata(&self) -> Result<GroupMetadata>;
-
-    /// Returns the group's committed offsets. Partitions without a committed offset are omitted.
-    ///
-    /// # Errors
-    /// If the consumer is closed or the group coordinator does not respond.
-    async fn committed(&self, partitions: &[TopicPartition]) -> Result<TopicPartitionOffsets>;
-
-    /// See [`SinkTaskContext::topic_id`].
-    fn topic_id(&self, _topic: &str) -> Option<String> {
-        None
-    }
-
-    /// The log start offset of an assigned partition in the last fetch response, or 0 if it is unknown. Kafka has
-    /// deleted the records before it, so a task that still buffers them has the only copy. Does not block.
-    fn log_start_offset(&self, _partition: &TopicPartition) -> i64 {
-        0
-    }
-
-    /// See [`SinkTaskContext::subscribed_topics`].
-    ///
-    /// # Errors
-    /// `Retriable` if no broker responds.
-    async fn subscribed_topics(&self) -> Result<Option<Vec<Topic>>> {
-        Ok(None)
-    }
-
-    /// See [`SinkTaskContext::partition_count`].
-    ///
-    /// # Errors
-    /// `Retriable` if no broker responds.
-    async fn partition_count(&self, _topic: &str) -> Result<Option<usize>> {
-        Ok(None)
-    }
 }
 
 /// The requests that a sink task has made since the runtime last collected them.
@@ -254,6 +217,7 @@ pub struct SinkTaskContext {
     mask: fn(&str) -> Cow<'_, str>,
     group: Arc<OnceLock<Arc<dyn ConsumerGroup>>>,
     tracer: Arc<OnceLock<Arc<dyn SinkTracer>>>,
+    report_flusher: Arc<OnceLock<Box<dyn ReportFlusher>>>,
     copy_reporter: Option<Arc<dyn CopyReporter>>,
 }
 
@@ -274,6 +238,7 @@ impl SinkTaskContext {
             mask: |text| Cow::Borrowed(text),
             group: Arc::default(),
             tracer: Arc::default(),
+            report_flusher: Arc::default(),
             copy_reporter: None,
         }
     }

@@ -219,8 +219,8 @@ pub trait SourceTask: Send {
     /// Returns the next records, waiting up to roughly `max_wait`, or an empty batch if there are none. Called again as
     /// soon as the records have been passed to the producer, without waiting for acknowledgements.
     ///
-    /// The future is dropped only when the task is about to stop. Records read so far can then be safely discarded,
-    /// because their offsets have not been committed.
+    /// A stopping task finishes this call, and its records are sent. The future is dropped only if that exceeds
+    /// `task.shutdown.graceful.timeout.ms`, or if the task [can replay](Self::can_replay).
     ///
     /// # Errors
     /// A `Retriable` error is logged, and `poll` is called again after a backoff. Any other error fails the task.
@@ -282,6 +282,19 @@ pub trait SourceTask: Send {
     /// Whether every record's timestamp is simply the time at which the task read it. If so, and nothing in the
     /// pipeline uses the timestamp, the producer may use the send time instead. Called once, after `start` succeeds.
     fn stamps_with_now(&self) -> bool {
+        false
+    }
+
+    /// Whether a new task returns every record after the stored offsets again. If so, a stopping task does not wait for
+    /// `poll`, and discards the records that it cannot send at once. Called once, after `start` succeeds.
+    fn can_replay(&self) -> bool {
+        self.can_poll_ahead()
+    }
+
+    /// Whether a read that an earlier `poll` began may still return records. The next `poll` must then continue that
+    /// read, and begin no other. Unless the task can replay, the runtime polls until this is false before it pauses or
+    /// stops the task, or ends a transaction. Called between polls, and must not block.
+    fn has_pending_read(&self) -> bool {
         false
     }
 

@@ -3,6 +3,7 @@
 mod commit_metadata;
 mod convert;
 mod deletions;
+mod failures;
 mod group;
 pub(crate) mod identities;
 mod losses;
@@ -28,22 +29,22 @@ use towpath_kafka_api::{
     GroupConsumer, LostRecords, SinkPosition, Subscription,
 };
 use towpath_librdkafka::{
-    BatchConsumer, ConsumerError, ErrorCode, GroupError, GroupEvent, ReadLimits,
-    TopicPartition as KafkaPartition,
+    BatchConsumer, ErrorCode, GroupEvent, ReadLimits, TopicPartition as KafkaPartition,
 };
 
 use self::convert::{
     record, to_rdkafka_offsets, to_rdkafka_partitions, to_runtime_offsets, to_runtime_partitions,
 };
+use self::failures::from_consumer_error;
 use self::group::TaskGroup;
 use self::identities::TopicState;
 use self::losses::Losses;
 use self::paused::Paused;
 use self::peeked::Peeked;
+use self::positions::Reset;
 use self::progress::Progress;
 use crate::config::{LocalSettings, Translated};
 use crate::coverage::GroupCheck;
-use crate::errors::{client_error, is_unrecoverable, kafka_error};
 use crate::membership::{InstanceId, OnClose};
 use crate::outage::{ConnectionState, Outages};
 use crate::statistics::ClientStats;
@@ -63,6 +64,7 @@ pub(crate) struct TaskConsumer {
     /// The librdkafka consumer, or `None` after `close`.
     consumer: Option<BatchConsumer>,
     local: LocalSettings,
+    reset: Reset,
     watched: SubscriptionWatcher,
     /// When the task restarts at the latest, because a topic was recreated.
     restart_at: Option<Instant>,
@@ -84,6 +86,8 @@ pub(crate) struct TaskConsumer {
     connection: ConnectionState,
     /// Whether `group.protocol` is `consumer`.
     has_new_protocol: bool,
+    /// See [`Self::check_membership`].
+    has_joined: bool,
     /// `allow.auto.create.topics`.
     may_create_topics: bool,
     /// The last error, so that a recurring error is logged as a warning only once.
@@ -130,6 +134,7 @@ impl TaskConsumer {
             longest_wait,
             instance,
             is_lost: false,
+            has_joined: false,
             check,
             own: Vec::new(),
             paused: Paused::new(Arc::clone(&stats)),
@@ -137,6 +142,7 @@ impl TaskConsumer {
             losses: Losses::new(),
             limit: BatchLimit::UNLIMITED,
             consumer: Some(consumer),
+            reset: Reset::new(librdkafka.get("auto.offset.reset"), &local),
             local,
             watched,
             restart_at: None,
@@ -297,68 +303,6 @@ impl TaskConsumer {
             tracing::warn!(error = %Chain(&error), "could not rejoin the consumer group; retrying later");
         }
     }
-
-    /// Converts `error` to a `ClientError`. If the consumer has had a fatal error, returns that instead, because it
-    /// makes every later call fail.
-    fn cause_of(&mut self, error: ConsumerError) -> ClientError {
-        let fatal = self.consumer.as_ref().and_then(BatchConsumer::fatal_error);
-        match fatal.map(|fatal| self.judge(fatal)) {
-            Some(Err(cause)) => cause,
-            Some(Ok(())) | None => from_consumer_error(error),
-        }
-    }
-
-    /// Fails on a permanent error, and logs a transient one.
-    fn judge(&mut self, error: GroupError) -> Result<(), ClientError> {
-        // These errors fail the task: an unreadable record must not be skipped, and without a valid offset nothing can
-        // be read.
-        let ends = matches!(
-            error.code,
-            ErrorCode::BadMessage
-                | ErrorCode::BadCompression
-                | ErrorCode::InvalidMessage
-                | ErrorCode::AutoOffsetReset
-        );
-        self.is_lost |= error.code == ErrorCode::PollExceeded;
-        // Being fenced restarts the task, but is fatal if the user set `group.instance.id`, which must be unique. Still
-        // restart if the consumer was dropped from the group: librdkafka rejoins without a member id and can fence
-        // itself.
-        let is_generated = self.instance.on_close == OnClose::Leave;
-        if error.code == ErrorCode::FencedInstanceId && (is_generated || self.is_lost) {
-            if !self.is_lost {
-                self.instance.mark_fenced();
-            }
-            return Err(ClientError::RestartTask(error.to_string()));
-        }
-        if error.fatal || ends || is_unrecoverable(error.code, &error.text) {
-            return Err(ClientError::Fatal(error.to_string()));
-        }
-        if error.code == ErrorCode::UnknownTopicOrPartition {
-            self.watched.mark_topic_missing();
-        }
-        let is_connection_error = self.connection.note(error.code, &error.text);
-        if is_connection_error || self.last_error.replace(error.code) == Some(error.code) {
-            tracing::debug!(%error, "transient consumer error; continuing");
-        } else {
-            tracing::warn!(%error, "transient consumer error; continuing");
-        }
-        Ok(())
-    }
-}
-
-fn from_consumer_error(error: ConsumerError) -> ClientError {
-    match error {
-        ConsumerError::Commit { partitions, code } => client_error(
-            format_args!("the offsets of {partitions} partitions could not be committed"),
-            code,
-        ),
-        ConsumerError::Committed { partitions, source } => kafka_error(
-            format_args!("the committed offsets of {partitions} partitions could not be read"),
-            &source,
-        ),
-        ConsumerError::NoOffset { .. } => ClientError::Fatal(error.to_string()),
-        other => ClientError::Retriable(Chain(&other).to_string()),
-    }
 }
 
 #[async_trait]
@@ -396,6 +340,7 @@ impl GroupConsumer for TaskConsumer {
                 return Ok(event);
             }
             if self.wait(deadline).await? {
+                self.check_membership().await;
                 return Ok(ConsumerEvent::Idle);
             }
         }
@@ -506,6 +451,18 @@ impl GroupConsumer for TaskConsumer {
     ) -> Result<TopicPartitionOffsets, ClientError> {
         self.consumer()?.keep_alive();
         let found = self.load_offsets(&to_rdkafka_partitions(partitions)).await;
+        found.map(to_runtime_offsets)
+    }
+
+    fn skips_older_records(&self) -> bool {
+        matches!(self.reset, Reset::Latest | Reset::ByDuration(_))
+    }
+
+    async fn reset_positions(
+        &mut self,
+        partitions: &[TopicPartition],
+    ) -> Result<TopicPartitionOffsets, ClientError> {
+        let found = self.find_reset_positions(to_rdkafka_partitions(partitions)).await;
         found.map(to_runtime_offsets)
     }
 

@@ -38,6 +38,8 @@ pub const CONNECTOR_VERSION: &str = "connector.plugin.version";
 pub const JAVA_HOST: &str = "java.host";
 /// The key for JVM options: those of the connector's dedicated JVM, or in the worker configuration those of all JVMs.
 pub const JAVA_OPTIONS: &str = "java.options";
+/// The key for whether a source in a plugin host process is polled before its previous records have been sent.
+pub const POLL_AHEAD: &str = "source.poll.ahead";
 
 /// The value of `java.host` that asks for the native implementation.
 pub const NO_JAVA: &str = "none";

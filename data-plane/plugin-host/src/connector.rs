@@ -15,14 +15,15 @@ use towpath_plugin_catalog::interned;
 use crate::HostedPlugin;
 use crate::failure;
 use crate::link::{self, Frame, Link};
-use crate::messages::{Config, FromHost, PluginSpec, ToHost};
+use crate::messages::{Config, FromHost, PluginSpec, Started, ToHost};
 use crate::sink::{HostedSinkTask, Sink};
 use crate::source::{HostedSourceTask, Source};
 
 /// A request to a running connector.
 enum Request {
     TaskConfigs(usize, oneshot::Sender<Result<TaskConfigs>>),
-    Stop(oneshot::Sender<()>),
+    /// The response is the connection, if the instance can be resumed on it.
+    Stop(oneshot::Sender<Option<Link>>),
 }
 
 struct TaskConfigs {
@@ -36,6 +37,8 @@ pub(crate) struct HostedConnector<K> {
     questions: Option<mpsc::Sender<Request>>,
     /// The background task that reads the connection, since the connector can send at any time. Aborted on drop.
     relay: JoinSet<()>,
+    /// The connection to the stopped instance. As in Kafka Connect, a resumed connector starts that instance again.
+    suspended: Option<Link>,
     task_class: OnceLock<&'static str>,
     kind: PhantomData<K>,
 }
@@ -46,27 +49,38 @@ impl<K> HostedConnector<K> {
             plugin,
             questions: None,
             relay: JoinSet::new(),
+            suspended: None,
             task_class: OnceLock::new(),
             kind: PhantomData,
         }
     }
 
     async fn begin(&mut self, context: ConnectorContext, config: &ConfigMap) -> Result<()> {
-        let name = context.name().to_owned();
-        self.plugin = self.plugin.for_connector(&name, config);
-        let wanted = PluginSpec::new(&self.plugin, &name, config);
-        let mut link = self.plugin.host.open(&ToHost::StartConnector(wanted)).await?;
-        loop {
-            match next(&mut link).await? {
-                FromHost::Started { .. } => break,
-                FromHost::Error(thrown) => return Err(failure::thrown(thrown)),
-                event => handle_event(event, &context, &mut link).await,
+        let (link, started) = match self.resume(&context).await {
+            Some(resumed) => resumed?,
+            None => {
+                let name = context.name();
+                self.plugin = self.plugin.for_connector(name, config);
+                let wanted = PluginSpec::new(&self.plugin, name, config);
+                let mut link = self.plugin.host.open(&ToHost::StartConnector(wanted)).await?;
+                let started = until_started(&mut link, &context).await??;
+                (link, started)
             }
-        }
+        };
+
         let (sender, questions) = mpsc::channel(1);
         self.questions = Some(sender);
-        self.relay.spawn(relay(link, questions, context));
+        self.relay
+            .spawn(relay(link, questions, context, started.can_resume));
         Ok(())
+    }
+
+    /// Starts the suspended instance. Returns `None` if there is none, or its process has exited meanwhile.
+    async fn resume(&mut self, context: &ConnectorContext) -> Option<Result<(Link, Started)>> {
+        let mut link = self.suspended.take()?;
+        link.send(&ToHost::Resume);
+        let started = until_started(&mut link, context).await.ok()?;
+        Some(started.map(|started| (link, started)))
     }
 
     async fn ask_task_configs(&self, max_tasks: usize) -> Result<Vec<ConfigMap>> {
@@ -85,7 +99,7 @@ impl<K> HostedConnector<K> {
             let (sender, stopped) = oneshot::channel();
             if questions.send(Request::Stop(sender)).await.is_ok() {
                 // An error means that the process has exited, so the connector has stopped too.
-                stopped.await.ok();
+                self.suspended = stopped.await.ok().flatten();
             }
         }
         self.relay.shutdown().await;
@@ -136,8 +150,24 @@ async fn next(link: &mut Link) -> Result<FromHost> {
     }
 }
 
+/// Waits for the result of the connector's `start`. The outer error is one of the connection.
+async fn until_started(link: &mut Link, context: &ConnectorContext) -> Result<Result<Started>> {
+    loop {
+        match next(link).await? {
+            FromHost::Started(started) => return Ok(Ok(started)),
+            FromHost::Error(thrown) => return Ok(Err(failure::thrown(thrown))),
+            event => handle_event(event, context, link).await,
+        }
+    }
+}
+
 /// Relays messages between the runtime and a running connector, until either side ends.
-async fn relay(mut link: Link, mut questions: mpsc::Receiver<Request>, context: ConnectorContext) {
+async fn relay(
+    mut link: Link,
+    mut questions: mpsc::Receiver<Request>,
+    context: ConnectorContext,
+    can_resume: bool,
+) {
     let mut asked = None;
     loop {
         tokio::select! {
@@ -147,10 +177,10 @@ async fn relay(mut link: Link, mut questions: mpsc::Receiver<Request>, context: 
                     asked = Some(answer);
                 }
                 Some(Request::Stop(stopped)) => {
-                    link.send(&ToHost::Stop);
+                    link.send(if can_resume { &ToHost::Suspend } else { &ToHost::Stop });
                     until_stopped(&mut link, &context).await;
                     // The caller may have stopped waiting.
-                    stopped.send(()).ok();
+                    stopped.send(can_resume.then_some(link)).ok();
                     return;
                 }
                 None => return,

@@ -11,6 +11,15 @@ use crate::messages::{Thrown, ThrownCause, ThrownKind};
 
 /// Converts an exception, keeping its chain of causes and their classes.
 pub(crate) fn thrown(thrown: Thrown) -> ConnectorError {
+    if !thrown.fails_task {
+        return exception(thrown);
+    }
+
+    // The transient cause stays in the chain, so that the task is restarted for as long as the outage lasts.
+    ConnectorError::external("the task cannot continue after this exception").with_source(exception(thrown))
+}
+
+fn exception(thrown: Thrown) -> ConnectorError {
     let kind = match thrown.kind {
         ThrownKind::Retriable => ErrorKind::Retriable,
         ThrownKind::Config => ErrorKind::Config,
@@ -117,6 +126,7 @@ mod tests {
         };
         let error = thrown(Thrown {
             kind: ThrownKind::Retriable,
+            fails_task: false,
             stack: None,
             key: None,
             causes: vec![

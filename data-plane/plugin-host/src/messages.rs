@@ -6,6 +6,8 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use towpath_connect::error::Chain;
 use towpath_connect::{ConfigMap, ConnectorError, OffsetMap, TopicPartition, TransactionEnd};
+use towpath_plugin_catalog::POLL_AHEAD;
+use towpath_types::BEHAVIOR_VERSION;
 use towpath_types::missing_class::LoadFailures;
 
 use crate::stages::messages::{DescribedStage, PipelineLink};
@@ -27,10 +29,10 @@ impl fmt::Debug for Config {
 impl From<&ConfigMap> for Config {
     fn from(config: &ConfigMap) -> Self {
         let owned = |(key, value): (&str, Option<&str>)| (key.to_owned(), value.map(str::to_owned));
-        // The control plane adds this key, and a plugin may reject keys that it does not know.
+        // Towpath adds these keys, and a plugin may reject keys that it does not know.
         let own = config
             .iter()
-            .filter(|(key, _)| *key != towpath_types::BEHAVIOR_VERSION);
+            .filter(|(key, _)| ![BEHAVIOR_VERSION, POLL_AHEAD].contains(key));
         Self(own.map(owned).collect())
     }
 }
@@ -64,6 +66,10 @@ pub(crate) enum ToHost<'a> {
         offsets: serde_json::Value,
     },
     StartConnector(PluginSpec<'a>),
+    /// Stops a connector, but keeps its instance. Sent only to a host that reports `can_resume`.
+    Suspend,
+    /// Starts the suspended instance again.
+    Resume,
     TaskConfigs {
         max_tasks: usize,
     },
@@ -72,6 +78,9 @@ pub(crate) enum ToHost<'a> {
         wanted: PluginSpec<'a>,
         /// Whether the task may define transaction boundaries.
         defines_transactions: bool,
+        is_exactly_once: bool,
+        /// Whether the user has declared that the task may be polled ahead.
+        polls_ahead: bool,
         #[serde(skip_serializing_if = "Option::is_none")]
         pipeline: Option<&'a PipelineLink>,
     },
@@ -95,6 +104,8 @@ pub(crate) enum ToHost<'a> {
         wanted: PluginSpec<'a>,
         reports_errors: bool,
         tolerates_errors: bool,
+        /// Always true. Older workers do not answer `flush_reports`.
+        flushes_reports: bool,
         #[serde(skip_serializing_if = "Option::is_none")]
         pipeline: Option<&'a PipelineLink>,
     },
@@ -145,6 +156,13 @@ pub(crate) enum ToHost<'a> {
     },
     CommittedOffsets {
         offsets: Vec<PartitionOffset>,
+    },
+    /// The response to `FlushReports`.
+    ReportsFlushed {
+        /// How many of the task's reports have their dead letters in Kafka.
+        count: u64,
+        /// Why the others never will.
+        failure: Option<String>,
     },
     /// Sent instead of a response when the worker cannot fulfil a plugin's request.
     Unanswered {
@@ -209,17 +227,7 @@ pub(crate) enum FromHost {
     OffsetsAltered {
         done: bool,
     },
-    Started {
-        /// For a source task: whether it wants to be notified as each record is written or skipped.
-        #[serde(default)]
-        follows_records: bool,
-        /// For a source task: whether it overrides `commit()`, and so must not be polled a batch ahead.
-        #[serde(default)]
-        follows_commits: bool,
-        /// For a sink task: whether it wants records as JSON.
-        #[serde(default)]
-        json_records: bool,
-    },
+    Started(Started),
     TaskConfigs {
         /// The value for `task.class`, for plugins that need it.
         #[serde(default)]
@@ -276,6 +284,7 @@ pub(crate) enum FromHost {
         ms: i64,
     },
     RequestCommit,
+    FlushReports,
     ReadGroupMetadata,
     ReadCommittedOffsets {
         partitions: Vec<Partition>,
@@ -285,14 +294,56 @@ pub(crate) enum FromHost {
         /// The plugins' MBean values, or `None` if they have not been sampled since the last response.
         mbeans: Option<Vec<crate::MBeanSample>>,
     },
-    Report {
-        topic: String,
-        partition: i32,
-        offset: i64,
-        error: Thrown,
-    },
+    Report(Box<Report>),
     Error(Thrown),
     Stopped,
+}
+
+/// What a connector or task declares when it has started.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent fields of a message")]
+pub(crate) struct Started {
+    /// For a connector: whether it supports `suspend` and `resume`.
+    pub(crate) can_resume: bool,
+    /// For a source task: whether it wants to be notified as each record is written or skipped.
+    pub(crate) follows_records: bool,
+    /// For a source task: whether it acts on `committed`, and so could acknowledge a batch that was polled ahead.
+    pub(crate) follows_commits: bool,
+    /// For a source task: whether a new task returns every record after the stored offsets again.
+    pub(crate) can_replay: bool,
+    /// For a sink task: whether it wants records as JSON.
+    pub(crate) json_records: bool,
+    /// For a sink task: whether it expects [`SinkCalls::KafkaConnect`](towpath_connect::sink::SinkCalls).
+    pub(crate) kafka_connect_calls: bool,
+}
+
+/// A record that a sink task could not write.
+#[derive(Debug, Deserialize)]
+pub(crate) struct Report {
+    pub(crate) topic: String,
+    pub(crate) partition: i32,
+    pub(crate) offset: i64,
+    pub(crate) error: Thrown,
+    /// The content for the dead letter, in case the worker does not have the consumed record.
+    pub(crate) record: Option<ReportedContent>,
+}
+
+/// A serialized record, with its bytes in Base64.
+#[derive(Deserialize)]
+pub(crate) struct ReportedContent {
+    pub(crate) key: Option<String>,
+    pub(crate) value: Option<String>,
+    pub(crate) timestamp: Option<i64>,
+    #[serde(default)]
+    pub(crate) headers: Vec<(String, Option<String>)>,
+}
+
+/// Omits the record's contents, to keep them out of logs and errors.
+impl fmt::Debug for ReportedContent {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ReportedContent").finish_non_exhaustive()
+    }
 }
 
 #[derive(Clone, Copy, Debug, Deserialize)]
@@ -430,6 +481,9 @@ impl fmt::Debug for PlainRecord {
 #[derive(Debug, Deserialize)]
 pub(crate) struct Thrown {
     pub(crate) kind: ThrownKind,
+    /// Whether the call must not be retried, although the cause is transient.
+    #[serde(default)]
+    pub(crate) fails_task: bool,
     /// The exception and its causes, outermost first.
     #[serde(default)]
     pub(crate) causes: Vec<ThrownCause>,

@@ -52,7 +52,7 @@ impl Part {
         };
         link::put_message(&mut running.outgoing, &first);
         match running.exchange().map_err(|cause| unreachable_process(&cause))? {
-            Frame::Message(FromHost::Started { .. }) => Ok(running),
+            Frame::Message(FromHost::Started(_)) => Ok(running),
             Frame::Message(FromHost::Error(thrown)) => Err(failure::thrown(thrown)),
             other => Err(failure::unexpected(&other)),
         }

@@ -39,7 +39,7 @@ impl HostedConfigProvider {
         let mut stream = self.plugin.host.open_blocking()?;
         let wanted = PluginSpec::new(&self.plugin, &self.plugin.class, &self.params);
         match link::ask(&mut stream, &ToHost::StartConfigProvider(wanted)).map_err(failure::unreachable)? {
-            Frame::Message(FromHost::Started { .. }) => Ok(stream),
+            Frame::Message(FromHost::Started(_)) => Ok(stream),
             Frame::Message(FromHost::Error(thrown)) => Err(failure::thrown(thrown)),
             other => Err(failure::unexpected(&other)),
         }

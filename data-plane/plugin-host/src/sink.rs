@@ -1,27 +1,22 @@
 //! A sink task that runs in the plugin host process.
 
-use std::collections::{HashMap, VecDeque};
+mod reports;
 
 use async_trait::async_trait;
-use bytes::Bytes;
-use towpath_connect::record::SinkPlace;
-use towpath_connect::sink::ConsumerGroup;
+use towpath_connect::error::Chain;
+use towpath_connect::sink::{ConsumerGroup, SinkCalls};
 use towpath_connect::{
-    ConfigMap, ConnectorError, OriginalRecord, RecordReference, Result, SinkRecord, SinkTask,
-    SinkTaskContext, TimestampType, TopicPartition, TopicPartitionOffsets,
+    ConfigMap, ConnectorError, Result, SinkRecord, SinkTask, SinkTaskContext, TopicPartition,
+    TopicPartitionOffsets,
 };
 
+use self::reports::Reports;
 use crate::HostedPlugin;
 use crate::failure;
 use crate::link::{Frame, Link};
-use crate::messages::{FromHost, PartitionOffset, PluginSpec, Thrown, ToHost, named, partition};
+use crate::messages::{FromHost, PartitionOffset, PluginSpec, ToHost, named, partition};
 use crate::records::{PlainWriter, SinkRecordWriter};
 use crate::stages::messages::PipelineLink;
-
-/// Request a commit once `originals` has grown by this many bytes, because only a commit releases those records.
-const COMMIT_AFTER_BYTES: usize = 64 << 20;
-/// The approximate memory overhead of an entry in `originals`, apart from the record's content.
-const RECORD_OVERHEAD_BYTES: usize = 200;
 
 /// Marks a connector as a sink.
 pub(crate) struct Sink;
@@ -39,10 +34,10 @@ struct Running {
     records: SinkRecordWriter,
     /// The JSON encoder, if the task wants records as JSON rather than in the binary format.
     plain: Option<PlainWriter>,
-    /// The consumed records that the task may still report as errant. Kept only if there is a dead letter topic.
-    originals: HashMap<TopicPartition, VecDeque<(i64, RecordReference)>>,
-    /// The bytes added to `originals` since the last commit or commit request.
-    kept_bytes: usize,
+    calls: SinkCalls,
+    reports: Reports,
+    /// Whether `pre_commit` is in progress.
+    is_committing: bool,
 }
 
 impl HostedSinkTask {
@@ -89,7 +84,10 @@ impl Running {
                         self.context.timeout(std::time::Duration::from_millis(wait));
                     }
                 }
+                // As in Kafka Connect, the commit in progress satisfies the request. Some sinks make one in every flush.
+                FromHost::RequestCommit if self.is_committing => {}
                 FromHost::RequestCommit => self.context.request_commit(),
+                FromHost::FlushReports => self.link.send(&self.reports.flush().await),
                 FromHost::ReadGroupMetadata => {
                     let answer = group_metadata(&self.context).await;
                     self.link.send(&answer.unwrap_or_else(ToHost::unanswered));
@@ -98,12 +96,7 @@ impl Running {
                     let answer = committed_offsets(&self.context, &all(partitions)).await;
                     self.link.send(&answer.unwrap_or_else(ToHost::unanswered));
                 }
-                FromHost::Report {
-                    topic,
-                    partition: number,
-                    offset,
-                    error,
-                } => reported = reported.and(self.report(&partition((topic, number)), offset, error)),
+                FromHost::Report(report) => reported = reported.and(self.reports.report(*report)),
                 FromHost::Error(thrown) => return reported.and(Err(failure::thrown(thrown))),
                 answer => return reported.map(|()| answer),
             }
@@ -116,84 +109,6 @@ impl Running {
             other => Err(failure::unexpected(&other)),
         }
     }
-
-    fn report(&self, partition: &TopicPartition, offset: i64, error: Thrown) -> Result<()> {
-        let kept = self.originals.get(partition).and_then(|kept| {
-            let place = kept.partition_point(|(known, _)| *known < offset);
-            kept.get(place).filter(|(known, _)| *known == offset)
-        });
-        let record = kept.map_or_else(
-            || {
-                let place = SinkPlace {
-                    topic: partition.topic.clone(),
-                    partition: partition.partition,
-                    offset,
-                    timestamp_type: TimestampType::CreateTime,
-                };
-                RecordReference::new(place, None)
-            },
-            |(_, record)| record.clone(),
-        );
-        self.context.report(&record, failure::reported(error))
-    }
-
-    fn keep_originals(&mut self, records: &[SinkRecord]) {
-        for record in records {
-            let reference = record.reference();
-            let Some(original) = reference.original() else {
-                return;
-            };
-            self.kept_bytes += size_of_original(original);
-            let partition = TopicPartition {
-                topic: record.original_topic().clone(),
-                partition: record.original_partition(),
-            };
-            let (offset, kept) = (
-                record.original_offset(),
-                self.originals.entry(partition).or_default(),
-            );
-            // Drop entries that are being redelivered after a seek or a retried batch.
-            while kept.pop_back_if(|(known, _)| *known >= offset).is_some() {}
-            kept.push_back((offset, reference));
-        }
-        if self.kept_bytes >= COMMIT_AFTER_BYTES {
-            self.kept_bytes = 0;
-            self.context.request_commit();
-        }
-    }
-
-    /// Removes from `originals` the records whose offsets the sink has committed itself. Some sinks, such as Iceberg's,
-    /// commit directly to the consumer group and omit those partitions from `written`.
-    async fn forget_self_committed(&mut self, written: &TopicPartitionOffsets) {
-        let kept = self
-            .originals
-            .iter()
-            .filter(|(at, kept)| !kept.is_empty() && !written.contains_key(*at));
-        let partitions: Vec<TopicPartition> = kept.map(|(at, _)| at.clone()).collect();
-        let Some(group) = self.context.consumer_group().filter(|_| !partitions.is_empty()) else {
-            return;
-        };
-        let committed = group.committed(&partitions).await;
-        match committed {
-            Ok(committed) => self.forget_originals(&committed),
-            Err(error) => tracing::debug!(%error, "consumed records are kept until the next commit"),
-        }
-    }
-
-    /// Removes from `originals` the records before these offsets, which the task can no longer report as errant.
-    fn forget_originals(&mut self, written: &TopicPartitionOffsets) {
-        for (partition, offset) in written {
-            if let Some(kept) = self.originals.get_mut(partition) {
-                while kept.pop_front_if(|(known, _)| *known < *offset).is_some() {}
-            }
-        }
-    }
-}
-
-fn size_of_original(original: &OriginalRecord) -> usize {
-    let headers = original.headers.iter().map(|(_, value)| value);
-    let parts = [&original.key, &original.value].into_iter().chain(headers);
-    RECORD_OVERHEAD_BYTES + parts.flatten().map(Bytes::len).sum::<usize>()
 }
 
 fn group(context: &SinkTaskContext) -> Result<&dyn ConsumerGroup> {
@@ -243,21 +158,26 @@ impl SinkTask for HostedSinkTask {
             pipeline: self.pipeline.as_ref(),
             reports_errors: context.keeps_reports(),
             tolerates_errors: context.tolerates_errors(),
+            flushes_reports: true,
         };
         let mut running = Running {
             link: self.plugin.host.open(&first).await?,
+            reports: Reports::new(context.clone()),
             context,
             records: match self.pipeline {
                 Some(_) => SinkRecordWriter::with_held_numbers(),
                 None => SinkRecordWriter::default(),
             },
             plain: None,
-            originals: HashMap::new(),
-            kept_bytes: 0,
+            calls: SinkCalls::Native,
+            is_committing: false,
         };
         match running.answer().await? {
-            FromHost::Started { json_records, .. } => {
-                running.plain = json_records.then(PlainWriter::new).transpose()?;
+            FromHost::Started(started) => {
+                running.plain = started.json_records.then(PlainWriter::new).transpose()?;
+                if started.kafka_connect_calls {
+                    running.calls = SinkCalls::KafkaConnect;
+                }
                 self.running = Some(running);
                 Ok(())
             }
@@ -275,7 +195,7 @@ impl SinkTask for HostedSinkTask {
 
     async fn put(&mut self, records: &[SinkRecord]) -> Result<()> {
         let running = self.running()?;
-        running.keep_originals(records);
+        running.reports.keep_originals(records);
         if let Some(plain) = &mut running.plain {
             let records = records.iter().map(|record| plain.record(record));
             let records = records.collect::<Result<_>>()?;
@@ -291,33 +211,49 @@ impl SinkTask for HostedSinkTask {
 
     async fn pre_commit(&mut self, delivered: &TopicPartitionOffsets) -> Result<TopicPartitionOffsets> {
         let running = self.running()?;
-        running.kept_bytes = 0;
         running.link.send(&ToHost::PreCommit {
             offsets: listed(delivered),
         });
-        match running.answer().await? {
+        running.is_committing = true;
+        let answer = running.answer().await;
+        running.is_committing = false;
+
+        match answer? {
             FromHost::Committable { offsets } => {
                 let offset = |(topic, number, offset)| (partition((topic, number)), offset);
                 let written = offsets.into_iter().map(offset).collect();
-                running.forget_originals(&written);
-                running.forget_self_committed(&written).await;
+                running.reports.forget_written(&written).await;
                 Ok(written)
             }
             other => Err(failure::unexpected(&other)),
         }
     }
 
-    async fn close(&mut self, partitions: &[TopicPartition]) {
-        let Ok(running) = self.running() else { return };
+    async fn try_close(&mut self, partitions: &[TopicPartition]) -> Result<()> {
+        let running = self.running()?;
+        let has_kafka_connect_calls = running.calls == SinkCalls::KafkaConnect;
+        if has_kafka_connect_calls && partitions.is_empty() {
+            return Ok(());
+        }
+
         running.link.send(&ToHost::Close {
             partitions: partitions.iter().map(named).collect(),
         });
-        if let Err(error) = running.done().await {
-            tracing::warn!(error = %towpath_connect::error::Chain(&error), "the task failed to close its partitions");
+        let closed = running.done().await;
+        running.reports.forget_partitions(partitions);
+
+        match closed {
+            Err(error) if !has_kafka_connect_calls => {
+                tracing::warn!(error = %Chain(&error), "the task failed to close its partitions");
+                Ok(())
+            }
+            closed => closed,
         }
-        for partition in partitions {
-            running.originals.remove(partition);
-        }
+    }
+
+    fn calls(&self) -> SinkCalls {
+        let running = self.running.as_ref();
+        running.map_or(SinkCalls::Native, |running| running.calls)
     }
 
     async fn stop(&mut self) {

@@ -1,8 +1,9 @@
-//! A source task that runs in the plugin host process. The worker polls it one batch ahead, unless the task overrides
-//! `commit()`, which could then acknowledge the extra batch to the external system before Kafka has that batch.
+//! A source task that runs in the plugin host process. As in Kafka Connect, it is polled only after its previous batch
+//! has been sent, unless it is known to replay its records.
 
 mod done;
 mod key_changes;
+mod poll_ahead;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -50,8 +51,6 @@ struct Running {
     polls_ahead: bool,
     /// The number of records handed to the runtime.
     taken: u64,
-    /// The value of `taken` in the last commit that the task was told of.
-    taken_at_commit: u64,
     /// The source partitions whose offsets the task has requested and is waiting for.
     asked_offsets: Option<Vec<OffsetMap>>,
     /// Whether the transaction boundaries of the next batch have arrived. If so, the current `poll` must return that
@@ -192,10 +191,13 @@ impl SourceTask for HostedSourceTask {
             self.plugin = self.plugin.for_connector(context.connector(), config);
         }
         let wanted = PluginSpec::new(&self.plugin, &name, config);
+        let setting = poll_ahead::setting(config);
         let first = ToHost::StartSourceTask {
             wanted,
             pipeline: self.pipeline.as_ref(),
             defines_transactions: context.transactions().is_some(),
+            is_exactly_once: context.is_exactly_once(),
+            polls_ahead: setting == Some(true),
         };
         let link = self.plugin.host.open(&first).await?;
         let mut running = Running {
@@ -209,19 +211,15 @@ impl SourceTask for HostedSourceTask {
             is_in_snapshot: false,
             polls_ahead: false,
             taken: 0,
-            taken_at_commit: 0,
             asked_offsets: None,
             is_batch_announced: false,
             committed: HashMap::new(),
         };
         match running.next().await? {
-            Frame::Message(FromHost::Started {
-                follows_records,
-                follows_commits,
-                ..
-            }) => {
-                running.polls_ahead = !follows_commits;
-                self.done = follows_records.then(Arc::default);
+            Frame::Message(FromHost::Started(started)) => {
+                running.polls_ahead =
+                    setting.unwrap_or_else(|| poll_ahead::is_safe(&self.plugin.class, config, &started));
+                self.done = started.follows_records.then(Arc::default);
                 self.running = Some(running);
                 Ok(())
             }
@@ -231,13 +229,18 @@ impl SourceTask for HostedSourceTask {
     }
 
     async fn poll(&mut self, max_wait: Duration) -> Result<Vec<SourceRecord>> {
-        self.running()?.ask();
+        // With exactly-once, the task learns of its records together with their commit, between two polls.
+        let is_exactly_once = self.running()?.context.is_exactly_once();
+        let done = self.done.clone().filter(|_| !is_exactly_once);
+        let running = self.running()?;
+
         let deadline = tokio::time::sleep(max_wait);
         tokio::pin!(deadline);
         loop {
-            self.report_done_records();
-            let done = self.done.clone();
-            let running = self.running()?;
+            if let Some(done) = &done {
+                done.send_to(&mut running.link);
+            }
+            running.ask();
             // Answer outside the `select!`, or a slow offset read would be cancelled and restarted on every poll.
             running.answer_question().await?;
             tokio::select! {
@@ -267,13 +270,6 @@ impl SourceTask for HostedSourceTask {
         // Report the written and skipped records first, because the commit covers them.
         self.report_done_records();
         let running = self.running()?;
-        // With exactly-once, a poll that times out ends in an empty commit. A task that was told of it during that poll
-        // could acknowledge the records that the poll is about to return.
-        let is_empty = durable.is_empty() && running.taken == running.taken_at_commit;
-        if is_empty && running.is_poll_in_flight && running.context.is_exactly_once() {
-            return Ok(());
-        }
-        running.taken_at_commit = running.taken;
         let durable = durable
             .iter()
             .map(|(partition, offset)| (key_of(partition), offset.clone()));
@@ -286,6 +282,15 @@ impl SourceTask for HostedSourceTask {
         self.done.clone().map(|done| done as _)
     }
 
+    fn can_replay(&self) -> bool {
+        self.running.as_ref().is_some_and(|running| running.polls_ahead)
+    }
+
+    fn has_pending_read(&self) -> bool {
+        let running = self.running.as_ref();
+        running.is_some_and(|running| running.is_poll_in_flight)
+    }
+
     fn commits_filtered_offsets(&self) -> bool {
         true
     }
@@ -296,7 +301,7 @@ impl SourceTask for HostedSourceTask {
             return;
         };
         running.link.send(&ToHost::Stop);
-        // Discard batches and errors that are still in flight, but keep answering offset requests.
+        // A batch can still arrive only if it was polled ahead, or has missed the deadline.
         while !matches!(
             running.next().await,
             Ok(Frame::Message(FromHost::Stopped)) | Err(_)

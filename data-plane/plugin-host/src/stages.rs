@@ -84,7 +84,7 @@ impl JvmStages {
         let mut connection = opened.map_err(|error| (None, error))?;
         connection.outgoing.extend_from_slice(&self.start);
         match connection.exchange() {
-            Ok(Frame::Message(FromHost::Started { .. })) => Ok(connection),
+            Ok(Frame::Message(FromHost::Started(_))) => Ok(connection),
             Ok(Frame::Message(FromHost::Error(mut thrown))) => {
                 Err((thrown.key.take(), failure::thrown(thrown)))
             }

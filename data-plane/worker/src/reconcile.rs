@@ -26,6 +26,8 @@ use crate::session::Term;
 
 /// How long a stopping worker waits to commit the offsets that ended tasks left uncommitted.
 const LAST_COMMITS_TIMEOUT: Duration = Duration::from_secs(1);
+/// The time that a source task gets for its final commit, because its last poll may take the whole graceful timeout.
+const FINAL_COMMIT_TIME: Duration = Duration::from_secs(1);
 
 /// A connector instance or task that is assigned to this worker.
 #[derive(Clone, Debug)]
@@ -257,11 +259,13 @@ impl Reconciler {
 
     /// Returns the deadline for a unit that is stopped now.
     fn stop_deadline(&self, unit: &UnitId) -> Instant {
-        let graceful = Instant::now() + self.graceful;
-        let is_unfenced = self
-            .kinds
-            .get(unit)
-            .is_some_and(|kind| self.is_unfenced(*kind, unit));
+        let kind = self.kinds.get(unit).copied();
+        let mut graceful = Instant::now() + self.graceful;
+        if kind == Some(ConnectorKind::Source) && unit.task_number().is_some() {
+            graceful += FINAL_COMMIT_TIME;
+        }
+
+        let is_unfenced = kind.is_some_and(|kind| self.is_unfenced(kind, unit));
         match *self.lease.borrow() {
             // Stop within the lease's grace period, because the leader will then reassign the task and reject its final
             // commit. The offsets are retained in case the task stays on this worker.

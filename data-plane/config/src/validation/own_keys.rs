@@ -4,7 +4,7 @@
 use towpath_connect::config_def::{ConfigValue, Validator, invalid};
 use towpath_connect::{ConfigKey, ConfigMap, Width};
 use towpath_plugin_catalog::debezium::{DEBEZIUM_VERSION, release_of};
-use towpath_plugin_catalog::{JAVA_HOST, JAVA_OPTIONS, NO_JAVA};
+use towpath_plugin_catalog::{JAVA_HOST, JAVA_OPTIONS, NO_JAVA, POLL_AHEAD};
 use towpath_types::{
     BEHAVIOR_VERSION, BYTE_RATE_LIMIT, LATEST_BEHAVIOR_VERSION, RECORD_RATE_LIMIT, Selector,
 };
@@ -34,7 +34,7 @@ pub(super) fn check(report: &mut Report, raw: &ConfigMap) {
 pub(super) fn keys() -> Vec<ConfigKey> {
     general_keys()
         .into_iter()
-        .chain([behavior_version()])
+        .chain([poll_ahead(), behavior_version()])
         .chain(super::run_keys::keys())
         .collect()
 }
@@ -106,6 +106,18 @@ fn general_keys() -> [ConfigKey; 10] {
             .shown("Deployment", 1, Width::Long, "Applied from")
             .doc("Set by `kcctl apply`: the source directory whose `--prune` may delete this connector."),
     ]
+}
+
+fn poll_ahead() -> ConfigKey {
+    ConfigKey::boolean(POLL_AHEAD)
+        .default_null()
+        .low()
+        .shown("Java", 3, Width::Short, "Poll ahead")
+        .doc(
+            "Whether a source in Java or another language is polled while its previous batch is being sent. A stop \
+             discards that poll, so set `true` only if the source resumes from its offsets. By default, only known \
+             classes are polled ahead.",
+        )
 }
 
 fn behavior_version() -> ConfigKey {

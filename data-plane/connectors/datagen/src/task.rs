@@ -107,6 +107,10 @@ impl SourceTask for DatagenTask {
         sequence.batch()
     }
 
+    fn can_replay(&self) -> bool {
+        true
+    }
+
     async fn stop(&mut self) {}
 }
 

@@ -179,6 +179,10 @@ impl SourceTask for JdbcSourceTask {
         self.running.as_mut()?.start_offset.take()
     }
 
+    fn can_replay(&self) -> bool {
+        true
+    }
+
     async fn stop(&mut self) {
         let Some(mut running) = self.running.take() else {
             return;

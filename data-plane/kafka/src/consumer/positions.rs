@@ -6,10 +6,33 @@ use std::time::Duration;
 use towpath_kafka_api::{ClientError, SinkPosition};
 use towpath_librdkafka::TopicPartition;
 
+use super::identities::TopicState;
 use super::{COMMITTED_TIMEOUT, TaskConsumer};
+use crate::config::LocalSettings;
 
 /// How long a stopping task waits to learn which partitions are empty.
 const LAST_QUERY_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// `auto.offset.reset`.
+#[derive(Clone, Copy)]
+pub(super) enum Reset {
+    Earliest,
+    Latest,
+    ByDuration(Duration),
+    Refuse,
+}
+
+impl Reset {
+    /// `translated` is the value that librdkafka gets.
+    pub(super) fn new(translated: Option<&str>, local: &LocalSettings) -> Self {
+        match (local.reset_by, translated) {
+            (Some(duration), _) => Self::ByDuration(duration),
+            (None, Some("smallest" | "earliest" | "beginning")) => Self::Earliest,
+            (None, Some("error")) => Self::Refuse,
+            (None, _) => Self::Latest,
+        }
+    }
+}
 
 impl TaskConsumer {
     pub(super) async fn start_reading(
@@ -27,8 +50,11 @@ impl TaskConsumer {
             // A partition without a start offset has no reset that would reveal an expiry.
             self.losses.add(unchecked);
         }
-        if let Some(duration) = self.local.reset_by {
-            self.begin_ago(duration, &mut start).await?;
+        if matches!(self.reset, Reset::ByDuration(_)) {
+            // librdkafka does not know this policy.
+            let is_new = |own: &&TopicPartition| !start.iter().any(|(known, _)| known == *own);
+            let new = self.own.iter().filter(is_new).cloned().collect();
+            start.extend(self.find_reset_positions(new).await?);
         }
         for (partition, offset) in &mut start {
             if let Some(progress) = self.progress.get_mut(partition) {
@@ -39,24 +65,37 @@ impl TaskConsumer {
         taken.map_err(|error| self.cause_of(error))
     }
 
-    /// For each assigned partition that is missing from `start`, adds the offset of the first record newer than
-    /// `duration`.
-    async fn begin_ago(
+    /// Returns where `auto.offset.reset` starts these partitions. Cancel safe.
+    pub(super) async fn find_reset_positions(
         &mut self,
-        duration: Duration,
-        start: &mut Vec<(TopicPartition, i64)>,
-    ) -> Result<(), ClientError> {
-        let is_new = |own: &&TopicPartition| !start.iter().any(|(known, _)| known == *own);
-        let new: Vec<_> = self.own.iter().filter(is_new).cloned().collect();
-        if new.is_empty() {
-            return Ok(());
+        mut partitions: Vec<TopicPartition>,
+    ) -> Result<Vec<(TopicPartition, i64)>, ClientError> {
+        // A deleted topic would never answer.
+        let identities = &self.watched.identities;
+        partitions.retain(|partition| identities.state(&partition.topic) == TopicState::Exists);
+        if partitions.is_empty() {
+            return Ok(Vec::new());
         }
-        let ago = i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
-        let since = towpath_clock::now_ms().saturating_sub(ago).max(0);
+
+        let count = partitions.len();
         let timeout = self.local.api_timeout.min(COMMITTED_TIMEOUT);
-        let found = self.consumer()?.offsets_since(&new, since, timeout).await;
-        start.extend(found.map_err(|error| self.cause_of(error))?);
-        Ok(())
+        let found = match self.reset {
+            Reset::Refuse => return Ok(Vec::new()),
+            Reset::Earliest => self.consumer()?.starts(partitions, timeout).await,
+            Reset::Latest => self.consumer()?.ends(partitions, timeout).await,
+            Reset::ByDuration(duration) => {
+                let ago = i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
+                let since = towpath_clock::now_ms().saturating_sub(ago).max(0);
+                let found = self.consumer()?.offsets_since(&partitions, since, timeout).await;
+                return found.map_err(|error| self.cause_of(error));
+            }
+        };
+
+        found.filter(|found| found.len() == count).ok_or_else(|| {
+            ClientError::Retriable(format!(
+                "the start offsets of {count} partitions could not be read: a leader is unavailable"
+            ))
+        })
     }
 
     pub(super) async fn find_final_positions(&mut self) -> Vec<(TopicPartition, SinkPosition)> {

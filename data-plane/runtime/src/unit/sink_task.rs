@@ -1,11 +1,13 @@
 //! The loop of a sink task: consume, process, put, and commit the offsets that the task reports as written. Runs in its
 //! own Tokio task until its stop token is cancelled, then commits, closes the task and leaves the group.
 //!
-//! This file handles polls, commits and rebalances. The `deliver` module takes a batch to `put`.
+//! This file handles polls and rebalances. The `deliver` module takes a batch to `put`, and `commit` commits offsets.
 
 mod ahead;
 mod assignment;
 mod batch;
+mod beside;
+mod commit;
 mod consumer;
 mod deliver;
 mod health;
@@ -15,34 +17,37 @@ mod ordered_copy;
 mod processing;
 mod runs;
 mod side_output;
+mod start_offsets;
 mod task;
 mod topic_writer;
 mod topics;
 mod traced;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use towpath_clock::now;
 use towpath_config::tenant::TopicAccess;
 use towpath_connect::error::Chain;
+use towpath_connect::sink::SinkCalls;
 use towpath_connect::{
     ConnectorError, Result, SinkTask, SinkTaskContext, TopicPartition, TopicPartitionOffsets,
 };
 use towpath_kafka_api::{BatchLimit, ClientError, ConsumerEvent, LossCause};
 use towpath_plugin_catalog::NewSink;
 use towpath_types::UnitState;
-use tracing::{debug, info, warn};
+use tracing::{info, warn};
 
 use self::batch::{Batch, State};
+use self::beside::Beside;
+use self::commit::Closed;
 use self::consumer::Consumer;
 use self::health::HealthCheck;
 use self::notes::Notes;
 use self::processing::Processing;
 use self::runs::{SavedOffsets, consumer_owner};
 use self::side_output::SideOutput;
+use self::start_offsets::StartOffsets;
 use self::task::Task;
 use self::topics::ActiveTopics;
 use self::traced::SinkTraces;
@@ -236,26 +241,35 @@ impl SinkLoop {
         self.seek(sought).await
     }
 
-    /// Applies the task's seek. A waiting batch must not deliver these partitions' records, or move their offsets.
+    /// Applies the task's seek. A waiting batch must not move these partitions' offsets.
     async fn seek(&mut self, offsets: TopicPartitionOffsets) -> Result<()> {
         if offsets.is_empty() {
             return Ok(());
         }
         self.report_recreated(&TopicPartitionOffsets::new(), LossCause::TopicDeleted);
-        self.batch
-            .remove_partitions(&Vec::from_iter(offsets.keys().cloned()));
+
+        let partitions = Vec::from_iter(offsets.keys().cloned());
+        if self.task.calls == SinkCalls::KafkaConnect && self.batch.was_rejected() {
+            self.batch.forget_positions(&partitions);
+        } else {
+            self.batch.remove_partitions(&partitions);
+        }
         self.consumer.seek(offsets).await
     }
 
-    async fn take_reported(&mut self) -> Result<()> {
-        let outgoing = match &self.traces {
-            Some(traces) => traces.take_outgoing(&self.task.requests),
-            None => self.task.requests.take_outgoing(),
+    /// Returns the task, and the parts of the loop that keep working during its calls.
+    fn split(&mut self) -> (&mut Task, Beside<'_>) {
+        let beside = Beside {
+            consumer: &mut self.consumer,
+            side_output: &mut self.side_output,
+            traces: self.traces.as_deref_mut(),
         };
-        for place in &outgoing.failed_at {
-            self.consumer.assignment.record_failure(place);
-        }
-        self.side_output.write(outgoing).await
+        (&mut self.task, beside)
+    }
+
+    async fn take_reported(&mut self) -> Result<()> {
+        let (task, mut beside) = self.split();
+        beside.take_reported(&task.requests).await
     }
 
     /// Returns the next consumer event, or `None` if `interrupted` completes, the target state changes or a wait for
@@ -309,7 +323,9 @@ impl SinkLoop {
                     partitions = partitions.len(),
                     "partitions lost: the consumer group rebalanced without this task"
                 );
-                self.close(&partitions).await
+                let closed = self.close(&partitions).await;
+                self.release(&partitions).await?;
+                closed
             }
         }
     }
@@ -325,26 +341,29 @@ impl SinkLoop {
                 .environment
                 .check_topic(&partition.topic, TopicAccess::Read)?;
         }
-        let Some((mut start, restored)) = self.fetch_committed(partitions).await? else {
+        let Some(offsets) = self.fetch_start_offsets(partitions).await? else {
             return Ok(());
         };
-        self.consumer.assignment.add(partitions, &start);
-        self.open_notes(partitions, &start).await;
-        if !restored.is_empty() {
-            // The plugin may read the group's offsets in `open`. If this fails, the next commit writes them.
-            self.try_commit_offsets(restored.clone()).await;
-        }
-        self.consumer.assignment.record_seeks(&restored);
-        start.extend(restored);
-        if !partitions.is_empty() && !self.task.open(partitions, &mut self.consumer).await? {
+        let mut start = self.add_partitions(partitions, &offsets).await;
+
+        let (task, beside) = self.split();
+        if !partitions.is_empty() && !task.open(partitions, beside).await? {
             return Ok(());
         }
         self.report_recreated(&start, LossCause::UnknownTopicEnd);
         // The task may have read its state in `open`, and its first `put` can take long.
         self.collect_plugin_findings();
+
         // A task that stores its own offsets seeks to them in `open`.
         let sought = self.task.requests.take_seeks(partitions);
         self.consumer.assignment.record_seeks(&sought);
+        let mut skipped_to = offsets.skipped_to;
+        skipped_to.retain(|partition, _| !sought.contains_key(partition));
+        if !skipped_to.is_empty() {
+            // Otherwise the next task would also skip the records that arrive until it starts.
+            self.try_commit_offsets(skipped_to).await;
+        }
+
         start.extend(sought);
         self.consumer.complete_assignment(&start).await?;
         if self.consumer.is_paused_by_user || self.batch.is_waiting() {
@@ -353,22 +372,40 @@ impl SinkLoop {
         Ok(())
     }
 
-    /// Returns the group's committed offsets and the saved offsets that replace missing ones, or `None` if the task is
-    /// stopping. Waits while the coordinator is unavailable, because the task cannot know where to resume without them.
-    async fn fetch_committed(
+    /// Adds partitions to the assignment, and returns the offsets at which the consumer must start them.
+    async fn add_partitions(
         &mut self,
         partitions: &[TopicPartition],
-    ) -> Result<Option<(TopicPartitionOffsets, TopicPartitionOffsets)>> {
+        offsets: &StartOffsets,
+    ) -> TopicPartitionOffsets {
+        let mut start = offsets.committed.clone();
+        self.consumer.assignment.add(partitions, &start);
+        if self.task.calls == SinkCalls::KafkaConnect {
+            self.consumer.assignment.record_positions(&offsets.committed);
+            self.consumer.assignment.record_positions(&offsets.beginnings);
+        }
+        self.open_notes(partitions, &start).await;
+
+        if !offsets.restored.is_empty() {
+            // The plugin may read the group's offsets in `open`. If this fails, the next commit writes them.
+            self.try_commit_offsets(offsets.restored.clone()).await;
+        }
+        for uncommitted in [&offsets.restored, &offsets.skipped_to] {
+            self.consumer.assignment.record_seeks(uncommitted);
+            start.extend(uncommitted.clone());
+        }
+        start
+    }
+
+    /// Returns where the partitions start, or `None` if the task is stopping. Waits while Kafka is unavailable, because
+    /// the task cannot know where to resume without it.
+    async fn fetch_start_offsets(&mut self, partitions: &[TopicPartition]) -> Result<Option<StartOffsets>> {
         let stop = self.context.stop.clone();
         let mut backoff = retry_backoff();
         loop {
-            let (consumer, saved_offsets) = (&mut self.consumer, &self.saved_offsets);
+            let calls = self.task.calls;
             let fetched = tokio::select! {
-                fetched = async move {
-                    let committed = consumer.committed(partitions).await?;
-                    let restored = saved_offsets.restore(partitions, &committed).await?;
-                    Ok((committed, restored))
-                } => fetched,
+                fetched = StartOffsets::fetch(partitions, &mut self.consumer, &self.saved_offsets, calls) => fetched,
                 () = stop.cancelled() => return Ok(None),
                 _changed = self.context.target.changed() => {
                     self.follow_target().await?;
@@ -376,9 +413,9 @@ impl SinkLoop {
                 }
             };
             let error = match fetched {
-                Ok(committed) => {
+                Ok(offsets) => {
                     self.context.history.clear_retried_error();
-                    return Ok(Some(committed));
+                    return Ok(Some(offsets));
                 }
                 Err(ClientError::Retriable(error)) => error,
                 Err(error) => return Err(self.consumer.fail(error)),
@@ -401,30 +438,34 @@ impl SinkLoop {
         }
     }
 
-    /// Commits the revoked partitions, then closes them in the task, and only then releases them to the group.
+    /// Commits and closes the revoked partitions, and only then releases them to the group.
     async fn revoke(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         info!(partitions = partitions.len(), "partitions revoked");
-        let mut must_rewind = false;
-        if let Err(error) = self.closing_commit(partitions).await {
+        let Closed { commit, close } = self.commit_and_close(partitions).await;
+        // No delivered offsets means that `pre_commit` failed, so the task may have dropped buffered records.
+        let must_rewind = commit.is_err() && self.consumer.assignment.delivered(|_| true).is_empty();
+        self.release(partitions).await?;
+
+        if let Err(error) = commit {
             if self.side_output.has_failed_record() {
-                self.close(partitions).await?;
                 return Err(error);
             }
             warn!(error = %Chain(&error), "the offsets of revoked partitions were not committed; their records will be redelivered");
-            // No delivered offsets means that `pre_commit` failed, so the task may have dropped buffered records.
-            must_rewind = self.consumer.assignment.delivered(|_| true).is_empty();
         }
-        self.close(partitions).await?;
         // A cooperative rebalance leaves some partitions assigned. Rewind those, to redeliver any dropped records.
         if must_rewind && !self.consumer.assignment.partitions().is_empty() {
             self.rewind().await?;
         }
-        Ok(())
+        close
     }
 
-    /// Closes partitions in the task, discards their pending records and releases them to the group.
     async fn close(&mut self, partitions: &[TopicPartition]) -> Result<()> {
-        self.task.close(partitions, &mut self.consumer).await;
+        let (task, beside) = self.split();
+        task.close(partitions, beside).await
+    }
+
+    /// Discards the pending records of closed partitions, and releases the partitions to the group.
+    async fn release(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         self.collect_plugin_findings();
         self.batch.remove_partitions(partitions);
         self.health.restart_idle_period();
@@ -436,129 +477,6 @@ impl SinkLoop {
             traces.abandon(partitions);
         }
         self.consumer.complete_revocation(partitions).await
-    }
-
-    /// The periodic commit. If `pre_commit` fails, the error is logged and the uncommitted records are redelivered.
-    async fn commit(&mut self) -> Result<()> {
-        self.commit_due_at = Instant::now() + self.context.environment.settings.offset_flush_interval;
-        // A seek back means that the task still needs records that it was given.
-        let sought = self
-            .task
-            .requests
-            .take_seeks(&self.consumer.assignment.partitions());
-        self.seek(sought).await?;
-        let delivered = self.consumer.assignment.delivered(|_| true);
-        if delivered.is_empty() {
-            self.try_commit_offsets(delivered).await;
-            return Ok(());
-        }
-        let written = self.task.pre_commit(&delivered, &mut self.consumer).await;
-        if written.is_err() {
-            // Forget the offsets now, so that they are not committed if the task fails before the rewind below.
-            self.consumer.assignment.forget_delivered();
-        }
-        self.take_reported().await?;
-        let offsets = match written {
-            Ok(written) => {
-                self.consumer.follow_sink_commits(&written).await;
-                self.confirm_written(&delivered, written)
-            }
-            Err(error) => {
-                warn!(error = %Chain(&error), "the sink failed to flush before a commit; rewinding to the last committed offsets");
-                return self.rewind().await;
-            }
-        };
-        if !self.side_output.flush().await? {
-            return Ok(());
-        }
-        self.try_commit_offsets(offsets).await;
-        Ok(())
-    }
-
-    /// Commits partitions that are about to be closed. If `pre_commit` reports a record that fails the task, the
-    /// offsets before that record are still committed, because these partitions get no later commit.
-    async fn closing_commit(&mut self, partitions: &[TopicPartition]) -> Result<()> {
-        let closing = BTreeSet::from_iter(partitions);
-        let sought = self.task.requests.take_seeks(partitions);
-        self.consumer.assignment.record_seeks(&sought);
-        let delivered = self.consumer.assignment.delivered(|one| closing.contains(one));
-        if delivered.is_empty() {
-            return self.commit_offsets(delivered).await;
-        }
-        let written = self.task.pre_commit(&delivered, &mut self.consumer).await;
-        let reported = self.take_reported().await;
-        if written.is_err() {
-            self.consumer.assignment.forget_delivered();
-        }
-        let committed = async {
-            let offsets = self.confirm_written(&delivered, written?);
-            if !self.side_output.flush().await? {
-                return Ok(());
-            }
-            self.commit_offsets(offsets).await
-        };
-        reported.and(committed.await)
-    }
-
-    /// Returns the offsets from `pre_commit` that may be committed, and ends the `write` spans before them.
-    fn confirm_written(
-        &self,
-        delivered: &TopicPartitionOffsets,
-        written: TopicPartitionOffsets,
-    ) -> TopicPartitionOffsets {
-        let offsets = self.consumer.assignment.committable(delivered, written);
-        if let Some(traces) = &self.traces {
-            traces.confirm_writes(&offsets);
-        }
-        offsets
-    }
-
-    async fn try_commit_offsets(&mut self, offsets: TopicPartitionOffsets) {
-        if let Err(error) = self.commit_offsets(offsets).await {
-            warn!(error = %Chain(&error), "offsets were not committed; trying again at the next commit");
-        }
-    }
-
-    /// Commits the offsets, and moves those of the other partitions past transaction markers and expired records.
-    async fn commit_offsets(&mut self, written: TopicPartitionOffsets) -> Result<()> {
-        let mut offsets = self.consumer.outdated_commits();
-        offsets.extend(written);
-        if offsets.is_empty() {
-            return Ok(());
-        }
-        // After a crash, a loss is found again only if no later offset has been committed.
-        self.collect_gaps();
-        if !self.context.history.await_gaps_stored().await {
-            return Err(ConnectorError::retriable(
-                "the control plane has not stored a detected loss yet",
-            ));
-        }
-        // The sink has written records, even if it reads none while it drains its queue.
-        self.health.restart_idle_period();
-        let timeout = self.context.environment.settings.offset_flush_timeout;
-        let began = Instant::now();
-        let committed = self.consumer.commit(&offsets, timeout).await;
-        self.context
-            .history
-            .meter
-            .committed(began.elapsed(), committed.is_ok());
-        committed?;
-        self.forget_passed_positions(&offsets);
-        if let Some(traces) = &mut self.traces {
-            traces.committed(now() - began.elapsed());
-        }
-        debug!(partitions = offsets.len(), "offsets committed");
-        Ok(())
-    }
-
-    /// Rewinds to the last committed offsets. The current batch is discarded, because it will be consumed again.
-    async fn rewind(&mut self) -> Result<()> {
-        if let Some(traces) = &mut self.traces {
-            traces.abandon(&self.consumer.assignment.partitions());
-        }
-        let offsets = self.consumer.assignment.rewind_offsets();
-        self.consumer.seek(offsets).await?;
-        self.end_batch()
     }
 
     /// Whether the task must restart without committing, for example because another run has fenced it.
@@ -573,19 +491,29 @@ impl SinkLoop {
         let meter = Arc::clone(&self.context.history.meter);
         meter.set_partitions(0);
         meter.set_lag(None);
-        if !self.needs_restart()
-            && let Err(error) = self.closing_commit(&partitions).await
-        {
-            warn!(error = %Chain(&error), "the final offset commit failed or stopped at a failed record; uncommitted records will be redelivered");
+
+        let closed = if self.needs_restart() {
+            self.collect_gaps();
+            self.close(&partitions).await
+        } else {
+            let Closed { commit, close } = self.commit_and_close(&partitions).await;
+            if let Err(error) = commit {
+                warn!(error = %Chain(&error), "the final offset commit failed or stopped at a failed record; uncommitted records will be redelivered");
+            }
+            close
+        };
+        if let Err(error) = closed {
+            warn!(error = %Chain(&error), "the task failed to close its partitions; uncommitted records will be redelivered");
         }
+
         // Dropping the tracing state ends the open spans.
         if let Some(mut traces) = self.traces.take()
             && has_failed
         {
             traces.mark_task_failed();
         }
-        self.collect_gaps();
-        self.task.stop(&partitions).await;
+        let (task, beside) = self.split();
+        task.stop(beside).await;
         self.store_final_positions().await;
         self.consumer.close().await;
         self.collect_losses();

@@ -1,5 +1,5 @@
 //! The loop of a source task: poll, process, send, and commit the offsets that Kafka has acknowledged. Runs in its own
-//! Tokio task until its stop token is cancelled, then waits for in-flight records and commits once more.
+//! Tokio task until it is asked to stop, then waits for in-flight records and commits once more.
 
 mod acknowledged;
 mod backlog;
@@ -16,6 +16,7 @@ mod parallel;
 mod polling;
 mod processing;
 mod sending;
+mod stopping;
 mod topics;
 mod traced;
 
@@ -24,7 +25,6 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 use towpath_clock::now;
 use towpath_connect::{OffsetReader, Result, SourceRecord, SourceTask, SourceTaskContext};
 use towpath_kafka_api::RecordProducer;
@@ -154,12 +154,14 @@ async fn run_once(
     let mut acknowledged = Acknowledged::default();
     acknowledged.following = Following::for_task(&*task);
     let is_observed = traces.is_some() || acknowledged.following.is_some();
+    let polling = Polling::new(task, context);
+    let stopping = polling.stopping.clone();
     let mut source = SourceLoop {
-        helpers: Helpers::for_task(&*task, &processing, context, &start, is_observed),
+        helpers: Helpers::for_task(&*polling.task, &processing, context, &start, is_observed),
         committer: Committer::new(context, offsets, requests),
-        context: context.clone(),
+        context: context.with_stop(stopping.deadline.clone()),
         processing,
-        polling: Polling::new(task, context),
+        polling,
         throttle: context.throttle(),
         activity: Activity::begin(version),
         sending: Sending::new(producer, context),
@@ -167,7 +169,7 @@ async fn run_once(
         topics,
         traces,
     };
-    let outcome = source.follow().await;
+    let outcome = stopping.run(source.follow()).await;
     let needs_restart = source.acknowledged.needs_restart;
     source.finish().await;
     if needs_restart {
@@ -212,12 +214,12 @@ async fn refresh_findings(task: &mut dyn SourceTask, history: &UnitHistory) -> I
 impl SourceLoop {
     async fn follow(&mut self) -> Result<()> {
         let stop = self.context.stop.clone();
-        while !stop.is_cancelled() {
+        while !self.polling.should_stop() {
             let state = self.housekeep().await?;
             if let Some(pending) = self.acknowledged.tracker.unsettled() {
                 self.context.history.meter.settle(pending as u64);
             }
-            if state == UnitState::Running {
+            if state == UnitState::Running || self.polling.has_pending_read() {
                 if let Some(records) = self.poll().await? {
                     self.dispatch_backlog(records).await?;
                 }
@@ -226,7 +228,7 @@ impl SourceLoop {
                     self.acknowledged.tracker.submit_offset(offset);
                 }
             } else {
-                self.wait_while_paused(&stop).await;
+                self.wait_while_paused().await;
             }
         }
         Ok(())
@@ -234,7 +236,7 @@ impl SourceLoop {
 
     /// Handles pauses, repairs, delivery reports and due commits. Returns the state that the task is in.
     async fn housekeep(&mut self) -> Result<UnitState> {
-        let state = Activity::wanted(&mut self.context);
+        let state = self.polling.state(Activity::wanted(&mut self.context));
         self.activity.report(state, &self.context);
         let requests = &self.context.history.requests;
         requests.deliver_repairs(&mut *self.polling.task, state);
@@ -272,10 +274,10 @@ impl SourceLoop {
         }
     }
 
-    async fn wait_while_paused(&mut self, stop: &CancellationToken) {
+    async fn wait_while_paused(&mut self) {
         let next_commit = self.committer.due_at();
         tokio::select! {
-            () = stop.cancelled() => {}
+            () = self.polling.stopping.request.cancelled() => {}
             _changed = self.context.target.changed() => {}
             () = self.sending.producer.delivered(), if self.sending.in_flight() > 0 => {}
             () = tokio::time::sleep_until(next_commit) => {}

@@ -21,6 +21,7 @@ use tracing::{Instrument, error, info, warn};
 use super::reload::UnitSecrets;
 use super::restart::Restarts;
 use super::start_trace::StartTrace;
+use super::task_start::await_resume;
 use super::{Environment, UnitReport, UnitSpec, connector, sink_task, source_task};
 use crate::diagnostics::{SkipStreak, UnitHistory};
 use crate::errors::{FailureKind, trace};
@@ -43,6 +44,10 @@ pub(super) struct UnitContext {
 }
 
 impl UnitContext {
+    pub(super) fn with_stop(&self, stop: CancellationToken) -> Self {
+        Self { stop, ..self.clone() }
+    }
+
     pub(super) fn join_memory_budget(&self) -> Option<Arc<TaskMemory>> {
         self.environment.limits.memory.join(&self.history.meter)
     }
@@ -309,10 +314,7 @@ enum RunEnd {
 }
 
 async fn run_until_reload(context: &UnitContext) -> RunEnd {
-    let this_run = UnitContext {
-        stop: context.stop.child_token(),
-        ..context.clone()
-    };
+    let this_run = context.with_stop(context.stop.child_token());
     // Take the first sample before the run is polled, because that poll may already skip records.
     let streak = SkipStreak::new((&*context.history.meter).into());
     let mut run = super::busy::timed(Box::pin(run_to_end(&this_run)), &context.history.meter);
@@ -439,7 +441,7 @@ fn kind(unit: &UnitId) -> &'static str {
     }
 }
 
-async fn run(context: UnitContext) -> Result<(), UnitFailure> {
+async fn run(mut context: UnitContext) -> Result<(), UnitFailure> {
     let plugin = context
         .environment
         .plugins
@@ -447,6 +449,13 @@ async fn run(context: UnitContext) -> Result<(), UnitFailure> {
         .connector(&context.spec.connector_config)?;
     let version = plugin.version;
     context.history.set_plugin(&plugin);
+
+    // As in Kafka Connect, a paused task is not started. A plugin may begin to consume its queue in `start`.
+    let is_hosted_task = plugin.is_hosted() && context.spec.unit.task_number().is_some();
+    if is_hosted_task && !await_resume(&mut context, version).await {
+        return Ok(());
+    }
+
     let uses_transactions = context
         .environment
         .uses_transactions(&context.spec.connector_config);

@@ -11,6 +11,7 @@ use towpath_connect::config::BEHAVIOR_VERSION;
 use towpath_connect::error::Chain;
 use towpath_connect::{ConfigMap, ConnectorError, PluginKind, Result};
 use towpath_kafka_api::ClientOwner;
+use towpath_plugin_catalog::POLL_AHEAD;
 use towpath_plugin_catalog::stages::PipelineOwner;
 use towpath_types::{TargetState, TaskNumber, UnitState};
 
@@ -44,9 +45,11 @@ impl TaskStart {
         let mut config = secrets.resolve(environment, &spec.connector_config)?;
         super::warnings::check_task(context, &config);
         let mut task_config = secrets.resolve_task(environment, task_config)?;
-        // Stored task configurations lack this key, because the REST API shows them.
-        if let Some(version) = config.get(BEHAVIOR_VERSION) {
-            task_config.insert(BEHAVIOR_VERSION, version);
+        // Stored task configurations lack these keys, because the REST API shows them.
+        for key in [BEHAVIOR_VERSION, POLL_AHEAD] {
+            if let Some(value) = config.get(key) {
+                task_config.insert(key, value);
+            }
         }
         // Validation is not enough: links and referenced values change, and workers have different plugin folders.
         let connector = environment.plugins.set.connector(&config);
@@ -92,6 +95,18 @@ impl TaskStart {
             overrides: self.config.with_prefix(prefix),
         }
     }
+}
+
+/// Waits while a task that has not started is paused. Returns `false` if the task is asked to stop first.
+pub(super) async fn await_resume(context: &mut UnitContext, version: &str) -> bool {
+    if Activity::wanted(context) == UnitState::Running {
+        return true;
+    }
+
+    context.report(UnitState::Paused, Some(version));
+    let resumed = context.target.wait_for(|target| *target == TargetState::Running);
+    let resumed = context.stop.run_until_cancelled(resumed).await;
+    resumed.is_some_and(|resumed| resumed.is_ok())
 }
 
 /// Awaits one step of a task's start. Returns `None` if the task is asked to stop first.

@@ -106,7 +106,11 @@ impl Harness {
         let store = Arc::new(FlakyStore::default());
         let seen = Arc::new(Seen::default());
         let mut all = plugins();
-        all.extend([crate::backlog::plugin(), crate::converter_lookups::plugin()]);
+        all.extend([
+            crate::backlog::plugin(),
+            crate::converter_lookups::plugin(),
+            crate::last_poll::plugin(),
+        ]);
         all.extend(towpath_builtins::plugins());
         let string = "org.apache.kafka.connect.storage.StringConverter";
         let worker: ConfigMap = [

@@ -9,7 +9,7 @@ use towpath_types::{TargetState, UnitState};
 
 use crate::harness::Harness;
 
-fn limit(harness: &Harness, records: Option<u32>, bytes: Option<u32>) {
+pub(crate) fn limit(harness: &Harness, records: Option<u32>, bytes: Option<u32>) {
     let whole = |limit: u32| Share {
         limit: limit.into(),
         per_second: limit.into(),

@@ -10,6 +10,7 @@ mod exactly_once;
 mod exactly_once_switching;
 mod findings;
 mod harness;
+mod last_poll;
 mod limits;
 mod offsets_without_records;
 mod ordered_copies;

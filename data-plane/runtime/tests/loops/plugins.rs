@@ -328,6 +328,10 @@ impl SourceTask for NumberTask {
         Ok(())
     }
 
+    fn can_replay(&self) -> bool {
+        true
+    }
+
     fn can_poll_ahead(&self) -> bool {
         self.script.with(|s| s.backlog_batch.is_some())
     }

@@ -14,6 +14,7 @@ use crate::{CaptureTask, Running};
 struct EitherFormat {
     task: Box<dyn SourceTask>,
     new_ordered: fn() -> Box<dyn SourceTask>,
+    is_ordered: bool,
 }
 
 impl<R: Running> CaptureTask<R> {
@@ -22,6 +23,7 @@ impl<R: Running> CaptureTask<R> {
         EitherFormat {
             task: Box::new(self),
             new_ordered,
+            is_ordered: false,
         }
     }
 }
@@ -29,7 +31,8 @@ impl<R: Running> CaptureTask<R> {
 #[async_trait]
 impl SourceTask for EitherFormat {
     async fn start(&mut self, context: SourceTaskContext, config: &ConfigMap) -> Result<()> {
-        if config.is_ordered_copy() {
+        self.is_ordered = config.is_ordered_copy();
+        if self.is_ordered {
             self.task = (self.new_ordered)();
         }
         self.task.start(context, config).await
@@ -61,6 +64,10 @@ impl SourceTask for EitherFormat {
 
     fn commits_filtered_offsets(&self) -> bool {
         self.task.commits_filtered_offsets()
+    }
+
+    fn can_replay(&self) -> bool {
+        self.is_ordered || self.task.can_replay()
     }
 
     fn can_poll_ahead(&self) -> bool {

@@ -2,7 +2,9 @@
 
 use towpath_connect::{ConfigDef, ConfigMap, PluginKind};
 use towpath_plugin_catalog::versions::{self, PLUGIN_VERSION};
-use towpath_plugin_catalog::{InstalledPlugin, InstalledPlugins, JAVA_HOST, JAVA_OPTIONS, debezium};
+use towpath_plugin_catalog::{
+    InstalledPlugin, InstalledPlugins, JAVA_HOST, JAVA_OPTIONS, POLL_AHEAD, debezium,
+};
 use towpath_types::{BEHAVIOR_VERSION, LATEST_BEHAVIOR_VERSION};
 
 use super::clients::CLIENTS;
@@ -300,6 +302,7 @@ pub(super) fn check_connector(
     });
     warnings.extend(connector.declared_warnings(config, config.behavior_version()));
     warnings.extend(unused_java_options(config));
+    warnings.extend(unused_poll_ahead(config, plugin));
     warnings.extend(pipeline.declared_warnings(config.behavior_version()));
     warnings
 }
@@ -311,6 +314,14 @@ fn unused_java_options(config: &ConfigMap) -> Option<Warning> {
     (has_options && config.get(JAVA_HOST).map(str::trim) != Some("own")).then(|| {
         let message = "has no effect without `java.host=own`; the shared JVM has the worker's `java.options`";
         Warning::new(JAVA_OPTIONS, message, WarningKind::Advisory)
+    })
+}
+
+fn unused_poll_ahead(config: &ConfigMap, plugin: &InstalledPlugin) -> Option<Warning> {
+    let applies = plugin.kind() == PluginKind::Source && plugin.is_hosted();
+    (config.get(POLL_AHEAD).is_some() && !applies).then(|| {
+        let message = "has no effect here; it applies only to source connectors in Java or another language";
+        Warning::new(POLL_AHEAD, message, WarningKind::Advisory)
     })
 }
 

@@ -14,6 +14,8 @@ struct PartitionState {
     committed: Option<i64>,
     /// The offset at which consumption started. A rewind returns here if nothing has been committed.
     start: Option<i64>,
+    /// The position at assignment, until the task seeks. `None` unless `pre_commit` gets such positions.
+    assigned_at: Option<i64>,
     /// The offset of the first record that the task reported with an error that is not tolerated.
     failed: Option<i64>,
     is_paused_by_task: bool,
@@ -83,6 +85,15 @@ impl Assignment {
         }
     }
 
+    /// Lets `pre_commit` get these partitions' positions before they have delivered a record.
+    pub(super) fn record_positions(&mut self, offsets: &TopicPartitionOffsets) {
+        self.update(offsets, |state, offset| {
+            state.delivered = Some(offset);
+            state.start = Some(offset);
+            state.assigned_at = Some(offset);
+        });
+    }
+
     pub(super) fn record_delivered(&mut self, offsets: &TopicPartitionOffsets) {
         self.update(offsets, |state, offset| state.delivered = Some(offset));
     }
@@ -103,6 +114,7 @@ impl Assignment {
         self.update(offsets, |state, offset| {
             state.delivered = Some(offset);
             state.committed = None;
+            state.assigned_at = None;
             state.start = Some(offset);
         });
     }
@@ -142,7 +154,8 @@ impl Assignment {
     }
 
     /// Returns the offsets in `written`, from `pre_commit`, that may be committed. Drops those that are for unassigned
-    /// partitions, exceed `delivered`, or are already committed. No offset is beyond a failed record.
+    /// partitions, exceed `delivered`, or are already committed. No offset is beyond a failed record. As in Kafka
+    /// Connect, nothing is committed until some partition has advanced.
     pub(super) fn committable(
         &self,
         delivered: &TopicPartitionOffsets,
@@ -157,6 +170,14 @@ impl Assignment {
             *offset = state.failed.map_or(*offset, |failed| failed.min(*offset));
             state.committed != Some(*offset)
         });
+
+        let has_advanced = |(partition, offset): (&TopicPartition, &i64)| {
+            let state = self.0.get(partition);
+            state.is_some_and(|state| state.committed.is_some() || state.assigned_at != Some(*offset))
+        };
+        if !written.iter().any(has_advanced) {
+            written.clear();
+        }
         written
     }
 

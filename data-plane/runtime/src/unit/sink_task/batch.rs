@@ -71,6 +71,11 @@ impl Batch {
         matches!(self.state, State::Waiting { .. })
     }
 
+    /// Whether `put` has returned a retriable error for this batch.
+    pub(super) fn was_rejected(&self) -> bool {
+        self.put_backoff.attempts() > 0
+    }
+
     /// Returns the number of records that wait for a retry.
     pub(super) fn waiting_records(&self) -> u64 {
         let held = self.records.len() + usize::from(self.failed.is_some()) + self.unconverted.len();
@@ -225,6 +230,11 @@ impl Batch {
             .take_if(|failed| is_removed(&failed.record.topic, failed.record.partition));
         self.unconverted
             .retain(|record| !is_removed(&record.topic, record.partition));
+        self.forget_positions(partitions);
+    }
+
+    /// Keeps the batch from advancing these partitions' offsets.
+    pub(super) fn forget_positions(&mut self, partitions: &[TopicPartition]) {
         self.positions
             .retain(|partition, _| !partitions.contains(partition));
     }

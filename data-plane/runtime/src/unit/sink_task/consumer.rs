@@ -200,6 +200,17 @@ impl Consumer {
         self.client.committed(partitions).await
     }
 
+    pub(super) fn skips_older_records(&self) -> bool {
+        self.client.skips_older_records()
+    }
+
+    pub(super) async fn reset_positions(
+        &mut self,
+        partitions: &[TopicPartition],
+    ) -> Result<TopicPartitionOffsets, ClientError> {
+        self.client.reset_positions(partitions).await
+    }
+
     /// Reads the group's offsets of the partitions that `pre_commit` has omitted from `written`. Some sinks, such as
     /// Iceberg's, commit those themselves.
     pub(super) async fn follow_sink_commits(&mut self, written: &TopicPartitionOffsets) {

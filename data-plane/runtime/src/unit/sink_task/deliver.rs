@@ -6,11 +6,13 @@ use std::time::Duration;
 use tokio::time::Instant;
 use towpath_clock::now;
 use towpath_connect::error::Chain;
+use towpath_connect::sink::SinkCalls;
 use towpath_connect::{ConnectorError, Result};
 use towpath_plugin_catalog::stages::Stage;
 use tracing::{info, warn};
 
 use super::batch::{FIRST_PUT_RETRY, MAX_PUT_RETRY};
+use super::beside::Beside;
 use super::processing::{FailedRecord, Processing};
 use super::side_output::locate;
 use super::{MAX_POLL_WAIT, SinkLoop};
@@ -164,9 +166,12 @@ impl SinkLoop {
         // Traces show when each stage ran, and a rate limit decides the size of the next batch only later.
         let is_plain = self.traces.is_none() && !self.throttle.is_limited() && !self.batch.is_waiting();
         let ahead = processing.filter(|_| is_plain);
-        self.task
-            .put(self.batch.records(), &mut self.consumer, ahead)
-            .await
+        let beside = Beside {
+            consumer: &mut self.consumer,
+            side_output: &mut self.side_output,
+            traces: self.traces.as_deref_mut(),
+        };
+        self.task.put(self.batch.records(), beside, ahead).await
     }
 
     /// Returns whether `put` may be called. A task that stores its own offsets commits them in `put`, so its earlier
@@ -201,15 +206,22 @@ impl SinkLoop {
         self.retry_after(wait)
     }
 
-    /// Returns the delay before `put` is retried: the timeout that the task requested, or else the backoff. The timeout
-    /// is capped at the commit interval or `MAX_PUT_RETRY`, whichever is longer, since Kafka Connect retries by the
-    /// next commit.
+    /// Returns the delay before `put` is retried: usually the timeout that the task requested. That is capped at the
+    /// commit interval or `MAX_PUT_RETRY`, whichever is longer, since Kafka Connect retries by the next commit.
     fn next_put_delay(&mut self) -> Duration {
         let backoff = self.batch.put_backoff.next_wait();
         let commit_interval = self.context.environment.settings.offset_flush_interval;
         let longest = commit_interval.max(MAX_PUT_RETRY);
-        let requested = self.task.requests.take_timeout();
-        requested.map_or(backoff, |requested| requested.min(longest))
+
+        match (self.task.requests.take_timeout(), self.task.calls) {
+            (Some(requested), _) => requested.min(longest),
+            (None, SinkCalls::Native) => backoff,
+            // Some Java sinks count their retries, and expect one per commit interval.
+            (None, SinkCalls::KafkaConnect) => {
+                let until_commit = self.commit_due_at.saturating_duration_since(Instant::now());
+                until_commit.max(FIRST_PUT_RETRY)
+            }
+        }
     }
 
     /// Pauses all partitions and schedules a retry after `wait`.

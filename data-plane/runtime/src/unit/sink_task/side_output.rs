@@ -31,6 +31,8 @@ pub(super) struct SideOutput {
     /// `offset.flush.timeout.ms`.
     flush_timeout: Duration,
     meter: Arc<TaskMeter>,
+    /// An error that occurred during a call of the task. The next [`Self::write`] returns it.
+    postponed: Option<ConnectorError>,
     has_failed_record: bool,
     needs_restart: bool,
 }
@@ -49,6 +51,7 @@ impl SideOutput {
             writer: TopicWriter::new(context, start),
             flush_timeout: context.environment.settings.offset_flush_timeout,
             meter: Arc::clone(&context.history.meter),
+            postponed: None,
             has_failed_record: false,
             needs_restart: false,
         }
@@ -80,7 +83,7 @@ impl SideOutput {
     /// When a reported record is not tolerated, or a write has failed.
     pub(super) async fn write(&mut self, outgoing: Outgoing) -> Result<()> {
         self.has_failed_record |= !outgoing.failed_at.is_empty();
-        let mut refused = outgoing.failure;
+        let mut refused = self.postponed.take().or(outgoing.failure);
         for reported in outgoing.reported {
             let ReportedRecord {
                 record,
@@ -148,6 +151,11 @@ impl SideOutput {
             warn!("dead letters are not acknowledged yet; offsets are committed when they are");
         }
         Ok(written)
+    }
+
+    /// Fails the task with `error` once its current call has returned.
+    pub(super) fn fail_after_call(&mut self, error: ConnectorError) {
+        self.postponed = Some(error);
     }
 
     /// Returns why Kafka does not accept the dead letters or the task's own records, which blocks its commits.

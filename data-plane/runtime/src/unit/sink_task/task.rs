@@ -1,17 +1,21 @@
 //! Wraps the calls to the plugin's sink task. A call may take minutes, so the wrapper meanwhile keeps the consumer in
-//! its group, reports the slow call, and updates the status if the user pauses the task.
+//! its group, writes the dead letters that the task waits for, reports the slow call, and updates the status if the
+//! user pauses the task.
 
-use std::convert::Infallible;
+use std::pin::pin;
 use std::time::Duration;
 
+use tokio::sync::mpsc;
 use tokio::time::Instant;
 use towpath_connect::error::Chain;
+use towpath_connect::sink::SinkCalls;
 use towpath_connect::{
     ErrorKind, Finding, Result, SinkRecord, SinkTask, SinkTaskContext, TopicPartition, TopicPartitionOffsets,
 };
+use towpath_types::UnitState;
 use tracing::warn;
 
-use super::consumer::Consumer;
+use super::beside::{Beside, FlushRequest, flush_requests};
 use super::ordered_copy;
 use super::processing::Processing;
 use crate::diagnostics::{NO_PROGRESS_AFTER, NoProgress};
@@ -29,13 +33,25 @@ const FLUSHING: &str = "flushing for a commit (`preCommit`)";
 /// How long a flush may take before it counts as no progress. Some sinks write a whole commit interval's records then.
 const SLOW_FLUSH_AFTER: Duration = Duration::from_secs(30);
 const CLOSING: &str = "closing its partitions";
+const STOPPING: &str = "stopping";
 
 pub(super) struct Task {
     plugin: Box<dyn SinkTask>,
+    pub(super) calls: SinkCalls,
     /// The context through which the plugin makes requests.
     pub(super) requests: SinkTaskContext,
     pub(super) activity: Activity,
+    flush_requests: mpsc::Receiver<FlushRequest>,
     context: UnitContext,
+}
+
+/// Does what cannot wait for the end of a call.
+struct Attendant<'t> {
+    beside: Beside<'t>,
+    requests: &'t SinkTaskContext,
+    activity: &'t mut Activity,
+    flush_requests: &'t mut mpsc::Receiver<FlushRequest>,
+    context: &'t UnitContext,
 }
 
 impl Task {
@@ -46,40 +62,50 @@ impl Task {
         version: &'static str,
     ) -> Self {
         Self {
+            calls: plugin.calls(),
             plugin,
+            flush_requests: flush_requests(&requests),
             requests,
             activity: Activity::begin(version),
             context: context.clone(),
         }
     }
 
+    fn split<'t>(&'t mut self, beside: Beside<'t>) -> (&'t mut dyn SinkTask, Attendant<'t>) {
+        let attendant = Attendant {
+            beside,
+            requests: &self.requests,
+            activity: &mut self.activity,
+            flush_requests: &mut self.flush_requests,
+            context: &self.context,
+        };
+        (&mut *self.plugin, attendant)
+    }
+
     /// Calls `open`, retrying while the external system is unavailable. Returns `false` if the task is stopping.
-    pub(super) async fn open(
-        &mut self,
-        partitions: &[TopicPartition],
-        consumer: &mut Consumer,
-    ) -> Result<bool> {
+    pub(super) async fn open(&mut self, partitions: &[TopicPartition], beside: Beside<'_>) -> Result<bool> {
+        let (plugin, mut attendant) = self.split(beside);
+        let context = attendant.context;
         let mut backoff = retry_backoff();
         loop {
-            let call = self.plugin.open(partitions);
-            let error = match with_keepalive(call, OPENING, consumer, &mut self.activity, &self.context).await
-            {
+            let error = match attendant.attend(plugin.open(partitions), OPENING).await {
                 Ok(()) => break,
                 Err(error) if error.kind() == ErrorKind::Retriable => error,
                 Err(error) => return Err(error),
             };
+
             if backoff.attempts() == 0 {
                 warn!(error = %Chain(&error), "the sink cannot open its partitions now; trying again until it can");
             }
-            self.context.history.set_waiting(&error);
-            let pause = tokio::time::timeout(backoff.next_wait(), self.context.stop.cancelled());
-            let stopped = with_keepalive(pause, OPENING, consumer, &mut self.activity, &self.context).await;
-            if stopped.is_ok() {
+            context.history.set_waiting(&error);
+            let pause = tokio::time::timeout(backoff.next_wait(), context.stop.cancelled());
+            if attendant.attend(pause, OPENING).await.is_ok() {
                 return Ok(false);
             }
         }
+
         if backoff.attempts() > 0 {
-            self.context.history.clear_wait();
+            context.history.clear_wait();
         }
         Ok(true)
     }
@@ -88,27 +114,28 @@ impl Task {
     pub(super) async fn put(
         &mut self,
         records: &[SinkRecord],
-        consumer: &mut Consumer,
+        beside: Beside<'_>,
         ahead: Option<&mut Processing>,
     ) -> Result<()> {
-        let mut call = self.plugin.put(records);
+        let (plugin, mut attendant) = self.split(beside);
+        let mut call = plugin.put(records);
         if let Some(processing) = ahead {
             tokio::select! {
                 biased;
                 outcome = &mut call => return outcome,
-                () = processing.convert_ahead(consumer) => {}
+                () = processing.convert_ahead(attendant.beside.consumer) => {}
             }
         }
-        with_keepalive(call, WRITING, consumer, &mut self.activity, &self.context).await
+        attendant.attend(call, WRITING).await
     }
 
     pub(super) async fn pre_commit(
         &mut self,
         delivered: &TopicPartitionOffsets,
-        consumer: &mut Consumer,
+        beside: Beside<'_>,
     ) -> Result<TopicPartitionOffsets> {
-        let call = self.plugin.pre_commit(delivered);
-        let written = with_keepalive(call, FLUSHING, consumer, &mut self.activity, &self.context).await;
+        let (plugin, mut attendant) = self.split(beside);
+        let written = attendant.attend(plugin.pre_commit(delivered), FLUSHING).await;
         self.context.history.set_flush_error(written.as_ref().err());
         written
     }
@@ -119,57 +146,59 @@ impl Task {
         findings
     }
 
-    pub(super) async fn close(&mut self, partitions: &[TopicPartition], consumer: &mut Consumer) {
-        let call = self.plugin.close(partitions);
-        with_keepalive(call, CLOSING, consumer, &mut self.activity, &self.context).await;
+    pub(super) async fn close(&mut self, partitions: &[TopicPartition], beside: Beside<'_>) -> Result<()> {
+        let (plugin, mut attendant) = self.split(beside);
+        attendant.attend(plugin.try_close(partitions), CLOSING).await
     }
 
-    /// Closes the remaining partitions and stops the task. No keepalive is needed, because the consumer leaves next.
-    pub(super) async fn stop(&mut self, partitions: &[TopicPartition]) {
-        self.plugin.close(partitions).await;
-        self.plugin.stop().await;
-    }
-}
-
-async fn with_keepalive<T>(
-    call: impl Future<Output = T>,
-    doing: &'static str,
-    consumer: &mut Consumer,
-    activity: &mut Activity,
-    context: &UnitContext,
-) -> T {
-    tokio::select! {
-        // Poll the call first, so that no timer is created if it returns immediately.
-        biased;
-        outcome = call => outcome,
-        never = keep_alive(doing, consumer, activity, context) => match never {},
+    pub(super) async fn stop(&mut self, beside: Beside<'_>) {
+        let (plugin, mut attendant) = self.split(beside);
+        attendant.attend(plugin.stop(), STOPPING).await;
     }
 }
 
-async fn keep_alive(
-    doing: &'static str,
-    consumer: &mut Consumer,
-    activity: &mut Activity,
-    context: &UnitContext,
-) -> Infallible {
-    let began = Instant::now();
-    let limit = if doing == FLUSHING {
-        SLOW_FLUSH_AFTER
-    } else {
-        NO_PROGRESS_AFTER
-    };
-    let mut shown = None;
-    loop {
-        tokio::time::sleep(KEEPALIVE_INTERVAL).await;
+impl Attendant<'_> {
+    async fn attend<T>(&mut self, call: impl Future<Output = T>, doing: &'static str) -> T {
+        let mut call = pin!(call);
+        let began = Instant::now();
+        let mut keepalive_at = began + KEEPALIVE_INTERVAL;
+        let mut shown = None;
+        loop {
+            tokio::select! {
+                // Poll the call first, so that no timer is registered if it returns immediately.
+                biased;
+                outcome = &mut call => return outcome,
+                () = tokio::time::sleep_until(keepalive_at) => {
+                    self.keep_alive(doing, began.elapsed(), &mut shown);
+                    keepalive_at = Instant::now() + KEEPALIVE_INTERVAL;
+                }
+                Some(request) = self.flush_requests.recv() => {
+                    Box::pin(self.beside.answer(request, self.requests)).await;
+                }
+            }
+        }
+    }
+
+    /// Keeps the consumer in its group, and reports a call that has taken too long. `shown` is the state last reported
+    /// during this call.
+    fn keep_alive(&mut self, doing: &'static str, elapsed: Duration, shown: &mut Option<UnitState>) {
+        let (consumer, context) = (&mut *self.beside.consumer, self.context);
         consumer.keep_alive();
-        if began.elapsed() >= limit && !ordered_copy::shows_progress(context) {
+
+        let limit = if doing == FLUSHING {
+            SLOW_FLUSH_AFTER
+        } else {
+            NO_PROGRESS_AFTER
+        };
+        if elapsed >= limit && !ordered_copy::shows_progress(context) {
             context
                 .history
                 .note_no_progress(NoProgress::SlowCall(doing), consumer.assignment.topics());
         }
+
         // Report a pause only after the graceful timeout, because PAUSED normally means that everything is flushed.
-        if began.elapsed() >= context.environment.settings.graceful_timeout {
-            activity.report_while_busy(&mut shown, context);
+        if elapsed >= context.environment.settings.graceful_timeout {
+            self.activity.report_while_busy(shown, context);
         }
     }
 }

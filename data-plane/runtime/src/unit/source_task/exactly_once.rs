@@ -1,5 +1,5 @@
 //! The loop of an exactly-once source task, which writes records and their source offsets in one transaction. Runs in
-//! its own Tokio task until its stop token is cancelled, then commits if possible and stops the task.
+//! its own Tokio task until it is asked to stop, then commits if possible and stops the task.
 //!
 //! Kafka fences duplicate runs of a task, so this loop keeps running while the control plane is unavailable.
 
@@ -124,11 +124,13 @@ async fn run_once(context: &UnitContext, version: &'static str, new: NewSource) 
     processing.begin(&*task);
     let (following, traces) = (Following::for_task(&*task), traced::for_task(context, &start));
     let is_observed = following.is_some() || traces.is_some();
+    let polling = Polling::new(task, context);
+    let stopping = polling.stopping.clone();
     let mut source = ExactlyOnceLoop {
-        helpers: Helpers::for_task(&*task, &processing, context, &start, is_observed),
+        helpers: Helpers::for_task(&*polling.task, &processing, context, &start, is_observed),
         following,
         processing,
-        polling: Polling::new(task, context),
+        polling,
         throttle: context.throttle(),
         activity: Activity::begin(version),
         copies: Copies::new(context, &stored),
@@ -137,19 +139,19 @@ async fn run_once(context: &UnitContext, version: &'static str, new: NewSource) 
         topics,
         traces,
         traced_count: 0,
-        context: context.clone(),
+        context: context.with_stop(stopping.deadline.clone()),
     };
-    let outcome = source.follow().await;
+    let outcome = stopping.run(source.follow()).await;
     source.finish(outcome).await
 }
 
 impl ExactlyOnceLoop {
     async fn follow(&mut self) -> Result<(), Ended> {
         let stop = self.context.stop.clone();
-        while !stop.is_cancelled() {
-            let state = Activity::wanted(&mut self.context);
+        while !self.polling.should_stop() {
+            let state = self.polling.state(Activity::wanted(&mut self.context));
             let running = state == UnitState::Running;
-            if !running {
+            if !running && !self.is_in_connector_transaction() {
                 self.commit(&stop).await?;
             }
             self.activity.report(state, &self.context);
@@ -158,14 +160,19 @@ impl ExactlyOnceLoop {
                 self.context.history.meter.settle(0);
             }
             self.copies.send_if_due();
-            if running {
+            if running || self.polling.has_pending_read() {
                 self.copy_batch(&stop).await?;
                 self.commit_if_caught_up(&stop).await?;
             } else {
-                self.wait_while_paused(&stop).await;
+                self.wait_while_paused().await;
             }
         }
         Ok(())
+    }
+
+    /// Whether a transaction is open that only the connector may end.
+    fn is_in_connector_transaction(&self) -> bool {
+        self.boundary.is_connector_defined() && self.transaction.is_open()
     }
 
     /// Handles repairs and requested commits. A transaction that the connector defines is left open.
@@ -175,7 +182,7 @@ impl ExactlyOnceLoop {
         if !requests.take_commit() {
             return Ok(());
         }
-        if !(self.boundary.is_connector_defined() && self.transaction.is_open()) {
+        if !self.is_in_connector_transaction() {
             self.transaction.make_offsets_due();
             self.commit(stop).await?;
         }
@@ -186,8 +193,7 @@ impl ExactlyOnceLoop {
 
     /// Commits at the end of a run, unless the connector defines the boundaries and has left a transaction open.
     async fn commit_if_caught_up(&mut self, stop: &CancellationToken) -> Result<(), Ended> {
-        let must_wait =
-            stop.is_cancelled() || (self.boundary.is_connector_defined() && self.transaction.is_open());
+        let must_wait = stop.is_cancelled() || self.is_in_connector_transaction();
         if !must_wait && self.context.history.catch_up.is_source_commit_due() {
             self.polling.collect_findings(&self.context);
             self.commit(stop).await?;
@@ -200,7 +206,11 @@ impl ExactlyOnceLoop {
         if let Some(traces) = &mut self.traces {
             traces.mark_poll_start();
         }
-        let wait = self.boundary.max_wait(MAX_POLL_WAIT);
+        let wait = if self.polling.has_pending_read() {
+            MAX_POLL_WAIT
+        } else {
+            self.boundary.max_wait(MAX_POLL_WAIT)
+        };
         let polled = self
             .polling
             .poll(wait, &self.processing.outcomes.meter, &self.context)
@@ -222,7 +232,9 @@ impl ExactlyOnceLoop {
         }
         self.dispatch_within_limit(records, stop).await?;
         self.transaction.end_batch(offset, stop).await;
-        if self.boundary.is_reached() || self.polling.has_deferred_commit() {
+
+        let is_due = self.boundary.is_reached() || self.polling.has_deferred_commit();
+        if is_due && !(self.transaction.is_open() && self.polling.awaits_read()) {
             self.commit(stop).await?;
         }
         Ok(())
@@ -415,10 +427,10 @@ impl ExactlyOnceLoop {
             .report(&self.context, self.processing.outcomes.meter.delivered.get());
     }
 
-    async fn wait_while_paused(&mut self, stop: &CancellationToken) {
+    async fn wait_while_paused(&mut self) {
         let next_copy = self.copies.due_at();
         tokio::select! {
-            () = stop.cancelled() => {}
+            () = self.polling.stopping.request.cancelled() => {}
             _changed = self.context.target.changed() => {}
             () = tokio::time::sleep_until(next_copy) => {}
             () = self.context.history.requests.arrival() => {}

@@ -93,12 +93,12 @@ impl SourceLoop {
         let stop = self.context.stop.clone();
         loop {
             let state = self.housekeep().await?;
-            if stop.is_cancelled() {
+            if self.polling.stopping.request.is_cancelled() {
                 // Exceeding the limit once is better than losing records: not every source can read them again.
                 return self.dispatch(parts.take(usize::MAX)).await;
             }
             if state != UnitState::Running {
-                self.wait_while_paused(&stop).await;
+                self.wait_while_paused().await;
             } else if let Some(count) = self.throttle.take_records(parts.remaining()) {
                 self.dispatch(parts.take(count)).await?;
                 // Invariant 1: a stopping task may have sent only some of this part, so no later record may follow.
@@ -107,7 +107,7 @@ impl SourceLoop {
                 }
             } else {
                 let ready = self.throttle.ready();
-                tokio::select! { () = ready => {}, () = self.wait_while_paused(&stop) => {} }
+                tokio::select! { () = ready => {}, () = self.wait_while_paused() => {} }
             }
         }
     }

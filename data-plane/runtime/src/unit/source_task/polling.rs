@@ -1,4 +1,4 @@
-//! Polls a source task, and backs off after retriable errors.
+//! Polls a source task, backs off after retriable errors, and tells when the task is between two reads.
 
 use std::time::Duration;
 
@@ -7,8 +7,10 @@ use towpath_backoff::Backoff;
 use towpath_connect::source::SourceActivity;
 use towpath_connect::{Result, SourceRecord, SourceTask};
 use towpath_plugin_catalog::stages::Stage;
+use towpath_types::UnitState;
 use tracing::warn;
 
+use super::stopping::Stopping;
 use crate::diagnostics::{FINDINGS_INTERVAL, Listing};
 use crate::errors::{Disposition, Retries, Tolerance, decide};
 use crate::meter::TaskMeter;
@@ -26,11 +28,16 @@ const END_OF_RUN_WAIT: Duration = Duration::from_millis(100);
 
 pub(super) struct Polling {
     pub(super) task: Box<dyn SourceTask>,
+    pub(super) stopping: Stopping,
+    can_replay: bool,
+    is_exactly_once: bool,
+    /// Since when a pause or a transaction has waited for the pending read.
+    awaited_since: Option<Instant>,
     /// The result of `SourceTask::take_offset` after the last poll. The loop takes it after every poll.
     pub(super) offset: Option<Committable>,
     /// Whether a rate limit holds back some of the polled records.
     pub(super) has_unsent: bool,
-    /// The offsets that were committed while `has_unsent` was true. `None` if there was no such commit.
+    /// The committed offsets that the task has not been notified of. `None` if no notification is due.
     deferred: Option<Vec<Committable>>,
     backoff: Backoff,
     /// Whether the last poll succeeded without records.
@@ -44,7 +51,12 @@ impl Polling {
     pub(super) fn new(task: Box<dyn SourceTask>, context: &UnitContext) -> Self {
         // An earlier instance may have caught up without committing.
         context.history.catch_up.restart_idle_period();
+        let connector_config = &context.spec.connector_config;
         Self {
+            stopping: Stopping::new(&*task, context),
+            can_replay: task.can_replay(),
+            is_exactly_once: context.environment.uses_transactions(connector_config),
+            awaited_since: None,
             task,
             offset: None,
             has_unsent: false,
@@ -56,13 +68,45 @@ impl Polling {
         }
     }
 
-    /// Notifies the task of committed offsets. This is deferred while polled records are unsent, because some tasks
-    /// then acknowledge everything that they have returned.
+    /// Whether the task cannot replay, and may have read records that it has not returned yet.
+    pub(super) fn has_pending_read(&self) -> bool {
+        !self.can_replay && self.task.has_pending_read()
+    }
+
+    /// Whether a pause or the end of a transaction should wait for the pending read. The wait is limited, because some
+    /// plugins block until their next record.
+    pub(super) fn awaits_read(&mut self) -> bool {
+        self.has_pending_read()
+            && self.awaited_since.get_or_insert_with(Instant::now).elapsed() < self.stopping.timeout
+    }
+
+    /// Returns the state of a task that should be in the `wanted` one. A task pauses only after its pending read.
+    pub(super) fn state(&mut self, wanted: UnitState) -> UnitState {
+        if wanted != UnitState::Running && self.awaits_read() {
+            UnitState::Running
+        } else {
+            wanted
+        }
+    }
+
+    pub(super) fn should_stop(&self) -> bool {
+        let Stopping {
+            request, deadline, ..
+        } = &self.stopping;
+        request.is_cancelled() && (deadline.is_cancelled() || !self.has_pending_read())
+    }
+
+    /// Notifies the task of committed offsets. Some tasks then acknowledge everything that they have read, so this is
+    /// deferred while records are unsent. As in Kafka Connect, a pending read defers it only with exactly-once, or
+    /// while the task is stopping.
     pub(super) async fn notify_committed(&mut self, durable: &[Committable]) {
         let mut all = self.deferred.take().unwrap_or_default();
         all.retain(|(earlier, _)| durable.iter().all(|(partition, _)| partition != earlier));
         all.extend_from_slice(durable);
-        if self.has_unsent {
+
+        let awaits_read =
+            self.has_pending_read() && (self.is_exactly_once || self.stopping.request.is_cancelled());
+        if self.has_unsent || awaits_read {
             self.deferred = Some(all);
         } else if let Err(error) = self.task.commit(&all).await {
             warn!(error = %towpath_connect::error::Chain(&error), "failed to notify the source of committed offsets");
@@ -85,20 +129,19 @@ impl Polling {
     ) -> Result<Option<Vec<SourceRecord>>> {
         let polled_task = self.has_polled.then_some(&*self.task);
         if context.history.catch_up.has_reached_end(polled_task) {
-            context
-                .stop
-                .run_until_cancelled(tokio::time::sleep(END_OF_RUN_WAIT))
-                .await;
+            self.sleep(END_OF_RUN_WAIT).await;
             return Ok(None);
         }
         let max_wait = context.history.requests.poll_wait(max_wait);
         let began = Instant::now();
         let polled = tokio::select! {
             biased;
-            // The task is stopping. Anything it has read is uncommitted and will be read again.
-            () = context.stop.cancelled() => return Ok(None),
+            () = self.stopping.deadline.cancelled() => return Ok(None),
             polled = self.task.poll(max_wait) => polled,
         };
+        if !self.has_pending_read() {
+            self.awaited_since = None;
+        }
         self.has_polled = polled.is_ok();
         self.note_activity(polled.as_ref().is_ok_and(Vec::is_empty), meter, context);
         self.update_findings(context);
@@ -127,11 +170,17 @@ impl Polling {
                     let chain = towpath_connect::error::Chain(&error);
                     warn!(error = %chain, "the source cannot be polled now; trying again until it can");
                 }
-                tokio::select! { () = tokio::time::sleep(wait) => {}, () = context.stop.cancelled() => {} }
+                self.sleep(wait).await;
                 Ok(None)
             }
             Err(error) => Err(error),
         }
+    }
+
+    /// Sleeps, unless the task is asked to stop.
+    async fn sleep(&mut self, duration: Duration) {
+        let sleep = tokio::time::sleep(duration);
+        self.stopping.request.run_until_cancelled(sleep).await;
     }
 
     fn update_findings(&mut self, context: &UnitContext) {

@@ -96,7 +96,8 @@ async fn repeated_jvm_kills_lose_no_records_and_do_not_affect_native_connectors(
 #[tokio::test(flavor = "multi_thread")]
 async fn tasks_that_hang_can_be_paused_stopped_drained_and_deleted() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
-    let lines = worker_lines(&services, &["picky"]).await + "task.shutdown.graceful.timeout.ms=1000\n";
+    let timeouts = "task.shutdown.graceful.timeout.ms=1000\njava.stuck.timeout.ms=20000\n";
+    let lines = worker_lines(&services, &["picky"]).await + timeouts;
     // The tasks hang for longer than the lease, which the worker must keep renewing.
     let mut cluster = Cluster::launch_in(Vec::new(), services.kafka_bootstrap(), 1, SHORT_LEASE, lines).await;
     cluster.add_worker().await;

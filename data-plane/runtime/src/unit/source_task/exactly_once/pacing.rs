@@ -52,6 +52,11 @@ impl ExactlyOnceLoop {
         remaining: usize,
         stop: &CancellationToken,
     ) -> Result<Option<usize>, Ended> {
+        if self.polling.stopping.request.is_cancelled() {
+            // Exceeding the limit once is better than losing records that the task cannot replay.
+            return Ok(Some(remaining));
+        }
+
         let state = Activity::wanted(&mut self.context);
         let is_running = state == UnitState::Running;
         if !is_running {
@@ -74,7 +79,7 @@ impl ExactlyOnceLoop {
         }
         let ready = self.throttle.ready();
         let ready = tokio::time::timeout(self.boundary.max_wait(MAX_POLL_WAIT).max(MIN_WAIT), ready);
-        tokio::select! { _ = ready, if is_running => {}, () = self.wait_while_paused(stop) => {} }
+        tokio::select! { _ = ready, if is_running => {}, () = self.wait_while_paused() => {} }
         Ok(None)
     }
 }

@@ -18,24 +18,45 @@ import org.slf4j.LoggerFactory;
 final class ConnectorSession implements Session {
     private static final Logger LOG = LoggerFactory.getLogger(ConnectorSession.class);
 
+    /** Whether the connector has been stopped, and may be started again. */
+    private boolean isSuspended;
+
     @Override
     public void run(Connection connection, Start start)
             throws IOException, InterruptedException, ReflectiveOperationException {
         Connector connector = Plugins.connector(start.plugin());
         try (Unit unit = Unit.enterConnector(start)) {
             Queries queries = new Queries(connection);
-            Inbox inbox = new Inbox(connection, queries);
+            Inbox inbox = new Inbox(connection, queries, null);
             Context context = new Context(connection, new Offsets(queries), unit.metrics());
             connector.initialize(connector instanceof SourceConnector ? new OfSource(context) : new OfSink(context));
-            connector.start(start.config());
-            connection.send(Connection.message("started"));
+            connection.send(start(connector, start));
             for (Connection.Frame frame = inbox.next(); frame != null; frame = inbox.next()) {
-                connection.send(answer(connector, frame.json()));
+                JsonNode message = frame.json();
+                connection.send(switch (message.path("type").asText()) {
+                    case "suspend" -> suspend(connector);
+                    case "resume" -> start(connector, start);
+                    default -> answer(connector, message);
+                });
             }
         } finally {
-            Session.stop(connector::stop);
+            if (!isSuspended) {
+                Session.stop(connector::stop);
+            }
         }
         connection.send(Connection.message("stopped"));
+    }
+
+    private ObjectNode start(Connector connector, Start start) {
+        isSuspended = false;
+        connector.start(start.config());
+        return Connection.message("started").put("can_resume", true);
+    }
+
+    private ObjectNode suspend(Connector connector) {
+        isSuspended = true;
+        Session.stop(connector::stop);
+        return Connection.message("stopped");
     }
 
     private static ObjectNode answer(Connector connector, JsonNode question) {

@@ -38,6 +38,12 @@ final class Failure {
         return message.put("stack", new String(kept, 0, kept.length));
     }
 
+    /** What a sink task has thrown from a call that Kafka Connect does not repeat. */
+    static ObjectNode fatal(Throwable thrown) {
+        ObjectNode message = of(thrown);
+        return message.put("fails_task", message.path("kind").asText().equals("retriable"));
+    }
+
     /**
      * What a transform, predicate or converter has thrown for a record. Any exception is the record's fault, as in Kafka
      * Connect. An `Error` or a missing class is not: it gets the kind `config`, which `errors.tolerance` never skips.

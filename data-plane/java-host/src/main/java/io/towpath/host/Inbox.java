@@ -17,10 +17,10 @@ final class Inbox {
 
     private final BlockingQueue<Optional<Connection.Frame>> requests = new LinkedBlockingQueue<>();
 
-    /** For the current thread. */
-    Inbox(Connection connection, Queries queries) {
+    /** For the current thread. `deadLetters` is null unless that runs a sink task. */
+    Inbox(Connection connection, Queries queries, DeadLetters deadLetters) {
         Thread session = Thread.currentThread();
-        new Thread(() -> read(connection, queries, session), session.getName() + "-inbox").start();
+        new Thread(() -> read(connection, queries, deadLetters, session), session.getName() + "-inbox").start();
     }
 
     /** @return null when it is time to stop. */
@@ -28,10 +28,13 @@ final class Inbox {
         return requests.take().orElse(null);
     }
 
-    private void read(Connection connection, Queries queries, Thread session) {
+    private void read(Connection connection, Queries queries, DeadLetters deadLetters, Thread session) {
         try {
             for (Connection.Frame frame = connection.read(); frame != null; frame = connection.read()) {
                 JsonNode message = frame.type() == Connection.JSON ? frame.json() : Connection.MAPPER.missingNode();
+                if (deadLetters != null && deadLetters.accept(message)) {
+                    continue;
+                }
                 if (!queries.accept(message)) {
                     requests.add(message.path("type").asText().equals("stop") ? Optional.empty() : Optional.of(frame));
                 }
@@ -42,6 +45,11 @@ final class Inbox {
             queries.end();
             requests.add(Optional.empty());
         }
-        Monitor.awaitEnd(session);
+        if (deadLetters == null) {
+            Monitor.awaitEnd(session);
+        } else {
+            deadLetters.end();
+            Monitor.awaitSlowEnd(session);
+        }
     }
 }

@@ -50,12 +50,21 @@ final class Monitor {
      * no other way to free what it holds, such as a replication slot that the task's next run needs.
      */
     static void awaitEnd(Thread thread) {
+        awaitEnd(thread, PATIENCE_MS, stuckTimeoutMs);
+    }
+
+    /** Like {@link #awaitEnd}, but interrupts late, because a sink's last flush may be slow without being stuck. */
+    static void awaitSlowEnd(Thread thread) {
+        awaitEnd(thread, stuckTimeoutMs, PATIENCE_MS);
+    }
+
+    private static void awaitEnd(Thread thread, long interruptAfterMs, long exitAfterMs) {
         try {
-            thread.join(PATIENCE_MS);
+            thread.join(interruptAfterMs);
             if (thread.isAlive()) {
                 LOG.warn("the plugin has not stopped and is interrupted", stackOf(thread));
                 thread.interrupt();
-                thread.join(stuckTimeoutMs);
+                thread.join(exitAfterMs);
             }
             if (thread.isAlive()) {
                 LOG.error("the plugin ignores the interrupt, so the JVM is replaced", stackOf(thread));

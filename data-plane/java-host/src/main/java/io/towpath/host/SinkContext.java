@@ -1,10 +1,9 @@
 package io.towpath.host;
 
-import com.fasterxml.jackson.databind.node.ObjectNode;
 import java.util.Arrays;
+import java.util.List;
 import java.util.Map;
 import java.util.Set;
-import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Future;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.metrics.PluginMetrics;
@@ -20,15 +19,17 @@ import org.apache.kafka.connect.sink.SinkRecord;
  */
 final class SinkContext extends WorkerSinkTaskContext {
     private final TaskConsumer consumer;
+    private final DeadLetters deadLetters;
     private final String name;
     private final Map<String, String> configs;
     private final PluginMetrics metrics;
     private final boolean hasReporter;
     private final boolean toleratesErrors;
 
-    SinkContext(TaskConsumer consumer, Start start, PluginMetrics metrics) {
+    SinkContext(TaskConsumer consumer, DeadLetters deadLetters, Start start, PluginMetrics metrics) {
         super(consumer.asKafkaConsumer(), null, null);
         this.consumer = consumer;
+        this.deadLetters = deadLetters;
         this.name = start.name();
         this.metrics = metrics;
         this.configs = start.config();
@@ -68,19 +69,19 @@ final class SinkContext extends WorkerSinkTaskContext {
 
     @Override
     public void pause(TopicPartition... partitions) {
-        sendPartitions("pause", partitions);
+        consumer.pause(assigned("pause", partitions));
     }
 
     @Override
     public void resume(TopicPartition... partitions) {
-        sendPartitions("resume", partitions);
+        consumer.resume(assigned("resume", partitions));
     }
 
-    private void sendPartitions(String type, TopicPartition... partitions) {
+    private List<TopicPartition> assigned(String action, TopicPartition... partitions) {
         if (!consumer.assignment().containsAll(Arrays.asList(partitions))) {
-            throw new IllegalWorkerStateException("SinkTasks may not " + type + " partitions that are not currently assigned to them.");
+            throw new IllegalWorkerStateException("SinkTasks may not " + action + " partitions that are not currently assigned to them.");
         }
-        consumer.send(TaskConsumer.about(type, Arrays.asList(partitions)));
+        return Arrays.asList(partitions);
     }
 
     @Override
@@ -93,18 +94,12 @@ final class SinkContext extends WorkerSinkTaskContext {
         return hasReporter ? this::report : null;
     }
 
-    /** The offset of the record is committed only when the worker has written its dead letter, so nobody need wait for that. */
     private Future<Void> report(SinkRecord record, Throwable error) {
-        ObjectNode message = Connection.message("report");
-        message.put("topic", record.originalTopic());
-        message.put("partition", record.originalKafkaPartition());
-        message.put("offset", record.originalKafkaOffset());
-        message.set("error", Failure.of(error));
-        consumer.send(message);
+        Future<Void> written = deadLetters.report(record, error);
         if (!toleratesErrors) {
             throw new ConnectException("Tolerance exceeded in error handler", error);
         }
-        return CompletableFuture.completedFuture(null);
+        return written;
     }
 
     @Override

@@ -8,6 +8,7 @@ import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.OffsetAndMetadata;
 import org.apache.kafka.common.TopicPartition;
@@ -28,6 +29,8 @@ final class SinkTaskSession implements Session {
     private SinkTask task;
     /** Null if the task has no stages in the JVM. */
     private HeldRecords held;
+    /** The partitions of the last call, if that was `close`. As in Kafka Connect, they are still assigned in `stop`. */
+    private List<TopicPartition> closed = List.of();
 
     @Override
     public void run(Connection connection, Start start)
@@ -36,55 +39,71 @@ final class SinkTaskSession implements Session {
         try (Unit unit = Unit.enterTask(start); HeldRecords opened = HeldRecords.open(PipelineLink.from(start))) {
             held = opened;
             Queries queries = new Queries(connection);
-            Inbox inbox = new Inbox(connection, queries);
             consumer = new TaskConsumer(connection, queries);
-            task.initialize(new SinkContext(consumer, start, unit.metrics()));
+            DeadLetters deadLetters = new DeadLetters(consumer, start);
+            Inbox inbox = new Inbox(connection, queries, deadLetters);
+            task.initialize(new SinkContext(consumer, deadLetters, start, unit.metrics()));
             task.start(start.config());
-            connection.send(Connection.message("started"));
+            connection.send(Connection.message("started").put("kafka_connect_calls", true));
             for (Connection.Frame frame = inbox.next(); frame != null; frame = inbox.next()) {
                 connection.send(answer(frame));
             }
         } finally {
+            closeRemaining();
             Session.stop(task::stop);
         }
         connection.send(Connection.message("stopped"));
     }
 
+    /** Closes the partitions of a task that the worker has aborted, for example during a slow flush. */
+    private void closeRemaining() {
+        List<TopicPartition> open = new ArrayList<>(consumer == null ? Set.of() : consumer.assignment());
+        open.removeAll(Set.copyOf(closed));
+        if (!open.isEmpty()) {
+            Session.stop(() -> task.close(open));
+        }
+    }
+
     private ObjectNode answer(Connection.Frame frame) {
+        closed.forEach(consumer.assignment()::remove);
+        closed = List.of();
         try {
             if (frame.type() == Connection.RECORDS) {
                 List<SinkRecord> records = new ArrayList<>();
                 reader.readEntries(frame.content()).forEach(entry -> records.add(consumed(resolve(entry))));
-                task.put(records);
-                return Connection.message("done");
+                return put(records);
             }
             JsonNode message = frame.json();
             String type = message.path("type").asText();
             return switch (type) {
                 case "open" -> {
                     List<TopicPartition> partitions = partitions(message);
-                    consumer.assignment().addAll(partitions);
+                    consumer.assign(partitions);
                     task.open(partitions);
                     yield Connection.message("done");
                 }
                 case "close" -> {
-                    List<TopicPartition> partitions = partitions(message);
-                    try {
-                        task.close(partitions);
-                    } finally {
-                        partitions.forEach(consumer.assignment()::remove);
-                    }
+                    closed = partitions(message);
+                    task.close(new ArrayList<>(closed));
                     yield Connection.message("done");
                 }
                 case "pre_commit" -> preCommit(message);
                 default -> throw new IOException("a sink task has no use for the message \"" + type + "\"");
             };
-        } catch (RetriableException e) {
-            LOG.warn("the sink cannot do it now", e);
-            return Failure.of(e);
         } catch (Exception | Error e) {
             // What becomes of the task is the worker's business: it is closed and stopped in any case.
             LOG.error("the sink failed", e);
+            return Failure.fatal(e);
+        }
+    }
+
+    /** Only Connect's own `RetriableException` is retried. After a Kafka client's, a sink may have dropped its buffers. */
+    private ObjectNode put(List<SinkRecord> records) {
+        try {
+            task.put(records);
+            return Connection.message("done");
+        } catch (RetriableException e) {
+            LOG.warn("the sink cannot do it now", e);
             return Failure.of(e);
         }
     }

@@ -30,11 +30,11 @@ import org.slf4j.LoggerFactory;
  */
 final class SourceTaskSession implements Session {
     private static final Logger LOG = LoggerFactory.getLogger(SourceTaskSession.class);
-    /** After this long an idle task sends an empty batch, so that it is no longer polled once it is paused. */
-    private static final long MAX_IDLE_NANOS = TimeUnit.MILLISECONDS.toNanos(500);
+    /** After this long an idle task sends an empty batch, because a pause or a stop waits for the poll to end. */
+    private static final long MAX_IDLE_NANOS = TimeUnit.MILLISECONDS.toNanos(100);
 
     private final Semaphore wanted = new Semaphore(0);
-    /** The last commit since a poll began, if there is one. */
+    /** The last notification that the next poll must wait for, if there is one. */
     private final AtomicReference<CountDownLatch> lastCommit = new AtomicReference<>();
     private Connection connection;
     private Queries queries;
@@ -46,6 +46,9 @@ final class SourceTaskSession implements Session {
     private RecordWriter writer;
     /** Null unless the task says where transactions end. */
     private Transactions transactions;
+    private boolean isExactlyOnce;
+    /** Whether the user has declared that `commit` does not acknowledge a batch that was polled ahead. */
+    private boolean pollsAhead;
     private Thread poller;
     private ExecutorService committer;
     /** Records that `poll` has returned. Only the poller writes it. */
@@ -61,6 +64,8 @@ final class SourceTaskSession implements Session {
         this.task = task(start.plugin(), start.config(), SourceTask.class);
         this.polled = new Polled(task);
         this.committer = Executors.newSingleThreadExecutor(work -> thread(work, start));
+        this.isExactlyOnce = start.message().path("is_exactly_once").asBoolean();
+        this.pollsAhead = start.message().path("polls_ahead").asBoolean();
         this.link = PipelineLink.from(start);
         this.writer = new RecordWriter(link);
         try (Unit unit = Unit.enterTask(start); HeldRecords opened = HeldRecords.open(link)) {
@@ -94,36 +99,51 @@ final class SourceTaskSession implements Session {
         switch (type) {
             case "poll" -> wanted.release();
             case "offsets" -> queries.accept(message);
-            case "records_done" -> committer.execute(() -> polled.done(message));
-            case "committed" -> {
-                CountDownLatch done = new CountDownLatch(1);
-                lastCommit.set(done);
-                committer.execute(() -> commit(message.path("taken").asLong(), done));
+            case "records_done" -> {
+                // Kafka Connect acknowledges a dropped record before its next poll, and a written one at any time.
+                if (message.path("left_out").isEmpty()) {
+                    committer.execute(() -> polled.done(message));
+                } else {
+                    beforeNextPoll(() -> polled.done(message));
+                }
             }
+            case "committed" -> beforeNextPoll(() -> commit(message.path("taken").asLong()));
             case "stop" -> beginToStop();
             default -> throw new IOException("a source task has no use for the message \"" + type + "\"");
         }
     }
 
-    private void commit(long taken, CountDownLatch done) {
+    private void beforeNextPoll(Runnable notification) {
+        CountDownLatch done = new CountDownLatch(1);
+        lastCommit.set(done);
+        committer.execute(() -> {
+            try {
+                notification.run();
+            } finally {
+                done.countDown();
+            }
+        });
+    }
+
+    private void commit(long taken) {
         try {
-            // Some tasks acknowledge all that they have returned, and the worker drops what it has not taken when it stops.
-            if (returned == taken) {
+            // Some tasks acknowledge all that they have returned, including a batch that the worker has not taken yet.
+            if (returned == taken || pollsAhead) {
                 task.commit();
             }
         } catch (InterruptedException e) {
             Thread.currentThread().interrupt();
         } catch (Exception | LinkageError e) {
             LOG.warn("the source could not be told of committed offsets", e);
-        } finally {
-            done.countDown();
         }
     }
 
-    /** Not for ever, since a task's `commit` may wait for its `poll`. */
+    /** Only with exactly-once does Kafka Connect never overlap the two. Otherwise `commit` may wait for `poll`. */
     private void awaitCommit() throws InterruptedException {
         CountDownLatch done = lastCommit.getAndSet(null);
-        if (done != null && !done.await(Monitor.PATIENCE_MS, TimeUnit.MILLISECONDS)) {
+        if (done != null && isExactlyOnce) {
+            done.await();
+        } else if (done != null && !done.await(Monitor.PATIENCE_MS, TimeUnit.MILLISECONDS)) {
             LOG.debug("`commit` has not returned; the task is polled beside it");
         }
     }

@@ -23,6 +23,8 @@ final class TaskConsumer {
     private final Connection connection;
     private final Queries queries;
     private final Set<TopicPartition> assignment = ConcurrentHashMap.newKeySet();
+    /** As in Kafka Connect, a partition stays paused if a rebalance gives it back to the same task. */
+    private final Set<TopicPartition> paused = ConcurrentHashMap.newKeySet();
 
     TaskConsumer(Connection connection, Queries queries) {
         this.connection = connection;
@@ -31,6 +33,24 @@ final class TaskConsumer {
 
     Set<TopicPartition> assignment() {
         return assignment;
+    }
+
+    void assign(Collection<TopicPartition> partitions) {
+        assignment.addAll(partitions);
+        paused.retainAll(assignment);
+        if (!paused.isEmpty()) {
+            send(about("pause", paused));
+        }
+    }
+
+    void pause(Collection<TopicPartition> partitions) {
+        paused.addAll(partitions);
+        send(about("pause", partitions));
+    }
+
+    void resume(Collection<TopicPartition> partitions) {
+        partitions.forEach(paused::remove);
+        send(about("resume", partitions));
     }
 
     void send(ObjectNode message) {

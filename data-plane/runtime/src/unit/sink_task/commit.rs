@@ -1,0 +1,194 @@
+//! Asks a sink task which records it has written, and commits their offsets: periodically, and when partitions close.
+
+use std::collections::BTreeSet;
+
+use tokio::time::Instant;
+use towpath_clock::now;
+use towpath_connect::error::Chain;
+use towpath_connect::sink::SinkCalls;
+use towpath_connect::{ConnectorError, Result, TopicPartition, TopicPartitionOffsets};
+use tracing::{debug, warn};
+
+use super::SinkLoop;
+
+/// The outcomes of [`SinkLoop::commit_and_close`]. The task has been asked to close the partitions in any case.
+pub(super) struct Closed {
+    pub(super) commit: Result<()>,
+    pub(super) close: Result<()>,
+}
+
+impl SinkLoop {
+    /// The periodic commit. If `pre_commit` fails, the error is logged and the uncommitted records are redelivered.
+    pub(super) async fn commit(&mut self) -> Result<()> {
+        self.commit_due_at = Instant::now() + self.context.environment.settings.offset_flush_interval;
+        // A seek back means that the task still needs records that it was given.
+        let sought = self
+            .task
+            .requests
+            .take_seeks(&self.consumer.assignment.partitions());
+        self.seek(sought).await?;
+
+        let delivered = self.consumer.assignment.delivered(|_| true);
+        if delivered.is_empty() {
+            self.try_commit_offsets(delivered).await;
+            return Ok(());
+        }
+        if !self.may_pre_commit().await? {
+            return Ok(());
+        }
+
+        let written = self.pre_commit(&delivered).await;
+        self.take_reported().await?;
+        let offsets = match written {
+            Ok(written) => {
+                self.consumer.follow_sink_commits(&written).await;
+                self.confirm_written(&delivered, written)
+            }
+            Err(error) => {
+                warn!(error = %Chain(&error), "the sink failed to flush before a commit; rewinding to the last committed offsets");
+                return self.rewind().await;
+            }
+        };
+
+        if self.side_output.flush().await? {
+            self.try_commit_offsets(offsets).await;
+        }
+        Ok(())
+    }
+
+    /// Commits and closes partitions, in the order that the task expects.
+    pub(super) async fn commit_and_close(&mut self, partitions: &[TopicPartition]) -> Closed {
+        let closing = BTreeSet::from_iter(partitions);
+        let sought = self.task.requests.take_seeks(partitions);
+        self.consumer.assignment.record_seeks(&sought);
+        let delivered = self.consumer.assignment.delivered(|one| closing.contains(one));
+        let written = self.pre_commit_closing(&delivered).await;
+
+        match self.task.calls {
+            SinkCalls::Native => {
+                let commit = self.commit_closing(&delivered, written).await;
+                // The task may forget the losses of a partition that it closes.
+                self.collect_gaps();
+                let close = self.close(partitions).await;
+                Closed { commit, close }
+            }
+            SinkCalls::KafkaConnect => {
+                let close = self.close(partitions).await;
+                // Some sinks finish their files in `close`, so its failure means that nothing is written.
+                let written = written.map(|written| written.filter(|_| close.is_ok()));
+                let commit = self.commit_closing(&delivered, written).await;
+                Closed { commit, close }
+            }
+        }
+    }
+
+    /// Returns the offsets that the task has written, or `None` if it could not be asked.
+    async fn pre_commit_closing(
+        &mut self,
+        delivered: &TopicPartitionOffsets,
+    ) -> Result<Option<TopicPartitionOffsets>> {
+        if delivered.is_empty() {
+            return Ok(Some(TopicPartitionOffsets::new()));
+        }
+        if !self.may_pre_commit().await? {
+            return Ok(None);
+        }
+        self.pre_commit(delivered).await.map(Some)
+    }
+
+    /// Commits the `written` offsets of closing partitions. If the task has reported a record that fails it, the offsets
+    /// before that record are still committed, because these partitions get no later commit.
+    async fn commit_closing(
+        &mut self,
+        delivered: &TopicPartitionOffsets,
+        written: Result<Option<TopicPartitionOffsets>>,
+    ) -> Result<()> {
+        let reported = self.take_reported().await;
+        let committed = async {
+            let Some(written) = written? else { return Ok(()) };
+            let offsets = self.confirm_written(delivered, written);
+            if !self.side_output.flush().await? {
+                return Ok(());
+            }
+            self.commit_offsets(offsets).await
+        };
+        reported.and(committed.await)
+    }
+
+    /// Whether `pre_commit` may be called. A Java sink may store its offsets there, and expects that the earlier dead
+    /// letters are written.
+    async fn may_pre_commit(&mut self) -> Result<bool> {
+        Ok(self.task.calls == SinkCalls::Native || self.side_output.flush().await?)
+    }
+
+    async fn pre_commit(&mut self, delivered: &TopicPartitionOffsets) -> Result<TopicPartitionOffsets> {
+        let (task, beside) = self.split();
+        let written = task.pre_commit(delivered, beside).await;
+        if written.is_err() {
+            // Forget the offsets now, so that they are not committed if the task fails before it is rewound.
+            self.consumer.assignment.forget_delivered();
+        }
+        written
+    }
+
+    /// Returns the offsets from `pre_commit` that may be committed, and ends the `write` spans before them.
+    fn confirm_written(
+        &self,
+        delivered: &TopicPartitionOffsets,
+        written: TopicPartitionOffsets,
+    ) -> TopicPartitionOffsets {
+        let offsets = self.consumer.assignment.committable(delivered, written);
+        if let Some(traces) = &self.traces {
+            traces.confirm_writes(&offsets);
+        }
+        offsets
+    }
+
+    pub(super) async fn try_commit_offsets(&mut self, offsets: TopicPartitionOffsets) {
+        if let Err(error) = self.commit_offsets(offsets).await {
+            warn!(error = %Chain(&error), "offsets were not committed; trying again at the next commit");
+        }
+    }
+
+    /// Commits the offsets, and moves those of the other partitions past transaction markers and expired records.
+    async fn commit_offsets(&mut self, written: TopicPartitionOffsets) -> Result<()> {
+        let mut offsets = self.consumer.outdated_commits();
+        offsets.extend(written);
+        if offsets.is_empty() {
+            return Ok(());
+        }
+        // After a crash, a loss is found again only if no later offset has been committed.
+        self.collect_gaps();
+        if !self.context.history.await_gaps_stored().await {
+            return Err(ConnectorError::retriable(
+                "the control plane has not stored a detected loss yet",
+            ));
+        }
+        // The sink has written records, even if it reads none while it drains its queue.
+        self.health.restart_idle_period();
+        let timeout = self.context.environment.settings.offset_flush_timeout;
+        let began = Instant::now();
+        let committed = self.consumer.commit(&offsets, timeout).await;
+        self.context
+            .history
+            .meter
+            .committed(began.elapsed(), committed.is_ok());
+        committed?;
+        self.forget_passed_positions(&offsets);
+        if let Some(traces) = &mut self.traces {
+            traces.committed(now() - began.elapsed());
+        }
+        debug!(partitions = offsets.len(), "offsets committed");
+        Ok(())
+    }
+
+    /// Rewinds to the last committed offsets. The current batch is discarded, because it will be consumed again.
+    pub(super) async fn rewind(&mut self) -> Result<()> {
+        if let Some(traces) = &mut self.traces {
+            traces.abandon(&self.consumer.assignment.partitions());
+        }
+        let offsets = self.consumer.assignment.rewind_offsets();
+        self.consumer.seek(offsets).await?;
+        self.end_batch()
+    }
+}
