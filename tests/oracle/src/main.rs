@@ -3,6 +3,7 @@
 mod answers;
 mod areas;
 mod avro;
+mod calls;
 mod cdc;
 mod differences;
 mod generate;
@@ -42,6 +43,12 @@ struct Args {
     /// How many generated tables each `cdc-*` area captures
     #[arg(long, default_value_t = 40)]
     cdc_cases: usize,
+    /// How many scenarios the `calls` area runs; they have consecutive seeds
+    #[arg(long, default_value_t = 40)]
+    call_cases: u64,
+    /// The folder of another release's Java host, for the `calls` area
+    #[arg(long)]
+    java_host: Option<String>,
     /// Do not shrink the first mismatch of a `cdc-*` area, which takes a minute or more
     #[arg(long)]
     no_shrink: bool,
@@ -68,6 +75,7 @@ struct Args {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Area {
     Avro,
+    Calls,
     CdcMariadb,
     CdcMysql,
     CdcPostgres,
@@ -123,6 +131,7 @@ async fn compare(args: Args) -> Outcome<bool> {
         run: rand::random(),
         jars: None,
         debezium: None,
+        scripted: None,
     };
     let mut summaries = Vec::new();
     if [Area::Rest, Area::Validate, Area::Records, Area::Avro]
@@ -147,10 +156,18 @@ async fn compare(args: Args) -> Outcome<bool> {
     let dialects = CDC_AREAS.into_iter().filter(|(area, _)| wanted(*area));
     let dialects: Vec<Dialect> = dialects.map(|(_, dialect)| dialect).collect();
     summaries.extend(cdc::compare(&place, &dialects, seed, args.cdc_cases, !args.no_shrink).await?);
+    if wanted(Area::Calls) {
+        summaries.push(calls::compare(&place, seed..seed + args.call_cases, args.java_host).await?);
+    }
     if wanted(Area::Plugins) {
         summaries.push(plugins::compare(place).await?);
     }
-    for summary in &summaries {
+    Ok(summarize(&summaries))
+}
+
+/// Prints the results, and returns whether all areas are free of mismatches.
+fn summarize(summaries: &[Summary]) -> bool {
+    for summary in summaries {
         let Summary {
             area,
             cases,
@@ -158,5 +175,5 @@ async fn compare(args: Args) -> Outcome<bool> {
         } = summary;
         say(&format!("oracle {area}: {cases} cases, {mismatches} mismatches"));
     }
-    Ok(summaries.iter().all(|summary| summary.mismatches == 0))
+    summaries.iter().all(|summary| summary.mismatches == 0)
 }

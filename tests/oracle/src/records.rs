@@ -18,7 +18,7 @@ pub(crate) use self::compare::{Difference, differences};
 pub(crate) use self::outcome::CaseOutcome;
 pub(crate) use self::run::Runner;
 pub(crate) use self::shrink::{Mismatch, shrink};
-pub(crate) use self::topics::Topics;
+pub(crate) use self::topics::{Topics, outgoing};
 
 /// Whether a case tests a source or a sink.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, Serialize)]

@@ -58,12 +58,44 @@ pub(crate) struct Place {
     pub(crate) jars: Option<Jars>,
     /// The directory of Debezium's connectors, which only Kafka Connect loads, if CDC is to be compared.
     pub(crate) debezium: Option<String>,
+    /// Set if both systems run the plugins of `scripted/`.
+    pub(crate) scripted: Option<Scripted>,
+}
+
+/// The workers' settings for the `calls` area.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Scripted {
+    pub(crate) is_exactly_once: bool,
+}
+
+impl Scripted {
+    pub(crate) const COMMIT_INTERVAL_MS: u64 = 1000;
 }
 
 impl Place {
     /// Where the plugins of `java/` are built.
     fn own_plugins(&self) -> PathBuf {
         self.folder.join("plugins")
+    }
+
+    /// The lines that both workers' configurations end with.
+    fn worker_lines(&self) -> String {
+        let Some(scripted) = self.scripted else {
+            return "offset.flush.interval.ms=300\n".to_owned();
+        };
+        let support = if scripted.is_exactly_once {
+            "enabled"
+        } else {
+            "disabled"
+        };
+        // Neither system obeys the rules after a timeout, so a busy machine must not cause one.
+        format!(
+            "offset.flush.interval.ms={}\n\
+             offset.flush.timeout.ms=15000\n\
+             task.shutdown.graceful.timeout.ms=20000\n\
+             exactly.once.source.support={support}\n",
+            Scripted::COMMIT_INTERVAL_MS
+        )
     }
 
     fn plugin_path(&self) -> String {
@@ -80,7 +112,7 @@ impl Place {
 #[derive(Clone, Debug)]
 pub(crate) struct Jars {
     pub(crate) connectors: String,
-    host: String,
+    pub(crate) host: String,
     java_home: String,
 }
 

@@ -34,7 +34,7 @@ impl Topics {
     }
 
     /// Writes records and waits for their acknowledgement. The broker creates missing topics automatically.
-    pub(super) async fn write(&self, records: &[OutgoingRecord]) -> Outcome<()> {
+    pub(crate) async fn write(&self, records: &[OutgoingRecord]) -> Outcome<()> {
         let mut producer = self.clients.producer(&owner("writer")).await?;
         let mut sent = 0;
         while sent < records.len() {
@@ -78,7 +78,7 @@ fn owner(name: &str) -> ClientOwner {
 }
 
 /// A record for a topic: key and value, timestamp and headers.
-pub(super) fn outgoing(
+pub(crate) fn outgoing(
     topic: &str,
     key: Option<Bytes>,
     value: Option<Bytes>,
