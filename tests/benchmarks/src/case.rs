@@ -30,6 +30,8 @@ pub(crate) enum Variant {
     JsonSchemasOn,
     Structured(Structured),
     JavaSourceFile,
+    /// The same jar, called like a source that is not known to replay.
+    JavaUnknownSource,
     DebeziumSnapshot,
     Upsert(Database),
 }
@@ -40,7 +42,11 @@ impl Case {
             Self::SourceFile => &[Variant::SourceFile],
             Self::SinkFile => &[Variant::SinkFile],
             Self::Json => &[Variant::JsonSchemasOff, Variant::JsonSchemasOn],
-            Self::JavaPlugins => &[Variant::JavaSourceFile, Variant::DebeziumSnapshot],
+            Self::JavaPlugins => &[
+                Variant::JavaSourceFile,
+                Variant::JavaUnknownSource,
+                Variant::DebeziumSnapshot,
+            ],
             Self::JdbcSink => &[
                 Variant::Upsert(Database::Postgres),
                 Variant::Upsert(Database::MariaDb),
@@ -66,6 +72,7 @@ impl Variant {
             Self::JsonSchemasOn => "json-schemas-on",
             Self::Structured(structured) => structured.name(),
             Self::JavaSourceFile => "java-source-file",
+            Self::JavaUnknownSource => "java-unknown-source",
             Self::DebeziumSnapshot => "debezium-snapshot",
             Self::Upsert(Database::Postgres) => "postgres",
             Self::Upsert(Database::MariaDb) => "mariadb",
@@ -80,6 +87,7 @@ impl Variant {
             | Self::JsonSchemasOff
             | Self::JsonSchemasOn
             | Self::JavaSourceFile
+            | Self::JavaUnknownSource
             | Self::DebeziumSnapshot => false,
         }
     }
@@ -93,6 +101,7 @@ impl Variant {
             | Self::Structured(_)
             | Self::Upsert(_)
             | Self::JavaSourceFile
+            | Self::JavaUnknownSource
             | Self::DebeziumSnapshot => line_bytes,
             Self::JsonSchemasOff => line_bytes + r#""""#.len(),
             Self::JsonSchemasOn => {
@@ -114,6 +123,9 @@ impl Variant {
     pub(crate) fn complete(self, mut config: Value, registry: &str) -> Value {
         let values = match self {
             Self::JavaSourceFile => json!({ "value.converter": STRING, "java.host": "shared" }),
+            Self::JavaUnknownSource => {
+                json!({ "value.converter": STRING, "java.host": "shared", "source.poll.ahead": "false" })
+            }
             Self::SourceFile | Self::SinkFile => json!({ "value.converter": STRING }),
             Self::JsonSchemasOff | Self::DebeziumSnapshot => {
                 json!({ "value.converter": JSON, "value.converter.schemas.enable": "false" })
