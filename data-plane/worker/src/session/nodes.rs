@@ -149,7 +149,93 @@ fn authority(address: &str) -> &str {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::{AtomicU64, Ordering};
+
+    use futures::stream::{Pending, pending};
+    use tokio::net::TcpListener;
+    use tokio::task::JoinSet;
+    use tokio_stream::wrappers::TcpListenerStream;
+    use tonic::transport::Server;
+    use tonic::{Request, Response, Status, Streaming};
+    use towpath_wire::v1;
+    use towpath_wire::v1::worker_sessions_server::{WorkerSessions, WorkerSessionsServer};
+
     use super::*;
+
+    enum Node {
+        Follower {
+            leader: String,
+        },
+        /// A leader whose term grows with each question.
+        Leader {
+            term: AtomicU64,
+        },
+    }
+
+    #[tonic::async_trait]
+    impl WorkerSessions for Node {
+        type OpenStream = Pending<Result<v1::ControlMessage, Status>>;
+
+        async fn open(
+            &self,
+            _request: Request<Streaming<v1::WorkerMessage>>,
+        ) -> Result<Response<Self::OpenStream>, Status> {
+            match self {
+                Self::Follower { leader } => {
+                    let mut status = Status::unavailable("not the leader");
+                    status
+                        .metadata_mut()
+                        .insert("towpath-leader", leader.parse().unwrap());
+                    Err(status)
+                }
+                Self::Leader { term } => {
+                    let term = term.fetch_add(1, Ordering::Relaxed);
+                    let mut response = Response::new(pending());
+                    response.metadata_mut().insert("towpath-term", term.into());
+                    Ok(response)
+                }
+            }
+        }
+    }
+
+    async fn listen() -> (TcpListener, String) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        (listener, address)
+    }
+
+    async fn serve(node: Node, servers: &mut JoinSet<()>) -> String {
+        let (listener, address) = listen().await;
+        let server = Server::builder().add_service(WorkerSessionsServer::new(node));
+        servers.spawn(async {
+            server
+                .serve_with_incoming(TcpListenerStream::new(listener))
+                .await
+                .unwrap()
+        });
+        address
+    }
+
+    #[tokio::test]
+    async fn successor_is_a_leader_of_a_later_term_that_a_follower_names_despite_a_silent_node() {
+        let mut servers = JoinSet::new();
+        let (_never_accepts, silent) = listen().await;
+        let term = AtomicU64::new(7);
+        let leader = serve(Node::Leader { term }, &mut servers).await;
+        let follower = serve(
+            Node::Follower {
+                leader: leader.clone(),
+            },
+            &mut servers,
+        )
+        .await;
+        let mut nodes = Nodes::new(Dialer::default(), &[silent, follower]);
+
+        let mut search = Search::default();
+        let found = nodes.successor(&mut search, Some(7), Some(Instant::now())).await;
+
+        assert_eq!((found.endpoint, found.term), (leader, Some(8)));
+    }
 
     #[test]
     fn node_is_listed_once_with_or_without_a_scheme() {
