@@ -51,23 +51,8 @@ pub(super) async fn check(
                 "add a primary key first",
             );
         }
-        let has_condition = |table: &Table| {
-            let filter = settings
-                .conditions
-                .filter(&table.id.namespace, &table.id.name, std::iter::empty());
-            table.is_captured && filter.is_some()
-        };
-        let filtered = tables.matching(&has_condition);
-        if !is_enabled && !is_required && !filtered.is_empty() {
-            let fix = format!(
-                "a row condition needs `REPLICA IDENTITY FULL`, so add only stored generated columns, or set `{KEY}=true` \
-                 to get an event trigger that keeps the table writable"
-            );
-            warn(
-                findings,
-                &format!("a virtual column is added to {}", names(&filtered)),
-                &fix,
-            );
+        if !is_enabled && !is_required {
+            check_conditions(tables, settings, findings);
         }
         // Without the trigger, every table has this risk.
         if is_enabled && let Some(names) = captured(connection, tables, &unpublished).await? {
@@ -103,6 +88,26 @@ pub(super) async fn check(
         &fix,
     );
     Ok(Some(sql))
+}
+
+/// A row condition needs a full identity, which can never include a virtual column.
+fn check_conditions(tables: &Tables, settings: &Settings, findings: &mut Findings) {
+    let filtered = tables.matching(&|table: &Table| {
+        let filter = settings
+            .conditions
+            .filter(&table.id.namespace, &table.id.name, std::iter::empty());
+        table.is_captured && filter.is_some()
+    });
+    if filtered.is_empty() {
+        return;
+    }
+
+    let migration = format!("a virtual column is added to {}", names(&filtered));
+    let fix = format!(
+        "a row condition needs `REPLICA IDENTITY FULL`, so add only stored generated columns, or set `{KEY}=true` \
+         to get an event trigger that keeps the table writable"
+    );
+    warn(findings, &migration, &fix);
 }
 
 /// The names of the captured tables whose row `c` in `pg_class` meets the condition.

@@ -248,12 +248,8 @@ async fn replica_identity_warning_lists_exactly_the_tables_whose_updates_fail() 
     db.run("CREATE PUBLICATION dbz_publication FOR ALL TABLES").await;
     let predicted = db.validate(&[]).await;
     // Unlike the connector's own publication, this one omits generated columns.
-    assert!(
-        before
-            .warnings
-            .iter()
-            .all(|warning| predicted.warnings.contains(warning))
-    );
+    let is_kept = |warning| predicted.warnings.contains(warning);
+    assert!(before.warnings.iter().all(is_kept));
     let about = |words| {
         predicted
             .warnings
