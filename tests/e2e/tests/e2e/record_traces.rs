@@ -90,7 +90,7 @@ async fn outbox_row_continues_its_trace(trace: &str, settings: serde_json::Value
         "connector.class": "FileStreamSink", "file": cluster.file("events.txt"), "topics": name,
         "value.converter.schemas.enable": "false", "value.converter": "JsonConverter",
     });
-    cluster.rest.create("events", sink).await;
+    cluster.rest.create(&format!("{name}-sink"), sink).await;
 
     let has_arrived = || async {
         let mut spans = received(&collector.received);
