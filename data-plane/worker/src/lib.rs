@@ -149,10 +149,7 @@ impl Worker {
         let membership = reconciler.membership();
         let metrics = self.metrics(&environment, membership, &registered, &cluster_id, &kafka_error);
         let session = Session {
-            nodes: session::Nodes::new(
-                settings.security.dialer.clone(),
-                &settings.control_plane_endpoints,
-            ),
+            nodes: session::Nodes::new(&settings.security.dialer, &settings.control_plane_endpoints),
             dialer: settings.security.dialer.clone(),
             identity: self.identity(&cluster_id, &ports),
             plugins: settings.plugins.subscribe(),

@@ -37,9 +37,9 @@ pub(super) struct Search {
 }
 
 impl Nodes {
-    pub(crate) fn new(dialer: Dialer, configured: &[String]) -> Self {
+    pub(crate) fn new(dialer: &Dialer, configured: &[String]) -> Self {
         let mut nodes = Self {
-            dialer,
+            dialer: dialer.clone(),
             addresses: Vec::new(),
         };
         for address in configured {
@@ -211,7 +211,7 @@ mod tests {
             server
                 .serve_with_incoming(TcpListenerStream::new(listener))
                 .await
-                .unwrap()
+                .unwrap();
         });
         address
     }
@@ -229,7 +229,7 @@ mod tests {
             &mut servers,
         )
         .await;
-        let mut nodes = Nodes::new(Dialer::default(), &[silent, follower]);
+        let mut nodes = Nodes::new(&Dialer::default(), &[silent, follower]);
 
         let mut search = Search::default();
         let found = nodes.successor(&mut search, Some(7), Some(Instant::now())).await;
@@ -240,7 +240,7 @@ mod tests {
     #[test]
     fn node_is_listed_once_with_or_without_a_scheme() {
         let configured = ["a:7083", "http://b:7083/", "http://a:7083"].map(str::to_owned);
-        let mut nodes = Nodes::new(Dialer::default(), &configured);
+        let mut nodes = Nodes::new(&Dialer::default(), &configured);
 
         let added = ["a:7083", "b:7083", "c:7083", "c:7083"].map(|named| nodes.add(named));
 
