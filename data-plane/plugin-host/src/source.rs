@@ -3,7 +3,7 @@
 
 mod done;
 mod key_changes;
-mod poll_ahead;
+mod replay;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -18,6 +18,7 @@ use towpath_plugin_catalog::stages::held_number;
 
 use self::done::DoneRecords;
 use self::key_changes::KeyChanges;
+use self::replay::{Replay, poll_ahead_setting};
 use crate::HostedPlugin;
 use crate::failure;
 use crate::link::{Frame, Link};
@@ -48,7 +49,7 @@ struct Running {
     is_blocked: bool,
     /// Whether the offset of the last record says that a snapshot is in progress.
     is_in_snapshot: bool,
-    polls_ahead: bool,
+    replay: Replay,
     /// The number of records handed to the runtime.
     taken: u64,
     /// The source partitions whose offsets the task has requested and is waiting for.
@@ -176,7 +177,7 @@ impl Running {
         self.taken += records.len() as u64;
         // Do not poll ahead of placeholders: the JVM still needs the task's objects, which the next poll may reuse.
         let is_held = |source: &SourceRecord| held_number(&source.record).is_some();
-        if self.polls_ahead && !records.iter().any(is_held) {
+        if self.replay == Replay::PollsAhead && !records.iter().any(is_held) {
             self.ask();
         }
         Ok(records)
@@ -191,13 +192,12 @@ impl SourceTask for HostedSourceTask {
             self.plugin = self.plugin.for_connector(context.connector(), config);
         }
         let wanted = PluginSpec::new(&self.plugin, &name, config);
-        let setting = poll_ahead::setting(config);
         let first = ToHost::StartSourceTask {
             wanted,
             pipeline: self.pipeline.as_ref(),
             defines_transactions: context.transactions().is_some(),
             is_exactly_once: context.is_exactly_once(),
-            polls_ahead: setting == Some(true),
+            polls_ahead: poll_ahead_setting(config) == Some(true),
         };
         let link = self.plugin.host.open(&first).await?;
         let mut running = Running {
@@ -209,7 +209,7 @@ impl SourceTask for HostedSourceTask {
             is_poll_in_flight: false,
             is_blocked: false,
             is_in_snapshot: false,
-            polls_ahead: false,
+            replay: Replay::Never,
             taken: 0,
             asked_offsets: None,
             is_batch_announced: false,
@@ -217,8 +217,7 @@ impl SourceTask for HostedSourceTask {
         };
         match running.next().await? {
             Frame::Message(FromHost::Started(started)) => {
-                running.polls_ahead =
-                    setting.unwrap_or_else(|| poll_ahead::is_safe(&self.plugin.class, config, &started));
+                running.replay = Replay::new(&self.plugin.class, config, &started);
                 self.done = started.follows_records.then(Arc::default);
                 self.running = Some(running);
                 Ok(())
@@ -283,7 +282,9 @@ impl SourceTask for HostedSourceTask {
     }
 
     fn can_replay(&self) -> bool {
-        self.running.as_ref().is_some_and(|running| running.polls_ahead)
+        self.running
+            .as_ref()
+            .is_some_and(|running| running.replay != Replay::Never)
     }
 
     fn has_pending_read(&self) -> bool {
@@ -301,7 +302,7 @@ impl SourceTask for HostedSourceTask {
             return;
         };
         running.link.send(&ToHost::Stop);
-        // A batch can still arrive only if it was polled ahead, or has missed the deadline.
+        // A batch can still arrive only if the task can replay it, or it has missed the deadline.
         while !matches!(
             running.next().await,
             Ok(Frame::Message(FromHost::Stopped)) | Err(_)

@@ -269,7 +269,10 @@ impl Reconciler {
         match *self.lease.borrow() {
             // Stop within the lease's grace period, because the leader will then reassign the task and reject its final
             // commit. The offsets are retained in case the task stays on this worker.
-            Some(term) if is_unfenced => graceful.min(term.until + term.grace),
+            // A task that cannot replay sends its last poll even so: late records are better than lost ones.
+            Some(term) if is_unfenced && !self.units.loses_unsent_records(unit) => {
+                graceful.min(term.until + term.grace)
+            }
             _ => graceful,
         }
     }

@@ -172,7 +172,7 @@ pub(super) async fn stop(session: &Session<'_>, args: &StopArgs) -> Result<(), C
     refused
 }
 
-/// Waits until the connector's tasks have stopped and their committed offsets can be read.
+/// Waits until the connector's tasks have stopped and committed their offsets.
 pub(super) async fn await_stopped(session: &Session<'_>, name: &str) -> Result<(), ApiError> {
     let end = Instant::now() + session.timeout;
     loop {
@@ -196,8 +196,11 @@ pub(super) async fn await_stopped(session: &Session<'_>, name: &str) -> Result<(
             _ => sleep(POLL_INTERVAL).await,
         }
     }
-    // Towpath's status can list no tasks while the last ones are still committing. Request the offsets to wait for
-    // those tasks, because Towpath responds only after they have finished.
+    // Towpath's status can list no tasks while the last ones are still committing. It answers both of these
+    // requests only after they have finished, but the offsets may need Kafka, and earlier releases have no readiness.
+    if session.cluster.readiness(name).await?.is_some() {
+        return Ok(());
+    }
     session.cluster.offsets(name).await.map(drop)
 }
 

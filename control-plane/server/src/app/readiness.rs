@@ -48,8 +48,14 @@ impl Tasks {
 }
 
 impl App {
+    /// If the connector was just stopped, first waits for its tasks' final commits.
     pub(crate) async fn readiness(&self, name: &str) -> Result<v1::ConnectorReadiness, ApiError> {
         self.leader_only()?;
+        match self.await_stopped(name).await {
+            Ok(_) | Err(ApiError::NotStopped(_)) => {}
+            Err(error) => return Err(error),
+        }
+
         let tasks = self.read(|state| state.connector(name).map(Tasks::new)).await?;
         let tasks = tasks.ok_or_else(|| ApiError::ConnectorNotFound(name.to_owned()))?;
 

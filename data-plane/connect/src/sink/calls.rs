@@ -14,6 +14,7 @@ pub enum SinkCalls {
     /// Kafka Connect's rules, which differ as follows:
     ///
     /// - `pre_commit` gets the position of every assigned partition, after all dead letters are acknowledged.
+    /// - `open` is called for an empty assignment too.
     /// - The offsets of closing partitions are committed after `close`, and only if it succeeds.
     /// - Without a requested timeout, a `put` is retried at the next commit.
     /// - A seek does not remove records from a batch that `put` has rejected.

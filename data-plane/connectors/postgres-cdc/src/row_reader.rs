@@ -80,7 +80,7 @@ impl PostgresSession {
             unpublished_columns(&mut self.database.connection, settings, &[reader.oid]).await?;
         // With `auto.backfill`, the task reads the generated columns of a change from the table.
         unpublished.retain(|one| !one.is_generated || settings.common.auto_backfill.is_none());
-        let discarded = discarded_columns(&mut self.database.connection, settings, reader.oid).await?;
+        let discarded = discarded_columns(&mut self.database.connection, settings, reader.oid, None).await?;
         let modes = &settings.common.modes;
         let has_two_money_forms = modes.decimal == DecimalMode::String
             && !modes.release.is_at_least(3, 6)

@@ -185,14 +185,17 @@ impl Stream {
 
     async fn describe(&mut self, relation: Relation, records: &Records) -> Result<()> {
         let (relations, source) = (&mut self.decoder.relations, records.source.schema());
+        let xid = records.position.xid;
         match relations
-            .announce(relation.clone(), &mut self.database, source)
+            .announce(relation.clone(), xid, &mut self.database, source)
             .await
         {
             // A firewall or the server may have closed the connection, which can be idle for days.
             Err(error) if error.kind() == ErrorKind::Retriable => {
                 self.database.connection = Connection::open(&self.database.settings.connection).await?;
-                relations.announce(relation, &mut self.database, source).await
+                relations
+                    .announce(relation, xid, &mut self.database, source)
+                    .await
             }
             outcome => outcome,
         }

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use towpath_connect::source::SourceActivity;
+use towpath_plugin_catalog::InstalledPlugin;
 use towpath_types::{ConnectorName, Epoch, UnitState};
 
 use super::{Diagnostics, UnitHistory};
@@ -11,6 +12,9 @@ use crate::meter::TaskMeter;
 
 /// How long a source's first poll may block before the source counts as idle. Many sources block until they have records.
 const BLOCKED_POLL_WAIT: Duration = Duration::from_secs(5);
+/// How long a hosted source without records must have run. Its empty polls do not tell that it has connected, because
+/// many such plugins connect on another thread, and throw the error from a later poll.
+const HOSTED_START_WAIT: Duration = Duration::from_secs(3);
 
 /// The readiness of one run of a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,7 +86,7 @@ impl Readiness {
     ) -> Option<&'static str> {
         self.note_polled_records(meter);
         match self.stage {
-            Stage::Started if running_for < BLOCKED_POLL_WAIT => Some("waiting for its first poll"),
+            Stage::Started if running_for < BLOCKED_POLL_WAIT => Some("waiting for its first records"),
             Stage::Preparing(activity) if !is_capturing => Some(activity),
             Stage::Polled(end) if meter.settled().is_none_or(|(settled, _)| settled < end) => {
                 Some("waiting for Kafka to acknowledge its first records")
@@ -140,9 +144,15 @@ impl UnitHistory {
         let stage = match activity() {
             SourceActivity::Busy(activity) => Stage::Preparing(activity),
             SourceActivity::Blocked => Stage::Started,
+            _ if self.is_new_hosted_task() => Stage::Started,
             _ => Stage::Ready,
         };
         self.lock().readiness.stage = stage;
+    }
+
+    fn is_new_hosted_task(&self) -> bool {
+        let is_hosted = self.plugin.get().is_some_and(InstalledPlugin::is_hosted);
+        is_hosted && self.times().entered.elapsed() < HOSTED_START_WAIT
     }
 
     /// Notes what a sink knows about its input. `input` is called only until the sink has put records or is ready.

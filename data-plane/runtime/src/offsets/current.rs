@@ -3,6 +3,7 @@
 
 use std::collections::HashSet;
 
+use towpath_config::secrets::references;
 use towpath_connect::{ConfigMap, OffsetMap, Result};
 
 use super::KeptOffsets;
@@ -15,7 +16,7 @@ use crate::unit::{Environment, client_error};
 /// Waits for open transactions on the offsets topics.
 ///
 /// # Errors
-/// When a secret cannot be resolved, or an offsets topic cannot be read.
+/// When a secret of the Kafka clients cannot be resolved, or an offsets topic cannot be read.
 pub async fn current_offsets(
     environment: &Environment,
     connector: &str,
@@ -26,13 +27,20 @@ pub async fn current_offsets(
         return Ok(kept.offsets);
     };
 
+    // The secrets of the external system are not needed here, and may be unavailable.
+    let needed = config
+        .iter()
+        .filter_map(|(key, value)| Some((key, value?)))
+        .filter(|(key, value)| key.contains(".override.") || references(value).next().is_none());
+    let config = environment.resolved(&needed.collect())?.config;
+
     let topics = OffsetsTopics {
         clients: environment.clients.as_ref(),
         fences: &environment.fences,
         settings,
         connector: connector.into(),
         task: 0,
-        config: &environment.resolved(config)?.config,
+        config: &config,
     };
     let in_kafka = topics
         .read_existing(&marks.topics)

@@ -347,7 +347,9 @@ impl SinkLoop {
         let mut start = self.add_partitions(partitions, &offsets).await;
 
         let (task, beside) = self.split();
-        if !partitions.is_empty() && !task.open(partitions, beside).await? {
+        // Kafka Connect's context forgets the pauses of lost partitions also at an empty assignment.
+        let is_news = !partitions.is_empty() || task.calls == SinkCalls::KafkaConnect;
+        if is_news && !task.open(partitions, beside).await? {
             return Ok(());
         }
         self.report_recreated(&start, LossCause::UnknownTopicEnd);

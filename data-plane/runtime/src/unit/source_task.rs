@@ -214,6 +214,7 @@ async fn refresh_findings(task: &mut dyn SourceTask, history: &UnitHistory) -> I
 impl SourceLoop {
     async fn follow(&mut self) -> Result<()> {
         let stop = self.context.stop.clone();
+        let mut has_unconfirmed = false;
         while !self.polling.should_stop() {
             let state = self.housekeep().await?;
             if let Some(pending) = self.acknowledged.tracker.unsettled() {
@@ -221,12 +222,17 @@ impl SourceLoop {
             }
             if state == UnitState::Running || self.polling.has_pending_read() {
                 if let Some(records) = self.poll().await? {
+                    has_unconfirmed = self.acknowledged.following.is_some();
                     self.dispatch_backlog(records).await?;
                 }
                 // A stopping task may have sent only part of the batch.
                 if let Some(offset) = self.polling.offset.take().filter(|_| !stop.is_cancelled()) {
                     self.acknowledged.tracker.submit_offset(offset);
                 }
+            } else if has_unconfirmed && self.sending.in_flight() == 0 {
+                // A hosted task learns its records' outcomes only in a poll or a commit, and its queue may soon redeliver.
+                has_unconfirmed = false;
+                self.commit().await;
             } else {
                 self.wait_while_paused().await;
             }

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::panic::AssertUnwindSafe;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -41,6 +42,8 @@ pub(super) struct UnitContext {
     pub(super) start_trace: Option<Arc<StartTrace>>,
     pub(super) secrets: Arc<UnitSecrets>,
     pub(super) retained: RetainedOffsets,
+    /// See [`Units::loses_unsent_records`].
+    pub(super) loses_unsent_records: Arc<AtomicBool>,
 }
 
 impl UnitContext {
@@ -125,6 +128,7 @@ pub struct UnitHandle {
     stop: CancellationToken,
     abort: AbortHandle,
     tenant: Option<Arc<Tenant>>,
+    loses_unsent_records: Arc<AtomicBool>,
 }
 
 /// The connector instances and tasks on a worker. One Tokio task owns this set and calls [`Units::next_ended`].
@@ -163,7 +167,9 @@ impl Units {
             start_trace: start_trace.clone(),
             secrets: Arc::default(),
             retained: retained.clone(),
+            loses_unsent_records: Arc::default(),
         };
+        let loses_unsent_records = Arc::clone(&context.loses_unsent_records);
         context.history.set_spec(&context.spec);
         // The span has the ERROR level so that errors still name their unit when lower levels are filtered out.
         let span = tracing::error_span!(
@@ -192,6 +198,7 @@ impl Units {
                 stop,
                 abort,
                 tenant,
+                loses_unsent_records,
             },
         );
         retained
@@ -234,6 +241,12 @@ impl Units {
         self.running
             .get(unit)
             .is_some_and(|handle| handle.stop.is_cancelled())
+    }
+
+    /// Whether a unit is a source task that cannot replay, so that aborting it would lose the records that it has read.
+    pub fn loses_unsent_records(&self, unit: &UnitId) -> bool {
+        let handle = self.running.get(unit);
+        handle.is_some_and(|handle| handle.loses_unsent_records.load(Ordering::Relaxed))
     }
 
     /// Aborts a unit that did not stop in time.

@@ -83,3 +83,19 @@ async fn source_is_notified_of_records_committed_on_stop() {
     harness.stop().await;
     assert_eq!(harness.script.with(|s| s.ended.len()), 5);
 }
+
+#[tokio::test(start_paused = true)]
+async fn pause_commits_the_last_records_of_a_task_with_a_follower() {
+    let mut harness = Harness::new("followed-pause");
+    harness.environment.settings.offset_flush_interval = std::time::Duration::from_secs(3600);
+    harness.script.with(|s| (s.follows, s.numbers) = (true, 5));
+    harness.start_source(&[]);
+    harness.until("all is written", |h| h.produced().len() == 5).await;
+
+    harness
+        .units
+        .set_target(&harness.unit(), towpath_types::TargetState::Paused);
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    assert_eq!(harness.script.with(|s| s.durable.clone()), [4]);
+    harness.stop().await;
+}

@@ -14,7 +14,6 @@ use crate::{CaptureTask, Running};
 struct EitherFormat {
     task: Box<dyn SourceTask>,
     new_ordered: fn() -> Box<dyn SourceTask>,
-    is_ordered: bool,
 }
 
 impl<R: Running> CaptureTask<R> {
@@ -23,7 +22,6 @@ impl<R: Running> CaptureTask<R> {
         EitherFormat {
             task: Box::new(self),
             new_ordered,
-            is_ordered: false,
         }
     }
 }
@@ -31,8 +29,7 @@ impl<R: Running> CaptureTask<R> {
 #[async_trait]
 impl SourceTask for EitherFormat {
     async fn start(&mut self, context: SourceTaskContext, config: &ConfigMap) -> Result<()> {
-        self.is_ordered = config.is_ordered_copy();
-        if self.is_ordered {
+        if config.is_ordered_copy() {
             self.task = (self.new_ordered)();
         }
         self.task.start(context, config).await
@@ -67,7 +64,7 @@ impl SourceTask for EitherFormat {
     }
 
     fn can_replay(&self) -> bool {
-        self.is_ordered || self.task.can_replay()
+        true
     }
 
     fn can_poll_ahead(&self) -> bool {

@@ -21,8 +21,11 @@ const LEASE: Duration = Duration::from_secs(3);
 const GRACE: Duration = Duration::from_millis(200);
 const STRING: &str = "org.apache.kafka.connect.storage.StringConverter";
 
-/// A source connector whose tasks never finish stopping.
-struct Stubborn;
+/// A source connector whose tasks never finish stopping. The tasks of the connector `queue` cannot replay.
+#[derive(Default)]
+struct Stubborn {
+    is_queue: bool,
+}
 
 #[async_trait]
 impl SourceConnector for Stubborn {
@@ -34,7 +37,7 @@ impl SourceConnector for Stubborn {
     }
     async fn stop(&mut self) {}
     fn new_task(&self) -> Box<dyn SourceTask> {
-        Box::new(Self)
+        Box::new(Self::default())
     }
     fn task_class(&self) -> &'static str {
         "test.StubbornTask"
@@ -43,12 +46,16 @@ impl SourceConnector for Stubborn {
 
 #[async_trait]
 impl SourceTask for Stubborn {
-    async fn start(&mut self, _context: SourceTaskContext, _config: &ConfigMap) -> Result<()> {
+    async fn start(&mut self, context: SourceTaskContext, _config: &ConfigMap) -> Result<()> {
+        self.is_queue = context.connector() == "queue";
         Ok(())
     }
     async fn poll(&mut self, max_wait: Duration) -> Result<Vec<SourceRecord>> {
         tokio::time::sleep(max_wait).await;
         Ok(Vec::new())
+    }
+    fn can_replay(&self) -> bool {
+        !self.is_queue
     }
     async fn stop(&mut self) {
         std::future::pending::<()>().await;
@@ -97,7 +104,10 @@ fn plugins() -> InstalledPlugins {
         factory,
     };
     let mut all = vec![
-        plugin("test.Source", PluginFactory::Source(|| Box::new(Stubborn))),
+        plugin(
+            "test.Source",
+            PluginFactory::Source(|| Box::new(Stubborn::default())),
+        ),
         plugin("test.Sink", PluginFactory::Sink(|| Box::new(Sink))),
     ];
     all.extend(towpath_builtins::plugins());
@@ -244,4 +254,20 @@ async fn stopping_source_task_is_aborted_when_the_lease_expires() {
 
     running.until_here(&["sink"]).await;
     assert!(Instant::now() <= lost + LEASE / 6);
+}
+
+#[tokio::test(start_paused = true)]
+async fn source_task_that_cannot_replay_gets_its_graceful_timeout_after_the_lease() {
+    let running = Running::start().await;
+    let lost = running.hold_lease();
+    running.wanted.send_modify(|wanted| {
+        let mut more = Wanted::clone(wanted);
+        more.units
+            .extend([desired("queue", "test.Source", ConnectorKind::Source)]);
+        *wanted = Arc::new(more);
+    });
+
+    running.until_here(&["queue", "sink"]).await;
+    running.until_here(&["sink"]).await;
+    assert!(Instant::now() >= lost + RuntimeSettings::default().graceful_timeout);
 }

@@ -12,8 +12,13 @@ pub(super) struct Discarded(Vec<usize>);
 
 impl Discarded {
     /// Removes the columns from `relation`. Those in the record key stay, because different rows would share a key.
-    pub(super) async fn take_from(relation: &mut Relation, database: &mut Database) -> Result<Option<Self>> {
-        let names = discarded_columns(&mut database.connection, &database.settings, relation.oid).await?;
+    pub(super) async fn take_from(
+        relation: &mut Relation,
+        xid: Option<i64>,
+        database: &mut Database,
+    ) -> Result<Option<Self>> {
+        let names =
+            discarded_columns(&mut database.connection, &database.settings, relation.oid, xid).await?;
         if names.is_empty() {
             return Ok(None);
         }

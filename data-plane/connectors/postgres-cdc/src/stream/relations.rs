@@ -48,13 +48,14 @@ impl Announced {
     async fn new(
         relation: Relation,
         id: &TableId,
+        xid: Option<i64>,
         database: &mut Database,
         source: &SchemaRef,
     ) -> Result<Self> {
         let settings = database.settings.clone();
         let is_copied = settings.common.auto_backfill.is_some() && !settings.common.signals.is_table(id);
         let mut complete = relation.clone();
-        let discarded = Discarded::take_from(&mut complete, database).await?;
+        let discarded = Discarded::take_from(&mut complete, xid, database).await?;
         if is_copied {
             complete = with_generated_columns(complete, database).await?;
         }
@@ -81,10 +82,11 @@ impl Announced {
 }
 
 impl Relations {
-    /// Describes a table. As in Debezium, nullability, defaults and the key come from the current catalog.
+    /// Describes a table, in transaction `xid`. As in Debezium, nullability, defaults and the key come from the current catalog.
     pub(super) async fn announce(
         &mut self,
         relation: Relation,
+        xid: Option<i64>,
         database: &mut Database,
         source: &SchemaRef,
     ) -> Result<()> {
@@ -102,7 +104,7 @@ impl Relations {
             return Ok(());
         }
         let oid = relation.oid;
-        let announced = match Announced::new(relation, &id, database, source).await {
+        let announced = match Announced::new(relation, &id, xid, database, source).await {
             Err(error)
                 if error.kind() == ErrorKind::Config && database.settings.common.auto_backfill.is_some() =>
             {

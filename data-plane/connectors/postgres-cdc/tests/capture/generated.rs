@@ -166,3 +166,28 @@ async fn virtual_column_that_is_added_later_degrades_the_connector_until_it_is_f
     task.until_findings(|found| !found.iter().any(is_refusal)).await;
     task.stop().await;
 }
+
+#[tokio::test]
+async fn earlier_change_keeps_a_plain_column_that_a_generated_one_has_replaced() {
+    let Some(mut database) = strict_database("CREATE TABLE t (id int PRIMARY KEY, n int, g int)").await
+    else {
+        return;
+    };
+    let mut task = database.start(None).await;
+    database.catch_up(&mut task).await;
+
+    // The task is not polled meanwhile, so it sees the first insert only after the migration.
+    for statement in [
+        "INSERT INTO t VALUES (1, 2, 7)",
+        "ALTER TABLE t DROP g, ADD g int GENERATED ALWAYS AS (n * 2) STORED",
+        "INSERT INTO t VALUES (2, 3)",
+    ] {
+        database.sql(statement).await;
+    }
+
+    assert_eq!(
+        rows(&database.catch_up(&mut task).await),
+        [r#"null {"id":1,"n":2,"g":7}"#, r#"null {"id":2,"n":3}"#]
+    );
+    task.stop().await;
+}

@@ -5,6 +5,7 @@
 //! gets `task.shutdown.graceful.timeout.ms` to finish its poll and send them, as in Kafka Connect.
 
 use std::convert::Infallible;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
@@ -22,7 +23,10 @@ pub(super) struct Stopping {
 
 impl Stopping {
     pub(super) fn new(task: &dyn SourceTask, context: &UnitContext) -> Self {
-        let deadline = if task.can_replay() {
+        let can_replay = task.can_replay();
+        context.loses_unsent_records.store(!can_replay, Ordering::Relaxed);
+
+        let deadline = if can_replay {
             context.stop.clone()
         } else {
             CancellationToken::new()

@@ -79,7 +79,9 @@ final class SinkTaskSession implements Session {
                 case "open" -> {
                     List<TopicPartition> partitions = partitions(message);
                     consumer.assign(partitions);
-                    task.open(partitions);
+                    if (!partitions.isEmpty()) {
+                        task.open(partitions);
+                    }
                     yield Connection.message("done");
                 }
                 case "close" -> {
