@@ -100,7 +100,7 @@ impl TaskTraces {
     ) -> Option<Self> {
         let exporter = exporter?;
         let text = |key| config.get(key).map(str::trim);
-        if text(TRACING).is_some_and(|text| text.eq_ignore_ascii_case("false")) {
+        if is_disabled(config) {
             return None;
         }
         let ratio = text(SAMPLING_RATIO).and_then(|text| text.parse().ok());
@@ -311,4 +311,10 @@ pub(crate) fn add_link(links: &mut Vec<TraceContext>, context: &TraceContext) {
     if links.len() < MAX_LINKS {
         links.push(context.clone());
     }
+}
+
+/// Whether a connector has opted out of tracing.
+fn is_disabled(connector: &ConfigMap) -> bool {
+    let value = connector.get(TRACING);
+    value.is_some_and(|value| value.trim().eq_ignore_ascii_case("false"))
 }

@@ -31,3 +31,58 @@ impl OutboxRows {
         }
     }
 }
+
+/// Keeps the native transform from reading its default column, unless the connector's records are traced. Debezium does
+/// not read it without OpenTelemetry either, so the records get no header that nobody has asked for.
+pub(crate) fn limit_default_column(connector: &mut ConfigMap, exports_traces: bool) {
+    if exports_traces && !super::is_disabled(connector) {
+        return;
+    }
+
+    let aliases = connector.get("transforms").unwrap_or_default().to_owned();
+    for alias in aliases.split(',') {
+        let key = |name: &str| format!("transforms.{}.{name}", alias.trim());
+        let class = connector.get(&key("type")).unwrap_or_default().trim();
+        let is_native =
+            class.rsplit('.').next() == Some(EVENT_ROUTER) && connector.get(&key("plugin.version")).is_none();
+
+        let column = key("tracing.span.context.field");
+        if is_native && !connector.contains_key(&column) {
+            connector.insert(column, "");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn default_column_is_read_only_if_records_are_traced() {
+        const COLUMN: &str = "transforms.outbox.tracing.span.context.field";
+        for (exports_traces, setting, expected) in [
+            (true, ("name", "a"), None),
+            (false, ("name", "a"), Some("")),
+            (true, ("tracing.enable", "false"), Some("")),
+            (false, (COLUMN, "context"), Some("context")),
+            (
+                false,
+                (
+                    "transforms.outbox.type",
+                    "io.debezium.connector.mongodb.transforms.outbox.MongoEventRouter",
+                ),
+                None,
+            ),
+        ] {
+            let router = (
+                "transforms.outbox.type",
+                "io.debezium.transforms.outbox.EventRouter",
+            );
+            let mut config: ConfigMap = [("transforms", "first, outbox"), router].into_iter().collect();
+            config.insert(setting.0, setting.1);
+
+            limit_default_column(&mut config, exports_traces);
+            assert_eq!(config.get(COLUMN), expected, "{setting:?}");
+        }
+    }
+}

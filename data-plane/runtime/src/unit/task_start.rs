@@ -71,6 +71,7 @@ impl TaskStart {
             }
         }
         ordered_copy::add_implied(&mut config, kind);
+        crate::traces::outbox::limit_default_column(&mut config, environment.traces.is_some());
         Ok(Self {
             connector: spec.unit.connector_name().as_str().into(),
             number: spec.unit.task_number().map_or(0, TaskNumber::get),
