@@ -215,7 +215,7 @@ async fn poll_that_misses_the_deadline_is_not_acknowledged() {
     let mut harness = Harness::new("last-hung");
     start(&mut harness, 300, &[]).await;
     queue("last-hung", |queue| {
-        queue.read_duration = Duration::from_secs(3600)
+        queue.read_duration = Duration::from_secs(3600);
     });
     harness
         .until("the fourth read", |h| queue(h.name(), |queue| queue.read == 40))

@@ -64,7 +64,7 @@ async fn outbox_row_continues_its_trace(trace: &str, settings: serde_json::Value
         .unwrap();
     let collector = services.otelcol();
     let cluster = Cluster::start_in(services.kafka_bootstrap(), exporting_to(&collector.grpc)).await;
-    let shop = Shop::create(&services, &format!("outbox_{}", &trace[..4])).await;
+    let shop = Shop::create(&services, &format!("outbox_{trace}")).await;
     let name = &shop.database;
     let trace = format!("{trace}{:024x}", std::process::id());
     shop.sql(&format!(

@@ -94,14 +94,8 @@ async fn installed_mongodb_connector_moves_records_without_a_worker_restart() {
         "{output}"
     );
     let without_driver = format!("{COORDINATES}:jar");
-    let error = install(
-        &services,
-        Service::MongoDb,
-        cluster.file("plain.log"),
-        environment,
-        &without_driver,
-    )
-    .await;
+    let log = cluster.file("plain.log");
+    let error = install(&services, Service::MongoDb, log, environment, &without_driver).await;
     let error = error.unwrap_err();
     assert!(error.contains("no usable connector"), "{error}");
     let is_listed = || async {

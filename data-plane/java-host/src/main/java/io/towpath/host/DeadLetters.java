@@ -18,8 +18,8 @@ import org.apache.kafka.connect.sink.SinkRecord;
 import org.apache.kafka.connect.storage.SimpleHeaderConverter;
 
 /**
- * The records that a sink task reports. Each has a future that completes when Kafka has its dead letter. The worker is asked
- * to flush only when the task looks at a future, so other tasks never wait for Kafka here.
+ * The records that a sink task reports. Each has a future that completes when Kafka has its dead letter. The
+ * worker is asked to flush only when the task looks at a future, so other tasks never wait for Kafka.
  */
 final class DeadLetters {
     private final TaskConsumer consumer;
