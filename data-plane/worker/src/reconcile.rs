@@ -26,7 +26,7 @@ use crate::session::Term;
 
 /// How long a stopping worker waits to commit the offsets that ended tasks left uncommitted.
 const LAST_COMMITS_TIMEOUT: Duration = Duration::from_secs(1);
-/// The time that a source task gets for its final commit, because its last poll may take the whole graceful timeout.
+/// The extra time for the final commit of a source task that cannot replay. Its last poll may take the graceful timeout.
 const FINAL_COMMIT_TIME: Duration = Duration::from_secs(1);
 
 /// A connector instance or task that is assigned to this worker.
@@ -259,20 +259,20 @@ impl Reconciler {
 
     /// Returns the deadline for a unit that is stopped now.
     fn stop_deadline(&self, unit: &UnitId) -> Instant {
-        let kind = self.kinds.get(unit).copied();
-        let mut graceful = Instant::now() + self.graceful;
-        if kind == Some(ConnectorKind::Source) && unit.task_number().is_some() {
-            graceful += FINAL_COMMIT_TIME;
+        let graceful = Instant::now() + self.graceful;
+        if self.units.loses_unsent_records(unit) {
+            // This applies also without a lease, because late records are better than lost ones.
+            return graceful + FINAL_COMMIT_TIME;
         }
 
-        let is_unfenced = kind.is_some_and(|kind| self.is_unfenced(kind, unit));
+        let is_unfenced = self
+            .kinds
+            .get(unit)
+            .is_some_and(|kind| self.is_unfenced(*kind, unit));
         match *self.lease.borrow() {
             // Stop within the lease's grace period, because the leader will then reassign the task and reject its final
             // commit. The offsets are retained in case the task stays on this worker.
-            // A task that cannot replay sends its last poll even so: late records are better than lost ones.
-            Some(term) if is_unfenced && !self.units.loses_unsent_records(unit) => {
-                graceful.min(term.until + term.grace)
-            }
+            Some(term) if is_unfenced => graceful.min(term.until + term.grace),
             _ => graceful,
         }
     }
@@ -323,7 +323,7 @@ impl Reconciler {
             .collect();
         for unit in overdue {
             let (connector, task) = (unit.connector_name(), unit.task_number().map(TaskNumber::get));
-            warn!(%unit, %connector, task, "the unit did not stop in time and is aborted");
+            warn!(%unit, %connector, task, "the unit did not stop in time and is aborted; a source that cannot replay may lose records. Raise `task.shutdown.graceful.timeout.ms` if it needs longer");
             self.units.abort(&unit);
             self.deadlines.remove(&unit);
         }

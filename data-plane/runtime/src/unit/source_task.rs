@@ -158,7 +158,7 @@ async fn run_once(
     let stopping = polling.stopping.clone();
     let mut source = SourceLoop {
         helpers: Helpers::for_task(&*polling.task, &processing, context, &start, is_observed),
-        committer: Committer::new(context, offsets, requests),
+        committer: Committer::new(context, offsets, requests, &*polling.task),
         context: context.with_stop(stopping.deadline.clone()),
         processing,
         polling,

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use tokio::time::{Instant, sleep, sleep_until};
+use towpath_config::worker_config::ExactlyOnceSource;
 use towpath_connect::*;
 use towpath_types::{TargetState, UnitState};
 
@@ -228,4 +229,15 @@ async fn poll_that_misses_the_deadline_is_not_acknowledged() {
         queue("last-hung", |queue| (queue.acknowledged.len(), queue.stops)),
         (0, 1)
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn offsets_topic_is_opened_before_the_final_commit() {
+    let mut harness = Harness::exactly_once("last-first-commit");
+    harness.support(ExactlyOnceSource::Disabled);
+    harness.environment.settings.offset_flush_interval = Duration::from_secs(3600);
+    start(&mut harness, 300, &[]).await;
+
+    assert_eq!(harness.kafka.values("offsets").len(), 1);
+    harness.stop().await;
 }

@@ -66,10 +66,8 @@ impl SinkLoop {
             // A consumer joins its group only once one of its topics exists.
             let lacks_all_topics = |missing: Finding| missing.severity == Severity::Failing;
             match consumer.assignment.count() {
-                0 if is_assigned || consumer.missing_input().is_some_and(lacks_all_topics) => {
-                    SinkInput::NoPartitions
-                }
-                // Not every group protocol reports an empty assignment.
+                0 if consumer.missing_input().is_some_and(lacks_all_topics) => SinkInput::NoTopic,
+                0 if is_assigned => SinkInput::NoPartitions,
                 0 if consumer.has_read_to_end() => SinkInput::NoPartitions,
                 0 => SinkInput::Joining,
                 _ if consumer.has_read_to_end() => SinkInput::NoLag,

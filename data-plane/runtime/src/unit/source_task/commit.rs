@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use towpath_connect::SourceTaskContext;
+use towpath_connect::{SourceTask, SourceTaskContext};
 use tracing::warn;
 
 use super::super::supervise::UnitContext;
@@ -25,6 +25,8 @@ pub(super) struct Committer {
     requests: SourceTaskContext,
     /// The number of records that the task had read when it requested a commit.
     requested_after: Option<u64>,
+    /// The number of records read before this run, if the first records after them must be committed at once.
+    read_at_start: Option<u64>,
 }
 
 impl Committer {
@@ -32,7 +34,11 @@ impl Committer {
         context: &UnitContext,
         offsets: Arc<SourceOffsets>,
         requests: SourceTaskContext,
+        task: &dyn SourceTask,
     ) -> Self {
+        // The first commit opens the offsets topic, which is slow. It must not be the final one, because a plugin with
+        // its own buffer loses whatever arrives between its last `poll` and `stop`.
+        let commits_early = !task.can_replay() && context.environment.offsets_in_kafka.is_some();
         let settings = context.environment.settings;
         Self {
             offsets,
@@ -44,6 +50,7 @@ impl Committer {
             retained: context.retained.clone(),
             requests,
             requested_after: None,
+            read_at_start: commits_early.then(|| context.history.meter.read.get()),
         }
     }
 
@@ -54,6 +61,10 @@ impl Committer {
     /// Makes a commit due once the records before the task's request are acknowledged. All polled ones must have been sent.
     pub(super) fn follow_task_request(&mut self, unacknowledged: usize) {
         let read = self.meter.read.get();
+        if self.read_at_start.take_if(|at_start| read > *at_start).is_some() {
+            self.requests.request_commit();
+        }
+
         // A further request waits, so that frequent ones cannot postpone the commit.
         if self.requested_after.is_none() && self.requests.take_commit_request() {
             self.requested_after = Some(read);
