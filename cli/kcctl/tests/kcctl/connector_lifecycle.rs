@@ -55,6 +55,7 @@ fn stop_waits_until_tasks_are_gone_and_offsets_are_readable() {
         "PUT /connectors/src/stop",
         "GET /connectors/src/status",
         "GET /connectors/src/status",
+        "GET /connectors/src/readiness",
         "GET /connectors/src/offsets",
     ];
     assert_eq!(asked, expected);

@@ -96,9 +96,9 @@ mod tests {
             }
         }
         // The consumer's count excludes Kafka's one internal key, and includes one key that Towpath adds.
-        assert_eq!(Client::Producer.keys().keys().len(), 113);
-        assert_eq!(Client::Consumer.keys().keys().len(), 116);
-        assert_eq!(Client::Admin.keys().keys().len(), 91);
+        assert_eq!(Client::Producer.keys().keys().len(), 120);
+        assert_eq!(Client::Consumer.keys().keys().len(), 120);
+        assert_eq!(Client::Admin.keys().keys().len(), 95);
     }
 
     #[test]

@@ -12,6 +12,7 @@ use serde_json::{Map, Value as Json, json};
 use tokio::time::Instant;
 use towpath_cdc::requests::Requests;
 use towpath_connect::{OffsetMap, SourceRecord};
+use towpath_testkit::{Service, Services};
 
 use self::cases::{CASES, Case, Expected, PLAIN};
 use crate::support::{DEADLINE, Database, Task, connect, connector, to_json};
@@ -43,8 +44,12 @@ struct Pipeline {
 
 impl Pipeline {
     async fn create(sql: &str) -> Self {
+        Self::on(Services::require(&[Service::Postgres]).await.unwrap(), sql).await
+    }
+
+    async fn on(services: Services, sql: &str) -> Self {
         let mark = "CREATE TABLE public.mark (id int PRIMARY KEY); INSERT INTO public.mark VALUES (1)";
-        let mut database = Database::create(&format!("{mark}; {sql}")).await;
+        let mut database = Database::on(services, &format!("{mark}; {sql}")).await;
         database.set(SETTINGS);
         Self {
             database,
@@ -444,7 +449,9 @@ async fn locked_table_with_a_generated_column_does_not_stop_the_others() {
     // The connector's own publication would have the values on PostgreSQL 18, and the task would not read the table.
     let generated =
         "ALTER TABLE t ADD x int GENERATED ALWAYS AS (v * 2) STORED; CREATE PUBLICATION dbz_publication";
-    let mut pipeline = Pipeline::create(&format!("{PLAIN}; {generated}")).await;
+    // Other tests' DDL resets the walsender's caches. It then announces the table again, and describing that needs a lock.
+    let services = Services::private(&[Service::Postgres]).await.unwrap();
+    let mut pipeline = Pipeline::on(services, &format!("{PLAIN}; {generated}")).await;
     let mut task = pipeline.start(None).await;
     pipeline.database.sql("UPDATE t SET v = v + 1").await;
     pipeline.settle(&mut task).await;
