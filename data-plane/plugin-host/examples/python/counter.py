@@ -24,7 +24,7 @@ def serve(connection):
                 number = (message["offsets"][0] or {"last": 0})["last"]
                 say(type="started")
             case "poll":
-                time.sleep(0.01)  # may take as long as it likes
+                time.sleep(0.01)  # a stop waits for this poll, so keep it short
                 number += 1
                 say(type="records", records=[{"topic": config["topic"], "value": number,
                     "source_partition": {"counter": "1"}, "source_offset": {"last": number}}])

@@ -109,6 +109,12 @@ impl Observed {
         self.retried_error = None;
     }
 
+    /// Whether a topic has been missing for so long that the connector's verdict shows it.
+    pub(super) fn has_reported_missing_topics(&self) -> bool {
+        let missing = self.missing_topics.as_ref();
+        missing.is_some_and(|(since, _)| since.elapsed() >= MISSING_AFTER + 2 * FINDINGS_INTERVAL)
+    }
+
     /// Describes the plugin's findings that a task's status shows.
     pub(super) fn incomplete_copy(&self, queue: &GapQueue) -> Option<String> {
         let shown = self

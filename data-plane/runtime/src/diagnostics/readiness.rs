@@ -30,7 +30,9 @@ pub struct TaskReadiness {
 pub(crate) enum SinkInput {
     /// The consumer group has not assigned the task's partitions yet.
     Joining,
-    /// Other tasks have all partitions, or no topic exists.
+    /// None of the topics exists.
+    NoTopic,
+    /// Other tasks have all partitions.
     NoPartitions,
     /// The partitions have records, or have not been fetched yet.
     Unread,
@@ -93,6 +95,7 @@ impl Readiness {
             }
             Stage::Consuming(_) if self.has_read(meter) => Some("writing its first records"),
             Stage::Consuming(SinkInput::Joining) => Some("waiting for its partitions"),
+            Stage::Consuming(SinkInput::NoTopic) => Some("waiting for its topics"),
             Stage::Consuming(SinkInput::Unread) => Some("fetching its first records"),
             Stage::Put | Stage::Flushed => Some("flushing its first records"),
             Stage::Started
@@ -200,6 +203,12 @@ impl UnitHistory {
         if state.wait.is_some() && state.readiness.stage != Stage::Ready {
             return Some("retrying after an error");
         }
+        // The topic may be created much later, so the verdict takes over from here.
+        let lacks_topics = state.readiness.stage == Stage::Consuming(SinkInput::NoTopic);
+        if lacks_topics && state.observed.has_reported_missing_topics() {
+            return None;
+        }
+
         let readiness = &mut state.readiness;
         let pending = readiness.pending(&self.meter, running_for, is_capturing)?;
 

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use tokio::sync::Mutex;
 use towpath_connect::{ConfigMap, ConnectorError, OffsetMap, Topic};
 use towpath_kafka_api::{
-    ClientError, ClientOwner, CompactedTopic, KafkaClients, NewTopic, OutgoingRecord, RawHeader,
-    RecordProducer,
+    ClientError, ClientOwner, CompactedTopic, INTERNAL_TOPIC_CREATION, KafkaClients, NewTopic,
+    OutgoingRecord, RawHeader, RecordProducer,
 };
 use towpath_types::Epoch;
 use tracing::warn;
@@ -138,6 +138,11 @@ impl SharedOffsets {
         let Some((topic, cause)) = &self.unreadable else {
             return Ok(());
         };
+        if matches!(cause, ClientError::Config(reason) if reason.contains(INTERNAL_TOPIC_CREATION)) {
+            // The topic is missing, and the cause says what to do.
+            return Err(crate::unit::client_error(cause.clone()));
+        }
+
         let what = format!(
             "the offsets topic \"{topic}\" cannot be read, and starting without it could repeat every record. Grant READ and \
              WRITE on the topic, or remove the setting that names it (`offset.storage.topic` of the worker, \
