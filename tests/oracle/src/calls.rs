@@ -7,6 +7,7 @@ mod run;
 mod scenario;
 mod trace;
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
@@ -19,6 +20,8 @@ use crate::areas::Summary;
 use crate::systems::{Jars, Place, Scripted, Side, Systems};
 use crate::{Outcome, say};
 
+/// Seeds that have failed before, and so are part of every run.
+pub(crate) const FAILED_BEFORE: [u64; 2] = [7103, 7206];
 /// The scenarios that run at the same time in each system.
 const BATCH: usize = 25;
 /// When the broker freezes after a batch has begun, and for how many seconds.
@@ -31,7 +34,8 @@ pub(crate) async fn compare(
     seeds: impl Iterator<Item = u64>,
     java_host: Option<String>,
 ) -> Outcome<Summary> {
-    let scenarios: Vec<Scenario> = seeds.map(Scenario::from_seed).collect();
+    let seeds: BTreeSet<u64> = seeds.collect();
+    let scenarios: Vec<Scenario> = seeds.into_iter().map(Scenario::from_seed).collect();
     let mut jars = Jars::fetch(&["file"]).await?;
     jars.host = java_host.unwrap_or(jars.host);
 

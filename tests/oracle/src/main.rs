@@ -157,7 +157,8 @@ async fn compare(args: Args) -> Outcome<bool> {
     let dialects: Vec<Dialect> = dialects.map(|(_, dialect)| dialect).collect();
     summaries.extend(cdc::compare(&place, &dialects, seed, args.cdc_cases, !args.no_shrink).await?);
     if wanted(Area::Calls) {
-        summaries.push(calls::compare(&place, seed..seed + args.call_cases, args.java_host).await?);
+        let seeds = (seed..seed + args.call_cases).chain(calls::FAILED_BEFORE);
+        summaries.push(calls::compare(&place, seeds, args.java_host).await?);
     }
     if wanted(Area::Plugins) {
         summaries.push(plugins::compare(place).await?);

@@ -16,6 +16,8 @@ use crate::systems::{Request, Rest, Side, Systems};
 
 /// How long each step may take. Kafka Connect starts and stops the tasks of all scenarios on one thread.
 const TIMEOUT: Duration = Duration::from_secs(90);
+/// More than the steps of any script can cause, even if an outdated status adds some.
+const MAX_RESTARTS: usize = 20;
 const CHECK_INTERVAL: Duration = Duration::from_millis(300);
 /// How long a connector stays paused.
 const PAUSE: Duration = Duration::from_millis(1200);
@@ -236,8 +238,7 @@ impl<'s> Run<'s> {
     async fn until_restarting(&mut self, what: &str, is_done: impl Fn(&Self, &Json) -> bool) -> Outcome<()> {
         let has_failed_task = |status: &Json| task_states(status).contains(&"FAILED");
         let has_failed = |status: &Json| status["connector"]["state"] == "FAILED" || has_failed_task(status);
-        let deadline = Instant::now() + TIMEOUT;
-        while Instant::now() < deadline {
+        for _ in 0..MAX_RESTARTS {
             let status = self
                 .until(what, |run, status| has_failed(status) || is_done(run, status))
                 .await?;

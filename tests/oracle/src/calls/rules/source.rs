@@ -136,6 +136,11 @@ impl Expected {
         } else if source.boundary == Some(Boundary::Interval) {
             expected.commit(&mut open);
         }
+        if source.boundary.is_some() {
+            // Kafka Connect acknowledges these only with a later record that is written.
+            let last_written = expected.written.last().copied();
+            expected.left_out.retain(|number| Some(*number) < last_written);
+        }
         expected
     }
 
@@ -202,12 +207,14 @@ fn check_commits(source: &Source, calls: &[&Call], expected: &Expected, broken: 
     }
 
     if matches!(source.boundary, Some(Boundary::Poll | Boundary::Interval)) {
-        let mut unacknowledged = 0;
+        let mut unacknowledged = BTreeSet::new();
         for call in calls {
-            unacknowledged += taken(call).len();
-            unacknowledged = unacknowledged.saturating_sub(usize::from(call.name == "commitRecord"));
-            let rule = "with exactly-once, `commit` covers all polled records";
-            broken.unless(call.name != "commit" || unacknowledged == 0, rule, call);
+            let valid = taken(call).iter().filter(|(kind, _)| *kind == Taken::Valid);
+            unacknowledged.extend(valid.map(|(_, number)| *number));
+            unacknowledged.retain(|number| call.number != Some(*number));
+
+            let rule = "with exactly-once, `commit` covers all valid records polled so far";
+            broken.unless(call.name != "commit" || unacknowledged.is_empty(), rule, call);
         }
     }
 }
