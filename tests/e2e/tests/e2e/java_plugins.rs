@@ -291,7 +291,7 @@ async fn java_and_native_sinks_receive_the_same_values() {
 #[tokio::test(flavor = "multi_thread")]
 async fn python_source_and_sink_resume_after_a_worker_kill() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
-    let examples = repository_root().join("data-plane/plugin-host/examples");
+    let examples = repository_root().join("data-plane/plugins/plugin-host/examples");
     let lines = format!("plugin.path={}\n", examples.display());
     let mut cluster = Cluster::start_with_lines(services.kafka_bootstrap(), lines).await;
     let topic = unique_name("python-numbers");

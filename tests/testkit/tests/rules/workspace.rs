@@ -9,7 +9,7 @@ use towpath_testkit::repository_root;
 /// The library that the converters share. It is in their folder, but is not a plugin.
 pub(crate) const SCHEMA_REGISTRY: &str = "towpath-schema-registry";
 
-/// Every package by its folder (`data-plane/kafka`), and every crate's dependencies by name.
+/// Every package by its folder (`data-plane/log/kafka`), and every crate's dependencies by name.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Workspace {
     pub(crate) packages: Vec<Package>,

@@ -9,7 +9,7 @@ type Example = (&'static str, &'static str, &'static [&'static str]);
 
 /// A workspace that follows all rules. Each test adds or replaces one package.
 const GOOD: [Example; 13] = [
-    ("towpath-types", "proto/rust/types", &["serde"]),
+    ("towpath-types", "proto/shared/types", &["serde"]),
     ("towpath-wire", "proto/rust/wire", &["towpath-types", "tonic"]),
     ("towpath-raft", "control-plane/raft", &["openraft", "sled"]),
     (
@@ -20,7 +20,7 @@ const GOOD: [Example; 13] = [
     ("towpath-connect", "data-plane/connect", &["bytes"]),
     (
         "towpath-kafka",
-        "data-plane/kafka",
+        "data-plane/log/kafka",
         &["towpath-connect", "rdkafka"],
     ),
     ("towpath-file", "data-plane/connectors/file", &["towpath-connect"]),
@@ -34,7 +34,11 @@ const GOOD: [Example; 13] = [
         "data-plane/converters/avro",
         &["towpath-connect", "towpath-schema-registry"],
     ),
-    ("towpath-builtins", "data-plane/builtins", &["towpath-connect"]),
+    (
+        "towpath-builtins",
+        "data-plane/plugins/builtins",
+        &["towpath-connect"],
+    ),
     (
         "towpath-transforms",
         "data-plane/transforms",
@@ -146,7 +150,7 @@ fn heavy_dependency_outside_its_owning_crate_is_reported() {
 fn plugin_linked_outside_the_worker_is_reported() {
     let kafka = (
         "towpath-kafka",
-        "data-plane/kafka",
+        "data-plane/log/kafka",
         &["towpath-avro", "towpath-file"][..],
     );
     assert_broken(
@@ -197,6 +201,6 @@ fn kcctl_depending_on_a_server_crate_is_reported() {
 
 #[test]
 fn generic_crate_name_is_reported() {
-    let nothing = ("towpath-util", "proto/rust/types2", &[][..]);
+    let nothing = ("towpath-util", "proto/shared/types2", &[][..]);
     assert_broken(&workspace(&[nothing]), &["D7: a crate is called towpath-util"]);
 }

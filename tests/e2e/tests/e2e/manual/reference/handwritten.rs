@@ -71,7 +71,7 @@ fn every_metric_of_towpath_is_listed() {
     let sources = sources(&[
         "control-plane/server/src",
         "data-plane/worker/src",
-        "proto/rust/telemetry/src",
+        "proto/shared/telemetry/src",
     ]);
     for source in sources.iter().filter(|source| source.contains("dyn Samples")) {
         for prefix in ["towpath_", "process_", "jvm_"] {
@@ -110,8 +110,8 @@ fn every_internal_key_is_mentioned() {
 fn every_config_provider_and_parameter_is_listed() {
     let (mut classes, mut parameters) = (BTreeSet::new(), BTreeSet::new());
     for source in sources(&[
-        "data-plane/builtins/src/config_providers",
-        "data-plane/kubernetes/src",
+        "data-plane/plugins/builtins/src/config_providers",
+        "data-plane/plugins/kubernetes/src",
     ]) {
         // One type implements both of Strimzi's classes, so these are found by their names.
         let types = names_after(&source, "impl ConfigProvider for ");

@@ -265,7 +265,7 @@ async fn connector_client_certificate_overrides_the_worker_certificate() {
         ("ssl.keystore.password", "secret"),
     ];
     // The broker does not trust this certificate's issuer.
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../support/key-stores/stores");
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../support/key-stores/stores");
     let text = |file: &str| std::fs::read_to_string(format!("{folder}/{file}")).unwrap();
     let (own_key, own_chain) = (text("client.key"), text("client.pem"));
     let own = [

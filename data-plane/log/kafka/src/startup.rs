@@ -135,7 +135,7 @@ mod tests {
     fn keystore_password_is_optional_at_startup_only_for_task_clients() {
         let store = concat!(
             env!("CARGO_MANIFEST_DIR"),
-            "/../support/key-stores/stores/client.p12"
+            "/../../support/key-stores/stores/client.p12"
         );
         let settings = [("security.protocol", "SSL"), ("ssl.keystore.location", store)];
         assert_eq!(refusal("producer.", &settings), None);

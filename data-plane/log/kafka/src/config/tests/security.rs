@@ -273,7 +273,7 @@ fn hostname_verification_is_https_or_disabled() {
 /// Returns the path of a test store in the `key-stores` crate.
 fn store(name: &str) -> String {
     format!(
-        "{}/../support/key-stores/stores/{name}",
+        "{}/../../support/key-stores/stores/{name}",
         env!("CARGO_MANIFEST_DIR")
     )
 }

@@ -64,7 +64,7 @@ fn add_folder(folder: &Path, manifest: &[u8], hosted: &mut Hosted) {
 mod tests {
     #[test]
     fn python_example_in_the_manual_matches_its_source_file() {
-        let manual = include_str!("../../../docs/reference/plugin-protocol.md");
+        let manual = include_str!("../../../../docs/reference/plugin-protocol.md");
         let example = include_str!("../examples/python/counter.py");
         assert!(manual.contains(&format!("```python\n{example}```")));
     }

@@ -19,7 +19,7 @@ use issuer::{Behavior, Issuer, LIFETIME, jwt};
 
 /// The variable that passes a child process its broker and its settings, as JSON.
 const CHILD: &str = "TOWPATH_TEST_LOGIN";
-const RSA_KEY: &str = include_str!("../../../support/key-stores/stores/client.key");
+const RSA_KEY: &str = include_str!("../../../../support/key-stores/stores/client.key");
 /// The environment of every child. It points each cloud service and metadata server at the mock.
 const VARIABLES: [(&str, &str); 6] = [
     ("HOME", "{home}"),
