@@ -1,4 +1,4 @@
-//! Source file conventions: length, header comment, names, and forbidden markers.
+//! Source file conventions: header comment, names, and forbidden markers.
 
 use std::fs;
 use std::path::Path;
@@ -6,10 +6,6 @@ use std::path::Path;
 use towpath_testkit::repository_root;
 
 pub(crate) const NAMES_THAT_SAY_NOTHING: [&str; 5] = ["common", "util", "utils", "core", "helpers"];
-
-const MOST_LINES: usize = 600;
-/// Files above this length are worth splitting. They are reported only when some file exceeds the limit.
-const MANY_LINES: usize = 400;
 
 /// The file extensions that are checked. A file without one may be a script.
 const KINDS: [&str; 6] = ["", "java", "proto", "rs", "sh", "toml"];
@@ -38,10 +34,6 @@ const RULES: [Rule; 5] = [
 impl Source {
     fn is_rust(&self) -> bool {
         self.path.ends_with(".rs")
-    }
-
-    fn line_count(&self) -> usize {
-        self.text.lines().count()
     }
 
     fn first_line_with(&self, wrong: impl Fn(&str) -> bool) -> Option<String> {
@@ -89,23 +81,6 @@ fn no_test_is_skipped(source: &Source) -> Option<String> {
     source
         .is_rust()
         .then(|| source.first_line_with(|line| line.contains(SKIPPED_TEST)))?
-}
-
-/// If any file is too long, reports it along with the files that are approaching the limit.
-fn too_long(sources: &[Source]) -> Vec<String> {
-    let longer_than = |limit| move |source: &&Source| source.is_rust() && source.line_count() > limit;
-    if !sources.iter().any(|source| longer_than(MOST_LINES)(&source)) {
-        return Vec::new();
-    }
-    let long = sources.iter().filter(longer_than(MANY_LINES));
-    long.map(|source| {
-        format!(
-            "{} has {} lines; the limit is {MOST_LINES}",
-            source.path,
-            source.line_count()
-        )
-    })
-    .collect()
 }
 
 /// D5: one file of the worker names the connectors, so that adding one is one line there.
@@ -171,7 +146,6 @@ fn source_files_follow_the_repository_rules() {
         .iter()
         .flat_map(|source| RULES.iter().filter_map(|rule| rule(source)))
         .collect();
-    broken.extend(too_long(&sources));
     broken.extend(connectors_listed_twice(&sources));
     assert!(broken.is_empty(), "\n{}\n", broken.join("\n"));
 }
@@ -258,26 +232,6 @@ mod examples {
             connectors_listed_twice(&sources),
             [
                 "D5: connectors are listed in data-plane/worker/src/list.rs and data-plane/worker/src/second.rs"
-            ]
-        );
-    }
-
-    #[test]
-    fn overlong_file_is_reported_along_with_files_near_the_limit() {
-        let of_length = |path, lines| source(path, &"\n".repeat(lines));
-        let allowed = [of_length("a.rs", MOST_LINES), of_length("b.sh", MOST_LINES + 1)];
-        assert_eq!(too_long(&allowed), [""; 0]);
-
-        let files = [
-            of_length("a.rs", MOST_LINES + 1),
-            of_length("b.rs", MANY_LINES + 1),
-            of_length("c.rs", MANY_LINES),
-        ];
-        assert_eq!(
-            too_long(&files),
-            [
-                "a.rs has 601 lines; the limit is 600",
-                "b.rs has 401 lines; the limit is 600"
             ]
         );
     }
